@@ -174,6 +174,53 @@ func TestQuotas(t *testing.T) {
 	})
 }
 
+// A writer hears of its quota once smaller requests cost it nothing.
+func TestQuotaTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		require.NoError(t, f.Admin().SetQuotas(f.root(), []access.Quota{{Kind: access.ProduceBytes, PerSecond: 1000}, {User: "bob", Kind: access.Requests, PerSecond: 2}}))
+		charge := func(user string) time.Duration { return f.Charge(f.as(certified(user)), access.ProduceBytes, 400) }
+		require.Zero(t, charge("alice"), "it has saved up")
+		require.Equal(t, 400*time.Millisecond, charge("alice"))
+		for range 3 {
+			require.Zero(t, charge("bob"), "more requests would use up its other quota")
+			require.Zero(t, charge("root"))
+		}
+		require.NoError(t, pause.For(t.Context(), burst))
+		require.Zero(t, charge("alice"))
+	})
+}
+
+func TestPartitionsCountUnlessTheyWereNotMade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		require.NoError(t, f.Admin().SetQuotas(f.root(), []access.Quota{{Kind: access.Partitions, PerSecond: 1}}))
+		for user, c := range map[string]struct {
+			outcome error
+			counts  bool
+		}{"made": {nil, true}, "unknown": {reason.New(reason.OutcomeUnknown, "?"), true}, "failed": {reason.New(reason.NoLeader, "no"), false}} {
+			ctx, again := f.as(certified(user)), false
+			require.Equal(t, c.outcome, f.ChargePartitions(ctx, 300, func() error { return c.outcome }))
+			err := f.ChargePartitions(ctx, 300, func() error { again = true; return nil })
+			require.Equal(t, c.counts, err != nil, user)
+			require.Equal(t, c.counts, !again, user)
+		}
+	})
+}
+
+func TestWatchEndsAStreamWithinASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		ended := make(chan error)
+		defer Watch(f.as(f.bearer(0)), f.Admit, func(err error) { ended <- err })()
+		require.NoError(t, pause.For(t.Context(), time.Minute+time.Millisecond))
+		require.NoError(t, f.Admin().AlterUser(f.root(), "alice", nil, new(true)))
+		began := time.Now()
+		require.ErrorContains(t, <-ended, "alice is disabled")
+		require.Less(t, time.Since(began), time.Second)
+	})
+}
+
 func TestPlain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

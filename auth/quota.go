@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,7 +38,7 @@ type debt struct {
 	paidAt time.Time
 }
 
-// add adds to a debt unless that takes longer than limit to pay. It returns how long it took before.
+// add adds to a debt unless that takes longer than limit to pay. It returns how long it took before: below 0 for time that was saved.
 func (d *debts) add(q access.Quota, n int, limit time.Duration) time.Duration {
 	if q.PerSecond == 0 {
 		return 0
@@ -49,10 +50,24 @@ func (d *debts) add(q access.Quota, n int, limit time.Duration) time.Duration {
 		owed = max(old.paidAt.Sub(now), -burst)
 	}
 	if n > 0 && owed <= limit {
-		seconds := min(owed.Seconds()+float64(n)/q.PerSecond, maxDebt.Seconds())
-		d.all[who] = debt{q.PerSecond, now.Add(time.Duration(seconds * float64(time.Second)))}
+		d.all[who] = debt{q.PerSecond, now.Add(min(owed+quotaTime(q, n), maxDebt))}
 	}
-	return max(owed, 0)
+	return owed
+}
+
+// quotaTime returns the time in which a quota allows n, up to the time from full savings to the largest debt.
+func quotaTime(q access.Quota, n int) time.Duration {
+	return time.Duration(min(float64(n)/q.PerSecond, (burst+maxDebt).Seconds()) * float64(time.Second))
+}
+
+// refund takes back an add.
+func (d *debts) refund(q access.Quota, n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	who := debtor{q.User, q.Kind}
+	if old := d.all[who]; old.rate == q.PerSecond {
+		d.all[who] = debt{q.PerSecond, old.paidAt.Add(-quotaTime(q, n))}
+	}
 }
 
 func (d *debts) sweep() {
@@ -76,15 +91,26 @@ func (a *Authorizer) quota(ctx context.Context, kind access.QuotaKind) access.Qu
 }
 
 // Charge counts bytes against the caller's quota. Its next calls wait for them.
-func (a *Authorizer) Charge(ctx context.Context, kind access.QuotaKind, bytes int) {
-	a.debts.add(a.quota(ctx, kind), bytes, maxDebt)
+//
+// It returns the time of the quota that they take, if smaller requests would cost the caller no throughput, and else 0. That holds once
+// half of its savings are spent, unless its requests have a quota too.
+func (a *Authorizer) Charge(ctx context.Context, kind access.QuotaKind, bytes int) time.Duration {
+	q := a.quota(ctx, kind)
+	if q.PerSecond == 0 {
+		return 0
+	}
+	cost := quotaTime(q, bytes)
+	if owed := a.debts.add(q, bytes, maxDebt); owed+cost < -burst/2 || a.quota(ctx, access.Requests).PerSecond > 0 {
+		return 0
+	}
+	return cost
 }
 
-// ChargePartitions counts new partitions against the caller's quota, or refuses them.
-func (a *Authorizer) ChargePartitions(ctx context.Context, n int) error {
+// ChargePartitions calls create if the caller's quota allows n new partitions. They count unless create has surely made none.
+func (a *Authorizer) ChargePartitions(ctx context.Context, n int, create func() error) error {
 	q := a.quota(ctx, access.Partitions)
 	if q.PerSecond == 0 || n <= 0 {
-		return nil
+		return create()
 	}
 	if most := max(q.PerSecond*maxDebt.Seconds(), 1); float64(n) > most {
 		return reason.Invalid("partitions", "the quota of user %s allows %d new ones at once", q.User, int(most))
@@ -93,8 +119,15 @@ func (a *Authorizer) ChargePartitions(ctx context.Context, n int) error {
 		a.metrics.throttled.WithLabelValues(string(q.Kind)).Inc()
 		return beyond(q, owed)
 	}
-	return nil
+	err := create()
+	if err != nil && !slices.Contains(unclear, reason.Of(err).Reason) {
+		a.debts.refund(q, n)
+	}
+	return err
 }
+
+// unclear are the failures after which a change may have happened.
+var unclear = []reason.Reason{reason.OutcomeUnknown, reason.DeadlineExceeded, reason.Canceled, reason.Internal}
 
 // beyond returns the error of a call beyond a quota. Its reason is one that clients of all versions try again.
 func beyond(q access.Quota, owed time.Duration) error {
@@ -121,7 +154,7 @@ func (a *Authorizer) owed(ctx context.Context, requests int, limit time.Duration
 	if owed > 0 {
 		a.metrics.throttled.WithLabelValues(string(q.Kind)).Add(float64(requests))
 	}
-	return q, owed
+	return q, max(owed, 0)
 }
 
 // Throttle counts a request, and returns how long it must wait for the caller's quotas. It refuses one that would wait for long.

@@ -54,6 +54,8 @@ type plannedWrite struct {
 	durable  bool
 	bytes    int               // of the batches that were built here
 	builders []*record.Builder // hold their bytes
+
+	quotaTime time.Duration // see auth.Charge
 }
 
 // builders are used again: a leader copies the batches before it answers.
@@ -118,7 +120,7 @@ func (b *Broker) plan(ctx context.Context, w *Write) (*plannedWrite, error) {
 	default:
 		err = b.planRecords(ctx, planned, w)
 	}
-	b.auth.Charge(ctx, access.ProduceBytes, len(w.Batches)+planned.bytes)
+	planned.quotaTime = b.auth.Charge(ctx, access.ProduceBytes, len(w.Batches)+planned.bytes)
 	if err != nil {
 		planned.release()
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
@@ -25,6 +26,8 @@ type StreamResult struct {
 	Batches []Written
 	// Err is set if the request failed. Then Batches is empty.
 	Err error
+	// QuotaTime is the part of the user's quota that the request took. It is 0 unless the user writes at that quota.
+	QuotaTime time.Duration
 }
 
 // StreamRequest is one request of a stream.
@@ -62,6 +65,7 @@ func (w *streamWrite) result() StreamResult {
 	r := StreamResult{ID: w.ID, Topic: w.Topic, Err: w.err}
 	if w.write != nil && w.err == nil {
 		r.Batches, r.Err = w.write.outcome()
+		r.QuotaTime = w.write.quotaTime
 	}
 	return r
 }

@@ -72,13 +72,15 @@ func (b *Broker) CreateTopic(ctx context.Context, name string, partitions int32,
 	if err != nil {
 		return nil, err
 	}
-	if _, exists := b.meta.View().Topic(name); !exists { // programs create their topics at each start
-		if err := b.auth.ChargePartitions(ctx, int(partitions)); err != nil {
-			return nil, err
-		}
+	added := int(partitions)
+	if _, exists := b.meta.View().Topic(name); exists { // programs create their topics at each start
+		added = 0
 	}
-	err = b.cfg.Commands.CreateTopic(ctx, name, id, partitions, config)
-	if err := b.auth.AuditChange(ctx, err, "create topic %s with %d partitions and %v", name, partitions, config); err != nil {
+	err = b.auth.ChargePartitions(ctx, added, func() error {
+		err := b.cfg.Commands.CreateTopic(ctx, name, id, partitions, config)
+		return b.auth.AuditChange(ctx, err, "create topic %s with %d partitions and %v", name, partitions, config)
+	})
+	if err != nil {
 		return nil, err
 	}
 	b.metrics.add(name, b.meta.View)
@@ -187,11 +189,11 @@ func (b *Broker) AlterTopic(ctx context.Context, name string, partitions int32, 
 			return nil, reason.Invalid("unset_config", "%s", err)
 		}
 	}
-	if err := b.auth.ChargePartitions(ctx, int(partitions)-len(t.PartitionIDs)); err != nil {
-		return nil, err
-	}
-	err = b.cfg.Commands.AlterTopic(ctx, name, partitions, config, unset)
-	if err := b.auth.AuditChange(ctx, err, "alter topic %s: partitions %d, set %v, unset %v", name, partitions, config, unset); err != nil {
+	err = b.auth.ChargePartitions(ctx, int(partitions)-len(t.PartitionIDs), func() error {
+		err := b.cfg.Commands.AlterTopic(ctx, name, partitions, config, unset)
+		return b.auth.AuditChange(ctx, err, "alter topic %s: partitions %d, set %v, unset %v", name, partitions, config, unset)
+	})
+	if err != nil {
 		return nil, err
 	}
 	return b.topicInfo(ctx, name)

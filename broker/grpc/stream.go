@@ -1,6 +1,8 @@
 package grpc
 
 import (
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/wire"
@@ -52,6 +54,9 @@ func (s *writeStream) Recv() (*broker.StreamRequest, error) {
 // Send implements broker.WriteStream.
 func (s *writeStream) Send(r broker.StreamResult) error {
 	res := &streamhousev1.ProduceStreamResponse{Id: r.ID, Batches: writtenToProto(r.Batches)}
+	if r.QuotaTime > 0 {
+		res.QuotaTime = durationpb.New(r.QuotaTime)
+	}
 	if r.Err != nil {
 		s.broker.CountProduceError(r.Topic, r.Err)
 		res.Error = wire.StreamError(s.broker.Auth().Conceal(s.stream.Context(), r.Err))

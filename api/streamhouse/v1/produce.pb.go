@@ -9,6 +9,7 @@ package streamhousev1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -584,7 +585,10 @@ type ProduceStreamResponse struct {
 	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Batches []*WrittenBatch        `protobuf:"bytes,2,rep,name=batches,proto3" json:"batches,omitempty"`
 	// Set when the write failed; the stream goes on.
-	Error         *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Error *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// Set while the user writes at its quota of bytes: the time in which the quota allows as many bytes as this request had. Requests
+	// of a few milliseconds get the same throughput then, and delay other users less.
+	QuotaTime     *durationpb.Duration `protobuf:"bytes,4,opt,name=quota_time,json=quotaTime,proto3" json:"quota_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -636,6 +640,13 @@ func (x *ProduceStreamResponse) GetBatches() []*WrittenBatch {
 func (x *ProduceStreamResponse) GetError() *Error {
 	if x != nil {
 		return x.Error
+	}
+	return nil
+}
+
+func (x *ProduceStreamResponse) GetQuotaTime() *durationpb.Duration {
+	if x != nil {
+		return x.QuotaTime
 	}
 	return nil
 }
@@ -750,7 +761,7 @@ var File_streamhouse_v1_produce_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_produce_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/produce.proto\x12\x0estreamhouse.v1\x1a\x1astreamhouse/v1/error.proto\x1a\x1bstreamhouse/v1/record.proto\"\xef\x01\n" +
+	"\x1cstreamhouse/v1/produce.proto\x12\x0estreamhouse.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1astreamhouse/v1/error.proto\x1a\x1bstreamhouse/v1/record.proto\"\xef\x01\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x00R\tpartition\x88\x01\x01\x12.\n" +
@@ -794,11 +805,13 @@ const file_streamhouse_v1_produce_proto_rawDesc = "" +
 	"\n" +
 	"tracestate\x18\x05 \x01(\tR\n" +
 	"tracestateB\a\n" +
-	"\x05write\"\x8c\x01\n" +
+	"\x05write\"\xc6\x01\n" +
 	"\x15ProduceStreamResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x126\n" +
 	"\abatches\x18\x02 \x03(\v2\x1c.streamhouse.v1.WrittenBatchR\abatches\x12+\n" +
-	"\x05error\x18\x03 \x01(\v2\x15.streamhouse.v1.ErrorR\x05error\"]\n" +
+	"\x05error\x18\x03 \x01(\v2\x15.streamhouse.v1.ErrorR\x05error\x128\n" +
+	"\n" +
+	"quota_time\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\tquotaTime\"]\n" +
 	"\x13InitProducerRequest\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
 	"producerId\x12%\n" +
@@ -837,6 +850,7 @@ var file_streamhouse_v1_produce_proto_goTypes = []any{
 	(Acks)(0),                            // 12: streamhouse.v1.Acks
 	(*ProducerSequence)(nil),             // 13: streamhouse.v1.ProducerSequence
 	(*Error)(nil),                        // 14: streamhouse.v1.Error
+	(*durationpb.Duration)(nil),          // 15: google.protobuf.Duration
 }
 var file_streamhouse_v1_produce_proto_depIdxs = []int32{
 	11, // 0: streamhouse.v1.ProduceRequest.record:type_name -> streamhouse.v1.Record
@@ -852,11 +866,12 @@ var file_streamhouse_v1_produce_proto_depIdxs = []int32{
 	5,  // 10: streamhouse.v1.ProduceStreamRequest.record_batches:type_name -> streamhouse.v1.ProduceRecordBatchesRequest
 	4,  // 11: streamhouse.v1.ProduceStreamResponse.batches:type_name -> streamhouse.v1.WrittenBatch
 	14, // 12: streamhouse.v1.ProduceStreamResponse.error:type_name -> streamhouse.v1.Error
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	15, // 13: streamhouse.v1.ProduceStreamResponse.quota_time:type_name -> google.protobuf.Duration
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_produce_proto_init() }
