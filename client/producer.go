@@ -259,21 +259,14 @@ func (p *Producer) appendLocked(ctx context.Context, meta *topicMeta, q *queue, 
 		p.sealLocked(q)
 	}
 	if q.open == nil {
-		p.lastID++
-		q.open = &batch{id: p.lastID, queue: q, buffers: p.pool.Get().(*buffers), since: time.Now(), done: make(chan struct{})}
+		q.open = p.newBatchLocked(ctx, q, time.Now())
 		q.sender.addLocked(q)
-		p.unfinished[q.open] = struct{}{}
-		p.traceLocked(ctx, q.open)
 	} else {
 		q.open.trace.join(ctx)
 	}
-	b, r := q.open, w.record
-	b.builder.Append(record.Record{TimestampMs: r.Timestamp.UnixMilli(), Key: r.Key, Value: r.Value, Headers: r.Headers})
-	b.waiting = append(b.waiting, w)
-	b.records++
-	b.bytes += size
-	b.payload += size - recordOverhead
-	return b
+	r := w.record
+	q.open.add(w, record.Record{TimestampMs: r.Timestamp.UnixMilli(), Key: r.Key, Value: r.Value, Headers: r.Headers}, size)
+	return q.open
 }
 
 // topicLocked returns the topic's state, with queues for all partitions that are known.

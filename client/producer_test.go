@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -47,6 +48,59 @@ func TestProduceThroughFaults(t *testing.T) {
 				n.Appended = everyNth(17, failure)
 			}
 			f.writeAll(t, small, 2, 150)
+		})
+	}
+}
+
+// At its quota a producer splits its batches. Each record stays whole, in its place, and is stored once, whatever fails.
+func TestProducerAtItsQuotaSplitsBatches(t *testing.T) {
+	const records, batchBytes, wholeBatches = 3000, 128 << 10, 25
+	for name, failure := range map[string]error{"no fault": nil, "broken connection": clienttest.Break()} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := start(t, 1)
+			var writes atomic.Int32
+			for _, n := range f.nodes {
+				n.QuotaTime, n.Appended = time.Second, everyNth(23, failure)
+				n.Before = onWrite(func() error { writes.Add(1); return nil })
+			}
+			p := f.producer(t, client.ProducerConfig{BatchBytes: batchBytes, Linger: time.Minute, Compression: client.CompressionLZ4})
+			var want []client.Record
+			var offsets []int64 // in the order of the promises
+			for i := range records {
+				r := client.Record{
+					Topic: "t", Offset: int64(i), Key: [][]byte{nil, {}, []byte("k")}[i%3], Value: fmt.Appendf(nil, "%0900d", i),
+					Headers: []client.Header{{Key: "n", Value: []byte(strconv.Itoa(i))}}, Timestamp: time.UnixMilli(int64(1e12 - i)),
+				}
+				if i%1000 == 999 { // larger than a piece
+					r.Value = make([]byte, batchBytes/3)
+				}
+				want = append(want, r)
+				r.Value = slices.Clone(r.Value)
+				require.NoError(t, p.Produce(t.Context(), &r, func(r *client.Record, _ error) { offsets = append(offsets, r.Offset) }))
+				clear(r.Value) // a program may use it again
+			}
+			require.NoError(t, p.Flush(t.Context()))
+			require.Zero(t, p.BufferedRecords())
+			require.Greater(t, int(writes.Load()), 4*wholeBatches)
+			require.Len(t, offsets, records)
+			require.IsIncreasing(t, offsets)
+
+			c, err := client.NewConsumer(f.Client, client.ConsumerConfig{Topics: []string{"t"}})
+			require.NoError(t, err)
+			var got []client.Record
+			for len(got) < records {
+				polled, err := c.Poll(t.Context())
+				require.NoError(t, err)
+				for _, r := range polled {
+					got = append(got, client.Record{Topic: r.Topic, Offset: r.Offset, Key: r.Key, Value: r.Value, Headers: r.Headers, Timestamp: r.Timestamp})
+				}
+			}
+			require.NoError(t, c.Close(t.Context()))
+			for i := range want {
+				require.Equal(t, want[i], got[i])
+			}
+			require.Len(t, f.cluster.Values("t", 0), records)
 		})
 	}
 }

@@ -45,6 +45,8 @@ type sender struct {
 	// forwarded is a topic whose shard is led by another node than the one that is written through.
 	forwarded string
 	spent     []*batch // finished, to be recycled
+	// pieceBytes is the size to which batches are split while the user writes at its quota, else 0.
+	pieceBytes int
 
 	avoid    *conn // has failed just now, and is avoided for avoidFor since
 	failedAt time.Time
@@ -133,8 +135,8 @@ func (s *sender) recycle() {
 	s.p.mu.Lock()
 	defer s.p.mu.Unlock()
 	for i, b := range s.spent {
-		s.p.recycle(b)
-		s.spent[i] = nil
+		s.p.recycle(b.buffers)
+		b.buffers, s.spent[i] = nil, nil
 	}
 	s.spent = s.spent[:0]
 }
@@ -309,6 +311,7 @@ func (s *sender) next(now time.Time) step {
 			s.askLocked(q)
 			continue
 		}
+		s.p.splitLocked(q, s.pieceBytes)
 		b := q.sealed[q.sent]
 		q.number(b)
 		q.sent++

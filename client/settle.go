@@ -62,6 +62,7 @@ func (s *sender) answered(res *streamhousev1.ProduceStreamResponse) ([]result, e
 		}
 		q.remove(b)
 		q.done = append(q.done, result{b, offset, nil})
+		s.pieceBytes = s.p.pieceBytes(b, res.GetQuotaTime().AsDuration())
 	case reasonOf(err) == reasonDuplicate: // an earlier attempt has stored it
 		q.remove(b)
 		q.done = append(q.done, result{b, -1, nil})

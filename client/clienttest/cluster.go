@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
@@ -71,6 +72,8 @@ type Node struct {
 	Appended func() error
 	// Answering runs when a heartbeat or a commit was taken or refused, before it is answered.
 	Answering func(method string)
+	// QuotaTime is in the answer to each write of a stream, as if the user were at its quota. The node is no slower for it.
+	QuotaTime time.Duration
 
 	addr   string
 	server *grpc.Server

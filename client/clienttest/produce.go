@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -46,6 +47,9 @@ func (n *Node) ProduceStream(s grpc.BidiStreamingServer[streamhousev1.ProduceStr
 			return failure // breaks the stream
 		default:
 			resp.Batches = []*streamhousev1.WrittenBatch{written}
+			if n.QuotaTime > 0 {
+				resp.QuotaTime = durationpb.New(n.QuotaTime)
+			}
 		}
 		if err := s.Send(resp); err != nil {
 			return err
