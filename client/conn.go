@@ -24,6 +24,12 @@ import (
 // maxMessageBytes bounds a received message: a read returns one record however large it is.
 const maxMessageBytes = 64 << 20
 
+// The windows take a large read at once. With gRPC's own, which begin at 64 KiB, reads over TLS are slower.
+const (
+	streamWindowBytes = 2 * largeFetchBytes
+	connWindowBytes   = 2 * streamWindowBytes
+)
+
 // A connection with calls on it that has been silent for keepaliveAfter is asked whether it lives, and ends where that is
 // not answered within keepaliveTimeout. Nodes allow a question every 5 s.
 const (
@@ -52,6 +58,7 @@ func newConn(addr string, cfg Config, creds []grpc.DialOption) (*conn, error) {
 			MinConnectTimeout: cfg.DialTimeout,
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
+		grpc.WithInitialWindowSize(streamWindowBytes), grpc.WithInitialConnWindowSize(connWindowBytes),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveAfter, Timeout: keepaliveTimeout}),
 		grpc.WithUnaryInterceptor(n.unary),
 		grpc.WithStreamInterceptor(n.stream),

@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"io"
@@ -35,8 +34,6 @@ type conn struct {
 	tls    *tls.Conn             // nil for plaintext
 	chains [][]*x509.Certificate // the peer's, verified
 	early  time.Duration         // how long before their expiry the connection is closed
-
-	writeMu sync.Mutex // one write at a time
 
 	mu      sync.Mutex
 	closed  bool
@@ -125,14 +122,7 @@ func (c *conn) WriteBuffers(b *net.Buffers) (int64, error) {
 	if c.tls == nil {
 		return buffers.Write(c.Conn, b)
 	}
-	c.writeMu.Lock()
-	defer c.writeMu.Unlock()
-	c.cork(*b)
-	n, err := b.WriteTo(c.tls)
-	if err = cmp.Or(err, c.uncork()); err != nil {
-		return 0, err
-	}
-	return n, nil
+	return c.gather(c.tls, b)
 }
 
 func (c *conn) onClose(fn func()) {

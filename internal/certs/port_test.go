@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/certs"
 	"github.com/streamhouse/streamhouse/internal/certs/issue"
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 var forNodes, forClients = certs.Protocol{Name: "raft", Nodes: true}, certs.Protocol{Name: "grpc"}
@@ -54,7 +55,9 @@ func reaches(t *testing.T, from, to *node) bool {
 }
 
 // as makes a handshake with a pair, which may be nil.
-func as(p *issue.Pair, raw net.Conn) net.Conn {
+func as(p *issue.Pair, raw net.Conn) net.Conn { return trusting(ca, p, raw) }
+
+func trusting(ca, p *issue.Pair, raw net.Conn) net.Conn {
 	cfg := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: nodeName}
 	cfg.RootCAs.AddCert(ca.Cert)
 	if p != nil {
@@ -146,6 +149,26 @@ func TestConnectionsEndWithTheirCertificates(t *testing.T) {
 	require.Equal(t, []bool{false, true}, []bool{echoes(foreign), echoes(long)})
 }
 
+// The times that the documentation promises.
+func TestRunReloadsAndSweepsInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, ca := newNode(t, certs.ModeRequire), must(issue.NewCA()) // of the virtual clock's time
+		n.trust(ca.Cert)
+		n.setPair(must(ca.Node(nodeName, nil, time.Hour)))
+		n.open()
+		go func() { _ = n.Run(t.Context()) }() // ends with the test
+		n.setPair(must(ca.Node(nodeName, nil, 2*time.Hour)))
+		require.NoError(t, pause.For(t.Context(), 10*time.Second+time.Millisecond))
+		require.Greater(t, n.metric("certificate_expires_seconds", "tls-cert-file"), 3600.0)
+
+		here, there := net.Pipe()
+		user := must(ca.User("billing", time.Minute))
+		go func() { _, _ = io.Copy(io.Discard, n.Port(forClients).Accept(here)) }() // ends with the pipe
+		_, _ = io.Copy(io.Discard, trusting(ca, user, there))
+		require.WithinRange(t, time.Now(), user.Cert.NotAfter, user.Cert.NotAfter.Add(time.Second))
+	})
+}
+
 func TestHandshakeIsBounded(t *testing.T) {
 	port := newNode(t, certs.ModeRequire).open().Port(forClients)
 	for _, sent := range []string{"", "\x16\x03\x01"} {
@@ -179,6 +202,33 @@ func TestWritesOfAllSizesArrive(t *testing.T) {
 	require.NoError(t, c.SetWriteDeadline(time.Time{}))
 	_, err = c.Write([]byte("behind a record that is missing"))
 	require.Error(t, err)
+}
+
+type countedWrites struct {
+	net.Conn
+
+	writes int
+}
+
+func (c *countedWrites) Write(b []byte) (int, error) {
+	c.writes++
+	return c.Conn.Write(b)
+}
+
+func TestGatherWritesManyRecordsAtOnce(t *testing.T) {
+	raw, _ := dialEcho(t, newNode(t, certs.ModeRequire).open().Port(forClients))
+	counted := &countedWrites{Conn: raw}
+	c := must(certs.Gather(counted, func(socket net.Conn) (net.Conn, error) { return as(must(ca.User("billing", time.Hour)), socket), nil }))
+	want, got := bytes.Repeat([]byte("record"), 30_000), make([]byte, 180_000)
+	require.NoError(t, c.SetDeadline(time.Now().Add(time.Minute)))
+	require.True(t, echoes(c))
+	var wg sync.WaitGroup
+	wg.Go(func() { _, _ = io.ReadFull(c, got) })
+	counted.writes = 0
+	require.Equal(t, len(want), must(c.Write(want)))
+	wg.Wait()
+	require.True(t, bytes.Equal(want, got))
+	require.LessOrEqual(t, counted.writes, 4, "there are more than ten records")
 }
 
 func TestConnectionsOfNodesDoNotEndTogether(t *testing.T) {

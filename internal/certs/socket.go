@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"io"
 	"net"
 	"sync"
@@ -21,6 +22,8 @@ type socket struct {
 
 	peeked []byte // only the reader uses it
 
+	writeMu sync.Mutex // one write at a time
+
 	corkMu sync.Mutex // a read may write too: an alert, or a new key
 	corked *[]byte    // nil outside of a write
 	broken error      // of a write; records are missing behind it
@@ -40,6 +43,18 @@ func (s *socket) Read(b []byte) (int, error) {
 	}
 	n := copy(b, s.peeked)
 	s.peeked = s.peeked[n:]
+	return n, nil
+}
+
+// gather writes through the TLS that is on top of the socket.
+func (s *socket) gather(encrypt io.Writer, b *net.Buffers) (int64, error) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	s.cork(*b)
+	n, err := b.WriteTo(encrypt)
+	if err = cmp.Or(err, s.uncork()); err != nil {
+		return 0, err
+	}
 	return n, nil
 }
 
@@ -89,3 +104,28 @@ func (s *socket) sendLocked(b []byte) {
 		_, s.broken = buffers.Write(s.Conn, &parts)
 	}
 }
+
+// Gather lets handshake put TLS on a connection, and returns the result with one system call for the records of a write.
+func Gather(raw net.Conn, handshake func(net.Conn) (net.Conn, error)) (net.Conn, error) {
+	s := &socket{Conn: raw}
+	c, err := handshake(s)
+	if err != nil {
+		return nil, err
+	}
+	return gathering{c, s}, nil
+}
+
+type gathering struct {
+	net.Conn
+
+	socket *socket
+}
+
+// Write implements net.Conn.
+func (g gathering) Write(b []byte) (int, error) {
+	n, err := g.socket.gather(g.Conn, &net.Buffers{b})
+	return int(n), err
+}
+
+// Close implements net.Conn. It sends no close_notify, which would wait for a write that hangs.
+func (g gathering) Close() error { return g.socket.Close() }

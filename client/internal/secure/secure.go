@@ -18,7 +18,7 @@ import (
 // Credentials returns those of a fixed configuration, else of the files, else of plaintext.
 func Credentials(fixed *tls.Config, files certs.ClientFiles, log *slog.Logger) (credentials.TransportCredentials, error) {
 	if fixed != nil {
-		return credentials.NewTLS(fixed), nil
+		return gathering{credentials.NewTLS(fixed)}, nil
 	}
 	first, err := files.Load()
 	if first == nil {
@@ -26,8 +26,25 @@ func Credentials(fixed *tls.Config, files certs.ClientFiles, log *slog.Logger) (
 	}
 	r := &reloading{TransportCredentials: credentials.NewTLS(first), files: files, log: log}
 	r.good.Store(first)
-	return r, nil
+	return gathering{r}, nil
 }
+
+// gathering are credentials whose connections write many TLS records at once.
+type gathering struct {
+	credentials.TransportCredentials
+}
+
+// ClientHandshake implements credentials.TransportCredentials.
+func (g gathering) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (c net.Conn, info credentials.AuthInfo, err error) {
+	c, err = certs.Gather(raw, func(socket net.Conn) (secured net.Conn, err error) {
+		secured, info, err = g.TransportCredentials.ClientHandshake(ctx, authority, socket)
+		return secured, err
+	})
+	return c, info, err
+}
+
+// Clone implements credentials.TransportCredentials.
+func (g gathering) Clone() credentials.TransportCredentials { return g }
 
 // reloading are credentials that read their files for each handshake.
 type reloading struct {
