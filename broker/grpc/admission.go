@@ -61,14 +61,19 @@ type ticket struct {
 
 type ticketKey struct{}
 
-func (a *admission) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
-	var caller auth.Caller
+// callerOf returns the caller of a call that begins.
+func callerOf(ctx context.Context, info *tap.Info) (caller auth.Caller) {
 	if c := inflight.Conn(ctx); c != nil {
 		caller = auth.CallerOf(c)
 	}
 	if header := info.Header["authorization"]; len(header) > 0 {
 		caller = caller.WithHeader(header[0])
 	}
+	return caller
+}
+
+func (a *admission) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
+	caller := callerOf(ctx, info)
 	ctx = auth.WithCall(ctx, caller, info.FullMethodName)
 	decided, err := a.auth.TryAdmit(ctx)
 	if err != nil {

@@ -110,15 +110,21 @@ func unread(err error) error {
 func (c *counting) tap(g *wire.Guard, admit *admission) tap.ServerInHandle {
 	return func(ctx context.Context, info *tap.Info) (context.Context, error) {
 		var err error
+		denied := false
 		switch {
 		case g.Requests.Full() && producerMethods[info.FullMethodName]:
 			err = wire.ErrNoRoom
 		case g.Answers.Full() && readingMethods[info.FullMethodName]:
 			err = inflight.ErrNoRoom
 		default:
-			if ctx, err = admit.tap(ctx, info); err == nil {
-				return tracing.Take(ctx, info)
-			}
+			ctx, err = admit.tap(ctx, info)
+			denied = err != nil
+		}
+		if !denied { // room comes back only if the node reads on
+			inflight.Accepted(ctx)
+		}
+		if err == nil {
+			return tracing.Take(ctx, info)
 		}
 		c.count(info.FullMethodName, nil, err)
 		return ctx, wire.ToStatus(err)

@@ -34,6 +34,8 @@ type Config struct {
 	MaxInflightBytes int64
 	// MaxRequestBytes bounds one request, and one message of a stream. Default 16 MiB.
 	MaxRequestBytes int
+	// MaxWaitingBytes bounds the parts of requests that have come and wait for room. 0 is no bound.
+	MaxWaitingBytes int64
 	// Logger and Registerer may be nil.
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -53,6 +55,7 @@ type Server struct {
 	service *service
 	// maxMessageBytes is twice the bound of a request: one above the bound is taken in, to be refused by name.
 	maxMessageBytes int
+	maxWaitingBytes int64
 }
 
 // NewServer returns the public services. It starts nothing: make a grpc.Server with Options, and Register.
@@ -69,7 +72,10 @@ func NewServer(cfg Config) (*Server, error) {
 	})
 	count := &counting{broker: cfg.Broker}
 	admit := &admission{auth: cfg.Broker.Auth(), undecided: newPlaces(maxUndecided), strangers: newPlaces(maxStrangers)}
-	s := &Server{guard: g, count: count, admit: admit, service: &service{broker: cfg.Broker, guard: g}, maxMessageBytes: 2 * cfg.MaxRequestBytes}
+	s := &Server{
+		guard: g, count: count, admit: admit, service: &service{broker: cfg.Broker, guard: g},
+		maxMessageBytes: 2 * cfg.MaxRequestBytes, maxWaitingBytes: cfg.MaxWaitingBytes,
+	}
 	s.options = []grpc.ServerOption{
 		grpc.InitialWindowSize(streamWindowBytes), grpc.InitialConnWindowSize(connWindowBytes),
 		grpc.MaxRecvMsgSize(s.maxMessageBytes), g.Codec(), grpc.InTapHandle(count.tap(g, admit)),
@@ -88,6 +94,7 @@ func (s *Server) Options() []grpc.ServerOption { return s.options }
 func (s *Server) Listener(l net.Listener) net.Listener {
 	return &inflight.Listener{
 		Listener: l, Requests: s.guard.Requests, Answers: s.guard.Answers, MaxMessageBytes: s.maxMessageBytes, Logger: s.guard.Logger(),
+		WindowBytes: streamWindowBytes, MaxWaitingBytes: s.maxWaitingBytes,
 	}
 }
 

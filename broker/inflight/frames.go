@@ -9,6 +9,7 @@ const (
 	frameHeaderBytes = 9
 
 	frameData         = 0x0
+	frameHeaders      = 0x1
 	frameRSTStream    = 0x3
 	frameWindowUpdate = 0x8
 	flagEndStream     = 0x1
@@ -31,6 +32,8 @@ func (h *frameHeader) stream() uint32 { return binary.BigEndian.Uint32(h[5:]) &^
 type frames struct {
 	// begins is called with a message that goes on behind its first frame.
 	begins func(stream uint32, bytes int64) *Transfer
+	// calls counts the calls that have begun.
+	calls int64
 
 	skip   int // bytes to pass over
 	header frameHeader
@@ -92,7 +95,10 @@ func (f *frames) begin() {
 	length := f.header.length()
 	if f.header.kind() != frameData {
 		f.skip = length
-		if f.header.kind() == frameRSTStream {
+		switch f.header.kind() {
+		case frameHeaders:
+			f.calls++
+		case frameRSTStream:
 			f.forget(f.header.stream())
 		}
 		return

@@ -9,10 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const (
-	frameHeaders = 0x1
-	framePing    = 0x6
-)
+const framePing = 0x6
 
 func frame(kind, flags byte, stream uint32, payload string) string {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))

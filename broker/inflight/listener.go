@@ -5,18 +5,25 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
 // Listener gives a gRPC server connections whose requests count from their first bytes on, and whose answers until they
 // are read. The connections must carry HTTP/2, with any TLS below them, and the server's windows must not grow by
-// themselves (grpc.InitialWindowSize).
+// themselves (grpc.InitialWindowSize). The server's tap must call Accepted.
 type Listener struct {
 	net.Listener
 
 	Requests, Answers *Limiter
 	// MaxMessageBytes is the length of the longest message; gRPC refuses a longer one.
 	MaxMessageBytes int
-	Logger          *slog.Logger
+	// A message that waits for room holds its stream's window, of WindowBytes. Beyond MaxWaitingBytes of these, a connection is closed if a
+	// second message of it would wait. 0 is no bound.
+	WindowBytes, MaxWaitingBytes int64
+	Logger                       *slog.Logger
+
+	waiting atomic.Int64 // bytes
 }
 
 // Accept implements net.Listener.
@@ -37,6 +44,8 @@ type conn struct {
 	listener *Listener
 	frames   *frames // only Read uses it, which gRPC calls from one goroutine
 	windows  *windows
+	refusals refusals
+	waiting  atomic.Int64 // messages
 
 	mu     sync.Mutex // no wait begins while closed is being closed
 	waits  sync.WaitGroup
@@ -63,7 +72,14 @@ func (c *conn) RemoteAddr() net.Addr { return addr{Addr: c.Conn.RemoteAddr(), co
 
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	wait, size := c.refusals.pace(c.frames.calls, len(b))
+	if wait > 0 {
+		select {
+		case <-time.After(wait):
+		case <-c.closed:
+		}
+	}
+	n, err := c.Conn.Read(b[:size])
 	c.frames.read(b[:n])
 	return n, err
 }
@@ -86,8 +102,15 @@ func (c *conn) begins(stream uint32, bytes int64) *Transfer {
 	if isClosed(c.closed) {
 		return t
 	}
+	held := min(bytes, c.listener.WindowBytes)
+	all, own := c.listener.waiting.Add(held), c.waiting.Add(1)
+	if most := c.listener.MaxWaitingBytes; most > 0 && all > most && own > 1 {
+		c.end("many of its requests waited for room, and the node holds no more of these")
+	}
 	c.windows.hold(stream)
 	c.waits.Go(func() {
+		defer c.listener.waiting.Add(-held)
+		defer c.waiting.Add(-1)
 		if l.wait(bytes, t.ended, c.closed) {
 			t.count()
 		}
@@ -99,10 +122,13 @@ func (c *conn) begins(stream uint32, bytes int64) *Transfer {
 // resets is called with each stream that the server gives up. Its client need not send more.
 func (c *conn) resets(stream uint32) { c.listener.Requests.endStream(c, stream) }
 
-// stalled ends the connection, for others need the room. gRPC closes it when it finds it ended.
 func (c *conn) stalled() {
-	c.listener.Logger.Warn("a connection was closed: it took too long over one request or answer while there was no room for others",
-		"from", c.Conn.RemoteAddr().String(), "patience", patience)
+	c.end("it took too long over one request or answer while there was no room for others", "patience", patience)
+}
+
+// end ends the connection, for others need the room. gRPC closes it when it finds it ended.
+func (c *conn) end(why string, attrs ...any) {
+	c.listener.Logger.Warn("a connection was closed: "+why, append([]any{"from", c.Conn.RemoteAddr().String()}, attrs...)...)
 	_ = c.Conn.Close()
 }
 

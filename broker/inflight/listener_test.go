@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/tap"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -23,6 +24,7 @@ import (
 const (
 	mib         = 1 << 20
 	windowBytes = 64 << 10
+	maxWaiting  = 8
 )
 
 // server is a gRPC server that answers each request with as many bytes as the request asks for in its first one, in MiB.
@@ -38,9 +40,10 @@ func newServer(t *testing.T, maxBytes int64) *server {
 	s := &server{inner: bufconn.Listen(64 << 10), handle: func() {}}
 	s.Listener = &Listener{
 		Listener: countingListener{s.inner, &s.read}, Requests: NewLimiter(maxBytes), Answers: NewLimiter(maxBytes),
-		MaxMessageBytes: 8 * mib, Logger: slog.New(slog.DiscardHandler),
+		MaxMessageBytes: 8 * mib, WindowBytes: windowBytes, MaxWaitingBytes: maxWaiting * windowBytes, Logger: slog.New(slog.DiscardHandler),
 	}
-	g := grpc.NewServer(grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(16*mib), grpc.MaxRecvMsgSize(8*mib), grpc.UnknownServiceHandler(s.serve))
+	g := grpc.NewServer(grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(16*mib), grpc.MaxRecvMsgSize(8*mib),
+		grpc.InTapHandle(refuseSome), grpc.UnknownServiceHandler(s.serve))
 	done := make(chan error, 1)
 	go func() { done <- g.Serve(s) }()
 	t.Cleanup(func() {
@@ -48,8 +51,19 @@ func newServer(t *testing.T, maxBytes int64) *server {
 		require.NoError(t, <-done)
 		require.Zero(t, s.Requests.Bytes())
 		require.Zero(t, s.Answers.Bytes())
+		require.Zero(t, s.waiting.Load())
 	})
 	return s
+}
+
+const refusedMethod = "/test/Refused"
+
+func refuseSome(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if info.FullMethodName == refusedMethod {
+		return ctx, status.Error(codes.PermissionDenied, "no")
+	}
+	Accepted(ctx)
+	return ctx, nil
 }
 
 func (s *server) serve(_ any, stream grpc.ServerStream) error {
@@ -196,5 +210,47 @@ func TestGivenUpWhileWaiting(t *testing.T) {
 		close(end)
 		wg.Wait()
 		require.NoError(t, send(t.Context(), c, 2*mib))
+	})
+}
+
+// Each waiting request holds a window. Many connections may have one each, but one connection can't have any number.
+func TestWaitingRequestsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t, 2*mib)
+		end := make(chan struct{})
+		s.handle = func() { <-end }
+		var patient, greedy sync.WaitGroup
+		for range 2 * maxWaiting {
+			c := s.client(t, 0)
+			patient.Go(func() { require.NoError(t, send(t.Context(), c, mib)) })
+		}
+		synctest.Wait()
+		before, c := s.waiting.Load(), s.client(t, 0)
+		for range 2 {
+			greedy.Go(func() { require.Equal(t, codes.Unavailable, status.Code(send(t.Context(), c, mib))) })
+		}
+		greedy.Wait()
+		synctest.Wait()
+		require.Equal(t, before, s.waiting.Load())
+		close(end)
+		patient.Wait()
+	})
+}
+
+func TestRefusalsSlowDownTheirConnectionAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 1000
+		s := newServer(t, mib)
+		refused, other := s.client(t, 0), s.client(t, 0)
+		began := time.Now()
+		for range calls {
+			require.Equal(t, codes.PermissionDenied, status.Code(refused.Invoke(t.Context(), refusedMethod, &wrapperspb.BytesValue{}, &wrapperspb.BytesValue{})))
+		}
+		require.InDelta(t, calls*refusalTime-refusalBurst, time.Since(began), float64(5*refusalTime))
+		began = time.Now()
+		for range calls {
+			require.NoError(t, send(t.Context(), other, 1))
+		}
+		require.Zero(t, time.Since(began))
 	})
 }

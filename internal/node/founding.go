@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,9 +28,11 @@ func (n *Node) startFounding(ctx context.Context, st *stack) error {
 	if !ok || n.identity.Get().MetadataReplicaID != "" {
 		return nil
 	}
-	server := clientgrpc.NewFoundingServer(n.cfg.NodeID, n.foundingState, n.connectionBounds()...)
+	founding := clientgrpc.Founding{NodeID: n.cfg.NodeID, State: n.foundingState, Auth: n.auth, Logger: n.log}
+	server := founding.Server(slices.Concat(publicOptions(), n.connectionBounds())...)
+	clients := founding.Listener(&clientListener{n.forClients(&lentListener{interruptible: l}, n.ports.grpc), n.conns, callerOf})
 	svc := serve(ctx, "founding calls", n.fatal, func(context.Context) error {
-		if err := server.Serve(n.forClients(&lentListener{interruptible: l}, n.ports.grpc)); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+		if err := server.Serve(clients); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			return err
 		}
 		return nil

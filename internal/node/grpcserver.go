@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
@@ -51,7 +53,28 @@ func (n *Node) connectionBounds() []grpc.ServerOption {
 	if n.ports.grpc == nil {
 		return nil
 	}
-	return []grpc.ServerOption{grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(maxHeaderBytes)}
+	return []grpc.ServerOption{grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(maxHeaderBytes), grpc.Creds(handshakeFirst{insecure.NewCredentials()})}
+}
+
+// maxWaitingBytes is none without TLS either. It is far above the bound of requests, which a few dozen busy producers reach.
+func (n *Node) maxWaitingBytes() int64 {
+	if n.ports.grpc == nil {
+		return 0
+	}
+	return 256 << 20
+}
+
+// handshakeFirst waits for the listener's TLS handshake before gRPC takes buffers for a connection. Else a silent stranger holds 290 KiB.
+type handshakeFirst struct {
+	credentials.TransportCredentials
+}
+
+// ServerHandshake implements credentials.TransportCredentials.
+func (h handshakeFirst) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if _, err := c.Read(nil); err != nil {
+		return nil, nil, err
+	}
+	return h.TransportCredentials.ServerHandshake(c)
 }
 
 // nodeOptions are the options of the server for other nodes beside its interceptors and bounds.

@@ -119,8 +119,8 @@ func (n *Node) startCalls(ctx context.Context, st *stack) error {
 	st.push("node polls", func() error { peers.EndPolls(); return nil })
 
 	calls, err := clientgrpc.NewServer(clientgrpc.Config{ //nolint:contextcheck // it asks for the level of the log
-		Broker: n.broker, MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
-		TracerProvider: n.tracing.Provider(), Registerer: n.reg,
+		Broker: n.broker, MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, MaxWaitingBytes: n.maxWaitingBytes(),
+		Logger: n.log, TracerProvider: n.tracing.Provider(), Registerer: n.reg,
 	})
 	if err != nil {
 		return err

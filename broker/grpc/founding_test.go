@@ -1,0 +1,60 @@
+package grpc
+
+import (
+	"log/slog"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/brokertest"
+)
+
+// dialFounding returns a connection without credentials to a node that waits for the object store.
+func dialFounding(t *testing.T, needCredentials bool) *grpc.ClientConn {
+	t.Helper()
+	f := Founding{
+		NodeID: "n1", State: func() *streamhousev1.Founding { return &streamhousev1.Founding{WaitsFor: "s3://logs"} },
+		Auth: auth.New(auth.Config{Metadata: brokertest.NewMetadata(t), NeedCredentials: needCredentials}), Logger: slog.New(slog.DiscardHandler),
+	}
+	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(t, err)
+	server, served := f.Server(), make(chan error, 1)
+	go func() { served <- server.Serve(f.Listener(l)) }()
+	t.Cleanup(func() {
+		require.NoError(t, conn.Close())
+		server.Stop()
+		require.NoError(t, <-served)
+	})
+	return conn
+}
+
+func TestFoundingNodeShowsItsWait(t *testing.T) {
+	conn := dialFounding(t, false)
+	res, err := streamhousev1.NewClusterServiceClient(conn).GetClusterStatus(t.Context(), &streamhousev1.GetClusterStatusRequest{})
+	require.NoError(t, err)
+	require.Equal(t, "s3://logs", res.GetFounding().GetWaitsFor())
+
+	_, err = streamhousev1.NewStreamHouseServiceClient(conn).ListTopics(t.Context(), &streamhousev1.ListTopicsRequest{})
+	require.ErrorContains(t, err, "it waits for s3://logs")
+	info, _ := streamhousev1.FindErrorInfo(status.Convert(err))
+	require.Equal(t, "NO_LEADER", info.GetReason())
+
+	long := &streamhousev1.GetTopicRequest{Name: strings.Repeat("x", foundingBytes)}
+	require.Equal(t, codes.ResourceExhausted, status.Code(conn.Invoke(t.Context(), streamhousev1.ClusterService_GetClusterStatus_FullMethodName, long, res)))
+}
+
+func TestFoundingNodeShowsStrangersNothing(t *testing.T) {
+	_, err := streamhousev1.NewClusterServiceClient(dialFounding(t, true)).GetClusterStatus(t.Context(), &streamhousev1.GetClusterStatusRequest{})
+	require.Equal(t, codes.Unavailable, status.Code(err))
+	require.NotContains(t, err.Error(), "s3://logs")
+}
