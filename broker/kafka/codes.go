@@ -147,10 +147,10 @@ func (c *call) refusal(ctx context.Context, op access.Operation, r access.Resour
 	return codeOf(c.auth.Authorize(ctx, op, r))
 }
 
-// message returns the text of an error for the fields that have room for one.
-func message(err error) *string {
+// message returns the text of an error as the caller may see it, for the fields that have room for one.
+func (c *call) message(ctx context.Context, err error) *string {
 	if err == nil {
 		return nil
 	}
-	return new(reason.Of(err).Message)
+	return new(reason.Of(c.auth.Conceal(ctx, err)).Message)
 }

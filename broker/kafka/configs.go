@@ -99,7 +99,7 @@ func (c *call) describeConfigs(ctx context.Context, r *kmsg.DescribeConfigsReque
 		switch wanted.ResourceType {
 		case kmsg.ConfigResourceTypeTopic:
 			t, err := c.broker.FindTopic(ctx, access.DescribeConfigs, wanted.ResourceName)
-			if out.ErrorCode, out.ErrorMessage = codeOf(err), message(err); err == nil {
+			if out.ErrorCode, out.ErrorMessage = codeOf(err), c.message(ctx, err); err == nil {
 				for _, key := range fsm.ConfigKeys() {
 					value, set := c.configValue(t, key)
 					add(key, value, source(set), false)
@@ -141,7 +141,7 @@ func (c *call) alterConfigs(ctx context.Context, r *kmsg.AlterConfigsRequest) (k
 		}
 		out := kmsg.NewAlterConfigsResponseResource()
 		err := c.alter(ctx, wanted.ResourceType, wanted.ResourceName, set, unset, r.ValidateOnly)
-		out.ResourceType, out.ResourceName, out.ErrorCode, out.ErrorMessage = wanted.ResourceType, wanted.ResourceName, codeOf(err), message(err)
+		out.ResourceType, out.ResourceName, out.ErrorCode, out.ErrorMessage = wanted.ResourceType, wanted.ResourceName, codeOf(err), c.message(ctx, err)
 		res.Resources = append(res.Resources, out)
 	}
 	return res, nil
@@ -173,7 +173,7 @@ func (c *call) incrementalAlterConfigs(ctx context.Context, r *kmsg.IncrementalA
 			err = c.alter(ctx, wanted.ResourceType, wanted.ResourceName, set, unset, r.ValidateOnly)
 		}
 		out := kmsg.NewIncrementalAlterConfigsResponseResource()
-		out.ResourceType, out.ResourceName, out.ErrorCode, out.ErrorMessage = wanted.ResourceType, wanted.ResourceName, codeOf(err), message(err)
+		out.ResourceType, out.ResourceName, out.ErrorCode, out.ErrorMessage = wanted.ResourceType, wanted.ResourceName, codeOf(err), c.message(ctx, err)
 		res.Resources = append(res.Resources, out)
 	}
 	return res, nil

@@ -59,7 +59,7 @@ func (c *call) consumerGroupHeartbeat(ctx context.Context, r *kmsg.ConsumerGroup
 	res := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	res.MemberEpoch = r.MemberEpoch
 	fail := func(err error) (kmsg.Response, error) {
-		res.ErrorCode, res.ErrorMessage = groupCode(err), message(err)
+		res.ErrorCode, res.ErrorMessage = groupCode(err), c.message(ctx, err)
 		return res, nil
 	}
 	if r.ServerAssignor != nil && !slices.Contains(assignors, *r.ServerAssignor) {
@@ -195,7 +195,7 @@ func (c *call) consumerGroupDescribe(ctx context.Context, r *kmsg.ConsumerGroupD
 		if err == nil && (found.Classic != nil || found.Epoch == 0) {
 			err = group.ErrNoGroup
 		}
-		if out.ErrorCode, out.ErrorMessage = groupCode(err), message(err); err == nil {
+		if out.ErrorCode, out.ErrorMessage = groupCode(err), c.message(ctx, err); err == nil {
 			c.describeConsumers(&out, new(c.broker.Visible(ctx, found)))
 		}
 		res.Groups = append(res.Groups, out)

@@ -274,7 +274,7 @@ func (c *call) deleteGroups(ctx context.Context, r *kmsg.DeleteGroupsRequest) (k
 	for _, name := range r.Groups {
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		err := c.broker.DeleteGroup(ctx, name)
-		out.Group, out.ErrorCode, out.ErrorMessage = name, groupCode(err), message(err)
+		out.Group, out.ErrorCode, out.ErrorMessage = name, groupCode(err), c.message(ctx, err)
 		res.Groups = append(res.Groups, out)
 	}
 	return res, nil
@@ -310,7 +310,7 @@ func (c *call) coordinator(ctx context.Context, key string, kind int8) kmsg.Find
 	}
 	nodeID, err := c.broker.GroupCoordinator(ctx, key)
 	if codeOf(err) == codeGroupAuthorization {
-		out.ErrorCode, out.ErrorMessage = codeGroupAuthorization, message(err)
+		out.ErrorCode, out.ErrorMessage = codeGroupAuthorization, c.message(ctx, err)
 		return out
 	}
 	node, ok := c.endpoints(c.broker.View())[nodeID]

@@ -89,7 +89,7 @@ func (c *call) saslAuthenticate(ctx context.Context, r *kmsg.SASLAuthenticateReq
 		if reason.Of(err).Reason != reason.Unauthenticated {
 			return nil, err // clients try again after a closed connection, and give up after a code
 		}
-		res.ErrorCode, res.ErrorMessage = codeSASLFailed, message(err)
+		res.ErrorCode, res.ErrorMessage = codeSASLFailed, c.message(ctx, err)
 	}
 	if c.id.login == nil {
 		res.SessionLifetimeMillis = c.auth.Lifetime(c.id.caller).Milliseconds()

@@ -36,7 +36,7 @@ func (c *call) produce(ctx context.Context, r *kmsg.ProduceRequest) func(context
 	}
 	wait := c.broker.BeginWrites(ctx, writes)
 	timeout := time.Duration(max(r.TimeoutMillis, minProduceMillis)) * time.Millisecond
-	conceal := func(err error) error { return c.auth.Conceal(ctx, err) }
+	message := func(err error) *string { return c.message(ctx, err) } // this context has the caller
 	return func(ctx context.Context) (kmsg.Response, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -44,7 +44,7 @@ func (c *call) produce(ctx context.Context, r *kmsg.ProduceRequest) func(context
 		var leaders hints
 		for i := range writes {
 			place := &res.Topics[places[i][0]].Partitions[places[i][1]]
-			writes[i].Err = conceal(writes[i].Err)
+			place.ErrorMessage = message(writes[i].Err)
 			outcome(place, &writes[i])
 			place.CurrentLeader.LeaderID, place.CurrentLeader.LeaderEpoch = leaders.leader(c, writes[i].NextLeader)
 			if writes[i].Err != nil {
@@ -68,7 +68,7 @@ const minProduceMillis = 1000
 func outcome(p *kmsg.ProduceResponseTopicPartition, w *broker.PartitionWrite) {
 	p.LogStartOffset = w.LogStart // clients compare it with the offsets that they have, if their state is gone
 	if w.Err != nil {
-		p.ErrorCode, p.ErrorMessage = codeOf(w.Err), message(w.Err)
+		p.ErrorCode = codeOf(w.Err)
 		if corrupt, ok := errors.AsType[*record.CorruptError](w.Err); ok && corrupt.OnTheWay() {
 			p.ErrorCode = codeCorruptMessage // the client sends it again
 		}

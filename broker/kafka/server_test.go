@@ -17,10 +17,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -377,4 +380,16 @@ func TestSessionsTakeBoundedMemory(t *testing.T) {
 		r.SessionID = ss.id
 	}
 	require.Zero(t, s.bytes)
+}
+
+func TestErrorsKeepInnerDetailsFromUsers(t *testing.T) {
+	f := newFixture(t)
+	f.Meta.Must(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	f.Meta.Must(t, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: &metav1.ChangeAccess{
+		Mode: string(access.Enforce), AddAcls: access.ACLsToProto([]access.ACL{{User: access.Anonymous, Host: "*", Type: access.Topics, Name: "t", Operation: access.Create}}),
+	}}})
+	f.Meta.Down = fmt.Errorf("%w: dial 192.0.2.1:7000", metadata.ErrNoLeader)
+	r := kmsg.NewPtrCreateTopicsRequest()
+	r.Version, r.TimeoutMillis, r.Topics = 5, 1000, []kmsg.CreateTopicsRequestTopic{{Topic: "t", NumPartitions: 1, ReplicationFactor: -1}}
+	require.Equal(t, "no leader was reached; nothing was written", *ask(t, f.dial(t), r, &kmsg.CreateTopicsResponse{}).Topics[0].ErrorMessage)
 }

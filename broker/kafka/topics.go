@@ -19,7 +19,7 @@ func (c *call) createTopics(ctx context.Context, r *kmsg.CreateTopicsRequest) (k
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic, out.Configs = t.Topic, []kmsg.CreateTopicsResponseTopicConfig{}
 		info, err := c.createTopic(ctx, t, r.ValidateOnly)
-		out.ErrorCode, out.ErrorMessage = codeOf(err), message(err)
+		out.ErrorCode, out.ErrorMessage = codeOf(err), c.message(ctx, err)
 		if err == nil {
 			out.NumPartitions, out.ReplicationFactor = int32(len(info.PartitionIDs)), replication(info)
 			out.TopicID = info.UUID
@@ -84,7 +84,7 @@ func (c *call) deleteTopics(ctx context.Context, r *kmsg.DeleteTopicsRequest) (k
 			out.Topic, out.TopicID = &topic.Name, topic.UUID
 			err = c.broker.DeleteTopic(ctx, topic.Name)
 		}
-		out.ErrorCode, out.ErrorMessage = codeOfTopic(t.Topic, err), message(err)
+		out.ErrorCode, out.ErrorMessage = codeOfTopic(t.Topic, err), c.message(ctx, err)
 		if out.Topic == nil && out.ErrorCode == codeTopicAuthorization {
 			out.ErrorMessage = nil // it has the name
 		}
@@ -127,7 +127,7 @@ func (c *call) createPartitions(ctx context.Context, r *kmsg.CreatePartitionsReq
 		case !r.ValidateOnly:
 			_, err = c.broker.AlterTopic(ctx, t.Topic, t.Count, nil, nil)
 		}
-		out.ErrorCode, out.ErrorMessage = codeOf(err), message(err)
+		out.ErrorCode, out.ErrorMessage = codeOf(err), c.message(ctx, err)
 		res.Topics = append(res.Topics, out)
 	}
 	return res, nil
