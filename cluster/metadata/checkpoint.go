@@ -10,13 +10,20 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
-// runCheckpoints takes a snapshot whenever the log has grown enough since the last one, or the mode of the ACLs has changed: a node that
-// starts without a leader knows only its snapshot.
+// protection is the part of the metadata that closes a cluster. A node that starts without a leader knows only that of its snapshot.
+type protection struct {
+	mode     access.Mode
+	hasAdmin bool
+}
+
+func protectionOf(s *access.State) protection { return protection{s.Mode(), s.HasAdmin()} }
+
+// runCheckpoints takes a snapshot whenever the log has grown enough since the last one, or the protection has changed.
 func (g *Group) runCheckpoints(ctx context.Context) {
 	ticker := time.NewTicker(g.cfg.CheckpointInterval)
 	defer ticker.Stop()
-	var last uint64    // index of the last snapshot that was taken here
-	mode := access.Off // in it
+	var last uint64                           // index of the last snapshot that was taken here
+	protected := protection{mode: access.Off} // in it
 	for {
 		select {
 		case <-ctx.Done():
@@ -25,13 +32,13 @@ func (g *Group) runCheckpoints(ctx context.Context) {
 		}
 		view := g.View()
 		index := view.Index()
-		if !g.checkpointDue(index, last) && view.Access().Mode() == mode {
+		if !g.checkpointDue(index, last) && protectionOf(view.Access()) == protected {
 			continue
 		}
 		err := g.replica.Checkpoint()
 		switch {
 		case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
-			last, mode = index, view.Access().Mode()
+			last, protected = index, protectionOf(view.Access())
 			g.cfg.Logger.Info("metadata snapshot taken", "index", index)
 		case errors.Is(err, raft.ErrRaftShutdown):
 			return

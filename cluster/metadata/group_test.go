@@ -105,6 +105,9 @@ func TestBadCommandIsRefused(t *testing.T) {
 	require.ErrorIs(t, err, ErrBadCommand)
 	_, _, err = nodes[0].group.ProposeLocal(timeout(t, wait), make([]byte, maxCommandBytes+1))
 	require.ErrorIs(t, err, ErrBadCommand)
+	future := &metav1.SetFeatureLevel{Level: fsm.FeatureLevel + 1} // no program could join afterwards
+	_, err = nodes[0].group.Propose(timeout(t, wait), &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: future}})
+	require.ErrorIs(t, err, ErrBadCommand)
 	require.Nil(t, nodes[0].fatal.Load())
 }
 
