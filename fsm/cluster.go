@@ -35,12 +35,15 @@ func (tx *txn) initCluster(c *metav1.InitCluster) *Rejection {
 	tx.createdMs = c.GetTimeMs()
 	tx.featureLevel = 1
 	tx.shards = make([]*Shard, c.GetShards())
-	if mode := c.GetSecurityMode(); mode != "" && mode != string(access.Off) { // it is never open, and takes no node that would be
+	if mode := c.GetSecurityMode(); closes(mode) { // it is never open, and takes no node that would be
 		tx.featureLevel = FeatureLevelAccess
 		return tx.changeAccess(&metav1.ChangeAccess{Mode: mode})
 	}
 	return nil
 }
+
+// closes reports whether a cluster that begins with this mode checks its callers.
+func closes(mode string) bool { return mode != "" && mode != string(access.Off) }
 
 func (tx *txn) changeAccess(c *metav1.ChangeAccess) *Rejection {
 	next, err := tx.access.Apply(c)

@@ -78,6 +78,21 @@ func Recover(r *Recovery) (*View, *RecoveryReport, error) {
 	return v, rb.report(v), nil
 }
 
+// WithInitialMode gives recovered metadata the mode of a new cluster if it can't have one of its own: it was made without a checkpoint, or
+// from one that is older than users. Else a closed cluster would come back open.
+func (v *View) WithInitialMode(mode string) (*View, error) {
+	if v.featureLevel >= FeatureLevelAccess || !closes(mode) {
+		return v, nil
+	}
+	state, err := v.access.Apply(&metav1.ChangeAccess{Mode: mode})
+	if err != nil {
+		return nil, err
+	}
+	out := *v
+	out.featureLevel, out.access = FeatureLevelAccess, state
+	return &out, nil
+}
+
 // rebuild is a recovery under way.
 type rebuild struct {
 	in   *Recovery

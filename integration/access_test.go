@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -210,12 +211,15 @@ func TestAuditAndSecrets(t *testing.T) {
 	require.NoError(t, err)
 	stored := string(run(t, nil, "cat", logs...))
 	require.Contains(t, stored, "SCRAM-SHA-512")
-	for _, secret := range []string{token[len(token)-43:], password} {
-		require.NotContains(t, shown+stored, secret)
-	}
-
 	waitCheckpointed(t, c)
 	wipeAll(c)
+	bucket := bucketText(t, c)
+	require.Contains(t, bucket, "vault")
+	require.NotContains(t, bucket, "SCRAM")
+	for _, secret := range []string{token[len(token)-43:], password, "PRIVATE KEY"} {
+		require.NotContains(t, shown+stored+bucket, secret)
+	}
+
 	_, _, err = runRecover(t, c, "--execute")
 	require.NoError(t, err)
 	c.Start()
@@ -223,6 +227,58 @@ func TestAuditAndSecrets(t *testing.T) {
 	require.NoError(t, describeLogs(bearing(call(t), token), conn))
 	require.Equal(t, codes.Unauthenticated, status.Code(describeLogs(call(t), conn)))
 	require.Regexp(t, `app +no +no +no +1`, overSocket(t, n, "user", "list"), "a token and no password")
+}
+
+// bucketText returns all objects of the store, the checkpoints decompressed.
+func bucketText(t *testing.T, c *harness.Cluster) string {
+	t.Helper()
+	objects, err := c.Gateway.Objects(call(t), harness.Bucket, "")
+	require.NoError(t, err)
+	z, err := zstd.NewReader(nil)
+	require.NoError(t, err)
+	defer z.Close()
+	var text strings.Builder
+	for name := range objects {
+		data, err := c.Gateway.Get(call(t), harness.Bucket, name)
+		require.NoError(t, err)
+		if strings.Contains(name, "/metadata/") {
+			data, err = z.DecodeAll(data[bytes.Index(data, []byte("\x28\xb5\x2f\xfd")):], nil) // behind our own magic
+			require.NoError(t, err)
+		}
+		text.Write(data)
+	}
+	return text.String()
+}
+
+// A closed cluster does not come back open if its users are lost with its checkpoints.
+func TestRecoveryWithoutACheckpointStaysClosed(t *testing.T) {
+	t.Parallel()
+	c, _ := enforcing(t, 1, quick(nil))
+	n := c.Nodes[0]
+	_, err := produce(call(t), n, "logs", 0, "kept", streamhousev1.Acks_ACKS_DURABLE)
+	require.NoError(t, err)
+	wipeAll(c)
+	deleteObjects(t, c, "/metadata/")
+	_, text, err := runRecover(t, c, "--execute")
+	require.NoError(t, err)
+	require.Contains(t, text, "users and ACLs are lost")
+	c.Start()
+	c.WaitInSync(syncWithin)
+	c.Topic("logs")
+	former := harness.Dial(t, n.GRPCAddr, credentials.NewTLS(harness.TLSOfUser("app")))
+	require.Equal(t, codes.PermissionDenied, status.Code(describeLogs(call(t), former)))
+}
+
+// deleteObjects deletes those whose names contain a text.
+func deleteObjects(t *testing.T, c *harness.Cluster, part string) {
+	t.Helper()
+	objects, err := c.Gateway.Objects(call(t), harness.Bucket, "")
+	require.NoError(t, err)
+	for name := range objects {
+		if strings.Contains(name, part) {
+			require.NoError(t, c.Gateway.Delete(call(t), harness.Bucket, name))
+		}
+	}
 }
 
 // A producer and a consumer beyond their quotas are slowed down, and lose nothing.
@@ -310,13 +366,7 @@ func TestErrorsKeepInnerDetailsFromUsers(t *testing.T) {
 	require.NoError(t, err)
 	c.Start()
 	c.WaitInSync(syncWithin)
-	objects, err := c.Gateway.Objects(call(t), harness.Bucket, "")
-	require.NoError(t, err)
-	for name := range objects {
-		if strings.HasSuffix(name, ".seg") {
-			require.NoError(t, c.Gateway.Delete(call(t), harness.Bucket, name))
-		}
-	}
+	deleteObjects(t, c, ".seg")
 	_, err = consume(call(t), n, "logs", 0, 0, 0)
 	require.Regexp(t, `\.seg.*CORRUPT_DATA`, harness.Describe(err))
 	_, err = consume(bearing(call(t), token), n, "logs", 0, 0, 0)

@@ -233,6 +233,9 @@ func (f *founder) recover(ctx context.Context) (done bool, err error) {
 	case view == nil:
 		return false, f.lostRace(there, there.FounderIncarnation)
 	}
+	if view, err = view.WithInitialMode(f.cfg.SecurityMode); err != nil {
+		return false, err
+	}
 	replicaID := newReplicaID(id.NodeID)
 	if err := f.files.CreateFrom(replicaID, f.raftAddr, view); err != nil {
 		return false, err
@@ -244,7 +247,7 @@ func (f *founder) recover(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	f.cfg.Logger.Warn("begins the recovered cluster", "cluster_id", there.ClusterID, "recovery", view.RecoveryID(),
-		"topics", view.NumTopics(), "partitions", view.NumPartitions())
+		"topics", view.NumTopics(), "partitions", view.NumPartitions(), "security", view.Access().Mode())
 	return true, nil
 }
 

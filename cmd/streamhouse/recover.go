@@ -137,7 +137,7 @@ func (a *app) recoverCluster(ctx context.Context, store string, execute, less bo
 		return nil
 	}
 	if j.Checkpoint == "" {
-		a.say("without a checkpoint users and ACLs are lost, and the mode is off: keep clients away until you enforce again")
+		a.say("without a checkpoint users and ACLs are lost: the cluster begins in the mode of --initial-security, as a new one does")
 	}
 	a.say("recovery %s is prepared: start new nodes with empty data directories, --cluster-name %s and --bootstrap-expect", j.Recovery, j.ClusterName)
 	return nil

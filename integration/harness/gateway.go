@@ -94,15 +94,24 @@ func (g *Gateway) Delete(ctx context.Context, bucket, key string) error {
 	return err
 }
 
-// FlipBit changes one bit in the middle of an object behind the cluster's back.
-func (g *Gateway) FlipBit(ctx context.Context, bucket, key string) error {
+// Get returns an object.
+func (g *Gateway) Get(ctx context.Context, bucket, key string) ([]byte, error) {
 	out, err := g.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &bucket, Key: &key})
 	if err != nil {
-		return fmt.Errorf("get %s/%s: %w", bucket, key, err)
+		return nil, fmt.Errorf("get %s/%s: %w", bucket, key, err)
 	}
 	data, err := io.ReadAll(out.Body)
 	if err := errors.Join(err, out.Body.Close()); err != nil {
-		return fmt.Errorf("read %s/%s: %w", bucket, key, err)
+		return nil, fmt.Errorf("read %s/%s: %w", bucket, key, err)
+	}
+	return data, nil
+}
+
+// FlipBit changes one bit in the middle of an object behind the cluster's back.
+func (g *Gateway) FlipBit(ctx context.Context, bucket, key string) error {
+	data, err := g.Get(ctx, bucket, key)
+	if err != nil {
+		return err
 	}
 	data[len(data)/2] ^= 4
 	_, err = g.client.PutObject(ctx, &s3.PutObjectInput{Bucket: &bucket, Key: &key, Body: bytes.NewReader(data)})
