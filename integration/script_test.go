@@ -38,6 +38,11 @@ func TestScripts(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
 			env.Setenv("STREAMHOUSE_ADDR", strings.Join(addrs, ","))
+			deploy, err := filepath.Abs(filepath.Join("..", "deploy"))
+			if err != nil {
+				return err
+			}
+			env.Setenv("DEPLOY", deploy)
 			for _, kv := range append(harness.S3Env(), c.Nodes[0].CommandEnv()...) {
 				name, value, _ := strings.Cut(kv, "=")
 				env.Setenv(name, value)

@@ -22,7 +22,7 @@ func (c *Config) Effective() []Given {
 	}
 	derived := map[string]string{
 		"node-id": c.NodeID, "object-store": object.Redact(c.ObjectStore), "tls-mode": c.TLS.Mode, "tls-node-name": c.TLS.NodeName,
-		"shards": strconv.Itoa(c.Shards), "bootstrap-expect": strconv.Itoa(c.BootstrapExpect),
+		"shards": strconv.Itoa(c.Shards), "bootstrap-expect": strconv.Itoa(c.BootstrapExpect), "initial-security": c.InitialSecurity,
 		"max-connections": strconv.Itoa(c.MaxConnections), "max-connections-per-host": strconv.Itoa(c.MaxConnectionsPerHost),
 	}
 	var out []Given
