@@ -47,10 +47,11 @@ const shortLife = 45 * time.Second
 
 func none(sum float64) bool { return sum == 0 }
 
-// A cluster of the first release becomes one with TLS on all ports and enforced ACLs, under load.
+// A cluster of the first release becomes one with TLS on all ports and enforced ACLs, under load. On hosts of their own its nodes have
+// --insecure until the last restart.
 func TestFromOpenToEnforced(t *testing.T) {
 	t.Parallel()
-	c := startReleased(t)
+	c := startReleased(t, canMakeHosts)
 	roll := func(change func(*harness.Node)) {
 		for _, n := range c.Nodes {
 			n.Stop()
@@ -78,7 +79,10 @@ func TestFromOpenToEnforced(t *testing.T) {
 	late := c.Client(client.Config{})
 	c.MoveClientsToTLS()
 	end = checkedLoad(t, c, "encrypted")
-	roll(func(n *harness.Node) { n.SetFlag("client-plaintext", "") })
+	roll(func(n *harness.Node) {
+		n.SetFlag("client-plaintext", "")
+		n.SetFlag("insecure", "")
+	})
 	enforceUnderLoad(t, c, "encrypted")
 	end()
 	waitSum(t, c, "streamhouse_connections_open", harness.Labels{"tls": "false"}, none)

@@ -28,9 +28,9 @@ func released(t *testing.T) string {
 }
 
 // startReleased starts three nodes of the first release.
-func startReleased(t *testing.T) *harness.Cluster {
+func startReleased(t *testing.T, hosts bool) *harness.Cluster {
 	t.Helper()
-	c := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: quick(nil)})
+	c := harness.NewCluster(t, harness.Options{Plaintext: true, Hosts: hosts, Flags: quick(nil)})
 	for _, n := range c.Nodes {
 		n.Program = released(t)
 	}
@@ -43,7 +43,7 @@ func startReleased(t *testing.T) *harness.Cluster {
 // at any time are there, in the mixed cluster, after the upgrade, and after a restart of all.
 func TestUpgradeFromTheFirstRelease(t *testing.T) {
 	t.Parallel()
-	c := startReleased(t)
+	c := startReleased(t, false)
 	c.CreateTopic("orders", 6, map[string]string{"retention.ms": "-1"})
 	ledger := harness.NewLedger("orders")
 	p := c.StartProducer(ledger, harness.ProducerConfig{Name: "p", Partitions: 6})

@@ -48,6 +48,7 @@ func lifeOfARelease(t *testing.T) { //nolint:thelper // it is the test
 	_, err := client.NewAdmin(k.client("stranger")).CreateTopic(t.Context(), "other", 1, nil)
 	require.ErrorContains(t, err, "stranger", "rights are enforced from the start")
 	l := startLoad(t, k.admin)
+	endWatch := watchLeaders(t, k.admin)
 	step := func(name string) {
 		l.awaitMore(t)
 		t.Logf("%3.0f s: %s", time.Since(began).Seconds(), name)
@@ -82,11 +83,41 @@ func lifeOfARelease(t *testing.T) { //nolint:thelper // it is the test
 		require.FileExists(t, p.root+"/data/removed/node.json")
 	}
 
+	require.Less(t, endWatch(), maxLeaderless)
 	require.NoError(t, l.end())
 	for _, p := range k.nodes {
 		k.verify(p, l.rounds.Load())
 	}
 	t.Logf("%d records were read from each pod", partitions*l.rounds.Load())
+}
+
+// maxLeaderless allows for a hand-over on a busy machine. A group without its majority would wait for the next pod.
+const maxLeaderless = 10 * time.Second
+
+// watchLeaders asks for the status until end is called, which returns the longest time in which a group had no leader.
+func watchLeaders(t *testing.T, c *client.Client) (end func() time.Duration) {
+	t.Helper()
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	var asked, leaderless int
+	var longest time.Duration
+	wg.Go(func() {
+		for led := time.Now(); pause.For(ctx, 100*time.Millisecond) == nil; asked++ {
+			s, err := client.NewAdmin(c).ClusterStatus(ctx)
+			if err == nil && s.MetadataLeader != "" && !slices.ContainsFunc(s.Shards, func(s client.Shard) bool { return s.Leader == "" }) {
+				led = time.Now()
+			} else if ctx.Err() == nil {
+				leaderless, longest = leaderless+1, max(longest, time.Since(led))
+			}
+		}
+	})
+	t.Cleanup(wg.Wait)
+	return func() time.Duration {
+		stop()
+		wg.Wait()
+		t.Logf("%d of %d statuses lacked a leader, for at most %.1f s", leaderless, asked, longest.Seconds())
+		return longest
+	}
 }
 
 // cluster does the work of helm and of the StatefulSet's controller.

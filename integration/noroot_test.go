@@ -1,0 +1,5 @@
+//go:build !root
+
+package integration_test
+
+const canMakeHosts = false
