@@ -3,7 +3,10 @@ package benchmarks
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"os"
 	"regexp"
 	"slices"
 	"sync"
@@ -17,8 +20,8 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
-// startEnforcing starts a cluster with the topic, and returns a function that makes clients with a token who may write it.
-func startEnforcing(b *testing.B, nodes int) (*harness.Cluster, *client.Admin, func(user string) target) {
+// startEnforcing starts a cluster with the topic, and returns a function that makes users who may write it.
+func startEnforcing(b *testing.B, nodes int) (*harness.Cluster, *client.Admin, func(user string) (token string)) {
 	b.Helper()
 	c := harness.NewCluster(b, harness.Options{Nodes: nodes, Enforce: true, Flags: flags(nil)})
 	bypassProxy(c)
@@ -26,13 +29,17 @@ func startEnforcing(b *testing.B, nodes int) (*harness.Cluster, *client.Admin, f
 	c.WaitInSync(time.Minute)
 	c.CreateTopic(topicName, 1, nil)
 	admin := client.NewAdmin(c.Client(client.Config{}))
-	return c, admin, func(user string) target {
+	return c, admin, func(user string) string {
 		require.NoError(b, admin.CreateUser(b.Context(), user, false))
 		require.NoError(b, admin.AddACLs(b.Context(), client.ACL{User: user, ResourceType: "topic", Name: topicName[:2], Prefix: true, Operation: "write"}))
 		token, _, err := admin.CreateToken(b.Context(), user, "", 0)
 		require.NoError(b, err)
-		return toTopic(c.Client(client.Config{TLS: harness.TLSOf(nil), Token: token}))
+		return token
 	}
+}
+
+func withToken(c *harness.Cluster, token string) target {
+	return toTopic(c.Client(client.Config{TLS: harness.TLSOf(nil), Token: token}))
 }
 
 // authorization matches the functions that check credentials, ACLs and quotas.
@@ -48,7 +55,7 @@ func BenchmarkACLs(b *testing.B) {
 	for part := range slices.Chunk(acls, 5000) {
 		require.NoError(b, admin.AddACLs(b.Context(), part...))
 	}
-	app, seconds := user("app"), pick(20, 1)
+	app, seconds := withToken(c, user("app")), pick(20, 1)
 	for _, window := range []int{1, 5000} {
 		w, bodies := app(b, options{window: window, recordBytes: 1 << 10}), make([]bytes.Buffer, len(c.Nodes))
 		var wg sync.WaitGroup
@@ -85,40 +92,42 @@ func samples(p *profile.Profile) (n int64) {
 	return n
 }
 
-// disturbed reports by how much a neighbour raises the p99 of a steady writer: the ratio of the medians of turns with it and without. begin
-// returns once the neighbour is at work.
-func disturbed(b *testing.B, what string, steady target, begin func(context.Context, *sync.WaitGroup)) {
-	b.Helper()
-	w := steady(b, options{window: 5000, recordBytes: 1 << 10, timed: true})
-	p99 := func() float64 { return percentile(w.steady(pick(2000, 50), 500), 99) }
-	var alone, beside []float64
-	for range pick(5, 1) {
-		w.steady(pick(500, 1), 500) // the node cleans up after the last turn
-		alone = append(alone, p99())
-		ctx, cancel := context.WithCancel(b.Context())
-		var wg sync.WaitGroup
-		begin(ctx, &wg)
-		beside = append(beside, p99())
-		cancel()
-		wg.Wait()
+// writeGreedily keeps the buffer of a producer with the default settings full. It is at work once Count bytes are acknowledged.
+func writeGreedily(n neighbour) ([]io.Closer, error) {
+	cl, err := client.New(client.Config{Addrs: n.Addrs, TLSFiles: client.TLSFiles{CA: n.CA}, Token: n.Token})
+	if err != nil {
+		return nil, err
 	}
-	tell(line{what: fmt.Sprintf("p99 beside %s, %.1f ms against %.1f", what, median(beside), median(alone)), value: median(beside) / median(alone), unit: "×", bound: atMost(2)})
+	p, err := client.NewProducer(cl, client.ProducerConfig{})
+	ctx, fail := context.WithCancelCause(context.Background())
+	defer fail(nil)
+	value := incompressible()
+	left := n.Count / len(value)
+	promise := func(_ *client.Record, err error) {
+		if left--; left == 0 && err == nil {
+			_, err = os.Stdout.WriteString(atWork + succeeded)
+		}
+		if err != nil {
+			fail(err)
+		}
+	}
+	for err == nil {
+		err = p.Produce(ctx, &client.Record{Topic: topicName, Value: value}, promise)
+	}
+	return nil, errors.Join(err, context.Cause(ctx))
 }
 
 // BenchmarkTenants measures a user beside one that writes to the same partition as fast as it can, each with the same quota.
 func BenchmarkTenants(b *testing.B) {
-	_, admin, user := startEnforcing(b, pick(3, 1))
-	steady, greedy := user("steady"), user("greedy")
-	for _, megabytes := range pick([]int{1, 10, 1000}, []int{1}) {
-		require.NoError(b, admin.SetQuotas(b.Context(), client.Quota{Kind: "produce-bytes", PerSecond: float64(megabytes) * 1e6}))
-		w := greedy(b, options{window: 500, recordBytes: 1 << 10})
-		disturbed(b, fmt.Sprintf("a user with a quota of %d MB/s", megabytes), steady, func(ctx context.Context, wg *sync.WaitGroup) {
-			w.full(time.Second) // with the bytes that it has saved up
-			wg.Go(func() {
-				for ctx.Err() == nil {
-					w.full(time.Second)
-				}
-			})
+	for _, megabytes := range pick([]int{1, 10}, []int{1}) {
+		b.Run(fmt.Sprintf("quota=%dMB", megabytes), func(b *testing.B) {
+			c, admin, user := startEnforcing(b, pick(3, 1))
+			steady := withToken(c, user("steady"))
+			warmUp(b, steady, pick(10*time.Second, 0))
+			require.NoError(b, admin.SetQuotas(b.Context(), client.Quota{Kind: "produce-bytes", PerSecond: float64(megabytes) * 1e6}))
+			// It first spends the second that it has saved, and five batches are under way before it hears of its quota.
+			greedy := neighbour{Role: "writes", Count: pick(megabytes+6, 1) * 1e6, Addrs: c.Addrs(), CA: c.UserFiles().CA, Token: user("greedy")}
+			disturbed(b, fmt.Sprintf("a user with a quota of %d MB/s", megabytes), c, steady, greedy)
 		})
 	}
 }

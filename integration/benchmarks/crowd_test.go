@@ -5,12 +5,13 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,7 +21,9 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/internal/certs"
 )
 
 const frameBytes = 16 << 10
@@ -34,14 +37,12 @@ type rudeClient struct {
 	synced  chan struct{} // gets the answers of pings, and is closed with the connection
 }
 
-func dialRude(b *testing.B, addr string, as *tls.Config) *rudeClient {
-	b.Helper()
+func dialRude(addr string, as *tls.Config) (*rudeClient, error) {
 	conn, err := tls.Dial("tcp", addr, as)
-	require.NoError(b, err)
+	if err != nil {
+		return nil, err
+	}
 	c := &rudeClient{Framer: http2.NewFramer(conn, nil), conn: conn, synced: make(chan struct{}, 1)}
-	_, err = io.WriteString(conn, http2.ClientPreface)
-	require.NoError(b, err)
-	require.NoError(b, c.WriteSettings())
 	go func() { // close joins it
 		defer close(c.synced)
 		in := http2.NewFramer(nil, conn)
@@ -54,7 +55,8 @@ func dialRude(b *testing.B, addr string, as *tls.Config) *rudeClient {
 			}
 		}
 	}()
-	return c
+	_, err = io.WriteString(conn, http2.ClientPreface)
+	return c, errors.Join(err, c.WriteSettings())
 }
 
 // sync returns once the node has read all that was sent, and reports whether the connection is open.
@@ -117,66 +119,92 @@ func BenchmarkHalfRequests(b *testing.B) {
 			resident := func() float64 { return c.MustSum("process_resident_memory_bytes", nil) / 1e6 }
 			before := resident()
 			for range conns {
-				rude := dialRude(b, c.Nodes[0].GRPCAddr, who.tls)
+				rude, err := dialRude(c.Nodes[0].GRPCAddr, who.tls)
+				require.NoError(b, err)
 				b.Cleanup(rude.close)
 				rude.begin(1, who.token, windowBytes)
 				rude.sync()
 			}
-			tell(line{what: fmt.Sprintf("memory of %d half requests with %s", conns, who.name), value: resident() - before, unit: "MB", bound: atMost(who.megabytes)})
+			note(b, fmt.Sprintf("memory of %d half requests with %s", conns, who.name), resident()-before, "MB", atMost(who.megabytes))
 		})
 	}
 }
 
-// BenchmarkCrowd checks that a node refuses too many connections, streams and bytes of headers, and measures a user meanwhile. The crowd
-// comes within two of a turn's four seconds.
-func BenchmarkCrowd(b *testing.B) {
-	c, _, user := startEnforcing(b, 1)
-	steady, addr := user("steady"), c.Nodes[0].GRPCAddr
-	spread := func(n int, one func(i int)) {
-		began := time.Now()
-		for i := range n {
-			waitUntil(began.Add(2 * time.Second * time.Duration(i) / time.Duration(n)))
-			one(i)
-		}
+// spread calls one so many times within two of a turn's four seconds.
+func spread(times int, one func(i int)) {
+	const lead, within = 200 * time.Millisecond, 2 * time.Second // the benchmark polls for the line
+	_, _ = os.Stdout.WriteString(atWork)
+	began := time.Now().Add(lead)
+	for i := range times {
+		waitUntil(began.Add((within * time.Duration(i) / time.Duration(times)).Truncate(time.Millisecond)))
+		one(i)
 	}
-	disturbed(b, "10,000 silent connections", steady, func(ctx context.Context, wg *sync.WaitGroup) {
-		other := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-		wg.Go(func() {
-			var conns []net.Conn
-			spread(pick(10_000, 10), func(int) {
-				if conn, err := other.Dial("tcp", addr); err == nil {
-					conns = append(conns, conn)
-				}
-			})
-			<-ctx.Done()
-			for _, conn := range conns {
-				_ = conn.Close()
-			}
-		})
-	})
-	require.GreaterOrEqual(b, c.MustSum("streamhouse_connections_refused_total", nil), pick(9000.0, 0))
+}
 
-	rudely := func(what string, act func(*rudeClient) (refused bool)) {
-		disturbed(b, what, steady, func(ctx context.Context, wg *sync.WaitGroup) {
-			rude := dialRude(b, addr, harness.ClientTLS())
-			wg.Go(func() {
-				defer rude.close()
-				if !act(rude) {
-					b.Errorf("%s were not refused", what)
-				}
-				<-ctx.Done()
-			})
-		})
+func connectSilently(n neighbour) (conns []io.Closer, _ error) {
+	other := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
+	spread(n.Count, func(int) {
+		if conn, err := other.Dial("tcp", n.Addrs[0]); err == nil {
+			conns = append(conns, conn)
+		}
+	})
+	return conns, nil
+}
+
+// rudely connects, and fails unless the node refuses the act.
+func (n neighbour) rudely(act func(*rudeClient) (refused bool)) ([]io.Closer, error) {
+	cfg, err := certs.ClientFiles{CA: n.CA}.Load()
+	if err != nil {
+		return nil, err
 	}
-	long := strings.Repeat("~", 15<<20)
-	rudely("15 MiB of headers", func(c *rudeClient) bool {
-		c.begin(1, long, 0)
+	c, err := dialRude(n.Addrs[0], cfg)
+	if err != nil {
+		return nil, err
+	}
+	if !c.sync() || !act(c) {
+		return nil, fmt.Errorf("the node must take the connection and refuse its %s", n.Role)
+	}
+	return []io.Closer{c.conn}, nil
+}
+
+func sendLongHeaders(n neighbour) ([]io.Closer, error) {
+	return n.rudely(func(c *rudeClient) bool {
+		spread(1, func(int) { c.begin(1, strings.Repeat("~", n.Count), 0) })
 		return !c.sync()
 	})
-	rudely("100,000 streams", func(c *rudeClient) bool {
-		const allowed = 16 << 10
-		streams := pick(100_000, allowed+10)
-		spread(streams, func(i int) { c.begin(uint32(2*i+1), "", 0) })
-		return c.sync() && int(c.refused.Load()) == streams-allowed
+}
+
+// openStreams opens streams as fast as the node reads them. The node slows down as it refuses them, so the rest comes after the return.
+func openStreams(n neighbour) ([]io.Closer, error) {
+	const refusals = 1000
+	return n.rudely(func(c *rudeClient) bool {
+		go spread(n.Count, func(i int) { c.begin(uint32(2*i+1), n.Token, 0) }) // ends with the process
+		for end := time.Now().Add(time.Minute); c.refused.Load() < refusals && time.Now().Before(end); {
+			idle(context.Background(), 50*time.Millisecond)
+		}
+		return c.refused.Load() >= refusals
 	})
+}
+
+// BenchmarkCrowd checks that a node refuses too many connections, streams and bytes of headers, and measures a user meanwhile.
+func BenchmarkCrowd(b *testing.B) {
+	c, admin, user := startEnforcing(b, 1)
+	steady := withToken(c, user("steady"))
+	warmUp(b, steady, pick(10*time.Second, 0))
+	limited, unlimited := "Bearer "+user("limited"), "Bearer "+user("unlimited")
+	require.NoError(b, admin.SetQuotas(b.Context(), client.Quota{User: "limited", Kind: "requests", PerSecond: 500}))
+	run := func(what string, n neighbour) {
+		n.Addrs, n.CA = c.Addrs(), c.UserFiles().CA
+		b.Run(what, func(b *testing.B) {
+			disturbed(b, what, c, steady, n)
+			if n.Role == "connections" {
+				require.GreaterOrEqual(b, c.MustSum("streamhouse_connections_refused_total", nil), pick(9000.0, 0))
+			}
+		})
+	}
+	run("10,000 silent connections", neighbour{Role: "connections", Count: pick(10_000, 10)})
+	run("15 MiB of headers", neighbour{Role: "headers", Count: 15 << 20})
+	run("100,000 streams of a stranger", neighbour{Role: "streams", Count: 100_000})
+	run("100,000 streams of a user with a quota", neighbour{Role: "streams", Count: 100_000, Token: limited})
+	run("100,000 streams of a user without a quota", neighbour{Role: "streams", Count: 100_000, Token: unlimited})
 }

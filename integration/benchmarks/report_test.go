@@ -105,6 +105,12 @@ func TestVerdict(t *testing.T) {
 }
 
 func TestMain(m *testing.M) {
+	if description := os.Getenv(envNeighbour); description != "" {
+		if err := beNeighbour(description); err != nil {
+			panic(err) // its output is shown
+		}
+		return
+	}
 	harness.Main(m)
 	report.Lock()
 	defer report.Unlock()

@@ -26,7 +26,17 @@ func BenchmarkTLS(b *testing.B) {
 	encrypted, d.ours = start(false)
 	plain, d.theirs = start(true)
 	b.Run("record=1KiB/consume", func(b *testing.B) {
-		d.turns(b, "consume", "MB/s", atLeast(0.8), func() float64 { return consumeRate(b, encrypted) }, func() float64 { return consumeRate(b, plain) })
+		// One pass takes a third of a second, and the first ones of a process are half as fast.
+		passes := func(cl *client.Client) func() float64 {
+			return func() float64 {
+				rates := make([]float64, pick(15, 1))
+				for i := range rates {
+					rates[i] = consumeRate(b, cl)
+				}
+				return median(rates)
+			}
+		}
+		d.turns(b, "consume", "MB/s", atLeast(0.8), passes(encrypted), passes(plain))
 	})
 	warmUp(b, d.ours, pick(10*time.Second, 0))
 	warmUp(b, d.theirs, pick(10*time.Second, 0))
