@@ -110,23 +110,27 @@ func unread(err error) error {
 func (c *counting) tap(g *wire.Guard, admit *admission) tap.ServerInHandle {
 	return func(ctx context.Context, info *tap.Info) (context.Context, error) {
 		var err error
-		denied := false
 		switch {
 		case g.Requests.Full() && producerMethods[info.FullMethodName]:
 			err = wire.ErrNoRoom
 		case g.Answers.Full() && readingMethods[info.FullMethodName]:
 			err = inflight.ErrNoRoom
 		default:
-			ctx, err = admit.tap(ctx, info)
-			denied = err != nil
+			if ctx, err = admit.tap(ctx, info); err == nil {
+				inflight.Accepted(ctx)
+				return tracing.Take(ctx, info)
+			}
+			return ctx, c.refuse(info, err)
 		}
-		if !denied { // room comes back only if the node reads on
+		if !admit.auth.Stranger(callerOf(ctx, info)) { // room comes back only if the node reads on
 			inflight.Accepted(ctx)
 		}
-		if err == nil {
-			return tracing.Take(ctx, info)
-		}
-		c.count(info.FullMethodName, nil, err)
-		return ctx, wire.ToStatus(err)
+		return ctx, c.refuse(info, err)
 	}
+}
+
+// refuse counts a call that the tap refuses, and returns its status.
+func (c *counting) refuse(info *tap.Info, err error) error {
+	c.count(info.FullMethodName, nil, err)
+	return wire.ToStatus(err)
 }

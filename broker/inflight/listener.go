@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -18,12 +17,12 @@ type Listener struct {
 	Requests, Answers *Limiter
 	// MaxMessageBytes is the length of the longest message; gRPC refuses a longer one.
 	MaxMessageBytes int
-	// A message that waits for room holds its stream's window, of WindowBytes. Beyond MaxWaitingBytes of these, a connection is closed if a
-	// second message of it would wait. 0 is no bound.
+	// A message that waits for room holds its stream's window, of WindowBytes. Beyond MaxWaitingBytes of these, the connection that holds
+	// most is closed, unless it has only a few. 0 is no bound.
 	WindowBytes, MaxWaitingBytes int64
 	Logger                       *slog.Logger
 
-	waiting atomic.Int64 // bytes
+	waiters waiters
 }
 
 // Accept implements net.Listener.
@@ -45,7 +44,6 @@ type conn struct {
 	frames   *frames // only Read uses it, which gRPC calls from one goroutine
 	windows  *windows
 	refusals refusals
-	waiting  atomic.Int64 // messages
 
 	mu     sync.Mutex // no wait begins while closed is being closed
 	waits  sync.WaitGroup
@@ -102,18 +100,17 @@ func (c *conn) begins(stream uint32, bytes int64) *Transfer {
 	if isClosed(c.closed) {
 		return t
 	}
-	held := min(bytes, c.listener.WindowBytes)
-	all, own := c.listener.waiting.Add(held), c.waiting.Add(1)
-	if most := c.listener.MaxWaitingBytes; most > 0 && all > most && own > 1 {
-		c.end("many of its requests waited for room, and the node holds no more of these")
+	all := c.listener
+	held := min(bytes, all.WindowBytes)
+	if greediest := all.waiters.add(c, held, all.MaxWaitingBytes, spared*all.WindowBytes); greediest != nil {
+		greediest.end("it has most of the requests that wait for room, and the node holds no more of these")
 	}
 	c.windows.hold(stream)
 	c.waits.Go(func() {
-		defer c.listener.waiting.Add(-held)
-		defer c.waiting.Add(-1)
 		if l.wait(bytes, t.ended, c.closed) {
 			t.count()
 		}
+		all.waiters.remove(c, held)
 		c.windows.release(stream)
 	})
 	return t

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -51,7 +52,8 @@ func newServer(t *testing.T, maxBytes int64) *server {
 		require.NoError(t, <-done)
 		require.Zero(t, s.Requests.Bytes())
 		require.Zero(t, s.Answers.Bytes())
-		require.Zero(t, s.waiting.Load())
+		require.Zero(t, s.waiters.bytes)
+		require.Empty(t, s.waiters.of)
 	})
 	return s
 }
@@ -213,27 +215,28 @@ func TestGivenUpWhileWaiting(t *testing.T) {
 	})
 }
 
-// Each waiting request holds a window. Many connections may have one each, but one connection can't have any number.
+// Each waiting request holds a window. The connection with most of them pays for that, not those that come after it.
 func TestWaitingRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newServer(t, 2*mib)
+		s := newServer(t, mib)
 		end := make(chan struct{})
 		s.handle = func() { <-end }
-		var patient, greedy sync.WaitGroup
-		for range 2 * maxWaiting {
+		var modest, greedy sync.WaitGroup
+		sendAll := func(wg *sync.WaitGroup, requests int, want codes.Code) {
 			c := s.client(t, 0)
-			patient.Go(func() { require.NoError(t, send(t.Context(), c, mib)) })
+			for range requests {
+				wg.Go(func() { assert.Equal(t, want, status.Code(send(t.Context(), c, mib))) })
+			}
+			synctest.Wait()
 		}
-		synctest.Wait()
-		before, c := s.waiting.Load(), s.client(t, 0)
-		for range 2 {
-			greedy.Go(func() { require.Equal(t, codes.Unavailable, status.Code(send(t.Context(), c, mib))) })
+		sendAll(&modest, 1, codes.OK) // takes the room
+		sendAll(&greedy, maxWaiting, codes.Unavailable)
+		for range maxWaiting {
+			sendAll(&modest, spared, codes.OK)
 		}
 		greedy.Wait()
-		synctest.Wait()
-		require.Equal(t, before, s.waiting.Load())
 		close(end)
-		patient.Wait()
+		modest.Wait()
 	})
 }
 
