@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
 // recoveredMs is before the first recovery: the beginning of 2026.
@@ -246,6 +247,23 @@ func TestRecoverWithoutCheckpoint(t *testing.T) {
 }
 
 // TestRecoverGaps: lost records are reported, and the rest comes back at its offsets.
+func TestRecoveredModeIsTheCheckpointsIfItCanHaveOne(t *testing.T) {
+	for _, c := range []struct {
+		level         uint32
+		initial, want access.Mode
+	}{
+		{FeatureLevelRecovery, access.Enforce, access.Enforce}, {FeatureLevelRecovery, access.Off, access.Off}, {FeatureLevelAccess, access.Enforce, access.Off},
+	} {
+		recovered, _ := newPast(t).recovered(nil)
+		recovered.featureLevel = c.level
+		v, err := recovered.WithInitialMode(string(c.initial))
+		require.NoError(t, err)
+		require.NoError(t, v.Check())
+		require.Equal(t, c.want, v.Access().Mode())
+		require.Equal(t, c.initial == access.Off, v.FeatureLevel() < FeatureLevelAccess, "nodes of the first release may join an open one")
+	}
+}
+
 func TestRecoverGaps(t *testing.T) {
 	p := newPast(t)
 	p.create("orders", 1)

@@ -242,7 +242,9 @@ func bucketText(t *testing.T, c *harness.Cluster) string {
 		data, err := c.Gateway.Get(call(t), harness.Bucket, name)
 		require.NoError(t, err)
 		if strings.Contains(name, "/metadata/") {
-			data, err = z.DecodeAll(data[bytes.Index(data, []byte("\x28\xb5\x2f\xfd")):], nil) // behind our own magic
+			const zstdMagic = "\x28\xb5\x2f\xfd"
+			_, frame, _ := strings.Cut(string(data), zstdMagic)
+			data, err = z.DecodeAll([]byte(zstdMagic+frame), nil)
 			require.NoError(t, err)
 		}
 		text.Write(data)
@@ -261,7 +263,7 @@ func TestRecoveryWithoutACheckpointStaysClosed(t *testing.T) {
 	deleteObjects(t, c, "/metadata/")
 	_, text, err := runRecover(t, c, "--execute")
 	require.NoError(t, err)
-	require.Contains(t, text, "users and ACLs are lost")
+	require.Contains(t, text, "no checkpoint has users and ACLs")
 	c.Start()
 	c.WaitInSync(syncWithin)
 	c.Topic("logs")

@@ -136,8 +136,8 @@ func (a *app) recoverCluster(ctx context.Context, store string, execute, less bo
 		a.say("nothing was changed: add --execute to do it")
 		return nil
 	}
-	if j.Checkpoint == "" {
-		a.say("without a checkpoint users and ACLs are lost: the cluster begins in the mode of --initial-security, as a new one does")
+	if plan.View.FeatureLevel() < fsm.FeatureLevelAccess {
+		a.say("no checkpoint has users and ACLs: the cluster begins in the mode of --initial-security, as a new one does")
 	}
 	a.say("recovery %s is prepared: start new nodes with empty data directories, --cluster-name %s and --bootstrap-expect", j.Recovery, j.ClusterName)
 	return nil
