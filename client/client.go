@@ -241,12 +241,13 @@ func call[T any](ctx context.Context, c *Client, s safety, fn func(context.Conte
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return none, ctx.Err()
 		}
-		if !retryable(err, s) && ctx.Err() == nil {
+		over := ctx.Err() != nil || !time.Now().Before(deadline) // gRPC reads the clock, and the context's timer may be late
+		if !retryable(err, s) && !over {
 			return none, err
 		}
 		c.failed(node, err) // also if the time is over: the next call begins with another node
 		nodes := c.nodes()
-		if ctx.Err() != nil || unreachable >= nodes {
+		if over || unreachable >= nodes {
 			return none, answer
 		}
 		delay := time.Duration(0)

@@ -1,0 +1,36 @@
+package client
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+)
+
+// lateTimer is a context whose deadline passes before it ends.
+type lateTimer struct {
+	context.Context //nolint:containedctx // it is one
+
+	deadline time.Time
+}
+
+func (l lateTimer) Deadline() (time.Time, bool) { return l.deadline, true }
+
+func TestCallAtItsDeadlineKeepsTheAnswerOfANode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := New(Config{Addrs: []string{"127.0.0.1:1"}}) // nothing is sent
+		require.NoError(t, err)
+		ctx := lateTimer{t.Context(), time.Now().Add(time.Second)}
+		_, err = call(ctx, c, idempotent, func(context.Context, *conn) (struct{}, error) {
+			if time.Now().Before(ctx.deadline) {
+				return struct{}{}, &Error{Code: codes.Unavailable, Reason: ErrNoLeader}
+			}
+			return struct{}{}, &Error{Code: codes.DeadlineExceeded, NotSent: true}
+		})
+		require.NoError(t, c.Close())
+		require.ErrorIs(t, err, ErrNoLeader)
+	})
+}
