@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 func TestSmallBatchGathersBehindLargerOnes(t *testing.T) {
@@ -16,4 +18,26 @@ func TestSmallBatchGathersBehindLargerOnes(t *testing.T) {
 	require.Equal(t, time.Second, waits(time.Second))
 	q.open.bytes = 120
 	require.Zero(t, waits(0), "it is as large as those in flight")
+}
+
+// Nodes know a duplicate only as a whole.
+func TestBatchThatWasSentIsNotSplit(t *testing.T) {
+	const records, recordBytes = 4, minPieceBytes
+	p, err := NewProducer(&Client{ctx: t.Context()}, ProducerConfig{})
+	require.NoError(t, err)
+	pieces := func(past func(*queue, *batch)) int {
+		q := &queue{}
+		b := p.newBatchLocked(t.Context(), q, time.Now())
+		for range records {
+			b.add(waiting{}, record.Record{Value: make([]byte, recordBytes-recordOverhead)}, recordBytes)
+		}
+		q.sealed = []*batch{b}
+		past(q, b)
+		p.splitLocked(q, minPieceBytes)
+		require.Same(t, b, q.sealed[len(q.sealed)-1], "Flush may wait for it")
+		return len(q.sealed)
+	}
+	require.Equal(t, records, pieces(func(*queue, *batch) {}))
+	require.Equal(t, 1, pieces((*queue).number))
+	require.Equal(t, 1, pieces(func(q *queue, b *batch) { q.fail(b, ErrOutcomeUnknown) }))
 }

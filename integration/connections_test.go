@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/net/http2"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
@@ -44,4 +45,17 @@ func TestOneHostDoesNotTakeAllConnections(t *testing.T) {
 	}
 	require.NoError(t, check(call(t)))
 	require.ErrorContains(t, check(metadata.AppendToOutgoingContext(call(t), "x", strings.Repeat("x", 1<<20))), "header list size")
+	require.EqualValues(t, 16_384, announcedStreams(t, n))
+}
+
+// announcedStreams returns the bound of streams in a node's settings, which gRPC enforces.
+func announcedStreams(t *testing.T, n *harness.Node) uint32 {
+	t.Helper()
+	conn, err := (&tls.Dialer{Config: harness.ClientTLS()}).DialContext(call(t), "tcp", n.GRPCAddr)
+	require.NoError(t, err)
+	defer func() { _ = conn.Close() }()
+	settings, err := http2.NewFramer(nil, conn).ReadFrame()
+	require.NoError(t, err)
+	streams, _ := settings.(*http2.SettingsFrame).Value(http2.SettingMaxConcurrentStreams)
+	return streams
 }

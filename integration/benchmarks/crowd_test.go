@@ -142,7 +142,7 @@ func spread(times int, one func(i int)) {
 }
 
 func connectSilently(n neighbour) (conns []io.Closer, _ error) {
-	other := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
+	other := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+os.Getpid()%250))}} // the last turn's ports are not free yet
 	spread(n.Count, func(int) {
 		if conn, err := other.Dial("tcp", n.Addrs[0]); err == nil {
 			conns = append(conns, conn)

@@ -94,7 +94,7 @@ func lifeOfARelease(t *testing.T) { //nolint:thelper // it is the test
 // maxLeaderless allows for a hand-over on a busy machine. A group without its majority would wait for the next pod.
 const maxLeaderless = 10 * time.Second
 
-// watchLeaders asks for the status until end is called, which returns the longest time in which a group had no leader.
+// watchLeaders asks for the status until end is called, which returns the longest time between two that had a leader for each group.
 func watchLeaders(t *testing.T, c *client.Client) (end func() time.Duration) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
@@ -104,10 +104,11 @@ func watchLeaders(t *testing.T, c *client.Client) (end func() time.Duration) {
 	wg.Go(func() {
 		for led := time.Now(); pause.For(ctx, 100*time.Millisecond) == nil; asked++ {
 			s, err := client.NewAdmin(c).ClusterStatus(ctx)
+			longest = max(longest, time.Since(led))
 			if err == nil && s.MetadataLeader != "" && !slices.ContainsFunc(s.Shards, func(s client.Shard) bool { return s.Leader == "" }) {
 				led = time.Now()
 			} else if ctx.Err() == nil {
-				leaderless, longest = leaderless+1, max(longest, time.Since(led))
+				leaderless++
 			}
 		}
 	})
@@ -115,7 +116,7 @@ func watchLeaders(t *testing.T, c *client.Client) (end func() time.Duration) {
 	return func() time.Duration {
 		stop()
 		wg.Wait()
-		t.Logf("%d of %d statuses lacked a leader, for at most %.1f s", leaderless, asked, longest.Seconds())
+		t.Logf("%d of %d statuses lacked a leader; at most %.1f s passed between two that had all", leaderless, asked, longest.Seconds())
 		return longest
 	}
 }
