@@ -127,7 +127,8 @@ func BenchmarkTenants(b *testing.B) {
 			require.NoError(b, admin.SetQuotas(b.Context(), client.Quota{Kind: "produce-bytes", PerSecond: float64(megabytes) * 1e6}))
 			// It first spends the second that it has saved, and five batches are under way before it hears of its quota.
 			greedy := neighbour{Role: "writes", Count: pick(megabytes+6, 1) * 1e6, Addrs: c.Addrs(), CA: c.UserFiles().CA, Token: user("greedy")}
-			disturbed(b, fmt.Sprintf("a user with a quota of %d MB/s", megabytes), c, steady, greedy)
+			greedy.What = fmt.Sprintf("a user with a quota of %d MB/s", megabytes)
+			disturbed(b, c, steady, greedy, atMost(2))
 		})
 	}
 }

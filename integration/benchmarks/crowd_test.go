@@ -193,18 +193,19 @@ func BenchmarkCrowd(b *testing.B) {
 	warmUp(b, steady, pick(10*time.Second, 0))
 	limited, unlimited := "Bearer "+user("limited"), "Bearer "+user("unlimited")
 	require.NoError(b, admin.SetQuotas(b.Context(), client.Quota{User: "limited", Kind: "requests", PerSecond: 500}))
-	run := func(what string, n neighbour) {
+	run := func(n neighbour, bd *bound) {
 		n.Addrs, n.CA = c.Addrs(), c.UserFiles().CA
-		b.Run(what, func(b *testing.B) {
-			disturbed(b, what, c, steady, n)
+		b.Run(n.What, func(b *testing.B) {
+			disturbed(b, c, steady, n, bd)
 			if n.Role == "connections" {
 				require.GreaterOrEqual(b, c.MustSum("streamhouse_connections_refused_total", nil), pick(9000.0, 0))
 			}
 		})
 	}
-	run("10,000 silent connections", neighbour{Role: "connections", Count: pick(10_000, 10)})
-	run("15 MiB of headers", neighbour{Role: "headers", Count: 15 << 20})
-	run("100,000 streams of a stranger", neighbour{Role: "streams", Count: 100_000})
-	run("100,000 streams of a user with a quota", neighbour{Role: "streams", Count: 100_000, Token: limited})
-	run("100,000 streams of a user without a quota", neighbour{Role: "streams", Count: 100_000, Token: unlimited})
+	run(neighbour{What: "10,000 silent connections", Role: "connections", Count: pick(10_000, 10)}, atMost(2))
+	run(neighbour{What: "15 MiB of headers", Role: "headers", Count: 15 << 20}, atMost(2))
+	run(neighbour{What: "100,000 streams of a stranger", Role: "streams", Count: 100_000}, atMost(2))
+	run(neighbour{What: "100,000 streams of a user with a quota", Role: "streams", Count: 100_000, Token: limited}, atMost(2))
+	// This user may take the whole node, and 16,384 of its calls are served.
+	run(neighbour{What: "100,000 streams of a user without a quota", Role: "streams", Count: 100_000, Token: unlimited}, nil)
 }

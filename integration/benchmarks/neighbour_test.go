@@ -22,6 +22,7 @@ import (
 // envNeighbour turns the test binary into the neighbour that it describes.
 const envNeighbour = "STREAMHOUSE_BENCH_NEIGHBOUR"
 
+// lowestPriority would starve a process beside other tests, so -short does not use it.
 const lowestPriority = 19
 
 // A neighbour prints these lines.
@@ -33,6 +34,7 @@ const (
 // neighbour is a client that may disturb others. It stands for another machine, so it is a process of its own with the lowest priority.
 // Inside the benchmark's process it would take the threads of the client that is measured.
 type neighbour struct {
+	What  string // in the table
 	Role  string
 	Count int // of the role's connections, streams or bytes
 	Addrs []string
@@ -69,7 +71,7 @@ func (n neighbour) beside(b *testing.B, measure func()) {
 	description, err := json.Marshal(n)
 	require.NoError(b, err)
 	p := harness.Start(b, harness.Command{
-		Name: n.Role, Path: "nice", Args: []string{"-n", strconv.Itoa(lowestPriority), os.Args[0]}, Env: []string{envNeighbour + "=" + string(description)},
+		Name: n.Role, Path: "nice", Args: []string{"-n", strconv.Itoa(pick(lowestPriority, 0)), os.Args[0]}, Env: []string{envNeighbour + "=" + string(description)},
 		LogPath: filepath.Join(b.TempDir(), "log"),
 	})
 	defer p.Kill()
@@ -90,9 +92,11 @@ func (n neighbour) beside(b *testing.B, measure func()) {
 }
 
 // disturbed reports by how much a neighbour raises the p99 of a steady writer: the ratio of the medians of turns with it and without.
-func disturbed(b *testing.B, what string, c *harness.Cluster, steady target, n neighbour) {
+func disturbed(b *testing.B, c *harness.Cluster, steady target, n neighbour, bd *bound) {
 	b.Helper()
-	require.NoError(b, unix.Setpriority(unix.PRIO_PGRP, c.Gateway.PID(), lowestPriority)) // it stands for another machine too
+	if !testing.Short() { // it stands for another machine too
+		require.NoError(b, unix.Setpriority(unix.PRIO_PGRP, c.Gateway.PID(), lowestPriority))
+	}
 	w := steady(b, options{window: 5000, recordBytes: 1 << 10, timed: true})
 	p99 := func() float64 { return percentile(w.steady(pick(2000, 50), 500), 99) }
 	var alone, beside []float64
@@ -102,9 +106,9 @@ func disturbed(b *testing.B, what string, c *harness.Cluster, steady target, n n
 		alone = append(alone, p99())
 		n.beside(b, func() { beside = append(beside, p99()) })
 	}
-	b.Logf("%s: %.3g : %.3g ms", what, beside, alone)
+	b.Logf("%s: %.3g : %.3g ms", n.What, beside, alone)
 	tell(line{
-		what: "p99 beside " + what, value: median(beside) / median(alone), unit: "×", bound: atMost(2),
+		what: "p99 beside " + n.What, value: median(beside) / median(alone), unit: "×", bound: bd,
 		medians: fmt.Sprintf("%s : %s ms", short(median(beside)), short(median(alone))),
 	})
 }
