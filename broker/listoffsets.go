@@ -146,7 +146,9 @@ func (b *Broker) findTime(ctx context.Context, at partitionRef, timestampMs int6
 		return offset, foundMs, nil
 	}
 	if newest.Offset < 0 {
-		return b.marks.Raise(at.partition.ID, newest.HighWatermark), -1, nil
+		// Not the raised mark: the leader has not searched the records that another call has seen since.
+		b.marks.Raise(at.partition.ID, newest.HighWatermark)
+		return newest.HighWatermark, -1, nil
 	}
 	return newest.Offset, newest.TimestampMs, nil
 }

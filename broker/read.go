@@ -68,7 +68,13 @@ func (b *Broker) read(ctx context.Context, at partitionRef, offset int64, maxByt
 		default:
 			f.LogStart = p.LogStart
 			f.HighWatermark = b.marks.Raise(p.ID, f.HighWatermark)
-			return f, nil
+			if len(f.Batches) > 0 || offset >= f.HighWatermark {
+				return f, nil
+			}
+			// The leader's answer is out of date: another call has seen a record at offset.
+			if err := pause.For(ctx, readRetry); err != nil {
+				return Fetched{}, err
+			}
 		}
 	}
 }

@@ -52,6 +52,8 @@ type Peer struct {
 	Also []replica.Server
 	// Replays is a leader that has not applied its configuration yet.
 	Replays bool
+	// Meanwhile has functions by method. Each is called once, while the next answer is on its way back, and then removed.
+	Meanwhile map[string]func()
 
 	service any
 	mu      sync.Mutex
@@ -134,6 +136,13 @@ func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...
 		return wire.ToStatus(err)
 	}
 	proto.Merge(res.(proto.Message), answer.(proto.Message))
+	p.mu.Lock()
+	meanwhile := p.Meanwhile[name]
+	delete(p.Meanwhile, name)
+	p.mu.Unlock()
+	if meanwhile != nil {
+		meanwhile()
+	}
 	return nil
 }
 

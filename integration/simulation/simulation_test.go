@@ -48,6 +48,7 @@ var kept = map[uint64]string{
 	5022: "a leader whose disk had failed acknowledged the commit of an offset",
 	342:  "a disk failed while a node opened its replicas, which it tries again: the check wanted the node to end",
 	126:  "a leader whose barrier a hand-over refused did not serve for as long as it led",
+	51:   "an empty read had the high watermark of a newer one, in rare runs",
 }
 
 // mostUndecided is the share of searches for an order that may prove nothing: a busy machine has no time for some.
