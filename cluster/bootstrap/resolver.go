@@ -21,15 +21,19 @@ func NewResolver(identity *IdentityFile) *Resolver { return &Resolver{identity: 
 
 // RaftAddr returns a host:port whose host may be a name.
 func (r *Resolver) RaftAddr(nodeID string) (string, bool) {
-	if g := r.Gossip.Load(); g != nil {
-		if m, ok := g.Member(nodeID); ok && m.RaftAddr != "" {
-			return m.RaftAddr, true
+	var incarnation, registeredAddr string
+	if g := r.Metadata.Load(); g != nil {
+		if n, ok := g.View().Node(nodeID); ok {
+			incarnation, registeredAddr = n.Incarnation, n.RaftAddr
 		}
 	}
-	if g := r.Metadata.Load(); g != nil {
-		if n, ok := g.View().Node(nodeID); ok && n.RaftAddr != "" {
-			return n.RaftAddr, true
+	if g := r.Gossip.Load(); g != nil {
+		if addr := gossipedAddr(g.Members(), nodeID, incarnation); addr != "" {
+			return addr, true
 		}
+	}
+	if registeredAddr != "" {
+		return registeredAddr, true
 	}
 	for _, p := range r.identity.Get().Peers {
 		if p.NodeID == nodeID && p.RaftAddr != "" {
@@ -37,6 +41,20 @@ func (r *Resolver) RaftAddr(nodeID string) (string, bool) {
 		}
 	}
 	return "", false
+}
+
+// gossipedAddr returns the Raft address of a node's registered incarnation, so that a second node with its id draws no traffic away.
+// If that one is not alive, the newest counts: without a leader, this node's metadata may lack a registration that an election needs.
+func gossipedAddr(members []gossip.Member, nodeID, registered string) (addr string) {
+	for _, m := range members { // by id and incarnation
+		if m.NodeID != nodeID {
+			continue
+		}
+		if addr = m.RaftAddr; m.Incarnation == registered {
+			break
+		}
+	}
+	return addr
 }
 
 // GossipAddrs returns where the nodes of the cluster gossip, as the metadata and
