@@ -7,7 +7,9 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"google.golang.org/grpc/status"
 
@@ -107,7 +109,27 @@ func (j *Joiner) check(view *fsm.View, req *nodev1.JoinRequest) error {
 			Message: "metadata_replica_id does not begin with the node's id",
 		}
 	}
+	if err := checkTexts(req); err != nil {
+		return err
+	}
 	return j.checkIncarnation(view, req)
+}
+
+// checkTexts keeps control characters out of the status, which every client may print. Apply can't: older replicas take them.
+func checkTexts(req *nodev1.JoinRequest) error {
+	fields := [][2]string{
+		{"zone", req.GetZone()}, {"raft_addr", req.GetRaftAddr()}, {"grpc_addr", req.GetGrpcAddr()},
+		{"http_addr", req.GetHttpAddr()}, {"gossip_addr", req.GetGossipAddr()},
+	}
+	for name, addr := range req.GetListeners() {
+		fields = append(fields, [2]string{"listeners", name + "=" + addr})
+	}
+	for _, f := range fields {
+		if strings.ContainsFunc(f[1], func(r rune) bool { return !unicode.IsPrint(r) }) {
+			return &fsm.Rejection{Reason: reason.InvalidField, Field: f[0], Message: fmt.Sprintf("%s %+.64q has a character that can't be shown", f[0], f[1])}
+		}
+	}
+	return nil
 }
 
 // checkIncarnation lets one life of a node follow another, never two at once and never back.

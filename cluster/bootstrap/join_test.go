@@ -114,6 +114,14 @@ func TestJoinRefuses(t *testing.T) {
 			func(r *nodev1.JoinRequest) { r.MetadataReplicaId = "n2/01B" }, nil,
 			reason.InvalidField, "metadata_replica_id",
 		},
+		"a zone that a terminal obeys": {
+			func(r *nodev1.JoinRequest) { r.Zone = "\x1b]0;title" }, nil,
+			reason.InvalidField, `zone "\x1b]0;title"`,
+		},
+		"an address that a terminal obeys": {
+			func(r *nodev1.JoinRequest) { r.Listeners = map[string]string{"kafka": "h\u009b:1"} }, nil,
+			reason.InvalidField, `listeners "kafka=h\u009b:1"`,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			j, meta := newTestJoiner(t)
