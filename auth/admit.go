@@ -39,6 +39,12 @@ func (a *Authorizer) Stranger(c Caller) bool {
 	return a.decide(&call{Caller: c}, question{}).stands()
 }
 
+// MayTrace reports whether the caller's trace context counts. With it a caller has every call sampled, so a cluster that enforces takes
+// none from callers without credentials.
+func (a *Authorizer) MayTrace(ctx context.Context) bool {
+	return a.Mode() != access.Enforce || !callOf(ctx).anonymous()
+}
+
 // admission returns a refusal that stands if the caller has none of the method's rights on any resource. Authorize audits those that do not
 // stand, with the name of the resource.
 func (a *Authorizer) admission(c *call, m Method) *refusal {

@@ -151,7 +151,7 @@ func (p *pipeline) trace(ctx context.Context, w *streamWrite) context.Context {
 	if w.Traceparent == "" && !p.traced {
 		return ctx
 	}
-	if w.Traceparent != "" {
+	if w.Traceparent != "" && p.b.auth.MayTrace(ctx) {
 		ctx = tracing.WithRemote(ctx, w.Traceparent, w.Tracestate)
 	}
 	traced, span := p.b.tracer.Request(ctx, "ProduceStream request", trace.SpanKindServer)

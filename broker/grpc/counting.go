@@ -116,11 +116,14 @@ func (c *counting) tap(g *wire.Guard, admit *admission) tap.ServerInHandle {
 		case g.Answers.Full() && readingMethods[info.FullMethodName]:
 			err = inflight.ErrNoRoom
 		default:
-			if ctx, err = admit.tap(ctx, info); err == nil {
-				inflight.Accepted(ctx)
-				return tracing.Take(ctx, info)
+			if ctx, err = admit.tap(ctx, info); err != nil {
+				return ctx, c.refuse(info, err)
 			}
-			return ctx, c.refuse(info, err)
+			inflight.Accepted(ctx)
+			if !admit.auth.MayTrace(ctx) {
+				return ctx, nil
+			}
+			return tracing.Take(ctx, info)
 		}
 		if !admit.auth.Stranger(callerOf(ctx, info)) { // room comes back only if the node reads on
 			inflight.Accepted(ctx)

@@ -49,6 +49,7 @@ func asItIs(l net.Listener) net.Listener { return l }
 
 // cluster is node n2, which leads the shards, and node n1, which has no replica. The clients call n1, and that calls n2 over gRPC.
 type cluster struct {
+	meta   *brokertest.Metadata
 	shard  *brokertest.Shard
 	node   nodev1.NodeServiceClient // n2's
 	log    streamhousev1.StreamHouseServiceClient
@@ -71,7 +72,7 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	for _, s := range f.Shards {
 		s.LeaderID = "n2/r"
 	}
-	c := &cluster{shard: f.Shards[0], reg: prometheus.NewPedanticRegistry()}
+	c := &cluster{meta: f.Meta, shard: f.Shards[0], reg: prometheus.NewPedanticRegistry()}
 	ns, err := routing.NewServer(f.Peers["n2"].ServerConfig())
 	require.NoError(t, err)
 	nodeGRPC := grpc.NewServer(ns.Options()...)
@@ -84,7 +85,7 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	c.broker, err = broker.New(broker.Config{
 		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: router, History: f.History, Status: f.Status,
 		Auth:    auth.New(auth.Config{Metadata: f.Meta}),
-		Metrics: broker.NewMetrics(c.reg),
+		Metrics: broker.NewMetrics(c.reg), TracerProvider: cfg.TracerProvider,
 	})
 	require.NoError(t, err)
 	cfg.Broker = c.broker

@@ -1,0 +1,64 @@
+package grpc
+
+import (
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+	"google.golang.org/grpc/metadata"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+)
+
+// The node's own sampler takes nothing here, so each span is there because a caller asked for it.
+func TestWhoMayAskForATrace(t *testing.T) {
+	const sampled = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	for name, tc := range map[string]struct {
+		mode          access.Mode
+		token, traced bool
+	}{
+		"anybody in an open cluster":        {mode: access.Off, traced: true},
+		"a user":                            {mode: access.Enforce, token: true, traced: true},
+		"no caller that has no credentials": {mode: access.Enforce},
+	} {
+		t.Run(name, func(t *testing.T) {
+			spans := tracetest.NewSpanRecorder()
+			c := newCluster(t, Config{TracerProvider: sdktrace.NewTracerProvider(
+				sdktrace.WithSpanProcessor(spans), sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.NeverSample())))})
+			c.meta.Must(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+			admin, root := c.broker.Auth().Admin(), auth.WithCall(t.Context(), auth.SocketCaller(), "")
+			require.NoError(t, admin.CreateUser(root, "root", true))
+			_, err := admin.ChangeACLs(root, nil, []access.ACL{{User: access.Anonymous, Type: access.Topics, Name: "t", Operation: access.Write}})
+			require.NoError(t, err)
+			require.NoError(t, admin.SetMode(root, tc.mode))
+			ctx := t.Context()
+			if tc.token {
+				token, _, err := admin.CreateToken(root, "root", "", 0)
+				require.NoError(t, err)
+				ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
+			}
+
+			_, err = c.log.ProduceBatch(metadata.AppendToOutgoingContext(ctx, "traceparent", sampled), batchOf("1"))
+			require.NoError(t, err)
+			ofCall := len(spans.Started())
+			require.Equal(t, tc.traced, ofCall > 0, "a call")
+
+			s, err := c.log.ProduceStream(ctx)
+			require.NoError(t, err)
+			require.NoError(t, s.Send(&streamhousev1.ProduceStreamRequest{Traceparent: sampled, Write: &streamhousev1.ProduceStreamRequest_Batch{Batch: batchOf("2")}}))
+			require.NoError(t, s.CloseSend())
+			res, err := s.Recv()
+			require.NoError(t, err)
+			require.Nil(t, res.GetError())
+			_, err = s.Recv()
+			require.Equal(t, io.EOF, err)
+			require.Equal(t, tc.traced, len(spans.Started()) > ofCall, "a request of a stream")
+		})
+	}
+}
