@@ -3,6 +3,7 @@ package metadata
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -224,6 +225,25 @@ func TestSnapshotAndRestore(t *testing.T) {
 	require.Equal(t, want, n.group.View().Index())
 	require.True(t, hasNode(n, "m0"))
 	require.True(t, hasNode(n, "m29"))
+}
+
+// A node that starts without a leader is only as closed as its snapshot.
+func TestNewProtectionGetsASnapshot(t *testing.T) {
+	_, nodes := newCluster(t, 1, func(cfg *Config) { cfg.CheckpointInterval = 20 * time.Millisecond })
+	n := nodes[0]
+	propose(t, n, initCluster())
+	propose(t, n, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	for _, change := range []*metav1.ChangeAccess{
+		{PutUsers: []*metav1.PutUser{{Name: "root", Admin: new(true), CreatedMs: 1}}},
+		{Mode: "enforce"},
+	} {
+		propose(t, n, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: change}})
+		index := n.group.View().Index()
+		require.Eventually(t, func() bool {
+			last, err := strconv.ParseUint(n.group.Replica().Raft().Stats()["last_snapshot_index"], 10, 64)
+			return err == nil && last >= index
+		}, wait, tick, "%s", change)
+	}
 }
 
 func TestWatchAndWaitApplied(t *testing.T) {
