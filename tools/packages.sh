@@ -70,6 +70,7 @@ done
 for root in "$tmp/deb" "$tmp/rpm"; do
   cmp "$tmp/$name/streamhouse" "$root/usr/bin/streamhouse"
   diff -r "$tmp/$name/share/man" "$root/usr/share/man"
+  gzip -dc "$root/usr/share/doc/streamhouse/changelog.gz" | cmp - CHANGELOG.md
   for file in "$root"/usr/share/{bash-completion/*/streamhouse,zsh/*/_streamhouse,fish/*/streamhouse.fish}; do prints __complete cat "$file"; done
   prints '^600$' stat -c %a "$root/etc/streamhouse/environment"
   prints '^data-dir +/var/lib/streamhouse ' env -i "$root/usr/bin/streamhouse" server --config "$root/etc/streamhouse/node.yaml" --node-id n1 --check

@@ -65,6 +65,7 @@ platform() {
   [ "$1" = linux ] || return 0
 
   cp -R deploy/packages "$dir/"
+  gzip -9n <CHANGELOG.md >"$dir/changelog.gz"
   sed -i 's|/usr/local/bin/|/usr/bin/|' "$dir/streamhouse.service"
   settle "$dir"
   for kind in deb rpm; do

@@ -36,4 +36,5 @@ contents:
   - {src: share/zsh/site-functions/_streamhouse, dst: /usr/share/zsh/site-functions/_streamhouse, packager: rpm}
   - {dst: /usr/share/doc/streamhouse, type: dir}
   - {src: LICENSE, dst: /usr/share/doc/streamhouse/copyright}
+  - {src: changelog.gz, dst: /usr/share/doc/streamhouse/changelog.gz}
   - {src: NOTICES, dst: /usr/share/doc/streamhouse/NOTICES}
