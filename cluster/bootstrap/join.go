@@ -118,8 +118,11 @@ func (j *Joiner) check(view *fsm.View, req *nodev1.JoinRequest) error {
 // checkTexts keeps control characters out of the status, which every client may print. Apply can't: older replicas take them.
 func checkTexts(req *nodev1.JoinRequest) error {
 	fields := [][2]string{
-		{"zone", req.GetZone()}, {"raft_addr", req.GetRaftAddr()}, {"grpc_addr", req.GetGrpcAddr()},
-		{"http_addr", req.GetHttpAddr()}, {"gossip_addr", req.GetGossipAddr()},
+		{"zone", req.GetZone()},
+		{"raft_addr", req.GetRaftAddr()},
+		{"grpc_addr", req.GetGrpcAddr()},
+		{"http_addr", req.GetHttpAddr()},
+		{"gossip_addr", req.GetGossipAddr()},
 	}
 	for name, addr := range req.GetListeners() {
 		fields = append(fields, [2]string{"listeners", name + "=" + addr})
