@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -244,6 +245,32 @@ func TestNewProtectionGetsASnapshot(t *testing.T) {
 			return err == nil && last >= index
 		}, wait, tick, "%s", change)
 	}
+}
+
+// The view has a command before the replica counts it as applied. A look in between must not take the old snapshot for a new one.
+func TestSnapshotWaitsForTheEndOfApply(t *testing.T) {
+	_, nodes := newCluster(t, 1, func(cfg *Config) { cfg.CheckpointInterval = time.Hour })
+	n, g := nodes[0], nodes[0].group
+	propose(t, n, initCluster())
+	propose(t, n, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	var last checkpoint
+	require.NoError(t, g.checkpointIfDue(&last))
+	before := last
+
+	g.fsm.mu.Lock() // holds Apply up once it has stored the view
+	release := sync.OnceFunc(g.fsm.mu.Unlock)
+	defer release()
+	applied := g.Replica().Raft().Apply(mustMarshal(t, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: &metav1.ChangeAccess{
+		PutUsers: []*metav1.PutUser{{Name: "root", Admin: new(true), CreatedMs: 1}},
+	}}}), 0)
+	require.Eventually(t, func() bool { return g.View().Access().HasAdmin() }, wait, tick)
+	require.NoError(t, g.checkpointIfDue(&last))
+	require.Equal(t, before, last)
+
+	release()
+	require.NoError(t, applied.Error())
+	require.NoError(t, g.checkpointIfDue(&last))
+	require.Equal(t, strconv.FormatUint(applied.Index(), 10), g.Replica().Raft().Stats()["last_snapshot_index"])
 }
 
 func TestWatchAndWaitApplied(t *testing.T) {
