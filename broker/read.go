@@ -42,7 +42,7 @@ func (b *Broker) read(ctx context.Context, at partitionRef, offset int64, maxByt
 			tracing.End(span, err)
 		}()
 	}
-	until := time.Now().Add(wait)
+	until, overtaken := time.Now().Add(wait), false
 	for {
 		p := at.partition
 		if offset < p.LogStart {
@@ -71,10 +71,11 @@ func (b *Broker) read(ctx context.Context, at partitionRef, offset int64, maxByt
 			if len(f.Batches) > 0 || offset >= f.HighWatermark {
 				return f, nil
 			}
-			// The leader's answer is out of date: another call has seen a record at offset.
-			if err := pause.For(ctx, readRetry); err != nil {
-				return Fetched{}, err
+			// Another call has seen a record at offset since the leader answered. A leader that is asked after that has it too.
+			if overtaken {
+				return Fetched{}, reason.New(reason.NoLeader, "no leader of shard %d has offset %d, which this node has seen", p.Shard, offset)
 			}
+			overtaken = true
 		}
 	}
 }

@@ -44,6 +44,8 @@ type Shard struct {
 	Transferred []string
 	// Before is called by each append, without a lock. May be nil.
 	Before func(context.Context) error
+	// Searched is called after each search for a time, without a lock. May be nil.
+	Searched func()
 }
 
 // NewShard returns an empty shard that a replica leads.
@@ -290,6 +292,9 @@ func readFrom(l *Log, offset, end int64, maxBytes int) []byte {
 
 // FindTime implements routing.Replica.
 func (r *Replica) FindTime(_ context.Context, id uint64, timestampMs int64) (offset, foundMs int64, found bool, err error) {
+	if r.Searched != nil {
+		defer r.Searched()
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.Logs[id] == nil {

@@ -6,6 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // overtaken returns a node whose partition 1 is empty. While its leader's answer to a method is on its way, a record is written
@@ -31,15 +33,32 @@ func TestOvertakenReadGetsTheRecord(t *testing.T) {
 	require.Equal(t, "0", values(res.GetRecords()))
 }
 
+// A leader that lacks a record that this node has seen is not believed, and not asked for ever: its partition may be deleted.
+func TestLeaderThatIsBehindGivesNoEmptyAnswer(t *testing.T) {
+	for _, replicas := range []bool{true, false} {
+		f, _ := newTopicFixture(t, replicas, 2)
+		f.produce(t, 1, "0")
+		req := &streamhousev1.ConsumeRequest{Topic: "t", Partition: 1}
+		_, err := f.Consume(t.Context(), req)
+		require.NoError(t, err)
+		clear(f.Shards[1].Logs)
+		_, err = f.Consume(t.Context(), req)
+		brokertest.RequireReason(t, reason.NoLeader, err)
+	}
+}
+
 // The offset of a time is never behind a record of that time.
 func TestOvertakenSearchSkipsNoRecord(t *testing.T) {
-	for _, replicas := range []bool{true, false} {
-		f := overtaken(t, replicas, "FindOffset")
+	atLeader, _ := newTopicFixture(t, true, 2)
+	atLeader.Shards[1].Searched = func() { atLeader.produce(t, 1, "0") }
+	for name, f := range map[string]*fixture{
+		"at the leader": atLeader, "on the way to a replica": overtaken(t, true, "FindOffset"), "on the way": overtaken(t, false, "FindOffset"),
+	} {
 		res, err := f.ListOffsets(t.Context(), &streamhousev1.ListOffsetsRequest{
 			Topic: "t", Partitions: []int32{1}, Position: &streamhousev1.ListOffsetsRequest_TimestampMs{TimestampMs: 1000},
 		})
-		require.NoError(t, err)
-		require.Empty(t, f.Peers["n2"].Meanwhile, "the record was written")
-		require.Zero(t, res.GetOffsets()[0].GetOffset())
+		require.NoError(t, err, name)
+		require.Len(t, f.Shards[1].Appends, 1, name)
+		require.Zero(t, res.GetOffsets()[0].GetOffset(), name)
 	}
 }

@@ -23,10 +23,11 @@ func (l local) Fetch(context.Context, Fetch) (Fetched, error) { return Fetched{}
 
 // FindTime implements Leader.
 func (l local) FindTime(ctx context.Context, partitionID uint64, timestampMs int64) (FoundTime, error) {
-	if _, err := l.LeaderHighWatermark(partitionID); err != nil {
+	end, err := l.LeaderHighWatermark(partitionID)
+	if err != nil {
 		return FoundTime{}, err
 	}
-	found := FoundTime{Offset: -1, TimestampMs: -1}
+	found := FoundTime{Offset: -1, TimestampMs: -1, HighWatermark: end}
 	offset, foundMs, ok, err := l.Replica.FindTime(ctx, partitionID, timestampMs)
 	if err != nil {
 		return FoundTime{}, err
@@ -34,6 +35,6 @@ func (l local) FindTime(ctx context.Context, partitionID uint64, timestampMs int
 	if ok {
 		found.Offset, found.TimestampMs = offset, foundMs
 	}
-	found.HighWatermark, err = l.LeaderHighWatermark(partitionID)
+	_, err = l.LeaderHighWatermark(partitionID) // it still leads
 	return found, err
 }

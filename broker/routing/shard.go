@@ -117,7 +117,7 @@ type Fetched struct {
 	HighWatermark int64
 }
 
-// FoundTime is the first record with a timestamp or a later one; Offset is -1 if there is none.
+// FoundTime is the first record with a timestamp or a later one; Offset is -1 if there is none below HighWatermark.
 type FoundTime struct {
 	Offset, TimestampMs, HighWatermark int64
 }
