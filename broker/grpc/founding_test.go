@@ -2,14 +2,12 @@ package grpc
 
 import (
 	"log/slog"
-	"net"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -24,18 +22,7 @@ func dialFounding(t *testing.T, needCredentials bool) *grpc.ClientConn {
 		NodeID: "n1", State: func() *streamhousev1.Founding { return &streamhousev1.Founding{WaitsFor: "s3://logs"} },
 		Auth: auth.New(auth.Config{Metadata: brokertest.NewMetadata(t), NeedCredentials: needCredentials}), Logger: slog.New(slog.DiscardHandler),
 	}
-	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(t, err)
-	server, served := f.Server(), make(chan error, 1)
-	go func() { served <- server.Serve(f.Listener(l)) }()
-	t.Cleanup(func() {
-		require.NoError(t, conn.Close())
-		server.Stop()
-		require.NoError(t, <-served)
-	})
-	return conn
+	return listen(t, f.Server(), f.Listener)
 }
 
 func TestFoundingNodeShowsItsWait(t *testing.T) {
