@@ -246,7 +246,6 @@ func TestRecoverWithoutCheckpoint(t *testing.T) {
 	require.True(t, report.Topics[0].ConfigUnknown)
 }
 
-// TestRecoverGaps: lost records are reported, and the rest comes back at its offsets.
 func TestRecoveredModeIsTheCheckpointsIfItCanHaveOne(t *testing.T) {
 	for _, c := range []struct {
 		level         uint32
@@ -264,6 +263,7 @@ func TestRecoveredModeIsTheCheckpointsIfItCanHaveOne(t *testing.T) {
 	}
 }
 
+// TestRecoverGaps: lost records are reported, and the rest comes back at its offsets.
 func TestRecoverGaps(t *testing.T) {
 	p := newPast(t)
 	p.create("orders", 1)
