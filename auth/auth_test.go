@@ -15,9 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -39,7 +37,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	f := &fixture{t: t, Metadata: brokertest.NewMetadata(t)}
 	f.Authorizer = New(Config{Metadata: f, Audit: slog.New(slog.NewTextHandler(&f.log, nil))})
-	f.Must(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	f.FinishUpgrade(t)
 	first, err := ParseFirstAdmin("root: with:colons ")
 	require.NoError(t, err)
 	require.NoError(t, f.Admin().Bootstrap(t.Context(), first))

@@ -70,6 +70,12 @@ func (m *Metadata) Must(t *testing.T, cmd *metav1.Command) *metav1.Result {
 	return res
 }
 
+// FinishUpgrade raises the cluster to the newest feature level.
+func (m *Metadata) FinishUpgrade(t *testing.T) {
+	t.Helper()
+	m.Must(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+}
+
 // CreateTopic makes a topic.
 func (m *Metadata) CreateTopic(t *testing.T, name string, partitions uint32, config map[string]string) *fsm.Topic {
 	t.Helper()

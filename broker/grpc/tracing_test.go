@@ -9,10 +9,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"google.golang.org/grpc/metadata"
 
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -31,7 +29,7 @@ func TestWhoMayAskForATrace(t *testing.T) {
 			spans := tracetest.NewSpanRecorder()
 			c := newCluster(t, Config{TracerProvider: sdktrace.NewTracerProvider(
 				sdktrace.WithSpanProcessor(spans), sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.NeverSample())))})
-			c.meta.Must(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+			c.meta.FinishUpgrade(t)
 			admin, root := c.broker.Auth().Admin(), auth.WithCall(t.Context(), auth.SocketCaller(), "")
 			require.NoError(t, admin.CreateUser(root, "root", true))
 			_, err := admin.ChangeACLs(root, nil, []access.ACL{{User: access.Anonymous, Type: access.Topics, Name: "t", Operation: access.Write}})

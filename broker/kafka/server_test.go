@@ -22,7 +22,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -384,7 +383,7 @@ func TestSessionsTakeBoundedMemory(t *testing.T) {
 
 func TestErrorsKeepInnerDetailsFromUsers(t *testing.T) {
 	f := newFixture(t)
-	f.Meta.Must(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	f.Meta.FinishUpgrade(t)
 	f.Meta.Must(t, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: &metav1.ChangeAccess{
 		Mode: string(access.Enforce), AddAcls: access.ACLsToProto([]access.ACL{{User: access.Anonymous, Host: "*", Type: access.Topics, Name: "t", Operation: access.Create}}),
 	}}})

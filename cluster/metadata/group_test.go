@@ -233,7 +233,7 @@ func TestNewProtectionGetsASnapshot(t *testing.T) {
 	_, nodes := newCluster(t, 1, func(cfg *Config) { cfg.CheckpointInterval = 20 * time.Millisecond })
 	n := nodes[0]
 	propose(t, n, initCluster())
-	propose(t, n, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	propose(t, n, finishUpgrade())
 	for _, change := range []*metav1.ChangeAccess{
 		{PutUsers: []*metav1.PutUser{{Name: "root", Admin: new(true), CreatedMs: 1}}},
 		{Mode: "enforce"},
@@ -252,7 +252,7 @@ func TestSnapshotWaitsForTheEndOfApply(t *testing.T) {
 	_, nodes := newCluster(t, 1, func(cfg *Config) { cfg.CheckpointInterval = time.Hour })
 	n, g := nodes[0], nodes[0].group
 	propose(t, n, initCluster())
-	propose(t, n, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	propose(t, n, finishUpgrade())
 	var last checkpoint
 	require.NoError(t, g.checkpointIfDue(&last))
 	before := last

@@ -22,6 +22,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -219,6 +220,10 @@ func initCluster() *metav1.Command {
 	return &metav1.Command{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
 		ClusterId: testCluster, ClusterName: "test", Shards: 6, ObjectStore: "file:///x", TimeMs: 1,
 	}}}
+}
+
+func finishUpgrade() *metav1.Command {
+	return &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}}
 }
 
 func registerNode(id string) *metav1.Command {
