@@ -3,6 +3,7 @@ package object
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -45,6 +46,9 @@ var (
 	ErrNotFound = reason.Sentinel(reason.CorruptData, "object not found")
 	// ErrUnavailable means that the object store did not respond or is throttling requests. A retry may succeed.
 	ErrUnavailable = reason.Sentinel(reason.ObjectStoreUnavailable, "object store is unavailable")
+	// ErrThrottled means that the object store asked for fewer requests. It wraps ErrUnavailable. WithRetry returns it
+	// only if the last attempt was throttled; see also [Monitor.ThrottledWithin].
+	ErrThrottled = fmt.Errorf("%w: it is throttling requests", ErrUnavailable)
 	// ErrDenied means that the object store rejected the request because of credentials, permissions, a missing bucket
 	// or a read-only store.
 	ErrDenied = reason.Sentinel(reason.ObjectStoreUnavailable, "object store denied access")

@@ -27,6 +27,7 @@ type Monitor struct {
 	mu           sync.Mutex
 	lastResponse time.Time // time of the last successful response
 	failingSince time.Time // time of the first failure since then, or zero
+	lastThrottle time.Time // time of the last throttled attempt, or zero
 	unavailable  bool      // whether the outage has been logged
 }
 
@@ -51,6 +52,14 @@ func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	return nil
 }
 
+// ThrottledWithin reports whether the object store throttled an attempt during the last d. Background work uses it to
+// pause before retries stop hiding the throttling from clients.
+func (m *Monitor) ThrottledWithin(d time.Duration) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.lastThrottle.IsZero() && time.Since(m.lastThrottle) < d
+}
+
 // record records the outcome of one attempt. It ignores canceled attempts, which say nothing about the store.
 func (m *Monitor) record(ctx context.Context, err error) {
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -59,6 +68,9 @@ func (m *Monitor) record(ctx context.Context, err error) {
 	now := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if errors.Is(err, ErrThrottled) {
+		m.lastThrottle = now
+	}
 	switch {
 	case responded(err):
 		if m.unavailable {

@@ -48,6 +48,14 @@ func isTransient(err error) bool {
 	return exhausted || retry.IsErrorRetryables(retry.DefaultRetryables).IsErrorRetryable(err) == aws.TrueTernary
 }
 
+// isThrottle reports whether S3 asked for fewer requests. The status counts as well as the error code, because the
+// response to a HEAD request has no body.
+func isThrottle(err error) bool {
+	status := statusOf(err)
+	return status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests ||
+		retry.IsErrorThrottles(retry.DefaultThrottles).IsErrorThrottle(err) == aws.TrueTernary
+}
+
 // wrapError wraps an SDK error in the matching Bucket error, with a single-line message.
 func (b *s3Bucket) wrapError(name string, err error) error {
 	if err == nil {
@@ -68,6 +76,8 @@ func (b *s3Bucket) wrapError(name string, err error) error {
 		class = ErrNotFound
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("object %s in bucket %s: %w", name, b.bucket, err)
+	case !noCredentials && isThrottle(err):
+		class = ErrThrottled
 	case isTransient(err):
 		class = ErrUnavailable
 	case noCredentials:

@@ -1,0 +1,44 @@
+package object
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// throttlingBucket throttles a number of HEAD requests, and then recovers.
+type throttlingBucket struct {
+	Bucket
+	left int
+}
+
+func (b *throttlingBucket) Head(context.Context, string) (Attributes, error) {
+	if b.left--; b.left >= 0 {
+		return Attributes{}, ErrThrottled
+	}
+	return Attributes{}, nil
+}
+
+func TestThrottlingIsVisibleThroughRetries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := NewMonitor(slog.New(slog.DiscardHandler))
+		store := &throttlingBucket{left: 1}
+		b := WithRetry(WithMonitor(store, m), RetryConfig{Tries: 2})
+		require.False(t, m.ThrottledWithin(time.Minute))
+
+		_, err := b.Head(t.Context(), "o")
+		require.NoError(t, err)
+		require.True(t, m.ThrottledWithin(time.Minute), "the monitor sees an attempt that the caller does not")
+		<-time.After(time.Minute)
+		require.False(t, m.ThrottledWithin(time.Minute))
+
+		store.left = 2
+		_, err = b.Head(t.Context(), "o")
+		require.ErrorIs(t, err, ErrThrottled)
+		require.True(t, MayRetry(err))
+	})
+}
