@@ -37,8 +37,9 @@ type Read struct {
 	Wait time.Duration
 }
 
-// ReadResult is the result of a Read. It holds whole record batches, starting with the batch that contains Offset. At
-// the end of the partition it holds none.
+// ReadResult is the result of a Read. It holds whole record batches, starting with the first one that has a record at
+// or after Offset. At the end of the partition it holds none. The batches of a compacted partition may be sparse, and
+// may have gaps before and between them.
 type ReadResult struct {
 	Batches []byte
 	// Offset is the first offset that the caller wants, and End is the offset after the last one.
@@ -208,7 +209,7 @@ func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandl
 		return 0, err
 	}
 	c.b.auth.Charge(ctx, access.ConsumeBytes, len(f.Batches))
-	f.Offset, f.End, f.MaxBytes = c.offset, c.end, c.maxBytes
+	f.End, f.MaxBytes = c.end, c.maxBytes
 	next, records, err := handle(&f)
 	if errors.Is(err, ErrUndecodable) {
 		e := reason.New(reason.CorruptData, "failed to read topic %q, partition %d: %s", c.ref.topic.Name, c.ref.partition.Number, err)

@@ -77,7 +77,7 @@ func (b *Broker) findTimeFromLogStart(ctx context.Context, ref partitionRef, tim
 		if err != nil {
 			return 0, 0, err
 		}
-		batches, err := record.Split(found.Batches)
+		batches, err := record.SplitStored(found.Batches)
 		if err != nil || len(batches) == 0 {
 			return offset, -1, err
 		}

@@ -73,19 +73,7 @@ func (r *PartitionRead) Bytes() int { return r.Records.Bytes }
 
 // hasMore reports whether the partition has more records than were read, so that there is no point in waiting for new
 // ones.
-func (r *PartitionRead) hasMore() bool { return r.Bytes() > 0 && endOf(r.Records) < r.HighWatermark }
-
-// endOf returns the offset after a non-empty run of batches.
-func endOf(s record.SharedBatches) int64 {
-	return record.Batch(s.Parts[0]).BaseOffset() + int64(s.Records)
-}
-
-func sharedOf(batches []byte) record.SharedBatches {
-	if len(batches) == 0 {
-		return record.SharedBatches{}
-	}
-	return record.SharedBatches{Parts: [][]byte{batches}, Bytes: len(batches), Records: record.CountRecords(batches)}
-}
+func (r *PartitionRead) hasMore() bool { return r.Bytes() > 0 && r.Records.End < r.HighWatermark }
 
 const (
 	// minReadTimeout is how long a fetch that does not wait for new records may wait for memory and for the object store.
@@ -163,10 +151,10 @@ func (b *Broker) readBatches(ctx context.Context, local routing.Replica, ref par
 		}
 	}
 	found, err := b.read(ctx, ref, offset, maxBytes, 0)
-	if next, gap := endOfGap(err); gap { // Kafka clients continue after a gap, as in a compacted topic
+	if next, gap := endOfGap(err); gap { // Kafka clients continue after lost records, as in a compacted topic
 		found, err = b.read(ctx, ref, next, maxBytes, 0)
 	}
-	return sharedOf(found.Batches), err
+	return record.Share(found.Batches), err
 }
 
 // Reread rereads n bytes of batches that ReadPartitions returned earlier, starting with the batch at offset. It
@@ -187,8 +175,10 @@ func (b *Broker) Reread(ctx context.Context, from ReadSource, offset int64, n in
 		if err != nil || found.Bytes == 0 {
 			return all, err
 		}
-		all = record.SharedBatches{Parts: append(all.Parts, found.Parts...), Bytes: all.Bytes + found.Bytes, Records: all.Records + found.Records}
-		offset = endOf(found)
+		all = record.SharedBatches{
+			Parts: append(all.Parts, found.Parts...), Bytes: all.Bytes + found.Bytes, Records: all.Records + found.Records, End: found.End,
+		}
+		offset = found.End
 	}
 	return all, nil
 }

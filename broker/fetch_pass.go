@@ -156,7 +156,7 @@ func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *Pa
 	case p.bytes == 0 || found.Bytes <= limit: // otherwise the batch is left for a later response
 		r.Records = found
 		if found.Bytes > 0 {
-			r.HighWatermark = max(r.HighWatermark, endOf(found))
+			r.HighWatermark = max(r.HighWatermark, found.End)
 		}
 	}
 	return err
@@ -166,8 +166,8 @@ func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *Pa
 // limit and tailBytes. Otherwise it returns none.
 func (p *readPass) readTail(local routing.Replica, r *PartitionRead, limit int) record.SharedBatches {
 	if limit = min(limit, tailBytes-p.bytes); limit > 0 {
-		if found, ok := local.ReadShared(r.ref.partition.ID, r.Offset, limit); ok && found.Bytes <= limit && endOf(found) >= r.HighWatermark {
-			r.HighWatermark = endOf(found)
+		if found, ok := local.ReadShared(r.ref.partition.ID, r.Offset, limit); ok && found.Bytes <= limit && found.End >= r.HighWatermark {
+			r.HighWatermark = found.End
 			return found
 		}
 	}

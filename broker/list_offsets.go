@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"math"
 
 	"golang.org/x/sync/errgroup"
@@ -100,11 +101,14 @@ func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int
 	if err != nil {
 		return 0, 0, err
 	}
-	ref, err = b.refreshPartition(ctx, ref)
-	if err != nil {
-		return 0, 0, err
+	var found bool
+	for retry := true; retry; {
+		if ref, err = b.refreshPartition(ctx, ref); err != nil {
+			return 0, 0, err
+		}
+		offset, foundMs, found, err = b.findTimeInSegments(ctx, ref.partition, timestampMs)
+		retry = errors.Is(err, routing.ErrBelowLocalLogStart) // segments were deleted during the search
 	}
-	offset, foundMs, found, err := b.findTimeInSegments(ctx, ref.partition, timestampMs)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -157,7 +161,7 @@ func (b *Broker) findTimeOnLeader(ctx context.Context, p *fsm.Partition, timesta
 func (b *Broker) findTimeInSegments(ctx context.Context, p *fsm.Partition, timestampMs int64) (offset, foundMs int64, found bool, err error) {
 	for i := range p.Segments {
 		s := &p.Segments[i]
-		if s.MaxTimestampMs < timestampMs || fsm.IsLost(s.Object) {
+		if s.MaxTimestampMs < timestampMs || s.SizeBytes == 0 || fsm.IsLost(s.Object) {
 			continue
 		}
 		offset, foundMs, found, err = b.cfg.History.FindTime(ctx, p.ID, s, timestampMs)
@@ -165,7 +169,10 @@ func (b *Broker) findTimeInSegments(ctx context.Context, p *fsm.Partition, times
 			offset, foundMs, found, err = b.scanSegment(ctx, p, s, timestampMs)
 		}
 		if err != nil {
-			return 0, 0, false, b.historyError(ctx, p, s, err)
+			if p, err = b.afterReplacement(ctx, p, s, err); err != nil {
+				return 0, 0, false, err
+			}
+			return b.findTimeInSegments(ctx, p, timestampMs)
 		}
 		if found {
 			return offset, foundMs, true, nil
@@ -181,8 +188,8 @@ func (b *Broker) scanSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segme
 		if err != nil {
 			return 0, 0, false, err
 		}
-		batches, err := record.Split(data)
-		if err != nil {
+		batches, err := record.SplitStored(data)
+		if err != nil || len(batches) == 0 {
 			return 0, 0, false, err
 		}
 		for _, batch := range batches {

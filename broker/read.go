@@ -32,8 +32,9 @@ const (
 // would apply them late.
 var errLagging = errors.New("replica is lagging")
 
-// read returns batches starting at offset. At the high watermark, it waits for a record for at most the given duration.
-// It returns an empty result only if the shard's leader has confirmed during this call that there are no more records.
+// read returns batches, starting with the first one that has a record at or after offset. At the high watermark, it
+// waits for a record for at most the given duration. It returns an empty result only if the shard's leader has
+// confirmed during this call that there are no more records.
 func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBytes int, wait time.Duration) (f ReadResult, err error) {
 	ctx, span := b.tracer.Child(ctx, "read")
 	if span.IsRecording() {
@@ -68,8 +69,10 @@ func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBy
 			}
 		case err != nil:
 			return ReadResult{}, err
+		case len(f.Batches) == 0 && offset < p.UploadedEnd:
+			offset = p.UploadedEnd // the uploaded part of the log ends with a gap
 		default:
-			f.LogStart = p.LogStart
+			f.Offset, f.LogStart = offset, p.LogStart
 			f.HighWatermark = b.watermarks.Raise(p.ID, f.HighWatermark)
 			if len(f.Batches) > 0 || offset >= f.HighWatermark {
 				return f, nil

@@ -15,15 +15,33 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// readHistory reads uploaded records from the object store.
+// readHistory reads uploaded batches from the object store, starting with the first one that has a record at or after
+// offset. It skips the segments in which compaction has left no such record. The result is empty only if there is no
+// record between offset and p.UploadedEnd.
 func (b *Broker) readHistory(ctx context.Context, p *fsm.Partition, offset int64, maxBytes int) ([]byte, error) {
-	s, ok := p.FindSegment(offset)
-	if !ok {
-		return nil, routing.ErrBelowLocalLogStart
+	for {
+		s, ok := p.FindSegment(offset)
+		if !ok {
+			return nil, routing.ErrBelowLocalLogStart
+		}
+		if fsm.IsLost(s.Object) {
+			return nil, lostError(s)
+		}
+		data, err := b.readSegment(ctx, p, s, offset, maxBytes)
+		switch {
+		case err != nil:
+			if p, err = b.afterReplacement(ctx, p, s, err); err != nil {
+				return nil, err
+			}
+		case len(data) > 0 || s.EndOffset >= p.UploadedEnd:
+			return data, nil
+		default:
+			offset = s.EndOffset
+		}
 	}
-	if fsm.IsLost(s.Object) {
-		return nil, lostError(s)
-	}
+}
+
+func (b *Broker) readSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segment, offset int64, maxBytes int) ([]byte, error) {
 	ctx, span := b.tracer.Child(ctx, "read history")
 	if span.IsRecording() {
 		span.SetAttributes(attribute.String("streamhouse.object", s.Object))
@@ -34,10 +52,7 @@ func (b *Broker) readHistory(ctx context.Context, p *fsm.Partition, offset int64
 		data, err = b.cfg.History.Read(ctx, p.ID, s, offset, maxBytes)
 	}
 	tracing.End(span, err)
-	if err != nil {
-		return nil, b.historyError(ctx, p, s, err)
-	}
-	return data, nil
+	return data, err
 }
 
 // endOfGap reports whether err is a lostError, and returns the first offset after the lost records.
@@ -58,20 +73,25 @@ func lostError(s *fsm.Segment) *reason.Error {
 		s.BaseOffset, s.EndOffset-1, next).With("next_offset", next)
 }
 
-// historyError interprets a failed segment read. A missing object is not corruption if retention deleted it after this
-// node's view was taken.
-func (b *Broker) historyError(ctx context.Context, p *fsm.Partition, s *fsm.Segment, err error) error {
+// afterReplacement interprets a failed read of segment s. A missing object is not corruption if the manifest has
+// changed since p was taken. If a merge or a repair has replaced the segment, afterReplacement returns the current
+// state of the partition, with which the caller retries. If records were deleted, it returns
+// routing.ErrBelowLocalLogStart.
+func (b *Broker) afterReplacement(ctx context.Context, p *fsm.Partition, s *fsm.Segment, err error) (*fsm.Partition, error) {
 	if !errors.Is(err, object.ErrNotFound) {
-		return err
+		return nil, err
 	}
 	if err := b.meta.Barrier(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	current, ok := b.meta.View().Partition(p.ID)
 	if !ok || current.LogStart != p.LogStart {
-		return routing.ErrBelowLocalLogStart
+		return nil, routing.ErrBelowLocalLogStart
+	}
+	if listed, ok := current.FindSegment(s.EndOffset - 1); ok && listed.Object != s.Object {
+		return current, nil
 	}
 	e := reason.New(reason.CorruptData, "object %s is listed in the manifest but missing from the object store", s.Object).With("object", s.Object)
 	e.Cause = err
-	return e
+	return nil, e
 }

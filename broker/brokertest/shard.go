@@ -282,7 +282,7 @@ func (r *Replica) ReadShared(id uint64, offset int64, maxBytes int) (found recor
 	if err != nil || len(data) == 0 {
 		return found, false
 	}
-	return record.SharedBatches{Parts: [][]byte{data}, Bytes: len(data), Records: record.CountRecords(data)}, true
+	return record.Share(data), true
 }
 
 func readFrom(l *Log, offset, end int64, maxBytes int) []byte {

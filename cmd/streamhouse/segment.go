@@ -134,7 +134,11 @@ func newInspectionJSON(rawURL string, in *segment.Inspection) inspectionJSON {
 			Topic: s.Partition.Topic, TopicUUID: uuid.UUID(s.Partition.TopicUUID).String(), Partition: s.Partition.Number, PartitionID: s.Partition.ID,
 			BaseOffset: s.Entry.GetBaseOffset(), EndOffset: s.Entry.GetEndOffset(), Records: s.Records, Batches: map[string]int64{},
 			PayloadBytes: s.PayloadBytes, SizeBytes: s.Entry.GetSizeBytes(), IndexEntries: s.Spans,
-			FirstTimestamp: output.Time(time.UnixMilli(s.FirstTimestampMs)), MaxTimestamp: output.Time(time.UnixMilli(s.Entry.GetMaxTimestampMs())), CRC32C: fmt.Sprintf("%08x", s.CRC32C),
+			CRC32C: fmt.Sprintf("%08x", s.CRC32C),
+		}
+		if sj.SizeBytes > 0 { // compaction may have removed every record
+			sj.FirstTimestamp = output.Time(time.UnixMilli(s.FirstTimestampMs))
+			sj.MaxTimestamp = output.Time(time.UnixMilli(s.Entry.GetMaxTimestampMs()))
 		}
 		for c, n := range s.Batches {
 			sj.Batches[c.String()] = n

@@ -56,7 +56,12 @@ type Batch []byte
 // Parse returns the first batch in b and the remaining bytes. Both alias b. It verifies the lengths, the magic byte and
 // the CRC32C, and that offsets are dense and do not overflow. It does not decode the records. The errors are
 // ErrTruncated and *CorruptError.
-func Parse(b []byte) (first Batch, rest []byte, err error) {
+func Parse(b []byte) (first Batch, rest []byte, err error) { return parse(b, false) }
+
+// ParseStored is like Parse, but also accepts a sparse batch. Use it for batches that compaction may have filtered.
+func ParseStored(b []byte) (first Batch, rest []byte, err error) { return parse(b, true) }
+
+func parse(b []byte, allowGaps bool) (first Batch, rest []byte, err error) {
 	if len(b) < HeaderBytes {
 		return nil, nil, fmt.Errorf("%w: got %d bytes, but the header needs %d", ErrTruncated, len(b), HeaderBytes)
 	}
@@ -75,22 +80,25 @@ func Parse(b []byte) (first Batch, rest []byte, err error) {
 	if want, got := binary.BigEndian.Uint32(b[atCRC:]), crc32.Checksum(first[atAttributes:], castagnoli); want != got {
 		return nil, nil, corrupt(atCRC, "CRC32C mismatch: stored %08x, computed %08x", want, got)
 	}
-	if err := first.checkCounts(); err != nil {
+	if err := first.checkCounts(allowGaps); err != nil {
 		return nil, nil, err
 	}
 	return first, b[size:], nil
 }
 
 // checkCounts checks the fields that offsets are computed from.
-func (b Batch) checkCounts() error {
+func (b Batch) checkCounts(allowGaps bool) error {
 	n, delta := b.NumRecords(), b.lastOffsetDelta()
 	if n < 1 {
 		return corrupt(atNumRecords, "invalid record count %d", n)
 	}
-	if delta != n-1 {
+	if allowGaps && delta < n-1 {
+		return corrupt(atLastOffsetDelta, "last offset delta is %d with %d records; expected at least %d", delta, n, n-1)
+	}
+	if !allowGaps && delta != n-1 {
 		return corrupt(atLastOffsetDelta, "last offset delta is %d with %d records: offsets must be consecutive", delta, n)
 	}
-	if base := b.BaseOffset(); base < 0 || base > math.MaxInt64-int64(n) {
+	if base := b.BaseOffset(); base < 0 || base >= math.MaxInt64-int64(delta) {
 		return corrupt(atBaseOffset, "invalid base offset %d", base)
 	}
 	return nil
@@ -98,7 +106,12 @@ func (b Batch) checkCounts() error {
 
 // Split parses b as a sequence of batches, using Parse. The batches alias b. Positions in errors are relative to the
 // start of b.
-func Split(b []byte) ([]Batch, error) {
+func Split(b []byte) ([]Batch, error) { return split(b, false) }
+
+// SplitStored is like Split, but uses ParseStored.
+func SplitStored(b []byte) ([]Batch, error) { return split(b, true) }
+
+func split(b []byte, allowGaps bool) ([]Batch, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
@@ -107,7 +120,7 @@ func Split(b []byte) ([]Batch, error) {
 		var first Batch
 		var err error
 		at := len(b) - len(rest)
-		first, rest, err = Parse(rest)
+		first, rest, err = parse(rest, allowGaps)
 		if err != nil {
 			return nil, shiftError(err, at)
 		}
@@ -132,6 +145,22 @@ type SharedBatches struct {
 	Parts [][]byte
 	// Bytes is the total size of the batches, and Records is their number of records.
 	Bytes, Records int
+	// End is the offset after the last batch.
+	End int64
+}
+
+// Share returns a sequence of complete batches as SharedBatches, according to their headers.
+func Share(b []byte) SharedBatches {
+	if len(b) == 0 {
+		return SharedBatches{}
+	}
+	s := SharedBatches{Parts: [][]byte{b}, Bytes: len(b)}
+	for len(b) >= HeaderBytes {
+		s.Records += int(Batch(b).NumRecords())
+		s.End = Batch(b).NextOffset()
+		b = b[min(len(b), max(Batch(b).SizeBytes(), HeaderBytes)):]
+	}
+	return s
 }
 
 // countBatches estimates the number of batches in b from their unverified length fields. Corrupt lengths cannot cause a
@@ -165,7 +194,8 @@ func (b Batch) SizeBytes() int {
 	return int(int32(binary.BigEndian.Uint32(b[atLength:]))) + lengthOverhead
 }
 
-// BaseOffset returns the offset of the first record.
+// BaseOffset returns the offset to which the records' deltas are added. It is the offset of the first record, unless
+// the batch is sparse and has lost that record.
 func (b Batch) BaseOffset() int64 { return int64(binary.BigEndian.Uint64(b[atBaseOffset:])) }
 
 // SetBaseOffset sets the offset of the first record in place. The CRC32C does not cover this field.
@@ -203,6 +233,9 @@ func (b Batch) NextOffset() int64 { return b.BaseOffset() + int64(b.lastOffsetDe
 
 // NumRecords returns the number of records.
 func (b Batch) NumRecords() int32 { return int32(binary.BigEndian.Uint32(b[atNumRecords:])) }
+
+// Sparse reports whether the batch has fewer records than offsets.
+func (b Batch) Sparse() bool { return b.lastOffsetDelta() != b.NumRecords()-1 }
 
 // ProducerID returns the producer id, or -1 if there is none.
 func (b Batch) ProducerID() int64 { return int64(binary.BigEndian.Uint64(b[atProducerID:])) }

@@ -13,6 +13,8 @@ type Limits struct {
 	// AllowLogAppendTime accepts the timestamp type LogAppendTime, which only the broker may set. Set it for batches
 	// that a broker has already stored.
 	AllowLogAppendTime bool
+	// AllowGaps accepts a sparse batch, which only compaction may create.
+	AllowGaps bool
 }
 
 // MaxDecompressedBytes limits the decompressed size of a batch's records regardless of Limits, so that every batch that
@@ -47,7 +49,7 @@ func (b Batch) Check(l Limits) (Stats, error) {
 		}
 		limit = min(limit, l.MaxBatchBytes)
 	}
-	if err := b.checkHeader(l.AllowLogAppendTime); err != nil {
+	if err := b.checkHeader(l); err != nil {
 		return Stats{}, err
 	}
 	if b.Compression() == None {
@@ -63,14 +65,12 @@ func (b Batch) Check(l Limits) (Stats, error) {
 	if err != nil {
 		return Stats{}, err
 	}
-	if cap(data) <= maxPooledBytes {
-		*buf = data[:0]
-	}
+	retain(buf, data)
 	return b.checkRecords(data, l)
 }
 
-func (b Batch) checkHeader(stored bool) error {
-	if err := b.checkCounts(); err != nil {
+func (b Batch) checkHeader(l Limits) error {
+	if err := b.checkCounts(l.AllowGaps); err != nil {
 		return err
 	}
 	attributes := b.attributes()
@@ -79,7 +79,7 @@ func (b Batch) checkHeader(stored bool) error {
 		return corrupt(atAttributes, "transactional batches are not supported")
 	case attributes&attrControl != 0:
 		return corrupt(atAttributes, "control batches are not supported")
-	case attributes&attrLogAppendTime != 0 && !stored:
+	case attributes&attrLogAppendTime != 0 && !l.AllowLogAppendTime:
 		return corrupt(atAttributes, "timestamp type must be CreateTime")
 	case attributes&^(attrCompression|attrLogAppendTime) != 0:
 		return corrupt(atAttributes, "unknown attributes %#04x", attributes)
@@ -105,15 +105,17 @@ func (b Batch) checkRecords(data []byte, l Limits) (Stats, error) {
 	var keyless []int32
 	n, base := b.NumRecords(), b.BaseTimestamp()
 	c := cursor{buf: data}
+	previous := int32(-1)
 	for i := range n {
 		start := c.pos
 		payload, err := v.check(&c)
 		if err != nil {
 			return Stats{}, shiftError(err, HeaderBytes)
 		}
-		if v.offsetDelta != i {
+		if !b.validDelta(i, previous, v.offsetDelta) {
 			return Stats{}, corrupt(HeaderBytes+start, "record %d has wrong offset delta %d", i, v.offsetDelta)
 		}
+		previous = v.offsetDelta
 		if l.MaxRecordBytes > 0 && payload > l.MaxRecordBytes {
 			return Stats{}, &TooLargeError{What: "record", Bytes: payload, Limit: l.MaxRecordBytes}
 		}

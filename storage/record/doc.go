@@ -8,6 +8,8 @@
 // As in Kafka, the CRC32C does not cover the base offset or the partition leader epoch, so a broker can assign offsets
 // without touching the rest of the batch.
 //
-// Only batches with dense offsets are supported: record i has offset base+i. The format is described in
+// Producers must send dense batches, in which record i has offset base+i. Compaction removes records with
+// [Batch.Filter], which leaves gaps in the offsets. Such a batch is sparse, and only [ParseStored] and [SplitStored]
+// accept it. Every batch has a record at its last offset. The format is described in
 // docs/internals/format/record-batch.md.
 package record

@@ -43,7 +43,7 @@ func (b Batch) Normalize(r KafkaRules) (Batch, Stats, error) {
 	}
 	attributes := b.attributes()
 	changed := b.normalizeHeader()
-	if err := b.checkHeader(false); err != nil {
+	if err := b.checkHeader(Limits{}); err != nil {
 		return nil, Stats{}, err
 	}
 	limit := min(r.MaxBatchBytes, MaxDecompressedBytes)

@@ -92,38 +92,56 @@ func (b Batch) All() iter.Seq2[Record, error] {
 			yield(Record{}, err)
 			return
 		}
-		base, baseTimestamp := b.BaseOffset(), b.BaseTimestamp()
-		c := cursor{buf: data}
-		for i := range b.NumRecords() {
-			r, err := b.record(&c, i, baseTimestamp)
-			if err != nil {
-				yield(Record{}, shiftError(err, HeaderBytes))
-				return
-			}
-			r.Offset = base + int64(i)
-			if !yield(r, nil) {
-				return
-			}
-		}
-		if c.left() > 0 {
-			yield(Record{}, corrupt(HeaderBytes+c.pos, "%d unexpected bytes after the last record", c.left()))
+		if err := b.walk(data, func(r Record, _ []byte) bool { return yield(r, nil) }); err != nil {
+			yield(Record{}, err)
 		}
 	}
 }
 
-// record decodes record i, without setting its offset.
-func (b Batch) record(c *cursor, i int32, baseTimestamp int64) (Record, error) {
+// walk decodes data, the uncompressed records of b. It calls visit with each record and its encoded form until visit
+// returns false.
+func (b Batch) walk(data []byte, visit func(r Record, encoded []byte) bool) error {
+	c := cursor{buf: data}
+	previous := int32(-1)
+	for i := range b.NumRecords() {
+		start := c.pos
+		r, err := b.record(&c, i, previous)
+		if err != nil {
+			return shiftError(err, HeaderBytes)
+		}
+		previous = int32(r.Offset - b.BaseOffset())
+		if !visit(r, data[start:c.pos]) {
+			return nil
+		}
+	}
+	if c.left() > 0 {
+		return corrupt(HeaderBytes+c.pos, "%d unexpected bytes after the last record", c.left())
+	}
+	return nil
+}
+
+// validDelta reports whether record i may have the given offset delta. previous is the delta of the record before it,
+// or -1. Deltas must increase, leave room for the remaining records, and end with the last offset delta of the batch.
+// In a dense batch, only the delta i meets these conditions.
+func (b Batch) validDelta(i, previous, delta int32) bool {
+	remaining := b.NumRecords() - 1 - i
+	highest := b.lastOffsetDelta() - remaining
+	return delta > previous && (delta == highest || delta < highest && remaining > 0)
+}
+
+// record decodes record i. previous is the offset delta of the record before it, or -1.
+func (b Batch) record(c *cursor, i, previous int32) (Record, error) {
 	var v recordView
 	start := c.pos
 	if err := v.next(c); err != nil {
 		return Record{}, err
 	}
-	if v.offsetDelta != i {
+	if !b.validDelta(i, previous, v.offsetDelta) {
 		return Record{}, corrupt(start, "record %d has wrong offset delta %d", i, v.offsetDelta)
 	}
-	r := Record{Key: v.key, Value: v.value}
+	r := Record{Offset: b.BaseOffset() + int64(v.offsetDelta), Key: v.key, Value: v.value}
 	var ok bool
-	if r.TimestampMs, ok = timestamp(baseTimestamp, v.timestampDelta); !ok {
+	if r.TimestampMs, ok = timestamp(b.BaseTimestamp(), v.timestampDelta); !ok {
 		return Record{}, corrupt(start, "timestamp of record %d overflows", i)
 	}
 	if b.attributes()&attrLogAppendTime != 0 {

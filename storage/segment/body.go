@@ -44,7 +44,7 @@ func (p *piece) copyAt(dst []byte, off int64) int {
 type Object struct {
 	// SizeBytes is the size of the body.
 	SizeBytes int64
-	// Segments holds the entries for the manifest, in the order of the calls to Begin.
+	// Segments holds the entries for the manifest, in the order of the calls to Begin and BeginRange.
 	Segments []*metav1.SegmentEntry
 
 	pieces []piece

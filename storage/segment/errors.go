@@ -14,7 +14,7 @@ var (
 	ErrVersion = errors.New("object has an unsupported format version")
 	// ErrOutOfSegment means that the requested offset is not in the segment.
 	ErrOutOfSegment = errors.New("offset is not in the segment")
-	// ErrEmpty means that Finish was called without any batches.
+	// ErrEmpty means that Finish was called without any segments.
 	ErrEmpty = errors.New("object has no batches")
 )
 
@@ -57,5 +57,5 @@ func wrapCorrupt(object string, position int64, err error) error {
 }
 
 func unknownVersion(object string, version uint32) error {
-	return fmt.Errorf("object %s: %w: got %d, expected %d", object, ErrVersion, version, formatVersion)
+	return fmt.Errorf("object %s: %w: got %d, expected %d or %d", object, ErrVersion, version, versionDense, versionSparse)
 }

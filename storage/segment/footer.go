@@ -46,8 +46,11 @@ func parseFooter(object string, t trailer, b []byte) (*metav1.ObjectFooter, erro
 	if err := proto.Unmarshal(b, footer); err != nil {
 		return nil, wrapCorrupt(object, t.footerAt, err)
 	}
-	if footer.GetVersion() != formatVersion {
+	if !knownVersion(footer.GetVersion()) {
 		return nil, unknownVersion(object, footer.GetVersion())
+	}
+	if footer.GetVersion() != t.version {
+		return nil, corrupt(object, t.footerAt, "footer has version %d, but the trailer has version %d", footer.GetVersion(), t.version)
 	}
 	if err := checkFooter(object, t, footer); err != nil {
 		return nil, err
@@ -70,7 +73,7 @@ func checkFooter(object string, t trailer, footer *metav1.ObjectFooter) error {
 		if e.GetPosition() != segmentAt {
 			return corrupt(object, t.footerAt, "segment %d starts at byte %d, expected %d", i, e.GetPosition(), segmentAt)
 		}
-		if s.GetRecords() != e.GetEndOffset()-e.GetBaseOffset() || len(s.GetTopicUuid()) != 16 || s.GetPartition() > math.MaxInt32 {
+		if !validRecordCount(t.version, s) || len(s.GetTopicUuid()) != 16 || s.GetPartition() > math.MaxInt32 {
 			return corrupt(object, t.footerAt, "segment %d has an invalid record count (%d), partition (%d) or topic UUID length (%d)",
 				i, s.GetRecords(), s.GetPartition(), len(s.GetTopicUuid()))
 		}
@@ -87,6 +90,16 @@ func checkFooter(object string, t trailer, footer *metav1.ObjectFooter) error {
 		return corrupt(object, t.footerAt, "footer starts at byte %d, but the indexes end at byte %d", t.footerAt, indexAt)
 	}
 	return nil
+}
+
+// validRecordCount reports whether the record count of a segment agrees with its offsets and its size.
+func validRecordCount(version uint32, s *metav1.FooterSegment) bool {
+	e, n := s.GetEntry(), s.GetRecords()
+	offsets := e.GetEndOffset() - e.GetBaseOffset()
+	if (n == 0) != (e.GetSizeBytes() == 0) {
+		return false
+	}
+	return n == offsets || version == versionSparse && n >= 0 && n < offsets
 }
 
 // RecoveryID returns the id of the recovery epoch in which an object was written, or "" if the cluster had never been

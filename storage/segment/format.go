@@ -23,7 +23,10 @@ const (
 	headMagic    = "SHOBJCT\x01"
 	trailerMagic = "SHOBJEND"
 
-	formatVersion = 1
+	// versionDense is the version of an index whose segment has a record at every offset, and of an object that has
+	// only such segments. All other indexes and objects have versionSparse, which older binaries reject.
+	versionDense  = 1
+	versionSparse = 2
 
 	headBytes               = int64(len(headMagic))
 	trailerBytes            = 32
@@ -32,13 +35,16 @@ const (
 	// maxFooterBytes limits the size of a footer. It allows hundreds of thousands of segments.
 	maxFooterBytes = 64 << 20
 	// minObjectBytes is a lower bound for the size of an object.
-	minObjectBytes = headBytes + record.HeaderBytes + minIndexBytes + trailerBytes
+	minObjectBytes = headBytes + minIndexBytes + trailerBytes
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// trailer holds the position, size and checksum of the footer.
+func knownVersion(v uint32) bool { return v == versionDense || v == versionSparse }
+
+// trailer holds the version of the object, and the position, size and checksum of the footer.
 type trailer struct {
+	version     uint32
 	footerAt    int64
 	footerBytes int64
 	footerCRC   uint32
@@ -49,7 +55,7 @@ func appendTrailer(dst []byte, t trailer) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(t.footerAt))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(t.footerBytes))
 	dst = binary.BigEndian.AppendUint32(dst, t.footerCRC)
-	dst = binary.BigEndian.AppendUint32(dst, formatVersion)
+	dst = binary.BigEndian.AppendUint32(dst, t.version)
 	dst = binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
 	return append(dst, trailerMagic...)
 }
@@ -64,14 +70,15 @@ func parseTrailer(object string, b []byte, sizeBytes int64) (trailer, error) {
 	if want, got := be.Uint32(b[trailerChecksummedBytes:]), crc32.Checksum(b[:trailerChecksummedBytes], castagnoli); want != got {
 		return trailer{}, corrupt(object, at, "trailer CRC32C mismatch: stored %08x, computed %08x", want, got)
 	}
-	if v := be.Uint32(b[16:]); v != formatVersion {
-		return trailer{}, unknownVersion(object, v)
+	version := be.Uint32(b[16:])
+	if !knownVersion(version) {
+		return trailer{}, unknownVersion(object, version)
 	}
 	footerAt, n := be.Uint64(b), be.Uint32(b[8:])
 	if n > maxFooterBytes || footerAt < uint64(headBytes) || footerAt > uint64(at) || footerAt+uint64(n) != uint64(at) {
 		return trailer{}, corrupt(object, at, "invalid footer size %d or position %d", n, footerAt)
 	}
-	return trailer{footerAt: int64(footerAt), footerBytes: int64(n), footerCRC: be.Uint32(b[12:])}, nil
+	return trailer{version: version, footerAt: int64(footerAt), footerBytes: int64(n), footerCRC: be.Uint32(b[12:])}, nil
 }
 
 // checkEntry validates a segment's entry before it is used for a read. position is the position of the entry for error
@@ -82,14 +89,15 @@ func checkEntry(object string, position int64, e *metav1.SegmentEntry) error {
 		return corrupt(object, position, "invalid segment offsets %d to %d", base, end)
 	}
 	at, size := e.GetPosition(), e.GetSizeBytes()
-	if at < uint64(headBytes) || size < record.HeaderBytes || at > math.MaxInt64-size {
+	if at < uint64(headBytes) || size > 0 && size < record.HeaderBytes || size > math.MaxInt64 || at > math.MaxInt64-size {
 		return corrupt(object, position, "invalid segment size %d or position %d", size, at)
 	}
 	indexAt, n := e.GetIndexPosition(), e.GetIndexBytes()
 	if indexAt < at+size || n > maxIndexBytes || indexAt > math.MaxInt64-n {
 		return corrupt(object, position, "invalid index size %d or position %d for a segment of %d bytes at position %d", n, indexAt, size, at)
 	}
-	if n < minIndexBytes || (n-indexHeaderBytes-crcBytes)%indexEntryBytes != 0 || indexCount(n) > size/record.HeaderBytes {
+	if n < minIndexBytes || (n-indexHeaderBytes-crcBytes)%indexEntryBytes != 0 ||
+		indexCount(n) > size/record.HeaderBytes || indexCount(n) == 0 && size > 0 {
 		return corrupt(object, position, "invalid index size %d for a segment of %d bytes", n, size)
 	}
 	return nil

@@ -22,6 +22,7 @@ func requireCorruptOrVersion(t *testing.T, err error) {
 func FuzzInspect(f *testing.F) {
 	s := smallObject(f)
 	f.Add(s.data)
+	f.Add(sparseObject(f).data)
 	f.Add(s.data[:len(s.data)-1])
 	f.Add([]byte(headMagic + trailerMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -34,14 +35,15 @@ func FuzzInspect(f *testing.F) {
 
 // FuzzFooter uses arbitrary bytes as the segments and the footer, with a valid trailer.
 func FuzzFooter(f *testing.F) {
-	s := smallObject(f)
-	tr, err := parseTrailer(objectName, s.data[len(s.data)-trailerBytes:], s.object.SizeBytes)
-	require.NoError(f, err)
-	f.Add(s.data[:tr.footerAt], s.data[tr.footerAt:len(s.data)-trailerBytes])
-	f.Fuzz(func(t *testing.T, body, footer []byte) {
+	for _, s := range []*storedObject{smallObject(f), sparseObject(f)} {
+		tr, err := parseTrailer(objectName, s.data[len(s.data)-trailerBytes:], s.object.SizeBytes)
+		require.NoError(f, err)
+		f.Add(s.data[:tr.footerAt], s.data[tr.footerAt:len(s.data)-trailerBytes], tr.version)
+	}
+	f.Fuzz(func(t *testing.T, body, footer []byte, version uint32) {
 		data := append(bytes.Clone(body), footer...)
 		data = appendTrailer(data, trailer{
-			footerAt: int64(len(body)), footerBytes: int64(len(footer)), footerCRC: crc32.Checksum(footer, castagnoli),
+			version: version, footerAt: int64(len(body)), footerBytes: int64(len(footer)), footerCRC: crc32.Checksum(footer, castagnoli),
 		})
 		m := &fakeRangeReader{objects: map[string][]byte{objectName: data}}
 		in, err := Inspect(t.Context(), m, objectName, int64(len(data)))
@@ -64,12 +66,13 @@ func FuzzFooter(f *testing.F) {
 
 // FuzzIndex parses arbitrary bytes as an index, with a valid checksum.
 func FuzzIndex(f *testing.F) {
-	s := largeObject(f, 20)
-	e := s.object.Segments[0]
-	x := s.data[e.GetIndexPosition() : e.GetIndexPosition()+e.GetIndexBytes()-crcBytes]
-	entry, err := proto.Marshal(e)
-	require.NoError(f, err)
-	f.Add(entry, x)
+	for _, s := range []*storedObject{largeObject(f, 20), sparseObject(f)} {
+		for _, e := range s.object.Segments {
+			entry, err := proto.Marshal(e)
+			require.NoError(f, err)
+			f.Add(entry, s.data[e.GetIndexPosition():e.GetIndexPosition()+e.GetIndexBytes()-crcBytes])
+		}
+	}
 	f.Fuzz(func(t *testing.T, entry, x []byte) {
 		e := &metav1.SegmentEntry{}
 		if proto.Unmarshal(entry, e) != nil {
@@ -88,7 +91,7 @@ func FuzzIndex(f *testing.F) {
 		}
 		require.Equal(t, x, appendIndex(nil, parsed))
 		for _, offset := range []int64{parsed.base, parsed.end - 1, (parsed.base + parsed.end) / 2} {
-			if offset >= parsed.base && offset < parsed.end {
+			if len(parsed.spans) > 0 && offset >= parsed.base && offset < parsed.end {
 				i := parsed.find(offset)
 				require.LessOrEqual(t, parsed.spans[i].offset, offset)
 				require.Greater(t, parsed.endOffset(i), offset)

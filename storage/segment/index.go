@@ -19,14 +19,14 @@ import (
 //
 //	 0                     8                               16                      24
 //	+---------------------+-------------------------------+-----------------------+------------+
-//	| offset of the first | position relative to the      | max timestamp of the  | CRC32C of  |
-//	| record              | start of the segment          | span, in ms           | the span   |
+//	| first offset of the | position relative to the      | max timestamp of the  | CRC32C of  |
+//	| span                | start of the segment          | span, in ms           | the span   |
 //	+---------------------+-------------------------------+-----------------------+------------+
 const (
 	indexHeaderBytes = 32
 	indexEntryBytes  = 28
 	crcBytes         = 4
-	minIndexBytes    = indexHeaderBytes + indexEntryBytes + crcBytes
+	minIndexBytes    = indexHeaderBytes + crcBytes
 	// maxIndexBytes limits the size of an index. It allows millions of spans.
 	maxIndexBytes = 64 << 20
 
@@ -35,8 +35,11 @@ const (
 )
 
 // span is a run of complete batches in a segment. It is the unit of reading and verification.
+//
+// In a sparse segment, a span begins with the gap before its first batch. Every span but the last therefore ends with a
+// record, and the span that contains an offset also contains the next record of the segment, if there is one.
 type span struct {
-	offset         int64 // offset of the first record
+	offset         int64 // the end of the previous span, or the base offset of the segment
 	position       int64 // relative to the start of the segment
 	maxTimestampMs int64
 	crc            uint32
@@ -44,6 +47,7 @@ type span struct {
 
 // index is the decoded index of one segment.
 type index struct {
+	version     uint32
 	partitionID uint64
 	base, end   int64
 	sizeBytes   int64 // size of the segment
@@ -56,7 +60,7 @@ func indexCount(n uint64) uint64 { return (n - indexHeaderBytes - crcBytes) / in
 func appendIndex(dst []byte, x *index) []byte {
 	at := len(dst)
 	be := binary.BigEndian
-	dst = be.AppendUint32(dst, formatVersion)
+	dst = be.AppendUint32(dst, x.version)
 	dst = be.AppendUint32(dst, uint32(len(x.spans)))
 	dst = be.AppendUint64(dst, x.partitionID)
 	dst = be.AppendUint64(dst, uint64(x.base))
@@ -79,12 +83,13 @@ func parseIndex(object string, e *metav1.SegmentEntry, b []byte) (*index, error)
 	if want, got := be.Uint32(b[len(body):]), crc32.Checksum(body, castagnoli); want != got {
 		return nil, corrupt(object, at, "index CRC32C mismatch: stored %08x, computed %08x", want, got)
 	}
-	if v := be.Uint32(b); v != formatVersion {
-		return nil, unknownVersion(object, v)
+	version := be.Uint32(b)
+	if !knownVersion(version) {
+		return nil, unknownVersion(object, version)
 	}
 	x := &index{
 		partitionID: be.Uint64(b[8:]), base: int64(be.Uint64(b[16:])), end: int64(be.Uint64(b[24:])),
-		sizeBytes: int64(e.GetSizeBytes()),
+		version: version, sizeBytes: int64(e.GetSizeBytes()),
 	}
 	if n := be.Uint32(b[4:]); uint64(n) != indexCount(uint64(len(b))) {
 		return nil, corrupt(object, at, "index entry count %d does not match its size of %d bytes", n, len(b))
@@ -92,6 +97,9 @@ func parseIndex(object string, e *metav1.SegmentEntry, b []byte) (*index, error)
 	if !x.matches(e) {
 		return nil, corrupt(object, at, "index covers partition id %d, offsets %d to %d; expected partition id %d, offsets %d to %d",
 			x.partitionID, x.base, x.end, e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset())
+	}
+	if x.sizeBytes == 0 && !x.sparse() {
+		return nil, corrupt(object, at, "index of version %d has no entries", version)
 	}
 	x.spans = make([]span, indexCount(uint64(len(b))))
 	for i := range x.spans {
@@ -107,6 +115,9 @@ func parseIndex(object string, e *metav1.SegmentEntry, b []byte) (*index, error)
 	return x, nil
 }
 
+// sparse reports whether the segment has fewer records than offsets.
+func (x *index) sparse() bool { return x.version == versionSparse }
+
 // matches reports whether the index belongs to the segment that e describes.
 func (x *index) matches(e *metav1.SegmentEntry) bool {
 	return x.partitionID == e.GetPartitionId() && x.base == e.GetBaseOffset() && x.end == e.GetEndOffset() &&
@@ -116,7 +127,7 @@ func (x *index) matches(e *metav1.SegmentEntry) bool {
 // ordered reports whether the first span begins at the start of the segment and all offsets and positions increase. If
 // not, bad is the first invalid span.
 func (x *index) ordered() (bad int, ok bool) {
-	if x.spans[0].offset != x.base || x.spans[0].position != 0 {
+	if len(x.spans) > 0 && (x.spans[0].offset != x.base || x.spans[0].position != 0) {
 		return 0, false
 	}
 	for i := range x.spans {
@@ -143,7 +154,8 @@ func (x *index) endPosition(i int) int64 {
 	return x.sizeBytes
 }
 
-// find returns the number of the span that contains offset. The offset must be in the segment.
+// find returns the number of the span that contains offset. The offset must be in the segment, and the segment
+// must not be empty.
 func (x *index) find(offset int64) int {
 	return sort.Search(len(x.spans), func(i int) bool { return x.spans[i].offset > offset }) - 1
 }

@@ -33,7 +33,7 @@ type InspectedSegment struct {
 	Records int64
 	// PayloadBytes counts the bytes of keys, values and headers.
 	PayloadBytes int64
-	// FirstTimestampMs is the timestamp of the first record.
+	// FirstTimestampMs is the timestamp of the first record, or -1 if there is none.
 	FirstTimestampMs int64
 	// CRC32C is the checksum of the segment's bytes.
 	CRC32C uint32
@@ -93,6 +93,9 @@ func (seg *InspectedSegment) inspect(ctx context.Context, rr RangeReader, object
 	}
 	seg.Spans = len(x.spans)
 	newest := int64(math.MinInt64)
+	if seg.Spans == 0 {
+		newest, seg.FirstTimestampMs = noTimestamp, noTimestamp
+	}
 	for first := 0; first < len(x.spans); {
 		last := x.lastSpanWithin(first, inspectReadBytes)
 		data, err := readSpans(ctx, rr, ref, x, first, last)
@@ -118,6 +121,12 @@ func (seg *InspectedSegment) inspect(ctx context.Context, rr RangeReader, object
 	if newest != e.GetMaxTimestampMs() {
 		return corrupt(object, int64(e.GetPosition()), "segment has max timestamp %d, but the footer has %d", newest, e.GetMaxTimestampMs())
 	}
+	if seg.Records != s.GetRecords() {
+		return corrupt(object, int64(e.GetPosition()), "segment has %d records, but the footer has %d", seg.Records, s.GetRecords())
+	}
+	if x.sparse() && seg.Records == x.end-x.base {
+		return corrupt(object, int64(e.GetIndexPosition()), "index has version %d, but its segment is dense", x.version)
+	}
 	if seg.CRC32C != s.GetCrc32C() {
 		return corrupt(object, int64(e.GetPosition()), "segment CRC32C mismatch: stored %08x, computed %08x", s.GetCrc32C(), seg.CRC32C)
 	}
@@ -130,13 +139,17 @@ func (seg *InspectedSegment) addSpan(object string, position int64, data []byte)
 	for at := 0; at < len(data); {
 		b := record.Batch(data[at:])
 		b = b[:b.SizeBytes()]
-		stats, err := b.Check(record.Limits{AllowLogAppendTime: true})
+		stats, err := b.Check(record.Limits{AllowLogAppendTime: true, AllowGaps: true})
 		if err != nil {
 			return 0, wrapCorrupt(object, position+int64(at), err)
 		}
 		newest = max(newest, b.MaxTimestamp())
 		if seg.Records == 0 {
-			seg.FirstTimestampMs = b.BaseTimestamp()
+			// The base timestamp may be that of a removed record. Check has already decoded the batch without errors.
+			for r := range b.All() {
+				seg.FirstTimestampMs = r.TimestampMs
+				break
+			}
 		}
 		seg.Batches[b.Compression()]++
 		seg.Records += int64(stats.Records)

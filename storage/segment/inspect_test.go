@@ -25,7 +25,7 @@ func TestInspect(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, objectName, in.Object)
 	require.Equal(t, s.object.SizeBytes, in.SizeBytes)
-	require.Equal(t, uint32(formatVersion), in.Version)
+	require.Equal(t, uint32(versionDense), in.Version)
 	require.Equal(t, source, in.Source)
 	require.Len(t, in.Segments, 2)
 	first := in.Segments[0]

@@ -29,9 +29,9 @@ func NewReader(rr RangeReader, indexCacheBytes int64) *Reader {
 	return &Reader{ranges: rr, indexes: newIndexCache(indexCacheBytes)}
 }
 
-// Read returns complete batches of a segment, starting with the batch that contains offset. It returns as many as fit
-// in maxBytes, but at least one. Their checksums and offsets are verified. The bytes may be shared and must not be
-// modified.
+// Read returns complete batches of a segment, starting with the first batch that has a record at or after offset. It
+// returns as many as fit in maxBytes, but at least one. If a sparse segment has no such record, it returns no bytes and
+// no error. Checksums and offsets are verified. The bytes may be shared and must not be modified.
 //
 // Read makes one ranged read, plus another if the segment's index is not cached. It returns a *CorruptError,
 // ErrVersion, ErrOutOfSegment or an error from the RangeReader.
@@ -59,6 +59,9 @@ func (r *Reader) read(ctx context.Context, ref *metav1.SegmentRef, offset int64,
 	if offset < e.GetBaseOffset() || offset >= e.GetEndOffset() {
 		return nil, fmt.Errorf("object %s: %w: requested offset %d, but the segment covers %d to %d",
 			ref.GetObject(), ErrOutOfSegment, offset, e.GetBaseOffset(), e.GetEndOffset())
+	}
+	if e.GetSizeBytes() == 0 {
+		return nil, checkEntry(ref.GetObject(), 0, e)
 	}
 	x, err := r.index(ctx, ref)
 	if err != nil {
@@ -89,7 +92,23 @@ func trimBatches(data []byte, offset int64, maxBytes int) []byte {
 			return data[start:at:at]
 		}
 	}
+	if start < 0 {
+		return nil
+	}
 	return data[start:end:end]
+}
+
+// ReadAll returns all batches of a segment, verified as by Reader.Read. It makes two ranged reads, one for the index
+// and one for the batches, and none if the segment is empty. The bytes may be shared and must not be modified.
+func ReadAll(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef) ([]byte, error) {
+	if ref.GetEntry().GetSizeBytes() == 0 {
+		return nil, checkEntry(ref.GetObject(), 0, ref.GetEntry())
+	}
+	x, err := readIndex(ctx, rr, ref)
+	if err != nil {
+		return nil, err
+	}
+	return readSpans(ctx, rr, ref, x, 0, len(x.spans)-1)
 }
 
 // FindTime returns the first record of a segment whose timestamp is at least timestampMs. It returns the same errors as
@@ -202,7 +221,8 @@ func readSpans(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef, x *i
 }
 
 // checkSpan verifies data, the bytes of span i at the given position of the object. It checks the CRC32C of the span
-// and of each batch, and that the offsets are contiguous and end where the next span starts.
+// and of each batch, and that the offsets are contiguous and end where the next span starts. A sparse segment may
+// have gaps within and before each batch, and after its last batch.
 func (x *index) checkSpan(object string, position int64, i int, data []byte) error {
 	if want, got := x.spans[i].crc, crc32.Checksum(data, castagnoli); want != got {
 		return corrupt(object, position, "CRC32C mismatch in a span of %d bytes: stored %08x, computed %08x", len(data), want, got)
@@ -210,16 +230,20 @@ func (x *index) checkSpan(object string, position int64, i int, data []byte) err
 	next := x.spans[i].offset
 	for rest := data; len(rest) > 0; {
 		at := position + int64(len(data)-len(rest))
-		b, after, err := record.Parse(rest)
+		b, after, err := record.ParseStored(rest)
 		if err != nil {
 			return wrapCorrupt(object, at, err)
 		}
-		if b.BaseOffset() != next {
+		if b.Sparse() && !x.sparse() {
+			return corrupt(object, at, "batch has gaps, but its segment is dense")
+		}
+		if b.BaseOffset() < next || b.BaseOffset() > next && !x.sparse() {
 			return corrupt(object, at, "batch starts at offset %d, expected %d", b.BaseOffset(), next)
 		}
 		next, rest = b.NextOffset(), after
 	}
-	if next != x.endOffset(i) {
+	mayEndWithGap := x.sparse() && i == len(x.spans)-1
+	if next > x.endOffset(i) || next < x.endOffset(i) && !mayEndWithGap {
 		return corrupt(object, position, "batches end at offset %d, expected %d", next, x.endOffset(i))
 	}
 	return nil

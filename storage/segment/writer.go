@@ -49,11 +49,17 @@ type Writer struct {
 type openSegment struct {
 	partition      Partition
 	index          index
+	ranged         bool  // BeginRange has set the offsets in index, and gaps are allowed
+	next           int64 // offset after the last batch
+	records        int64
 	position       int64
 	crc            uint32
 	maxTimestampMs int64
 	head           [patchedBytes]byte // scratch buffer for add
 }
+
+// noTimestamp is the max timestamp of a segment without records.
+const noTimestamp = -1
 
 var errFinished = errors.New("object is already finished")
 
@@ -87,17 +93,37 @@ func (w *Writer) Begin(p Partition) {
 	w.current = &openSegment{partition: p, position: w.size, index: index{partitionID: p.ID}}
 }
 
+// BeginRange starts a segment that covers the offsets from base up to but not including end, regardless of the batches
+// that follow. The batches may be sparse and may have gaps between them. A segment without batches is not omitted: its
+// size is 0, and its max timestamp is -1.
+func (w *Writer) BeginRange(p Partition, base, end int64) {
+	if w.Begin(p); w.err != nil {
+		return
+	}
+	if base < 0 || end <= base {
+		w.err = fmt.Errorf("partition id %d has invalid segment offsets %d to %d", p.ID, base, end)
+		return
+	}
+	s := w.current
+	s.ranged, s.index.base, s.index.end, s.next, s.maxTimestampMs = true, base, end, base, noTimestamp
+}
+
 // endSegment ends the current segment.
 func (w *Writer) endSegment() {
-	if w.current != nil && len(w.current.index.spans) > 0 {
-		w.current.index.sizeBytes = w.size - w.current.position
-		w.segments = append(w.segments, w.current)
+	if s := w.current; s != nil && (s.ranged || s.records > 0) {
+		s.index.sizeBytes = w.size - s.position
+		s.index.version = versionDense
+		if s.records < s.index.end-s.index.base {
+			s.index.version = versionSparse
+		}
+		w.segments = append(w.segments, s)
 	}
 	w.current = nil
 }
 
-// Append verifies a batch and adds it to the current segment with the given base offset. Offsets must be contiguous.
-// The batch is not copied, so it must not be modified while the object is in use.
+// Append verifies a batch and adds it to the current segment with the given base offset. After Begin, offsets must be
+// contiguous. After BeginRange, they must increase and stay within the range. The batch is not copied, so it must not
+// be modified while the object is in use.
 func (w *Writer) Append(b record.Batch, baseOffset int64) {
 	if w.err == nil {
 		w.err = w.append(b, baseOffset)
@@ -110,22 +136,34 @@ func (w *Writer) append(b record.Batch, baseOffset int64) error {
 		return fmt.Errorf("batch at offset %d was appended before Begin", baseOffset)
 	}
 	// Verify the batch one last time, because the local log may be truncated after the upload.
-	_, rest, err := record.Parse(b)
+	parse := record.Parse
+	if s.ranged {
+		parse = record.ParseStored
+	}
+	_, rest, err := parse(b)
 	if err == nil && len(rest) > 0 {
 		err = fmt.Errorf("%w: %d unexpected bytes after the batch", record.ErrCorrupt, len(rest))
 	}
 	if err != nil {
 		return fmt.Errorf("partition id %d, offset %d: %w", s.partition.ID, baseOffset, err)
 	}
-	next := baseOffset + int64(b.NumRecords())
-	if len(s.index.spans) == 0 {
-		s.index.base, s.index.end, s.maxTimestampMs = baseOffset, baseOffset, b.MaxTimestamp()
+	next := baseOffset + (b.NextOffset() - b.BaseOffset())
+	if s.records == 0 {
+		s.maxTimestampMs = b.MaxTimestamp()
+		if !s.ranged {
+			s.index.base, s.next = baseOffset, baseOffset
+		}
 	}
-	if baseOffset < 0 || baseOffset != s.index.end || next < baseOffset {
-		return fmt.Errorf("partition id %d: batch starts at offset %d, expected %d", s.partition.ID, baseOffset, s.index.end)
+	switch {
+	case baseOffset < 0 || next < baseOffset || !s.ranged && baseOffset != s.next:
+		return fmt.Errorf("partition id %d: batch starts at offset %d, expected %d", s.partition.ID, baseOffset, s.next)
+	case s.ranged && (baseOffset < s.next || next > s.index.end):
+		return fmt.Errorf("partition id %d: batch covers offsets %d to %d; expected offsets within %d to %d",
+			s.partition.ID, baseOffset, next, s.next, s.index.end)
 	}
 	s.add(b, baseOffset, w.size)
-	s.index.end = next
+	s.next, s.index.end = next, max(s.index.end, next)
+	s.records += int64(b.NumRecords())
 	w.pieces = append(w.pieces, piece{at: w.size, base: baseOffset, data: b})
 	w.size += int64(len(b))
 	return nil
@@ -136,7 +174,7 @@ func (s *openSegment) add(b record.Batch, baseOffset, at int64) {
 	spans := s.index.spans
 	position := at - s.position
 	if n := len(spans); n == 0 || position+int64(len(b))-spans[n-1].position > spanBytes {
-		spans = append(spans, span{offset: baseOffset, position: position, maxTimestampMs: math.MinInt64})
+		spans = append(spans, span{offset: s.next, position: position, maxTimestampMs: math.MinInt64})
 		s.index.spans = spans
 	}
 	last := &spans[len(spans)-1]
@@ -159,7 +197,7 @@ func (w *Writer) Finish() (*Object, error) {
 		return nil, ErrEmpty
 	}
 	footer := &metav1.ObjectFooter{
-		Version: formatVersion, ClusterId: w.source.ClusterID, Shard: w.source.Shard,
+		Version: versionDense, ClusterId: w.source.ClusterID, Shard: w.source.Shard,
 		CreatedMs: w.source.CreatedMs, NodeId: w.source.NodeID,
 		RecoveryId: &w.source.RecoveryID,
 	}
@@ -172,10 +210,11 @@ func (w *Writer) Finish() (*Object, error) {
 		if entry.GetIndexBytes() > maxIndexBytes {
 			return nil, fmt.Errorf("index of partition id %d has %d bytes, which exceeds the limit of %d", s.partition.ID, entry.GetIndexBytes(), maxIndexBytes)
 		}
+		footer.Version = max(footer.Version, s.index.version)
 		o.Segments = append(o.Segments, entry)
 		footer.Segments = append(footer.Segments, s.footer(entry))
 	}
-	t := trailer{footerAt: w.size + int64(len(tail))}
+	t := trailer{version: footer.Version, footerAt: w.size + int64(len(tail))}
 	n := len(tail)
 	tail, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(tail, footer)
 	if err != nil {
@@ -203,6 +242,6 @@ func (s *openSegment) entry(indexAt, indexBytes int64) *metav1.SegmentEntry {
 func (s *openSegment) footer(entry *metav1.SegmentEntry) *metav1.FooterSegment {
 	return &metav1.FooterSegment{
 		Entry: entry, Topic: s.partition.Topic, TopicUuid: s.partition.TopicUUID[:],
-		Partition: uint32(s.partition.Number), Records: s.index.end - s.index.base, Crc32C: s.crc,
+		Partition: uint32(s.partition.Number), Records: s.records, Crc32C: s.crc,
 	}
 }
