@@ -152,6 +152,9 @@ func (v *View) checkPartition(p *Partition) error {
 	if p.Shard >= v.NumShards() || p.LogStart < 0 || p.UploadedEnd < 0 {
 		return fmt.Errorf("invalid shard %d, log start offset %d or uploaded end offset %d", p.Shard, p.LogStart, p.UploadedEnd)
 	}
+	if p.Tombstones.End < 0 || p.Tombstones.End > p.CompactedEnd || p.CompactedEnd > p.UploadedEnd {
+		return fmt.Errorf("tombstones end at offset %d, compaction at %d and uploads at %d; expected ascending offsets", p.Tombstones.End, p.CompactedEnd, p.UploadedEnd)
+	}
 	if len(p.Segments) == 0 {
 		if p.UploadedEnd > p.LogStart {
 			return fmt.Errorf("no segments cover offsets %d to %d", p.LogStart, p.UploadedEnd)

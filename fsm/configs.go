@@ -24,8 +24,14 @@ const (
 	ConfigTimestampBefore = "message.timestamp.before.max.ms"
 	ConfigTimestampAfter  = "message.timestamp.after.max.ms"
 	// ConfigCleanupPolicy is "delete", "compact", or both. Without "delete", retention by age or size is disabled. With
-	// "compact", every record must have a key.
+	// "compact", every record must have a key, and compaction removes the older records of each key.
 	ConfigCleanupPolicy = "cleanup.policy"
+	// The remaining keys control compaction. CompactionConfig describes them.
+	ConfigMinDirtyRatio    = "min.cleanable.dirty.ratio"
+	ConfigMinCompactionLag = "min.compaction.lag.ms"
+	ConfigMaxCompactionLag = "max.compaction.lag.ms"
+	ConfigDeleteRetention  = "delete.retention.ms"
+	ConfigSegmentMs        = "segment.ms"
 )
 
 // The values of ConfigTimestampType, spelled as in Kafka.
@@ -48,7 +54,7 @@ type configBounds struct {
 	lowest, highest int64
 	unlimited       bool
 	choices         []string
-	// defaultValue is set only for inertConfigs. A value must have the same type as the default.
+	// defaultValue is set only for inertConfigs and compactionConfigs. A value must have the same type as the default.
 	defaultValue *string
 }
 
@@ -72,7 +78,6 @@ var inertConfigs = [][2]string{
 	{"compression.lz4.level", "9"},
 	{"compression.type", "producer"},
 	{"compression.zstd.level", "3"},
-	{"delete.retention.ms", "86400000"},
 	{"errors.deadletterqueue.group.enable", "false"},
 	{"file.delete.delay.ms", "60000"},
 	{"flush.messages", "1"},
@@ -82,10 +87,7 @@ var inertConfigs = [][2]string{
 	{"leader.replication.throttled.replicas", ""},
 	{"local.retention.bytes", "-2"},
 	{"local.retention.ms", "-2"},
-	{"max.compaction.lag.ms", "9223372036854775807"},
 	{"max.decompressed.message.bytes", "2147483639"},
-	{"min.cleanable.dirty.ratio", "0.5"},
-	{"min.compaction.lag.ms", "0"},
 	{"min.insync.replicas", "2"},
 	{"preallocate", "false"},
 	{"remote.copy.lag.bytes", "-1"},
@@ -96,13 +98,22 @@ var inertConfigs = [][2]string{
 	{"segment.bytes", "1073741824"},
 	{"segment.index.bytes", "10485760"},
 	{"segment.jitter.ms", "0"},
-	{"segment.ms", "604800000"},
 	{"unclean.leader.election.enable", "false"},
 }
 
+// compactionConfigs lists the configs of compaction with their defaults. Only the type of a value is validated, because
+// a release accepted every value of that type.
+var compactionConfigs = [][2]string{
+	{ConfigDeleteRetention, "86400000"},
+	{ConfigMaxCompactionLag, "9223372036854775807"},
+	{ConfigMinDirtyRatio, "0.5"},
+	{ConfigMinCompactionLag, "0"},
+	{ConfigSegmentMs, "604800000"},
+}
+
 func init() {
-	for i := range inertConfigs {
-		configs[inertConfigs[i][0]] = configBounds{defaultValue: &inertConfigs[i][1]}
+	for _, c := range slices.Concat(inertConfigs, compactionConfigs) {
+		configs[c[0]] = configBounds{defaultValue: &c[1]}
 	}
 }
 
@@ -264,7 +275,7 @@ func (t *Topic) EffectiveConfig() EffectiveConfig {
 	set(ConfigTimestampAfter, 0, &c.TimestampAfterMs)
 	c.AppendTime = t.Config[ConfigTimestampType] == logAppendTime
 	if policy, ok := t.Config[ConfigCleanupPolicy]; ok {
-		c.Compacted = strings.Contains(policy, "compact")
+		c.Compacted = t.hasCompactPolicy()
 		if !strings.Contains(policy, "delete") {
 			c.RetentionMs, c.RetentionBytes = Unlimited, Unlimited
 		}

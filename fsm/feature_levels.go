@@ -4,7 +4,7 @@ import metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 8
+const FeatureLevel = 9
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -38,6 +38,9 @@ const FeatureLevelAccess = 7
 // Kafka clients. docs/reference/compatibility.md lists what changes at this level.
 const FeatureLevelKafkaRules = 8
 
+// FeatureLevelMerges is the first level at which uploaded segments are merged, purged of deleted records and compacted.
+const FeatureLevelMerges = 9
+
 // setFeatureLevel enables newer commands once every node supports them. The level never decreases.
 func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {
 	level := c.GetLevel()
@@ -48,6 +51,9 @@ func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {
 		if n.FeatureLevel < level {
 			return wrongState("node %s supports only feature level %d, but level %d was requested; upgrade the node first", n.ID, n.FeatureLevel, level)
 		}
+	}
+	if m.featureLevel < FeatureLevelMerges && level >= FeatureLevelMerges {
+		m.holdCompaction()
 	}
 	m.featureLevel = level
 	m.numberNodes()

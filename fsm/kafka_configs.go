@@ -65,8 +65,8 @@ func ParseKafkaConfig(key, value string) (string, error) {
 	return stored, nil
 }
 
-// kafkaParserOf returns the parser for a key, or nil if the key is unknown. For one of the inertConfigs, the parser
-// accepts any value of the same type as the default.
+// kafkaParserOf returns the parser for a key, or nil if the key is unknown. For a key that is not in kafkaConfigs, the
+// parser accepts any value of the same type as the default.
 func kafkaParserOf(key string) kafkaParser {
 	if parse := kafkaConfigs[key]; parse != nil {
 		return parse

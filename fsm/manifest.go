@@ -9,6 +9,7 @@ import (
 // upload.
 const maxSegmentBytes = 1 << 40
 
+// validateSegments checks the segments of a new object. Only a merge may write a segment without bytes.
 func validateSegments(segments []*metav1.SegmentEntry, objectBytes uint64) *Rejection {
 	if len(segments) == 0 {
 		return invalid("segments", "must not be empty")
@@ -24,7 +25,7 @@ func validateSegments(segments []*metav1.SegmentEntry, objectBytes uint64) *Reje
 		switch {
 		case e.GetBaseOffset() < 0 || e.GetEndOffset() <= e.GetBaseOffset():
 			return invalid("segments", "segment %d has an invalid offset range %d to %d", i, e.GetBaseOffset(), e.GetEndOffset())
-		case e.GetSizeBytes() == 0 || e.GetSizeBytes() > maxSegmentBytes ||
+		case e.GetSizeBytes() == 0 && e.GetLastUploadMs() == 0 || e.GetSizeBytes() > maxSegmentBytes ||
 			end < e.GetPosition() || end > objectBytes:
 			return invalid("segments", "segment %d lies outside its object", i)
 		case indexEnd < e.GetIndexPosition() || indexEnd > objectBytes:
@@ -37,7 +38,7 @@ func validateSegments(segments []*metav1.SegmentEntry, objectBytes uint64) *Reje
 // commitSegments adds the segments of an object to the manifest. Each segment has its own outcome. A segment that does
 // not start at its partition's NextBase is rejected without affecting the others.
 func (m *mutation) commitSegments(c *metav1.CommitSegments) *Rejection {
-	return m.commitObject("object", c.GetObject(), c.GetObjectBytes(), c.GetSegments(), func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
+	return m.commitObject("object", c.GetObject(), c.GetObjectBytes(), c.GetSegments(), c.GetTimeMs(), func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
 		return m.commitSegment(c.GetObject(), c.GetShard(), e)
 	})
 }
@@ -45,7 +46,8 @@ func (m *mutation) commitSegments(c *metav1.CommitSegments) *Rejection {
 // commitObject validates an object and its segments, calls commit for each segment, and records the object with a
 // reference for each segment that was committed.
 func (m *mutation) commitObject(
-	field, name string, bytes uint64, segments []*metav1.SegmentEntry, commit func(*metav1.SegmentEntry) metav1.SegmentOutcome,
+	field, name string, bytes uint64, segments []*metav1.SegmentEntry, nowMs int64,
+	commit func(*metav1.SegmentEntry) metav1.SegmentOutcome,
 ) *Rejection {
 	if r := validateString(field, name, true); r != nil {
 		return r
@@ -61,8 +63,12 @@ func (m *mutation) commitObject(
 	outcomes := make([]metav1.SegmentOutcome, 0, len(segments))
 	for _, e := range segments {
 		outcome := commit(e)
-		if outcome == metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED {
+		switch outcome {
+		case metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED:
 			o.live++
+		case metav1.SegmentOutcome_SEGMENT_OUTCOME_ALREADY_COMMITTED:
+		default:
+			o = m.withDeadBytes(o, nowMs)
 		}
 		outcomes = append(outcomes, outcome)
 	}
@@ -100,12 +106,21 @@ func (m *mutation) setObject(name string, o object) {
 	}
 }
 
+// withDeadBytes records that an object holds bytes that are no longer needed. The earliest time counts, because it
+// determines when the object must be purged.
+func (m *mutation) withDeadBytes(o object, nowMs int64) object {
+	if m.featureLevel >= FeatureLevelMerges && o.deadSinceMs == 0 {
+		o.deadSinceMs = nowMs
+	}
+	return o
+}
+
 // releaseSegments decrements the reference counts of the segments' objects.
-func (m *mutation) releaseSegments(segments []Segment) {
+func (m *mutation) releaseSegments(segments []Segment, nowMs int64) {
 	for i := range segments {
 		o, _ := m.objects.Get(segments[i].Object)
 		o.live--
-		m.setObject(segments[i].Object, o)
+		m.setObject(segments[i].Object, m.withDeadBytes(o, nowMs))
 	}
 }
 
@@ -129,10 +144,13 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 		p.segmentBytes -= int64(p.Segments[n].SizeBytes)
 		n++
 	}
-	m.releaseSegments(p.Segments[:n])
+	m.releaseSegments(p.Segments[:n], c.GetTimeMs())
 	p.Segments = p.Segments[n:]
 	if len(p.Segments) == 0 {
 		p.Segments = nil
+	} else if first := &p.Segments[0]; first.BaseOffset < start {
+		o, _ := m.objects.Get(first.Object)
+		m.setObject(first.Object, m.withDeadBytes(o, c.GetTimeMs()))
 	}
 	m.partitions = m.partitions.Set(p.ID, &p)
 	return nil

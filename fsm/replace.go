@@ -10,7 +10,8 @@ import (
 // replaceSegments points segments of the manifest at a replacement object that holds the same offsets. Each segment is
 // a separate compare-and-swap, which fails unless the manifest still lists that segment in the old object. If two nodes
 // repair the same object, the first one wins and the second changes nothing. The replaced segments are released, and
-// the janitor deletes the old object once it has no live segments.
+// the janitor deletes the old object once it has no live segments. The command has no time, so an object that keeps some
+// of its segments is purged without delay.
 func (m *mutation) replaceSegments(c *metav1.ReplaceSegments) *Rejection {
 	name := c.GetReplacement()
 	if r := validateString("object", c.GetObject(), true); r != nil {
@@ -20,14 +21,14 @@ func (m *mutation) replaceSegments(c *metav1.ReplaceSegments) *Rejection {
 		return invalid("replacement", "object %s cannot replace itself", name)
 	}
 	var replaced []Segment
-	r := m.commitObject("replacement", name, c.GetReplacementBytes(), c.GetSegments(), func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
+	r := m.commitObject("replacement", name, c.GetReplacementBytes(), c.GetSegments(), 0, func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
 		old, outcome := m.replaceSegment(c.GetObject(), name, c.GetShard(), e)
 		if outcome == metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED {
 			replaced = append(replaced, old)
 		}
 		return outcome
 	})
-	m.releaseSegments(replaced)
+	m.releaseSegments(replaced, 0)
 	return r
 }
 

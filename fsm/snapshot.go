@@ -151,6 +151,7 @@ func (sw *snapshotWriter) topics(v *View) {
 	for t := range v.Topics() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Topic{Topic: &metav1.TopicItem{
 			Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, PartitionIds: t.PartitionIDs,
+			CompactionHeld: t.CompactionHeld,
 		}}})
 		for _, id := range t.PartitionIDs {
 			if sw.err != nil {
@@ -170,6 +171,12 @@ func (sw *snapshotWriter) partition(p *Partition) {
 		Number:            uint32(p.Number),
 		LogStartOffset:    p.LogStart,
 		UploadedEndOffset: p.UploadedEnd,
+
+		CompactedEndOffset:  p.CompactedEnd,
+		CompactedMs:         p.CompactedMs,
+		TombstonesEndOffset: p.Tombstones.End,
+		TombstonesSinceMs:   p.Tombstones.SinceMs,
+		TombstonesExpired:   p.Tombstones.Expired,
 	}
 	rest := p.Segments
 	for {
@@ -204,7 +211,7 @@ func (sw *snapshotWriter) objects(v *View) {
 	for it := v.objects.Iterator(); !it.Done(); {
 		name, o, _ := it.Next()
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Object{Object: &metav1.ObjectItem{
-			Object: name, ObjectBytes: o.bytes, LiveSegments: o.live,
+			Object: name, ObjectBytes: o.bytes, LiveSegments: o.live, DeadSinceMs: o.deadSinceMs,
 		}}})
 	}
 	for d := range v.DroppedObjects() {

@@ -88,6 +88,12 @@ func (m *mutation) apply(cmd *metav1.Command) (*Rejection, error) {
 		return m.commitSegments(c.CommitSegments), nil
 	case *metav1.Command_ReplaceSegments:
 		return m.replaceSegments(c.ReplaceSegments), nil
+	case *metav1.Command_MergeSegments:
+		return m.mergeSegments(c.MergeSegments), nil
+	case *metav1.Command_NoteCompaction:
+		return m.noteCompaction(c.NoteCompaction), nil
+	case *metav1.Command_ExpireTombstones:
+		return m.expireTombstones(c.ExpireTombstones), nil
 	case *metav1.Command_TrimPartition:
 		return m.trimPartition(c.TrimPartition), nil
 	case *metav1.Command_DropObjects:

@@ -27,6 +27,16 @@ func AlterTopicCommand(name string, partitions int32, set map[string]string, uns
 	}
 }
 
+// EnablingCompaction returns a command that also ends the topic's CompactionHeld state. The receiver must come from
+// AlterTopicCommand.
+func (alter TopicCommand) EnablingCompaction() TopicCommand {
+	return func(nowMs int64) *metav1.Command {
+		cmd := alter(nowMs)
+		cmd.GetAlterTopic().EnableCompaction = true
+		return cmd
+	}
+}
+
 // DeleteTopicCommand returns a command that deletes the topic with this UUID.
 func DeleteTopicCommand(name string, uuid [16]byte) TopicCommand {
 	return func(nowMs int64) *metav1.Command {

@@ -125,6 +125,8 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 			return r
 		}
 	}
+	// A later change back to the compact policy is as explicit as enabling compaction.
+	t.CompactionHeld = t.CompactionHeld && t.hasCompactPolicy() && !c.GetEnableCompaction()
 	m.setTopic(&t)
 	m.result.TopicUuid = t.UUID[:]
 	return nil
@@ -152,7 +154,7 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	for number, id := range t.PartitionIDs {
 		p, _ := m.Partition(id)
 		shards[number] = p.Shard
-		m.releaseSegments(p.Segments)
+		m.releaseSegments(p.Segments, c.GetTimeMs())
 		m.partitions = m.partitions.Delete(id)
 	}
 	if m.featureLevel >= FeatureLevelKafkaRules {

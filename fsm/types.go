@@ -63,6 +63,9 @@ type Topic struct {
 	CreatedMs int64
 	// PartitionIDs is indexed by partition number. Callers must not modify it.
 	PartitionIDs []uint64
+	// CompactionHeld is set if the topic had the compact policy before FeatureLevelMerges, until an operator enables its
+	// compaction.
+	CompactionHeld bool
 }
 
 // NumPartitions returns how many partitions the topic has.
@@ -81,6 +84,11 @@ type Partition struct {
 	UploadedEnd int64
 	// Segments are contiguous and sorted by base offset. All of them end after LogStart.
 	Segments []Segment
+	// CompactedEnd is the end offset of the last compaction pass, which finished at CompactedMs. Below it, each key has at
+	// most one record, and readers must not use the local logs, which still have the removed records.
+	CompactedEnd int64
+	CompactedMs  int64
+	Tombstones   Tombstones
 
 	segmentBytes int64
 }
@@ -98,45 +106,6 @@ func (p *Partition) FindSegment(offset int64) (*Segment, bool) {
 		return nil, false
 	}
 	return &p.Segments[i], true
-}
-
-// Segment is a contiguous range of a partition's batches inside an object.
-type Segment struct {
-	Object         string
-	BaseOffset     int64
-	EndOffset      int64
-	Position       uint64
-	SizeBytes      uint64
-	MaxTimestampMs int64
-	IndexPosition  uint64
-	IndexBytes     uint64
-}
-
-// Ref returns the segment as a protobuf message.
-func (s *Segment) Ref(partitionID uint64) *metav1.SegmentRef {
-	return &metav1.SegmentRef{Object: s.Object, Entry: &metav1.SegmentEntry{
-		PartitionId:    partitionID,
-		BaseOffset:     s.BaseOffset,
-		EndOffset:      s.EndOffset,
-		Position:       s.Position,
-		SizeBytes:      s.SizeBytes,
-		MaxTimestampMs: s.MaxTimestampMs,
-		IndexPosition:  s.IndexPosition,
-		IndexBytes:     s.IndexBytes,
-	}}
-}
-
-func newSegment(object string, e *metav1.SegmentEntry) Segment {
-	return Segment{
-		Object:         object,
-		BaseOffset:     e.GetBaseOffset(),
-		EndOffset:      e.GetEndOffset(),
-		Position:       e.GetPosition(),
-		SizeBytes:      e.GetSizeBytes(),
-		MaxTimestampMs: e.GetMaxTimestampMs(),
-		IndexPosition:  e.GetIndexPosition(),
-		IndexBytes:     e.GetIndexBytes(),
-	}
 }
 
 // DeletedTopic is the tombstone of a topic. It remains until all shards have purged the topic.
@@ -159,4 +128,6 @@ type DroppedObject struct {
 type object struct {
 	bytes uint64
 	live  uint32 // number of its segments in the manifest
+	// deadSinceMs is when the object first held bytes that are no longer needed. It is recorded from FeatureLevelMerges on.
+	deadSinceMs int64
 }

@@ -251,6 +251,13 @@ func (v *View) ObjectBytes(name string) (uint64, bool) {
 	return o.bytes, ok
 }
 
+// ObjectDeadSinceMs returns when an object first held bytes that are no longer needed. It returns 0 if the object has no
+// such bytes, or if the time is unknown.
+func (v *View) ObjectDeadSinceMs(name string) int64 {
+	o, _ := v.objects.Get(name)
+	return o.deadSinceMs
+}
+
 // SameTopics reports whether two views have the same topics, tombstones, nodes and desired replicas. It ignores changes
 // made by uploads, retention, the janitor and producer id allocation. It takes constant time.
 func (v *View) SameTopics(o *View) bool {

@@ -107,7 +107,7 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 		return nil
 	case *metav1.SnapshotItem_Object:
 		name := b.intern(it.Object.GetObject())
-		b.objects.Set(name, object{bytes: it.Object.GetObjectBytes(), live: it.Object.GetLiveSegments()})
+		b.objects.Set(name, object{bytes: it.Object.GetObjectBytes(), live: it.Object.GetLiveSegments(), deadSinceMs: it.Object.GetDeadSinceMs()})
 		if it.Object.GetLiveSegments() == 0 {
 			b.unused.Set(name, struct{}{})
 		}
@@ -168,6 +168,7 @@ func (b *viewBuilder) topic(t *metav1.TopicItem) error {
 	}
 	topic := &Topic{
 		Name: t.GetName(), UUID: uuid, Config: t.GetConfig(), CreatedMs: t.GetCreatedMs(), PartitionIDs: t.GetPartitionIds(),
+		CompactionHeld: t.GetCompactionHeld(),
 	}
 	b.topics.Set(topic.Name, topic)
 	b.topicsByUUID.Set(string(uuid[:]), topic)
@@ -208,12 +209,15 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 		return r
 	}
 	b.lastPartition = &Partition{
-		ID:          p.GetPartitionId(),
-		TopicUUID:   uuid,
-		Shard:       p.GetShard(),
-		Number:      int32(p.GetNumber()),
-		LogStart:    p.GetLogStartOffset(),
-		UploadedEnd: p.GetUploadedEndOffset(),
+		ID:           p.GetPartitionId(),
+		TopicUUID:    uuid,
+		Shard:        p.GetShard(),
+		Number:       int32(p.GetNumber()),
+		LogStart:     p.GetLogStartOffset(),
+		UploadedEnd:  p.GetUploadedEndOffset(),
+		CompactedEnd: p.GetCompactedEndOffset(),
+		CompactedMs:  p.GetCompactedMs(),
+		Tombstones:   Tombstones{End: p.GetTombstonesEndOffset(), SinceMs: p.GetTombstonesSinceMs(), Expired: p.GetTombstonesExpired()},
 	}
 	b.partitions.Set(b.lastPartition.ID, b.lastPartition)
 	return nil

@@ -10,7 +10,6 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
 // planRetention returns up to limit trims that enforce retention.ms and retention.bytes. It trims only whole segments.
@@ -26,7 +25,7 @@ func planRetention(view *fsm.View, nowMs int64, lastID uint64, limit int) []*met
 				continue
 			}
 			if start := firstRetainedOffset(p, c, nowMs); start > p.LogStart {
-				trims = append(trims, &metav1.TrimPartition{PartitionId: id, LogStartOffset: start})
+				trims = append(trims, &metav1.TrimPartition{PartitionId: id, LogStartOffset: start, TimeMs: nowMs})
 			}
 		}
 	}
@@ -34,17 +33,6 @@ func planRetention(view *fsm.View, nowMs int64, lastID uint64, limit int) []*met
 	order := func(t *metav1.TrimPartition) uint64 { return t.GetPartitionId() - lastID - 1 }
 	slices.SortFunc(trims, func(a, b *metav1.TrimPartition) int { return cmp.Compare(order(a), order(b)) })
 	return trims[:min(len(trims), limit)]
-}
-
-// uploadedMs returns the creation time of a segment's object in Unix milliseconds, taken from the object's name.
-// Retention uses this time because producer timestamps may be far in the past or future. Repairing a corrupt object
-// resets the object's age.
-func uploadedMs(s *fsm.Segment) int64 {
-	_, _, id, err := segment.ParseName(s.Object)
-	if err != nil {
-		return math.MaxInt64 // StreamHouse never generates an invalid name. Keep the segment.
-	}
-	return int64(id.Time()) //nolint:gosec // A ULID timestamp has 48 bits.
 }
 
 // firstRetainedOffset returns the first offset of a partition that retention keeps.
@@ -56,7 +44,11 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, nowMs int64) i
 	start, bytes := p.LogStart, p.SegmentBytes()
 	for i := range p.Segments {
 		s := &p.Segments[i]
-		tooOld := uploadedMs(s) < cutoffMs
+		if fsm.IsLost(s.Object) {
+			continue // Lost records have no age, so they are deleted together with the segment that follows them.
+		}
+		_, uploadedMs := s.UploadTimes()
+		tooOld := uploadedMs < cutoffMs
 		overSizeLimit := c.RetentionBytes != fsm.Unlimited && bytes-int64(s.SizeBytes) >= c.RetentionBytes
 		if !tooOld && !overSizeLimit {
 			break

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"context"
+	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -19,7 +20,7 @@ type Commands struct{ Proposer }
 // TrimPartition deletes the records of a partition that are below an offset.
 func (c Commands) TrimPartition(ctx context.Context, partitionID uint64, logStart int64) error {
 	return c.propose(ctx, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: &metav1.TrimPartition{
-		PartitionId: partitionID, LogStartOffset: logStart,
+		PartitionId: partitionID, LogStartOffset: logStart, TimeMs: time.Now().UnixMilli(),
 	}}})
 }
 

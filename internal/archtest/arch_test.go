@@ -53,7 +53,9 @@ var areas = []area{
 	{"broker/offsetreset", 25}, // uses only the client
 	{"broker/group", 28},       // a pure state machine that shards apply
 	{"broker/inflight", 28},
+	{"broker/upload", 28},
 	{"broker/shard", 29},
+	{"broker/merge", 29},
 	{"broker/grpcserver", 30},
 	{"broker/routing", 31},
 	{"broker/host", 32},

@@ -32,8 +32,8 @@ const (
 	SegmentOutcome_SEGMENT_OUTCOME_COMMITTED   SegmentOutcome = 1
 	// The manifest already lists this segment of this object.
 	SegmentOutcome_SEGMENT_OUTCOME_ALREADY_COMMITTED SegmentOutcome = 2
-	// The segment does not start at the partition's uploaded end offset. For ReplaceSegments: the object to be replaced
-	// does not contain these offsets.
+	// The segment does not start at the partition's uploaded end offset. For ReplaceSegments and MergeSegments: the
+	// segments to be replaced have changed, or the new segment is not a valid replacement for them.
 	SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE SegmentOutcome = 3
 	// The partition is deleted or unknown.
 	SegmentOutcome_SEGMENT_OUTCOME_NO_PARTITION SegmentOutcome = 4
@@ -109,6 +109,9 @@ type Command struct {
 	//	*Command_ReplaceSegments
 	//	*Command_ChangeAccess
 	//	*Command_Batch
+	//	*Command_MergeSegments
+	//	*Command_NoteCompaction
+	//	*Command_ExpireTombstones
 	//	*Command_AlterGroupConfig
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
@@ -332,6 +335,33 @@ func (x *Command) GetBatch() *Batch {
 	return nil
 }
 
+func (x *Command) GetMergeSegments() *MergeSegments {
+	if x != nil {
+		if x, ok := x.Command.(*Command_MergeSegments); ok {
+			return x.MergeSegments
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteCompaction() *NoteCompaction {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteCompaction); ok {
+			return x.NoteCompaction
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetExpireTombstones() *ExpireTombstones {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ExpireTombstones); ok {
+			return x.ExpireTombstones
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAlterGroupConfig() *AlterGroupConfig {
 	if x != nil {
 		if x, ok := x.Command.(*Command_AlterGroupConfig); ok {
@@ -425,6 +455,18 @@ type Command_Batch struct {
 	Batch *Batch `protobuf:"bytes,20,opt,name=batch,proto3,oneof"`
 }
 
+type Command_MergeSegments struct {
+	MergeSegments *MergeSegments `protobuf:"bytes,21,opt,name=merge_segments,json=mergeSegments,proto3,oneof"`
+}
+
+type Command_NoteCompaction struct {
+	NoteCompaction *NoteCompaction `protobuf:"bytes,22,opt,name=note_compaction,json=noteCompaction,proto3,oneof"`
+}
+
+type Command_ExpireTombstones struct {
+	ExpireTombstones *ExpireTombstones `protobuf:"bytes,23,opt,name=expire_tombstones,json=expireTombstones,proto3,oneof"`
+}
+
 type Command_AlterGroupConfig struct {
 	AlterGroupConfig *AlterGroupConfig `protobuf:"bytes,30,opt,name=alter_group_config,json=alterGroupConfig,proto3,oneof"`
 }
@@ -468,6 +510,12 @@ func (*Command_ReplaceSegments) isCommand_Command() {}
 func (*Command_ChangeAccess) isCommand_Command() {}
 
 func (*Command_Batch) isCommand_Command() {}
+
+func (*Command_MergeSegments) isCommand_Command() {}
+
+func (*Command_NoteCompaction) isCommand_Command() {}
+
+func (*Command_ExpireTombstones) isCommand_Command() {}
 
 func (*Command_AlterGroupConfig) isCommand_Command() {}
 
@@ -1101,9 +1149,11 @@ type AlterTopic struct {
 	SetConfig   map[string]string      `protobuf:"bytes,2,rep,name=set_config,json=setConfig,proto3" json:"set_config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	UnsetConfig []string               `protobuf:"bytes,3,rep,name=unset_config,json=unsetConfig,proto3" json:"unset_config,omitempty"`
 	// The new partition count, or 0 to keep the current count. The count can only grow.
-	Partitions    uint32 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Partitions uint32 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// If true, compaction starts for a topic that had the compact policy before feature level 9. It requires that level.
+	EnableCompaction bool `protobuf:"varint,5,opt,name=enable_compaction,json=enableCompaction,proto3" json:"enable_compaction,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AlterTopic) Reset() {
@@ -1162,6 +1212,13 @@ func (x *AlterTopic) GetPartitions() uint32 {
 		return x.Partitions
 	}
 	return 0
+}
+
+func (x *AlterTopic) GetEnableCompaction() bool {
+	if x != nil {
+		return x.EnableCompaction
+	}
+	return false
 }
 
 // DeleteTopic deletes a topic.
@@ -1437,18 +1494,252 @@ func (x *ReplaceSegments) GetSegments() []*SegmentEntry {
 	return nil
 }
 
+// MergeSegments replaces runs of adjacent segments with the segments of a new object. Each run is a separate
+// compare-and-swap. It requires feature level 9.
+type MergeSegments struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Object      string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	ObjectBytes uint64                 `protobuf:"varint,2,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
+	Shard       uint32                 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The objects that the merge has read. A run is replaced only if all of its segments are in these objects.
+	Sources []string `protobuf:"bytes,4,rep,name=sources,proto3" json:"sources,omitempty"`
+	// The segments of the new object. Each replaces the run of its partition that covers the same offsets.
+	Segments []*SegmentEntry `protobuf:"bytes,5,rep,name=segments,proto3" json:"segments,omitempty"`
+	// True if compaction has removed records from the runs. Otherwise the new segments have all records of their runs,
+	// except those below the log start offset.
+	Compacted     bool  `protobuf:"varint,6,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	TimeMs        int64 `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeSegments) Reset() {
+	*x = MergeSegments{}
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeSegments) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeSegments) ProtoMessage() {}
+
+func (x *MergeSegments) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeSegments.ProtoReflect.Descriptor instead.
+func (*MergeSegments) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *MergeSegments) GetObject() string {
+	if x != nil {
+		return x.Object
+	}
+	return ""
+}
+
+func (x *MergeSegments) GetObjectBytes() uint64 {
+	if x != nil {
+		return x.ObjectBytes
+	}
+	return 0
+}
+
+func (x *MergeSegments) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *MergeSegments) GetSources() []string {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *MergeSegments) GetSegments() []*SegmentEntry {
+	if x != nil {
+		return x.Segments
+	}
+	return nil
+}
+
+func (x *MergeSegments) GetCompacted() bool {
+	if x != nil {
+		return x.Compacted
+	}
+	return false
+}
+
+func (x *MergeSegments) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+// NoteCompaction records that a compaction pass has finished, so that each key has at most one record below end_offset.
+// It requires feature level 9.
+type NoteCompaction struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	EndOffset   int64                  `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// The pass has removed the tombstones below this offset.
+	RemovedTombstonesEndOffset int64 `protobuf:"varint,3,opt,name=removed_tombstones_end_offset,json=removedTombstonesEndOffset,proto3" json:"removed_tombstones_end_offset,omitempty"`
+	// True if the pass has kept tombstones that a later pass can remove.
+	KeptTombstones bool  `protobuf:"varint,4,opt,name=kept_tombstones,json=keptTombstones,proto3" json:"kept_tombstones,omitempty"`
+	TimeMs         int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *NoteCompaction) Reset() {
+	*x = NoteCompaction{}
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteCompaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteCompaction) ProtoMessage() {}
+
+func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteCompaction.ProtoReflect.Descriptor instead.
+func (*NoteCompaction) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *NoteCompaction) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *NoteCompaction) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *NoteCompaction) GetRemovedTombstonesEndOffset() int64 {
+	if x != nil {
+		return x.RemovedTombstonesEndOffset
+	}
+	return 0
+}
+
+func (x *NoteCompaction) GetKeptTombstones() bool {
+	if x != nil {
+		return x.KeptTombstones
+	}
+	return false
+}
+
+func (x *NoteCompaction) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+// ExpireTombstones allows compaction to remove the tombstones of a partition below an offset. It has no effect unless
+// that offset is the partition's tombstones_end_offset. It requires feature level 9.
+type ExpireTombstones struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId   uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	EndOffset     int64                  `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireTombstones) Reset() {
+	*x = ExpireTombstones{}
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireTombstones) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireTombstones) ProtoMessage() {}
+
+func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireTombstones.ProtoReflect.Descriptor instead.
+func (*ExpireTombstones) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ExpireTombstones) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *ExpireTombstones) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
 // TrimPartition advances the log start offset of a partition.
 type TrimPartition struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	PartitionId    uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	LogStartOffset int64                  `protobuf:"varint,2,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The time of the deletion. It is ignored below feature level 9.
+	TimeMs        int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TrimPartition) Reset() {
 	*x = TrimPartition{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1751,7 @@ func (x *TrimPartition) String() string {
 func (*TrimPartition) ProtoMessage() {}
 
 func (x *TrimPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1764,7 @@ func (x *TrimPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimPartition.ProtoReflect.Descriptor instead.
 func (*TrimPartition) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TrimPartition) GetPartitionId() uint64 {
@@ -1490,8 +1781,15 @@ func (x *TrimPartition) GetLogStartOffset() int64 {
 	return 0
 }
 
-// DropObjects marks objects for deletion, after which CommitSegments and ReplaceSegments reject their names. It skips
-// objects that the manifest still refers to.
+func (x *TrimPartition) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+// DropObjects marks objects for deletion, after which their names cannot be added to the manifest. It skips objects
+// that the manifest still refers to.
 type DropObjects struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Objects       []string               `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
@@ -1502,7 +1800,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1812,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1825,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DropObjects) GetObjects() []string {
@@ -1554,7 +1852,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1864,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1877,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ForgetObjects) GetObjects() []string {
@@ -1599,7 +1897,7 @@ type AllocateProducerIDs struct {
 
 func (x *AllocateProducerIDs) Reset() {
 	*x = AllocateProducerIDs{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1909,7 @@ func (x *AllocateProducerIDs) String() string {
 func (*AllocateProducerIDs) ProtoMessage() {}
 
 func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1922,7 @@ func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIDs.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIDs) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AllocateProducerIDs) GetCount() uint32 {
@@ -1648,7 +1946,7 @@ type AlterGroupConfig struct {
 
 func (x *AlterGroupConfig) Reset() {
 	*x = AlterGroupConfig{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1958,7 @@ func (x *AlterGroupConfig) String() string {
 func (*AlterGroupConfig) ProtoMessage() {}
 
 func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1971,7 @@ func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterGroupConfig.ProtoReflect.Descriptor instead.
 func (*AlterGroupConfig) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AlterGroupConfig) GetGroup() string {
@@ -1714,7 +2012,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +2024,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +2037,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -1758,7 +2056,7 @@ type Result struct {
 	FirstProducerId int64 `protobuf:"varint,2,opt,name=first_producer_id,json=firstProducerId,proto3" json:"first_producer_id,omitempty"`
 	// For CreateTopic and AlterTopic: the topic's UUID.
 	TopicUuid []byte `protobuf:"bytes,3,opt,name=topic_uuid,json=topicUuid,proto3" json:"topic_uuid,omitempty"`
-	// For CommitSegments and ReplaceSegments: one outcome per segment, in order.
+	// For CommitSegments, ReplaceSegments and MergeSegments: one outcome per segment, in order.
 	Segments []SegmentOutcome `protobuf:"varint,4,rep,packed,name=segments,proto3,enum=streamhouse.meta.v1.SegmentOutcome" json:"segments,omitempty"`
 	// For DropObjects: the objects that were marked for deletion.
 	Dropped []string `protobuf:"bytes,5,rep,name=dropped,proto3" json:"dropped,omitempty"`
@@ -1770,7 +2068,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +2080,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +2093,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Result) GetRejection() *Rejection {
@@ -1854,7 +2152,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +2164,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +2177,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Rejection) GetReason() int32 {
@@ -1907,7 +2205,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xbc\f\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xaf\x0e\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -1932,7 +2230,10 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x11set_feature_level\x18\x11 \x01(\v2$.streamhouse.meta.v1.SetFeatureLevelH\x00R\x0fsetFeatureLevel\x12Q\n" +
 	"\x10replace_segments\x18\x12 \x01(\v2$.streamhouse.meta.v1.ReplaceSegmentsH\x00R\x0freplaceSegments\x12H\n" +
 	"\rchange_access\x18\x13 \x01(\v2!.streamhouse.meta.v1.ChangeAccessH\x00R\fchangeAccess\x122\n" +
-	"\x05batch\x18\x14 \x01(\v2\x1a.streamhouse.meta.v1.BatchH\x00R\x05batch\x12U\n" +
+	"\x05batch\x18\x14 \x01(\v2\x1a.streamhouse.meta.v1.BatchH\x00R\x05batch\x12K\n" +
+	"\x0emerge_segments\x18\x15 \x01(\v2\".streamhouse.meta.v1.MergeSegmentsH\x00R\rmergeSegments\x12N\n" +
+	"\x0fnote_compaction\x18\x16 \x01(\v2#.streamhouse.meta.v1.NoteCompactionH\x00R\x0enoteCompaction\x12T\n" +
+	"\x11expire_tombstones\x18\x17 \x01(\v2%.streamhouse.meta.v1.ExpireTombstonesH\x00R\x10expireTombstones\x12U\n" +
 	"\x12alter_group_config\x18\x1e \x01(\v2%.streamhouse.meta.v1.AlterGroupConfigH\x00R\x10alterGroupConfigB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
@@ -1991,7 +2292,7 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf0\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x02\n" +
 	"\n" +
 	"AlterTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12M\n" +
@@ -2000,7 +2301,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\funset_config\x18\x03 \x03(\tR\vunsetConfig\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x04 \x01(\rR\n" +
-	"partitions\x1a<\n" +
+	"partitions\x12+\n" +
+	"\x11enable_compaction\x18\x05 \x01(\bR\x10enableCompaction\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
@@ -2023,10 +2325,30 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\vreplacement\x18\x02 \x01(\tR\vreplacement\x12+\n" +
 	"\x11replacement_bytes\x18\x03 \x01(\x04R\x10replacementBytes\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\rR\x05shard\x12=\n" +
-	"\bsegments\x18\x05 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\"\\\n" +
+	"\bsegments\x18\x05 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\"\xf0\x01\n" +
+	"\rMergeSegments\x12\x16\n" +
+	"\x06object\x18\x01 \x01(\tR\x06object\x12!\n" +
+	"\fobject_bytes\x18\x02 \x01(\x04R\vobjectBytes\x12\x14\n" +
+	"\x05shard\x18\x03 \x01(\rR\x05shard\x12\x18\n" +
+	"\asources\x18\x04 \x03(\tR\asources\x12=\n" +
+	"\bsegments\x18\x05 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\x12\x1c\n" +
+	"\tcompacted\x18\x06 \x01(\bR\tcompacted\x12\x17\n" +
+	"\atime_ms\x18\a \x01(\x03R\x06timeMs\"\xd7\x01\n" +
+	"\x0eNoteCompaction\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset\x12A\n" +
+	"\x1dremoved_tombstones_end_offset\x18\x03 \x01(\x03R\x1aremovedTombstonesEndOffset\x12'\n" +
+	"\x0fkept_tombstones\x18\x04 \x01(\bR\x0ekeptTombstones\x12\x17\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\"T\n" +
+	"\x10ExpireTombstones\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset\"u\n" +
 	"\rTrimPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12(\n" +
-	"\x10log_start_offset\x18\x02 \x01(\x03R\x0elogStartOffset\"@\n" +
+	"\x10log_start_offset\x18\x02 \x01(\x03R\x0elogStartOffset\x12\x17\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\"@\n" +
 	"\vDropObjects\x12\x18\n" +
 	"\aobjects\x18\x01 \x03(\tR\aobjects\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\")\n" +
@@ -2077,7 +2399,7 @@ func file_streamhouse_meta_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(SegmentOutcome)(0),         // 0: streamhouse.meta.v1.SegmentOutcome
 	(*Command)(nil),             // 1: streamhouse.meta.v1.Command
@@ -2095,23 +2417,26 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*PurgeTopic)(nil),          // 13: streamhouse.meta.v1.PurgeTopic
 	(*CommitSegments)(nil),      // 14: streamhouse.meta.v1.CommitSegments
 	(*ReplaceSegments)(nil),     // 15: streamhouse.meta.v1.ReplaceSegments
-	(*TrimPartition)(nil),       // 16: streamhouse.meta.v1.TrimPartition
-	(*DropObjects)(nil),         // 17: streamhouse.meta.v1.DropObjects
-	(*ForgetObjects)(nil),       // 18: streamhouse.meta.v1.ForgetObjects
-	(*AllocateProducerIDs)(nil), // 19: streamhouse.meta.v1.AllocateProducerIDs
-	(*AlterGroupConfig)(nil),    // 20: streamhouse.meta.v1.AlterGroupConfig
-	(*SetFeatureLevel)(nil),     // 21: streamhouse.meta.v1.SetFeatureLevel
-	(*Result)(nil),              // 22: streamhouse.meta.v1.Result
-	(*Rejection)(nil),           // 23: streamhouse.meta.v1.Rejection
-	nil,                         // 24: streamhouse.meta.v1.RegisterNode.ListenersEntry
-	nil,                         // 25: streamhouse.meta.v1.CreateTopic.ConfigEntry
-	nil,                         // 26: streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	nil,                         // 27: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	(*ChangeAccess)(nil),        // 28: streamhouse.meta.v1.ChangeAccess
-	(NodeState)(0),              // 29: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 30: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 31: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 32: streamhouse.meta.v1.SegmentEntry
+	(*MergeSegments)(nil),       // 16: streamhouse.meta.v1.MergeSegments
+	(*NoteCompaction)(nil),      // 17: streamhouse.meta.v1.NoteCompaction
+	(*ExpireTombstones)(nil),    // 18: streamhouse.meta.v1.ExpireTombstones
+	(*TrimPartition)(nil),       // 19: streamhouse.meta.v1.TrimPartition
+	(*DropObjects)(nil),         // 20: streamhouse.meta.v1.DropObjects
+	(*ForgetObjects)(nil),       // 21: streamhouse.meta.v1.ForgetObjects
+	(*AllocateProducerIDs)(nil), // 22: streamhouse.meta.v1.AllocateProducerIDs
+	(*AlterGroupConfig)(nil),    // 23: streamhouse.meta.v1.AlterGroupConfig
+	(*SetFeatureLevel)(nil),     // 24: streamhouse.meta.v1.SetFeatureLevel
+	(*Result)(nil),              // 25: streamhouse.meta.v1.Result
+	(*Rejection)(nil),           // 26: streamhouse.meta.v1.Rejection
+	nil,                         // 27: streamhouse.meta.v1.RegisterNode.ListenersEntry
+	nil,                         // 28: streamhouse.meta.v1.CreateTopic.ConfigEntry
+	nil,                         // 29: streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	nil,                         // 30: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	(*ChangeAccess)(nil),        // 31: streamhouse.meta.v1.ChangeAccess
+	(NodeState)(0),              // 32: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 33: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 34: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 35: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -2126,34 +2451,38 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	12, // 9: streamhouse.meta.v1.Command.delete_topic:type_name -> streamhouse.meta.v1.DeleteTopic
 	13, // 10: streamhouse.meta.v1.Command.purge_topic:type_name -> streamhouse.meta.v1.PurgeTopic
 	14, // 11: streamhouse.meta.v1.Command.commit_segments:type_name -> streamhouse.meta.v1.CommitSegments
-	16, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
-	17, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
-	18, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
-	19, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
-	21, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
+	19, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
+	20, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
+	21, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
+	22, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
+	24, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
 	15, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
-	28, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
+	31, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
 	2,  // 19: streamhouse.meta.v1.Command.batch:type_name -> streamhouse.meta.v1.Batch
-	20, // 20: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
-	1,  // 21: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	24, // 22: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	29, // 23: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	30, // 24: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	30, // 25: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	31, // 26: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	25, // 27: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	26, // 28: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	32, // 29: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	32, // 30: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	27, // 31: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	23, // 32: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 33: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	22, // 34: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	16, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
+	17, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
+	18, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
+	23, // 23: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
+	1,  // 24: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	27, // 25: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	32, // 26: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	33, // 27: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	33, // 28: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	34, // 29: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	28, // 30: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	29, // 31: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	35, // 32: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	35, // 33: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	35, // 34: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	30, // 35: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	26, // 36: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 37: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	25, // 38: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	39, // [39:39] is the sub-list for method output_type
+	39, // [39:39] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -2184,6 +2513,9 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_ReplaceSegments)(nil),
 		(*Command_ChangeAccess)(nil),
 		(*Command_Batch)(nil),
+		(*Command_MergeSegments)(nil),
+		(*Command_NoteCompaction)(nil),
+		(*Command_ExpireTombstones)(nil),
 		(*Command_AlterGroupConfig)(nil),
 	}
 	type x struct{}
@@ -2192,7 +2524,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_command_proto_rawDesc), len(file_streamhouse_meta_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

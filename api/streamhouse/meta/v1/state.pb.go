@@ -207,6 +207,12 @@ type SegmentEntry struct {
 	// The byte position of the segment's index in the object.
 	IndexPosition uint64 `protobuf:"varint,7,opt,name=index_position,json=indexPosition,proto3" json:"index_position,omitempty"`
 	IndexBytes    uint64 `protobuf:"varint,8,opt,name=index_bytes,json=indexBytes,proto3" json:"index_bytes,omitempty"`
+	// When the oldest and the newest record of the segment were uploaded, in milliseconds since the Unix epoch. They are
+	// set only for a segment that a merge wrote. For other segments, the upload time is the time in the object's name.
+	FirstUploadMs int64 `protobuf:"varint,9,opt,name=first_upload_ms,json=firstUploadMs,proto3" json:"first_upload_ms,omitempty"`
+	LastUploadMs  int64 `protobuf:"varint,10,opt,name=last_upload_ms,json=lastUploadMs,proto3" json:"last_upload_ms,omitempty"`
+	// How often the segment's records have been merged with other segments.
+	Level         uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -293,6 +299,27 @@ func (x *SegmentEntry) GetIndexPosition() uint64 {
 func (x *SegmentEntry) GetIndexBytes() uint64 {
 	if x != nil {
 		return x.IndexBytes
+	}
+	return 0
+}
+
+func (x *SegmentEntry) GetFirstUploadMs() int64 {
+	if x != nil {
+		return x.FirstUploadMs
+	}
+	return 0
+}
+
+func (x *SegmentEntry) GetLastUploadMs() int64 {
+	if x != nil {
+		return x.LastUploadMs
+	}
+	return 0
+}
+
+func (x *SegmentEntry) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
 	}
 	return 0
 }
@@ -880,14 +907,17 @@ func (x *ShardItem) GetInitialReplicaId() string {
 
 // TopicItem is a topic.
 type TopicItem struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Uuid          []byte                 `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	Config        map[string]string      `protobuf:"bytes,3,rep,name=config,proto3" json:"config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	PartitionIds  []uint64               `protobuf:"varint,5,rep,packed,name=partition_ids,json=partitionIds,proto3" json:"partition_ids,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Uuid         []byte                 `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Config       map[string]string      `protobuf:"bytes,3,rep,name=config,proto3" json:"config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	CreatedMs    int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	PartitionIds []uint64               `protobuf:"varint,5,rep,packed,name=partition_ids,json=partitionIds,proto3" json:"partition_ids,omitempty"`
+	// True if the topic had the compact policy when the cluster switched to feature level 9, and no operator has enabled
+	// its compaction since.
+	CompactionHeld bool `protobuf:"varint,6,opt,name=compaction_held,json=compactionHeld,proto3" json:"compaction_held,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TopicItem) Reset() {
@@ -955,6 +985,13 @@ func (x *TopicItem) GetPartitionIds() []uint64 {
 	return nil
 }
 
+func (x *TopicItem) GetCompactionHeld() bool {
+	if x != nil {
+		return x.CompactionHeld
+	}
+	return false
+}
+
 // PartitionItem is a partition with its first segments. Subsequent items with the same partition ID contain only
 // additional segments.
 type PartitionItem struct {
@@ -966,8 +1003,16 @@ type PartitionItem struct {
 	LogStartOffset    int64                  `protobuf:"varint,5,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	UploadedEndOffset int64                  `protobuf:"varint,6,opt,name=uploaded_end_offset,json=uploadedEndOffset,proto3" json:"uploaded_end_offset,omitempty"`
 	Segments          []*SegmentRef          `protobuf:"bytes,7,rep,name=segments,proto3" json:"segments,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The remaining fields describe the progress of compaction, and require feature level 9. The last pass covered the
+	// offsets below compacted_end_offset, and finished at compacted_ms.
+	CompactedEndOffset int64 `protobuf:"varint,8,opt,name=compacted_end_offset,json=compactedEndOffset,proto3" json:"compacted_end_offset,omitempty"`
+	CompactedMs        int64 `protobuf:"varint,9,opt,name=compacted_ms,json=compactedMs,proto3" json:"compacted_ms,omitempty"`
+	// The tombstones below tombstones_end_offset have been the only records of their keys since tombstones_since_ms.
+	TombstonesEndOffset int64 `protobuf:"varint,10,opt,name=tombstones_end_offset,json=tombstonesEndOffset,proto3" json:"tombstones_end_offset,omitempty"`
+	TombstonesSinceMs   int64 `protobuf:"varint,11,opt,name=tombstones_since_ms,json=tombstonesSinceMs,proto3" json:"tombstones_since_ms,omitempty"`
+	TombstonesExpired   bool  `protobuf:"varint,12,opt,name=tombstones_expired,json=tombstonesExpired,proto3" json:"tombstones_expired,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *PartitionItem) Reset() {
@@ -1047,6 +1092,41 @@ func (x *PartitionItem) GetSegments() []*SegmentRef {
 		return x.Segments
 	}
 	return nil
+}
+
+func (x *PartitionItem) GetCompactedEndOffset() int64 {
+	if x != nil {
+		return x.CompactedEndOffset
+	}
+	return 0
+}
+
+func (x *PartitionItem) GetCompactedMs() int64 {
+	if x != nil {
+		return x.CompactedMs
+	}
+	return 0
+}
+
+func (x *PartitionItem) GetTombstonesEndOffset() int64 {
+	if x != nil {
+		return x.TombstonesEndOffset
+	}
+	return 0
+}
+
+func (x *PartitionItem) GetTombstonesSinceMs() int64 {
+	if x != nil {
+		return x.TombstonesSinceMs
+	}
+	return 0
+}
+
+func (x *PartitionItem) GetTombstonesExpired() bool {
+	if x != nil {
+		return x.TombstonesExpired
+	}
+	return false
 }
 
 // SegmentRef is a SegmentEntry and the name of the object that contains it.
@@ -1344,10 +1424,13 @@ func (x *DroppedObjectItem) GetDroppedMs() int64 {
 // ObjectItem is an object that CommitSegments has recorded and that is not marked for deletion. It may have no live
 // segments.
 type ObjectItem struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Object        string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
-	ObjectBytes   uint64                 `protobuf:"varint,2,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
-	LiveSegments  uint32                 `protobuf:"varint,3,opt,name=live_segments,json=liveSegments,proto3" json:"live_segments,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Object       string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	ObjectBytes  uint64                 `protobuf:"varint,2,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
+	LiveSegments uint32                 `protobuf:"varint,3,opt,name=live_segments,json=liveSegments,proto3" json:"live_segments,omitempty"`
+	// When the object first held bytes that the manifest no longer needs, or 0 if that has not happened at feature level
+	// 9 or above.
+	DeadSinceMs   int64 `protobuf:"varint,4,opt,name=dead_since_ms,json=deadSinceMs,proto3" json:"dead_since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1399,6 +1482,13 @@ func (x *ObjectItem) GetObjectBytes() uint64 {
 func (x *ObjectItem) GetLiveSegments() uint32 {
 	if x != nil {
 		return x.LiveSegments
+	}
+	return 0
+}
+
+func (x *ObjectItem) GetDeadSinceMs() int64 {
+	if x != nil {
+		return x.DeadSinceMs
 	}
 	return 0
 }
@@ -1593,7 +1683,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x127\n" +
-	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\x9e\x02\n" +
+	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\x82\x03\n" +
 	"\fSegmentEntry\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vbase_offset\x18\x02 \x01(\x03R\n" +
@@ -1606,7 +1696,11 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x10max_timestamp_ms\x18\x06 \x01(\x03R\x0emaxTimestampMs\x12%\n" +
 	"\x0eindex_position\x18\a \x01(\x04R\rindexPosition\x12\x1f\n" +
 	"\vindex_bytes\x18\b \x01(\x04R\n" +
-	"indexBytes\"\xf5\x03\n" +
+	"indexBytes\x12&\n" +
+	"\x0ffirst_upload_ms\x18\t \x01(\x03R\rfirstUploadMs\x12$\n" +
+	"\x0elast_upload_ms\x18\n" +
+	" \x01(\x03R\flastUploadMs\x12\x14\n" +
+	"\x05level\x18\v \x01(\rR\x05level\"\xf5\x03\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1661,17 +1755,18 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x128\n" +
 	"\breplicas\x18\x02 \x03(\v2\x1c.streamhouse.meta.v1.ReplicaR\breplicas\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12,\n" +
-	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\xf6\x01\n" +
+	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\x9f\x02\n" +
 	"\tTopicItem\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12B\n" +
 	"\x06config\x18\x03 \x03(\v2*.streamhouse.meta.v1.TopicItem.ConfigEntryR\x06config\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12#\n" +
-	"\rpartition_ids\x18\x05 \x03(\x04R\fpartitionIds\x1a9\n" +
+	"\rpartition_ids\x18\x05 \x03(\x04R\fpartitionIds\x12'\n" +
+	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x03\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
@@ -1680,7 +1775,13 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06number\x18\x04 \x01(\rR\x06number\x12(\n" +
 	"\x10log_start_offset\x18\x05 \x01(\x03R\x0elogStartOffset\x12.\n" +
 	"\x13uploaded_end_offset\x18\x06 \x01(\x03R\x11uploadedEndOffset\x12;\n" +
-	"\bsegments\x18\a \x03(\v2\x1f.streamhouse.meta.v1.SegmentRefR\bsegments\"]\n" +
+	"\bsegments\x18\a \x03(\v2\x1f.streamhouse.meta.v1.SegmentRefR\bsegments\x120\n" +
+	"\x14compacted_end_offset\x18\b \x01(\x03R\x12compactedEndOffset\x12!\n" +
+	"\fcompacted_ms\x18\t \x01(\x03R\vcompactedMs\x122\n" +
+	"\x15tombstones_end_offset\x18\n" +
+	" \x01(\x03R\x13tombstonesEndOffset\x12.\n" +
+	"\x13tombstones_since_ms\x18\v \x01(\x03R\x11tombstonesSinceMs\x12-\n" +
+	"\x12tombstones_expired\x18\f \x01(\bR\x11tombstonesExpired\"]\n" +
 	"\n" +
 	"SegmentRef\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x127\n" +
@@ -1704,12 +1805,13 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x11DroppedObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12\x1d\n" +
 	"\n" +
-	"dropped_ms\x18\x02 \x01(\x03R\tdroppedMs\"l\n" +
+	"dropped_ms\x18\x02 \x01(\x03R\tdroppedMs\"\x90\x01\n" +
 	"\n" +
 	"ObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12!\n" +
 	"\fobject_bytes\x18\x02 \x01(\x04R\vobjectBytes\x12#\n" +
-	"\rlive_segments\x18\x03 \x01(\rR\fliveSegments\"\x8b\x02\n" +
+	"\rlive_segments\x18\x03 \x01(\rR\fliveSegments\x12\"\n" +
+	"\rdead_since_ms\x18\x04 \x01(\x03R\vdeadSinceMs\"\x8b\x02\n" +
 	"\fObjectFooter\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +

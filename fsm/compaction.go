@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"strconv"
+	"strings"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// Tombstones tracks the oldest tombstones of a partition that await their removal. The zero value means that there are
+// none.
+//
+// A tombstone must outlive the older values of its key by delete.retention.ms, so that a consumer that has read such a
+// value also reads the tombstone. The time therefore starts when a pass has removed those values. Later passes do not
+// restart it, because the tombstones of a busy partition would then never expire. Newer tombstones wait until these are
+// removed, and then start their own period.
+type Tombstones struct {
+	// End is the offset below which the tombstones have been the only records of their keys since SinceMs.
+	End     int64
+	SinceMs int64
+	// Expired means that the next pass may remove the tombstones.
+	Expired bool
+}
+
+// CompactionConfig is the parsed compaction config of a topic. Ages count from a record's upload.
+type CompactionConfig struct {
+	// MinDirtyRatio is the share of a partition's bytes that must be uncompacted before a pass starts.
+	MinDirtyRatio float64
+	// MinLagMs is the age below which a record is never removed.
+	MinLagMs int64
+	// MaxLagMs is the age of the oldest uncompacted record at which a pass starts regardless of MinDirtyRatio.
+	MaxLagMs int64
+	// DeleteRetentionMs is how long a tombstone is kept after the older values of its key were removed.
+	DeleteRetentionMs int64
+	// SegmentMs limits how long a few uncompacted records wait for more before they are compacted.
+	SegmentMs int64
+}
+
+// CompactionConfig returns the topic's compaction config. It returns false if the topic is not compacted, or if its
+// compaction is held. A value outside Kafka's range counts as the default.
+func (t *Topic) CompactionConfig() (CompactionConfig, bool) {
+	if !t.compacts() {
+		return CompactionConfig{}, false
+	}
+	duration := func(key string, lowest int64) int64 {
+		ms, err := strconv.ParseInt(t.Config[key], 10, 64)
+		if err != nil || ms < lowest {
+			ms, _ = strconv.ParseInt(ConfigDefault(key), 10, 64)
+		}
+		return ms
+	}
+	ratio, err := strconv.ParseFloat(t.Config[ConfigMinDirtyRatio], 64)
+	if inRange := ratio >= 0 && ratio <= 1; err != nil || !inRange {
+		ratio, _ = strconv.ParseFloat(ConfigDefault(ConfigMinDirtyRatio), 64)
+	}
+	return CompactionConfig{
+		MinDirtyRatio: ratio, MinLagMs: duration(ConfigMinCompactionLag, 0), MaxLagMs: duration(ConfigMaxCompactionLag, 1),
+		DeleteRetentionMs: duration(ConfigDeleteRetention, 0), SegmentMs: duration(ConfigSegmentMs, 1),
+	}, true
+}
+
+// hasCompactPolicy reports whether cleanup.policy includes "compact". Apply depends on it, so its result for a stored
+// value must never change.
+func (t *Topic) hasCompactPolicy() bool {
+	return strings.Contains(t.Config[ConfigCleanupPolicy], "compact")
+}
+
+func (t *Topic) compacts() bool { return t.hasCompactPolicy() && !t.CompactionHeld }
+
+// holdCompaction keeps the existing topics from being compacted. Below FeatureLevelMerges, a topic with the compact
+// policy kept every value, and an upgrade must not delete records. The hold is not a topic config, because Kafka's
+// AlterConfigs replaces all configs of a topic and would remove it.
+func (m *mutation) holdCompaction() {
+	for known := range m.Topics() {
+		if known.hasCompactPolicy() {
+			t := *known
+			t.CompactionHeld = true
+			m.setTopic(&t)
+		}
+	}
+}
+
+// noteCompaction records a finished pass. What it records stays true whatever happens later, so a late or repeated
+// command is harmless.
+func (m *mutation) noteCompaction(c *metav1.NoteCompaction) *Rejection {
+	p, r := m.compactedPartition(c.GetPartitionId())
+	if r != nil {
+		return r
+	}
+	end := c.GetEndOffset()
+	if end <= 0 || end > p.UploadedEnd {
+		return invalid("end_offset", "got %d; must be between 1 and the uploaded end offset %d", end, p.UploadedEnd)
+	}
+	p.CompactedEnd, p.CompactedMs = max(p.CompactedEnd, end), max(p.CompactedMs, c.GetTimeMs())
+	if p.Tombstones.End <= c.GetRemovedTombstonesEndOffset() {
+		p.Tombstones = Tombstones{}
+		if c.GetKeptTombstones() {
+			p.Tombstones = Tombstones{End: end, SinceMs: c.GetTimeMs()}
+		}
+	}
+	m.partitions = m.partitions.Set(p.ID, p)
+	return nil
+}
+
+func (m *mutation) expireTombstones(c *metav1.ExpireTombstones) *Rejection {
+	p, r := m.compactedPartition(c.GetPartitionId())
+	if r != nil {
+		return r
+	}
+	if p.Tombstones.End > 0 && p.Tombstones.End == c.GetEndOffset() {
+		p.Tombstones.Expired = true
+		m.partitions = m.partitions.Set(p.ID, p)
+	}
+	return nil
+}
+
+// compactedPartition returns a copy of a partition whose topic is being compacted.
+func (m *mutation) compactedPartition(id uint64) (*Partition, *Rejection) {
+	if r := m.requireMerges(); r != nil {
+		return nil, r
+	}
+	known, ok := m.Partition(id)
+	if !ok {
+		return nil, reject(reason.PartitionNotFound, "partition id %d does not exist", id)
+	}
+	if t, _ := m.TopicByUUID(known.TopicUUID); !t.compacts() {
+		return nil, wrongState("topic %s is not being compacted", t.Name)
+	}
+	p := *known
+	return &p, nil
+}
