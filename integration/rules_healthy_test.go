@@ -171,6 +171,8 @@ var healthySeries = []struct {
 	{"streamhouse_upload_interval_seconds", "", constant(60)},
 	{"streamhouse_metadata_checkpoint_pending_seconds", "", constant(1)},
 	{"streamhouse_shard_log_bytes", `shard="0"`, constant(5e8)},
+	{"streamhouse_shard_log_oldest_record_seconds", `shard="0"`, constant(85_200)},
+	{"streamhouse_log_retain_age_seconds", "", constant(86_400)},
 	{"streamhouse_log_limit_bytes", "", constant(8 << 30)},
 	{"streamhouse_certificate_expires_seconds", `file="tls-cert-file"`, constant(30 * 86400)},
 	{"streamhouse_certificate_reload_errors_total", "", constant(0)},

@@ -146,6 +146,7 @@ func (n *Node) registerMetrics(ctx context.Context) {
 		value float64
 	}{
 		"streamhouse_disk_min_free_bytes":     {"Value of --disk-min-free. Produce requests are rejected while less disk space is free.", float64(n.cfg.DiskMinFree)},
+		"streamhouse_log_retain_age_seconds":  {"Value of --log-retain-age, in seconds. It is 0 if records are not removed from the node by age.", n.cfg.LogRetainAge.Seconds()},
 		"streamhouse_log_limit_bytes":         {"Value of --log-max-bytes. Produce requests are rejected while the shard logs exceed this total size.", float64(n.cfg.LogMaxBytes)},
 		"streamhouse_upload_interval_seconds": {"Value of --upload-interval. Records are uploaded once the oldest pending record is this old.", n.cfg.UploadInterval.Seconds()},
 	} {

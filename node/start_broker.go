@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/cluster/gossip"
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -32,6 +33,11 @@ const indexCacheBytes = 16 << 20
 
 // startShards runs the shard replicas that the metadata assigns to this node.
 func (n *Node) startShards(ctx context.Context, st *stack) error {
+	if n.cfg.LogRetainAge > 0 {
+		if err := bootstrap.RemoveAsideRecords(n.cfg.DataDir); err != nil {
+			n.log.Warn("failed to delete the records of the removed node; retrying at the next start", "error", err)
+		}
+	}
 	n.shards = host.New(host.Config{
 		NodeID: n.cfg.NodeID, Dir: filepath.Join(n.cfg.DataDir, "shards"), RaftAddr: n.gossip.Self().RaftAddr,
 		Metadata: n.group, Peers: n.peers, Transport: n.transport, Uploads: n.bucket, Timeouts: n.timeouts(shardCommitTimeout),

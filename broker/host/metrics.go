@@ -20,6 +20,7 @@ type shardsCollector struct {
 	backlog     *prometheus.Desc
 	backlogAge  *prometheus.Desc
 	log         *prometheus.Desc
+	oldest      *prometheus.Desc
 	applied     *prometheus.Desc
 	commit      *prometheus.Desc
 	term        *prometheus.Desc
@@ -45,6 +46,8 @@ func newShardsCollector(h *Host) *shardsCollector {
 			"Age of the oldest record that is not uploaded to the object store yet, in seconds. Always 0 on followers.", byShard, nil),
 		log: prometheus.NewDesc("streamhouse_shard_log_bytes",
 			"Size of the shard's local log, in bytes.", byShard, nil),
+		oldest: prometheus.NewDesc("streamhouse_shard_log_oldest_record_seconds",
+			"Age of the oldest record that this replica keeps on disk, in seconds, or 0 if it keeps none.", byShard, nil),
 		applied: prometheus.NewDesc("streamhouse_shard_applied_index",
 			"Last Raft index that this replica has applied.", byShard, nil),
 		commit: prometheus.NewDesc("streamhouse_shard_commit_index",
@@ -63,7 +66,7 @@ func newShardsCollector(h *Host) *shardsCollector {
 // Describe implements prometheus.Collector.
 func (c *shardsCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		c.lag, c.leader, c.backlog, c.backlogAge, c.log, c.applied, c.commit, c.term, c.followerLag, c.rebalances, c.committed,
+		c.lag, c.leader, c.backlog, c.backlogAge, c.log, c.oldest, c.applied, c.commit, c.term, c.followerLag, c.rebalances, c.committed,
 	} {
 		ch <- d
 	}
@@ -88,6 +91,7 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(c.backlog, float64(sh.PendingBytes()))
 		gauge(c.backlogAge, sh.BacklogAge().Seconds())
 		gauge(c.log, float64(sh.Replica().LogBytes()))
+		gauge(c.oldest, sh.OldestRecordAge().Seconds())
 		gauge(c.applied, float64(sh.AppliedIndex()))
 		gauge(c.commit, float64(sh.Replica().Raft().CommitIndex()))
 		gauge(c.term, float64(sh.Replica().Raft().CurrentTerm()))

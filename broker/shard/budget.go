@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,7 @@ type Budget struct {
 	dir          string
 	maxLogBytes  int64
 	minFreeBytes int64
+	erasing      chan struct{} // holds a value while a shard erases deleted entries
 
 	mu         sync.RWMutex
 	usage      map[uint32]func() int64
@@ -28,7 +30,22 @@ type Budget struct {
 // NewBudget returns a budget that limits the logs under dir to maxLogBytes in total and keeps minFreeBytes free on the
 // disk.
 func NewBudget(dir string, maxLogBytes, minFreeBytes int64) *Budget {
-	return &Budget{dir: dir, maxLogBytes: maxLogBytes, minFreeBytes: minFreeBytes, start: time.Now().Add(-diskCheckInterval), usage: make(map[uint32]func() int64)}
+	return &Budget{
+		dir: dir, maxLogBytes: maxLogBytes, minFreeBytes: minFreeBytes, erasing: make(chan struct{}, 1),
+		start: time.Now().Add(-diskCheckInterval), usage: make(map[uint32]func() int64),
+	}
+}
+
+// eraseInTurn calls erase once no other shard of the node is erasing. A shard cannot append while it copies a WAL
+// segment, and concurrent copies would prolong each other.
+func (b *Budget) eraseInTurn(ctx context.Context, erase func(context.Context) error) error {
+	select {
+	case b.erasing <- struct{}{}:
+		defer func() { <-b.erasing }()
+		return erase(ctx)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (b *Budget) register(shard uint32, usage func() int64) {

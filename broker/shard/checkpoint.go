@@ -20,12 +20,14 @@ const (
 // errStateReplaced means that a snapshot from the leader replaced the state during a checkpoint.
 var errStateReplaced = errors.New("state was replaced by the leader's snapshot")
 
-// runCheckpoints takes a checkpoint whenever the local log has grown too large. It runs on every replica.
+// runCheckpoints takes a checkpoint whenever the local log has grown too large, or records are about to expire. It runs
+// on every replica.
 func (s *Shard) runCheckpoints(ctx context.Context) {
 	var retainedBytes int64 // bytes up to the snapshot index that the last checkpoint did not truncate
 	for pause.For(ctx, checkpointTick) == nil {
 		bytes := s.replica.LogBytes()
-		if bytes <= s.cfg.CheckpointBytes || bytes-retainedBytes < s.cfg.CheckpointBytes/4 {
+		tooLarge := bytes > s.cfg.CheckpointBytes && bytes-retainedBytes >= s.cfg.CheckpointBytes/4
+		if !tooLarge && !s.expiryNeedsCheckpoint() {
 			retainedBytes = min(retainedBytes, bytes)
 			continue
 		}
@@ -58,13 +60,17 @@ func (s *Shard) runReclaimSpace(ctx context.Context) {
 // log grew in the meantime.
 //
 // The snapshot is normally written only after all of its batches are uploaded. If the log grows by maxGrowth bytes
-// without upload progress, or if the node exceeds its disk limits (see [Budget]), the snapshot includes the remaining
-// batches instead, provided that they fit in maxPinnedBytes.
+// without upload progress, if the node exceeds its disk limits (see [Budget]), or if older records are about to expire,
+// the snapshot includes the remaining batches instead, provided that they fit in maxPinnedBytes.
 func (s *Shard) checkpoint(ctx context.Context, maxGrowth int64) (growth int64, err error) {
 	s.fsm.mu.Lock()
 	l := s.fsm.local
+	var taken *snapshot // guarded by s.fsm.mu; nil if there was nothing new to snapshot
 	s.fsm.beforeWrite = func(sn *snapshot) (err error) {
 		growth, err = s.awaitUploads(ctx, l, sn, maxGrowth)
+		s.fsm.mu.Lock()
+		defer s.fsm.mu.Unlock()
+		taken = sn
 		return err
 	}
 	s.fsm.mu.Unlock()
@@ -79,6 +85,9 @@ func (s *Shard) checkpoint(ctx context.Context, maxGrowth int64) (growth int64, 
 	}
 	if s.fsm.local == l {
 		l.trim(first)
+	}
+	if taken != nil {
+		s.fsm.snapshotBatches = s.fsm.snapshotBatches.after(len(taken.pinned) > 0, err == nil && s.fsm.local == l)
 	}
 	return growth, err
 }
@@ -98,12 +107,13 @@ func (s *Shard) awaitUploads(ctx context.Context, l *local, sn *snapshot, maxGro
 		if pending < minBacklog {
 			minBacklog, logBytesAtMin = pending, now
 		}
+		mustTruncate := now-logBytesAtMin >= maxGrowth || s.cfg.Budget.Check() != nil || s.lacksSnapshotAt(s.expiry.pinAt)
 		switch {
 		case restored:
 			return growth, errStateReplaced
 		case pending == 0:
 			return growth, nil
-		case pending <= maxPinnedBytes && (now-logBytesAtMin >= maxGrowth || s.cfg.Budget.Check() != nil): // a node over its budget must truncate now
+		case pending <= maxPinnedBytes && mustTruncate:
 			return growth, s.pin(ctx, l, sn)
 		}
 		if err := pause.For(ctx, checkpointTick); err != nil {

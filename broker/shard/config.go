@@ -26,6 +26,9 @@ type Settings struct {
 	// newest LogRetainBytes.
 	CheckpointBytes int64
 	LogRetainBytes  int64
+	// LogRetainAge is the age by which an uploaded record has left the replica's disk and memory, regardless of
+	// LogRetainBytes. Zero means no limit.
+	LogRetainAge time.Duration
 	// LogMaxBytes limits the size of the logs, and TailBytes limits the memory for the newest batches. Both limits
 	// apply to the total over all shards of the node.
 	LogMaxBytes int64

@@ -48,6 +48,8 @@ type replicaFSM struct {
 	index    uint64 // last applied Raft index
 	// snapshotIndex is the Raft index of the newest snapshot that this replica took.
 	snapshotIndex uint64
+	// snapshotBatches says which snapshots on disk may include batches.
+	snapshotBatches snapshotBatches
 	// beforeWrite, if set, is called before a snapshot is written. A checkpoint sets it for its own snapshot.
 	beforeWrite func(*snapshot) error
 	applyErr    error
@@ -246,6 +248,10 @@ func (f *replicaFSM) Restore(r io.ReadCloser) error {
 	f.pruneGroupCountersLocked() // this replica never applies the deletions that the snapshot covers
 	f.local = newLocal(f.local.tail.maxBytes)
 	f.local.pinned = decoded.pinned
+	f.snapshotBatches = inOldSnapshots // their contents are unknown after a restart
+	if len(decoded.pinned) > 0 {
+		f.snapshotBatches = inNewestSnapshot
+	}
 	if log := decoded.log; log != nil {
 		f.index = log.last
 		if log.replicaID == f.replicaID {

@@ -221,3 +221,17 @@ func (l *local) trim(firstIndex uint64) {
 	}
 	l.rejected = slices.Clone(rejectedFrom(l.rejected, firstIndex))
 }
+
+// evictTruncated evicts the oldest batches from the tail, up to the first one that can be found in the log. firstIndex
+// is the start of the log, or 0 if the log is empty.
+func (l *local) evictTruncated(firstIndex uint64) {
+	for len(l.tail.order) > 0 {
+		id := l.tail.order[0]
+		if run, x := l.tail.runs[id], l.index[id]; len(run) > 0 && x != nil && firstIndex > 0 {
+			if _, ok := x.floor(run[0].base, firstIndex); ok {
+				return
+			}
+		}
+		l.tail.evict()
+	}
+}

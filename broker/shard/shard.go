@@ -27,6 +27,7 @@ type Shard struct {
 	fsm      *replicaFSM
 	replica  *replica.Replica
 	proposer *proposer
+	expiry   expirySchedule
 
 	// readyTerm is the current term if this replica is the leader and has applied all entries of previous terms.
 	// Otherwise it is 0.
@@ -45,7 +46,11 @@ func Open(cfg Config) (*Shard, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	if cfg.LogRetainAge > 0 { // a record cannot expire before it is uploaded
+		cfg.UploadInterval = min(cfg.UploadInterval, cfg.LogRetainAge/2)
+	}
 	s := &Shard{
+		expiry:    newExpirySchedule(cfg.LogRetainAge),
 		cfg:       cfg,
 		log:       cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "shard", "shard", cfg.Shard),
 		uploadNow: make(chan struct{}, 1),
@@ -58,6 +63,7 @@ func Open(cfg Config) (*Shard, error) {
 	s.fsm.replicaID = cfg.Replica.ID
 	cfg.Replica.FSM = s.fsm
 	cfg.Replica.SegmentBytes = segmentBytes(cfg.Replica.RetainBytes, cfg.CheckpointBytes)
+	cfg.Replica.RecordTime, cfg.Replica.MaxAge = recordTime, cfg.LogRetainAge
 	rep, err := replica.Open(cfg.Replica)
 	if err != nil {
 		return nil, err
@@ -124,6 +130,9 @@ func (s *Shard) Run(ctx context.Context) error {
 	wg.Go(func() { s.proposer.run(ctx) })
 	wg.Go(func() { s.runCheckpoints(ctx) })
 	wg.Go(func() { s.runReclaimSpace(ctx) })
+	if s.cfg.LogRetainAge > 0 {
+		wg.Go(func() { s.runExpiry(ctx) })
+	}
 	s.runLeadership(ctx)
 	return nil
 }

@@ -45,6 +45,15 @@ func SetAside(dir string) (string, error) {
 	return filepath.Join(dir, asideDirName), finishSetAside(dir)
 }
 
+// RemoveAsideRecords deletes the shard replicas that SetAside has moved, and keeps the other files. No Raft group
+// depends on the replicas of a removed node, and nothing would ever truncate their logs.
+func RemoveAsideRecords(dir string) error {
+	if err := os.RemoveAll(filepath.Join(dir, asideDirName, "shards")); err != nil {
+		return fmt.Errorf("delete the shards of the removed node: %w", err)
+	}
+	return nil
+}
+
 // finishSetAside completes a move that SetAside started. It moves only the node's own files, because the directory may
 // also contain a local object store.
 func finishSetAside(dir string) error {

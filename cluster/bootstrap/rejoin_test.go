@@ -27,6 +27,8 @@ func TestSetAsideKeepsOnlyLastIncarnation(t *testing.T) {
 	aside, err := SetAside(dir)
 	require.NoError(t, err)
 	require.DirExists(t, filepath.Join(aside, "shards", first))
+	require.NoError(t, RemoveAsideRecords(dir))
+	require.NoDirExists(t, filepath.Join(aside, "shards"))
 	require.Equal(t, "n1", StoredNodeID(aside))
 
 	second := populateDir(t, dir)

@@ -16,7 +16,10 @@ func (r *Replica) Checkpoint() error {
 	if index <= r.checkpointIndex {
 		return nil
 	}
-	if err := r.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	switch err := r.raft.Snapshot().Error(); {
+	case err == nil:
+		r.truncatable.Store(r.captured.Load())
+	case !errors.Is(err, raft.ErrNothingNewToSnapshot):
 		return fmt.Errorf("take a snapshot of %s: %w", r.cfg.Group, err)
 	}
 	// The snapshot may include entries that were applied in the meantime.

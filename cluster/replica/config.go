@@ -63,6 +63,9 @@ type Config struct {
 	LogCacheBytes int64
 	// SegmentBytes is the size of a WAL segment. See raftlog.Config.
 	SegmentBytes int
+	// RecordTime and MaxAge let the log track the age of its records. See raftlog.Config. Both are optional.
+	RecordTime func(data []byte) (unixMs int64, ok bool)
+	MaxAge     time.Duration
 	// Writes monitors the writes to the log. May be nil.
 	Writes *raftlog.WriteMonitor
 	// Disk writes the log. It defaults to the operating system's file system.
@@ -89,7 +92,8 @@ func (c *Config) Validate() error {
 const (
 	// maxAppendEntries is how many entries Raft writes and sends in one batch.
 	maxAppendEntries = 64
-	// keptSnapshots is how many snapshots stay on disk. Only the newest is used; the other is kept for manual recovery.
+	// keptSnapshots is how many snapshots stay on disk. Only the newest is used; the other is kept for manual recovery,
+	// until RemoveOldSnapshots is called.
 	keptSnapshots = 2
 	// never is a snapshot interval that is long enough to disable hashicorp/raft's periodic snapshots. Only Checkpoint
 	// takes snapshots.

@@ -45,6 +45,7 @@ func (f *watchedFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.replica.captured.Store(f.replica.applied.Load())
 	return &watchedSnapshot{FSMSnapshot: sn, replica: f.replica}, nil
 }
 

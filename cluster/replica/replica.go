@@ -30,6 +30,8 @@ type Replica struct {
 
 	configuration     atomic.Pointer[configuration] // the newest committed configuration; nil until one is known
 	applied           atomic.Uint64                 // index of the last command that the FSM has applied; see AppliedIndex
+	captured          atomic.Uint64                 // value of applied when the FSM's state was last captured for a snapshot
+	truncatable       atomic.Uint64                 // see TruncatableIndex
 	cachedFollowedAt  atomic.Pointer[time.Time]     // cached result of followedAt; see HoldsLease
 	discarding        atomic.Bool
 	discardMu         sync.Mutex    // serializes BeginDiscard
@@ -123,7 +125,7 @@ func (r *Replica) openFiles(log *slog.Logger) error {
 	}
 	sc := raftlog.Config{
 		Dir: r.cfg.Dir, CacheBytes: r.cfg.LogCacheBytes, Fatal: r.cfg.Fatal, Writes: r.cfg.Writes, Disk: r.cfg.Disk,
-		SegmentBytes: r.cfg.SegmentBytes, OnWrite: r.measureWrite,
+		SegmentBytes: r.cfg.SegmentBytes, OnWrite: r.measureWrite, RecordTime: r.cfg.RecordTime, MaxAge: r.cfg.MaxAge,
 	}
 	var err error
 	if r.cfg.Store == Bolt {
@@ -142,6 +144,7 @@ func (r *Replica) openFiles(log *slog.Logger) error {
 		return err
 	}
 	r.applied.Store(index) // Raft restores the snapshot before it applies any entry.
+	r.truncatable.Store(index)
 	return r.store.Verify(index, term)
 }
 

@@ -68,6 +68,38 @@ func (s *snapshotStore) removeUnfinished() error {
 	return nil
 }
 
+// removeOld removes the snapshots that are older than the newest one. It first renames each as if it were unfinished,
+// because verifyListed would report a partly removed snapshot as corrupt.
+func (s *snapshotStore) removeOld() error {
+	s.finalizeMu.Lock()
+	defer s.finalizeMu.Unlock()
+	metas, err := s.List()
+	if err != nil || len(metas) == 0 {
+		return err
+	}
+	newest := metas[0]
+	entries, err := os.ReadDir(s.dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		// Use the name, because a crash may have interrupted the library after it removed meta.json.
+		var term, index uint64
+		if _, err := fmt.Sscanf(e.Name(), "%d-%d-", &term, &index); err != nil || e.Name() == newest.ID ||
+			strings.HasSuffix(e.Name(), unfinishedExt) || term > newest.Term || term == newest.Term && index > newest.Index {
+			continue
+		}
+		dir := filepath.Join(s.dir, e.Name())
+		if err := disk.Rename(dir, dir+unfinishedExt); err != nil {
+			return err
+		}
+		if err := os.RemoveAll(dir + unfinishedExt); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // List implements raft.SnapshotStore, but returns only the newest snapshot. Otherwise, if the FSM cannot restore the
 // newest snapshot, the library would fall back to an older one, even though the log entries between the two may have
 // been truncated.

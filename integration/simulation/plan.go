@@ -75,6 +75,8 @@ type Plan struct {
 	Duration time.Duration
 	// PowerCutAtEnd cuts the power of all nodes after the producers have stopped and before the data is read back.
 	PowerCutAtEnd bool
+	// LogRetainAge is the age by which nodes remove records from their logs, or 0 if they do not.
+	LogRetainAge time.Duration
 }
 
 const (
@@ -115,7 +117,17 @@ func NewPlan(seed uint64) Plan {
 	if target < 0 {
 		p.addObjectCorruption()
 	}
+	p.addLogExpiry()
 	return p
+}
+
+// addLogExpiry gives one plan in three a LogRetainAge of a few seconds. Like addObjectCorruption, it uses a separate
+// random number generator. It skips plans that corrupt objects, because a repair needs the records in a log.
+func (p *Plan) addLogExpiry() {
+	r := rand.New(rand.NewPCG(p.Seed, 287)) // this stream selects none of the regression seeds
+	if r.IntN(3) == 0 && !p.CorruptsObjects() {
+		p.LogRetainAge = time.Duration(2+r.IntN(10)) * time.Second
+	}
 }
 
 // addObjectCorruption adds CorruptObject faults to one plan in four. It uses a separate random number generator, so
@@ -150,6 +162,9 @@ func (p Plan) Kinds() []Kind {
 func (p Plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d: %s with faults, power cut at the end: %t", p.Seed, p.Duration, p.PowerCutAtEnd)
+	if p.LogRetainAge > 0 {
+		fmt.Fprintf(&b, ", records leave the logs after %s", p.LogRetainAge)
+	}
 	for _, f := range p.Faults {
 		b.WriteString("\n\t" + f.String())
 	}

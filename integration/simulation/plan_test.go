@@ -26,5 +26,6 @@ func TestPlansAreDeterministicAndValid(t *testing.T) {
 	require.Len(t, drawn, len(kinds)+1, "every kind must occur, including CorruptObject")
 	for seed := range regressionSeeds {
 		require.False(t, NewPlan(seed).CorruptsObjects(), "seed %d found its bug without corrupt objects", seed)
+		require.Zero(t, NewPlan(seed).LogRetainAge, "seed %d found its bug without expiring records", seed)
 	}
 }

@@ -66,6 +66,9 @@ func newSim(plan Plan, trace *Trace) *sim {
 	if plan.CorruptsObjects() {
 		s.flags = scrubFlags()
 	}
+	if plan.LogRetainAge > 0 { // retain enough bytes that only the age truncates the logs
+		s.flags = map[string]string{"log-retain-age": plan.LogRetainAge.String(), retainFlag: "1MiB"}
+	}
 	return s
 }
 

@@ -155,6 +155,7 @@ func (c *Config) settings() []setting {
 
 		{"checkpoint-bytes", size(&c.CheckpointBytes, kib, tib), "256MiB", "truncate a shard's local log once it exceeds this size"},
 		{"log-retain-bytes", size(&c.LogRetainBytes, 0, tib), "256MiB", "amount of a shard's local log to keep after truncation, for lagging followers and consumers"},
+		{"log-retain-age", duration(&c.LogRetainAge, 0, 365*24*time.Hour), "24h", "age by which an uploaded record is removed from this node's disk and memory, regardless of --log-retain-bytes; 0 disables the limit"},
 		{"log-max-bytes", size(&c.LogMaxBytes, mib, 1024*tib), "8GiB", "reject produce requests while the total size of this node's local logs exceeds this limit"},
 		{"disk-min-free", size(&c.DiskMinFree, 0, 1024*tib), "1GiB", "reject produce requests while the data directory's disk has less free space than this"},
 
@@ -294,6 +295,8 @@ func (c *Config) validateRelatedLimits() error {
 		return invalid("log-max-bytes", "%s must be larger than --checkpoint-bytes %s; otherwise produce requests are rejected before the log is ever truncated", units.FormatSize(c.LogMaxBytes), units.FormatSize(c.CheckpointBytes))
 	case c.LogMaxBytes <= c.LogRetainBytes:
 		return invalid("log-max-bytes", "%s must be larger than --log-retain-bytes %s; otherwise produce requests are rejected permanently", units.FormatSize(c.LogMaxBytes), units.FormatSize(c.LogRetainBytes))
+	case c.LogRetainAge > 0 && c.LogRetainAge < time.Second:
+		return invalid("log-retain-age", "%s must be at least 1s, or 0 to disable the limit", units.FormatDuration(c.LogRetainAge))
 	case c.MaxRequestBytes < c.MaxRecordBytes+requestOverheadBytes:
 		return invalid("max-request-bytes", "%s must be at least --max-record-bytes %s plus %s", units.FormatSize(int64(c.MaxRequestBytes)), units.FormatSize(int64(c.MaxRecordBytes)), units.FormatSize(requestOverheadBytes))
 	case c.MaxInflightBytes < int64(c.MaxRequestBytes):

@@ -44,7 +44,7 @@ func TestLoadDefaults(t *testing.T) {
 		ObjectStore: "file://" + store, BootstrapExpect: 1, Shards: 6, KafkaPartitions: 1,
 		Settings: shard.Settings{
 			UploadBytes: 64 << 20, UploadInterval: time.Minute, GroupOffsetsRetention: 7 * 24 * time.Hour,
-			CheckpointBytes: 256 << 20, LogRetainBytes: 256 << 20, LogMaxBytes: 8 << 30, DiskMinFree: 1 << 30, TailBytes: 256 << 20,
+			CheckpointBytes: 256 << 20, LogRetainBytes: 256 << 20, LogRetainAge: 24 * time.Hour, LogMaxBytes: 8 << 30, DiskMinFree: 1 << 30, TailBytes: 256 << 20,
 		},
 		CacheBytes: 256 << 20, MaxInflightBytes: 64 << 20,
 		MaxRecordBytes: 8 << 20, MaxRequestBytes: 16 << 20,
@@ -159,6 +159,7 @@ var rejections = []struct {
 	{"upload-interval=1", `--upload-interval: "1" needs a unit (ms, s, m, h, d or w), such as 1s`},
 	{"upload-interval=1ms", `--upload-interval: 1ms is outside the allowed range of 10ms to 24h`},
 	{"log-max-bytes=256MiB", `--log-max-bytes: 256MiB must be larger than --checkpoint-bytes 256MiB; otherwise produce requests are rejected before the log is ever truncated`},
+	{"log-retain-age=500ms", `--log-retain-age: 500ms must be at least 1s, or 0 to disable the limit`},
 	{"log-max-bytes=100MiB checkpoint-bytes=1MiB", `--log-max-bytes: 100MiB must be larger than --log-retain-bytes 256MiB; otherwise produce requests are rejected permanently`},
 	{"max-record-bytes=16MiB", `--max-request-bytes: 16MiB must be at least --max-record-bytes 16MiB plus 4KiB`},
 	{"max-record-bytes=33MiB", `--max-record-bytes: 33MiB is outside the allowed range of 1KiB to 32MiB`},

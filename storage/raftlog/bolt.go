@@ -60,6 +60,9 @@ func (b *boltBackend) DeleteRange(from, to uint64) error {
 // removeSpares implements backend.
 func (*boltBackend) removeSpares() error { return nil }
 
+// eraseNext implements backend. The metadata group's log holds no records, so nothing needs to be erased.
+func (*boltBackend) eraseNext() (bool, error) { return true, nil }
+
 // Set implements backend.
 func (b *boltBackend) Set(key, value []byte) error {
 	if err := b.disk.Commit(b.path); err != nil {
@@ -75,7 +78,7 @@ func (b *boltBackend) file(uint64) string { return b.path }
 func (b *boltBackend) files() []string { return []string{b.path} }
 
 // visit implements backend.
-func (b *boltBackend) visit(first, last uint64, fn func(index, term uint64, bytes int) error) error {
+func (b *boltBackend) visit(first, last uint64, fn func(index uint64, e scannedEntry) error) error {
 	for index := first; index <= last; index++ {
 		var l raft.Log // must be fresh, because the decoder does not reset missing fields
 		if err := b.GetLog(index, &l); err != nil {
@@ -84,7 +87,7 @@ func (b *boltBackend) visit(first, last uint64, fn func(index, term uint64, byte
 		if reason := unseal(&l, index); reason != "" {
 			return &CorruptError{File: b.path, Index: index, Reason: reason}
 		}
-		if err := fn(index, l.Term, logBytes(&l)); err != nil {
+		if err := fn(index, scannedEntry{term: l.Term, bytes: logBytes(&l)}); err != nil {
 			return err
 		}
 	}

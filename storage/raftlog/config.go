@@ -3,6 +3,8 @@ package raftlog
 import (
 	"errors"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // Config configures a Store.
@@ -14,6 +16,12 @@ type Config struct {
 	// SegmentBytes is the size of a WAL segment. Segments are preallocated, and their disk space is released as a unit.
 	// The default is 16 MiB. Only OpenWAL uses it.
 	SegmentBytes int
+	// RecordTime returns when the records in a command's data were written, or false if the command holds no records.
+	// The store uses it to track their ages. It may be nil. Only OpenWAL uses it.
+	RecordTime func(data []byte) (unixMs int64, ok bool)
+	// MaxAge is the age by which the caller deletes records, or 0 if it does not. It determines the precision of the
+	// ages, and is assumed for records of unknown age.
+	MaxAge time.Duration
 	// Fatal shuts down the node. It is called at most once, after a failed write or when an entry fails its CRC check
 	// on read. It is required and must not block.
 	Fatal func(error)
@@ -44,4 +52,12 @@ func (c *Config) setDefaults() error {
 		c.Disk = OSDisk{}
 	}
 	return nil
+}
+
+// recordTime returns the timestamp of the records in an entry, or false if the entry holds none.
+func (c *Config) recordTime(l *raft.Log) (unixMs int64, ok bool) {
+	if c.RecordTime == nil || l.Type != raft.LogCommand {
+		return 0, false
+	}
+	return c.RecordTime(l.Data)
 }

@@ -8,5 +8,7 @@
 //     that has lost entries from a log whose last write was torn.
 //   - The newest entries are cached in memory, up to a size limit.
 //   - Entries are written asynchronously, and all pending entries share one fsync (writer.go).
+//   - The store tracks the age of the records in its entries (ages.go), and can erase deleted entries from its files
+//     (erase.go).
 //   - A failed write is fatal to the node, because the contents of the disk are unknown after a failed fsync.
 package raftlog

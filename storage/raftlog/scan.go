@@ -25,6 +25,9 @@ type segmentScan struct {
 type scannedEntry struct {
 	term  uint64
 	bytes int // size of the data and extensions
+	// recordMs is the timestamp of the entry's records, if it has any. segment.open sets both fields.
+	recordMs   int64
+	hasRecords bool
 }
 
 // last returns the index of the last entry, or 0 if there are no entries.

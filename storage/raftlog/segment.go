@@ -20,6 +20,9 @@ type segment struct {
 
 	positions []uint32 // file position of every entry
 	end       int64    // position of the next write; 0 until the header is written
+	// staleEnd is the position up to which the file may hold bytes from its previous use or from a torn write. It is
+	// accessed only by the goroutine that writes.
+	staleEnd int64
 
 	scanned []scannedEntry // result of the scan in open; released by wal.visit
 }
@@ -37,7 +40,7 @@ func (s *segment) last() uint64 {
 
 // open syncs the file, scans its on-disk contents, and discards a torn last write by zeroing the start of that write.
 // It returns a *CorruptError if a sealed segment lacks entries, or if a complete write follows an invalid one.
-func (s *segment) open(d Disk, buf *[]byte) error {
+func (s *segment) open(d Disk, buf *[]byte, recordTime func(*raft.Log) (int64, bool)) error {
 	if err := reread(d, s.path); err != nil {
 		return err
 	}
@@ -61,6 +64,14 @@ func (s *segment) open(d Disk, buf *[]byte) error {
 	}
 	sc := scanSegment(b, s.path, s.segmentInfo)
 	s.scanned, s.positions, s.end = sc.entries, sc.positions, sc.end
+	for i, at := range s.positions {
+		if l, err := entryAt(b[at:]); err == nil {
+			s.scanned[i].recordMs, s.scanned[i].hasRecords = recordTime(&l)
+		}
+	}
+	if !isZero(b[sc.end:]) {
+		s.staleEnd = int64(n)
+	}
 	torn := !s.sealed() && sc.torn(b)
 	if s.sealed() && sc.last() < s.MaxIndex || torn && sc.hasLaterWrite(b) {
 		return sc.corruptionAt(max(sc.last()+1, s.BaseIndex))

@@ -28,6 +28,8 @@ type backend interface {
 	DeleteRange(from, to uint64) error
 	// removeSpares deletes the files that are kept for reuse.
 	removeSpares() error
+	// eraseNext removes some deleted entries from the files, or reports that none are left.
+	eraseNext() (done bool, err error)
 	// Set writes and syncs a value.
 	Set(key, val []byte) error
 	// Get returns nil, or errKeyNotFound, for a key that was never set.
@@ -38,7 +40,7 @@ type backend interface {
 	files() []string
 	// visit calls fn, in order, for every entry from first through last. It returns a *CorruptError for the first entry
 	// that is missing or corrupt. It may be called only once.
-	visit(first, last uint64, fn func(index, term uint64, bytes int) error) error
+	visit(first, last uint64, fn func(index uint64, e scannedEntry) error) error
 }
 
 // Store is a Raft replica's log store and stable store. The caller must call Verify after opening it and before using
@@ -73,6 +75,7 @@ type Store struct {
 	mu           sync.RWMutex // guards the fields below; never held during file I/O
 	cache        cache
 	sizes        sizes
+	ages         ages
 	first        uint64
 	last         uint64
 	pending      []*raft.Log // the last entries of the log, which are not on disk yet
@@ -106,7 +109,7 @@ func newStore(cfg Config, name string) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		cfg: cfg, stableFile: filepath.Join(cfg.Dir, name), cache: cache{maxBytes: cfg.CacheBytes},
+		cfg: cfg, stableFile: filepath.Join(cfg.Dir, name), cache: cache{maxBytes: cfg.CacheBytes}, ages: ages{maxAge: cfg.MaxAge},
 		stableMu: iomutex.New(), writeMu: iomutex.New(), start: time.Now(),
 		wakeWriter: make(chan struct{}, 1), stopWriting: make(chan struct{}), changed: make(chan struct{}),
 	}
@@ -358,6 +361,7 @@ func (s *Store) DeleteRange(from, to uint64) error {
 func (s *Store) dropFromMemory(from, to uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.ages.drop(from, min(to, s.last))
 	switch {
 	case from <= s.first && to >= s.last:
 		s.cache.clear()

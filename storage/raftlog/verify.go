@@ -54,7 +54,7 @@ func (s *Store) verify(snapshotIndex, snapshotTerm uint64) error {
 	return nil
 }
 
-// load visits every entry and records its size. It returns the last term, and whether the log agrees with the snapshot.
+// load visits every entry and records its size and age. It returns the last term, and whether the log agrees with the snapshot.
 func (s *Store) load(first, last, snapshotIndex, snapshotTerm uint64) (term uint64, agrees bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,7 +62,9 @@ func (s *Store) load(first, last, snapshotIndex, snapshotTerm uint64) (term uint
 	if last == 0 {
 		return 0, true, nil
 	}
-	err = s.backend.visit(first, last, func(index, t uint64, bytes int) error {
+	now := s.now()
+	err = s.backend.visit(first, last, func(index uint64, e scannedEntry) error {
+		t := e.term
 		if t < term {
 			return &CorruptError{File: s.backend.file(index), Index: index, Reason: fmt.Sprintf("entry has term %d, which is lower than the previous entry's term %d", t, term)}
 		}
@@ -70,7 +72,10 @@ func (s *Store) load(first, last, snapshotIndex, snapshotTerm uint64) (term uint
 			agrees = false
 		}
 		term = t
-		s.sizes.add(index, bytes)
+		s.sizes.add(index, e.bytes)
+		if e.hasRecords {
+			s.ages.load(index, e.recordMs, now)
+		}
 		return nil
 	})
 	if err != nil {

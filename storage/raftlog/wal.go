@@ -20,7 +20,7 @@ func OpenWAL(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &wal{dir: cfg.Dir, disk: s.cfg.Disk, segmentBytes: int64(s.cfg.SegmentBytes)}
+	w := &wal{dir: cfg.Dir, disk: s.cfg.Disk, segmentBytes: int64(s.cfg.SegmentBytes), recordTime: s.cfg.recordTime}
 	if err = guard(s.stableFile, w.open); err != nil {
 		return nil, errors.Join(corrupt(cfg.Dir, 0, err), w.Close(), s.durable.close())
 	}
@@ -39,6 +39,7 @@ type wal struct {
 	dir          string
 	disk         Disk
 	segmentBytes int64
+	recordTime   func(*raft.Log) (unixMs int64, ok bool)
 	meta         *walMeta
 	nextID       uint64
 	spares       []spare
@@ -51,7 +52,7 @@ type wal struct {
 type spare struct {
 	path    string
 	highest uint64 // highest index of the stale entries in the file
-	bytes   int64
+	bytes   int64  // position up to which the file holds stale entries
 }
 
 var _ backend = (*wal)(nil)
@@ -87,7 +88,7 @@ func (w *wal) open() (err error) {
 		if info.sealed() == tail {
 			return &CorruptError{File: w.meta.path, Index: info.BaseIndex, Reason: "invalid segment list: the last segment must be the only unsealed one"}
 		}
-		if err = s.open(w.disk, &buf); tail && errors.Is(err, os.ErrNotExist) {
+		if err = s.open(w.disk, &buf, w.recordTime); tail && errors.Is(err, os.ErrNotExist) {
 			err = w.create(s) // the process crashed before it created the file
 		}
 		if err != nil {
@@ -141,12 +142,11 @@ func (w *wal) files() []string {
 }
 
 // visit implements backend, using the results of the scans in open.
-func (w *wal) visit(first, last uint64, fn func(index, term uint64, bytes int) error) error {
+func (w *wal) visit(first, last uint64, fn func(index uint64, e scannedEntry) error) error {
 	index := first
 	for _, s := range w.segments {
 		for ; index >= s.BaseIndex && index <= min(last, s.last()); index++ {
-			e := s.scanned[index-s.BaseIndex]
-			if err := fn(index, e.term, e.bytes); err != nil {
+			if err := fn(index, s.scanned[index-s.BaseIndex]); err != nil {
 				return err
 			}
 		}
@@ -293,7 +293,7 @@ func (w *wal) setSegments(infos []segmentInfo) error {
 // to open a file whose header does not match its name.
 func (w *wal) retire(s *segment) error {
 	_, err := s.file.WriteAt(zeros[:], 0)
-	w.spares = append(w.spares, spare{path: s.path, highest: s.BaseIndex + uint64(len(s.positions)) - 1, bytes: s.end})
+	w.spares = append(w.spares, spare{path: s.path, highest: s.BaseIndex + uint64(len(s.positions)) - 1, bytes: max(s.end, s.staleEnd)})
 	return errors.Join(err, s.file.Close())
 }
 
@@ -330,6 +330,7 @@ func (w *wal) create(s *segment) (err error) {
 		return err
 	}
 	sparePath := w.spares[i].path
+	s.staleEnd = w.spares[i].bytes
 	w.spares = slices.Delete(w.spares, i, i+1)
 	if err = w.disk.Rename(sparePath, s.path); err != nil {
 		return err

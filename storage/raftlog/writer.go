@@ -70,7 +70,11 @@ func (s *Store) enqueue(logs []*raft.Log) {
 		s.first = logs[0].Index
 	}
 	s.last = logs[len(logs)-1].Index
+	now := s.now()
 	for _, l := range logs {
+		if unixMs, ok := s.cfg.recordTime(l); ok {
+			s.ages.add(l.Index, unixMs, now)
+		}
 		s.cache.add(l)
 		s.sizes.add(l.Index, logBytes(l))
 		s.pendingBytes += logBytes(l)

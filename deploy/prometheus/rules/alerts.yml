@@ -308,6 +308,18 @@ groups:
           summary: "The local logs on node {{ $labels.node }} are nearly full"
           description: "Node {{ $labels.node }} is using {{ $value | humanizePercentage }} of --log-max-bytes. It rejects writes at 100%."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/LogFilling.md
+      - alert: LogExpiryLate
+        expr: |
+          streamhouse_shard_log_oldest_record_seconds
+            > on (job, instance) group_left ()
+          (streamhouse_log_retain_age_seconds > 0) + 10
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} keeps records of shard {{ $labels.shard }} for too long"
+          description: "The oldest record of shard {{ $labels.shard }} on node {{ $labels.node }} is {{ $value | humanizeDuration }} old, which is more than --log-retain-age. Deleted records may still be on that node's disk."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/LogExpiryLate.md
       - alert: DiskFilling
         expr: streamhouse_disk_free_bytes < 2 * streamhouse_disk_min_free_bytes
         for: 5m

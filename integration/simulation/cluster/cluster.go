@@ -76,6 +76,7 @@ func (c *Cluster) flags(n *Node, dir string) map[string]string {
 		"join": strings.Join(seeds, ","), "bootstrap-expect": fmt.Sprint(c.cfg.Nodes), "shards": "2",
 		"upload-interval": "2s", "upload-bytes": "64KiB", "checkpoint-bytes": "64KiB", "log-retain-bytes": "32KiB",
 		"disk-min-free": "0", "cache-bytes": "1MiB", "tail-bytes": "16KiB", "object-grace": "10s", "replace-after": "10m",
+		"log-retain-age": "0",
 	}
 	f["admin-socket"] = "off" // a goroutine that waits on a real socket would block the virtual clock
 	maps.Copy(f, c.cfg.Flags)

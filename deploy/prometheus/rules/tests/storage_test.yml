@@ -214,6 +214,30 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="LogFilling",alertstate="firing"})
         exp_samples: []
 
+  - name: records stay on one node beyond their age limit, and another node has no limit
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_shard_log_oldest_record_seconds{job="streamhouse",instance="n1:8080",node="n1",shard="0"}'
+        values: '86100+60x25 0x10'
+      - series: 'streamhouse_shard_log_oldest_record_seconds{job="streamhouse",instance="n1:8080",node="n1",shard="1"}'
+        values: '85200x35'
+      - series: 'streamhouse_shard_log_oldest_record_seconds{job="streamhouse",instance="n2:8080",node="n2",shard="0"}'
+        values: '900000+60x35'
+      - series: 'streamhouse_log_retain_age_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '86400x35'
+      - series: 'streamhouse_log_retain_age_seconds{job="streamhouse",instance="n2:8080",node="n2"}'
+        values: '0x35'
+    promql_expr_test:
+      - eval_time: 15m
+        expr: count by (alertname) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 17m
+        expr: count by (node, shard) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
+        exp_samples: [{labels: '{node="n1",shard="0"}', value: 1}]
+      - eval_time: 27m
+        expr: count by (alertname) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
+        exp_samples: []
+
   - name: metadata backups keep failing across a leader change
     interval: 15s
     input_series:
