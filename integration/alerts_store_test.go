@@ -155,3 +155,20 @@ func slowStore(t *testing.T, env *alertEnv) func() {
 		}
 	}
 }
+
+// startExpiryCluster starts a node whose records expire quickly. The store cluster cannot have that setting, because
+// its logs must fill up.
+func startExpiryCluster(t *testing.T) *alertEnv {
+	t.Helper()
+	flags := fastUploadFlags(map[string]string{"shards": "1", "log-retain-age": "2s"})
+	return &alertEnv{c: harness.StartCluster(t, harness.Options{Nodes: 1, Flags: flags})}
+}
+
+// recordNotUploaded writes a record that the node must keep, because the object store drops its upload.
+func recordNotUploaded(t *testing.T, env *alertEnv) func() {
+	t.Helper()
+	env.c.CreateTopic("overdue", 1, nil)
+	removeFault := env.c.Proxy.Inject(harness.ProxyFault{Methods: []string{http.MethodPut}, Key: shardKeyPart(env.c, "overdue"), Drop: true})
+	env.c.ProduceN(harness.NewLedger("overdue"), harness.ProducerConfig{Name: "overdue", Partitions: 1}, 1)
+	return removeFault
+}

@@ -55,6 +55,7 @@ var alertClusters = []alertCluster{
 		{[]string{"S3ErrorRatioHigh", "UploadBacklogHigh", "LogFilling"}, droppedShardUploads},
 		{[]string{"S3LatencyHigh", "ProduceLatencyHigh"}, slowStore},
 	}}},
+	{"expiry", startExpiryCluster, nil, [][]alertScenario{{{[]string{"LogExpiryLate"}, recordNotUploaded}}}},
 	{"disk", startDiskCluster, nil, [][]alertScenario{{
 		{[]string{"CertificateExpiring", "CertificateAboutToExpire", "CertificateReloadFailing", "CertificateLacksHost"}, failedRenewal},
 		{[]string{"TLSHandshakesFailing"}, plaintextClient},
