@@ -67,11 +67,10 @@ func (b *Broker) flush(ctx context.Context, ref partitionRef, end int64, timeout
 	return local.Flush(ctx, ref.partition.ID, end)
 }
 
-// findTimeFromLogStart scans from the log start offset to end for the first record whose timestamp is at least
-// timestampMs. It returns end and -1 if there is none. It is used when a shard leader with stale metadata has returned
-// a deleted record.
-func (b *Broker) findTimeFromLogStart(ctx context.Context, ref partitionRef, timestampMs, end int64) (offset, foundMs int64, err error) {
-	start := ref.partition.LogStart
+// findTimeFrom scans from start to end for the first record whose timestamp is at least timestampMs. It returns end and
+// -1 if there is none. It is used when a shard leader with stale metadata has returned a record that was deleted or
+// removed by compaction.
+func (b *Broker) findTimeFrom(ctx context.Context, ref partitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
 	for offset = start; offset < end; {
 		found, err := b.read(ctx, ref, offset, scanBytes, 0)
 		if err != nil {

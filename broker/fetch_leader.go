@@ -159,7 +159,7 @@ func (b *Broker) readBatches(ctx context.Context, local routing.Replica, ref par
 
 // Reread rereads n bytes of batches that ReadPartitions returned earlier, starting with the batch at offset. It
 // works even if leadership has moved, and it neither checks permissions nor counts the records again. If records were
-// deleted in the meantime, it fails or returns different batches.
+// deleted or compacted in the meantime, it fails or returns different batches.
 func (b *Broker) Reread(ctx context.Context, from ReadSource, offset int64, n int) (record.SharedBatches, error) {
 	ref, err := b.partitionWithID(ctx, from.Topic, from.Partition, from.id)
 	if err != nil {

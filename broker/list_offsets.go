@@ -121,8 +121,8 @@ func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int
 		b.watermarks.Raise(ref.partition.ID, leaderResult.HighWatermark)
 		return leaderResult.HighWatermark, -1, nil
 	}
-	if leaderResult.Offset < ref.partition.LogStart {
-		return b.findTimeFromLogStart(ctx, ref, timestampMs, leaderResult.HighWatermark)
+	if start := max(ref.partition.LogStart, ref.partition.CompactedEnd); leaderResult.Offset < start {
+		return b.findTimeFrom(ctx, ref, timestampMs, start, leaderResult.HighWatermark)
 	}
 	return leaderResult.Offset, leaderResult.TimestampMs, nil
 }

@@ -254,13 +254,13 @@ func (r *Consumer) read(attempt fetchAttempt, p *partition, avoid *conn, maxByte
 	}
 	res, err := node.api().ConsumeRecordBatches(attempt.ctx, &streamhousev1.ConsumeRecordBatchesRequest{
 		Topic: p.Topic, Partition: p.Partition, PartitionId: id, Offset: attempt.offset, MaxWait: durationpb.New(r.cfg.FetchMaxWait),
-		MaxBytes: int32(maxBytes), Group: r.cfg.Group,
+		MaxBytes: int32(maxBytes), Group: r.cfg.Group, AcceptSparse: true,
 	})
 	if err != nil {
 		return node, err
 	}
 	r.c.recordSuccess()
-	batches, err := record.Split(res.GetRecordBatches())
+	batches, err := record.SplitStored(res.GetRecordBatches())
 	if err != nil {
 		return node, &Error{Reason: ErrCorruptData, Message: fmt.Sprintf("invalid response from %s for offset %d: %v", node.addr, attempt.offset, err)}
 	}

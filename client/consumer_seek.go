@@ -2,8 +2,9 @@ package client
 
 import "context"
 
-// Position returns the next offset that Poll will return for a partition, or -1 if the offset is not known yet. It
-// returns [ErrNotOwned] if the consumer does not read the partition.
+// Position returns the offset at which Poll continues in a partition, or -1 if the offset is not known yet. In a
+// compacted topic, the next record may have a higher offset. Position returns [ErrNotOwned] if the consumer does not
+// read the partition.
 func (r *Consumer) Position(tp TopicPartition) (int64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -15,7 +16,8 @@ func (r *Consumer) Position(tp TopicPartition) (int64, error) {
 }
 
 // Lag returns the number of records in a partition that Poll has not returned yet, as of the last fetch, or -1 if the
-// number is not known yet. It returns [ErrNotOwned] if the consumer does not read the partition.
+// number is not known yet. In a compacted topic it is an upper bound, because it includes removed records. It returns
+// [ErrNotOwned] if the consumer does not read the partition.
 func (r *Consumer) Lag(tp TopicPartition) (int64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

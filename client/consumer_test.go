@@ -431,3 +431,27 @@ func TestConsumerStart(t *testing.T) {
 		require.EqualValues(t, 3, pollOnce(t, r)[0].Offset)
 	}
 }
+
+// A consumer skips the gaps of a compacted topic, reaches lag 0, and commits the end of the log.
+func TestConsumeCompactedTopic(t *testing.T) {
+	f := newFixture(t, 1)
+	var in []*client.Record
+	for _, key := range []string{"a", "a", "b", "c", "c", "d", "a", "c"} {
+		in = append(in, &client.Record{Topic: "t", Key: []byte(key), Value: []byte(key)})
+	}
+	in[6].Value = nil
+	require.NoError(t, f.producer(t, client.ProducerConfig{}).ProduceSync(t.Context(), in...))
+	f.cluster.Compact("t", 0)
+
+	r := f.consumer(t, client.ConsumerConfig{Group: "g", Topics: []string{"t"}, MaxPollRecords: 1})
+	for _, offset := range []int64{2, 5, 6, 7} {
+		got := pollOnce(t, r)[0]
+		require.Equal(t, offset, got.Offset)
+		require.Equal(t, in[offset].Value, got.Value)
+		lag, err := r.Lag(t0)
+		require.NoError(t, err)
+		require.Equal(t, 7-offset, lag)
+	}
+	require.NoError(t, r.Close(t.Context()))
+	require.EqualValues(t, 8, f.cluster.Offset("g", "t", 0))
+}

@@ -24,7 +24,8 @@ type Record struct {
 	Timestamp time.Time
 	// Key is the optional record key. The default partitioner uses it to choose the partition.
 	Key []byte
-	// Value is the content of the record.
+	// Value is the content of the record. A record with a key and a nil value is a tombstone, which deletes its key from a
+	// compacted topic.
 	Value []byte
 	// Headers holds optional key-value pairs, whose order is preserved.
 	Headers []Header

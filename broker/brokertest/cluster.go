@@ -82,6 +82,12 @@ func RequireReason(t *testing.T, want reason.Reason, err error) map[string]strin
 // Upload moves a partition's records below end into the object "one", and truncates them from every replica's log.
 func (c *Cluster) Upload(t *testing.T, id uint64, end int64) {
 	t.Helper()
+	c.UploadAs(t, "one", id, end)
+}
+
+// UploadAs is like Upload, but uses the given object name.
+func (c *Cluster) UploadAs(t *testing.T, name string, id uint64, end int64) {
+	t.Helper()
 	p, ok := c.Meta.State.View().Partition(id)
 	require.True(t, ok)
 	s := c.Shards[p.Shard]
@@ -94,10 +100,10 @@ func (c *Cluster) Upload(t *testing.T, id uint64, end int64) {
 		}
 	}
 	c.History.mu.Lock()
-	c.History.Logs["one"] = l
+	c.History.Logs[name] = l
 	c.History.mu.Unlock()
 	c.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_CommitSegments{CommitSegments: &metav1.CommitSegments{
-		Object: "one", ObjectBytes: 1000, Shard: p.Shard, TimeMs: 2,
+		Object: name, ObjectBytes: 1000, Shard: p.Shard, TimeMs: 2,
 		Segments: []*metav1.SegmentEntry{{
 			PartitionId: id, BaseOffset: p.UploadedEnd, EndOffset: end, SizeBytes: 500, MaxTimestampMs: maxMs, IndexPosition: 500, IndexBytes: 10,
 		}},

@@ -443,5 +443,8 @@ func (h *History) Read(ctx context.Context, _ uint64, s *fsm.Segment, offset int
 func (h *History) FindTime(_ context.Context, _ uint64, s *fsm.Segment, timestampMs int64) (int64, int64, bool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if err := h.Errs[s.Object]; err != nil {
+		return 0, 0, false, err
+	}
 	return findTime(h.Logs[s.Object], 0, timestampMs)
 }

@@ -3,6 +3,7 @@ package grpc
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -52,17 +53,12 @@ func (s *service) ConsumeRecordBatches(ctx context.Context, req *streamhousev1.C
 	r.PartitionID = req.GetPartitionId()
 	res := &streamhousev1.ConsumeRecordBatchesResponse{}
 	err = s.broker.Read(ctx, r, func(f *broker.ReadResult) (int64, int, error) {
-		batches, err := record.Split(f.Batches)
+		data, next, records, err := batchesOf(f, req.GetAcceptSparse())
 		if err != nil {
 			return f.Offset, 0, fmt.Errorf("%w: %w", broker.ErrUndecodable, err)
 		}
-		next, records := f.Offset, int64(0)
-		for _, batch := range batches {
-			records += batch.NextOffset() - max(batch.BaseOffset(), f.Offset)
-			next = batch.NextOffset()
-		}
-		res.RecordBatches, res.NextOffset, res.LogStartOffset, res.HighWatermark = f.Batches, next, f.LogStart, max(f.HighWatermark, next)
-		return next, int(records), nil
+		res.RecordBatches, res.NextOffset, res.LogStartOffset, res.HighWatermark = data, next, f.LogStart, max(f.HighWatermark, next)
+		return next, records, nil
 	})
 	if err != nil {
 		return nil, err
@@ -137,11 +133,61 @@ func readFromProto(req readRequest, wait *durationpb.Duration) (broker.Read, err
 	return r, nil
 }
 
+// batchesOf returns the batches to send for a read, the offset after them, and the number of their records from the
+// requested offset on. Unless the client accepts sparse batches, they are split into dense ones. Clients have always
+// accepted gaps between batches.
+func batchesOf(f *broker.ReadResult, acceptSparse bool) (data []byte, next int64, records int, err error) {
+	batches, err := record.SplitStored(f.Batches)
+	if err != nil || len(batches) == 0 {
+		return nil, f.Offset, 0, err
+	}
+	data, next = f.Batches, batches[len(batches)-1].NextOffset()
+	if !acceptSparse && slices.ContainsFunc(batches, record.Batch.Sparse) {
+		if data, next, err = denseBatches(batches, f.Offset, f.MaxBytes); err != nil {
+			return nil, 0, 0, err
+		}
+	}
+	first := record.Batch(data)
+	skipped, err := recordsBelow(first[:first.SizeBytes()], f.Offset)
+	return data, next, record.CountRecords(data) - skipped, err
+}
+
+// denseBatches concatenates batches and splits the sparse ones, as far as the result fits in maxBytes. It returns at
+// least one batch, and the offset after the last one.
+func denseBatches(batches []record.Batch, offset int64, maxBytes int) (data []byte, next int64, err error) {
+	next = offset
+	for _, b := range batches {
+		if b.Sparse() {
+			data, next, err = b.AppendDense(data, next, maxBytes)
+		} else if len(data) == 0 || len(data)+len(b) <= maxBytes {
+			data, next = append(data, b...), b.NextOffset()
+		}
+		if err != nil || next < b.NextOffset() {
+			break
+		}
+	}
+	return data, next, err
+}
+
+// recordsBelow counts the records of b whose offset is below the given one.
+func recordsBelow(b record.Batch, offset int64) (n int, err error) {
+	if !b.Sparse() || offset <= b.BaseOffset() {
+		return int(max(offset-b.BaseOffset(), 0)), nil
+	}
+	for r, err := range b.All() {
+		if err != nil || r.Offset >= offset {
+			return n, err
+		}
+		n++
+	}
+	return n, nil
+}
+
 // recordsOf decodes the requested records from whole batches. It stops at the limits, but always returns the first
 // record. A maxRecords of 0 means no limit. The records alias the batches.
 func recordsOf(f *broker.ReadResult, maxRecords int64) (out []*streamhousev1.ConsumedRecord, next int64, err error) {
 	next = f.Offset
-	batches, err := record.Split(f.Batches)
+	batches, err := record.SplitStored(f.Batches)
 	if err != nil {
 		return nil, next, fmt.Errorf("%w: %w", broker.ErrUndecodable, err)
 	}
@@ -158,12 +204,15 @@ func recordsOf(f *broker.ReadResult, maxRecords int64) (out []*streamhousev1.Con
 			if r.Offset < next {
 				continue
 			}
+			if r.Offset >= f.End {
+				return out, max(next, f.End), nil // the end may be in a gap
+			}
 			bytes += encodedBytes(&r)
-			if r.Offset >= f.End || len(out) > 0 && (bytes > f.MaxBytes || maxRecords > 0 && int64(len(out)) >= maxRecords) {
+			if len(out) > 0 && (bytes > f.MaxBytes || maxRecords > 0 && int64(len(out)) >= maxRecords) {
 				return out, next, nil
 			}
 			if len(slab) == 0 {
-				slab = make([]streamhousev1.ConsumedRecord, min(batch.NextOffset()-r.Offset, slabRecords))
+				slab = make([]streamhousev1.ConsumedRecord, min(batch.NextOffset()-r.Offset, int64(batch.NumRecords()), slabRecords))
 			}
 			recordToProto(&slab[0], &r)
 			out = append(out, &slab[0])

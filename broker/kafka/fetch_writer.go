@@ -41,7 +41,7 @@ const (
 	unreadTimeout = 10 * time.Minute
 )
 
-var errRecordsChanged = errors.New("the records were deleted")
+var errRecordsChanged = errors.New("the records were deleted or compacted")
 
 // fetchWriter writes one fetch response.
 type fetchWriter struct {

@@ -160,3 +160,28 @@ func TestDescribeProducers(t *testing.T) {
 	require.Equal(t, []int64{21, 7, -1}, []int64{got[0].ProducerID, int64(got[0].LastSequence), got[0].CurrentTxnStartOffset})
 	require.Empty(t, res.Topics[0].Partitions[3].ActiveProducers)
 }
+
+// Null and empty keys and values stay distinct, so a consumer can recognize a tombstone. Only compaction may create a
+// sparse batch.
+func TestTombstonesAreStoredAndSparseBatchesRejected(t *testing.T) {
+	f := newPipeFixture(t)
+	f.Meta.CreateTopic(t, "t", 1, nil)
+	conn := f.connect(t, false)
+	want := []record.Record{{Key: []byte("k")}, {Offset: 1, Key: []byte{}, Value: []byte{}}, {Offset: 2, Value: []byte("v")}}
+	bl := record.NewBuilder(record.BuilderConfig{ProducerID: -1, Compression: record.Gzip})
+	for _, r := range want {
+		bl.Append(r)
+	}
+	batch, err := bl.Build()
+	require.NoError(t, err)
+	sparse, err := batch.Filter(func(r record.Record) bool { return r.Offset != 1 })
+	require.NoError(t, err)
+	require.NotZero(t, produceBatch(t, conn, 9, sparse).ErrorCode)
+	require.Zero(t, produceBatch(t, conn, 9, batch).ErrorCode)
+	var got []record.Record
+	for r, err := range record.Batch(fetchOne(t, conn, fetchRequest("t", 0, 0)).RecordBatches).All() {
+		require.NoError(t, err)
+		got = append(got, r)
+	}
+	require.Equal(t, want, got)
+}

@@ -20,12 +20,15 @@ var (
 	ErrLogFull = reason.Sentinel(reason.LogFull, "local log has reached --log-max-bytes and is waiting for uploads to the object store")
 	// ErrDiskFull means that the disk has less free space than --disk-min-free. Nothing was written.
 	ErrDiskFull = reason.Sentinel(reason.DiskFull, "disk has less free space than --disk-min-free")
-	// ErrBelowLocalLogStart means that the offset is no longer in this replica's memory or log and must be read from
-	// the object store.
+	// ErrBelowLocalLogStart means that the offset must be read from the object store, because it is no longer in this
+	// replica's memory or log, or because it has been compacted.
 	ErrBelowLocalLogStart = errors.New("offset is below the start of the local log")
 	// ErrRecordMismatch means that the records in this replica's log differ from the segment that the manifest lists
 	// for the same offsets.
 	ErrRecordMismatch = errors.New("records in the log do not match the manifest")
+	// ErrCompacted means that segments cannot be rebuilt from the log, which still has the records that compaction
+	// removed from them.
+	ErrCompacted = errors.New("compacted segments cannot be rebuilt from the log")
 	// ErrBehind means that this replica has not yet applied the entry that contains the offset.
 	ErrBehind = errors.New("offset has not been applied on this replica yet")
 	// ErrClosed means that the shard is stopping. Nothing was written.

@@ -100,7 +100,7 @@ func (s *Shard) wait(ctx context.Context, partitionID uint64, reached func(*part
 // It returns up to maxBytes, but always at least one batch. The caller owns the result.
 //
 // Read returns no data if offset is the high watermark, ErrBehind if it is above the high watermark, and
-// ErrBelowLocalLogStart if this replica no longer stores it.
+// ErrBelowLocalLogStart if this replica no longer stores it or if it has been compacted.
 func (s *Shard) Read(ctx context.Context, partitionID uint64, offset int64, maxBytes int) ([]byte, error) {
 	for try := 0; ; try++ {
 		batches, err := s.readOnce(ctx, partitionID, offset, maxBytes)
@@ -115,6 +115,16 @@ func (s *Shard) Read(ctx context.Context, partitionID uint64, offset int64, maxB
 		}
 		return encodeBatches(batches), nil
 	}
+}
+
+// compactedEnd returns the offset below which a partition must be read from the object store. Compaction rewrites only
+// objects, so the log and the memory of a replica still have the removed records. A consumer that read an old value
+// there could find its tombstone already removed when it continues on another node, and would keep the value forever.
+func (s *Shard) compactedEnd(partitionID uint64) int64 {
+	if p, ok := s.cfg.Metadata.View().Partition(partitionID); ok {
+		return p.CompactedEnd
+	}
+	return 0
 }
 
 // maxReadRetries limits the retries of a read that races with log truncation.
@@ -134,6 +144,9 @@ func (s *Shard) readOnce(ctx context.Context, partitionID uint64, offset int64, 
 	from, inLog := s.fsm.cursorLocked(partitionID, offset, s.replica.FirstIndex())
 	l, to := s.fsm.local, s.fsm.index
 	s.fsm.mu.RUnlock()
+	if offset < s.compactedEnd(partitionID) {
+		return nil, ErrBelowLocalLogStart
+	}
 	if len(batches) > 0 {
 		return batches, nil
 	}
@@ -294,8 +307,11 @@ func encodeBatches(batches memRun) []byte {
 const copyThresholdBytes = 4 << 10
 
 // ReadShared is like Read, but serves only batches that are in memory and avoids copying large ones. ok is false if
-// offset is not in memory.
+// offset is not in memory or has been compacted.
 func (s *Shard) ReadShared(partitionID uint64, offset int64, maxBytes int) (found record.SharedBatches, ok bool) {
+	if offset < s.compactedEnd(partitionID) {
+		return found, false
+	}
 	s.fsm.mu.RLock()
 	batches := s.fsm.memoryLocked(partitionID, offset, maxBytes)
 	s.fsm.mu.RUnlock()
@@ -332,8 +348,8 @@ func (s *Shard) FindTime(ctx context.Context, partitionID uint64, timestampMs in
 		offset = p.uploaded
 	}
 	s.fsm.mu.RUnlock()
-	if p, ok := s.cfg.Metadata.View().Partition(partitionID); ok { // skip deleted records, which stay in the local log until the next upload
-		offset = max(offset, min(p.LogStart, s.HighWatermark(partitionID)))
+	if p, ok := s.cfg.Metadata.View().Partition(partitionID); ok { // skip deleted and compacted records, which stay in the local log
+		offset = max(offset, min(max(p.LogStart, p.CompactedEnd), s.HighWatermark(partitionID)))
 	}
 	for {
 		data, err := s.Read(ctx, partitionID, offset, findTimeReadBytes)

@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -17,7 +18,8 @@ const repairTimeout = 5 * time.Minute
 // RepairObject replaces segments of a corrupt object with copies rebuilt from the local log. It works on any replica,
 // because applied entries are committed and identical everywhere. The steps are:
 //
-//  1. Read the batches of each listed segment that the local log still contains completely.
+//  1. Read the batches of each listed segment that the local log still contains completely. Skip the segments that
+//     compaction may have filtered, because their copies would bring removed records back.
 //  2. Build a new object from them, and verify that its segments match the manifest.
 //  3. Upload the object under a new name.
 //  4. Propose ReplaceSegments, which points the manifest at the new object.
@@ -27,24 +29,38 @@ const repairTimeout = 5 * time.Minute
 // object that a failed repair left unreferenced.
 //
 // RepairObject returns the number of replaced segments. This may be fewer than requested, and is 0 if another node
-// repaired them first. ErrBelowLocalLogStart means that none of the segments is completely in the log, and
-// ErrRecordMismatch means that the log contains different records. Any other error may be transient, and does not rule
-// out that segments were replaced.
+// repaired them first. ErrBelowLocalLogStart means that none of the segments is completely in the log,
+// ErrCompacted that those in the log were compacted, and ErrRecordMismatch that the log contains different records. Any
+// other error may be transient, and does not rule out that segments were replaced.
 func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.SegmentEntry) (segments int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
 	if level := s.cfg.Metadata.View().FeatureLevel(); level < fsm.FeatureLevelReplace {
 		return 0, fmt.Errorf("cluster is at feature level %d, but repairing objects requires level %d; upgrade all nodes", level, fsm.FeatureLevelReplace)
 	}
+	listed = slices.DeleteFunc(slices.Clone(listed), func(e *metav1.SegmentEntry) bool {
+		return isRewritten(e) && e.GetBaseOffset() < s.compactedEnd(e.GetPartitionId())
+	})
+	if len(listed) == 0 {
+		return 0, ErrCompacted
+	}
 	runs, err := s.listedRuns(ctx, listed)
 	if err != nil {
 		return 0, err
 	}
 	ids := make([]uint64, 0, len(runs))
+	filtered := false
 	for _, e := range listed {
-		if len(runs[e.GetPartitionId()]) > 0 {
+		switch run := runs[e.GetPartitionId()]; {
+		case len(run) == 0:
+		case isRewritten(e) && uint64(run.bytes()) != e.GetSizeBytes():
+			filtered = true // by a compaction pass that has not finished
+		default:
 			ids = append(ids, e.GetPartitionId())
 		}
+	}
+	if filtered && len(ids) == 0 {
+		return 0, ErrCompacted
 	}
 	replacement, obj, err := s.buildObject(ulid.Make(), ids, runs)
 	if err != nil || obj == nil {
@@ -69,6 +85,9 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	}
 	return segments, s.cfg.Metadata.Barrier(ctx)
 }
+
+// isRewritten reports whether a merge or a compaction wrote the segment. Any other segment is a copy of the log.
+func isRewritten(e *metav1.SegmentEntry) bool { return e.GetLastUploadMs() != 0 }
 
 // listedRuns reads the batches of each listed segment that is completely in the local log, at most one segment per
 // partition. It returns ErrBelowLocalLogStart if no segment is complete.

@@ -40,7 +40,8 @@ type topic struct {
 }
 
 type partition struct {
-	start   int64
+	start int64
+	// records holds the record at each offset from start on, or nil if compaction has removed it.
 	records []*streamhousev1.ConsumedRecord
 	// sessions holds the producer state, by producer ID.
 	sessions map[int64]*session
@@ -164,7 +165,9 @@ func (c *Cluster) Values(name string, p int) []string {
 	defer c.mu.Unlock()
 	var out []string
 	for _, r := range c.topics[name].partitions[p].records {
-		out = append(out, string(r.GetValue()))
+		if r != nil {
+			out = append(out, string(r.GetValue()))
+		}
 	}
 	return out
 }
@@ -176,6 +179,24 @@ func (c *Cluster) Trim(name string, p int, offset int64) {
 	part := c.topics[name].partitions[p]
 	part.records = part.records[offset-part.start:]
 	part.start = offset
+}
+
+// Compact removes each record of partition p of the named topic whose key has a later record, as the compaction of a
+// real cluster does. The remaining records keep their offsets, and tombstones stay.
+func (c *Cluster) Compact(name string, p int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	records := c.topics[name].partitions[p].records
+	seen := make(map[string]bool)
+	for i, r := range slices.Backward(records) {
+		if r.GetKey() == nil {
+			continue
+		}
+		if seen[string(r.GetKey())] {
+			records[i] = nil
+		}
+		seen[string(r.GetKey())] = true
+	}
 }
 
 // Offset returns a group's committed offset for partition p of the named topic, or -1 if there is none.

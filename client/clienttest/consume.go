@@ -2,6 +2,7 @@ package clienttest
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -44,21 +45,38 @@ func (n *Node) ConsumeRecordBatches(ctx context.Context, r *streamhousev1.Consum
 	if len(resp.GetRecords()) == 0 {
 		return out, nil
 	}
+	batch, err := encodeBatch(resp.GetRecords())
+	out.RecordBatches = batch
+	if err == nil && batch.Sparse() && !r.GetAcceptSparse() {
+		out.RecordBatches, _, err = batch.AppendDense(nil, batch.BaseOffset(), math.MaxInt)
+	}
+	if err != nil {
+		return nil, status.Error(codes.Internal, err.Error())
+	}
+	return out, nil
+}
+
+// encodeBatch returns the records as one batch, which is sparse if their offsets have gaps.
+func encodeBatch(records []*streamhousev1.ConsumedRecord) (record.Batch, error) {
 	b := record.NewBuilder(record.BuilderConfig{ProducerID: -1, Compression: record.Snappy})
-	for _, rec := range resp.GetRecords() {
+	base, present := records[0].GetOffset(), make(map[int64]bool)
+	for _, rec := range records {
+		for base+int64(b.Len()) < rec.GetOffset() { // a builder creates only dense batches
+			b.Append(record.Record{})
+		}
 		in := record.Record{TimestampMs: rec.GetTimestampMs(), Key: rec.Key, Value: rec.Value}
 		for _, h := range rec.GetHeaders() {
 			in.Headers = append(in.Headers, record.Header{Key: h.GetKey(), Value: h.Value})
 		}
 		b.Append(in)
+		present[rec.GetOffset()] = true
 	}
 	batch, err := b.Build()
 	if err != nil {
-		return nil, status.Error(codes.Internal, err.Error())
+		return nil, err
 	}
-	batch.SetBaseOffset(resp.GetRecords()[0].GetOffset())
-	out.RecordBatches = batch
-	return out, nil
+	batch.SetBaseOffset(base)
+	return batch.Filter(func(r record.Record) bool { return present[r.Offset] })
 }
 
 func (n *Node) read(r *streamhousev1.ConsumeRequest) (*streamhousev1.ConsumeResponse, error) {
@@ -76,13 +94,17 @@ func (n *Node) read(r *streamhousev1.ConsumeRequest) (*streamhousev1.ConsumeResp
 		return nil, Error(codes.OutOfRange, streamhousev1.ErrorReason_ERROR_REASON_OFFSET_OUT_OF_RANGE, "offset "+strconv.FormatInt(r.GetOffset(), 10)+" is out of range",
 			map[string]string{"log_start_offset": strconv.FormatInt(p.start, 10), "high_watermark": strconv.FormatInt(end, 10)})
 	}
-	records := p.records[r.GetOffset()-p.start:]
 	limit := max(2, len(p.records)/50) // keep responses small, so that clients need many fetches
 	if r.GetMaxRecords() > 0 {
 		limit = min(limit, int(r.GetMaxRecords()))
 	}
-	records = records[:min(len(records), limit)]
-	return &streamhousev1.ConsumeResponse{Records: records, HighWatermark: end, LogStartOffset: p.start, NextOffset: r.GetOffset() + int64(len(records))}, nil
+	resp := &streamhousev1.ConsumeResponse{HighWatermark: end, LogStartOffset: p.start, NextOffset: r.GetOffset()}
+	for ; resp.NextOffset < end && len(resp.Records) < limit; resp.NextOffset++ {
+		if rec := p.records[resp.NextOffset-p.start]; rec != nil {
+			resp.Records = append(resp.Records, rec)
+		}
+	}
+	return resp, nil
 }
 
 // ListOffsets returns the log start offset or the high watermark. A timestamp resolves to the high watermark if it is

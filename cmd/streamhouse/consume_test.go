@@ -43,6 +43,27 @@ func TestConsumePositions(t *testing.T) {
 	}
 }
 
+func TestConsumeCompactedTopic(t *testing.T) {
+	s := newShell(t, "t")
+	s.ok("a:0\nb:1\nc:2\nc:3\nc:4\nd:5\n", "produce", "t", "--key-separator", ":")
+	s.ok(`{"key":"a"}`+"\n"+`{"key":"e","value":""}`+"\n", "produce", "t", "--input", "json")
+	s.cluster.Compact("t", 0)
+	for args, want := range map[string]string{
+		"":                   "1\n4\n5\n\n\n",
+		"--max 2":            "1\n4\n",
+		"--until 3":          "1\n",
+		"--from 2 --until 4": "",
+		"--from 2 --max 1":   "4\n",
+		"--group g":          "1\n4\n5\n\n\n",
+	} {
+		require.Equal(t, want, s.ok("", append([]string{"consume", "t"}, strings.Fields(args)...)...), args)
+	}
+	require.EqualValues(t, 8, s.cluster.Offset("g", "t", 0))
+	out := s.ok("", "consume", "t", "-o", "json")
+	require.Contains(t, out, `"key":"a","value":null}`, "a tombstone")
+	require.Contains(t, out, `"key":"e","value":""}`, "an empty value")
+}
+
 func TestConsumeSeveralPartitions(t *testing.T) {
 	s := newShell(t)
 	s.ok("", "topic", "create", "t", "--partitions", "3")

@@ -148,16 +148,7 @@ func (b Batch) renumber(data []byte, limit int) (Batch, error) {
 	records := make([]byte, 0, len(data))
 	c := cursor{buf: data}
 	for i := range int64(b.NumRecords()) {
-		length := int(c.varint())
-		start, end := c.pos, c.pos+length
-		c.pos++     // attributes
-		c.varlong() // timestamp delta
-		head := data[start:c.pos]
-		c.varint() // offset delta
-		tail := data[c.pos:end]
-		c.pos = end
-		records = binary.AppendVarint(records, int64(len(head)+varlongBytes(i)+len(tail)))
-		records = append(binary.AppendVarint(append(records, head...), i), tail...)
+		records = appendRenumbered(records, &c, i)
 	}
 	out, err := compress(append([]byte(nil), b[:HeaderBytes]...), b.Compression(), records)
 	if err != nil {
@@ -168,4 +159,18 @@ func (b Batch) renumber(data []byte, limit int) (Batch, error) {
 	}
 	binary.BigEndian.PutUint32(out[atLength:], uint32(len(out)-lengthOverhead)) //nolint:gosec // at most limit
 	return out, nil
+}
+
+// appendRenumbered appends the validated record at c to dst, with the given offset delta.
+func appendRenumbered(dst []byte, c *cursor, offsetDelta int64) []byte {
+	length := int(c.varint())
+	start, end := c.pos, c.pos+length
+	c.pos++     // attributes
+	c.varlong() // timestamp delta
+	head := c.buf[start:c.pos]
+	c.varint() // offset delta
+	tail := c.buf[c.pos:end]
+	c.pos = end
+	dst = binary.AppendVarint(dst, int64(len(head)+varlongBytes(offsetDelta)+len(tail)))
+	return append(binary.AppendVarint(append(dst, head...), offsetDelta), tail...)
 }

@@ -15,12 +15,9 @@ func (b Batch) Filter(keep func(Record) bool) (Batch, error) {
 	in, out := buffers.Get().(*[]byte), buffers.Get().(*[]byte)
 	defer buffers.Put(in)
 	defer buffers.Put(out)
-	data, err := b.records(*in, MaxDecompressedBytes)
+	data, err := b.pooledRecords(in)
 	if err != nil {
 		return nil, err
-	}
-	if b.Compression() != None {
-		retain(in, data)
 	}
 	kept := newSelection(*out)
 	err = b.walk(data, func(r Record, encoded []byte) bool {
@@ -37,8 +34,66 @@ func (b Batch) Filter(keep func(Record) bool) (Batch, error) {
 	case kept.records == b.NumRecords():
 		return b, nil
 	default:
-		return kept.appendBatch(nil, b, b.BaseOffset())
+		return kept.appendBatch(nil, b, b.BaseOffset(), b.Compression())
 	}
+}
+
+// minCompressedRunBytes is the size from which AppendDense compresses a run of records. Most runs have a record or two,
+// and compressing each of those would cost much time and save little space.
+const minCompressedRunBytes = 4 << 10
+
+// AppendDense appends the records of b from offset on to dst, as one dense batch for each run of consecutive offsets.
+// It serves clients that cannot decode sparse batches. The result may be many times larger than b, so AppendDense stops
+// before the run that would make dst exceed maxBytes, unless dst is empty. It returns dst and the offset at which to
+// continue.
+func (b Batch) AppendDense(dst []byte, offset int64, maxBytes int) (out []byte, next int64, err error) {
+	in := buffers.Get().(*[]byte)
+	defer buffers.Put(in)
+	data, err := b.pooledRecords(in)
+	if err != nil {
+		return nil, 0, err
+	}
+	run := newSelection(nil)
+	endRun := func() (fits bool) {
+		codec := None
+		if len(run.data) >= minCompressedRunBytes {
+			codec = b.Compression()
+		}
+		var longer []byte
+		longer, err = run.appendBatch(dst, b, run.lastOffset+1-int64(run.records), codec)
+		if fits = err == nil && (len(dst) == 0 || len(longer) <= maxBytes); fits {
+			dst, offset = longer, run.lastOffset+1
+		}
+		run = newSelection(run.data)
+		return fits
+	}
+	walkErr := b.walk(data, func(r Record, encoded []byte) bool {
+		if run.records > 0 && r.Offset > run.lastOffset+1 && !endRun() {
+			return false
+		}
+		if r.Offset >= offset {
+			run.data = appendRenumbered(run.data, &cursor{buf: encoded}, int64(run.records))
+			run.count(&r)
+		}
+		return true
+	})
+	if walkErr != nil {
+		return nil, 0, walkErr
+	}
+	if run.records > 0 {
+		endRun()
+	}
+	return dst, offset, err
+}
+
+// pooledRecords returns the uncompressed records of b. If b is compressed, they are valid until the buffer is returned
+// to the pool.
+func (b Batch) pooledRecords(pooled *[]byte) ([]byte, error) {
+	data, err := b.records(*pooled, MaxDecompressedBytes)
+	if err == nil && b.Compression() != None {
+		retain(pooled, data)
+	}
+	return data, err
 }
 
 // retain makes data the buffer that is returned to the pool, unless it is too large.
@@ -67,9 +122,9 @@ func (s *selection) count(r *Record) {
 
 // appendBatch appends a batch of the selected records to dst. The offset deltas of the records must be relative to
 // baseOffset. The header fields that do not depend on the records are those of the original batch.
-func (s *selection) appendBatch(dst []byte, original Batch, baseOffset int64) ([]byte, error) {
+func (s *selection) appendBatch(dst []byte, original Batch, baseOffset int64, codec Compression) ([]byte, error) {
 	at := len(dst)
-	dst, err := compress(append(dst, original[:HeaderBytes]...), original.Compression(), s.data)
+	dst, err := compress(append(dst, original[:HeaderBytes]...), codec, s.data)
 	if err != nil {
 		return nil, err
 	}
@@ -77,6 +132,10 @@ func (s *selection) appendBatch(dst []byte, original Batch, baseOffset int64) ([
 	b.SetBaseOffset(baseOffset)
 	binary.BigEndian.PutUint32(b[atLength:], uint32(len(b)-lengthOverhead))
 	binary.BigEndian.PutUint32(b[atLastOffsetDelta:], uint32(s.lastOffset-baseOffset))
+	binary.BigEndian.PutUint16(b[atAttributes:], b.attributes()&^attrCompression|uint16(codec))
+	if sequence := int64(b.BaseSequence()); sequence >= 0 { // a record's sequence number follows from its offset delta
+		binary.BigEndian.PutUint32(b[atBaseSequence:], uint32((sequence+baseOffset-original.BaseOffset())&math.MaxInt32))
+	}
 	binary.BigEndian.PutUint32(b[atNumRecords:], uint32(s.records))
 	b.setMaxTimestamp(s.maxTimestampMs)
 	return dst, nil

@@ -95,6 +95,35 @@ func TestFilterKeepsExactlyTheSelectedRecords(t *testing.T) {
 	}
 }
 
+// Whatever the start offset and the size limit, repeated calls of AppendDense yield the records in valid dense batches.
+func TestAppendDenseKeepsEveryRecord(t *testing.T) {
+	for seed := range uint64(100) {
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		dense, share := randomBatch(t, rnd), []float64{0.3, 0.99}[rnd.IntN(2)]
+		b, err := dense.Filter(func(r Record) bool { return rnd.Float64() < share || r.Offset == dense.NextOffset()-1 })
+		require.NoError(t, err)
+		offset, maxBytes := b.BaseOffset()-1+rnd.Int64N(b.NextOffset()-b.BaseOffset()), rnd.IntN(8000)
+		want := slices.DeleteFunc(all(t, b), func(r Record) bool { return r.Offset < offset })
+		var got []Record
+		for offset < b.NextOffset() {
+			var data []byte
+			data, offset, err = b.AppendDense(nil, offset, maxBytes)
+			require.NoError(t, err)
+			runs, err := Split(data)
+			require.NoError(t, err)
+			require.True(t, len(runs) == 1 || len(data) <= maxBytes, "seed %d", seed)
+			require.Equal(t, runs[len(runs)-1].NextOffset(), offset, "seed %d", seed)
+			for _, run := range runs {
+				_, err := run.Check(Limits{AllowLogAppendTime: true})
+				require.NoError(t, err, "seed %d", seed)
+				require.EqualValues(t, run.BaseOffset()-b.BaseOffset(), run.BaseSequence()-b.BaseSequence())
+				got = append(got, all(t, run)...)
+			}
+		}
+		require.Equal(t, want, got, "seed %d", seed)
+	}
+}
+
 func TestFilterDoesNotAllocateForEachRecord(t *testing.T) {
 	b := build(t, BuilderConfig{ProducerID: -1}, slices.Repeat([]Record{{Key: []byte("k"), Value: []byte("v")}}, 10_000)...)
 	allocations := testing.AllocsPerRun(5, func() {
@@ -176,6 +205,9 @@ func FuzzFilter(f *testing.F) {
 		keep := func(offset int64) bool { return mask>>(offset%64)&1 == 1 }
 		if _, err := b.Check(limits); err == nil {
 			requireFiltered(t, b, keep)
+			dense, _, err := b.AppendDense(nil, 0, math.MaxInt)
+			require.NoError(t, err)
+			require.EqualValues(t, b.NumRecords(), CountRecords(dense))
 		} else if b.Compression() == None {
 			_, _ = b.Filter(func(r Record) bool { return keep(r.Offset) }) // must not panic
 		}

@@ -121,7 +121,7 @@ func (x *ConsumeRequest) GetGroup() string {
 	return ""
 }
 
-// ConsumeResponse contains records in offset order.
+// ConsumeResponse contains records in offset order. The offsets of a compacted topic have gaps.
 type ConsumeResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -373,7 +373,10 @@ type ConsumeRecordBatchesRequest struct {
 	Group     string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
 	// The cluster-wide ID of the partition, or 0 to disable the check. If the topic was deleted and recreated, the ID no
 	// longer matches and the request fails with NOT_FOUND.
-	PartitionId   uint64 `protobuf:"varint,7,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	PartitionId uint64 `protobuf:"varint,7,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// If true, the client can decode sparse batches, in which compaction has left gaps between the offsets of the records.
+	// Otherwise the node splits such batches, so that the offsets within each batch are consecutive.
+	AcceptSparse  bool `protobuf:"varint,8,opt,name=accept_sparse,json=acceptSparse,proto3" json:"accept_sparse,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -457,11 +460,19 @@ func (x *ConsumeRecordBatchesRequest) GetPartitionId() uint64 {
 	return 0
 }
 
+func (x *ConsumeRecordBatchesRequest) GetAcceptSparse() bool {
+	if x != nil {
+		return x.AcceptSparse
+	}
+	return false
+}
+
 // ConsumeRecordBatchesResponse contains record batches. The offsets have the same meaning as in ConsumeResponse.
 type ConsumeRecordBatchesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Complete Kafka record batches with their offsets set. The first batch may start before the requested offset, and
-	// the client must skip the records below that offset.
+	// the client must skip the records below that offset. In a compacted topic, there may be gaps before the first batch
+	// and between batches.
 	RecordBatches  []byte `protobuf:"bytes,1,opt,name=record_batches,json=recordBatches,proto3" json:"record_batches,omitempty"`
 	HighWatermark  int64  `protobuf:"varint,2,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	LogStartOffset int64  `protobuf:"varint,3,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
@@ -798,7 +809,7 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\x0ehigh_watermark\x18\x02 \x01(\x03R\rhighWatermark\x12(\n" +
 	"\x10log_start_offset\x18\x03 \x01(\x03R\x0elogStartOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x03R\n" +
-	"nextOffset\"\xf5\x01\n" +
+	"nextOffset\"\x9a\x02\n" +
 	"\x1bConsumeRecordBatchesRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -806,7 +817,8 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\bmax_wait\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x12\x1b\n" +
 	"\tmax_bytes\x18\x05 \x01(\x05R\bmaxBytes\x12\x14\n" +
 	"\x05group\x18\x06 \x01(\tR\x05group\x12!\n" +
-	"\fpartition_id\x18\a \x01(\x04R\vpartitionId\"\xb7\x01\n" +
+	"\fpartition_id\x18\a \x01(\x04R\vpartitionId\x12#\n" +
+	"\raccept_sparse\x18\b \x01(\bR\facceptSparse\"\xb7\x01\n" +
 	"\x1cConsumeRecordBatchesResponse\x12%\n" +
 	"\x0erecord_batches\x18\x01 \x01(\fR\rrecordBatches\x12%\n" +
 	"\x0ehigh_watermark\x18\x02 \x01(\x03R\rhighWatermark\x12(\n" +

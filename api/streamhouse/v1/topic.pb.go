@@ -103,7 +103,7 @@ func (x *Topic) GetCreatedMs() int64 {
 	return 0
 }
 
-// Partition is an ordered log of records with consecutive offsets.
+// Partition is an ordered log of records with increasing offsets.
 type Partition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The partition number within the topic, starting at 0.

@@ -2,6 +2,8 @@ package bench_test
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -61,6 +63,34 @@ func TestProduceAndConsume(t *testing.T) {
 	records, _ = m.Totals()
 	require.GreaterOrEqual(t, records, int64(10))
 	require.Less(t, records, int64(3000))
+}
+
+// The benchmark stops at the end offset, even if compaction removes the record before it.
+func TestConsumeEndsInsideGap(t *testing.T) {
+	cluster, node, dial := startCluster(t, 1)
+	c, err := dial()
+	require.NoError(t, err)
+	p, err := client.NewProducer(c, client.ProducerConfig{})
+	require.NoError(t, err)
+	write := func(key string) error {
+		return p.ProduceSync(t.Context(), &client.Record{Topic: "t", Key: []byte(key)})
+	}
+	overwrite := sync.OnceValue(func() error {
+		defer cluster.Compact("t", 0)
+		return write("b")
+	})
+	node.Before = func(method string) error {
+		if method == "Consume" {
+			return overwrite()
+		}
+		return nil
+	}
+	require.NoError(t, errors.Join(write("a"), write("b")))
+	m := bench.NewMeter()
+	_, err = bench.Consume(t.Context(), dial, bench.Load{Topic: "t", Clients: 1}, m)
+	require.NoError(t, errors.Join(err, p.Close(t.Context()), c.Close()))
+	records, _ := m.Totals()
+	require.EqualValues(t, 1, records)
 }
 
 func TestRateAndDuration(t *testing.T) {

@@ -116,8 +116,10 @@ func (r *reader) count(records []client.Record) {
 		if !unfinished {
 			continue
 		}
-		n++
-		bytes += int64(len(rec.Key) + len(rec.Value))
+		if rec.Offset < end { // compaction may have removed the record before the end
+			n++
+			bytes += int64(len(rec.Key) + len(rec.Value))
+		}
 		if rec.Offset+1 >= end {
 			delete(r.ends, rec.Partition)
 		}
