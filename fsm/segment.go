@@ -26,10 +26,13 @@ type Segment struct {
 	Level uint32
 }
 
+// Merged reports whether a merge, a purge or a compaction wrote the segment.
+func (s *Segment) Merged() bool { return s.LastUploadMs != 0 }
+
 // UploadTimes returns when the oldest and the newest record of the segment were uploaded, in Unix milliseconds. Retention
 // and compaction use these times, because the timestamps of producers may be far in the past or future.
 func (s *Segment) UploadTimes() (firstMs, lastMs int64) {
-	if s.LastUploadMs != 0 {
+	if s.Merged() {
 		return s.FirstUploadMs, s.LastUploadMs
 	}
 	ms := ObjectCreatedMs(s.Object)
@@ -39,7 +42,12 @@ func (s *Segment) UploadTimes() (firstMs, lastMs int64) {
 // ObjectCreatedMs returns the creation time in an object's name, which ends in a ULID and an extension. For any other
 // name it returns the highest possible time, so that the object's records never count as old.
 func ObjectCreatedMs(name string) int64 {
-	id, err := ulid.ParseStrict(strings.TrimSuffix(path.Base(name), path.Ext(name)))
+	return ulidMs(strings.TrimSuffix(path.Base(name), path.Ext(name)))
+}
+
+// ulidMs returns the time in a ULID, or the highest possible time if text is not a ULID.
+func ulidMs(text string) int64 {
+	id, err := ulid.ParseStrict(text)
 	if err != nil {
 		return math.MaxInt64
 	}

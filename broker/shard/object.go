@@ -28,7 +28,9 @@ func (s *Shard) buildObject(id ulid.ULID, ids []uint64, runs map[uint64]memRun) 
 			continue // deleted since its batches were read; the sweep will drop it
 		}
 		hasSegments = true
-		w.Begin(segmentPartition(view, p))
+		sp := segmentPartition(view, p)
+		sp.Merge = mergeOf(p, runs[pid])
+		w.Begin(sp)
 		for _, m := range runs[pid] {
 			w.Append(m.data, m.base)
 		}
@@ -49,6 +51,25 @@ func segmentPartition(view *fsm.View, p *fsm.Partition) segment.Partition {
 		sp.Topic = t.Name
 	}
 	return sp
+}
+
+// mergeOf returns the origin of the merged segment that run repairs, or the zero value if the manifest lists no such
+// segment. Without it, retention and recovery would take the repaired copy for a new upload.
+func mergeOf(p *fsm.Partition, run memRun) segment.Merge {
+	if len(run) == 0 {
+		return segment.Merge{}
+	}
+	var bytes uint64
+	for _, m := range run {
+		bytes += uint64(len(m.data))
+	}
+	s, ok := p.FindSegment(run[0].base)
+	if !ok || !s.Merged() || s.BaseOffset != run[0].base || s.SizeBytes != bytes {
+		return segment.Merge{}
+	}
+	return segment.Merge{
+		FirstUploadMs: s.FirstUploadMs, LastUploadMs: s.LastUploadMs, Level: s.Level, LogStart: p.LogStart, CompactedMs: p.CompactedMs,
+	}
 }
 
 // proposeManifestChange proposes a command that adds the named object to the manifest. It retries until the command is

@@ -31,6 +31,19 @@ type Partition struct {
 	TopicUUID [16]byte
 	// Number is the partition's number in its topic.
 	Number int32
+	// Merge is zero for an upload. It must be set for a segment that is written from other segments.
+	Merge Merge
+}
+
+// Merge describes the origin of a segment that is written from other segments. A recovery relies on all of its fields.
+type Merge struct {
+	// FirstUploadMs, LastUploadMs and Level become part of the segment's entry.
+	FirstUploadMs, LastUploadMs int64
+	Level                       uint32
+	// LogStart and CompactedMs must come from the same version of the partition's metadata as the source segments.
+	// LogStart proves that the records below it were deleted and not lost. CompactedMs tells a recovery which segments
+	// may still have the old values of keys whose tombstones are gone.
+	LogStart, CompactedMs int64
 }
 
 // Writer collects the batches of an object. Errors are deferred and returned by Finish. A Writer is not safe for
@@ -236,6 +249,7 @@ func (s *openSegment) entry(indexAt, indexBytes int64) *metav1.SegmentEntry {
 		PartitionId: s.partition.ID, BaseOffset: s.index.base, EndOffset: s.index.end,
 		Position: uint64(s.position), SizeBytes: uint64(s.index.sizeBytes), MaxTimestampMs: s.maxTimestampMs,
 		IndexPosition: uint64(indexAt), IndexBytes: uint64(indexBytes),
+		FirstUploadMs: s.partition.Merge.FirstUploadMs, LastUploadMs: s.partition.Merge.LastUploadMs, Level: s.partition.Merge.Level,
 	}
 }
 
@@ -243,5 +257,6 @@ func (s *openSegment) footer(entry *metav1.SegmentEntry) *metav1.FooterSegment {
 	return &metav1.FooterSegment{
 		Entry: entry, Topic: s.partition.Topic, TopicUuid: s.partition.TopicUUID[:],
 		Partition: uint32(s.partition.Number), Records: s.records, Crc32C: s.crc,
+		LogStartOffset: s.partition.Merge.LogStart, CompactedMs: s.partition.Merge.CompactedMs,
 	}
 }

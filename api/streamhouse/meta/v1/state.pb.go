@@ -348,8 +348,11 @@ type SnapshotHeader struct {
 	FirstProducerId int64 `protobuf:"varint,13,opt,name=first_producer_id,json=firstProducerId,proto3" json:"first_producer_id,omitempty"`
 	// The last node number that was assigned.
 	LastNodeNumber int32 `protobuf:"varint,14,opt,name=last_node_number,json=lastNodeNumber,proto3" json:"last_node_number,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if a recovery produced this metadata without a backup that has the security mode. It is set only from feature
+	// level 9 on.
+	SecurityModeUnknown bool `protobuf:"varint,15,opt,name=security_mode_unknown,json=securityModeUnknown,proto3" json:"security_mode_unknown,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -478,6 +481,13 @@ func (x *SnapshotHeader) GetLastNodeNumber() int32 {
 		return x.LastNodeNumber
 	}
 	return 0
+}
+
+func (x *SnapshotHeader) GetSecurityModeUnknown() bool {
+	if x != nil {
+		return x.SecurityModeUnknown
+	}
+	return false
 }
 
 // SnapshotItem is one of the messages that follow the header.
@@ -1597,9 +1607,14 @@ type FooterSegment struct {
 	Partition uint32                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
 	Records   int64                  `protobuf:"varint,5,opt,name=records,proto3" json:"records,omitempty"`
 	// The CRC32C of the segment's bytes.
-	Crc32C        uint32 `protobuf:"varint,6,opt,name=crc32c,proto3" json:"crc32c,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Crc32C uint32 `protobuf:"varint,6,opt,name=crc32c,proto3" json:"crc32c,omitempty"`
+	// The remaining fields are set only for a segment that a merge wrote. They describe the partition in the version of
+	// the metadata from which the merge took its sources: the log start offset, and when the last compaction pass had
+	// finished.
+	LogStartOffset int64 `protobuf:"varint,7,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
+	CompactedMs    int64 `protobuf:"varint,8,opt,name=compacted_ms,json=compactedMs,proto3" json:"compacted_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FooterSegment) Reset() {
@@ -1674,6 +1689,20 @@ func (x *FooterSegment) GetCrc32C() uint32 {
 	return 0
 }
 
+func (x *FooterSegment) GetLogStartOffset() int64 {
+	if x != nil {
+		return x.LogStartOffset
+	}
+	return 0
+}
+
+func (x *FooterSegment) GetCompactedMs() int64 {
+	if x != nil {
+		return x.CompactedMs
+	}
+	return 0
+}
+
 var File_streamhouse_meta_v1_state_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
@@ -1700,7 +1729,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x0ffirst_upload_ms\x18\t \x01(\x03R\rfirstUploadMs\x12$\n" +
 	"\x0elast_upload_ms\x18\n" +
 	" \x01(\x03R\flastUploadMs\x12\x14\n" +
-	"\x05level\x18\v \x01(\rR\x05level\"\xf5\x03\n" +
+	"\x05level\x18\v \x01(\rR\x05level\"\xa9\x04\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1719,7 +1748,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"recoveryId\x12%\n" +
 	"\x0erecovered_from\x18\f \x01(\tR\rrecoveredFrom\x12*\n" +
 	"\x11first_producer_id\x18\r \x01(\x03R\x0ffirstProducerId\x12(\n" +
-	"\x10last_node_number\x18\x0e \x01(\x05R\x0elastNodeNumber\"\xa5\x05\n" +
+	"\x10last_node_number\x18\x0e \x01(\x05R\x0elastNodeNumber\x122\n" +
+	"\x15security_mode_unknown\x18\x0f \x01(\bR\x13securityModeUnknown\"\xa5\x05\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
@@ -1823,7 +1853,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\bsegments\x18\x06 \x03(\v2\".streamhouse.meta.v1.FooterSegmentR\bsegments\x12$\n" +
 	"\vrecovery_id\x18\a \x01(\tH\x00R\n" +
 	"recoveryId\x88\x01\x01B\x0e\n" +
-	"\f_recovery_id\"\xcd\x01\n" +
+	"\f_recovery_id\"\x9a\x02\n" +
 	"\rFooterSegment\x127\n" +
 	"\x05entry\x18\x01 \x01(\v2!.streamhouse.meta.v1.SegmentEntryR\x05entry\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1d\n" +
@@ -1831,7 +1861,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"topic_uuid\x18\x03 \x01(\fR\ttopicUuid\x12\x1c\n" +
 	"\tpartition\x18\x04 \x01(\rR\tpartition\x12\x18\n" +
 	"\arecords\x18\x05 \x01(\x03R\arecords\x12\x16\n" +
-	"\x06crc32c\x18\x06 \x01(\rR\x06crc32c*w\n" +
+	"\x06crc32c\x18\x06 \x01(\rR\x06crc32c\x12(\n" +
+	"\x10log_start_offset\x18\a \x01(\x03R\x0elogStartOffset\x12!\n" +
+	"\fcompacted_ms\x18\b \x01(\x03R\vcompactedMs*w\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_STATE_ACTIVE\x10\x01\x12\x17\n" +
