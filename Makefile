@@ -29,7 +29,7 @@ BUDGET       ?= 3m
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
 PARALLEL     ?= 3
 DEV_ARGS     ?=
-# Restricts make bench-compare to one part: JetStream, Kafka or Alone.
+# Restricts make bench-compare to one part: JetStream, Kafka, Alone or Deployed.
 PART         ?=
 
 # The monitoring tools that the tests and make observe use.
@@ -126,10 +126,11 @@ fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare and bench-release
 	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Release)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
-# The published table must come from one run on one machine, so a partial run only prints its results.
-bench-compare: $(BIN)/versitygw $(BIN)/nats-server ## Compare with JetStream and Kafka, and update the performance page unless PART is set
+# A published table must come from one run of this version, so other runs only print their results. Deployed has a table
+# of its own.
+bench-compare: $(BIN)/versitygw $(BIN)/nats-server ## Compare with JetStream and Kafka, and update the performance page; PART selects a part
 	@tools/kafkaclients.sh java mvn
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(PART),,-update-docs)
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(filter-out Deployed,$(PART))$(STREAMHOUSE_BINARY),,-update-docs)
 
 bench-release: $(BIN)/versitygw $(RELEASED) ## Compare the performance of this version with the latest release
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkRelease$$' -benchtime 1x -timeout 60m -v ./benchmarks

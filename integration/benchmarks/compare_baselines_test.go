@@ -28,10 +28,7 @@ func measureCost(b *testing.B) {
 	w := goClientWriters(c.Client(client.Config{}))(b, options{window: 5000, recordBytes: 1 << 10})
 	w.saturate(fullOrShort(10*time.Second, 0)) // warm up
 	usage := func() (seconds, written float64) {
-		for _, n := range c.Nodes {
-			seconds += cpuClock(b, n.Process().PID()).Seconds()
-		}
-		return seconds, diskWrittenBytes(b) - processWrittenBytes(b, c.Gateway.PID())
+		return cpuSeconds(b, c), diskWrittenBytes(b) - processWrittenBytes(b, c.Gateway.PID())
 	}
 	var perGB, perByte, bursts []float64
 	var sustained float64

@@ -15,7 +15,7 @@ func roundDuration() time.Duration { return fullOrShort(2*time.Second, 100*time.
 
 // BenchmarkCompare compares StreamHouse with other systems and with the limits of the machine. It reports missed
 // targets, but fails only if a workload returns an error. With -update-docs, it writes the results to
-// docs/concepts/performance.md.
+// docs/concepts/performance.md, where the Deployed part has a table of its own.
 func BenchmarkCompare(b *testing.B) {
 	first := len(report.results)
 	b.Run("JetStream/sync=always", func(b *testing.B) { compareWithJetStream(b, "always") })
@@ -27,8 +27,13 @@ func BenchmarkCompare(b *testing.B) {
 	b.Run("Alone/objectstore", compareWithDownload)
 	b.Run("Alone/idle", measureIdle)
 	b.Run("Alone/failover", measureFailover)
+	firstDeployed := len(report.results)
+	b.Run("Deployed/history", measureHistory)
+	b.Run("Deployed/read-back", compareReadBack)
+	b.Run("Deployed/zones", compareZones)
 	if *updateDocs && !b.Failed() {
-		writePage(b, report.results[first:])
+		writeComparisonTable(b, report.results[first:firstDeployed])
+		writeDeployedTable(b, report.results[firstDeployed:])
 	}
 }
 
@@ -55,7 +60,7 @@ func newComparedCluster(b *testing.B, extraFlags map[string]string) (*harness.Cl
 
 // comparison runs the same workloads against StreamHouse and another system, in alternating rounds.
 type comparison struct {
-	clusters     []*harness.Cluster // the StreamHouse clusters involved
+	clusters     []*harness.Cluster // the StreamHouse clusters involved; the first one is ours
 	baselineName string
 	ours, theirs writerFactory
 }
@@ -91,14 +96,20 @@ func (d *comparison) runRounds(b *testing.B, label, unit string, want *target, o
 		}
 	}
 	for b.Loop() {
-		alternate(fullOrShort(5, 1), run(&ourResults, ours), run(&theirResults, theirs))
+		alternate(fullOrShort(5, 1), run(&ourResults, profiled(b, d.clusters[0], ours)), run(&theirResults, theirs))
 	}
-	label = d.baselineName + ": " + label
-	b.Logf("%s: %.3g : %.3g %s", label, ourResults, theirResults, unit)
-	addResult(result{
-		label: label, value: median(ourResults) / median(theirResults), target: want,
-		medians: fmt.Sprintf("%s : %s %s", formatValue(median(ourResults)), formatValue(median(theirResults)), unit),
-	})
+	addRatio(b, d.baselineName+": "+label, unit, want, ourResults, theirResults)
+}
+
+// addRatio reports the ratio of our median to theirs.
+func addRatio(b *testing.B, label, unit string, want *target, ours, theirs []float64) {
+	b.Helper()
+	b.Logf("%s: %.3g : %.3g %s", label, ours, theirs, unit)
+	addResult(result{label: label, value: median(ours) / median(theirs), target: want, medians: formatMedians(ours, theirs, unit)})
+}
+
+func formatMedians(ours, theirs []float64, unit string) string {
+	return fmt.Sprintf("%s : %s %s", formatValue(median(ours)), formatValue(median(theirs)), unit)
 }
 
 // writers returns a warmed-up writer for each side of the comparison.

@@ -105,18 +105,26 @@ func waitInObjectStore(b *testing.B, c *harness.Cluster) {
 func awaitMetric(b *testing.B, c *harness.Cluster, gauge string, limit float64) {
 	b.Helper()
 	harness.Eventually(b, 2*time.Minute, fmt.Sprintf("%s is at most %.0f", gauge, limit), func(ctx context.Context) error {
-		for _, n := range c.Nodes {
-			m, err := n.Metrics(ctx)
-			if err != nil {
-				return err
-			}
-			for _, s := range m.Select(gauge, nil) {
-				if v := s.GetGauge().GetValue(); v > limit {
-					sleep(ctx, 200*time.Millisecond) // Poll slowly, because scrapes add to the CPU time being measured.
-					return fmt.Errorf("%s reports %.0f", n.ID, v)
-				}
+		err := checkGauge(ctx, c, gauge, limit)
+		if err != nil {
+			sleep(ctx, 200*time.Millisecond) // Poll slowly, because scrapes add to the CPU time being measured.
+		}
+		return err
+	})
+}
+
+// checkGauge returns an error unless every series of a gauge is at most limit on all nodes.
+func checkGauge(ctx context.Context, c *harness.Cluster, gauge string, limit float64) error {
+	for _, n := range c.Nodes {
+		m, err := n.Metrics(ctx)
+		if err != nil {
+			return err
+		}
+		for _, s := range m.Select(gauge, nil) {
+			if v := s.GetGauge().GetValue(); v > limit {
+				return fmt.Errorf("%s reports %.0f", n.ID, v)
 			}
 		}
-		return nil
-	})
+	}
+	return nil
 }

@@ -24,6 +24,15 @@ func residentMB(b *testing.B, pid int) float64 {
 	return float64(resident*os.Getpagesize()) / 1e6
 }
 
+// cpuSeconds returns the CPU time that all nodes together have used since they started.
+func cpuSeconds(b *testing.B, c *harness.Cluster) (seconds float64) {
+	b.Helper()
+	for _, n := range c.Nodes {
+		seconds += cpuClock(b, n.Process().PID()).Seconds()
+	}
+	return seconds
+}
+
 // cpuUsage measures each node's CPU usage over the given duration, in percent of one core.
 func cpuUsage(b *testing.B, c *harness.Cluster, duration time.Duration) []float64 {
 	b.Helper()

@@ -1,7 +1,6 @@
 package benchmarks
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"os"
@@ -9,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -141,26 +139,10 @@ func profilePath(b *testing.B, c *harness.Cluster, p path) (s *cpuShare, batches
 	seconds, enough := fullOrShort(10, 1), fullOrShort(30*time.Second, 0)
 	s = &cpuShare{byFunction: make(map[string]int64)}
 	for rounds := 0; rounds == 0 || rounds < 12 && s.total < enough.Nanoseconds(); rounds++ {
-		profiles := make([]*profile.Profile, len(c.Nodes))
-		var wg sync.WaitGroup
-		for i, n := range c.Nodes {
-			wg.Go(func() {
-				var body bytes.Buffer
-				_, err := get(b.Context(), n.URL(fmt.Sprintf("/debug/pprof/profile?seconds=%d", seconds)), "identity", &body)
-				if err == nil {
-					profiles[i], err = profile.ParseData(body.Bytes())
-				}
-				if err != nil {
-					b.Error(err)
-				}
-			})
-		}
+		profiles := startCPUProfiles(b, c, seconds)
 		batches += p.run(b, c, 9, time.Duration(seconds)*time.Second)
-		wg.Wait()
-		for _, got := range profiles {
-			if got != nil {
-				s.add(got)
-			}
+		for _, got := range profiles() {
+			s.add(got)
 		}
 	}
 	return s, batches

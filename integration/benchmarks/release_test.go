@@ -70,17 +70,11 @@ func BenchmarkRelease(b *testing.B) {
 		b.Run("cpu", func(b *testing.B) { // Unlike throughput, CPU time does not depend on when the kernel writes pages back.
 			ourWriter, theirWriter := byKafka.writers(b, options{window: 5000, recordBytes: 1 << 10})
 			cost := func(c *harness.Cluster, w *writer) func() float64 {
-				cpuSeconds := func() (seconds float64) {
-					for _, n := range c.Nodes {
-						seconds += cpuClock(b, n.Process().PID()).Seconds()
-					}
-					return seconds
-				}
 				return func() float64 {
-					before := cpuSeconds()
+					before := cpuSeconds(b, c)
 					w.fill(int(comparedRecords()))
 					quiesce(b, c)
-					return (cpuSeconds() - before) / float64(comparedRecords()<<10) * 1e9
+					return (cpuSeconds(b, c) - before) / float64(comparedRecords()<<10) * 1e9
 				}
 			}
 			byKafka.runRounds(b, "produce, CPU time of all nodes", "s/GB", nil, cost(ours.cluster, ourWriter), cost(theirs.cluster, theirWriter))

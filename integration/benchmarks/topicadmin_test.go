@@ -90,16 +90,10 @@ func newCPUMeter(b *testing.B, c *harness.Cluster) *cpuMeter {
 // seconds calls work and returns the CPU time that the nodes spend on it, including the background work that follows.
 func (m *cpuMeter) seconds(b *testing.B, work func()) float64 {
 	b.Helper()
-	cpuSeconds := func() (seconds float64) {
-		for _, n := range m.cluster.Nodes {
-			seconds += cpuClock(b, n.Process().PID()).Seconds()
-		}
-		return seconds
-	}
-	startedAt, before := time.Now(), cpuSeconds()
+	startedAt, before := time.Now(), cpuSeconds(b, m.cluster)
 	work()
 	sleep(b.Context(), backgroundWorkTime())
-	return max(cpuSeconds()-before-m.idleRate*time.Since(startedAt).Seconds(), 0.001)
+	return max(cpuSeconds(b, m.cluster)-before-m.idleRate*time.Since(startedAt).Seconds(), 0.001)
 }
 
 // reportScaling reports the ratio of the CPU time for 5,000 topics to the median CPU time for 500 topics. The cycle

@@ -30,7 +30,8 @@ type Options struct {
 	// Enforce makes the cluster enforce ACLs and accept clients without a certificate. The harness's own clients are
 	// administrators.
 	Enforce bool
-	// Network routes the traffic between nodes through a [Network], so that tests can inject network partitions.
+	// Network routes the traffic between nodes through a [Network], so that tests can inject network partitions
+	// and delays.
 	Network bool
 	// Hosts runs each node in its own network namespace. It cannot be combined with Network.
 	Hosts bool
@@ -440,6 +441,9 @@ func (c *Cluster) ListenKafka() []string {
 	addrs := make([]string, len(c.Nodes))
 	for i, n := range c.Nodes {
 		addrs[i] = FreeAddr(c.t)
+		if c.Network != nil { // The node advertises its own loopback address.
+			addrs[i] = replaceHost(c.t, n.host(), addrs[i])
+		}
 		n.SetFlag("kafka-addr", addrs[i])
 	}
 	return addrs

@@ -6,7 +6,9 @@ import (
 	"maps"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // Network relays the traffic between the nodes of a cluster. Each node has one relay for its gossip port and one for
@@ -22,7 +24,8 @@ type Network struct {
 	cutGossip map[link]bool     // guarded by mu
 	senders   map[string]string // guarded by mu; node ids by gossip source address
 
-	wg sync.WaitGroup
+	oneWayDelay atomic.Int64 // a time.Duration
+	wg          sync.WaitGroup
 }
 
 // link is a sorted pair of node ids.
@@ -131,27 +134,26 @@ func (w *Network) serve(ctx context.Context, node string, from net.Conn, backend
 	w.mu.Unlock()
 	check := func() error { return gate(ctx, linkBetween(dialer, node)) }
 	var copiers sync.WaitGroup
-	copiers.Go(func() { copyWhile(check, to, from) })
-	copiers.Go(func() { copyWhile(check, from, to) })
+	copiers.Go(func() { w.copyWhile(check, to, from) })
+	copiers.Go(func() { w.copyWhile(check, from, to) })
 	copiers.Wait()
 }
 
 // copyWhile copies from src to dst as long as gate returns nil before each write. It then closes both connections.
-func copyWhile(gate func() error, dst, src net.Conn) {
+func (w *Network) copyWhile(gate func() error, dst, src net.Conn) {
+	line := delayLine{dst: dst}
 	defer func() {
-		_ = dst.Close()
+		line.close()
 		_ = src.Close()
 	}()
-	buf := make([]byte, 64<<10)
 	for {
+		buf := copyBuffers.Get()
 		n, err := src.Read(buf)
 		if gate() != nil {
 			return
 		}
-		if n > 0 {
-			if _, werr := dst.Write(buf[:n]); werr != nil {
-				return
-			}
+		if n > 0 && line.send(buf[:n], time.Duration(w.oneWayDelay.Load())) != nil {
+			return
 		}
 		if err != nil {
 			return

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -50,10 +51,14 @@ type Request struct {
 	Status int
 }
 
-// Proxy is a reverse proxy for an S3 server that counts requests and injects failures. It is safe for concurrent use.
+// Proxy is a reverse proxy for an S3 server that counts requests, injects failures, and can make the server appear as
+// slow as a distant store. It is safe for concurrent use.
 type Proxy struct {
 	addr    string
 	backend *httputil.ReverseProxy
+
+	speed                            atomic.Pointer[StoreSpeed]
+	forwarded, gets, downloadedBytes atomic.Int64
 
 	mu       sync.Mutex
 	faults   []*activeFault // guarded by mu
@@ -76,12 +81,17 @@ func StartProxy(tb testing.TB, backend string) *Proxy {
 func startProxyAt(tb testing.TB, addr, backend string) *Proxy {
 	tb.Helper()
 	p := &Proxy{}
+	p.SetSpeed(InstantStore())
+	// With the default of two idle connections, parallel requests would open a connection each.
+	transport := &http.Transport{MaxIdleConnsPerHost: 256}
 	p.backend = &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&url.URL{Scheme: "http", Host: backend})
 			r.Out.Host = r.In.Host // The request signature covers the Host header.
 		},
-		ErrorLog: log.New(io.Discard, "", 0),
+		Transport:  transport,
+		BufferPool: &copyBuffers,
+		ErrorLog:   log.New(io.Discard, "", 0),
 	}
 	var lc net.ListenConfig
 	l, err := lc.Listen(tb.Context(), "tcp", addr)
@@ -95,6 +105,7 @@ func startProxyAt(tb testing.TB, addr, backend string) *Proxy {
 	tb.Cleanup(func() {
 		p.Heal()
 		_ = srv.Close()
+		transport.CloseIdleConnections()
 		if err := <-serveErr; !errors.Is(err, http.ErrServerClosed) {
 			tb.Errorf("S3 proxy: %v", err)
 		}
@@ -183,7 +194,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rec := p.track(w, r)
 	f := p.match(r)
 	if f == nil {
-		p.backend.ServeHTTP(rec, r)
+		p.forward(rec, r)
 		return
 	}
 	if f.Delay > 0 && !wait(r.Context(), f.removed, f.Delay) {
@@ -209,7 +220,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				`</Code><Message>injected by the test</Message></Error>`)
 		}
 	default:
-		p.backend.ServeHTTP(rec, r)
+		p.forward(rec, r)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -102,4 +103,28 @@ func TestProxy(t *testing.T) {
 
 	require.Equal(t, 9, p.Count(http.MethodPut, "/bucket/"))
 	require.Equal(t, 1, p.Count(http.MethodGet, "/bucket/one"))
+}
+
+func TestProxyDelaysAndCountsDownloads(t *testing.T) {
+	t.Parallel()
+	const objectBytes = 1 << 20
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write(make([]byte, objectBytes))
+	}))
+	defer backend.Close()
+	p := harness.StartProxy(t, backend.Listener.Addr().String())
+	download := func(path string, times int) time.Duration {
+		start := time.Now()
+		for range times {
+			require.NoError(t, harness.CheckURL(t.Context(), "http://"+p.Addr()+path))
+		}
+		return time.Since(start)
+	}
+
+	p.SetSpeed(harness.StoreSpeed{FirstByte: 50 * time.Millisecond, BytesPerSecond: 10 * objectBytes})
+	require.GreaterOrEqual(t, download("/bucket/key", 1), 149*time.Millisecond, "the pacer may be a millisecond early")
+	p.SetSpeed(harness.StoreSpeed{SlowEvery: 2, SlowDelay: 100 * time.Millisecond})
+	require.GreaterOrEqual(t, download("/bucket/key", 2), 100*time.Millisecond)
+	download("/bucket?list-type=2", 1)
+	require.Equal(t, harness.Downloads{Gets: 3, Bytes: 3 * objectBytes}, p.Downloads(), "a listing is not a download")
 }
