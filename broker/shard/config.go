@@ -41,7 +41,7 @@ type Settings struct {
 type Config struct {
 	// Shard is the shard number, starting at 0.
 	Shard uint32
-	// ClusterID and NodeID are recorded in the footer of each uploaded object.
+	// ClusterID and NodeID identify the cluster and this node in the object store.
 	ClusterID, NodeID string
 	// Replica configures the Raft replica. Open sets its FSM.
 	Replica replica.Config

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/broker/upload"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -62,7 +61,7 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	if filtered && len(ids) == 0 {
 		return 0, ErrCompacted
 	}
-	replacement, obj, err := s.buildObject(ulid.Make(), ids, runs)
+	replacement, obj, err := s.buildObject(ids, runs)
 	if err != nil || obj == nil {
 		return 0, err
 	}
@@ -72,7 +71,7 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	if err := s.cfg.Uploads.Put(ctx, replacement, obj.Body(), obj.SizeBytes); err != nil {
 		return 0, fmt.Errorf("put object %s: %w", replacement, err)
 	}
-	res, err := s.proposeManifestChange(ctx, replacement, &metav1.Command{Command: &metav1.Command_ReplaceSegments{ReplaceSegments: &metav1.ReplaceSegments{
+	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, replacement, &metav1.Command{Command: &metav1.Command_ReplaceSegments{ReplaceSegments: &metav1.ReplaceSegments{
 		Object: name, Replacement: replacement, ReplacementBytes: uint64(obj.SizeBytes), Shard: s.cfg.Shard, Segments: obj.Segments,
 	}}})
 	if err != nil {

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/broker/upload"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -256,7 +256,7 @@ func (s *Shard) uploadObject(ctx context.Context, o plannedObject, runs map[uint
 
 // writeObject uploads one object, commits its segments to the manifest, and logs the new uploaded ends.
 func (s *Shard) writeObject(ctx context.Context, o plannedObject, runs map[uint64]memRun) error {
-	name, obj, err := s.buildObject(ulid.Make(), o.ids, runs)
+	name, obj, err := s.buildObject(o.ids, runs)
 	if err != nil || obj == nil {
 		return err
 	}
@@ -279,7 +279,7 @@ func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Ob
 	cmd := &metav1.Command{Command: &metav1.Command_CommitSegments{CommitSegments: &metav1.CommitSegments{
 		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: s.cfg.Shard, Segments: obj.Segments, TimeMs: s.nowMs(),
 	}}}
-	res, err := s.proposeManifestChange(ctx, name, cmd)
+	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, name, cmd)
 	if err != nil {
 		return nil, err
 	}
