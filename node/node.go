@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/host"
 	"github.com/streamhouse/streamhouse/broker/kafka"
+	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/scrub"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/gossip"
@@ -88,6 +89,7 @@ type Node struct {
 	broker         *broker.Broker
 	kafkaServer    *kafka.Server // nil without a Kafka listener
 	scrubber       *scrub.Scrubber
+	merger         *merge.Merger
 }
 
 // New validates the settings and returns a node that is not started yet.

@@ -55,6 +55,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.startCheckpoints,
 		n.startController,
 		n.startScrubber,
+		n.startMerger,
 		n.startMember,
 	}
 	for _, step := range steps {

@@ -18,9 +18,9 @@ import (
 	clientgrpc "github.com/streamhouse/streamhouse/broker/grpc"
 	"github.com/streamhouse/streamhouse/broker/host"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/cluster/gossip"
-	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -47,6 +47,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
 	})
 	st.push("shards", serve(ctx, "shards", n.fatal, n.shards.Run).stop)
+	n.newMerger()
 	n.startReporter(ctx, st)
 	return nil
 }

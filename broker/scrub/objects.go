@@ -76,6 +76,14 @@ func (s *Scrubber) checkObjects(ctx context.Context, leads map[uint32]bool) {
 	}
 }
 
+// ReportCorrupt records that another reader has found an object corrupt or missing. The next recheck confirms or clears
+// the finding, and a later one repairs the object if it can.
+func (s *Scrubber) ReportCorrupt(name string) {
+	if s.cfg.BytesPerSecond > 0 {
+		s.setObjectCorrupt(name, true)
+	}
+}
+
 // finding records a corrupt object.
 type finding struct {
 	// foundAt is when the corruption was found, or when the finding was loaded after a restart.

@@ -38,6 +38,10 @@ const (
 	minObjectBytes = headBytes + minIndexBytes + trailerBytes
 )
 
+// DataPosition is the position of the first segment in an object. The segments and then their indexes follow without
+// padding.
+const DataPosition = headBytes
+
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func knownVersion(v uint32) bool { return v == versionDense || v == versionSparse }

@@ -1,0 +1,17 @@
+// Package merge rewrites uploaded records. It merges small segments, purges deleted records from the objects that they
+// share with live ones, and compacts partitions by key.
+//
+// All three are the same job: read runs of adjacent segments of one shard, write them to one new object, and replace the
+// runs in the manifest with one compare-and-swap command. A job keeps no durable state. If a node fails during a job, it
+// leaves at most an unlisted object, which the janitor deletes, and the next plan contains the work that is left. The
+// janitor also deletes the objects that a job has replaced.
+//
+// The package has two halves:
+//
+//   - The planner is pure. [Policy.Survey] computes from the metadata what each shard stores and what is due, and
+//     [Shard.Job] selects the runs of the next job.
+//   - The [Merger] executes one job at a time for the shards that its node leads. Leadership only avoids duplicate work.
+//     Safety comes from the checks of the MergeSegments command.
+//
+// docs/internals/adr/0040-merges.md gives the reasons for the policy.
+package merge

@@ -1,0 +1,68 @@
+package merge
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/streamhouse/streamhouse/internal/pause"
+)
+
+// minRequestBytes is the least that a request counts toward the rate, which also limits the rate of small requests.
+const minRequestBytes = 64 << 10
+
+// pacer spaces out requests so that their bytes stay within a rate. It is safe for concurrent use.
+type pacer struct {
+	mu             sync.Mutex
+	bytesPerSecond int64
+	next           time.Time // when the next request may start
+}
+
+func (p *pacer) setRate(bytesPerSecond int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.bytesPerSecond = bytesPerSecond
+}
+
+// wait blocks until a request of the given size may start.
+func (p *pacer) wait(ctx context.Context, bytes int64) error {
+	p.mu.Lock()
+	delay := max(time.Until(p.next), 0)
+	p.next = time.Now().Add(delay + time.Duration(float64(max(bytes, minRequestBytes))/float64(p.bytesPerSecond)*float64(time.Second)))
+	p.mu.Unlock()
+	return pause.For(ctx, delay)
+}
+
+// delays postpones the work on whatever has failed, for twice as long after each failure. Nothing is left out for good,
+// because an operator may have fixed the cause.
+type delays[K comparable] struct {
+	shortest, longest time.Duration
+	entries           map[K]delay
+}
+
+type delay struct {
+	until  time.Time
+	length time.Duration
+}
+
+func newDelays[K comparable](shortest, longest time.Duration) *delays[K] {
+	return &delays[K]{shortest, longest, make(map[K]delay)}
+}
+
+func (d *delays[K]) fail(key K) {
+	length := min(max(2*d.entries[key].length, d.shortest), d.longest)
+	d.entries[key] = delay{time.Now().Add(length), length}
+}
+
+func (d *delays[K]) reset(key K) { delete(d.entries, key) }
+
+func (d *delays[K]) active(key K) bool {
+	entry, ok := d.entries[key]
+	return ok && time.Now().Before(entry.until)
+}
+
+// prune forgets the keys that have not failed again for some time.
+func (d *delays[K]) prune() {
+	maps.DeleteFunc(d.entries, func(_ K, entry delay) bool { return time.Since(entry.until) > max(entry.length, time.Minute) })
+}

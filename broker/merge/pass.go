@@ -1,0 +1,184 @@
+package merge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+// pass compacts some partitions of a shard, one job at a time. Other jobs run between its jobs, so that a large partition
+// does not delay them for hours. New uploads do not extend a pass, because a busy partition would then never finish one.
+type pass struct {
+	shard uint32
+	// queue holds the unfinished partitions. They share the key set, so only the first can be in the middle of a round.
+	queue []*compactor
+	keys  *keySet
+}
+
+func (m *Merger) startPass(shard uint32, due []compaction) error {
+	p := &pass{shard: shard}
+	var maxKeys int64
+	for _, c := range due {
+		compactor := newCompactor(c)
+		p.queue = append(p.queue, compactor)
+		maxKeys = max(maxKeys, compactor.maxKeys())
+	}
+	var err error
+	if p.keys, err = newKeySet(maxKeys, m.cfg.Policy.MemoryBytes/2); err != nil {
+		return err
+	}
+	m.pass = p
+	return nil
+}
+
+func (m *Merger) endPass() {
+	if m.pass != nil {
+		m.pass.keys.close()
+		m.pass = nil
+	}
+}
+
+// partitions returns the ids of the unfinished partitions. p may be nil.
+func (p *pass) partitions() map[uint64]bool {
+	ids := make(map[uint64]bool)
+	if p != nil {
+		for _, c := range p.queue {
+			ids[c.ID] = true
+		}
+	}
+	return ids
+}
+
+// isCurrent reports whether the partition still exists, and its topic has the config with which the pass started.
+func (c *compactor) isCurrent(view *fsm.View) bool {
+	t, ok := view.TopicByUUID(c.TopicUUID)
+	return ok && *rulesOf(t) == *c.rules
+}
+
+// chunk is the share of one partition in a job of a pass.
+type chunk struct {
+	*compactor
+
+	run  Run
+	last bool // whether the partition's round ends with this chunk
+}
+
+// nextChunks returns the next chunk of the first partition, and of the following ones while rounds end and the job has
+// room. The job has the runs that are not empty.
+func (p *pass) nextChunks(view *fsm.View, objectBytes int64) ([]chunk, *Job) {
+	p.queue = slices.DeleteFunc(p.queue, func(c *compactor) bool { return !c.isCurrent(view) })
+	var chunks []chunk
+	job := &Job{Shard: p.shard, Reason: Compact}
+	for _, c := range p.queue {
+		current, _ := view.Partition(c.ID)
+		run, last := c.chunk(current.LogStart, objectBytes)
+		if len(run.Inputs) > 0 && !job.add(run, objectBytes) {
+			break
+		}
+		if chunks = append(chunks, chunk{c, run, last}); !last {
+			break
+		}
+	}
+	return chunks, job
+}
+
+// continuePass runs the next job of the pass, and ends the pass if that was its last.
+//
+// A partition leaves the pass if one of its chunks cannot be committed, and the next pass starts over. The chunks that
+// are committed already remain. Only a partition whose chunks were all committed is noted as compacted, because its
+// tombstones may be removed after that.
+func (m *Merger) continuePass(ctx context.Context) error {
+	p, view := m.pass, m.cfg.Metadata.View()
+	defer func() {
+		if len(p.queue) == 0 {
+			m.endPass()
+		}
+	}()
+	chunks, job := p.nextChunks(view, m.cfg.Policy.objectBytes())
+	in, err := m.load(ctx, job)
+	if err != nil {
+		return err // No chunk was visited, so the job can be repeated.
+	}
+	p.queue = p.queue[len(chunks):]
+	var outputs []output
+	written := make(map[uint64]bool)
+	chunks = slices.DeleteFunc(chunks, func(c chunk) bool {
+		out, err := m.compactChunk(in, &c)
+		if err != nil {
+			m.failRun(ctx, job, &c.run, err)
+		} else if out != nil {
+			outputs, written[c.ID] = append(outputs, *out), true
+		}
+		return err != nil
+	})
+	committed, err := m.write(ctx, view, job, outputs)
+	if err != nil {
+		return err
+	}
+	var finished []*compactor
+	for _, c := range chunks {
+		if s := committed[c.ID]; s != nil {
+			c.replace(s)
+		} else if written[c.ID] {
+			continue
+		}
+		switch {
+		case !c.last:
+			p.queue = slices.Insert(p.queue, 0, c.compactor)
+		case c.startNextRound():
+			p.queue = append(p.queue, c.compactor)
+		default:
+			finished = append(finished, c.compactor)
+		}
+	}
+	return m.noteCompactions(ctx, finished)
+}
+
+// compactChunk visits a chunk, and returns what replaces it. It returns nil if the chunk stays as it is for now.
+func (m *Merger) compactChunk(in *input, c *chunk) (*output, error) {
+	if len(c.run.Inputs) == 0 {
+		return nil, nil //nolint:nilnil // Having nothing to write is not an error.
+	}
+	batches, err := in.batches(&c.run)
+	if err == nil {
+		err = c.visit(m.pass.keys, &c.run, batches)
+	}
+	// Rewriting a chunk that a later round visits again costs a write, but frees the memory of its bits.
+	if err != nil || c.overflowed() && c.obsoleteBytes() <= m.cfg.Policy.MemoryBytes/16 {
+		return nil, err
+	}
+	if removed, err := c.remove(&c.run, batches); !removed {
+		return nil, err
+	}
+	return newOutput(c.run, batches)
+}
+
+// noteCompactions records in the metadata that the partitions are compacted.
+func (m *Merger) noteCompactions(ctx context.Context, finished []*compactor) error {
+	if len(finished) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	notes := make([]*metav1.Command, len(finished))
+	for i, c := range finished {
+		notes[i] = &metav1.Command{Command: &metav1.Command_NoteCompaction{NoteCompaction: &metav1.NoteCompaction{
+			PartitionId: c.ID, EndOffset: c.end, RemovedTombstonesEndOffset: c.tombstonesEnd, KeptTombstones: c.keptTombstones,
+			TimeMs: time.Now().UnixMilli(),
+		}}}
+	}
+	for cmd := range fsm.Batches(fsm.FeatureLevelMerges, notes) {
+		// A note is rejected if its topic was deleted or is no longer compacted, and is then not needed.
+		_, err := m.cfg.Metadata.Propose(ctx, cmd)
+		if _, rejected := errors.AsType[*fsm.Rejection](err); err != nil && !rejected {
+			return fmt.Errorf("record the end of a compaction pass: %w", err)
+		}
+	}
+	m.metrics.compactions.Add(float64(len(finished)))
+	return m.cfg.Metadata.Barrier(ctx)
+}

@@ -1,0 +1,92 @@
+package merge
+
+import (
+	"slices"
+
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+// findMerge returns a run of the partition that is due for a merge, and the time since which it has been due.
+//
+// Segments are merged by levels, like the digits of a counter. An upload has level 0, and fanIn adjacent segments of one
+// level become one segment of the next. The levels therefore fall from the oldest segment to the newest, and a record is
+// copied once per level until its segment is no longer small. Merging each upload into the previous segment would leave
+// fewer segments, but would copy the same records again and again.
+//
+// findMerge walks backward through the stretches of small segments that have one level. A stretch includes the segments
+// of lower levels that lie before or between them, which would otherwise never be merged.
+func (s *Shard) findMerge(p partition) (run Run, sinceMs int64, found bool) {
+	if s.scope.skipsPartition(p.ID) {
+		return Run{}, 0, false
+	}
+	mergeable := func(i int) bool { return isSmall(p.Segments[i]) && !s.scope.skipsObject(p.Segments[i].Object) }
+	growing := true // whether later merges and uploads can extend the stretch
+	for to := len(p.Segments); to > 0; {
+		if !mergeable(to - 1) {
+			to, growing = to-1, false
+			continue
+		}
+		from, level := to-1, p.Segments[to-1].Level
+		for from > 0 && mergeable(from-1) && p.Segments[from-1].Level <= level {
+			from--
+		}
+		if inputs := s.dueIn(p, p.Segments[from:to], level, growing); inputs != nil {
+			completing := &inputs[min(len(inputs), fanIn)-1]
+			return Run{partition: p, Inputs: inputs, promoted: true}, fsm.ObjectCreatedMs(completing.Object), true
+		}
+		to = from
+	}
+	return Run{}, 0, false
+}
+
+func isSmall(s fsm.Segment) bool { return s.SizeBytes < smallBytes }
+
+// dueIn returns the oldest run of a stretch that is due, or nil.
+func (s *Shard) dueIn(p partition, stretch []fsm.Segment, level uint32, growing bool) []fsm.Segment {
+	if growing && len(stretch) <= minFanIn {
+		return nil
+	}
+	for rest := stretch; len(rest) >= minFanIn; rest = rest[1:] {
+		n := p.copyable(rest, s.policy.objectBytes())
+		switch {
+		case n >= fanIn:
+			return rest[:n]
+		case n == len(rest) && growing:
+			return nil
+		case n >= minFanIn && (level > 0 || !p.expiresSoon(rest)):
+			return rest[:n]
+		}
+	}
+	return nil
+}
+
+// expiresSoon reports whether retention is too short to merge fanIn uploads like these. The partition then has at most
+// fanIn times retentionSteps segments, and copying them shortly before their deletion is not worth it.
+func (p partition) expiresSoon(uploads []fsm.Segment) bool {
+	var e extent
+	for i := range min(len(uploads), fanIn) {
+		e = e.with(&uploads[i])
+	}
+	return !e.fitsRetention(p.rules)
+}
+
+// mergeRuns returns the runs that are due, followed by the other small segments in the objects that they use. Those
+// are merged early, so that the objects are released as a whole and need no purge.
+func (s *Shard) mergeRuns() []Run {
+	if len(s.merges) == 0 {
+		return nil
+	}
+	runs := slices.Clone(s.merges)
+	due := make(map[uint64]bool, len(runs))
+	for i := range runs {
+		due[runs[i].ID] = true
+	}
+	s.runsIn(s.pack(Merge, runs).Sources, func(r Run, complete bool) {
+		allSmall := !slices.ContainsFunc(r.Inputs, func(seg fsm.Segment) bool { return !isSmall(seg) })
+		if complete && allSmall && !due[r.ID] {
+			r.promoted = true
+			runs = append(runs, r)
+		}
+	})
+	return runs
+}

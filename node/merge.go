@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker/merge"
+	"github.com/streamhouse/streamhouse/broker/shard"
+)
+
+// throttlePause is how long merges pause after the object store has throttled any request of this node.
+const throttlePause = 10 * time.Second
+
+func (n *Node) mergePolicy() merge.Policy {
+	return merge.Policy{PurgeWithin: n.cfg.PurgeWithin, ObjectGrace: n.cfg.ObjectGrace, MemoryBytes: n.cfg.MergeMemory}
+}
+
+// newMerger creates the merger without starting it, so that the node's report can refer to it.
+func (n *Node) newMerger() {
+	n.merger = merge.New(merge.Config{
+		NodeID: n.cfg.NodeID, Metadata: n.group, Bucket: n.bucket, Policy: n.mergePolicy(), BytesPerSecond: n.cfg.MergeBytesPerSecond,
+		LedShards: n.ledShards, MustYield: n.uploadsNeedStore, OnCorrupt: func(object string) { n.scrubber.ReportCorrupt(object) },
+		MetricsTopics: n.cfg.MetricsTopics, Logger: n.log, Registerer: n.reg,
+	})
+}
+
+// startMerger starts merging, purging and compacting the objects of the shards that this node leads.
+func (n *Node) startMerger(ctx context.Context, st *stack) error {
+	st.push("merger", serve(ctx, "merger", n.fatal, n.merger.Run).stop)
+	return nil
+}
+
+func (n *Node) ledShards() (numbers []uint32) {
+	for _, sh := range n.shards.All() {
+		if sh.LedTerm() != 0 {
+			numbers = append(numbers, sh.Number())
+		}
+	}
+	return numbers
+}
+
+// uploadsNeedStore reports whether the object store is throttling this node, or a shard's uploads are falling behind.
+func (n *Node) uploadsNeedStore() bool {
+	return n.store.ThrottledWithin(throttlePause) || slices.ContainsFunc(n.shards.All(), func(sh *shard.Shard) bool {
+		return sh.LedTerm() != 0 && sh.PendingBytes() > 2*n.cfg.UploadBytes
+	})
+}
