@@ -107,7 +107,10 @@ func (r *fakeRewriter) listMissing(name string) {
 // other objects too stops the recheck.
 func TestFailedObjectRepairIsLogged(t *testing.T) {
 	const advice = "restore an earlier version of the object"
-	permanent := map[string]error{"truncated": fmt.Errorf("shard 0: %w", shard.ErrBelowLocalLogStart), "other records": fmt.Errorf("partition 1: %w", shard.ErrRecordMismatch)}
+	permanent := map[string]error{
+		"truncated": fmt.Errorf("shard 0: %w", shard.ErrBelowLocalLogStart), "other records": fmt.Errorf("partition 1: %w", shard.ErrRecordMismatch),
+		"compacted": shard.ErrCompacted,
+	}
 	for what, err := range permanent {
 		t.Run(what, func(t *testing.T) {
 			s, r, logOutput := twoCorruptObjects(t)

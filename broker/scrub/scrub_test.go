@@ -245,6 +245,27 @@ func TestObjectMustMatchManifest(t *testing.T) {
 	require.ErrorIs(t, s.checkObject(t.Context(), m.View(), objectName, []*metav1.SegmentEntry{other}), errManifestMismatch)
 }
 
+// Gaps are not corruption.
+func TestSparseObjectIsIntact(t *testing.T) {
+	m, bucket, _ := storedTopic(t)
+	b := record.NewBuilder(record.BuilderConfig{ProducerID: -1})
+	for range 10 {
+		b.Append(record.Record{Key: []byte("key")})
+	}
+	batch, err := b.Build()
+	require.NoError(t, err)
+	batch, err = batch.Filter(func(r record.Record) bool { return r.Offset%3 == 1 })
+	require.NoError(t, err)
+	w := segment.NewWriter(segment.Source{ClusterID: "C", NodeID: "n1"})
+	w.BeginRange(segment.Partition{ID: 1}, 0, 30)
+	w.Append(batch, 10)
+	w.BeginRange(segment.Partition{ID: 2}, 0, 30)
+	o, err := w.Finish()
+	require.NoError(t, err)
+	require.NoError(t, bucket.Put(t.Context(), "C/sparse.seg", o.Body(), o.SizeBytes))
+	require.NoError(t, newScrubber(t, m, bucket).checkObject(t.Context(), m.View(), "C/sparse.seg", o.Segments))
+}
+
 // A corrupt replica is passed to Repair in every round and every recheck until it is rebuilt. Other errors do not
 // trigger a repair.
 func TestCorruptReplica(t *testing.T) {
