@@ -45,8 +45,8 @@ func AtTime(t time.Time) Position { return Position{positionTime, t.UnixMilli()}
 // AtOffset returns the position of the given offset.
 func AtOffset(offset int64) Position { return Position{positionOffset, offset} }
 
-// Last returns the position n records before the end of each partition. It counts offsets, so fewer records follow it if
-// compaction has removed some of them.
+// Last returns the position n records before the end of each partition. It counts offsets, so fewer records follow it
+// if compaction has removed some of them.
 func Last(n int64) Position { return Position{positionLast, n} }
 
 // Offset returns the offset of a position created by [AtOffset]. For any other position it returns false.
