@@ -8,6 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
@@ -39,12 +40,15 @@ type Commands interface {
 	SetNodeState(ctx context.Context, nodeID string, state fsm.NodeState) error
 }
 
-// History reads uploaded records from their segments in the object store. Implementations must be safe for concurrent
-// use.
+// History reads uploaded records from their segments in the object store. *prefetch.History implements it.
+// Implementations must be safe for concurrent use.
 type History interface {
-	// Read returns at least one whole batch, starting with the batch that contains offset. The caller must not modify
-	// the result.
-	Read(ctx context.Context, partitionID uint64, s *fsm.Segment, offset int64, maxBytes int) ([]byte, error)
+	// Read returns whole batches, starting with the first one in the request's segment that has a record at or after
+	// its offset. The result is empty if there is no such batch. The caller must not modify the result.
+	Read(ctx context.Context, req prefetch.Request) ([]byte, error)
+	// Prepare starts fetching the records for the reads of one client request, whose response is limited to maxBytes.
+	// It does not wait, and reports for each read whether the caller should serve it now.
+	Prepare(ctx context.Context, reqs []prefetch.Request, maxBytes int) (ready []bool)
 	// FindTime returns the segment's first record whose timestamp is at least timestampMs.
 	FindTime(ctx context.Context, partitionID uint64, s *fsm.Segment, timestampMs int64) (offset, foundMs int64, found bool, err error)
 }

@@ -52,7 +52,10 @@ type ReadOutcome struct {
 	LeaderHint
 	Err error
 
-	follower bool // the local replica is a follower
+	follower  bool            // the local replica is a follower
+	replica   routing.Replica // set if the read is valid and there are records to return
+	inHistory bool            // the records are only in the object store
+	deferred  bool            // the records were not in the cache when the pass began
 }
 
 // ReadSource identifies the partition of a read, for Reread.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -13,13 +14,22 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
+// stragglerWait is how long a response that has its first records from the object store waits for more. The GETs of one
+// request start together, so most of them respond at nearly the same time.
+const stragglerWait = 10 * time.Millisecond
+
 // readPass reads all partitions of a request once, without waiting for new records.
+//
+// The GETs for all partitions start before the first partition is read. The pass then takes the records that this node
+// has, in the order of the request. It waits for the object store only if that leaves the response empty. Otherwise,
+// the client's next request finds the remaining records in the cache.
 type readPass struct {
 	*Broker
 
 	maxBytes  int
 	throttled bool          // the caller is over its quota, so no records are read
 	bytes     int           // bytes read so far
+	full      bool          // a batch did not fit into what is left of maxBytes
 	wait      time.Duration // how long the request may wait in total; the pass may shorten it
 }
 
@@ -29,14 +39,24 @@ func (p *readPass) readAll(ctx context.Context, reads []PartitionRead, timeout t
 	for i := range reads {
 		r := &reads[i]
 		r.ReadOutcome = ReadOutcome{}
-		if err := p.readOne(ctx, r); err != nil {
+		if err := p.resolve(ctx, r); err != nil {
 			r.Err = reason.Of(err)
 		}
-		p.bytes += r.Bytes()
-		switch {
+	}
+	deferred := p.prepareHistory(ctx, reads)
+	for i := range reads {
+		if r := &reads[i]; r.replica != nil && !r.deferred {
+			p.serve(ctx, r)
+		}
+	}
+	if p.bytes == 0 {
+		p.awaitHistory(ctx, deferred)
+	}
+	for i := range reads {
+		switch r := &reads[i]; {
 		case r.follower && r.Redirect != "":
 			p.wait = min(p.wait, redirectDelay)
-		case r.Err != nil || r.Redirect != "" || r.Diverged || r.hasMore() || p.throttled:
+		case r.Err != nil || r.Redirect != "" || r.Diverged || r.hasMore() || r.deferred && r.Bytes() == 0 && p.bytes > 0 || p.throttled:
 			p.wait = 0
 		case r.follower:
 			p.wait = min(p.wait, maxFollowerWait)
@@ -44,8 +64,62 @@ func (p *readPass) readAll(ctx context.Context, reads []PartitionRead, timeout t
 	}
 }
 
-// readOne fills in the outcome of one read, except for its error.
-func (p *readPass) readOne(ctx context.Context, r *PartitionRead) error {
+// prepareHistory starts fetching the records that are only in the object store. It marks and returns the reads whose
+// records are not in memory yet.
+func (p *readPass) prepareHistory(ctx context.Context, reads []PartitionRead) (deferred []*PartitionRead) {
+	var reqs []prefetch.Request
+	var owners []*PartitionRead
+	for i := range reads {
+		r := &reads[i]
+		partition := r.ref.partition
+		if r.replica == nil || r.Offset >= partition.UploadedEnd {
+			continue
+		}
+		end := p.endOfHistory(partition)
+		if s, ok := partition.FindSegment(r.Offset); ok && r.Offset < end && !fsm.IsLost(s.Object) {
+			r.inHistory = true
+			reqs = append(reqs, prefetch.Request{Partition: partition, Segment: s, Offset: r.Offset, MaxBytes: max(min(r.MaxBytes, p.maxBytes), 1), End: end})
+			owners = append(owners, r)
+		}
+	}
+	if len(reqs) == 0 {
+		return nil
+	}
+	for i, ready := range p.cfg.History.Prepare(ctx, reqs, max(p.maxBytes, 1)) {
+		if !ready {
+			owners[i].deferred = true
+			deferred = append(deferred, owners[i])
+		}
+	}
+	return deferred
+}
+
+// awaitHistory serves deferred reads in order. It waits for the object store until one of them has records, and then
+// for another stragglerWait.
+func (p *readPass) awaitHistory(ctx context.Context, deferred []*PartitionRead) {
+	for ; len(deferred) > 0 && p.bytes == 0 && ctx.Err() == nil; deferred = deferred[1:] {
+		p.serve(ctx, deferred[0])
+	}
+	if len(deferred) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, stragglerWait)
+	defer cancel()
+	for ; len(deferred) > 0 && ctx.Err() == nil; deferred = deferred[1:] {
+		p.serve(ctx, deferred[0])
+	}
+}
+
+// serve adds the records of one read to the response.
+func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
+	if err := p.readRecords(ctx, r.replica, r); err != nil {
+		r.Err = reason.Of(err)
+	}
+	p.bytes += r.Bytes()
+}
+
+// resolve checks a read, and fills in its outcome except for the records and the error.
+func (p *readPass) resolve(ctx context.Context, r *PartitionRead) error {
 	if err := p.auth.Authorize(ctx, access.Read, access.Topic(r.Topic)); err != nil {
 		return err
 	}
@@ -59,15 +133,15 @@ func (p *readPass) readOne(ctx context.Context, r *PartitionRead) error {
 	r.ref, r.LogStart = ref, ref.partition.LogStart
 	local, err := p.requireLeader(ref.partition.Shard)
 	if err == nil {
-		return p.readLeader(ctx, local, r)
+		return p.resolveOnLeader(local, r)
 	}
 	if follower, ok := p.router.Local(ref.partition.Shard); ok && r.AnyReplica {
-		return p.readFollower(ctx, follower, r, err)
+		return p.resolveOnFollower(ctx, follower, r, err)
 	}
 	return err
 }
 
-func (p *readPass) readLeader(ctx context.Context, local routing.Replica, r *PartitionRead) error {
+func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) error {
 	readable, err := leaderRange(local, r.ref.partition)
 	if r.HighWatermark = readable.end; err != nil {
 		return err
@@ -94,13 +168,14 @@ func (p *readPass) readLeader(ctx context.Context, local routing.Replica, r *Par
 			return nil
 		}
 	}
-	return p.readRecords(ctx, local, r)
+	p.accept(local, r)
+	return nil
 }
 
-// readFollower reads from the local follower. notLeader is the error to return if the follower cannot serve the client.
-// Epochs are not checked, because a follower cannot tell its leader's term. Instead, the follower queries the leader
-// before it reports an offset as out of range.
-func (p *readPass) readFollower(ctx context.Context, local routing.Replica, r *PartitionRead, notLeader error) error {
+// resolveOnFollower checks a read from the local follower. notLeader is the error to return if the follower cannot
+// serve the client. Epochs are not checked, because a follower cannot tell its leader's term. Instead, the follower
+// queries the leader before it reports an offset as out of range.
+func (p *readPass) resolveOnFollower(ctx context.Context, local routing.Replica, r *PartitionRead, notLeader error) error {
 	partition := r.ref.partition
 	readable := replicaRange(local, partition)
 	source := readable.source(r.Offset)
@@ -126,13 +201,23 @@ func (p *readPass) readFollower(ctx context.Context, local routing.Replica, r *P
 	if source == beforeStart {
 		return outOfRange(r.Offset, r.LogStart, r.HighWatermark)
 	}
-	return p.readRecords(ctx, local, r)
+	p.accept(local, r)
+	return nil
+}
+
+// accept schedules a valid read, unless there is nothing to return.
+func (p *readPass) accept(local routing.Replica, r *PartitionRead) {
+	if r.Offset != r.HighWatermark && !p.throttled {
+		r.replica = local
+	}
 }
 
 // readRecords reads from an offset within the log, as far as the request's limits and the node's memory allow.
 func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *PartitionRead) error {
 	limit := min(r.MaxBytes, p.maxBytes-p.bytes)
-	if r.Offset == r.HighWatermark || p.throttled || p.bytes > 0 && limit <= 0 {
+	// Trying every remaining partition for a batch that fits into the last few bytes would read and verify far more than
+	// it returns.
+	if p.bytes > 0 && limit <= 0 || p.full && r.inHistory {
 		return nil
 	}
 	limit = max(limit, 1)
@@ -158,6 +243,8 @@ func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *Pa
 		if found.Bytes > 0 {
 			r.HighWatermark = max(r.HighWatermark, found.End)
 		}
+	default:
+		p.full = p.full || limit < r.MaxBytes
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -184,7 +185,7 @@ func (b *Broker) findTimeInSegments(ctx context.Context, p *fsm.Partition, times
 // scanSegment searches the segment that contains the log start offset, ignoring the deleted records before that offset.
 func (b *Broker) scanSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segment, timestampMs int64) (int64, int64, bool, error) {
 	for offset := p.LogStart; offset < s.EndOffset; {
-		data, err := b.cfg.History.Read(ctx, p.ID, s, offset, scanBytes)
+		data, err := b.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: scanBytes, End: s.EndOffset})
 		if err != nil {
 			return 0, 0, false, err
 		}

@@ -8,6 +8,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -49,10 +50,18 @@ func (b *Broker) readSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segme
 	err := inflight.Reserve(ctx, maxBytes)
 	var data []byte
 	if err == nil {
-		data, err = b.cfg.History.Read(ctx, p.ID, s, offset, maxBytes)
+		data, err = b.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: maxBytes, End: b.endOfHistory(p)})
 	}
 	tracing.End(span, err)
 	return data, err
+}
+
+// endOfHistory returns the offset from which this node reads a partition without the object store.
+func (b *Broker) endOfHistory(p *fsm.Partition) int64 {
+	if local, ok := b.router.Local(p.Shard); ok && local.HighWatermark(p.ID) >= p.UploadedEnd {
+		return min(local.LocalStart(p.ID), p.UploadedEnd)
+	}
+	return p.UploadedEnd
 }
 
 // endOfGap reports whether err is a lostError, and returns the first offset after the lost records.

@@ -116,9 +116,9 @@ func (n *Node) startHTTP(ctx context.Context, st *stack) error {
 // read from it until it is open.
 type lazyBucket struct{ node *Node }
 
-// Get implements cache.Source.
-func (l lazyBucket) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	return l.node.bucket.Get(ctx, name, offset, length)
+// Stream implements cache.Source.
+func (l lazyBucket) Stream(ctx context.Context, name string, offset, length int64, dst io.ReaderFrom) error {
+	return object.NewStreamer(l.node.bucketNoRetry, object.RetryConfig{Metrics: l.node.objectMetrics}).Stream(ctx, name, offset, length, dst)
 }
 
 // registerMetrics registers the metrics that must be present from the first scrape, before their components have

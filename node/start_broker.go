@@ -17,19 +17,15 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	clientgrpc "github.com/streamhouse/streamhouse/broker/grpc"
 	"github.com/streamhouse/streamhouse/broker/host"
+	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/cluster/gossip"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
-	"github.com/streamhouse/streamhouse/storage/segment"
 )
-
-// indexCacheBytes limits the memory for cached segment indexes.
-const indexCacheBytes = 16 << 20
 
 // startShards runs the shard replicas that the metadata assigns to this node.
 func (n *Node) startShards(ctx context.Context, st *stack) error {
@@ -63,7 +59,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	}
 	n.broker, err = broker.New(broker.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: metadata.Commands{Proposer: n.group}, Auth: n.auth, Router: router,
-		History:     history{segment.NewReader(n.blockCache, indexCacheBytes)},
+		History:     prefetch.New(n.blockCache),
 		Status:      n.groups.Status,
 		FreshNodes:  n.freshNodes,
 		ObjectStore: object.Redact(n.cfg.ObjectStore),
@@ -81,19 +77,6 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	}
 	st.push("broker", serve(ctx, "broker", n.fatal, n.broker.Run).stop)
 	return nil
-}
-
-// history reads uploaded segments from the object store.
-type history struct{ segments *segment.Reader }
-
-// Read implements broker.History.
-func (h history) Read(ctx context.Context, partitionID uint64, s *fsm.Segment, offset int64, maxBytes int) ([]byte, error) {
-	return h.segments.Read(ctx, s.Ref(partitionID), offset, maxBytes)
-}
-
-// FindTime implements broker.History.
-func (h history) FindTime(ctx context.Context, partitionID uint64, s *fsm.Segment, timestampMs int64) (offset, foundMs int64, found bool, err error) {
-	return h.segments.FindTime(ctx, s.Ref(partitionID), timestampMs)
 }
 
 // alive reports whether gossip sees the node as up and not leaving.

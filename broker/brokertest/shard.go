@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -276,6 +277,13 @@ func (r *Replica) Read(_ context.Context, id uint64, offset int64, maxBytes int)
 	return readFrom(r.Logs[id], offset, r.highWatermarkLocked(id), maxBytes), nil
 }
 
+// LocalStart implements routing.Replica.
+func (r *Replica) LocalStart(uint64) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.LocalLogStart[r.Node]
+}
+
 // ReadShared implements routing.Replica.
 func (r *Replica) ReadShared(id uint64, offset int64, maxBytes int) (found record.SharedBatches, ok bool) {
 	data, err := r.Read(context.Background(), id, offset, maxBytes)
@@ -425,7 +433,8 @@ type History struct {
 }
 
 // Read implements broker.History.
-func (h *History) Read(ctx context.Context, _ uint64, s *fsm.Segment, offset int64, maxBytes int) ([]byte, error) {
+func (h *History) Read(ctx context.Context, req prefetch.Request) ([]byte, error) {
+	s, offset, maxBytes := req.Segment, req.Offset, req.MaxBytes
 	if h.Hangs {
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -437,6 +446,11 @@ func (h *History) Read(ctx context.Context, _ uint64, s *fsm.Segment, offset int
 		return nil, err
 	}
 	return readFrom(h.Logs[s.Object], offset, s.EndOffset, maxBytes), nil
+}
+
+// Prepare implements broker.History. All reads are ready unless the store hangs.
+func (h *History) Prepare(_ context.Context, reqs []prefetch.Request, _ int) []bool {
+	return slices.Repeat([]bool{!h.Hangs}, len(reqs))
 }
 
 // FindTime implements broker.History.

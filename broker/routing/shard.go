@@ -34,6 +34,8 @@ type Writer interface {
 type Reader interface {
 	// HighWatermark returns the high watermark that this replica has applied.
 	HighWatermark(partitionID uint64) int64
+	// LocalStart returns the first offset that Read can return, or the high watermark if this replica stores no records.
+	LocalStart(partitionID uint64) int64
 	// WaitHighWatermark blocks until this replica's high watermark reaches atLeast or ctx is done.
 	WaitHighWatermark(ctx context.Context, partitionID uint64, atLeast int64) error
 	// Watch makes a non-blocking send on the channel changed whenever the high watermark of one of the partitions

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 
 	"github.com/hashicorp/raft"
 
@@ -32,6 +33,25 @@ func (f *replicaFSM) highWatermarkLocked(partitionID uint64) int64 {
 		return p.next
 	}
 	return 0
+}
+
+// LocalStart returns the first offset of the partition that this replica still stores, or the high watermark if it
+// stores none.
+func (s *Shard) LocalStart(partitionID uint64) int64 {
+	s.fsm.mu.RLock()
+	defer s.fsm.mu.RUnlock()
+	l, start := s.fsm.local, s.fsm.highWatermarkLocked(partitionID)
+	for _, run := range []memRun{l.tail.runs[partitionID], l.pinned[partitionID]} {
+		if len(run) > 0 {
+			start = min(start, run[0].base)
+		}
+	}
+	if x, first := l.index[partitionID], s.replica.FirstIndex(); x != nil && first > 0 {
+		if i := sort.Search(len(x.points), func(i int) bool { return x.points[i].index >= first }); i < len(x.points) {
+			start = min(start, x.points[i].base)
+		}
+	}
+	return start
 }
 
 // LeaderHighWatermark returns a high watermark that includes every record acknowledged before the call. It returns

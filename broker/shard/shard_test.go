@@ -152,7 +152,7 @@ func (m *metadata) deleteTopic(tb testing.TB) {
 func newIdleNode(t *testing.T, id string, m *metadata, bucket *object.Memory, change func(*Config)) *node {
 	t.Helper()
 	n := &node{t: t, id: id, metadata: m, bucket: bucket, dir: filepath.Join(t.TempDir(), "replica"), configure: change}
-	n.blocks = cache.New(n.bucket, cache.Config{})
+	n.blocks = cache.New(object.NewStreamer(n.bucket, object.RetryConfig{Tries: 1}), cache.Config{})
 	n.segments = segment.NewReader(n.blocks, 1<<20)
 	tr, err := transport.Listen(t.Context(), transport.Config{Addr: "127.0.0.1:0", Resolver: n})
 	require.NoError(t, err)

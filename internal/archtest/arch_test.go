@@ -53,6 +53,7 @@ var areas = []area{
 	{"broker/offsetreset", 25}, // uses only the client
 	{"broker/group", 28},       // a pure state machine that shards apply
 	{"broker/inflight", 28},
+	{"broker/prefetch", 28},
 	{"broker/upload", 28},
 	{"broker/shard", 29},
 	{"broker/merge", 29},

@@ -1,17 +1,11 @@
 package cache
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"sync"
-	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
-	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/internal/buffers"
 )
@@ -19,111 +13,212 @@ import (
 // ErrClosed means that the cache is closed.
 var ErrClosed = errors.New("cache is closed")
 
-// fetchTimeout limits the duration of a fetch, because a fetch continues even if the reader that started it is
-// canceled.
-const fetchTimeout = 2 * time.Minute
-
-// Source reads ranges of objects. It is implemented by object.Bucket. Implementations must be safe for concurrent use.
+// Source downloads ranges of objects. It is implemented by object.Streamer. Implementations must be safe for concurrent
+// use.
 type Source interface {
-	// Get reads length bytes starting at offset, or fewer if the object ends first.
-	Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
+	// Stream passes length bytes starting at offset to dst, or fewer if the object ends first. After a failed call of
+	// dst.ReadFrom, it may make another call with the remaining bytes.
+	Stream(ctx context.Context, name string, offset, length int64, dst io.ReaderFrom) error
 }
 
-// blockKey identifies a block.
-type blockKey struct {
-	object string
-	number int64
+// Range is a part of an object.
+type Range struct {
+	Object         string
+	Offset, Length int64
 }
 
-// block is a block that is cached or being fetched.
-type block struct {
-	key     blockKey
-	done    chan struct{} // closed when data or err is set
-	data    []byte        // shorter than BlockBytes if the object ends in this block
-	err     error
-	element *list.Element // element in the LRU list; nil during the fetch
-}
-
-// Cache is a read-through LRU cache of object blocks. It is safe for concurrent use.
+// Cache is a read-through cache of object blocks. It is safe for concurrent use.
 type Cache struct {
-	source Source
-	cfg    Config
-	hits   prometheus.Counter
-	misses prometheus.Counter
+	source  Source
+	cfg     Config
+	metrics metrics
 
-	ctx    context.Context //nolint:containedctx // fetches outlive their readers; canceled by Close
+	ctx    context.Context //nolint:containedctx // requests outlive their readers; canceled by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu           sync.Mutex
-	closed       bool
-	blocks       map[blockKey]*block
-	lru          *list.List       // of *block, most recently used first
-	bytes        int64            // size of the cached blocks plus loadingBytes
-	loadingBytes int64            // bytes reserved for the blocks that are being fetched
-	lastRead     map[string]int64 // number of the last block read from each object
+	mu       sync.Mutex
+	closed   bool
+	blocks   map[blockKey]*block
+	bytes    int64         // size of the loaded blocks, plus the memory reserved for requests
+	freed    chan struct{} // closed when blocks become evictable; nil if no read is waiting for memory
+	requests int           // in flight
+	hedger   hedger
+	// The queues are listed in the order of eviction. A replay passes through claimed and consumed, so it does not
+	// displace the blocks that are read repeatedly.
+	consumed, reused, claimed queue
 }
 
 // New returns an empty cache over source.
 func New(source Source, cfg Config) *Cache {
-	cfg = cfg.withDefaults()
-	f := promauto.With(cfg.Registerer)
-	c := &Cache{
-		source: source, cfg: cfg,
-		hits:   f.NewCounter(prometheus.CounterOpts{Name: "streamhouse_cache_hits_total", Help: "Total number of block lookups that were served from the cache."}),
-		misses: f.NewCounter(prometheus.CounterOpts{Name: "streamhouse_cache_misses_total", Help: "Total number of block lookups that had to wait for the object store."}),
-		blocks: make(map[blockKey]*block), lru: list.New(), lastRead: make(map[string]int64),
-	}
+	c := &Cache{source: source, cfg: cfg.withDefaults(), blocks: make(map[blockKey]*block)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "streamhouse_cache_size_bytes", Help: "Memory used by cached blocks, in bytes."},
-		func() float64 { return float64(c.SizeBytes()) })
-	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "streamhouse_cache_capacity_bytes", Help: "Maximum memory for cached blocks, in bytes."},
-		func() float64 { return float64(cfg.CapacityBytes) })
+	c.metrics = newMetrics(c)
 	return c
 }
 
-// SizeBytes returns the memory used by blocks, including those that are being fetched.
+// SizeBytes returns the memory used by blocks, including those in flight.
 func (c *Cache) SizeBytes() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.bytes
 }
 
+// RequestBytes returns the size that requests aim for.
+func (c *Cache) RequestBytes() int64 { return c.cfg.RequestBytes }
+
+// blocksOf returns the numbers of the first and the last block of a range that is not empty.
+func (c *Cache) blocksOf(r Range) (first, last int64) {
+	return r.Offset / c.cfg.BlockBytes, (r.Offset + r.Length - 1) / c.cfg.BlockBytes
+}
+
 // ReadRange returns length bytes of an object starting at offset, or fewer if the object ends first. The caller owns
-// the result. Every block in the range counts as a hit or a miss. A prefetched block is counted when it is read.
+// the result. The call counts as a miss if it waits for the object store, and otherwise as a hit.
 func (c *Cache) ReadRange(ctx context.Context, object string, offset, length int64) ([]byte, error) {
-	if offset < 0 || length < 0 {
+	if offset < 0 || length < 0 || offset+length < 0 {
 		return nil, fmt.Errorf("object %s: invalid range of %d bytes at offset %d", object, length, offset)
 	}
-	if length == 0 {
-		return nil, nil
-	}
-	first, last := offset/c.cfg.BlockBytes, (offset+length-1)/c.cfg.BlockBytes
-	var parts [][]byte
-	for from := first; from <= last; {
-		// Fetch one window at a time, so that a large read does not fill the whole cache.
-		to := min(last, from+c.windowBlocks()-1)
-		blocks, err := c.lookUp(ctx, object, from, to, last)
+	var data []byte
+	waited := false
+	// A large read proceeds in parts, so that it fits into any cache.
+	partBytes := max(c.cfg.CapacityBytes/2/c.cfg.BlockBytes, 1) * c.cfg.BlockBytes
+	for length > 0 {
+		n := min(length, partBytes-offset%c.cfg.BlockBytes)
+		part, err := c.readPart(ctx, Range{object, offset, n}, &waited)
 		if err != nil {
 			return nil, err
 		}
-		for _, b := range blocks {
-			data, err := c.await(ctx, b)
-			if err != nil {
-				return nil, err
-			}
-			start := max(offset-b.key.number*c.cfg.BlockBytes, 0)
-			end := min(offset+length-b.key.number*c.cfg.BlockBytes, int64(len(data)))
-			if start < end {
-				parts = append(parts, data[start:end])
-			}
-			if int64(len(data)) < c.cfg.BlockBytes {
-				return buffers.Join(parts), nil // the object ends here
-			}
+		if data == nil {
+			data = part
+		} else {
+			data = append(data, part...)
 		}
-		from = to + 1
+		if int64(len(part)) < n {
+			break
+		}
+		offset, length = offset+n, length-n
 	}
-	return buffers.Join(parts), nil
+	if !waited {
+		c.metrics.hits.Inc()
+	}
+	return data, nil
+}
+
+// readPart copies a range out of its blocks. The copy lets the cache reuse its buffers, which is cheaper than zeroing
+// new ones, and keeps a response from holding on to evicted blocks. readPart sets *waited when it counts a miss.
+func (c *Cache) readPart(ctx context.Context, r Range, waited *bool) ([]byte, error) {
+	for retried := false; ; {
+		blocks, waits, err := c.pin(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		if (len(waits.events) > 0 || waits.awaited) && !*waited {
+			*waited = true
+			c.metrics.misses.Inc()
+		}
+		if err := waits.await(ctx); err != nil {
+			c.unpin(blocks)
+			return nil, err
+		}
+		if blocks == nil {
+			continue // memory has been freed
+		}
+		parts, err := c.slices(blocks, r)
+		data := buffers.Join(parts)
+		c.unpin(blocks)
+		if err == nil || !waits.joined || retried {
+			return data, err
+		}
+		retried = true // a prefetch must not decide the outcome of a read
+	}
+}
+
+// waits lists what a read has to wait for.
+type waits struct {
+	events  []chan struct{}
+	joined  bool // one of the blocks is being prefetched
+	awaited bool // the client has already waited for one of the blocks
+}
+
+func (w waits) await(ctx context.Context) error {
+	for _, event := range w.events {
+		select {
+		case <-event:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// pin protects the blocks of a range from eviction, and starts fetching the missing ones. If there is no memory for
+// them, it returns no blocks and an event after which to try again. Reads cannot deadlock, because a read that waits
+// for memory holds none.
+func (c *Cache) pin(ctx context.Context, r Range) ([]*block, waits, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return nil, waits{}, ErrClosed
+	}
+	first, last := c.blocksOf(r)
+	blocks := make([]*block, 0, last-first+1)
+	var w waits
+	for n := first; n <= last; n++ {
+		b := c.blockLocked(blockKey{r.Object, n})
+		b.pins++
+		c.settleLocked(b)
+		w.joined = w.joined || b.loading != nil && !b.demanded
+		blocks = append(blocks, b)
+	}
+	if !c.fetchLocked(ctx, blocks) {
+		c.unpinLocked(blocks)
+		if c.freed == nil {
+			c.freed = make(chan struct{})
+		}
+		return nil, waits{events: []chan struct{}{c.freed}}, nil
+	}
+	for _, b := range blocks {
+		w.awaited = w.awaited || b.awaited
+		b.prefetched, b.awaited = false, false
+		if b.loading != nil {
+			w.events = append(w.events, b.loading)
+		}
+	}
+	return blocks, w, nil
+}
+
+// slices returns the parts of pinned blocks that are in a range, or the error of a block that was not loaded.
+func (c *Cache) slices(blocks []*block, r Range) ([][]byte, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	parts := make([][]byte, 0, len(blocks))
+	for _, b := range blocks {
+		if !b.loaded {
+			return nil, b.err
+		}
+		at, size := b.key.number*c.cfg.BlockBytes, int64(len(b.data))
+		parts = append(parts, b.data[min(max(r.Offset-at, 0), size):min(r.Offset+r.Length-at, size)])
+		if size < c.cfg.BlockBytes {
+			break // the object ends here
+		}
+	}
+	return parts, nil
+}
+
+func (c *Cache) unpin(blocks []*block) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unpinLocked(blocks)
+	if len(blocks) > 0 {
+		c.wakeLocked()
+	}
+}
+
+func (c *Cache) unpinLocked(blocks []*block) {
+	for _, b := range blocks {
+		b.pins--
+		c.settleLocked(b)
+	}
 }
 
 // Forget evicts the blocks of an object, so that the next read goes to the object store. Use it when a block may have
@@ -132,192 +227,19 @@ func (c *Cache) Forget(object string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, b := range c.blocks {
-		if key.object == object && b.element != nil {
-			c.lru.Remove(b.element)
+		if key.object == object && b.loaded {
 			delete(c.blocks, key)
-			c.bytes -= int64(len(b.data))
+			b.forgotten = true
+			c.settleLocked(b)
 		}
 	}
 }
 
-// windowBlocks returns the number of blocks that one read may have in flight. The window is half of the capacity, but
-// at least one block.
-func (c *Cache) windowBlocks() int64 { return max(c.cfg.CapacityBytes/c.cfg.BlockBytes/2, 1) }
-
-// lookUp returns the blocks in the range [from, to] and starts fetching the missing ones. If the object is being read
-// sequentially, it also starts a read-ahead after block last, where the whole read ends. It does not block, and uses
-// ctx only to attach the fetches to the caller's trace.
-func (c *Cache) lookUp(ctx context.Context, object string, from, to, last int64) ([]*block, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		return nil, ErrClosed
-	}
-	blocks := make([]*block, 0, to-from+1)
-	var missing []*block
-	for n := from; n <= to; n++ {
-		b, known := c.blocks[blockKey{object, n}]
-		if !known {
-			b = c.reserveLocked(blockKey{object, n})
-			missing = append(missing, b)
-		}
-		if known && b.element != nil {
-			c.lru.MoveToFront(b.element)
-			c.hits.Inc()
-		} else {
-			c.misses.Inc()
-		}
-		blocks = append(blocks, b)
-	}
-	previous, seen := c.lastRead[object]
-	if sequential := seen && from == previous+1; sequential && !c.isLastBlockLocked(blocks[len(blocks)-1]) {
-		missing = append(missing, c.reserveReadAheadLocked(object, max(to, last)+1)...)
-	}
-	c.rememberLocked(object, to)
-	if len(missing) == 0 {
-		return blocks, nil // skip the trace lookup, which is slow in a stream's deeply nested context
-	}
-	c.fetchLocked(trace.SpanContextFromContext(ctx), missing) //nolint:contextcheck // a fetch serves all waiters and outlives the first
-	return blocks, nil
-}
-
-// rememberLocked records the last block that was read from an object, to detect sequential reads.
-func (c *Cache) rememberLocked(object string, number int64) {
-	if len(c.lastRead) >= maxTrackedObjects {
-		clear(c.lastRead)
-	}
-	c.lastRead[object] = number
-}
-
-// maxTrackedObjects limits the number of objects whose last read is recorded.
-const maxTrackedObjects = 4096
-
-// reserveReadAheadLocked reserves the missing blocks for a read-ahead, using at most a quarter of the capacity. It
-// reserves nothing if the blocks in flight could then exceed half of the capacity. Without that limit, many readers of
-// a slow object store would exceed the capacity and evict each other's unread blocks.
-func (c *Cache) reserveReadAheadLocked(object string, from int64) []*block {
-	ahead := min(int64(c.cfg.ReadAheadBlocks), c.cfg.CapacityBytes/c.cfg.BlockBytes/4)
-	if c.loadingBytes+ahead*c.cfg.BlockBytes > c.cfg.CapacityBytes/2 {
-		return nil
-	}
-	var out []*block
-	for n := from; n < from+ahead; n++ {
-		b, known := c.blocks[blockKey{object, n}]
-		if known && c.isLastBlockLocked(b) {
-			break
-		}
-		if !known {
-			out = append(out, c.reserveLocked(blockKey{object, n}))
-		}
-	}
-	if int64(len(out)) < ahead/2 {
-		// Only a few blocks are missing. Postpone the read-ahead until one request can fetch several.
-		for _, b := range out {
-			delete(c.blocks, b.key)
-			c.bytes -= c.cfg.BlockBytes
-			c.loadingBytes -= c.cfg.BlockBytes
-		}
-		return nil
-	}
-	return out
-}
-
-// isLastBlockLocked reports whether a block is known to be the last block of its object.
-func (c *Cache) isLastBlockLocked(b *block) bool {
-	return b.element != nil && int64(len(b.data)) < c.cfg.BlockBytes
-}
-
-func (c *Cache) reserveLocked(key blockKey) *block {
-	b := &block{key: key, done: make(chan struct{})}
-	c.blocks[key] = b
-	c.bytes += c.cfg.BlockBytes
-	c.loadingBytes += c.cfg.BlockBytes
-	c.evictLocked()
-	return b
-}
-
-// evictLocked evicts the least recently used blocks until the cache is within its capacity.
-func (c *Cache) evictLocked() {
-	for c.bytes > c.cfg.CapacityBytes && c.lru.Len() > 0 {
-		b := c.lru.Remove(c.lru.Back()).(*block)
-		delete(c.blocks, b.key)
-		c.bytes -= int64(len(b.data))
-	}
-}
-
-// fetchLocked starts one request for each run of adjacent blocks.
-func (c *Cache) fetchLocked(sc trace.SpanContext, missing []*block) {
-	for len(missing) > 0 {
-		n := 1
-		for n < len(missing) && missing[n].key.object == missing[0].key.object && missing[n].key.number == missing[0].key.number+int64(n) {
-			n++
-		}
-		run := missing[:n]
-		missing = missing[n:]
-		c.wg.Go(func() { c.fetch(sc, run) })
-	}
-}
-
-// fetch reads a run of blocks with one request, and delivers each block as soon as it arrives.
-func (c *Cache) fetch(sc trace.SpanContext, run []*block) {
-	ctx, cancel := context.WithTimeout(trace.ContextWithSpanContext(c.ctx, sc), fetchTimeout)
-	defer cancel()
-	first := run[0].key
-	r, err := c.source.Get(ctx, first.object, first.number*c.cfg.BlockBytes, int64(len(run))*c.cfg.BlockBytes)
-	if err != nil {
-		c.deliver(run, nil, err)
-		return
-	}
-	for i := range run {
-		buf := make([]byte, c.cfg.BlockBytes)
-		n, err := io.ReadFull(r, buf)
-		if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
-			err = nil
-		}
-		if err != nil {
-			c.deliver(run[i:], nil, err)
-			break
-		}
-		if n < len(buf) {
-			buf = append([]byte(nil), buf[:n]...)
-		}
-		c.deliver(run[i:i+1], buf, nil)
-	}
-	_ = r.Close() // a close error does not affect the bytes already read
-}
-
-// deliver completes the fetch of blocks and wakes their waiters. Errors are not cached.
-func (c *Cache) deliver(blocks []*block, data []byte, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, b := range blocks {
-		b.data, b.err = data, err
-		c.bytes -= c.cfg.BlockBytes
-		c.loadingBytes -= c.cfg.BlockBytes
-		if err != nil {
-			delete(c.blocks, b.key)
-		} else {
-			c.bytes += int64(len(data))
-			b.element = c.lru.PushFront(b)
-		}
-		close(b.done)
-	}
-	c.evictLocked()
-}
-
-func (c *Cache) await(ctx context.Context, b *block) ([]byte, error) {
-	select {
-	case <-b.done:
-		return b.data, b.err
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-// Close cancels the fetches and waits for them. It is idempotent. Later reads return ErrClosed.
+// Close cancels the requests and waits for them. It is idempotent. Later reads return ErrClosed.
 func (c *Cache) Close() error {
 	c.mu.Lock()
 	c.closed = true
+	c.wakeLocked()
 	c.mu.Unlock()
 	c.cancel()
 	c.wg.Wait()

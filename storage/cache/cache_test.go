@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -23,42 +23,47 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fakeSource is a fake Source that records its reads.
 type fakeSource struct {
-	mu          sync.Mutex
-	objects     map[string]string
-	reads       []string
-	wait        chan struct{} // if set, reads block until it is closed
-	err         error
-	failMidRead bool // makes reads fail after one byte
+	mu      sync.Mutex
+	objects map[string]string
+	reads   []string
+	wait    chan struct{} // if set, reads block until it is closed
+	err     error
+	// afterFirstBytes, if set, is called after five bytes. The read fails with its error, or resumes if it returns nil.
+	afterFirstBytes func(context.Context) error
 }
 
-func (s *fakeSource) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+func (s *fakeSource) Stream(ctx context.Context, name string, offset, length int64, dst io.ReaderFrom) error {
 	s.mu.Lock()
 	s.reads = append(s.reads, fmt.Sprintf("%s %d+%d", name, offset, length))
-	wait, fail, failMidRead, data := s.wait, s.err, s.failMidRead, s.objects[name]
+	wait, fail, rest, data := s.wait, s.err, s.afterFirstBytes, s.objects[name]
 	s.mu.Unlock()
 	if wait != nil {
 		select {
 		case <-wait:
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return ctx.Err()
 		}
 	}
 	if fail != nil {
-		return nil, fail
+		return fail
 	}
 	data = data[min(offset, int64(len(data))):]
 	data = data[:min(length, int64(len(data)))]
-	if failMidRead {
-		return io.NopCloser(io.MultiReader(strings.NewReader(data[:1]), errReader{})), nil
+	if rest == nil {
+		_, err := dst.ReadFrom(strings.NewReader(data))
+		return err
 	}
-	return io.NopCloser(bytes.NewReader([]byte(data))), nil
+	if _, err := dst.ReadFrom(io.MultiReader(strings.NewReader(data[:5]), iotest.ErrReader(errBroken))); !errors.Is(err, errBroken) {
+		return err
+	}
+	if err := rest(ctx); err != nil {
+		return err
+	}
+	_, err := dst.ReadFrom(strings.NewReader(data[5:]))
+	return err
 }
 
 var errBroken = errors.New("broken")
-
-type errReader struct{}
-
-func (errReader) Read([]byte) (int, error) { return 0, errBroken }
 
 func (s *fakeSource) requests() []string {
 	s.mu.Lock()
@@ -74,13 +79,13 @@ func (s *fakeSource) set(change func()) {
 
 const text = "0123456789abcdefghijklmnopqrstuvwxyz" // nine blocks of four bytes
 
-func newCache(t *testing.T, s *fakeSource, capacity int64, ahead int) (*Cache, *prometheus.Registry) {
+func newCache(t *testing.T, s *fakeSource, capacity int64) (*Cache, *prometheus.Registry) {
 	t.Helper()
 	if s.objects == nil {
 		s.objects = map[string]string{"o": text}
 	}
 	reg := prometheus.NewPedanticRegistry()
-	c := New(s, Config{CapacityBytes: capacity, BlockBytes: 4, ReadAheadBlocks: ahead, Registerer: reg})
+	c := New(s, Config{CapacityBytes: capacity, BlockBytes: 4, RequestBytes: 16, Registerer: reg})
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c, reg
 }
@@ -95,10 +100,10 @@ func requireRead(t *testing.T, c *Cache, offset, length int64, want string) {
 func requireCounts(t *testing.T, reg *prometheus.Registry, hits, misses int) {
 	t.Helper()
 	require.NoError(t, testutil.GatherAndCompare(reg, strings.NewReader(fmt.Sprintf(`
-		# HELP streamhouse_cache_hits_total Total number of block lookups that were served from the cache.
+		# HELP streamhouse_cache_hits_total Total number of reads that were served from the cache.
 		# TYPE streamhouse_cache_hits_total counter
 		streamhouse_cache_hits_total %d
-		# HELP streamhouse_cache_misses_total Total number of block lookups that had to wait for the object store.
+		# HELP streamhouse_cache_misses_total Total number of reads that had to wait for the object store.
 		# TYPE streamhouse_cache_misses_total counter
 		streamhouse_cache_misses_total %d
 	`, hits, misses)), "streamhouse_cache_hits_total", "streamhouse_cache_misses_total"))
@@ -106,7 +111,7 @@ func requireCounts(t *testing.T, reg *prometheus.Registry, hits, misses int) {
 
 func TestReadRange(t *testing.T) {
 	for _, capacity := range []int64{4, 8, 1000} {
-		c, _ := newCache(t, &fakeSource{}, capacity, -1)
+		c, _ := newCache(t, &fakeSource{}, capacity)
 		for offset := range int64(len(text) + 2) {
 			for length := range int64(len(text) + 6) {
 				from := min(offset, int64(len(text)))
@@ -114,7 +119,7 @@ func TestReadRange(t *testing.T) {
 			}
 		}
 	}
-	c, _ := newCache(t, &fakeSource{}, 100, -1)
+	c, _ := newCache(t, &fakeSource{}, 100)
 	_, err := c.ReadRange(t.Context(), "o", -1, 4)
 	require.Error(t, err)
 	_, err = c.ReadRange(t.Context(), "o", 0, -4)
@@ -123,18 +128,20 @@ func TestReadRange(t *testing.T) {
 
 func TestHitsAndMisses(t *testing.T) {
 	s := &fakeSource{}
-	c, reg := newCache(t, s, 100, -1)
+	c, reg := newCache(t, s, 100)
 	requireRead(t, c, 2, 4, "2345")
-	requireCounts(t, reg, 0, 2)
+	requireCounts(t, reg, 0, 1)
 	requireRead(t, c, 0, 12, text[:12])
-	requireCounts(t, reg, 2, 3)
+	requireCounts(t, reg, 0, 2)
+	requireRead(t, c, 1, 10, text[1:11])
+	requireCounts(t, reg, 1, 2)
 	require.Equal(t, []string{"o 0+8", "o 8+4"}, s.requests(), "adjacent blocks must share one request")
 	require.EqualValues(t, 12, c.SizeBytes())
 }
 
 func TestForget(t *testing.T) {
 	s := &fakeSource{}
-	c, reg := newCache(t, s, 1000, -1)
+	c, reg := newCache(t, s, 1000)
 	requireRead(t, c, 0, 4, text[:4])
 	c.Forget("another")
 	requireRead(t, c, 0, 4, text[:4])
@@ -147,7 +154,7 @@ func TestForget(t *testing.T) {
 
 func TestMemoryIsBounded(t *testing.T) {
 	s := &fakeSource{}
-	c, _ := newCache(t, s, 12, -1)
+	c, _ := newCache(t, s, 12)
 	requireRead(t, c, 0, 4, text[:4])
 	requireRead(t, c, 4, 4, text[4:8])
 	requireRead(t, c, 0, 4, text[:4]) // makes the first block more recent than the second
@@ -163,7 +170,7 @@ func TestMemoryIsBounded(t *testing.T) {
 func TestConcurrentReadersShareRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeSource{wait: make(chan struct{})}
-		c, reg := newCache(t, s, 100, -1)
+		c, reg := newCache(t, s, 100)
 		var wg sync.WaitGroup
 		for range 10 {
 			wg.Go(func() {
@@ -184,7 +191,7 @@ func TestConcurrentReadersShareRequest(t *testing.T) {
 func TestFetchOutlivesCanceledReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeSource{wait: make(chan struct{})}
-		c, _ := newCache(t, s, 100, -1)
+		c, _ := newCache(t, s, 100)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := c.ReadRange(ctx, "o", 0, 4)
@@ -198,73 +205,58 @@ func TestFetchOutlivesCanceledReader(t *testing.T) {
 
 func TestErrorsAreNotCached(t *testing.T) {
 	s := &fakeSource{err: errBroken}
-	c, _ := newCache(t, s, 100, -1)
+	c, _ := newCache(t, s, 100)
 	_, err := c.ReadRange(t.Context(), "o", 0, 8)
 	require.ErrorIs(t, err, errBroken)
-	s.set(func() { s.err, s.failMidRead = nil, true })
+	s.set(func() { s.err, s.afterFirstBytes = nil, func(context.Context) error { return errBroken } })
 	_, err = c.ReadRange(t.Context(), "o", 0, 8)
 	require.ErrorIs(t, err, errBroken, "a partial block must not be cached")
-	require.Zero(t, c.SizeBytes())
-	s.set(func() { s.failMidRead = false })
+	require.EqualValues(t, 4, c.SizeBytes())
+	s.set(func() { s.afterFirstBytes = nil })
 	requireRead(t, c, 0, 8, text[:8])
 }
 
-func TestReadAhead(t *testing.T) {
+func TestBlocksAreDeliveredWhileTheRequestContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &fakeSource{}
-		c, reg := newCache(t, s, 100, 2)
+		resume := make(chan struct{})
+		s := &fakeSource{afterFirstBytes: func(context.Context) error { <-resume; return nil }}
+		c, _ := newCache(t, s, 100)
+		c.SetClaim(new(Claim), part(0, 16))
 		requireRead(t, c, 0, 4, text[:4])
-		requireRead(t, c, 4, 4, text[4:8]) // sequential, so the next two blocks are prefetched
-		synctest.Wait()
-		requireCounts(t, reg, 0, 2)
-		requireRead(t, c, 8, 8, text[8:16])
-		requireCounts(t, reg, 2, 2)
-		synctest.Wait()
-		for _, read := range s.requests() {
-			require.NotContains(t, read, "o 36", "must not read past the end of the object")
-		}
-		// A non-sequential read triggers no read-ahead.
-		before := len(s.requests())
-		requireRead(t, c, 32, 4, text[32:])
-		synctest.Wait()
-		require.LessOrEqual(t, len(s.requests()), before+1)
+		require.Equal(t, Loading, c.State(part(0, 16)))
+		close(resume)
+		requireRead(t, c, 0, 16, text[:16])
+		require.Equal(t, []string{"o 0+16"}, s.requests())
 	})
 }
 
-// With a slow object store, the read-ahead of many readers stays within the capacity.
-func TestReadAheadStaysWithinCapacity(t *testing.T) {
+// Bytes in flight count toward the capacity, so reads wait for memory while the object store is slow.
+func TestReadsWaitForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &fakeSource{objects: make(map[string]string)}
-		for i := range 8 {
+		s := &fakeSource{objects: make(map[string]string), wait: make(chan struct{})}
+		for i := range 20 {
 			s.objects[fmt.Sprint(i)] = text
 		}
-		const capacity = 128
-		c, _ := newCache(t, s, capacity, 8)
-		for name := range s.objects {
-			_, err := c.ReadRange(t.Context(), name, 0, 4)
-			require.NoError(t, err)
-		}
-		wait := make(chan struct{})
-		s.set(func() { s.wait = wait })
+		c, _ := newCache(t, s, 24)
 		var wg sync.WaitGroup
 		for name := range s.objects {
 			wg.Go(func() {
-				got, err := c.ReadRange(t.Context(), name, 4, 4)
-				assert.Equal(t, text[4:8], string(got), "%v", err)
+				got, err := c.ReadRange(t.Context(), name, 2, 30)
+				assert.Equal(t, text[2:32], string(got), "%v", err)
+				assert.LessOrEqual(t, c.SizeBytes(), int64(24))
 			})
 		}
 		synctest.Wait()
-		require.LessOrEqual(t, c.SizeBytes(), int64(capacity))
-		close(wait)
+		require.Len(t, s.requests(), 2)
+		require.EqualValues(t, 24, c.SizeBytes())
+		close(s.wait)
 		wg.Wait()
-		require.LessOrEqual(t, c.SizeBytes(), int64(capacity))
-		require.NoError(t, c.Close())
 	})
 }
 
 func TestClosed(t *testing.T) {
 	s := &fakeSource{wait: make(chan struct{})}
-	c, _ := newCache(t, s, 100, -1)
+	c, _ := newCache(t, s, 100)
 	readErr := make(chan error, 1)
 	go func() {
 		_, err := c.ReadRange(context.WithoutCancel(t.Context()), "o", 0, 4)
@@ -278,13 +270,13 @@ func TestClosed(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// A small cache uses smaller blocks, so that one fetch does not evict everything else.
+// A small cache uses smaller blocks, so that it can still serve many readers.
 func TestBlockSizeScalesWithCapacity(t *testing.T) {
-	for capacity, block := range map[int64]int64{0: 1 << 20, 256 << 20: 1 << 20, 16 << 20: 1 << 20, 1 << 20: 64 << 10, 4: 1} {
+	for capacity, block := range map[int64]int64{0: 128 << 10, 1 << 40: 128 << 10, 48 << 20: 32 << 10, 1 << 20: 16 << 10, 4: 4} {
 		require.Equal(t, block, Config{CapacityBytes: capacity}.withDefaults().BlockBytes, "capacity of %d bytes", capacity)
 	}
 	s := &fakeSource{objects: map[string]string{"a": text, "b": text}}
-	c := New(s, Config{CapacityBytes: 1 << 20, ReadAheadBlocks: -1})
+	c := New(s, Config{CapacityBytes: 1 << 20})
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	for range 2 {
 		for _, name := range []string{"a", "b"} {
@@ -293,5 +285,5 @@ func TestBlockSizeScalesWithCapacity(t *testing.T) {
 			require.Equal(t, text[:4], string(got))
 		}
 	}
-	require.Equal(t, int64(2), int64(testutil.ToFloat64(c.hits)))
+	require.Equal(t, int64(2), int64(testutil.ToFloat64(c.metrics.hits)))
 }

@@ -61,7 +61,33 @@ func Parse(b []byte) (first Batch, rest []byte, err error) { return parse(b, fal
 // ParseStored is like Parse, but also accepts a sparse batch. Use it for batches that compaction may have filtered.
 func ParseStored(b []byte) (first Batch, rest []byte, err error) { return parse(b, true) }
 
+// ParseVerified is like ParseStored, but skips the CRC32C. Use it only for bytes whose integrity has just been
+// established by other means.
+func ParseVerified(b []byte) (first Batch, rest []byte, err error) {
+	if first, rest, err = cut(b); err == nil {
+		err = first.checkCounts(true)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return first, rest, nil
+}
+
 func parse(b []byte, allowGaps bool) (first Batch, rest []byte, err error) {
+	if first, rest, err = cut(b); err != nil {
+		return nil, nil, err
+	}
+	if want, got := binary.BigEndian.Uint32(b[atCRC:]), crc32.Checksum(first[atAttributes:], castagnoli); want != got {
+		return nil, nil, corrupt(atCRC, "CRC32C mismatch: stored %08x, computed %08x", want, got)
+	}
+	if err := first.checkCounts(allowGaps); err != nil {
+		return nil, nil, err
+	}
+	return first, rest, nil
+}
+
+// cut splits b after its first batch. It verifies the magic byte and the length.
+func cut(b []byte) (first Batch, rest []byte, err error) {
 	if len(b) < HeaderBytes {
 		return nil, nil, fmt.Errorf("%w: got %d bytes, but the header needs %d", ErrTruncated, len(b), HeaderBytes)
 	}
@@ -76,14 +102,7 @@ func parse(b []byte, allowGaps bool) (first Batch, rest []byte, err error) {
 	if size > len(b) {
 		return nil, nil, fmt.Errorf("%w: got %d of %d bytes", ErrTruncated, len(b), size)
 	}
-	first = Batch(b[:size:size])
-	if want, got := binary.BigEndian.Uint32(b[atCRC:]), crc32.Checksum(first[atAttributes:], castagnoli); want != got {
-		return nil, nil, corrupt(atCRC, "CRC32C mismatch: stored %08x, computed %08x", want, got)
-	}
-	if err := first.checkCounts(allowGaps); err != nil {
-		return nil, nil, err
-	}
-	return first, b[size:], nil
+	return Batch(b[:size:size]), b[size:], nil
 }
 
 // checkCounts checks the fields that offsets are computed from.

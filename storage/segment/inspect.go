@@ -98,7 +98,7 @@ func (seg *InspectedSegment) inspect(ctx context.Context, rr RangeReader, object
 	}
 	for first := 0; first < len(x.spans); {
 		last := x.lastSpanWithin(first, inspectReadBytes)
-		data, err := readSpans(ctx, rr, ref, x, first, last)
+		data, err := readSpans(ctx, rr, ref, x, first, last, record.ParseStored)
 		if err != nil {
 			return err
 		}

@@ -30,8 +30,8 @@ func NewReader(rr RangeReader, indexCacheBytes int64) *Reader {
 }
 
 // Read returns complete batches of a segment, starting with the first batch that has a record at or after offset. It
-// returns as many as fit in maxBytes, but at least one. If a sparse segment has no such record, it returns no bytes and
-// no error. Checksums and offsets are verified. The bytes may be shared and must not be modified.
+// returns at most maxBytes, but at least one batch. If a sparse segment has no such record, it returns no bytes and no
+// error. Checksums and offsets are verified. The bytes may be shared and must not be modified.
 //
 // Read makes one ranged read, plus another if the segment's index is not cached. It returns a *CorruptError,
 // ErrVersion, ErrOutOfSegment or an error from the RangeReader.
@@ -67,14 +67,42 @@ func (r *Reader) read(ctx context.Context, ref *metav1.SegmentRef, offset int64,
 	if err != nil {
 		return nil, err
 	}
-	first := x.find(offset)
-	// The requested batch starts at most spanBytes after the start of its span.
-	last := x.lastSpanWithin(first, spanBytes+min(max(int64(maxBytes), 0), x.sizeBytes))
-	data, err := readSpans(ctx, r.ranges, ref, x, first, last)
+	first, last := x.spansOfRead(offset, maxBytes)
+	data, err := readSpans(ctx, r.ranges, ref, x, first, last, record.ParseVerified)
 	if err != nil {
 		return nil, err
 	}
 	return trimBatches(data, offset, maxBytes), nil
+}
+
+// spansOfRead returns the spans that a read needs. The read stops at the end of a span, even if that leaves a part of
+// maxBytes unused, so that the next read does not have to copy and verify the same span again.
+func (x *index) spansOfRead(offset int64, maxBytes int) (first, last int) {
+	first = x.find(offset)
+	return first, x.lastSpanWithin(first, int64(maxBytes))
+}
+
+// Locate returns the range of the object from which Read would take its batches. It does not read anything. If the
+// segment's index is not cached, exact is false, and the range is an estimate that assumes records of equal size.
+func (r *Reader) Locate(ref *metav1.SegmentRef, offset int64, maxBytes int) (position, length int64, exact bool) {
+	e := ref.GetEntry()
+	start, size := int64(e.GetPosition()), int64(e.GetSizeBytes())
+	if size == 0 || offset < e.GetBaseOffset() || offset >= e.GetEndOffset() || checkEntry(ref.GetObject(), 0, e) != nil {
+		return start, 0, true
+	}
+	if x, ok := r.cachedIndex(ref); ok {
+		first, last := x.spansOfRead(offset, maxBytes)
+		return start + x.spans[first].position, x.endPosition(last) - x.spans[first].position, true
+	}
+	at := min(int64(float64(size)*float64(offset-e.GetBaseOffset())/float64(e.GetEndOffset()-e.GetBaseOffset())), size-1)
+	from := max(at-spanBytes, 0)
+	return start + from, at - from + min(max(int64(maxBytes), spanBytes), size-at), false
+}
+
+// LoadIndex reads a segment's index into the index cache, so that Locate is exact.
+func (r *Reader) LoadIndex(ctx context.Context, ref *metav1.SegmentRef) error {
+	_, err := r.index(ctx, ref)
+	return err
 }
 
 // trimBatches trims verified batches to the part that Read returns.
@@ -98,8 +126,9 @@ func trimBatches(data []byte, offset int64, maxBytes int) []byte {
 	return data[start:end:end]
 }
 
-// ReadAll returns all batches of a segment, verified as by Reader.Read. It makes two ranged reads, one for the index
-// and one for the batches, and none if the segment is empty. The bytes may be shared and must not be modified.
+// ReadAll returns all batches of a segment, verified as by Reader.Read and also by their own checksums. It makes two
+// ranged reads, one for the index and one for the batches, and none if the segment is empty. The bytes may be
+// shared and must not be modified.
 func ReadAll(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef) ([]byte, error) {
 	if ref.GetEntry().GetSizeBytes() == 0 {
 		return nil, checkEntry(ref.GetObject(), 0, ref.GetEntry())
@@ -108,7 +137,7 @@ func ReadAll(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef) ([]byt
 	if err != nil {
 		return nil, err
 	}
-	return readSpans(ctx, rr, ref, x, 0, len(x.spans)-1)
+	return readSpans(ctx, rr, ref, x, 0, len(x.spans)-1, record.ParseStored)
 }
 
 // FindTime returns the first record of a segment whose timestamp is at least timestampMs. It returns the same errors as
@@ -132,7 +161,7 @@ func (r *Reader) findTime(ctx context.Context, ref *metav1.SegmentRef, timestamp
 		if x.spans[i].maxTimestampMs < timestampMs {
 			continue
 		}
-		data, err := readSpans(ctx, r.ranges, ref, x, i, i)
+		data, err := readSpans(ctx, r.ranges, ref, x, i, i, record.ParseVerified)
 		if err != nil {
 			return 0, 0, false, err
 		}
@@ -166,17 +195,24 @@ func findTime(object string, position int64, data []byte, timestampMs int64) (of
 
 // index returns the index of a segment.
 func (r *Reader) index(ctx context.Context, ref *metav1.SegmentRef) (*index, error) {
-	e := ref.GetEntry()
-	key := indexKey{object: ref.GetObject(), position: e.GetIndexPosition()}
-	if x, ok := r.indexes.get(key); ok && x.matches(e) {
+	if x, ok := r.cachedIndex(ref); ok {
 		return x, nil
 	}
 	x, err := readIndex(ctx, r.ranges, ref)
 	if err != nil {
 		return nil, err
 	}
-	r.indexes.put(key, x)
+	r.indexes.put(indexKeyOf(ref), x)
 	return x, nil
+}
+
+func (r *Reader) cachedIndex(ref *metav1.SegmentRef) (*index, bool) {
+	x, ok := r.indexes.get(indexKeyOf(ref))
+	return x, ok && x.matches(ref.GetEntry())
+}
+
+func indexKeyOf(ref *metav1.SegmentRef) indexKey {
+	return indexKey{object: ref.GetObject(), position: ref.GetEntry().GetIndexPosition()}
 }
 
 func readIndex(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef) (*index, error) {
@@ -203,8 +239,12 @@ func readRange(ctx context.Context, rr RangeReader, object string, offset, lengt
 	return b, nil
 }
 
+// parseFunc parses the first of some batches. Reads for clients use record.ParseVerified: the writer has verified each
+// batch, and the checksum of a span covers every byte that the checksums of its batches cover.
+type parseFunc func([]byte) (first record.Batch, rest []byte, err error)
+
 // readSpans reads and verifies the spans from first through last.
-func readSpans(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef, x *index, first, last int) ([]byte, error) {
+func readSpans(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef, x *index, first, last int, parse parseFunc) ([]byte, error) {
 	from := x.spans[first].position
 	at := int64(ref.GetEntry().GetPosition()) + from
 	data, err := readRange(ctx, rr, ref.GetObject(), at, x.endPosition(last)-from)
@@ -213,24 +253,24 @@ func readSpans(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef, x *i
 	}
 	for i := first; i <= last; i++ {
 		start := x.spans[i].position - from
-		if err := x.checkSpan(ref.GetObject(), at+start, i, data[start:x.endPosition(i)-from]); err != nil {
+		if err := x.checkSpan(ref.GetObject(), at+start, i, data[start:x.endPosition(i)-from], parse); err != nil {
 			return nil, err
 		}
 	}
 	return data, nil
 }
 
-// checkSpan verifies data, the bytes of span i at the given position of the object. It checks the CRC32C of the span
-// and of each batch, and that the offsets are contiguous and end where the next span starts. A sparse segment may
-// have gaps within and before each batch, and after its last batch.
-func (x *index) checkSpan(object string, position int64, i int, data []byte) error {
+// checkSpan verifies data, the bytes of span i at the given position of the object. It checks the CRC32C of the span,
+// and that the offsets are contiguous and end where the next span starts. A sparse segment may have gaps
+// within and before each batch, and after its last batch.
+func (x *index) checkSpan(object string, position int64, i int, data []byte, parse parseFunc) error {
 	if want, got := x.spans[i].crc, crc32.Checksum(data, castagnoli); want != got {
 		return corrupt(object, position, "CRC32C mismatch in a span of %d bytes: stored %08x, computed %08x", len(data), want, got)
 	}
 	next := x.spans[i].offset
 	for rest := data; len(rest) > 0; {
 		at := position + int64(len(data)-len(rest))
-		b, after, err := record.ParseStored(rest)
+		b, after, err := parse(rest)
 		if err != nil {
 			return wrapCorrupt(object, at, err)
 		}

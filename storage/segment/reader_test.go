@@ -63,8 +63,8 @@ func TestReadRequestCount(t *testing.T) {
 	var at, n int
 	_, err = fmt.Sscanf(reads[0], "%d+%d", &at, &n)
 	require.NoError(t, err)
-	require.Less(t, n, 256<<10+spanBytes+1)
-	require.Greater(t, len(data), 256<<10-11<<10, "the result must nearly fill maxBytes")
+	require.Less(t, n, 256<<10+1)
+	require.Greater(t, len(data), 256<<10-2*spanBytes, "the result must fill maxBytes, except for a part of its first and last span")
 }
 
 // corruptCache is a RangeReader that returns corrupted bytes until Forget is called.

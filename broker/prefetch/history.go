@@ -1,0 +1,141 @@
+package prefetch
+
+import (
+	"container/list"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/buffers"
+	"github.com/streamhouse/streamhouse/storage/cache"
+	"github.com/streamhouse/streamhouse/storage/record"
+	"github.com/streamhouse/streamhouse/storage/segment"
+)
+
+const (
+	// indexCacheBytes limits the memory for decoded segment indexes.
+	indexCacheBytes = 16 << 20
+	// tinyBytes is the size up to which a read goes on to the next segment. For so few bytes, the extra copy is cheaper
+	// than another request from the client.
+	tinyBytes = 64 << 10
+)
+
+// Request is a read of one partition's uploaded records.
+type Request struct {
+	Partition *fsm.Partition
+	// Segment is the element of Partition.Segments that contains Offset.
+	Segment  *fsm.Segment
+	Offset   int64
+	MaxBytes int
+	// End is the offset from which the reader no longer needs the object store, for example because the local log has
+	// the records. Segments from there on are not fetched.
+	End int64
+}
+
+// History reads segments through a block cache. It is safe for concurrent use.
+type History struct {
+	cache    *cache.Cache
+	segments *segment.Reader
+
+	mu          sync.Mutex
+	readers     map[uint64][]*reader // by partition id
+	recent      list.List            // of *reader, most recently seen first
+	wantedBytes int64                // sum of the windows that the readers would get in an unlimited cache
+	arrivals    arrivals
+}
+
+// New returns a History that reads through c.
+func New(c *cache.Cache) *History {
+	return &History{cache: c, segments: segment.NewReader(c, indexCacheBytes), readers: make(map[uint64][]*reader)}
+}
+
+// Read returns batches as segment.Reader.Read does for req.Segment, and prefetches the records that follow. If the
+// segment is tiny, the result may also include the next segments.
+func (h *History) Read(ctx context.Context, req Request) ([]byte, error) {
+	r := h.begin(ctx, req)
+	got, err := h.read(ctx, req)
+	h.end(ctx, r, req, got)
+	return got.data, err
+}
+
+// result is what a read has returned.
+type result struct {
+	data []byte
+	next int64 // the offset at which the reader continues
+	cost int64 // how much of the window the read has used; see costOf
+}
+
+func (h *History) read(ctx context.Context, req Request) (result, error) {
+	p, s := req.Partition, req.Segment
+	data, err := h.segments.Read(ctx, s.Ref(p.ID), req.Offset, req.MaxBytes)
+	if err != nil {
+		return result{next: req.Offset}, err
+	}
+	if len(data) == 0 {
+		return result{next: s.EndOffset}, nil
+	}
+	got := result{data: data, next: record.Share(data).End, cost: int64(len(data))}
+	if got.next < s.EndOffset || s.SizeBytes > tinyBytes {
+		return got, nil
+	}
+	parts, size := [][]byte{data}, len(data)
+	got.cost = costOf(got.cost)
+	for _, s := range segmentsFrom(p, got.next, req.End) {
+		if s.SizeBytes > tinyBytes || size+int(s.SizeBytes) > req.MaxBytes || h.cache.State([]cache.Range{indexOf(s), dataOf(s)}) != cache.Loaded {
+			break
+		}
+		data, err := h.segments.Read(ctx, s.Ref(p.ID), s.BaseOffset, req.MaxBytes-size)
+		if err != nil {
+			break // the read that starts in this segment reports the error
+		}
+		parts, size = append(parts, data), size+len(data)
+		got.next, got.cost = record.Share(data).End, got.cost+costOf(int64(len(data)))
+	}
+	if len(parts) > 1 {
+		got.data = buffers.Join(parts)
+	}
+	return got, nil
+}
+
+// begin finds the reader of a request. It starts the requests for the index, the batches and the window together, so
+// that the read does not wait for them one after the other.
+func (h *History) begin(ctx context.Context, req Request) *reader {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now := time.Now()
+	r, isNew := h.observeLocked(req, now)
+	r.reading++
+	r.deferredSince = time.Time{}
+	crowded := isNew && h.arrivals.add(req, now)
+	r.hasNeighbors = r.hasNeighbors || crowded
+	due := h.planLocked(r, req, crowded)
+	h.cache.Fetch(ctx, r.nextRead)
+	h.cache.Prefetch(ctx, due)
+	return r
+}
+
+// end records where a read has ended, and moves the reader's window.
+func (h *History) end(ctx context.Context, r *reader, req Request, got result) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r.reading--
+	if r.element == nil || r.start != req.Offset || got.next == req.Offset {
+		return // the reader has expired, another client at the same position has moved it, or the read has failed
+	}
+	r.next, r.cost, r.seen = got.next, got.cost, time.Now()
+	r.unplanned += got.cost
+	h.recent.MoveToFront(r.element)
+	var ok bool
+	if req.Segment, ok = req.Partition.FindSegment(got.next); !ok || got.next >= req.End || fsm.IsLost(req.Segment.Object) {
+		h.removeLocked(r)
+		return
+	}
+	req.Offset = got.next
+	h.cache.Prefetch(ctx, h.planLocked(r, req, false))
+}
+
+// FindTime returns the first record of a segment whose timestamp is at least timestampMs.
+func (h *History) FindTime(ctx context.Context, partitionID uint64, s *fsm.Segment, timestampMs int64) (offset, foundMs int64, found bool, err error) {
+	return h.segments.FindTime(ctx, s.Ref(partitionID), timestampMs)
+}
