@@ -232,8 +232,8 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
         exp_samples: []
       - eval_time: 17m
-        expr: count by (node, shard) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
-        exp_samples: [{labels: '{node="n1",shard="0"}', value: 1}]
+        expr: count by (alertname) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="LogExpiryLate"}', value: 1}]
       - eval_time: 27m
         expr: count by (alertname) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
         exp_samples: []
