@@ -34,10 +34,12 @@ PART         ?=
 
 # The monitoring tools that the tests and make observe use.
 MONITORING := $(BIN)/prometheus $(BIN)/alertmanager $(BIN)/amtool
+# One server for each kind of object store.
+STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed dashboards-and-simulation bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-release integration kafka applications bench-kafka faults chart dashboards mutants nightly clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed dashboards-and-simulation bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-release integration kafka applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -86,6 +88,7 @@ server-tests:
 	@$(TIMED) "integration tests" $(MAKE) integration
 	@$(TIMED) "packages" $(MAKE) packages
 	@$(TIMED) "Helm chart" $(MAKE) chart
+	@$(TIMED) "object stores" $(MAKE) stores-suite
 
 test-race-timed:
 	@$(TIMED) "race detector" $(MAKE) test-race
@@ -160,6 +163,12 @@ faults: $(BIN)/versitygw ## Run only the long fault tests: kills, pauses, networ
 	cd integration && tag=$$(../tools/faults.sh) && names=$$(grep -ho '^func Test[A-Za-z0-9]*' fault_*_test.go nemesis_test.go | sed 's/^func //' | paste -sd '|' -) && \
 	STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "nightly $$tag" -count=1 -timeout 3h -run "^($$names)$$" .
 
+stores: stores-suite ## Run the acceptance suite, the end-to-end test and recovery on S3, Google Cloud Storage and Azure
+	cd integration && $(TEST) -tags emulators -timeout $(TEST_TIMEOUT) ./mainjob
+
+stores-suite: $(STORES)
+	cd integration && $(TEST) -timeout $(TEST_TIMEOUT) ./stores
+
 chart: $(BIN)/helm $(BIN)/versitygw ## Lint the Helm chart, install it into a real kube-apiserver, and test updates and scaling
 	cd integration && tag=$$(../tools/faults.sh) && kubernetes=$$(../tools/kubernetes.sh) && \
 	PATH=$${kubernetes:+$$kubernetes:}$$PATH $(TEST) -tags "$$tag $${kubernetes:+kubernetes}" -count=1 -timeout 30m ./chart
@@ -171,7 +180,7 @@ mutants: ## Plant one bug at a time, and check that a test fails
 	$(GO) run ./tools/mutate
 
 # The applications run separately, because Apache Kafka uses fixed ports and other packages also start it.
-nightly: $(MONITORING) $(RELEASED) $(BIN)/helm $(BIN)/versitygw ## Run the slow tests: hours of faults, servers with the race detector, mutants, fuzzing, benchmarks
+nightly: $(MONITORING) $(RELEASED) $(BIN)/helm $(STORES) $(BIN)/weed ## Run the slow tests: hours of faults, servers with the race detector, mutants, fuzzing, benchmarks
 	@tools/kafkaclients.sh
 	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 STREAMHOUSE_RACE=1 $(GO) test -tags "nightly $$tag" -race -count=1 -timeout 4h \
 	$$($(GO) list -tags nightly ./... | grep -v /kafka/applications)
@@ -217,6 +226,19 @@ $(BIN)/.helm-$(HELM_VERSION): tools/helm.sh
 	tools/helm.sh $(BIN)
 	@touch $@
 
+$(BIN)/azurite-blob: $(BIN)/.azurite-$(AZURITE_VERSION)
+$(BIN)/.azurite-$(AZURITE_VERSION): tools/azurite.sh
+	@rm -f $(BIN)/.azurite-*
+	tools/azurite.sh $(BIN)
+	@touch $@
+
+$(BIN)/weed: $(BIN)/.seaweedfs-$(SEAWEEDFS_VERSION)
+$(BIN)/.seaweedfs-$(SEAWEEDFS_VERSION):
+	@rm -rf $(BIN)/.seaweedfs-* $(BIN)/seaweedfs
+	micromamba create --quiet --yes --prefix $(BIN)/seaweedfs --channel conda-forge "seaweedfs==$(SEAWEEDFS_VERSION:v%=%)"
+	ln -sf seaweedfs/bin/weed $(BIN)/weed
+	@touch $@
+
 $(BIN)/released/%/streamhouse: tools/released.sh
 	tools/released.sh $* $(@D)
 	@touch $@
@@ -224,6 +246,7 @@ $(BIN)/released/%/streamhouse: tools/released.sh
 # Alertmanager is built from source, because Debian's build expects its templates in /usr/share.
 $(eval $(call tool,alertmanager,github.com/prometheus/alertmanager/cmd/alertmanager,$(ALERTMANAGER_VERSION)))
 $(eval $(call tool,amtool,github.com/prometheus/alertmanager/cmd/amtool,$(ALERTMANAGER_VERSION)))
+$(eval $(call tool,fake-gcs-server,github.com/fsouza/fake-gcs-server,$(FAKE_GCS_SERVER_VERSION)))
 $(eval $(call tool,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,$(GOLANGCI_LINT_VERSION)))
 $(eval $(call tool,protoc-gen-go,google.golang.org/protobuf/cmd/protoc-gen-go,$(PROTOC_GEN_GO_VERSION)))
 $(eval $(call tool,protoc-gen-go-grpc,google.golang.org/grpc/cmd/protoc-gen-go-grpc,$(PROTOC_GEN_GO_GRPC_VERSION)))

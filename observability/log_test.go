@@ -73,6 +73,13 @@ func TestSecretsAreRedacted(t *testing.T) {
 	}
 }
 
+func TestAzureVariablesAreRedacted(t *testing.T) {
+	require.ElementsMatch(t, [][]byte{[]byte("the-account-key"), []byte("sv=1&sig=abc"), []byte("AccountKey=abc")}, secretsOf([]string{
+		"AZURE_STORAGE_KEY=the-account-key", "AZURE_STORAGE_SAS_TOKEN=sv=1&sig=abc", "AZURE_STORAGE_CONNECTION_STRING=AccountKey=abc",
+		"AZURE_STORAGE_ACCOUNT=streamhouse", "AZURE_TOKEN_CREDENTIALS=ManagedIdentityCredential",
+	}))
+}
+
 // A secret that contains another secret is redacted completely.
 func TestOverlappingSecrets(t *testing.T) {
 	environ := []string{"A_TOKEN=hunter2hunter2", "B_TOKEN=hunter2hunter2-and-more", "C_SECRET=the-hunter2hunter2-and-more"}

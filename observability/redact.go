@@ -19,13 +19,16 @@ const (
 )
 
 // secretVariables lists the substrings that mark an environment variable's name as secret.
-var secretVariables = []string{"SECRET", "TOKEN", "PASSWORD", "_OTLP_HEADERS", "_OTLP_TRACES_HEADERS"}
+var secretVariables = []string{"SECRET", "TOKEN", "PASSWORD", "_OTLP_HEADERS", "_OTLP_TRACES_HEADERS", "AZURE_STORAGE_KEY", "CONNECTION_STRING"}
 
 // secretsOf returns the secret values in environ, longest first because one may contain another.
 func secretsOf(environ []string) [][]byte {
 	var secrets [][]byte
 	for _, kv := range environ {
 		name, value, _ := strings.Cut(kv, "=")
+		if name == "AZURE_TOKEN_CREDENTIALS" { // names a kind of credential, which error messages mention
+			continue
+		}
 		for _, part := range secretVariables {
 			if len(value) >= minSecretBytes && strings.Contains(name, part) && !strings.HasSuffix(name, "_FILE") {
 				secrets = append(secrets, []byte(value))

@@ -15,6 +15,7 @@ func TestCheckReportsStartupErrors(t *testing.T) {
 	dir := t.TempDir()
 	for name, value := range map[string]string{
 		"AWS_REGION": "", "AWS_DEFAULT_REGION": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": filepath.Join(dir, "none"), "AWS_EC2_METADATA_DISABLED": "true",
+		"AZURE_STORAGE_ACCOUNT": "", "AZURE_STORAGE_CONNECTION_STRING": "", "AZURE_STORAGE_KEY": "a2V5", "STORAGE_EMULATOR_HOST": "127.0.0.1:1",
 	} {
 		t.Setenv(name, value)
 	}
@@ -30,7 +31,9 @@ func TestCheckReportsStartupErrors(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--object-store s3://archive/x":                              "no region",
 		"--object-store s3://archive?region=r&pathstyle=true":        "unknown parameter pathstyle",
-		"--object-store gs://archive":                                "expected s3://",
+		"--object-store ftp://archive":                               "expected s3://",
+		"--object-store gs://archive?region=r":                       "unknown parameter region",
+		"--object-store azblob://archive":                            "no storage account",
 		"--object-store file://relative":                             "absolute directory",
 		"--object-store file://" + file + "/objects":                 "not a directory",
 		"--data-dir " + file:                                         "not a directory",
@@ -48,6 +51,7 @@ func TestCheckReportsStartupErrors(t *testing.T) {
 	}
 	for _, flags := range []string{
 		"", "--object-store s3://archive?region=r", "--data-dir " + usedDir + " --cluster-name prod", "--audit-file " + dir + "/new/audit.log",
+		"--object-store gs://archive/x", "--object-store azblob://archive/x?account=acme",
 	} {
 		r := check(flags)
 		require.Equal(t, exitOK, r.code, r.stderr)

@@ -66,8 +66,8 @@ func (a *app) segmentInspect() *cobra.Command {
 		Long: `List the segments in an object and verify their checksums, offsets and index. The exit code
 is 1 if any part is corrupt.
 
-URL is the URL of the object store with the object's name inserted before the "?". Objects
-in S3 are read with the standard AWS credentials.`,
+URL is the URL of the object store with the object's name inserted before the "?". The command
+uses the same credentials as a node.`,
 		Example: `  streamhouse segment inspect 's3://logs/prod/01J…/3f/0/01J….seg?region=eu-central-1'
   streamhouse segment inspect file:///var/lib/streamhouse/objects/01J…/3f/0/01J….seg`,
 		Args: exactArgs("URL"),
@@ -168,8 +168,9 @@ func splitObjectURL(raw string) (store, name string, err error) {
 		return "", "", usagef("URL: %s", err)
 	}
 	dir, name := path.Split(u.Path)
-	if (u.Scheme != "s3" && u.Scheme != "file") || name == "" {
-		return "", "", usagef("URL %q: must be s3://BUCKET/…/NAME?region=… or file:///…/NAME", raw)
+	if !object.IsScheme(u.Scheme) || name == "" {
+		return "", "", usagef("URL %q: must be s3://BUCKET/…/NAME?region=…, gs://BUCKET/…/NAME, azblob://CONTAINER/…/NAME?account=… or file:///…/NAME",
+			object.Redact(raw))
 	}
 	u.Path, u.RawPath = strings.TrimSuffix(dir, "/"), ""
 	return u.String(), name, nil

@@ -66,8 +66,8 @@ func TestSegmentInspectFindsCorruption(t *testing.T) {
 func TestSegmentInspectRejectsBadURLs(t *testing.T) {
 	dir := t.TempDir()
 	for url, want := range map[string]string{
-		"x.seg":                       `URL "x.seg": must be s3://BUCKET/…/NAME?region=… or file:///…/NAME`,
-		"http://host/x.seg":           `URL "http://host/x.seg": must be s3://BUCKET/…/NAME?region=… or file:///…/NAME`,
+		"x.seg":                       `URL "x.seg": must be s3://BUCKET/…/NAME?region=…, gs://`,
+		"http://host/x.seg":           `URL "http://host/x.seg": must be s3://BUCKET/…/NAME?region=…, gs://`,
 		"file://" + dir + "/":         "must be s3://BUCKET",
 		"file://" + dir + "/no/x.seg": "URL: stat " + dir + "/no: no such file or directory",
 		"file://" + dir + "/x.seg":    "object not found",
@@ -81,4 +81,20 @@ func TestSegmentInspectRejectsBadURLs(t *testing.T) {
 		require.Contains(t, r.stderr, want)
 		require.NoDirExists(t, dir+"/no")
 	}
+}
+
+func TestSplitObjectURL(t *testing.T) {
+	for raw, want := range map[string]string{
+		"s3://logs/prod/x.seg?region=r":         "s3://logs/prod?region=r",
+		"gs://logs/prod/x.seg":                  "gs://logs/prod",
+		"azblob://logs/prod/x.seg?account=acme": "azblob://logs/prod?account=acme",
+	} {
+		store, name, err := splitObjectURL(raw)
+		require.NoError(t, err)
+		require.Equal(t, want, store)
+		require.Equal(t, "x.seg", name)
+	}
+	_, _, err := splitObjectURL("https://acme.blob.core.windows.net/logs/x.seg?sig=hunter22")
+	require.Error(t, err)
+	require.NotContains(t, err.Error(), "hunter22")
 }

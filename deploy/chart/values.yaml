@@ -24,11 +24,13 @@ storage:
 clusterDomain: cluster.local
 
 objectStore:
-  # Required: s3://BUCKET/PREFIX?region=...
+  # Required: s3://BUCKET/PREFIX?region=..., gs://BUCKET/PREFIX or azblob://CONTAINER/PREFIX?account=...
   url: ""
-  # Name of a secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Not needed if serviceAccount.annotations assigns
-  # an IAM role.
+  # Name of a secret with environment variables: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AZURE_STORAGE_KEY. Not
+  # needed if the service account has a cloud identity.
   secret: ""
+  # Name of a secret with key.json, the key of a Google service account. Not needed with Workload Identity.
+  googleKeySecret: ""
 
 tls:
   # Required. Name of a secret with gossip.key.
@@ -83,6 +85,8 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+# Additional labels of the nodes' pods. Azure Workload Identity requires azure.workload.identity/use: "true".
+podLabels: {}
 
 serviceAccount:
   annotations: {}

@@ -9,7 +9,7 @@ homepage: https://github.com/streamhouse/streamhouse
 license: Apache-2.0
 description: |-
   Kafka-compatible log service
-  StreamHouse replicates topics with Raft and keeps their history in S3.
+  StreamHouse replicates topics with Raft and keeps their history in object storage.
   One binary contains both the server and the command-line client.
 recommends: [ca-certificates]
 overrides:

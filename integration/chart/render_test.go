@@ -49,6 +49,21 @@ func TestValuesConfigureNode(t *testing.T) {
 	require.Subset(t, environ(t, &r.statefulSet(t).Spec.Template.Spec.Containers[0], ""), []string{"GOMEMLIMIT=9216MiB", "GOGC=200"})
 }
 
+func TestValuesForGoogleAndAzure(t *testing.T) {
+	r := render(t, chartDir, "secrets", "objectStore.url=gs://logs/prod", "objectStore.googleKeySecret=gcs")
+	require.Equal(t, "gs://logs/prod", nodeConfig(t, r).ObjectStore)
+	pod := r.statefulSet(t).Spec.Template.Spec
+	require.Contains(t, environ(t, &pod.Containers[0], ""), "GOOGLE_APPLICATION_CREDENTIALS=/etc/streamhouse/google/key.json")
+	require.Contains(t, pod.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "google", MountPath: "/etc/streamhouse/google", ReadOnly: true})
+	require.Equal(t, "gcs", pod.Volumes[len(pod.Volumes)-1].Secret.SecretName)
+
+	r = render(t, chartDir, "secrets", "objectStore.url=azblob://logs/prod?account=acme", "podLabels.team=logs")
+	require.Equal(t, "azblob://logs/prod?account=acme", nodeConfig(t, r).ObjectStore)
+	set := r.statefulSet(t)
+	require.Equal(t, "logs", set.Spec.Template.Labels["team"])
+	require.True(t, selects(set.Spec.Selector.MatchLabels, set.Spec.Template.Labels))
+}
+
 func TestInvalidValuesAreRejected(t *testing.T) {
 	for set, want := range map[string]string{
 		"replicas=2":                             "/replicas",

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"path/filepath"
 	"testing"
 	"time"
@@ -83,8 +82,7 @@ func (g *Gateway) CreateBucket(tb testing.TB, name string) {
 
 // StoreURL returns the --object-store value for a bucket and prefix on the S3 server at addr.
 func StoreURL(addr, bucket, prefix string) string {
-	q := url.Values{"region": {region}, "endpoint": {"http://" + addr}, "path_style": {"true"}}
-	return fmt.Sprintf("s3://%s/%s?%s", bucket, prefix, q.Encode())
+	return s3Store(addr).URL(bucket, prefix)
 }
 
 // Delete removes an object, bypassing the cluster.

@@ -76,11 +76,13 @@ func start(c Command) (*Process, error) {
 	return p, nil
 }
 
-// ChildEnv returns the environment of this process without the STREAMHOUSE_ and AWS_ variables.
+// ChildEnv returns the environment of this process without the variables that configure a node or its object store.
 func ChildEnv() []string {
 	var env []string
 	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "STREAMHOUSE_") && !strings.HasPrefix(kv, "AWS_") {
+		switch prefix, _, _ := strings.Cut(kv, "_"); prefix {
+		case "STREAMHOUSE", "AWS", "AZURE", "GOOGLE", "STORAGE":
+		default:
 			env = append(env, kv)
 		}
 	}

@@ -32,9 +32,13 @@ const hangTimeout = 5 * time.Minute
 // Log files are produced and then read back byte for byte, through every node and through a consumer group. The records
 // must also survive the loss of a leader during a write, and a recovery from the object store after all disks are lost.
 func TestLogsSurviveFailoverAndRecovery(t *testing.T) {
-	gateway := harness.StartGateway(t)
-	gateway.CreateBucket(t, harness.Bucket)
-	d := newDevCluster(t, harness.StoreURL(gateway.Addr(), harness.Bucket, "dev"))
+	t.Parallel()
+	runMainJob(t, harness.StartS3(t))
+}
+
+func runMainJob(t *testing.T, store harness.Store) {
+	t.Helper()
+	d := newDevCluster(t, store)
 	d.start()
 
 	logs := make(map[string][]byte)
@@ -70,6 +74,7 @@ func TestLogsSurviveFailoverAndRecovery(t *testing.T) {
 type devCluster struct {
 	t          *testing.T
 	dir, store string
+	env        []string
 	portFlags  []string
 	addrs      []string
 	clients    []*harness.Client
@@ -77,9 +82,9 @@ type devCluster struct {
 	starts     int
 }
 
-func newDevCluster(t *testing.T, store string) *devCluster {
+func newDevCluster(t *testing.T, store harness.Store) *devCluster {
 	t.Helper()
-	d := &devCluster{t: t, store: store, dir: filepath.Join(t.TempDir(), "dev"), portFlags: []string{"--kafka-port=0"}}
+	d := &devCluster{t: t, store: store.URL(harness.Bucket, "dev"), env: store.Env, dir: filepath.Join(t.TempDir(), "dev"), portFlags: []string{"--kafka-port=0"}}
 	const nodes = 3
 	for _, kind := range []string{"http", "raft", "gossip", "grpc"} {
 		first := harness.FreePorts(t, nodes)
@@ -103,7 +108,7 @@ func (d *devCluster) start() {
 	d.starts++
 	args := append([]string{"dev", "--data-dir", d.dir, "--object-store", d.store}, d.portFlags...)
 	d.process = harness.Start(d.t, harness.Command{
-		Name: "streamhouse dev", Path: harness.Binary(d.t), Env: harness.S3Env(),
+		Name: "streamhouse dev", Path: harness.Binary(d.t), Env: d.env,
 		Args:    append(args, "--", "--upload-interval", "1s", "--disk-min-free", "0"),
 		LogPath: filepath.Join(d.t.ArtifactDir(), fmt.Sprintf("dev-%d.log", d.starts)),
 	})
@@ -130,7 +135,7 @@ func (d *devCluster) command(args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(d.t.Context(), hangTimeout)
 	d.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, harness.Binary(d.t), args...)
-	cmd.Env = append(append(harness.ChildEnv(), harness.S3Env()...), "STREAMHOUSE_ADDR="+d.allAddrs())
+	cmd.Env = append(append(harness.ChildEnv(), d.env...), "STREAMHOUSE_ADDR="+d.allAddrs())
 	cmd.Stderr = new(bytes.Buffer)
 	return cmd
 }

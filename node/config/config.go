@@ -147,7 +147,7 @@ func (c *Config) settings() []setting {
 		{"oidc-claim", text(&c.OIDC.Claim, "name", true), "sub", "OIDC token claim that contains the user name"},
 		{"audit-file", filePath(&c.AuditFile), "", "append the audit log to this file as JSON (default: write it to the node's log)"},
 
-		{"object-store", text(&c.ObjectStore, "url", false), "", "URL of the object store: s3://BUCKET/PREFIX?region=…&endpoint=…&path_style=true&sse=… or file:///DIR (default: file://<data-dir>/objects for a single node)"},
+		{"object-store", text(&c.ObjectStore, "url", false), "", "URL of the object store: s3://BUCKET/PREFIX?region=…, gs://BUCKET/PREFIX, azblob://CONTAINER/PREFIX?account=… or file:///DIR (default: file://<data-dir>/objects for a single node)"},
 		{"join", list(&c.Join), "", "comma-separated gossip addresses of other nodes"},
 		{"bootstrap-expect", number(&c.BootstrapExpect, 1000), "", "bootstrap a new cluster once this many new nodes have discovered each other; 0 never bootstraps (default: 1 without --join, otherwise 0)"},
 		{"rejoin", boolean(&c.Rejoin), "false", "if this node was removed from the cluster, move its files aside and join as a new node; requires --join"},
@@ -286,7 +286,7 @@ func (c *Config) validateAddrs() error {
 
 func (c *Config) validateCluster() error {
 	if c.ObjectStore == "" {
-		return invalid("object-store", "is required; specify an s3://BUCKET/PREFIX or file:///DIR URL that all nodes can reach")
+		return invalid("object-store", "is required; specify an s3://, gs://, azblob:// or file:// URL that all nodes can reach")
 	}
 	if c.Shards == 0 {
 		return invalid("shards", "must be between 1 and 1024, but is 0")

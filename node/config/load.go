@@ -176,7 +176,7 @@ func (c *Config) complete(src Sources, env map[string]string, file map[string]fi
 		return nil
 	}
 	if c.BootstrapExpect > 1 || len(c.Join) > 0 {
-		return invalid("object-store", "is required for a cluster of more than one node; specify an s3://BUCKET/PREFIX?region=… or file:///DIR URL that all nodes can reach")
+		return invalid("object-store", "is required for a cluster of more than one node; specify an s3://, gs://, azblob:// or file:// URL that all nodes can reach")
 	}
 	dir, err := filepath.Abs(filepath.Join(c.DataDir, "objects"))
 	if err != nil {

@@ -41,7 +41,7 @@ func TestUploadsRequestEncryption(t *testing.T) {
 				headers <- r.Header.Clone()
 				w.Header().Set(header, tc.response)
 			}
-			srv := httptest.NewServer(&fakeS3{responses: []http.HandlerFunc{respond, respond}})
+			srv := httptest.NewServer(&scriptedServer{responses: []http.HandlerFunc{respond, respond}})
 			defer srv.Close()
 			url := "s3://bucket/p?region=r&path_style=true&endpoint=" + srv.URL + tc.query
 			require.Equal(t, url, object.Redact(url))

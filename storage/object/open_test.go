@@ -22,6 +22,10 @@ func TestPasswordsInURLsAreRejected(t *testing.T) {
 		"s3://bucket/p?region=r&secret=hunter22;x",
 		"file:///dir?token=hunter22",
 		"gs://bucket?token=hunter22",
+		"azblob://logs?account=acme&sv=2026-06-06&sig=hunter22",
+		"azblob://logs?account=acme&endpoint=https://host/?sig=hunter22",
+		"azblob://logs?account=acme&endpoint=AccountName%3Dacme%3BAccountKey%3Dhunter22",
+		"https://acme.blob.core.windows.net/logs?sig=hunter22",
 		"nope://key:hunter22@bucket",
 	} {
 		_, err := Open(t.Context(), url)
@@ -37,5 +41,5 @@ func TestSDKLogsAtDebugLevel(t *testing.T) {
 	var b bytes.Buffer
 	o := newOptions([]Option{WithLogger(slog.New(slog.NewTextHandler(&b, &slog.HandlerOptions{Level: slog.LevelDebug})))})
 	sdkLogger(o.log).Logf(logging.Warn, "no %s\n", "checksum")
-	require.Contains(t, b.String(), `level=DEBUG msg="no checksum" logger=aws`)
+	require.Contains(t, b.String(), `level=DEBUG msg="no checksum"`)
 }

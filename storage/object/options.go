@@ -1,6 +1,7 @@
 package object
 
 import (
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -15,6 +16,7 @@ type Option func(*options)
 type options struct {
 	log         *slog.Logger
 	pingTimeout time.Duration
+	tls         *tls.Config // nil except in tests, which trust their own servers
 }
 
 // WithLogger sets the logger for warnings about missing encryption and for the AWS SDK's log output. By default, both
@@ -26,7 +28,6 @@ func newOptions(opts []Option) options {
 	for _, opt := range opts {
 		opt(&o)
 	}
-	o.log = o.log.With("logger", "aws")
 	return o
 }
 

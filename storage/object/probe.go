@@ -60,7 +60,7 @@ func probeObject(ctx context.Context, b Bucket, name string) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("cannot list the object store (requires the s3:ListBucket permission): %w", err)
+		return fmt.Errorf("cannot list the object store (in S3, this requires the s3:ListBucket permission): %w", err)
 	}
 	if !listed {
 		return fmt.Errorf("%w: an object that was just written is missing from the listing", ErrUnavailable)

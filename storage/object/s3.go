@@ -8,7 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/url"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,8 +34,8 @@ type s3Bucket struct {
 var _ Bucket = (*s3Bucket)(nil)
 
 const (
-	s3ConnectTimeout = 5 * time.Second
-	s3IdleConns      = 64
+	// sseS3 and sseKMS are the valid values of the sse parameter.
+	sseS3, sseKMS = "AES256", "aws:kms"
 	// s3PingTimeout is how long an HTTP/2 connection may be idle before it is pinged, and also the timeout of the ping.
 	// Without pings, a connection that a router has dropped would be reused indefinitely.
 	s3PingTimeout = 15 * time.Second
@@ -42,50 +43,67 @@ const (
 
 func s3HTTPClient(pingTimeout time.Duration) *awshttp.BuildableClient {
 	return awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) {
-		t.MaxIdleConnsPerHost = s3IdleConns
+		t.MaxIdleConns, t.MaxIdleConnsPerHost = idleConns, idleConns
 		t.ResponseHeaderTimeout = 0 // WithRetry aborts idle attempts
 		t.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingTimeout, PingTimeout: pingTimeout}
-	}).WithDialerOptions(func(d *net.Dialer) { d.Timeout = s3ConnectTimeout })
+	}).WithDialerOptions(func(d *net.Dialer) { d.Timeout = connectTimeout })
+}
+
+// checkS3Params validates the parameters that only S3 has, and returns the value of path_style.
+func checkS3Params(l location) (pathStyle bool, err error) {
+	if v, ok := l.params["path_style"]; ok {
+		if pathStyle, err = strconv.ParseBool(v); err != nil {
+			return false, l.invalidParam("path_style", "true or false")
+		}
+	}
+	if v, ok := l.params["sse"]; ok && v != sseS3 && v != sseKMS {
+		return false, l.invalidParam("sse", sseS3+" or "+sseKMS)
+	}
+	if v, ok := l.params["kms_key"]; ok {
+		if v == "" || strings.ContainsFunc(v, func(r rune) bool { return r <= ' ' || r > '~' }) {
+			return false, l.invalidParam("kms_key", "the id, alias or ARN of a key")
+		}
+		if l.params["sse"] != sseKMS {
+			return false, l.invalid("kms_key requires sse=%s", sseKMS)
+		}
+	}
+	return pathStyle, nil
 }
 
 // openS3 creates a client but does not connect. Credentials come from the SDK's default chain, for which the SDK's
 // retries stay enabled.
-func openS3(ctx context.Context, u s3URL, o options) (Bucket, error) {
-	opts := []func(*config.LoadOptions) error{config.WithHTTPClient(s3HTTPClient(o.pingTimeout)), config.WithLogger(sdkLogger(o.log))}
-	if u.region != "" {
-		opts = append(opts, config.WithRegion(u.region))
+func openS3(ctx context.Context, l location, o options) (Bucket, error) {
+	pathStyle, err := checkS3Params(l)
+	if err != nil {
+		return nil, err
+	}
+	log := o.log.With("logger", "aws")
+	opts := []func(*config.LoadOptions) error{config.WithHTTPClient(s3HTTPClient(o.pingTimeout)), config.WithLogger(sdkLogger(log))}
+	if region := l.params["region"]; region != "" {
+		opts = append(opts, config.WithRegion(region))
 	}
 	cfg, err := config.LoadDefaultConfig(ctx, opts...)
 	if err != nil {
-		return nil, fmt.Errorf("%w %s: %w", ErrInvalidURL, u.text, err)
+		return nil, l.invalid("%w", err)
 	}
 	if cfg.Region == "" {
-		return nil, fmt.Errorf("%w %s: no region: add ?region=… or set AWS_REGION", ErrInvalidURL, u.text)
+		return nil, l.invalid("no region: add ?region=… or set AWS_REGION")
 	}
-	cfg.Credentials = credentials{cfg.Credentials}
-	b := &s3Bucket{bucket: u.bucket, log: o.log, sse: types.ServerSideEncryption(u.sse)}
-	if u.kmsKey != "" {
-		b.kmsKey = &u.kmsKey
+	cfg.Credentials = s3Credentials{cfg.Credentials}
+	b := &s3Bucket{bucket: l.bucket, log: log, sse: types.ServerSideEncryption(l.params["sse"])}
+	if key := l.params["kms_key"]; key != "" {
+		b.kmsKey = &key
 	}
 	b.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
 		o.Retryer = aws.NopRetryer{}
-		o.UsePathStyle = u.pathStyle
+		o.UsePathStyle = pathStyle
 		o.DisableLogOutputChecksumValidationSkipped = true // ranged responses have no checksum, and segments have their own
-		if u.endpoint != "" {
-			o.BaseEndpoint = aws.String(u.endpoint)
+		if endpoint := l.params["endpoint"]; endpoint != "" {
+			o.BaseEndpoint = &endpoint
 		}
 	})
-	b.warnIfPlaintext()
+	warnIfPlaintext(log, aws.ToString(b.client.Options().BaseEndpoint)) // the endpoint may also come from the environment
 	return b, nil
-}
-
-// warnIfPlaintext logs a warning if records would leave this machine without TLS. A plaintext endpoint is not an error,
-// because existing clusters may use one.
-func (b *s3Bucket) warnIfPlaintext() {
-	u, err := url.Parse(aws.ToString(b.client.Options().BaseEndpoint)) // the endpoint may also come from the environment
-	if err == nil && u.Scheme == "http" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
-		b.log.Warn("records are sent to the object store without TLS; use an https:// endpoint", "endpoint", u.Host)
-	}
 }
 
 // Put implements Bucket. It uses a conditional write (If-None-Match) and the SDK's default checksum.
@@ -118,11 +136,8 @@ func (b *s3Bucket) Get(ctx context.Context, name string, offset, length int64) (
 		return io.NopCloser(http.NoBody), nil
 	}
 	in := &s3.GetObjectInput{Bucket: &b.bucket, Key: &name}
-	switch {
-	case length > 0:
-		in.Range = aws.String(fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
-	case offset > 0:
-		in.Range = aws.String(fmt.Sprintf("bytes=%d-", offset))
+	if r := rangeHeader(offset, length); r != "" {
+		in.Range = &r
 	}
 	out, err := b.client.GetObject(ctx, in)
 	if statusOf(err) == http.StatusRequestedRangeNotSatisfiable {
@@ -154,16 +169,12 @@ func (b *s3Bucket) Head(ctx context.Context, name string) (Attributes, error) {
 func (b *s3Bucket) headNotFoundError(ctx context.Context, name string, err error) error {
 	_, bucketErr := b.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &b.bucket})
 	if statusOf(bucketErr) == http.StatusNotFound {
-		return b.noBucketError()
+		return noBucketError(b.bucket)
 	}
 	if wrapped := b.wrapError(name, bucketErr); ctx.Err() != nil || MayRetry(wrapped) {
 		return wrapped
 	}
 	return b.wrapError(name, err)
-}
-
-func (b *s3Bucket) noBucketError() error {
-	return fmt.Errorf("bucket %s: %w: the bucket does not exist; create it or correct the URL", b.bucket, ErrDenied)
 }
 
 // List implements Bucket.

@@ -8,37 +8,19 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
-	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go"
 )
 
-// credentials wraps the errors of a credentials provider, so that a response from STS or the instance metadata service
-// is not mistaken for a response from S3.
-type credentials struct{ aws.CredentialsProvider }
+// s3Credentials wraps the errors of a credentials provider in credentialsError.
+type s3Credentials struct{ aws.CredentialsProvider }
 
 // Retrieve implements aws.CredentialsProvider.
-func (c credentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
+func (c s3Credentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	v, err := c.CredentialsProvider.Retrieve(ctx)
 	if err != nil {
-		return v, &credentialsError{err}
+		return v, &credentialsError{err: err}
 	}
 	return v, nil
-}
-
-type credentialsError struct{ err error }
-
-func (e *credentialsError) Error() string { return "no credentials: " + e.err.Error() }
-func (e *credentialsError) Unwrap() error { return e.err }
-
-// statusOf returns the HTTP status of the S3 response in err, or 0 if there is none.
-func statusOf(err error) int {
-	if _, ok := errors.AsType[*credentialsError](err); ok {
-		return 0
-	}
-	if re, ok := errors.AsType[*awshttp.ResponseError](err); ok {
-		return re.HTTPStatusCode()
-	}
-	return 0
 }
 
 // isTransient reports whether the SDK considers err retryable. Examples are throttling, broken connections and clock
@@ -69,7 +51,7 @@ func (b *s3Bucket) wrapError(name string, err error) error {
 	var class error
 	switch status := statusOf(err); {
 	case code == "NoSuchBucket":
-		return b.noBucketError()
+		return noBucketError(b.bucket)
 	case status == http.StatusPreconditionFailed:
 		class = ErrExists
 	case status == http.StatusNotFound:
@@ -91,5 +73,5 @@ func (b *s3Bucket) wrapError(name string, err error) error {
 	default: // 409 for concurrent conditional creates, other 5xx statuses, or no connection
 		class = ErrUnavailable
 	}
-	return fmt.Errorf("object %s in bucket %s: %w: %w", name, b.bucket, class, err)
+	return objectError(b.bucket, name, class, err)
 }

@@ -20,14 +20,14 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object/s3test"
 )
 
-// fakeS3 serves its scripted responses in order, and returns 404 when none is left.
-type fakeS3 struct {
+// scriptedServer serves its scripted responses in order, and returns 404 when none is left.
+type scriptedServer struct {
 	mu        sync.Mutex
 	responses []http.HandlerFunc
 	methods   []string
 }
 
-func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	f.mu.Lock()
 	f.methods = append(f.methods, r.Method)
@@ -40,7 +40,7 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // requests returns the methods of the requests so far.
-func (f *fakeS3) requests() string {
+func (f *scriptedServer) requests() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return strings.Join(f.methods, " ")
@@ -62,10 +62,10 @@ func abortConnection(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHa
 
 // startS3 returns a bucket with retries, metrics and the given idle timeout, backed by a server with the given
 // responses.
-func startS3(t *testing.T, idleTimeout time.Duration, responses ...http.HandlerFunc) (object.Bucket, *fakeS3, *prometheus.Registry) {
+func startS3(t *testing.T, idleTimeout time.Duration, responses ...http.HandlerFunc) (object.Bucket, *scriptedServer, *prometheus.Registry) {
 	t.Helper()
 	s3test.SetCredentials(t)
-	f := &fakeS3{responses: responses}
+	f := &scriptedServer{responses: responses}
 	srv := httptest.NewServer(f)
 	t.Cleanup(srv.Close)
 	b, err := object.Open(t.Context(), "s3://bucket/prefix?region=eu-west-1&path_style=true&endpoint="+srv.URL)

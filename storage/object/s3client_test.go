@@ -8,6 +8,6 @@ import (
 
 // The connect timeout is shorter than the idle timeout, so that an unreachable address is retried.
 func TestS3ConnectTimeout(t *testing.T) {
-	require.Equal(t, s3ConnectTimeout, s3HTTPClient(s3PingTimeout).GetDialer().Timeout)
-	require.Less(t, s3ConnectTimeout, RetryConfig{}.withDefaults().IdleTimeout)
+	require.Equal(t, connectTimeout, s3HTTPClient(s3PingTimeout).GetDialer().Timeout)
+	require.Less(t, connectTimeout, RetryConfig{}.withDefaults().IdleTimeout)
 }

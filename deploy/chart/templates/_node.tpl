@@ -22,6 +22,10 @@
   value: {{ quote . }}
 {{- end }}
 {{- end }}
+{{- if .Values.objectStore.googleKeySecret }}
+- name: GOOGLE_APPLICATION_CREDENTIALS
+  value: /etc/streamhouse/google/key.json
+{{- end }}
 {{- with ((.Values.resources).limits).memory }}
 {{- $mebibytes := mul (regexFind "[0-9]+" .) (ternary 1024 1 (hasSuffix "Gi" .)) }}
 - name: GOMEMLIMIT
@@ -39,6 +43,9 @@
 - {name: bootstrap, mountPath: /etc/streamhouse/bootstrap, readOnly: true}
 {{- if .Values.tls.clientCASecret }}
 - {name: client-ca, mountPath: /etc/streamhouse/client-ca, readOnly: true}
+{{- end }}
+{{- if .Values.objectStore.googleKeySecret }}
+- {name: google, mountPath: /etc/streamhouse/google, readOnly: true}
 {{- end }}
 {{- end }}
 
@@ -60,5 +67,12 @@
   secret:
     secretName: {{ quote . }}
     items: [{key: ca.crt, path: ca.crt}]
+{{- end }}
+{{- with .Values.objectStore.googleKeySecret }}
+- name: google
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 0440
+    items: [{key: key.json, path: key.json}]
 {{- end }}
 {{- end }}

@@ -17,8 +17,7 @@ spec:
       {{- include "streamhouse.nodes" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "streamhouse.nodes" . | nindent 8 }}
+      labels: {{ merge (include "streamhouse.nodes" . | fromYaml) .Values.podLabels | toJson }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -92,6 +93,7 @@ func sizes(t *testing.T, b object.Bucket) {
 		name, body := fmt.Sprintf("size-%d", n), bytes.Repeat([]byte("x"), n)
 		require.NoError(t, b.Put(t.Context(), name, bytes.NewReader(body), int64(n)))
 		require.Len(t, read(t, b, name, 0, -1), n)
+		require.Len(t, read(t, b, name, 0, 1), min(n, 1))
 	}
 }
 
@@ -147,7 +149,7 @@ func head(t *testing.T, b object.Bucket) {
 	require.NoError(t, err)
 	require.Equal(t, "a/b", a.Name)
 	require.EqualValues(t, 5, a.SizeBytes)
-	require.False(t, a.ModTime.IsZero())
+	require.WithinDuration(t, time.Now(), a.ModTime, time.Hour, "the janitor decides by this time what is old enough to delete")
 }
 
 func list(t *testing.T, b object.Bucket) {
@@ -161,14 +163,14 @@ func list(t *testing.T, b object.Bucket) {
 	require.Empty(t, listed(t, b, "d/"))
 	require.NoError(t, object.Walk(t.Context(), b, "b/2x", func(a object.Attributes) error {
 		require.EqualValues(t, 4, a.SizeBytes)
-		require.False(t, a.ModTime.IsZero())
+		require.WithinDuration(t, time.Now(), a.ModTime, time.Hour)
 		return nil
 	}))
 	errStop := errors.New("stop")
 	require.ErrorIs(t, object.Walk(t.Context(), b, "", func(object.Attributes) error { return errStop }), errStop)
 }
 
-// listInPages lists more objects than fit in one S3 page.
+// listInPages lists more objects than fit in one page.
 func listInPages(t *testing.T, b object.Bucket) {
 	t.Helper()
 	const n = 1050

@@ -1,0 +1,48 @@
+package object
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+)
+
+const (
+	connectTimeout = 5 * time.Second
+	// idleConns is the number of connections that are kept for reuse. It exceeds the number of parallel reads during a
+	// replay, so that a read does not start with a TLS handshake. The number of open connections is not limited.
+	idleConns = 128
+)
+
+// newHTTPClient returns the client for Google Cloud Storage and Azure. It has no response timeout, because WithRetry
+// aborts idle attempts.
+//
+// It uses only HTTP/1.1. HTTP/2 would multiplex all requests on one TCP connection, so parallel reads would share the
+// bandwidth of that connection, and a hedged request would queue behind the request that it is meant to overtake.
+func newHTTPClient(o options) *http.Client {
+	t := &http.Transport{
+		Proxy:                 http.ProxyFromEnvironment,
+		DialContext:           (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSClientConfig:       o.tls,
+		TLSHandshakeTimeout:   2 * connectTimeout,
+		ExpectContinueTimeout: time.Second,
+		IdleConnTimeout:       90 * time.Second,
+		MaxIdleConnsPerHost:   idleConns,
+		Protocols:             new(http.Protocols),
+	}
+	t.Protocols.SetHTTP1(true)
+	return &http.Client{Transport: t}
+}
+
+// rangeHeader returns the value of the Range header for the arguments of Bucket.Get, or "" for the whole object. length
+// must not be 0.
+func rangeHeader(offset, length int64) string {
+	switch {
+	case length > 0:
+		return fmt.Sprintf("bytes=%d-%d", offset, offset+length-1)
+	case offset > 0:
+		return fmt.Sprintf("bytes=%d-", offset)
+	default:
+		return ""
+	}
+}
