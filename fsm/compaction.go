@@ -92,6 +92,9 @@ func (m *mutation) noteCompaction(c *metav1.NoteCompaction) *Rejection {
 	if end <= 0 || end > p.UploadedEnd {
 		return invalid("end_offset", "got %d; must be between 1 and the uploaded end offset %d", end, p.UploadedEnd)
 	}
+	if end > p.CompactedEnd {
+		p.CompactedMs++ // A recovery orders passes by this time, so it must advance even if the leader's clock is behind.
+	}
 	p.CompactedEnd, p.CompactedMs = max(p.CompactedEnd, end), max(p.CompactedMs, c.GetTimeMs())
 	if p.Tombstones.End <= c.GetRemovedTombstonesEndOffset() {
 		p.Tombstones = Tombstones{}

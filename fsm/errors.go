@@ -15,6 +15,8 @@ var (
 	ErrSnapshotCorrupt = errors.New("metadata snapshot is corrupt")
 	// ErrSnapshotVersion means that this version cannot read the snapshot's format.
 	ErrSnapshotVersion = errors.New("metadata snapshot has an unknown version")
+	// ErrFeatureLevel means that a snapshot is intact, but that only a newer version understands all of its contents.
+	ErrFeatureLevel = errors.New("metadata was written by a newer version")
 )
 
 // Rejection describes why a command was rejected. A rejected command changes nothing.

@@ -1,6 +1,10 @@
 package fsm
 
-import metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+import (
+	"fmt"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
@@ -40,6 +44,15 @@ const FeatureLevelKafkaRules = 8
 
 // FeatureLevelMerges is the first level at which uploaded segments are merged, purged of deleted records and compacted.
 const FeatureLevelMerges = 9
+
+// checkFeatureLevel rejects metadata of an unsupported level. This binary would silently drop the fields that it does
+// not know.
+func checkFeatureLevel(level uint32) error {
+	if level > FeatureLevel {
+		return fmt.Errorf("%w: it has feature level %d, but this binary supports only level %d; use a newer binary", ErrFeatureLevel, level, FeatureLevel)
+	}
+	return nil
+}
 
 // setFeatureLevel enables newer commands once every node supports them. The level never decreases.
 func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {

@@ -85,8 +85,10 @@ func (p *Partition) isWholeRun(run []Segment, seg *Segment) bool {
 	return run[len(run)-1].EndOffset == seg.EndOffset && seg.BaseOffset >= base && seg.BaseOffset <= max(base, p.LogStart)
 }
 
+// inObjects reports whether all segments of run are in the given objects. A lost range is in no object. Merging it would
+// hide the loss from readers.
 func inObjects(run []Segment, objects []string) bool {
-	return !slices.ContainsFunc(run, func(s Segment) bool { return !slices.Contains(objects, s.Object) })
+	return !slices.ContainsFunc(run, func(s Segment) bool { return IsLost(s.Object) || !slices.Contains(objects, s.Object) })
 }
 
 // isCopy reports whether seg can hold all records of run from its own base offset on. Batches are copied byte for byte,

@@ -48,13 +48,14 @@ type Recovery struct {
 	CreatedMs              int64
 	// ObjectStore is the object store URL that the nodes use.
 	ObjectStore string
-	// Objects lists all segment objects in the bucket. Objects that are not in Base must include their footers.
+	// Objects lists all segment objects in the bucket. Objects that are not in Base must include their footers, and
+	// so must those that ListedFootersNeeded returns.
 	Objects []FoundObject
 }
 
 // Recover rebuilds the metadata of a cluster. The result has no nodes, and each partition resumes at the end of its
-// manifest. Recover starts from the topics and the manifest of the backup, and adds the segments of newer objects. It
-// is a pure function.
+// manifest. Recover starts from the topics and the manifest of the backup, and adds the segments of newer objects.
+// Where listed objects are missing, merged segments take their place. It is a pure function.
 //
 // Partition ids distinguish a deleted partition from one that is newer than the backup. Ids are allocated in order, so
 // a partition that is missing from the backup and has an id below the backup's next id was deleted. It stays deleted.
@@ -71,7 +72,7 @@ func Recover(r *Recovery) (*View, *RecoveryReport, error) {
 		rb.addObject(&r.Objects[i])
 	}
 	rb.addNewTopics()
-	if err := rb.extendPartitions(); err != nil {
+	if err := rb.rebuildPartitions(); err != nil {
 		return nil, nil, err
 	}
 	v, err := rb.view()
@@ -85,16 +86,24 @@ func Recover(r *Recovery) (*View, *RecoveryReport, error) {
 // The mode is missing if there was no backup, or if the backup predates FeatureLevelAccess. Without this method, a
 // secured cluster would then restart without authentication.
 func (v *View) WithInitialMode(mode string) (*View, error) {
-	if v.featureLevel >= FeatureLevelAccess || !enablesAuth(mode) {
+	if v.hasSecurityMode() {
 		return v, nil
+	}
+	out := *v
+	out.securityModeUnknown = false
+	if !enablesAuth(mode) {
+		return &out, nil
 	}
 	state, err := v.access.Apply(&metav1.ChangeAccess{Mode: mode})
 	if err != nil {
 		return nil, err
 	}
-	out := *v
-	out.featureLevel, out.access = FeatureLevelAccess, state
+	out.featureLevel, out.access = max(v.featureLevel, FeatureLevelAccess), state
 	return &out, nil
+}
+
+func (v *View) hasSecurityMode() bool {
+	return v.featureLevel >= FeatureLevelAccess && !v.securityModeUnknown
 }
 
 // rebuild holds the state of a recovery in progress.
@@ -106,18 +115,18 @@ type rebuild struct {
 	topics     map[[16]byte]*Topic
 	partitions map[uint64]*Partition
 	// found holds the segments of objects that are not in the backup, by partition id.
-	found map[uint64][]foundSegment
+	found map[uint64][]*candidate
+	// listedRecords holds the record counts of the listed segments whose footers were read.
+	listedRecords map[listedKey]int64
+	// released holds the objects with bytes that are provably unneeded, and inDoubt those with a segment that is not in
+	// the new manifest but may be needed. rejected holds the reasons to report for some of the latter.
+	released, inDoubt map[string]bool
+	rejected          map[string]string
+	featureLevel      uint32
 	// fresh holds the partitions that are newer than the backup, by topic UUID.
 	fresh           map[[16]byte]*freshTopic
 	nextPartitionID uint64 // the next partition id to allocate
 	result          *RecoveryReport
-}
-
-// foundSegment is a segment with the recovery epoch in which it was written.
-type foundSegment struct {
-	Segment
-
-	epoch string
 }
 
 // freshTopic describes the partitions of a topic that appear in object footers but not in the backup.
@@ -136,8 +145,9 @@ type freshPartition struct {
 func newRebuild(r *Recovery) (*rebuild, error) {
 	rb := &rebuild{
 		in: r, base: r.Base, stored: make(map[string]*FoundObject, len(r.Objects)), topics: make(map[[16]byte]*Topic),
-		partitions: make(map[uint64]*Partition), found: make(map[uint64][]foundSegment), fresh: make(map[[16]byte]*freshTopic),
-		result: &RecoveryReport{RecoveryID: r.ID},
+		partitions: make(map[uint64]*Partition), found: make(map[uint64][]*candidate), fresh: make(map[[16]byte]*freshTopic),
+		listedRecords: make(map[listedKey]int64), released: make(map[string]bool), inDoubt: make(map[string]bool),
+		rejected: make(map[string]string), result: &RecoveryReport{RecoveryID: r.ID},
 	}
 	if rb.base == nil {
 		rb.base = emptyView()
@@ -145,13 +155,16 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		return nil, fmt.Errorf("metadata backup %s belongs to cluster %s with %d shards; expected cluster %s with %d shards",
 			r.BaseName, rb.base.clusterID, rb.base.NumShards(), r.ClusterID, r.Shards)
 	}
+	if err := checkFeatureLevel(rb.base.featureLevel); err != nil {
+		return nil, fmt.Errorf("metadata backup %s: %w", r.BaseName, err)
+	}
 	if r.TimeMs < 0 || r.TimeMs >= math.MaxInt64/idsPerMs/2 {
 		return nil, fmt.Errorf("recovery timestamp of %d ms is out of range", r.TimeMs)
 	}
 	if r.Shards < 1 || r.Shards > MaxShards {
 		return nil, fmt.Errorf("invalid shard count %d: must be between 1 and %d", r.Shards, MaxShards)
 	}
-	rb.nextPartitionID = rb.base.nextPartition
+	rb.nextPartitionID, rb.featureLevel = rb.base.nextPartition, max(rb.base.featureLevel, FeatureLevelRecovery)
 	for t := range rb.base.Topics() {
 		known := *t
 		known.PartitionIDs = slices.Clone(t.PartitionIDs)
@@ -170,6 +183,9 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 func (rb *rebuild) addObject(o *FoundObject) {
 	rb.stored[o.Name] = o
 	if rb.base.ObjectKnown(o.Name) {
+		for _, s := range o.Footer.GetSegments() {
+			rb.listedRecords[listedKey{o.Name, s.GetEntry().GetPartitionId()}] = s.GetRecords()
+		}
 		return // The backup is authoritative for this object.
 	}
 	if o.Footer == nil || o.Footer.GetClusterId() != rb.in.ClusterID {
@@ -183,20 +199,32 @@ func (rb *rebuild) addObject(o *FoundObject) {
 	for _, s := range o.Footer.GetSegments() {
 		id := s.GetEntry().GetPartitionId()
 		rb.nextPartitionID = max(rb.nextPartitionID, id+1)
+		seg := newSegment(o.Name, s.GetEntry())
+		if seg.Merged() { // An older node could misread the segment, so it must not join the recovered cluster.
+			rb.featureLevel = max(rb.featureLevel, FeatureLevelMerges)
+		}
 		uuid, r := parseUUID(s.GetTopicUuid())
 		p, known := rb.partitions[id]
 		switch {
 		case r != nil || ValidateName(s.GetTopic()) != nil || s.GetPartition() >= MaxPartitions || o.Footer.GetShard() >= rb.in.Shards:
 			rb.result.skip(o, "its footer names an invalid topic or partition")
+			rb.inDoubt[o.Name] = true
 			continue
 		case known && p.TopicUUID == uuid:
-		case known || id < rb.base.nextPartition:
+		case known:
 			rb.result.DeletedSegments++
+			rb.inDoubt[o.Name] = true
+			continue
+		case id < rb.base.nextPartition:
+			rb.result.DeletedSegments++
+			rb.released[o.Name] = true
 			continue
 		default:
 			rb.notePartition(o, uuid, s)
 		}
-		rb.found[id] = append(rb.found[id], foundSegment{newSegment(o.Name, s.GetEntry()), o.RecoveryID})
+		rb.found[id] = append(rb.found[id], &candidate{
+			Segment: seg, epoch: o.RecoveryID, records: s.GetRecords(), logStart: s.GetLogStartOffset(), compactedMs: s.GetCompactedMs(),
+		})
 	}
 }
 
@@ -247,6 +275,8 @@ func (rb *rebuild) addNewTopics() {
 func (rb *rebuild) dropReplacedTopic(uuid [16]byte) {
 	t := rb.topics[uuid]
 	for _, id := range t.PartitionIDs {
+		rb.keepAll(rb.listedCandidates(rb.partitions[id]))
+		rb.keepAll(rb.found[id])
 		delete(rb.partitions, id)
 		delete(rb.found, id)
 	}
@@ -281,14 +311,18 @@ func (rb *rebuild) view() (*View, error) {
 	b := newViewBuilder()
 	b.v = View{
 		index: 1, clusterID: rb.in.ClusterID, clusterName: rb.in.ClusterName, objectStore: rb.in.ObjectStore,
-		createdMs: rb.in.CreatedMs, featureLevel: max(rb.base.featureLevel, FeatureLevelRecovery),
+		createdMs: rb.in.CreatedMs, featureLevel: rb.featureLevel,
 		nextProducerID: max(rb.base.nextProducerID+recoveryIDGap, rb.in.TimeMs*idsPerMs), nextPartition: rb.nextPartitionID,
 		lastNodeNumber: rb.base.lastNodeNumber, recoveryID: rb.in.ID, recoveredFrom: rb.in.BaseName, shards: make([]*Shard, rb.in.Shards),
 	}
 	b.v.firstProducerID = b.v.nextProducerID
+	b.v.securityModeUnknown = rb.featureLevel >= FeatureLevelAccess && !rb.base.hasSecurityMode()
 	b.access, b.groupConfigs = rb.base.access, rb.base.groupConfigs
 	live := make(map[string]uint32)
 	for uuid, t := range rb.topics {
+		if rb.base.featureLevel < FeatureLevelMerges && rb.featureLevel >= FeatureLevelMerges {
+			t.CompactionHeld = t.hasCompactPolicy() // The backup predates the switch to that level, which set the hold.
+		}
 		b.topics.Set(t.Name, t)
 		b.topicsByUUID.Set(string(uuid[:]), t)
 		for _, id := range t.PartitionIDs {
@@ -301,33 +335,12 @@ func (rb *rebuild) view() (*View, error) {
 			b.partitions.Set(id, p)
 		}
 	}
-	for name, n := range live {
-		b.objects.Set(name, object{bytes: rb.objectBytes(name), live: n})
-	}
-	for name := range rb.base.UnusedObjects() {
-		if live[name] == 0 {
-			b.objects.Set(name, object{bytes: rb.objectBytes(name)})
-			b.unused.Set(name, struct{}{})
-		}
-	}
-	for d := range rb.base.DroppedObjects() {
-		b.dropped.Set(d.Name, d.DroppedMs)
-	}
+	rb.addObjects(b, live)
 	v := b.view()
 	if err := v.Check(); err != nil {
 		return nil, fmt.Errorf("rebuilt metadata is inconsistent: %w", err)
 	}
 	return v, nil
-}
-
-func (rb *rebuild) objectBytes(name string) uint64 {
-	if o, ok := rb.base.objects.Get(name); ok {
-		return o.bytes
-	}
-	if o, ok := rb.stored[name]; ok {
-		return uint64(max(o.SizeBytes, 0))
-	}
-	return 0
 }
 
 // lostPathElement identifies placeholder object names. The manifest uses a placeholder for lost records whose object is

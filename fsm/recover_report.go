@@ -35,9 +35,11 @@ type RecoveredPartition struct {
 	ID     uint64
 	// LogStart is the log start offset, and End is the offset of the next record.
 	LogStart, End int64
-	// Records is the number of readable records.
+	// Records is the number of readable offsets. In a compacted partition, it is an upper bound for the number of records.
 	Records int64
-	Gaps    []RecoveredGap
+	// Compacted means that compaction may have removed records.
+	Compacted bool
+	Gaps      []RecoveredGap
 }
 
 // RecoveredGap is a range of offsets whose records cannot be read.
@@ -53,7 +55,7 @@ type SkippedObject struct {
 	Name, Reason string
 }
 
-// Records returns how many records can be read in all topics.
+// Records returns how many records can be read in all topics. It is an upper bound if a partition is compacted.
 func (r *RecoveryReport) Records() int64 {
 	var n int64
 	for _, t := range r.Topics {
@@ -106,7 +108,10 @@ func (rb *rebuild) report(v *View) *RecoveryReport {
 		rt := RecoveredTopic{Name: t.Name, UUID: t.UUID, ConfigUnknown: slices.Contains(rb.result.unknownConfig, t.UUID)}
 		for _, id := range t.PartitionIDs {
 			p, _ := v.Partition(id)
-			rp := RecoveredPartition{Number: p.Number, ID: id, LogStart: p.LogStart, End: p.NextBase(), Gaps: rb.gaps(v, p)}
+			rp := RecoveredPartition{Number: p.Number, ID: id, LogStart: p.LogStart, End: p.NextBase(), Gaps: rb.gaps(p)}
+			rp.Compacted = p.CompactedMs > 0 || t.compacts() || slices.ContainsFunc(rb.found[id], func(s *candidate) bool {
+				return s.records < s.EndOffset-s.BaseOffset
+			})
 			rp.Records = rp.End - rp.LogStart
 			for _, g := range rp.Gaps {
 				rp.Records -= g.To - g.From
@@ -119,24 +124,34 @@ func (rb *rebuild) report(v *View) *RecoveryReport {
 }
 
 // gaps returns the offset ranges of a partition that cannot be read.
-func (rb *rebuild) gaps(v *View, p *Partition) []RecoveredGap {
+func (rb *rebuild) gaps(p *Partition) []RecoveredGap {
 	var gaps []RecoveredGap
 	for i := range p.Segments {
 		s := &p.Segments[i]
-		g := RecoveredGap{From: max(s.BaseOffset, p.LogStart), To: s.EndOffset, Object: s.Object}
-		listed, _ := v.objects.Get(s.Object)
-		o, exists := rb.stored[s.Object]
-		switch {
-		case IsLost(s.Object):
-			g.Object, g.Reason = "", "no object contains these offsets"
-		case !exists:
-			g.Reason = "the object is missing"
-		case uint64(max(o.SizeBytes, 0)) != listed.bytes:
-			g.Reason = "the object's size differs from the size in the manifest"
-		default:
-			continue
+		g := RecoveredGap{From: max(s.BaseOffset, p.LogStart), To: s.EndOffset, Object: s.Object, Reason: rb.defect(s.Object)}
+		if IsLost(s.Object) {
+			if g.Object = rb.missingListedObject(p.ID, g.From, g.To); g.Object != "" {
+				g.Reason = rb.defect(g.Object)
+			}
 		}
-		gaps = append(gaps, g)
+		if g.Reason != "" {
+			gaps = append(gaps, g)
+		}
 	}
 	return gaps
+}
+
+// missingListedObject returns an object that the backup lists for some of the given offsets and that cannot be read, or
+// "" if there is none. A placeholder stands for such an object if a merged segment has replaced only a part of it.
+func (rb *rebuild) missingListedObject(partitionID uint64, from, to int64) string {
+	p, known := rb.base.Partition(partitionID)
+	if !known {
+		return ""
+	}
+	for s, ok := p.FindSegment(from); ok && s.BaseOffset < to; s, ok = p.FindSegment(s.EndOffset) {
+		if !IsLost(s.Object) && rb.defect(s.Object) != "" {
+			return s.Object
+		}
+	}
+	return ""
 }

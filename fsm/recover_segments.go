@@ -5,78 +5,187 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"path"
 	"slices"
+	"sort"
 )
 
-// extendPartitions adds the segments of newer objects to each partition.
-func (rb *rebuild) extendPartitions() error {
-	superseded := make(map[string]bool)
+// rebuildPartitions rebuilds the manifest of each partition that has segments in objects that the backup does not know.
+func (rb *rebuild) rebuildPartitions() error {
 	for id, found := range rb.found {
 		p, ok := rb.partitions[id]
-		if !ok {
-			continue // Another partition has the same partition number, or the topic was replaced.
+		if !ok { // Another partition has the same partition number.
+			rb.keepAll(found)
+			continue
 		}
-		rb.adoptRepairs(p, found)
-		kept := dropSuperseded(found, func(object string) { superseded[object] = true })
-		if _, known := rb.base.Partition(id); !known {
-			// There is no way to tell whether earlier records were lost or deleted by retention.
-			p.LogStart = slices.MinFunc(kept, func(a, b Segment) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }).BaseOffset
-		}
-		p.Segments = append(p.Segments, chain(rb.in.ClusterID, id, p.NextBase(), kept)...)
-		if n := len(p.Segments); n > 0 {
-			p.UploadedEnd = max(p.UploadedEnd, p.Segments[n-1].EndOffset)
-		}
-		if err := fillLostTimestamps(p); err != nil {
+		if err := rb.rebuildPartition(p, found); err != nil {
 			return err
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(superseded)) {
-		rb.result.skip(rb.stored[name], "its offsets were reassigned after a later recovery")
+	for _, name := range slices.Sorted(maps.Keys(rb.rejected)) {
+		rb.result.skip(rb.stored[name], rb.rejected[name])
 	}
 	return nil
 }
 
-// adoptRepairs replaces segments that the backup lists with repaired copies that were written after the backup. A
-// repaired copy has the same recovery epoch and offsets, and is in a newer object.
-func (rb *rebuild) adoptRepairs(p *Partition, found []foundSegment) {
-	for i := range found {
-		f := &found[i]
-		k, ok := slices.BinarySearchFunc(p.Segments, f.BaseOffset, func(s Segment, base int64) int { return cmp.Compare(s.BaseOffset, base) })
-		if !ok || f.epoch != rb.base.recoveryID {
-			continue
-		}
-		if known := &p.Segments[k]; f.EndOffset == known.EndOffset && !IsLost(known.Object) && compareAge(f.Object, known.Object) > 0 {
-			*known = f.Segment
+// rebuildPartition chooses a partition's segments from those that the backup lists and those that were found.
+func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
+	found = dropSuperseded(found, func(s *candidate) { rb.reject(s, "its offsets were reassigned after a later recovery") })
+	listed := rb.listedCandidates(p)
+	usable, corrupt := adoptRepairs(listed, found, rb.base.recoveryID)
+	all := slices.Concat(listed, usable, corrupt)
+	usable = dropLostRaces(usable, p.NextBase())
+
+	if _, known := rb.base.Partition(p.ID); !known && len(usable) > 0 {
+		// There is no way to tell whether earlier records were lost or deleted by retention.
+		p.LogStart = slices.MinFunc(usable, func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }).BaseOffset
+	}
+	for _, s := range usable {
+		p.LogStart, p.UploadedEnd = max(p.LogStart, s.logStart), max(p.UploadedEnd, s.EndOffset)
+	}
+	usable, stale := followCompaction(p, listed, usable)
+	chosen := cover(p.LogStart, p.UploadedEnd, slices.Concat(listed, usable))
+	if slices.ContainsFunc(chosen, func(s *candidate) bool { return !s.listed && s.BaseOffset < p.CompactedEnd }) {
+		// The progress was recorded for other segments. The next pass starts over, and tombstones wait a full period.
+		p.CompactedEnd, p.Tombstones = 0, Tombstones{}
+	}
+	p.Segments = rb.withPlaceholders(p, chosen)
+
+	gaps := rb.gaps(p)
+	for _, s := range stale {
+		if overlapsGap(gaps, &s.Segment) {
+			rb.reject(s, "it predates a compaction, so it may have values of keys that were deleted")
 		}
 	}
+	rb.releaseUnchosen(p, all, gaps)
+	return fillLostTimestamps(p)
 }
 
-// dropSuperseded returns the segments that no later recovery epoch has superseded, and calls onDropped with the object
-// of every other segment. A segment is superseded if it extends past the offset at which a later epoch resumed. All
-// segments of the newest epoch are kept. There is more than one epoch only if the backups of the later epochs are
-// corrupt.
-func dropSuperseded(found []foundSegment, onDropped func(object string)) []Segment {
-	slices.SortStableFunc(found, func(a, b foundSegment) int { return cmp.Compare(b.epoch, a.epoch) })
-	kept := make([]Segment, 0, len(found))
-	end := int64(math.MaxInt64) // lowest base offset so far
+// listedCandidates returns the segments that the backup lists for a partition.
+func (rb *rebuild) listedCandidates(p *Partition) []*candidate {
+	listed := make([]*candidate, len(p.Segments))
+	for i, s := range p.Segments {
+		records, ok := rb.listedRecords[listedKey{s.Object, p.ID}]
+		if !ok {
+			records = s.EndOffset - s.BaseOffset
+		}
+		listed[i] = &candidate{Segment: s, records: records, compactedMs: p.CompactedMs, listed: true, missing: rb.defect(s.Object) != ""}
+	}
+	return listed
+}
+
+// adoptRepairs replaces listed segments with repaired copies that were written after the backup. A repaired copy has the
+// same recovery epoch, offsets and size, and is in a newer object. It returns the other found segments, and the listed
+// segments that were replaced.
+func adoptRepairs(listed, found []*candidate, epoch string) (rest, replaced []*candidate) {
+	for _, f := range found {
+		k, ok := slices.BinarySearchFunc(listed, f.BaseOffset, func(s *candidate, base int64) int { return cmp.Compare(s.BaseOffset, base) })
+		if !ok || f.epoch != epoch || !isRepairOf(&f.Segment, &listed[k].Segment) {
+			rest = append(rest, f)
+			continue
+		}
+		replaced = append(replaced, listed[k])
+		f.listed, f.compactedMs = true, max(f.compactedMs, listed[k].compactedMs)
+		listed[k] = f
+	}
+	return rest, replaced
+}
+
+func isRepairOf(s, old *Segment) bool {
+	return s.EndOffset == old.EndOffset && s.SizeBytes == old.SizeBytes && s.Merged() == old.Merged() &&
+		!IsLost(old.Object) && compareAge(s.Object, old.Object) > 0
+}
+
+// dropSuperseded returns the segments that no later recovery epoch has superseded, and calls onDropped with every other
+// segment. A segment is superseded if it extends past the offset at which a later epoch resumed. All segments of the
+// newest epoch are kept. There is more than one epoch only if the backups of the later epochs are corrupt.
+//
+// An epoch resumed at or below each of its uploads. A merged segment may consist of records from earlier epochs, so its
+// upload times decide what it proves. If it has records from both sides of the recovery, the epoch resumed somewhere
+// inside it, and the older segments that overlap it are doubtful.
+func dropSuperseded(found []*candidate, onDropped func(*candidate)) []*candidate {
+	slices.SortStableFunc(found, func(a, b *candidate) int { return cmp.Compare(b.epoch, a.epoch) })
+	kept := make([]*candidate, 0, len(found))
+	// The epochs that were seen so far resumed between these offsets.
+	earliest, latest := int64(math.MaxInt64), int64(math.MaxInt64)
 	for i := 0; i < len(found); {
-		resumedAt := end // the offset at which the next epoch resumed
-		for epoch := found[i].epoch; i < len(found) && found[i].epoch == epoch; i++ {
-			end = min(end, found[i].BaseOffset)
-			if found[i].EndOffset <= resumedAt {
-				kept = append(kept, found[i].Segment)
-			} else {
-				onDropped(found[i].Object)
+		certainUpTo, possibleUpTo := earliest, latest
+		epoch := found[i].epoch
+		for epochMs := ulidMs(epoch); i < len(found) && found[i].epoch == epoch; i++ {
+			s := found[i]
+			switch {
+			case !s.Merged() || s.FirstUploadMs >= epochMs:
+				earliest, latest = min(earliest, s.BaseOffset), min(latest, s.BaseOffset)
+			case s.LastUploadMs >= epochMs:
+				earliest, latest = min(earliest, s.BaseOffset), min(latest, s.EndOffset-1)
 			}
+			if s.EndOffset > possibleUpTo {
+				onDropped(s)
+				continue
+			}
+			s.doubtful = s.EndOffset > certainUpTo
+			kept = append(kept, s)
 		}
 	}
 	return kept
 }
 
-// fillLostTimestamps gives each lost range the timestamp of the preceding segment. Retention then deletes both
-// together, and a search by timestamp never lands in the lost range. The function also validates the bounds of each
-// segment.
+// dropLostRaces removes the uploads that were never committed, because they span an offset at which a committed segment
+// ended. The end of the backup and the end of any merged segment are such offsets.
+func dropLostRaces(found []*candidate, backupEnd int64) []*candidate {
+	ends := []int64{backupEnd}
+	for _, s := range found {
+		if s.Merged() {
+			ends = append(ends, s.EndOffset)
+		}
+	}
+	slices.Sort(ends)
+	return slices.DeleteFunc(found, func(s *candidate) bool {
+		i := sort.Search(len(ends), func(i int) bool { return ends[i] > s.BaseOffset })
+		return !s.Merged() && i < len(ends) && ends[i] < s.EndOffset
+	})
+}
+
+// followCompaction advances p.CompactedMs to the last pass that a footer mentions, and flags the candidates that
+// predate that pass. It also separates the found segments that are stale: the backup proves that a later pass has
+// covered their offsets. They are not used even to fill a gap, because they could bring back deleted keys.
+func followCompaction(p *Partition, listed, found []*candidate) (usable, stale []*candidate) {
+	for _, s := range found {
+		if s.compactedMs < p.CompactedMs && s.BaseOffset < p.CompactedEnd {
+			stale = append(stale, s)
+			continue
+		}
+		s.compactedMs = max(s.compactedMs, p.CompactedMs)
+		usable = append(usable, s)
+	}
+	all := slices.Concat(listed, usable)
+	for _, s := range all {
+		p.CompactedMs = max(p.CompactedMs, s.compactedMs)
+	}
+	for _, s := range all {
+		s.outdated = s.compactedMs < p.CompactedMs
+	}
+	return usable, stale
+}
+
+// withPlaceholders returns the chosen segments of a partition, with a placeholder for each range that they leave out.
+func (rb *rebuild) withPlaceholders(p *Partition, chosen []*candidate) []Segment {
+	var segments []Segment
+	next := p.LogStart
+	skipTo := func(offset int64) {
+		if next < offset {
+			segments = append(segments, Segment{Object: LostObject(rb.in.ClusterID, p.ID, next, offset), BaseOffset: next, EndOffset: offset})
+		}
+	}
+	for _, s := range chosen {
+		skipTo(s.BaseOffset)
+		segments, next = append(segments, s.Segment), s.EndOffset
+	}
+	skipTo(p.UploadedEnd)
+	return segments
+}
+
+// fillLostTimestamps gives each lost range the timestamp of the preceding segment, so that a search by timestamp never
+// lands in the lost range. The function also validates the bounds of each segment.
 func fillLostTimestamps(p *Partition) error {
 	for i := range p.Segments {
 		s := &p.Segments[i]
@@ -89,56 +198,4 @@ func fillLostTimestamps(p *Partition) error {
 		}
 	}
 	return nil
-}
-
-// compareAge orders object names from oldest to newest. A name ends in a ULID, which sorts by creation time. The
-// directory part of the name includes a hash and says nothing about age.
-func compareAge(a, b string) int {
-	return cmp.Or(cmp.Compare(path.Base(a), path.Base(b)), cmp.Compare(a, b))
-}
-
-// chain selects contiguous segments that cover the offsets between from and the highest end offset found, losing as few
-// offsets as possible. Segments can overlap, because two leaders may have uploaded the same committed records. Of two
-// segments with the same offsets, chain picks the newer one, which may be the repaired copy of a corrupt segment.
-func chain(clusterID string, partitionID uint64, from int64, found []Segment) []Segment {
-	offsets := []int64{from}
-	var usable []Segment
-	for _, s := range found {
-		if s.BaseOffset >= from && s.EndOffset > s.BaseOffset {
-			usable = append(usable, s)
-			offsets = append(offsets, s.BaseOffset, s.EndOffset)
-		}
-	}
-	slices.Sort(offsets)
-	offsets = slices.Compact(offsets)
-	slices.SortFunc(usable, func(a, b Segment) int {
-		return cmp.Or(cmp.Compare(a.BaseOffset, b.BaseOffset), cmp.Compare(b.EndOffset, a.EndOffset), compareAge(b.Object, a.Object))
-	})
-	// lost[i] is the minimum number of lost offsets starting at offsets[i]. choice[i] is the index of the usable
-	// segment to pick there, or -1 for a gap.
-	lost, choice := make([]int64, len(offsets)), make([]int, len(offsets))
-	s := len(usable) - 1
-	for i := len(offsets) - 2; i >= 0; i-- {
-		lost[i], choice[i] = lost[i+1]+offsets[i+1]-offsets[i], -1
-		for ; s >= 0 && usable[s].BaseOffset == offsets[i]; s-- {
-			end, _ := slices.BinarySearch(offsets, usable[s].EndOffset)
-			if lost[end] <= lost[i] {
-				lost[i], choice[i] = lost[end], s
-			}
-		}
-	}
-	var out []Segment
-	for i := 0; i < len(offsets)-1; {
-		if choice[i] >= 0 {
-			out = append(out, usable[choice[i]])
-			i, _ = slices.BinarySearch(offsets, usable[choice[i]].EndOffset)
-			continue
-		}
-		start := offsets[i]
-		for i < len(offsets)-1 && choice[i] < 0 {
-			i++
-		}
-		out = append(out, Segment{Object: LostObject(clusterID, partitionID, start, offsets[i]), BaseOffset: start, EndOffset: offsets[i]})
-	}
-	return out
 }

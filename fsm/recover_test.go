@@ -185,7 +185,7 @@ func TestRecoverPrefersRepairedObjects(t *testing.T) {
 	v, report := p.runRecovery(base)
 	require.Equal(t, []string{"C/00/1/d.seg", "C/00/1/c.seg"}, objectsOf(partitionOf(t, v, "orders", 0).Segments))
 	require.Equal(t, int64(20), report.Records())
-	require.False(t, v.ObjectKnown("C/00/1/b.seg"))
+	require.Equal(t, []string{"C/00/1/a.seg", "C/00/1/b.seg", "C/00/1/e.seg"}, slices.Collect(v.UnusedObjects()))
 	require.Equal(t, "C/00/1/b.seg", partitionOf(t, base, "orders", 0).Segments[0].Object, "the backup must not change")
 }
 
@@ -366,9 +366,9 @@ func TestRecoverIncludesLateUploadsFromSameEpoch(t *testing.T) {
 	require.Equal(t, int64(20), report.Records())
 }
 
-// Among overlapping uploads, chain picks the segments that lose the fewest offsets. It prefers a repaired segment over
+// Among overlapping uploads, cover picks the segments that lose the fewest offsets. It prefers a repaired segment over
 // the corrupt one, regardless of the hashes in their names.
-func TestChain(t *testing.T) {
+func TestCover(t *testing.T) {
 	const older, newer = "C/f0/1/01JZ0000000000000000000000.seg", "C/0a/1/01JZ0000010000000000000000.seg"
 	seg := func(object string, base, end int64) Segment {
 		return Segment{Object: object, BaseOffset: base, EndOffset: end, SizeBytes: 1}
@@ -383,7 +383,8 @@ func TestChain(t *testing.T) {
 		"longer segment is a dead end": {0, []Segment{seg("a", 0, 15), seg("b", 0, 10), seg("c", 10, 20)}, []string{"b", "c"}},
 		"one hole":                     {0, []Segment{seg("a", 0, 5), seg("c", 9, 12)}, []string{"a", "C/lost/7-5-9", "c"}},
 		"a hole first":                 {3, []Segment{seg("c", 9, 12)}, []string{"C/lost/7-3-9", "c"}},
-		"below the start offset":       {10, []Segment{seg("a", 0, 10), seg("b", 5, 15)}, nil},
+		"below the start offset":       {10, []Segment{seg("a", 0, 10), seg("b", 5, 15)}, []string{"b"}},
+		"newer records come first":     {0, []Segment{seg("a", 0, 50), seg("b", 40, 60)}, []string{"C/lost/7-0-40", "b"}},
 		"duplicate segments":           {0, []Segment{seg("b", 0, 10), seg("a", 0, 10)}, []string{"b"}},
 		"repaired copy listed first":   {0, []Segment{seg(newer, 0, 10), seg(older, 0, 10)}, []string{newer}},
 		"repaired copy listed last":    {0, []Segment{seg(older, 0, 10), seg(newer, 0, 10)}, []string{newer}},
@@ -391,7 +392,13 @@ func TestChain(t *testing.T) {
 		"empty segment":                {0, []Segment{seg("a", 0, 0)}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, tc.want, objectsOf(chain("C", 7, tc.from, tc.found)))
+			p := &Partition{ID: 7, LogStart: tc.from}
+			var found []*candidate
+			for _, s := range tc.found {
+				found, p.UploadedEnd = append(found, &candidate{Segment: s}), max(p.UploadedEnd, s.EndOffset)
+			}
+			rb := &rebuild{in: &Recovery{ClusterID: "C"}}
+			require.Equal(t, tc.want, objectsOf(rb.withPlaceholders(p, cover(p.LogStart, p.UploadedEnd, found))))
 		})
 	}
 }

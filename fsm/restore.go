@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,7 +15,8 @@ import (
 )
 
 // Restore replaces the state with a snapshot. On failure, it leaves the state unchanged and returns an error that wraps
-// ErrSnapshotCorrupt or ErrSnapshotVersion. An error from r is wrapped too. Existing Views are not affected.
+// ErrSnapshotCorrupt, ErrSnapshotVersion or ErrFeatureLevel. An error from r is wrapped too. Existing Views are not
+// affected.
 func (s *State) Restore(r io.Reader) error {
 	prefix := make([]byte, snapshotPrefixBytes)
 	if _, err := io.ReadFull(r, prefix); err != nil {
@@ -105,6 +107,15 @@ func (sr *snapshotReader) end() error {
 	return nil
 }
 
+// skipRest verifies the remaining messages without decoding them.
+func (sr *snapshotReader) skipRest() error {
+	for {
+		if raw, err := sr.next(); raw == nil || err != nil {
+			return err
+		}
+	}
+}
+
 func (sr *snapshotReader) read(b *viewBuilder) error {
 	raw, err := sr.next()
 	if err != nil {
@@ -113,6 +124,9 @@ func (sr *snapshotReader) read(b *viewBuilder) error {
 	var h metav1.SnapshotHeader
 	if err := proto.Unmarshal(raw, &h); err != nil {
 		return corrupt("header: %w", err)
+	}
+	if err := checkFeatureLevel(h.GetFeatureLevel()); err != nil {
+		return cmp.Or(sr.skipRest(), err) // The level can be trusted only if the checksum matches.
 	}
 	if err := b.header(&h); err != nil {
 		return corrupt("header: %w", err)

@@ -116,6 +116,8 @@ func (sw *snapshotWriter) header(v *View) {
 		RecoveryId:      v.recoveryID,
 		RecoveredFrom:   v.recoveredFrom,
 		LastNodeNumber:  v.lastNodeNumber,
+
+		SecurityModeUnknown: v.securityModeUnknown,
 	})
 }
 

@@ -26,6 +26,9 @@ type View struct {
 	recoveryID      string
 	recoveredFrom   string
 	lastNodeNumber  int32
+	// securityModeUnknown is set between a recovery and WithInitialMode, if the feature level wrongly suggests that the
+	// metadata has a security mode.
+	securityModeUnknown bool
 
 	nodes  []*Node  // sorted by id
 	shards []*Shard // by number; nil if the shard is not created yet
@@ -234,6 +237,12 @@ func (v *View) ObjectKnown(name string) bool {
 	if _, ok := v.objects.Get(name); ok {
 		return true
 	}
+	_, ok := v.dropped.Get(name)
+	return ok
+}
+
+// ObjectDropped reports whether an object is marked for deletion.
+func (v *View) ObjectDropped(name string) bool {
 	_, ok := v.dropped.Get(name)
 	return ok
 }

@@ -80,6 +80,8 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 		recoveryID:      h.GetRecoveryId(),
 		recoveredFrom:   h.GetRecoveredFrom(),
 		lastNodeNumber:  h.GetLastNodeNumber(),
+
+		securityModeUnknown: h.GetSecurityModeUnknown(),
 	}
 	if h.GetShards() > 0 {
 		b.v.shards = make([]*Shard, h.GetShards())

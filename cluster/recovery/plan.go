@@ -83,13 +83,17 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	p.Objects = len(objects)
 	p.plannedListing = listingOf(objects, bases)
 	p.LastUpload = timeOf(p.plannedListing.newestObject)
-	if err := readFooters(ctx, b, objects, base); err != nil {
-		return nil, err
-	}
 	id := nextID(time.Now(), p.plannedListing, bases, recoveries)
 	r := &fsm.Recovery{
 		ID: id.String(), TimeMs: int64(id.Time()), Base: base, BaseName: p.plannedListing.base, ClusterID: c.ID, ClusterName: c.Name,
 		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Objects: objects,
+	}
+	if err := readFooters(ctx, b, r, func(name string) bool { return base == nil || !base.ObjectKnown(name) }); err != nil {
+		return nil, err
+	}
+	listed := r.ListedFootersNeeded()
+	if err := readFooters(ctx, b, r, func(name string) bool { return listed[name] }); err != nil {
+		return nil, err
 	}
 	if p.View, p.Report, err = fsm.Recover(r); err != nil {
 		return nil, err
@@ -97,7 +101,8 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	return p, nil
 }
 
-// readBase returns the newest readable metadata backup, or nil if there is none.
+// readBase returns the newest readable metadata backup, or nil if there is none. It fails if that backup has a higher
+// feature level than this binary supports. An older backup would not help, because the objects are too new as well.
 func (p *Plan) readBase(ctx context.Context, b object.Bucket, bases []backup) (*fsm.View, error) {
 	for _, base := range slices.Backward(bases) {
 		v, err := readView(ctx, b, base.Name)
@@ -178,20 +183,18 @@ func nextID(now time.Time, seen listing, bases []backup, recoveries epochs) ulid
 	return ulid.MustNew(ms, ulid.DefaultEntropy())
 }
 
-// readFooters reads the footers of the objects that are not in base. For a corrupt object, it sets Err.
-func readFooters(ctx context.Context, b object.Bucket, objects []fsm.FoundObject, base *fsm.View) error {
+// readFooters reads the footers of the wanted objects of a recovery. For a corrupt object, it sets Err.
+func readFooters(ctx context.Context, b object.Bucket, r *fsm.Recovery, wanted func(name string) bool) error {
 	recoveryID := ""
-	if base != nil {
-		recoveryID = base.RecoveryID()
+	if r.Base != nil {
+		recoveryID = r.Base.RecoveryID()
 	}
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(footerConcurrency)
-	for i := range objects {
-		o := &objects[i]
-		if base != nil && base.ObjectKnown(o.Name) {
-			continue
+	for i := range r.Objects {
+		if o := &r.Objects[i]; wanted(o.Name) {
+			eg.Go(func() error { return readFooter(ctx, b, o, recoveryID) })
 		}
-		eg.Go(func() error { return readFooter(ctx, b, o, recoveryID) })
 	}
 	return eg.Wait()
 }

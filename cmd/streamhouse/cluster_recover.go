@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,6 +56,8 @@ type recoverPartitionJSON struct {
 	End       int64            `json:"end"`
 	Records   int64            `json:"records"`
 	Gaps      []recoverGapJSON `json:"gaps"`
+	// Compacted means that compaction may have removed records, so that Records is an upper bound.
+	Compacted bool `json:"compacted,omitempty"`
 	// NewestRecordTime is the highest timestamp of the recovered records.
 	NewestRecordTime string `json:"newest_record_time,omitempty"`
 }
@@ -215,7 +218,7 @@ func newRecoverTopicJSON(v *fsm.View, t fsm.RecoveredTopic) recoverTopicJSON {
 	tj := recoverTopicJSON{Topic: t.Name, TopicUUID: uuid.UUID(t.UUID).String(), ConfigUnknown: t.ConfigUnknown, Partitions: []recoverPartitionJSON{}}
 	for _, p := range t.Partitions {
 		pj := recoverPartitionJSON{Partition: p.Number, LogStart: p.LogStart, End: p.End, Records: p.Records, Gaps: []recoverGapJSON{}}
-		pj.NewestRecordTime = newestRecordTime(v, p.ID)
+		pj.Compacted, pj.NewestRecordTime = p.Compacted, newestRecordTime(v, p.ID)
 		for _, g := range p.Gaps {
 			pj.Gaps = append(pj.Gaps, recoverGapJSON{From: g.From, To: g.To, Object: g.Object, Reason: g.Reason})
 		}
@@ -304,6 +307,11 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 	}
 	for _, name := range j.Replaced {
 		a.logf("topic %s was deleted and recreated; only the newer topic is recovered", name)
+	}
+	for _, t := range j.Topics {
+		if slices.ContainsFunc(t.Partitions, func(p recoverPartitionJSON) bool { return p.Compacted }) {
+			a.logf("topic %s is compacted; its record counts are upper bounds, because they include the records that compaction removed", t.Topic)
+		}
 	}
 	for _, s := range j.Skipped {
 		a.logf("skipped object %s: %s", s.Object, s.Reason)
