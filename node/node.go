@@ -21,6 +21,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/gossip"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/peer"
+	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/node/config"
@@ -83,6 +84,7 @@ type Node struct {
 	gossip         *gossip.Gossip
 	peers          *peer.Pool
 	group          *metadata.Group
+	checkpointer   *recovery.Checkpointer
 	member         *bootstrap.Member
 	shards         *host.Host
 	groups         *host.Replicas

@@ -200,6 +200,7 @@ func (n *Node) startCheckpoints(ctx context.Context, st *stack) error {
 	if err != nil {
 		return err
 	}
+	n.checkpointer = c
 	st.push("metadata checkpoints", serve(ctx, "metadata checkpoints", n.fatal, c.Run).stop)
 	return nil
 }
@@ -208,6 +209,7 @@ func (n *Node) startCheckpoints(ctx context.Context, st *stack) error {
 func (n *Node) startController(ctx context.Context, st *stack) error {
 	c := controller.New(controller.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Gossip: stayingNodes{n.gossip}, Peers: n.peers, Bucket: n.bucket,
+		LastBackup: n.checkpointer.LastBackup,
 		CheckSuperseded: func(ctx context.Context) error {
 			view := n.group.View()
 			return recovery.CheckSuperseded(ctx, n.bucket, view.ClusterID(), view.RecoveryID())

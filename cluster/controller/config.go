@@ -56,7 +56,7 @@ type Bucket interface {
 	Delete(ctx context.Context, name string) error
 }
 
-// Config configures a Controller. NodeID, Metadata, Gossip, Peers and Bucket must be set.
+// Config configures a Controller. NodeID, Metadata, Gossip, Peers, Bucket and LastBackup must be set.
 type Config struct {
 	// NodeID is the id of this node.
 	NodeID   string
@@ -64,6 +64,9 @@ type Config struct {
 	Gossip   Gossip
 	Peers    Peers
 	Bucket   Bucket
+	// LastBackup returns the metadata in a backup that is known to be in the bucket, or nil if there is none. It must
+	// be safe for concurrent use and must not block.
+	LastBackup func() *fsm.View
 	// CheckSuperseded returns nil only if it has verified that the cluster was not recovered without this node. A node
 	// that was left out of a recovery has stale metadata and must not delete objects. May be nil.
 	CheckSuperseded func(ctx context.Context) error
@@ -108,6 +111,8 @@ func (c *Config) Validate() error {
 		return errors.New("controller: Peers must be set")
 	case c.Bucket == nil:
 		return errors.New("controller: Bucket must be set")
+	case c.LastBackup == nil:
+		return errors.New("controller: LastBackup must be set")
 	}
 	return nil
 }

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// retentionInterval is the time between two runs of retention.
-	retentionInterval = 30 * time.Second
 	// followerTick is how often a node checks whether it has become the metadata leader.
 	followerTick = 250 * time.Millisecond
 	// workTick is the interval between passes while a change is in progress.
@@ -49,6 +47,7 @@ func New(cfg Config) *Controller {
 	c := &Controller{cfg: cfg, metrics: newMetrics(cfg.Registerer), backoff: make(backoff), levelRaises: make(chan *Propose), startedAt: time.Now()}
 	c.observer = newObserver(&c.cfg)
 	c.janitor = newJanitor(&c.cfg, c.metrics)
+	registerOverdueDeletion(cfg.Registerer, c.janitor.overdueSeconds)
 	return c
 }
 
@@ -60,7 +59,10 @@ func (c *Controller) Run(ctx context.Context) error {
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.Go(func() error { c.reconcile(ctx); return nil })
 	eg.Go(func() error { c.runLevelRaises(ctx); return nil })
-	eg.Go(func() error { c.runWhileLeader(ctx, retentionInterval, c.applyRetention); return nil })
+	eg.Go(func() error {
+		c.runWhileLeader(ctx, retentionInterval(c.cfg.ObjectGrace), c.applyRetention)
+		return nil
+	})
 	eg.Go(func() error { c.runWhileLeader(ctx, janitorInterval(c.cfg.ObjectGrace), c.janitor.round); return nil })
 	return eg.Wait()
 }

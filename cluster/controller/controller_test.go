@@ -186,7 +186,7 @@ func (p *fakePeer) TransferLeadership(_ context.Context, req *nodev1.TransferLea
 // startController runs a controller on n1 until the test ends.
 func startController(t *testing.T, f *fakeCluster, change func(c *Config)) {
 	t.Helper()
-	cfg := Config{NodeID: "n1", Metadata: f, Gossip: f, Peers: f, Bucket: object.NewMemory()}
+	cfg := Config{NodeID: "n1", Metadata: f, Gossip: f, Peers: f, Bucket: object.NewMemory(), LastBackup: f.View}
 	if change != nil {
 		change(&cfg)
 	}
@@ -389,13 +389,14 @@ func TestFailedActionsBackOff(t *testing.T) {
 
 func TestConfigErrorNamesMissingField(t *testing.T) {
 	f := newFakeCluster(newSim(t, 1))
-	full := Config{NodeID: "n1", Metadata: f, Gossip: f, Peers: f, Bucket: object.NewMemory()}
+	full := Config{NodeID: "n1", Metadata: f, Gossip: f, Peers: f, Bucket: object.NewMemory(), LastBackup: f.View}
 	for field, unset := range map[string]func(c *Config){
-		"NodeID":   func(c *Config) { c.NodeID = "" },
-		"Metadata": func(c *Config) { c.Metadata = nil },
-		"Gossip":   func(c *Config) { c.Gossip = nil },
-		"Peers":    func(c *Config) { c.Peers = nil },
-		"Bucket":   func(c *Config) { c.Bucket = nil },
+		"NodeID":     func(c *Config) { c.NodeID = "" },
+		"Metadata":   func(c *Config) { c.Metadata = nil },
+		"Gossip":     func(c *Config) { c.Gossip = nil },
+		"Peers":      func(c *Config) { c.Peers = nil },
+		"Bucket":     func(c *Config) { c.Bucket = nil },
+		"LastBackup": func(c *Config) { c.LastBackup = nil },
 	} {
 		c := full
 		unset(&c)

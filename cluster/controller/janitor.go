@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -32,7 +33,7 @@ func (c *Config) proposeWithTimeout(ctx context.Context, cmd *metav1.Command) (*
 }
 
 // janitor deletes unreferenced objects. It first marks an object for deletion in the metadata, so that the object can
-// no longer be committed, and deletes the object after a grace period. A janitor is not safe for concurrent use.
+// no longer be committed, and deletes the object after a grace period. Only overdueSeconds is safe for concurrent use.
 type janitor struct {
 	cfg     *Config
 	metrics *metrics
@@ -40,6 +41,8 @@ type janitor struct {
 	deleted      map[string]bool
 	lastListedAt time.Time
 	footers      footerCache
+	// oldestDueMs is when the oldest object that the last round left undeleted became due, or 0 if there is none.
+	oldestDueMs atomic.Int64
 }
 
 // janitorInterval returns the time between two rounds.
@@ -53,6 +56,7 @@ func newJanitor(cfg *Config, m *metrics) *janitor {
 
 // round runs each step once. A failed step is logged and retried in the next round.
 func (j *janitor) round(ctx context.Context) {
+	defer j.noteOverdue(time.Now())
 	if j.cfg.CheckSuperseded != nil {
 		if err := j.cfg.CheckSuperseded(ctx); err != nil {
 			if ctx.Err() == nil {
@@ -102,13 +106,19 @@ func (j *janitor) dropUnused(ctx context.Context) error {
 
 // deleteDropped deletes the objects that were marked more than a grace period ago. No other code deletes segment
 // objects. A new leader repeats the deletion for all marked objects.
+//
+// An object also waits until a metadata backup has its marker. The newest backup then never lists a deleted object, and
+// a recovery from it does not depend on the merged objects that were written later.
 func (j *janitor) deleteDropped(ctx context.Context) error {
-	view := j.cfg.Metadata.View()
+	view, backup := j.cfg.Metadata.View(), j.cfg.LastBackup()
+	if backup == nil {
+		return nil
+	}
 	cutoff := time.Now().Add(-j.cfg.ObjectGrace).UnixMilli()
 	var deniedErr error
 	deniedInARow := 0
 	for d := range view.DroppedObjects() {
-		if d.DroppedMs > cutoff || j.deleted[d.Name] {
+		if d.DroppedMs > cutoff || j.deleted[d.Name] || !backup.ObjectDropped(d.Name) {
 			continue
 		}
 		attemptCtx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -127,6 +137,26 @@ func (j *janitor) deleteDropped(ctx context.Context) error {
 		}
 	}
 	return deniedErr
+}
+
+// noteOverdue records the oldest object that was due at the start of a round and is still not deleted.
+func (j *janitor) noteOverdue(roundStart time.Time) {
+	var oldestMs int64
+	for d := range j.cfg.Metadata.View().DroppedObjects() {
+		dueMs := d.DroppedMs + j.cfg.ObjectGrace.Milliseconds()
+		if !j.deleted[d.Name] && dueMs <= roundStart.UnixMilli() && (oldestMs == 0 || dueMs < oldestMs) {
+			oldestMs = dueMs
+		}
+	}
+	j.oldestDueMs.Store(oldestMs)
+}
+
+func (j *janitor) overdueSeconds() float64 {
+	dueMs := j.oldestDueMs.Load()
+	if dueMs == 0 || !j.cfg.Metadata.IsLeader() {
+		return 0
+	}
+	return max(time.Since(time.UnixMilli(dueMs)).Seconds(), 0)
 }
 
 // forget removes the names of deleted objects from the metadata once forgetAfter has elapsed.

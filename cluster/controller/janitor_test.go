@@ -2,6 +2,7 @@ package controller
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,9 @@ type janitorFixture struct {
 	bucket *object.Memory
 	// storeDown makes the object store fail.
 	storeDown atomic.Bool
+	// lastBackup is set while backups fail. Otherwise every change is backed up at once.
+	lastBackup atomic.Pointer[fsm.View]
+	janitor    *janitor
 }
 
 func newJanitorFixture(t *testing.T, config map[string]string) *janitorFixture {
@@ -46,10 +50,13 @@ func newJanitorFixture(t *testing.T, config map[string]string) *janitorFixture {
 			Name: "t", Uuid: []byte("uuid-of-topic-01"), Partitions: 2, Config: config,
 		}}})
 	})
-	c := New(Config{NodeID: "n1", Metadata: s, Gossip: s, Peers: s, Bucket: s.bucket, ObjectGrace: hour})
+	c := New(Config{NodeID: "n1", Metadata: s, Gossip: s, Peers: s, Bucket: s.bucket, ObjectGrace: hour, LastBackup: func() *fsm.View {
+		return cmp.Or(s.lastBackup.Load(), s.View())
+	}})
+	s.janitor = c.janitor
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
-	wg.Go(func() { c.runWhileLeader(ctx, retentionInterval, c.applyRetention) })
+	wg.Go(func() { c.runWhileLeader(ctx, retentionInterval(hour), c.applyRetention) })
 	wg.Go(func() { c.runWhileLeader(ctx, janitorInterval(hour), c.janitor.round) })
 	t.Cleanup(func() {
 		cancel()

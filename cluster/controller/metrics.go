@@ -50,3 +50,10 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 	return m
 }
+
+func registerOverdueDeletion(reg prometheus.Registerer, seconds func() float64) {
+	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "streamhouse_janitor_deletion_overdue_seconds",
+		Help: "Time in seconds since the grace period ended for the oldest object that is marked for deletion but not deleted yet. Zero on nodes other than the metadata leader.",
+	}, seconds)
+}

@@ -12,6 +12,11 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
+// retentionInterval returns the time between two rounds of retention.
+func retentionInterval(objectGrace time.Duration) time.Duration {
+	return min(max(objectGrace, time.Second), 30*time.Second)
+}
+
 // planRetention returns up to limit trims that enforce retention.ms and retention.bytes. It trims only whole segments.
 // It starts with the first partition id above lastID and wraps around, so that no partition starves when more trims are
 // due than fit in one round.
@@ -66,11 +71,18 @@ func (c *Controller) applyRetention(ctx context.Context) {
 		c.cfg.Logger.Warn("retention is paused because this node's clock jumped within the last hour", "clock_moved_by", c.clock.offset.String())
 		return
 	}
-	trims := planRetention(c.cfg.Metadata.View(), now.UnixMilli(), c.lastTrimmedID, trimsPerRound)
-	if len(trims) > 0 && c.clockDiffersFromMajority(ctx) {
+	view := c.cfg.Metadata.View()
+	trims := planRetention(view, now.UnixMilli(), c.lastTrimmedID, trimsPerRound)
+	expiries := planTombstoneExpiry(view, c.cfg.LastBackup(), now.UnixMilli(), c.cfg.ObjectGrace)
+	if len(trims)+len(expiries) > 0 && c.clockDiffersFromMajority(ctx) {
 		c.cfg.Logger.Warn("retention is paused because this node's clock differs from the clocks of most other nodes", "time", now.String())
 		return
 	}
+	c.trim(ctx, trims)
+	c.expireTombstones(ctx, view.FeatureLevel(), expiries)
+}
+
+func (c *Controller) trim(ctx context.Context, trims []*metav1.TrimPartition) {
 	for _, t := range trims {
 		c.lastTrimmedID = t.GetPartitionId()
 		_, err := c.cfg.proposeWithTimeout(ctx, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: t}})

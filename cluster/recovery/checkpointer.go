@@ -20,7 +20,8 @@ const (
 	// checkpointTick is how often the leader checks for changes. A topic change is backed up at the next tick.
 	checkpointTick = time.Second
 	// checkpointInterval is how long changes from uploads and retention may wait for a backup. These changes are less
-	// urgent than topic changes, because a recovery can find uploaded segments in the bucket.
+	// urgent than topic changes, because a recovery can find uploaded segments in the bucket. A shorter grace
+	// period takes its place, because the janitor waits for a backup before it deletes an object.
 	checkpointInterval = time.Minute
 	// itemsPerTick spaces out the backups of a large cluster, because each backup contains all metadata. The minimum
 	// interval between backups grows by one tick for every itemsPerTick partitions and deleted topics. This limits the
@@ -42,7 +43,7 @@ type Metadata interface {
 type Config struct {
 	Metadata Metadata
 	Bucket   object.Bucket
-	// Grace is the minimum time for which a backup is kept.
+	// Grace is the minimum time for which a backup is kept, and the time after which the janitor deletes a marked object.
 	Grace time.Duration
 	// OnSuperseded is called with a fatal error if the cluster was recovered without this node.
 	OnSuperseded func(error)
@@ -58,8 +59,8 @@ type Checkpointer struct {
 	backupsWritten prometheus.Counter
 	backupErrors   prometheus.Counter
 
-	// last and lastAt are the content and the time of this node's last backup. Only Run uses them.
-	last   *fsm.View
+	// last and lastAt are the content and the time of this node's last backup. Only Run uses lastAt.
+	last   atomic.Pointer[fsm.View]
 	lastAt time.Time
 	// changedAt is the time of the oldest topic change that is not backed up yet, in Unix nanoseconds, or 0 if there is
 	// none.
@@ -91,6 +92,10 @@ func NewCheckpointer(cfg Config) (*Checkpointer, error) {
 	}, c.pendingSeconds)
 	return c, nil
 }
+
+// LastBackup returns the metadata in the last backup that this node wrote as the current leader, or nil if there is
+// none. Every later backup, by any node, includes the changes in that view. It is safe for concurrent use.
+func (c *Checkpointer) LastBackup() *fsm.View { return c.last.Load() }
 
 func (c *Checkpointer) pendingSeconds() float64 {
 	at := c.changedAt.Load()
@@ -138,19 +143,20 @@ func (c *Checkpointer) Run(ctx context.Context) error {
 // due reports whether a backup should be written now.
 func (c *Checkpointer) due(now time.Time) bool {
 	if !c.cfg.Metadata.IsLeader() {
-		c.last = nil // This node does not track the backups that another leader writes.
+		c.last.Store(nil) // This node does not track the backups that another leader writes.
 		c.changedAt.Store(0)
 		return false
 	}
-	v := c.cfg.Metadata.View()
+	v, last := c.cfg.Metadata.View(), c.last.Load()
+	spacing := time.Duration((v.NumPartitions()+v.NumPlacements())/itemsPerTick) * checkpointTick
 	switch {
 	case v.ClusterID() == "":
 		return false
-	case c.last == nil || !v.SameTopics(c.last) || v.Access() != c.last.Access() || !v.SameGroupConfigs(c.last):
+	case last == nil || !v.SameTopics(last) || v.Access() != last.Access() || !v.SameGroupConfigs(last):
 		c.changedAt.CompareAndSwap(0, now.UnixNano())
-		return c.last == nil || now.Sub(c.lastAt) >= time.Duration((v.NumPartitions()+v.NumPlacements())/itemsPerTick)*checkpointTick
+		return last == nil || now.Sub(c.lastAt) >= spacing
 	default:
-		return v.Index() != c.last.Index() && now.Sub(c.lastAt) >= checkpointInterval
+		return v.Index() != last.Index() && now.Sub(c.lastAt) >= min(checkpointInterval, max(c.cfg.Grace, spacing))
 	}
 }
 
@@ -169,7 +175,8 @@ func (c *Checkpointer) write(ctx context.Context) error {
 		return err
 	}
 	c.backupsWritten.Inc()
-	c.last, c.lastAt = v, start
+	c.last.Store(v)
+	c.lastAt = start
 	c.changedAt.Store(0)
 	c.log.Debug("wrote a metadata backup", "index", v.Index(), "bytes", data.Len())
 	attemptCtx, cancel := context.WithTimeout(ctx, callTimeout)

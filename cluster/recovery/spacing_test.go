@@ -22,7 +22,8 @@ func TestBackupIntervalScalesWithPartitions(t *testing.T) {
 		require.Nil(t, res.GetRejection())
 	}
 	apply(&metav1.Command{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "C", ClusterName: "c", Shards: 1}}})
-	c := &Checkpointer{cfg: Config{Metadata: leaderState{state}}, last: state.View(), lastAt: time.Unix(100, 0)}
+	c := &Checkpointer{cfg: Config{Metadata: leaderState{state}}, lastAt: time.Unix(100, 0)}
+	c.last.Store(state.View())
 	apply(fsm.CreateTopicCommand("small", [16]byte{1}, 1, nil)(1))
 	require.True(t, c.due(c.lastAt))
 	apply(fsm.CreateTopicCommand("large", [16]byte{2}, 2*itemsPerTick, nil)(1))
