@@ -49,9 +49,9 @@ func (r *Run) Origin() segment.Merge {
 	return segment.Merge{FirstUploadMs: e.firstUploadMs, LastUploadMs: e.lastUploadMs, Level: e.level, LogStart: r.LogStart, CompactedMs: r.CompactedMs}
 }
 
-func (r *Run) bytes() (bytes int64) {
-	for i := range r.Inputs {
-		bytes += storedBytes(&r.Inputs[i])
+func totalBytes(segments []fsm.Segment) (bytes int64) {
+	for i := range segments {
+		bytes += storedBytes(&segments[i])
 	}
 	return bytes
 }
@@ -117,10 +117,11 @@ type Job struct {
 	segments int
 }
 
-// add adds a run, and reports whether the limits of a job allowed that. The first run always fits.
+// add adds a run, and reports whether the limits of a job allowed that. The first run always fits. Half of the last run may
+// exceed objectBytes, so that objects have that size on average instead of always being smaller.
 func (j *Job) add(r Run, objectBytes int64) bool {
-	bytes, segments := j.bytes+r.bytes(), j.segments+len(r.Inputs)
-	if len(j.Runs) > 0 && (bytes > objectBytes || segments > maxInputSegments || len(j.Runs) == maxRuns) {
+	bytes, segments := totalBytes(r.Inputs), j.segments+len(r.Inputs)
+	if len(j.Runs) > 0 && (j.bytes+bytes/2 > objectBytes || segments > maxInputSegments || len(j.Runs) == maxRuns) {
 		return false
 	}
 	sources := j.Sources
@@ -132,7 +133,7 @@ func (j *Job) add(r Run, objectBytes int64) bool {
 	if len(sources) > fsm.MaxMergeSources {
 		return false
 	}
-	j.Runs, j.Sources, j.bytes, j.segments = append(j.Runs, r), sources, bytes, segments
+	j.Runs, j.Sources, j.bytes, j.segments = append(j.Runs, r), sources, j.bytes+bytes, segments
 	return true
 }
 
@@ -149,7 +150,7 @@ type group struct {
 func (s *Shard) pack(reason Reason, runs []Run) *Job {
 	groups, groupBytes := make([]group, len(runs)), make(map[group]int64)
 	for i := range runs {
-		bytes := runs[i].bytes()
+		bytes := totalBytes(runs[i].Inputs)
 		groups[i] = group{runs[i].rules.lifetime, bytes < smallBytes}
 		groupBytes[groups[i]] += bytes
 	}

@@ -47,13 +47,13 @@ func (s *Shard) dueIn(p partition, stretch []fsm.Segment, level uint32, growing 
 		return nil
 	}
 	for rest := stretch; len(rest) >= minFanIn; rest = rest[1:] {
-		n := p.copyable(rest, s.policy.objectBytes())
-		switch {
-		case n >= fanIn:
-			return rest[:n]
-		case n == len(rest) && growing:
+		if level == 0 && p.expiresSoon(rest) {
+			continue
+		}
+		switch n := p.copyable(rest, s.policy.objectBytes()); {
+		case n < fanIn && n == len(rest) && growing:
 			return nil
-		case n >= minFanIn && (level > 0 || !p.expiresSoon(rest)):
+		case n >= minFanIn:
 			return rest[:n]
 		}
 	}
@@ -63,10 +63,9 @@ func (s *Shard) dueIn(p partition, stretch []fsm.Segment, level uint32, growing 
 // expiresSoon reports whether retention is too short to merge fanIn uploads like these. The partition then has at most
 // fanIn times retentionSteps segments, and copying them shortly before their deletion is not worth it.
 func (p partition) expiresSoon(uploads []fsm.Segment) bool {
-	var e extent
-	for i := range min(len(uploads), fanIn) {
-		e = e.with(&uploads[i])
-	}
+	uploads = uploads[:min(len(uploads), fanIn)]
+	e := extent{}.with(&uploads[0]).with(&uploads[len(uploads)-1])
+	e.bytes = totalBytes(uploads)
 	return !e.fitsRetention(p.rules)
 }
 

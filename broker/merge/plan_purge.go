@@ -49,9 +49,10 @@ func (o *objectUsage) measure(view *fsm.View) {
 	if unlisted := o.firstIndexPosition - segment.DataPosition - o.dataBytes; unlisted > 0 {
 		o.deadBytes = max(unlisted, o.bytes-o.dataBytes-o.overheadBytes)
 	}
-	o.deadBytes += o.trimmedBytes
-	// The time is unknown if the bytes died before an upgrade. They cannot be older than their object.
-	o.deadSinceMs = cmp.Or(view.ObjectDeadSinceMs(o.name), fsm.ObjectCreatedMs(o.name))
+	if o.deadBytes += o.trimmedBytes; o.deadBytes > 0 {
+		// The time is unknown if the bytes died before an upgrade. They cannot be older than their object.
+		o.deadSinceMs = cmp.Or(view.ObjectDeadSinceMs(o.name), fsm.ObjectCreatedMs(o.name))
+	}
 }
 
 func (o *objectUsage) deadShare() float64 { return float64(o.deadBytes) / float64(o.bytes) }

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// maxObjectBytes limits the size of a new object.
+	// maxObjectBytes is the size at which a new object is full.
 	maxObjectBytes = 64 << 20
 	// smallBytes is the size below which a segment is merged, and below which a group of segments is not worth an object
 	// of its own.
@@ -64,7 +64,7 @@ type Policy struct {
 	MemoryBytes int64
 }
 
-// objectBytes returns the size limit of a job. A job holds all of its input in memory. A single segment that is larger
+// objectBytes returns the size at which a job is full. A job holds all of its input in memory. A single segment that is larger
 // is still rewritten.
 func (p Policy) objectBytes() int64 { return min(p.MemoryBytes/4, maxObjectBytes) }
 
