@@ -40,6 +40,8 @@ type TopicChange struct {
 	Partitions int32
 	Set        map[string]string
 	Unset      []string
+	// EnableCompaction ends the hold on a topic that had the compact policy before fsm.FeatureLevelMerges.
+	EnableCompaction bool
 }
 
 // topicRequest collects the changes of one request, so that they are committed together. Each topic succeeds or fails
@@ -241,13 +243,37 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange) (*fsm.To
 			return nil, reason.Invalid("unset_config", "%s", err)
 		}
 	}
-	err = r.add(ctx, i, int(c.Partitions)-t.NumPartitions(), fsm.AlterTopicCommand(c.Name, c.Partitions, config, c.Unset), func(err error) error {
-		return r.b.auth.AuditChange(ctx, err, "alter topic %s: partitions %d, set %v, unset %v", c.Name, c.Partitions, config, c.Unset)
+	command, auditSuffix := fsm.AlterTopicCommand(c.Name, c.Partitions, config, c.Unset), ""
+	if c.EnableCompaction {
+		if err := r.checkEnableCompaction(t, config, c.Unset); err != nil {
+			return nil, err
+		}
+		command, auditSuffix = command.EnablingCompaction(), ", enable compaction"
+	}
+	err = r.add(ctx, i, int(c.Partitions)-t.NumPartitions(), command, func(err error) error {
+		return r.b.auth.AuditChange(ctx, err, "alter topic %s: partitions %d, set %v, unset %v%s", c.Name, c.Partitions, config, c.Unset, auditSuffix)
 	})
 	if err != nil {
 		return nil, err
 	}
 	return t, nil
+}
+
+// checkEnableCompaction returns an error unless the topic will be compacted after the change. Otherwise, the request
+// would succeed without the effect that its name promises.
+func (r *topicRequest) checkEnableCompaction(t *fsm.Topic, set map[string]string, unset []string) error {
+	if level := r.b.meta.View().FeatureLevel(); level < fsm.FeatureLevelMerges {
+		return reason.New(reason.FeatureLevelTooLow, "compaction requires feature level %d, but the cluster is at level %d; upgrade all nodes and finish the upgrade",
+			fsm.FeatureLevelMerges, level)
+	}
+	changed := fsm.Topic{Config: t.Config}
+	if _, ok := set[fsm.ConfigCleanupPolicy]; ok || slices.Contains(unset, fsm.ConfigCleanupPolicy) {
+		changed.Config = set
+	}
+	if !changed.EffectiveConfig().Compacted {
+		return reason.Invalid("enable_compaction", "the cleanup.policy of topic %s does not include compact; set cleanup.policy=compact instead", t.Name)
+	}
+	return nil
 }
 
 func (r *topicRequest) authorizeChange(ctx context.Context, c TopicChange) error {
@@ -256,7 +282,7 @@ func (r *topicRequest) authorizeChange(ctx context.Context, c TopicChange) error
 			return err
 		}
 	}
-	if c.Partitions == 0 || len(c.Set)+len(c.Unset) > 0 {
+	if c.Partitions == 0 || len(c.Set)+len(c.Unset) > 0 || c.EnableCompaction {
 		return r.b.auth.Authorize(ctx, access.AlterConfigs, access.Topic(c.Name))
 	}
 	return nil

@@ -56,11 +56,11 @@ func (b *Broker) isHidden(ctx context.Context, r access.Resource) bool {
 }
 
 // AlterTopic changes one topic with the validation rules of the gRPC API, and returns its description.
-func (b *Broker) AlterTopic(ctx context.Context, name string, partitions int32, set map[string]string, unset []string) (*TopicInfo, error) {
-	if err := b.AlterTopics(ctx, []TopicChange{{Name: name, Partitions: partitions, Set: set, Unset: unset}}, AdminOptions{})[0].Err; err != nil {
+func (b *Broker) AlterTopic(ctx context.Context, change TopicChange) (*TopicInfo, error) {
+	if err := b.AlterTopics(ctx, []TopicChange{change}, AdminOptions{})[0].Err; err != nil {
 		return nil, err
 	}
-	return b.topicInfo(ctx, name)
+	return b.topicInfo(ctx, change.Name)
 }
 
 // DeleteTopic deletes one topic.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
@@ -76,6 +77,9 @@ type TopicChange struct {
 	// Partitions is the new partition count, or 0 to keep the current count. The count can only grow. Adding partitions
 	// changes the mapping from keys to partitions.
 	Partitions int32
+	// EnableCompaction starts the compaction of a topic that already had the compact policy before the cluster was
+	// upgraded to a version that compacts. Compaction then deletes the older values of each key.
+	EnableCompaction bool
 }
 
 func topicFrom(t *streamhousev1.Topic) Topic {
@@ -125,11 +129,18 @@ func (a *Admin) ListTopics(ctx context.Context) ([]TopicSummary, error) {
 }
 
 // AlterTopic applies change and returns the updated topic. It returns [ErrTopicNotFound] if the topic does not exist
-// and [ErrInvalidField] if the change is invalid.
+// and [ErrInvalidField] if the change is invalid. It returns [ErrFeatureLevelTooLow] if the cluster is too old to enable
+// compaction. A node of an older version applies the rest of such a change nevertheless.
 func (a *Admin) AlterTopic(ctx context.Context, name string, change TopicChange) (Topic, error) {
 	res, err := request(ctx, a.c, idempotent, api.AlterTopic, &streamhousev1.AlterTopicRequest{
-		Name: name, SetConfig: change.Set, UnsetConfig: change.Unset, Partitions: change.Partitions,
+		Name: name, SetConfig: change.Set, UnsetConfig: change.Unset, Partitions: change.Partitions, EnableCompaction: change.EnableCompaction,
 	})
+	if err == nil && change.EnableCompaction && !res.GetCompactionEnabled() {
+		return Topic{}, &Error{
+			Code: codes.FailedPrecondition, Reason: ErrFeatureLevelTooLow,
+			Message: "the node runs a version without compaction, and applied only the other changes; upgrade all nodes",
+		}
+	}
 	return topicFrom(res.GetTopic()), err
 }
 

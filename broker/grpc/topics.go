@@ -51,11 +51,14 @@ func (s *service) ListTopics(ctx context.Context, _ *streamhousev1.ListTopicsReq
 
 // AlterTopic implements streamhousev1.StreamHouseServiceServer.
 func (s *service) AlterTopic(ctx context.Context, req *streamhousev1.AlterTopicRequest) (*streamhousev1.AlterTopicResponse, error) {
-	t, err := s.broker.AlterTopic(ctx, req.GetName(), req.GetPartitions(), req.GetSetConfig(), req.GetUnsetConfig())
+	t, err := s.broker.AlterTopic(ctx, broker.TopicChange{
+		Name: req.GetName(), Partitions: req.GetPartitions(), Set: req.GetSetConfig(), Unset: req.GetUnsetConfig(),
+		EnableCompaction: req.GetEnableCompaction(),
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &streamhousev1.AlterTopicResponse{Topic: topicToProto(t)}, nil
+	return &streamhousev1.AlterTopicResponse{Topic: topicToProto(t), CompactionEnabled: req.GetEnableCompaction()}, nil
 }
 
 // DeleteTopic implements streamhousev1.StreamHouseServiceServer.

@@ -109,7 +109,7 @@ func (n *Node) AlterTopic(_ context.Context, r *streamhousev1.AlterTopicRequest)
 	}
 	t.info.Config = config
 	n.c.growLocked(t, int(r.GetPartitions()))
-	return &streamhousev1.AlterTopicResponse{Topic: t.info}, nil
+	return &streamhousev1.AlterTopicResponse{Topic: t.info, CompactionEnabled: r.GetEnableCompaction()}, nil
 }
 
 // DeleteTopic deletes a topic.

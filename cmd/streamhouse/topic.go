@@ -217,27 +217,37 @@ func (a *app) topicAlter() *cobra.Command {
 		configs []string
 		unset   []string
 		parts   int32
+		compact bool
 	)
 	cmd := &cobra.Command{
 		Use:   "alter NAME",
 		Short: "Change a topic's configs or add partitions",
 		Long: `Change a topic's configs or add partitions to it. Partitions cannot be removed. Adding
-partitions changes which partition a key maps to.`,
+partitions changes which partition a key maps to.
+
+Earlier releases kept every value of a topic with cleanup.policy=compact. An upgrade deletes
+nothing by itself, so such a topic is compacted only after --enable-compaction. Compaction
+deletes the older values of each key, which cannot be undone. A topic that gets the policy
+after the upgrade does not need the flag.`,
 		Example: `  streamhouse topic alter events --config retention.bytes=1000000000
-  streamhouse topic alter events --unset-config retention.ms --partitions 24`,
+  streamhouse topic alter events --unset-config retention.ms --partitions 24
+  streamhouse topic alter prices --enable-compaction`,
 		Args: exactArgs("NAME"),
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 			config, err := parseConfigs(configs)
 			if err != nil {
 				return err
 			}
-			if len(config) == 0 && len(unset) == 0 && parts == 0 {
-				return usagef("nothing to change; specify --config, --unset-config or --partitions")
+			if len(config) == 0 && len(unset) == 0 && parts == 0 && !compact {
+				return usagef("nothing to change; specify --config, --unset-config, --partitions or --enable-compaction")
 			}
 			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
-				t, err := admin.AlterTopic(ctx, args[0], client.TopicChange{Set: config, Unset: unset, Partitions: parts})
+				t, err := admin.AlterTopic(ctx, args[0], client.TopicChange{Set: config, Unset: unset, Partitions: parts, EnableCompaction: compact})
 				if err != nil {
 					return err
+				}
+				if compact {
+					a.logf("compaction of topic %s is enabled; follow its progress with streamhouse topic describe %[1]s", t.Name)
 				}
 				return a.writeTopic(c.format, t, nil, false)
 			})
@@ -246,6 +256,7 @@ partitions changes which partition a key maps to.`,
 	cmd.Flags().StringArrayVar(&configs, "config", nil, "config to set, as `KEY=VALUE`; can be repeated")
 	cmd.Flags().StringArrayVar(&unset, "unset-config", nil, "`KEY` of a config to reset to its default; can be repeated")
 	numberFlag(cmd.Flags(), &parts, "partitions", "", 0, "new number of partitions; can only be increased")
+	cmd.Flags().BoolVar(&compact, "enable-compaction", false, "start compacting a topic whose compaction is held since an upgrade")
 	return c.withFlags(cmd)
 }
 

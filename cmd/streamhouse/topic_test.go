@@ -34,7 +34,7 @@ func TestTopicErrors(t *testing.T) {
 		"topic create b --partitions 0": "partitions must be 1 to 100000 (INVALID_FIELD)",
 		"topic describe b":              `topic "b" does not exist (TOPIC_NOT_FOUND)`,
 		"topic delete b":                `topic "b" does not exist (TOPIC_NOT_FOUND)`,
-		"topic alter a":                 "usage: nothing to change; specify --config, --unset-config or --partitions",
+		"topic alter a":                 "usage: nothing to change; specify --config, --unset-config, --partitions or --enable-compaction",
 	})
 }
 

@@ -671,9 +671,13 @@ type AlterTopicRequest struct {
 	// The settings to reset to their defaults.
 	UnsetConfig []string `protobuf:"bytes,3,rep,name=unset_config,json=unsetConfig,proto3" json:"unset_config,omitempty"`
 	// The new partition count, or 0 to keep the current count. The count can only grow.
-	Partitions    int32 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Partitions int32 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// True starts the compaction of a topic that already had the compact policy before feature level 9. Compaction then
+	// deletes the older values of each key. The request fails with FEATURE_LEVEL_TOO_LOW below that level, and with
+	// INVALID_FIELD if the topic's cleanup.policy does not include "compact".
+	EnableCompaction bool `protobuf:"varint,5,opt,name=enable_compaction,json=enableCompaction,proto3" json:"enable_compaction,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AlterTopicRequest) Reset() {
@@ -734,12 +738,21 @@ func (x *AlterTopicRequest) GetPartitions() int32 {
 	return 0
 }
 
+func (x *AlterTopicRequest) GetEnableCompaction() bool {
+	if x != nil {
+		return x.EnableCompaction
+	}
+	return false
+}
+
 // AlterTopicResponse contains the updated topic.
 type AlterTopicResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         *Topic                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic *Topic                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Confirms enable_compaction. A node that is too old to know that field ignores it, and leaves this one false.
+	CompactionEnabled bool `protobuf:"varint,2,opt,name=compaction_enabled,json=compactionEnabled,proto3" json:"compaction_enabled,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *AlterTopicResponse) Reset() {
@@ -777,6 +790,13 @@ func (x *AlterTopicResponse) GetTopic() *Topic {
 		return x.Topic
 	}
 	return nil
+}
+
+func (x *AlterTopicResponse) GetCompactionEnabled() bool {
+	if x != nil {
+		return x.CompactionEnabled
+	}
+	return false
 }
 
 // DeleteTopicRequest names the topic to delete.
@@ -923,7 +943,7 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf9\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
 	"\x11AlterTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12O\n" +
 	"\n" +
@@ -931,12 +951,14 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\funset_config\x18\x03 \x03(\tR\vunsetConfig\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x04 \x01(\x05R\n" +
-	"partitions\x1a<\n" +
+	"partitions\x12+\n" +
+	"\x11enable_compaction\x18\x05 \x01(\bR\x10enableCompaction\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"A\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +
 	"\x12AlterTopicResponse\x12+\n" +
-	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\"(\n" +
+	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\x12-\n" +
+	"\x12compaction_enabled\x18\x02 \x01(\bR\x11compactionEnabled\"(\n" +
 	"\x12DeleteTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
 	"\x13DeleteTopicResponseBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
