@@ -143,14 +143,18 @@ func (f *replicaFSM) applyLocked(l *raft.Log) applyResult {
 func (f *replicaFSM) applyAppendLocked(index uint64, body []byte) ([]AppendResult, error) {
 	f.appliedBytes.Add(int64(len(body)))
 	var results []AppendResult
+	end := entryHeaderBytes // position in the entry after the current batch
 	err := eachAppendWithRules(body, func(i int, id uint64, b record.Batch, rules Rules) error {
+		end += appendItemBytes + len(b)
 		res := f.state.append(id, b, rules)
 		results = append(results, res)
 		if res.Reason != reason.None || res.Duplicate {
 			f.local.rejected = append(f.local.rejected, batchPosition{index, i})
 			return nil
 		}
-		f.local.addBatch(id, index, memBatch{base: res.BaseOffset, data: b})
+		m := memBatch{base: res.BaseOffset, data: b}
+		f.local.addBatch(id, index, m)
+		f.local.extents.add(id, index, end-len(b), m)
 		f.notifyLocked(id)
 		return nil
 	})

@@ -153,8 +153,9 @@ func rejectedFrom(rejected []batchPosition, index uint64) []batchPosition {
 // local holds the data that this replica needs to read its own log. Unlike state, it is not replicated and differs
 // between replicas.
 type local struct {
-	tail  *tail
-	index map[uint64]*pointIndex
+	tail    *tail
+	index   map[uint64]*pointIndex
+	extents extents
 	// pinned holds the batches that a snapshot includes because they were not uploaded yet. They stay in memory until
 	// they are uploaded.
 	pinned map[uint64]memRun
@@ -166,9 +167,10 @@ type local struct {
 
 func newLocal(tailBytes int64) *local {
 	return &local{
-		tail:   newTail(tailBytes),
-		index:  make(map[uint64]*pointIndex),
-		pinned: make(map[uint64]memRun),
+		tail:    newTail(tailBytes),
+		index:   make(map[uint64]*pointIndex),
+		extents: make(extents),
+		pinned:  make(map[uint64]memRun),
 	}
 }
 
@@ -208,10 +210,11 @@ func (l *local) unpin(partitionID uint64, end int64) {
 func (l *local) drop(partitionID uint64) {
 	l.tail.drop(partitionID)
 	delete(l.index, partitionID)
+	delete(l.extents, partitionID)
 	delete(l.pinned, partitionID)
 }
 
-// trim removes the index points and rejected batches before firstIndex.
+// trim removes the index points, extents and rejected batches before firstIndex.
 func (l *local) trim(firstIndex uint64) {
 	l.firstIndex = max(l.firstIndex, firstIndex)
 	for id, x := range l.index {
@@ -219,6 +222,7 @@ func (l *local) trim(firstIndex uint64) {
 			delete(l.index, id)
 		}
 	}
+	l.extents.trim(firstIndex)
 	l.rejected = slices.Clone(rejectedFrom(l.rejected, firstIndex))
 }
 

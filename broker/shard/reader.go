@@ -122,6 +122,9 @@ func (s *Shard) wait(ctx context.Context, partitionID uint64, reached func(*part
 // Read returns no data if offset is the high watermark, ErrBehind if it is above the high watermark, and
 // ErrBelowLocalLogStart if this replica no longer stores it or if it has been compacted.
 func (s *Shard) Read(ctx context.Context, partitionID uint64, offset int64, maxBytes int) ([]byte, error) {
+	if data := s.readExtents(partitionID, offset, maxBytes); data != nil {
+		return data, nil
+	}
 	for try := 0; ; try++ {
 		batches, err := s.readOnce(ctx, partitionID, offset, maxBytes)
 		if errors.Is(err, raft.ErrLogNotFound) && try < maxReadRetries {

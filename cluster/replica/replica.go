@@ -225,6 +225,11 @@ func (r *Replica) Log(index uint64) (*raft.Log, error) {
 	return &l, nil
 }
 
+// ReadUnverified reads a part of an entry's data. See [raftlog.Store.ReadUnverified].
+func (r *Replica) ReadUnverified(index uint64, at int, dst []byte) error {
+	return r.store.ReadUnverified(index, at, dst)
+}
+
 // FirstIndex returns the first index of the log, or 0 if the log is empty.
 func (r *Replica) FirstIndex() uint64 {
 	first, _ := r.store.FirstIndex() // This reads only memory and cannot fail.

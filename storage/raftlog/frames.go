@@ -146,6 +146,28 @@ func entryAt(b []byte) (raft.Log, error) {
 	return raft.Log{}, errors.New("no valid entry frame at the expected position")
 }
 
+// An entry's frame has a header and four varints before the data: the index, the term, the type and the data's length.
+const (
+	entryHeadFields   = 4
+	maxEntryHeadBytes = frameHeaderBytes + entryHeadFields*binary.MaxVarintLen64
+)
+
+// dataRange returns the position and the length of the data in the entry frame that starts with head.
+func dataRange(head []byte) (start int, length uint64, ok bool) {
+	if len(head) < frameHeaderBytes || head[0] != frameEntry {
+		return 0, 0, false
+	}
+	start = frameHeaderBytes
+	for range entryHeadFields {
+		var n int
+		if length, n = binary.Uvarint(head[start:]); n <= 0 {
+			return 0, 0, false
+		}
+		start += n
+	}
+	return start, length, true
+}
+
 // decodeEntry decodes the payload of an entry's frame.
 func decodeEntry(p []byte) (l raft.Log, ok bool) {
 	var head [3]uint64 // index, term, type

@@ -110,6 +110,20 @@ func (s *segment) read(from, to int64, out *raft.Log) (err error) {
 	return err
 }
 
+// readData fills dst with the data of the entry in a range returned by span, starting at position at.
+func (s *segment) readData(from, to int64, at int, dst []byte) error {
+	head := make([]byte, min(to-from, maxEntryHeadBytes))
+	if _, err := s.file.ReadAt(head, from); err != nil {
+		return err
+	}
+	start, length, ok := dataRange(head)
+	if !ok || uint64(at+len(dst)) > length { //nolint:gosec // positions are not negative
+		return io.ErrUnexpectedEOF
+	}
+	_, err := s.file.ReadAt(dst, from+int64(start+at))
+	return err
+}
+
 // pageBytes is the size of a page in the operating system's page cache.
 const pageBytes = 4096
 

@@ -259,6 +259,30 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	}
 }
 
+// ReadUnverified fills dst with the data of an entry, starting at position at. It does not read the rest of the entry, so
+// it cannot verify the entry's CRC. The caller must verify the bytes by other means, and call GetLog if that fails or if
+// ReadUnverified returns an error, which is never fatal to the node.
+func (s *Store) ReadUnverified(index uint64, at int, dst []byte) error {
+	var l raft.Log
+	hit, inLog := s.getCached(index, &l)
+	w, isWAL := s.backend.(*wal)
+	switch {
+	case !inLog:
+		return raft.ErrLogNotFound
+	case hit && at+len(dst) > len(l.Data):
+		return io.ErrUnexpectedEOF
+	case hit:
+		copy(dst, l.Data[at:])
+		return nil
+	case s.closed.Load():
+		return ErrClosed
+	case !isWAL:
+		return errors.ErrUnsupported
+	default:
+		return w.readData(index, at, dst)
+	}
+}
+
 // Reread makes later calls to Check read from the disk instead of the page cache. This does not work for the bbolt
 // backend, whose file is memory-mapped.
 func (s *Store) Reread() error {

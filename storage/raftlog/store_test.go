@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -439,4 +440,22 @@ func TestEntryCRCGolden(t *testing.T) {
 	sealed := seal([]*raft.Log{l})[0]
 	require.Equal(t, uint32(0x737b0d1f), binary.BigEndian.Uint32(sealed.Extensions))
 	require.Equal(t, "ext", string(sealed.Extensions[4:]))
+}
+
+func TestReadUnverified(t *testing.T) {
+	t.Parallel()
+	s := openStore(t, OpenWAL, config(t))
+	fill(t, s, 1, 200, 300) // The index needs one byte in the frame at first, and then two.
+	for _, cacheBytes := range []int64{1 << 20, 0} {
+		s.SetCacheBytes(cacheBytes)
+		got := make([]byte, 100)
+		for _, index := range []uint64{1, 3, 200} {
+			for _, at := range []int{0, 17, 200} {
+				require.NoError(t, s.ReadUnverified(index, at, got))
+				require.Equal(t, entry(index, 300).Data[at:at+100], got)
+			}
+			require.ErrorIs(t, s.ReadUnverified(index, 201, got), io.ErrUnexpectedEOF)
+		}
+		require.ErrorIs(t, s.ReadUnverified(201, 0, got), raft.ErrLogNotFound)
+	}
 }

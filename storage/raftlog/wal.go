@@ -179,15 +179,31 @@ func (w *wal) LastIndex() (uint64, error) {
 // GetLog implements backend. The segment may be deleted and its file reused during the read. The caller detects this
 // through a wrong CRC or index.
 func (w *wal) GetLog(index uint64, out *raft.Log) error {
-	w.mu.RLock()
-	s := w.find(index)
-	if s == nil || index < s.MinIndex || index > s.last() {
-		w.mu.RUnlock()
+	s, from, to := w.locate(index)
+	if s == nil {
 		return raft.ErrLogNotFound
 	}
-	from, to := s.span(index)
-	w.mu.RUnlock()
 	return s.read(from, to, out)
+}
+
+// readData fills dst with the data of an entry, starting at position at.
+func (w *wal) readData(index uint64, at int, dst []byte) error {
+	s, from, to := w.locate(index)
+	if s == nil {
+		return raft.ErrLogNotFound
+	}
+	return s.readData(from, to, at, dst)
+}
+
+// locate returns the segment of an entry and its span there, or nil if the WAL does not have the entry.
+func (w *wal) locate(index uint64) (s *segment, from, to int64) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	if s = w.find(index); s == nil || index < s.MinIndex || index > s.last() {
+		return nil, 0, 0
+	}
+	from, to = s.span(index)
+	return s, from, to
 }
 
 // StoreLogs implements backend.
