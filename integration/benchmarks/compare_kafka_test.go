@@ -69,6 +69,11 @@ func warmUpKafka(b *testing.B, addrs []string, duration time.Duration) {
 	cl := kafkaClient(b, addrs)
 	createKafkaTopic(b, cl, topic, 12)
 	warmUp(b, kafkaWriters(addrs, kgo.DefaultProduceTopic(topic)), duration)
+	deleteKafkaTopic(b, cl, topic)
+}
+
+func deleteKafkaTopic(b *testing.B, cl *kgo.Client, topic string) {
+	b.Helper()
 	r := kmsg.NewPtrDeleteTopicsRequest()
 	r.Topics, r.TimeoutMillis = []kmsg.DeleteTopicsRequestTopic{{Topic: new(topic)}}, 10_000
 	r.TopicNames = []string{topic} // for request versions before 6

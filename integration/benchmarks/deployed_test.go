@@ -24,6 +24,14 @@ func largeDataset(partitions int32) dataset {
 	return dataset{fmt.Sprintf("partitions-%d", partitions), partitions, fullOrShort(*datasetMiB, 3) << 10}
 }
 
+// deployedFlags returns the flags of the clusters that have delays. The smoke test shortens the elections, which take most of
+// a cluster's startup time.
+func deployedFlags() map[string]string {
+	return flags(fullOrShort(nil, map[string]string{
+		"raft-heartbeat-timeout": "300ms", "raft-election-timeout": "300ms", "raft-lease-timeout": "300ms",
+	}))
+}
+
 // compareReadBack compares how fast StreamHouse and Apache Kafka serve a gigabyte that was just written. With the default
 // number of shards, the nodes still have all of it in their local logs, but only the newest quarter in memory.
 func compareReadBack(b *testing.B) {
@@ -37,6 +45,7 @@ func compareReadBack(b *testing.B) {
 	data := largeDataset(12)
 	data.load(b, addrs)
 	data.load(b, theirAddrs)
+	defer deleteKafkaTopic(b, kafkaClient(b, theirAddrs), data.topic) // The cluster may be reused; see kafka.EnvAddrs.
 	var cpuPerGB []float64
 	ours := func() float64 {
 		before := cpuSeconds(b, c)
@@ -55,7 +64,7 @@ func compareReadBack(b *testing.B) {
 // compareZones compares producing to nodes in different zones with producing to nodes on one machine. Both sides use the
 // same cluster and the same relays, so that only the delay differs.
 func compareZones(b *testing.B) {
-	c := harness.NewCluster(b, harness.Options{Nodes: fullOrShort(3, 2), Plaintext: true, Network: true, Flags: flags(nil)})
+	c := harness.NewCluster(b, harness.Options{Nodes: fullOrShort(3, 2), Plaintext: true, Network: true, Flags: deployedFlags()})
 	bypassProxy(c)
 	addrs := startForKafka(c)
 	balanceLeaders(b, c)

@@ -4,7 +4,8 @@
 //	make bench          runs the benchmarks, prints their medians and targets, and fails on a missed target
 //	make bench-smoke    runs each benchmark once with a tiny workload, to check that it still works
 //	make bench-release  compares this version with the latest release
-//	make bench-compare  compares StreamHouse with JetStream and Apache Kafka, for docs/concepts/performance.md
+//	make bench-compare  compares StreamHouse with JetStream and Apache Kafka, and measures it with the delays of a
+//	                    deployment in a cloud, for docs/concepts/performance.md
 //
 // Three benchmarks measure the overhead of metrics, logging and tracing. Each tolerates the noise of a shared machine:
 //

@@ -32,7 +32,8 @@ func drainFlags() map[string]string {
 // a replay. Without merges, a replay also finds the segments as they were uploaded, which is the worst case.
 func startHistory(b *testing.B) *history {
 	b.Helper()
-	f := flags(map[string]string{"scrub-bytes-per-second": "0"})
+	f := deployedFlags()
+	f["scrub-bytes-per-second"] = "0"
 	if strings.Contains(commandOutput(b, harness.Binary(b), "server", "--help"), "--merge-bytes-per-second") {
 		f["merge-bytes-per-second"] = "0" // Earlier releases reject this flag.
 	}
