@@ -127,7 +127,10 @@ func (n *Node) registerMetrics(ctx context.Context) {
 	n.raftLogMetrics = raftlog.NewMetrics(n.reg)
 	n.objectMetrics = object.NewMetrics(n.reg)
 	n.clientMetrics = broker.NewMetrics(n.reg).WithTopics(n.cfg.MetricsTopics)
-	n.blockCache = cache.New(lazyBucket{n}, cache.Config{CapacityBytes: n.cfg.CacheBytes, Registerer: n.reg})
+	n.blockCache = cache.New(lazyBucket{n}, cache.Config{
+		CapacityBytes: n.cfg.CacheBytes, Registerer: n.reg,
+		MaxAge: min(n.cfg.LogRetainAge, time.Hour), // like the default --object-grace, so that blocks do not outlive their object
+	})
 	gossip.RegisterMetrics(n.reg, n.resolver.Gossip.Load)
 	metadata.RegisterMetrics(n.reg, n.resolver.Metadata.Load, n.cfg.MetricsTopics)
 	observability.RegisterDisk(n.reg, n.cfg.DataDir)

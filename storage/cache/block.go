@@ -25,12 +25,13 @@ type block struct {
 	retryAt  time.Time     // no prefetch starts before this time, because the last fetch failed
 
 	loaded     bool
+	loadedAt   time.Time
 	data       []byte  // shorter than BlockBytes if the object ends in this block
 	pooled     *[]byte // the buffer that holds data, if it came from the pool
 	prefetched bool    // no read has asked for the data yet
 	awaited    bool    // Fetch was called for the block before it was loaded, and no read has counted that miss yet
 	reused     bool    // the data was wanted again after a reader had finished with it
-	forgotten  bool    // Forget has removed the block from Cache.blocks
+	forgotten  bool    // forgetIf has removed the block from Cache.blocks
 
 	queue   *queue // nil unless the block is loaded and not pinned
 	element *list.Element

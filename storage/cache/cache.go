@@ -54,6 +54,9 @@ func New(source Source, cfg Config) *Cache {
 	c := &Cache{source: source, cfg: cfg.withDefaults(), blocks: make(map[blockKey]*block)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.metrics = newMetrics(c)
+	if c.cfg.MaxAge > 0 {
+		c.wg.Go(c.runExpiry)
+	}
 	return c
 }
 
@@ -224,10 +227,15 @@ func (c *Cache) unpinLocked(blocks []*block) {
 // Forget evicts the blocks of an object, so that the next read goes to the object store. Use it when a block may have
 // been corrupted in transit.
 func (c *Cache) Forget(object string) {
+	c.forgetIf(func(b *block) bool { return b.key.object == object })
+}
+
+// forgetIf evicts the loaded blocks that match. A pinned block is evicted when its reads have finished.
+func (c *Cache) forgetIf(match func(*block) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, b := range c.blocks {
-		if key.object == object && b.loaded {
+		if b.loaded && match(b) {
 			delete(c.blocks, key)
 			b.forgotten = true
 			c.settleLocked(b)

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"math/bits"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -16,6 +17,8 @@ type Config struct {
 	// RequestBytes is the size that requests aim for. A request may be half as large again, if that avoids a small one
 	// for the remainder. The default is 8 MiB, or 1/8 of the capacity if that is smaller.
 	RequestBytes int64
+	// MaxAge limits how long a block stays in memory after it was fetched. Zero means no limit.
+	MaxAge time.Duration
 	// Registerer registers the cache's metrics. It may be nil.
 	Registerer prometheus.Registerer
 }

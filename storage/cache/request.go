@@ -85,6 +85,7 @@ func (c *Cache) deliver(r *request, i int, data []byte, pooled *[]byte) bool {
 	r.delivered++
 	b := r.blocks[i]
 	b.loaded, b.data, b.pooled, b.retryAt = true, data, pooled, time.Time{}
+	b.loadedAt = time.Now()
 	c.bytes += int64(len(data))
 	if b.prefetched {
 		c.metrics.prefetchBytes.Add(float64(len(data)))
