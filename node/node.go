@@ -23,6 +23,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/peer"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/node/config"
 	"github.com/streamhouse/streamhouse/observability"
@@ -126,6 +127,22 @@ func newNode(cfg config.Config, env Env, logger *observability.Logger) *Node {
 
 // Logger returns the node's logger, for messages about the whole process.
 func (n *Node) Logger() *slog.Logger { return n.log }
+
+// Metadata returns the metadata that the node has applied, or nil if it has not finished starting.
+func (n *Node) Metadata() *fsm.View {
+	if !n.serving.Load() {
+		return nil
+	}
+	return n.group.View()
+}
+
+// Metrics returns the node's metrics, or nil if it has not finished starting.
+func (n *Node) Metrics() prometheus.Gatherer {
+	if !n.serving.Load() {
+		return nil
+	}
+	return n.reg
+}
 
 // Run starts the node and blocks until ctx is done or a fatal error occurs. It returns nil after a clean shutdown. Run
 // must be called only once.

@@ -7,7 +7,9 @@
 // A run has three nodes in one testing/synctest bubble (package cluster), with a simulated network, simulated disks and
 // an in-memory object store. While the faults of the seed's Plan are injected, producers write with and without a
 // producer id, readers read through every node, a consumer group commits offsets, and topics are created and deleted.
-// Then all faults are healed, and all data is read back through every node.
+// The nodes merge, purge or compact about once per second, while consumers read a compacted topic and a topic with a
+// short retention from their start again and again. Some seeds recover the cluster from the bucket on the way. Then all
+// faults are healed, all data is read back through every node, and the manifest is compared with the bucket.
 //
 // Scripts (script_test.go) use the same cluster and checks with a fixed sequence of faults.
 // docs/internals/adr/0015-simulation.md explains what a seed does and does not determine.

@@ -38,7 +38,7 @@ func (s *sim) consume(ctx context.Context, member string, host int) error {
 	// the loss immediately, so the log writer records the release of the partitions.
 	lossWriter := membershipLossWriter(func() {
 		for p := range int32(partitions) {
-			s.h.Release(group, member, topicPartition(p))
+			s.h.Release(s.inEpoch(group), member, topicPartition(p))
 		}
 	})
 	c, err := s.c.Client(host, slog.New(slog.NewTextHandler(lossWriter, nil)))
@@ -49,12 +49,12 @@ func (s *sim) consume(ctx context.Context, member string, host int) error {
 		return func(_ context.Context, tps []client.TopicPartition) {
 			s.trace.Event(member, "%s %v", event, tps)
 			for _, tp := range tps {
-				record(group, member, topicPartition(tp.Partition))
+				record(s.inEpoch(group), member, topicPartition(tp.Partition))
 			}
 		}
 	}
 	consumer, err := client.NewConsumer(c, client.ConsumerConfig{
-		Group: group, Topics: []string{topic}, ManualCommit: true, SessionTimeout: sessionTimeout, FetchMaxWait: 500 * time.Millisecond,
+		Group: s.inEpoch(group), Topics: []string{topic}, ManualCommit: true, SessionTimeout: sessionTimeout, FetchMaxWait: 500 * time.Millisecond,
 		OnAssigned: onChange(s.h.Grant, "assigned"), OnRevoked: onChange(s.h.Release, "revoked"), OnLost: onChange(s.h.Release, "lost"),
 	})
 	if err != nil {
@@ -89,11 +89,11 @@ func (s *sim) poll(ctx context.Context, consumer *client.Consumer, member string
 	}
 	for p, recs := range byPartition {
 		s.h.Read(member, topicPartition(p), recs[0].Offset).OK(-1, recs)
-		s.h.Processed(group, topicPartition(p), recs)
+		s.h.Processed(s.inEpoch(group), topicPartition(p), recs)
 	}
 	var ops []*history.Commit
 	for tp, o := range next {
-		ops = append(ops, s.h.Commit(group, member, topicPartition(tp.Partition), o.Offset))
+		ops = append(ops, s.h.Commit(s.inEpoch(group), member, topicPartition(tp.Partition), o.Offset))
 	}
 	commitCtx, cancel := context.WithTimeout(ctx, 2*requestTimeout)
 	defer cancel()
@@ -114,11 +114,11 @@ func (s *sim) poll(ctx context.Context, consumer *client.Consumer, member string
 func (s *sim) fetchCommitted(ctx context.Context, nc *nodeClient) error {
 	var ops []*history.Fetch
 	for p := range int32(partitions) {
-		ops = append(ops, s.h.Committed(group, nc.node, topicPartition(p)))
+		ops = append(ops, s.h.Committed(s.inEpoch(group), nc.node, topicPartition(p)))
 	}
 	reqCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := nc.GetOffset(reqCtx, &streamhousev1.GetOffsetRequest{Group: group, Topic: topic})
+	resp, err := nc.GetOffset(reqCtx, &streamhousev1.GetOffsetRequest{Group: s.inEpoch(group), Topic: topic})
 	if errorReason(err) == "GROUP_NOT_FOUND" {
 		err = nil
 	}

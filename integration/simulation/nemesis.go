@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"slices"
 	"sync"
 	"time"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/integration/simulation/bucket"
 	"github.com/streamhouse/streamhouse/integration/simulation/cluster"
@@ -74,12 +76,41 @@ func (n *nemesis) inject(ctx context.Context, f *Fault) error {
 		return n.moveLeader(ctx, f)
 	case CorruptObject:
 		return n.corruptObject(ctx, f)
+	case ChangePolicy:
+		return n.changePolicy(ctx, f)
 	default:
-		n.setActive(f, true)
-		err := pause.For(ctx, f.For)
-		n.setActive(f, false)
+		return n.hold(ctx, f)
+	}
+}
+
+// hold activates a fault of the links, the disks or the object store for its duration.
+func (n *nemesis) hold(ctx context.Context, f *Fault) error {
+	n.setActive(f, true)
+	defer n.setActive(f, false)
+	return pause.For(ctx, f.For)
+}
+
+// changePolicy turns compaction off for the fault's duration. It first slows down the object store, so that a pass is
+// likely to be running at that moment.
+func (n *nemesis) changePolicy(ctx context.Context, f *Fault) error {
+	r := n.s.rand(81)
+	if err := n.hold(ctx, &Fault{Kind: SlowStore, For: 1500 * time.Millisecond}); err != nil {
 		return err
 	}
+	if err := n.s.setCleanupPolicy(ctx, r, "delete"); err != nil {
+		return err
+	}
+	var resumes []func()
+	for _, p := range cleanedPartitions(compactedTopic) {
+		resumes = append(resumes, n.s.h.CleanedLog(p).SuspendCompaction())
+	}
+	if err := pause.For(ctx, f.For); err != nil {
+		return err
+	}
+	for _, resume := range resumes {
+		resume()
+	}
+	return n.s.setCleanupPolicy(ctx, r, "compact")
 }
 
 func powerCutLoss(f *Fault) disk.Loss {
@@ -166,6 +197,14 @@ func applyStoreFault(behavior *bucket.Behavior, f *Fault) {
 		behavior.FailAfter = min(fraction, 0.8)
 	case StoreHangs:
 		behavior.Hang, behavior.HangDelay = fraction/2, time.Duration(f.Random%8000)*time.Millisecond
+	case StoreThrottles:
+		behavior.Throttle = fraction
+	case StoreDeniesDeletes:
+		behavior.DenyDeletes = true
+	case SlowStore:
+		behavior.Latency = max(behavior.Latency, 300*time.Millisecond+time.Duration(f.Random%2000)*time.Millisecond)
+	case LatePuts:
+		behavior.LatePut, behavior.LatePutDelay = fraction/2, time.Duration(3+f.Random%6)*objectGrace
 	default:
 	}
 }
@@ -286,17 +325,27 @@ func (n *nemesis) restart(ctx context.Context, f *Fault) error {
 	return n.s.start(ctx, nd)
 }
 
-// corruptObject corrupts or removes an object segment, if there is one.
+// corruptObject corrupts or removes an object segment that can be repaired, if there is one.
 func (n *nemesis) corruptObject(ctx context.Context, f *Fault) error {
-	names, err := n.s.c.Bucket.Names(ctx, ".seg")
+	names, err := n.s.c.Bucket.Names(ctx, segmentSuffix)
+	names = slices.DeleteFunc(names, func(name string) bool { return !n.isRepairable(ctx, name) })
 	if err != nil || len(names) == 0 {
 		return err
 	}
 	return n.corruptNamedObject(ctx, names[f.Random>>1%uint64(len(names))], f.Random)
 }
 
+// isRepairable reports whether the local logs have the contents of an object. They do not have the result of a compaction.
+func (n *nemesis) isRepairable(ctx context.Context, name string) bool {
+	footer, err := n.s.c.Bucket.Footer(ctx, name)
+	return err == nil && !slices.ContainsFunc(footer.GetSegments(), func(s *metav1.FooterSegment) bool {
+		return s.GetTopic() == compactedTopic.name && s.GetEntry().GetLastUploadMs() != 0
+	})
+}
+
 // corruptNamedObject removes an object or flips one of its bits.
 func (n *nemesis) corruptNamedObject(ctx context.Context, name string, random uint64) error {
+	n.s.keepForOperator(name) // the janitor keeps an orphan whose footer is unreadable
 	if random%2 == 0 {
 		n.s.trace.Event("nemesis", "removed object %s", name)
 		return n.s.c.Bucket.Remove(ctx, name)

@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -51,6 +52,13 @@ func newNodeClient(c *cluster.Cluster, n *cluster.Node, host int) (*nodeClient, 
 func errorReason(err error) string {
 	info, _ := streamhousev1.FindErrorInfo(status.Convert(err))
 	return info.GetReason()
+}
+
+// logStartOf returns the log start offset from an OFFSET_OUT_OF_RANGE error, or 0 for any other result.
+func logStartOf(err error) int64 {
+	info, _ := streamhousev1.FindErrorInfo(status.Convert(err))
+	offset, _ := strconv.ParseInt(info.GetMetadata()["log_start_offset"], 10, 64)
+	return offset
 }
 
 // retry calls f until it succeeds or ctx is done. In the latter case, it returns the last error of f.

@@ -40,7 +40,19 @@ const IgnoreSyncs Kind = "lying-disks"
 // so that the local logs still contain the segment's records.
 const CorruptObject Kind = "corrupt-object"
 
-// kinds lists all kinds except IgnoreSyncs and CorruptObject. Seeds select from it by index, so changing the list
+// Kinds of fault that disturb merges, purges and compaction.
+const (
+	StoreThrottles     Kind = "store-throttles"      // some object store requests are throttled
+	StoreDeniesDeletes Kind = "store-denies-deletes" // the object store denies all deletions
+	SlowStore          Kind = "slow-store"           // object store requests take seconds
+	LatePuts           Kind = "late-puts"            // PUT requests time out, and take effect several grace periods later
+	ChangePolicy       Kind = "change-policy"        // compaction is turned off while a slow store prolongs the passes, and on again
+)
+
+// mergeKinds lists the kinds that addMergeFaults selects from.
+var mergeKinds = []Kind{StoreThrottles, StoreDeniesDeletes, SlowStore, LatePuts, ChangePolicy}
+
+// kinds lists all kinds except IgnoreSyncs, CorruptObject and mergeKinds. Seeds select from it by index, so changing the list
 // changes the plans of existing seeds.
 var kinds = []Kind{
 	Partition, OneWay, BrokenLink, SlowNetwork, KillNode, PowerCut, PowerCutAll, Restart, WipeNode, FlipBit, DiskFails, SlowDisk,
@@ -77,6 +89,11 @@ type Plan struct {
 	PowerCutAtEnd bool
 	// LogRetainAge is the age by which nodes remove records from their logs, or 0 if they do not.
 	LogRetainAge time.Duration
+	// PurgeWithin is how long an object may hold dead bytes. A short time favors purges, and a long time favors merges.
+	PurgeWithin time.Duration
+	// RecoverAt is when all nodes lose their disks and the cluster is recovered from the bucket, or 0 if that does not
+	// happen. The faults that are active at that time end, and the later ones affect the recovered cluster.
+	RecoverAt time.Duration
 }
 
 const (
@@ -118,7 +135,49 @@ func NewPlan(seed uint64) Plan {
 		p.addObjectCorruption()
 	}
 	p.addLogExpiry()
+	p.addMergeFaults()
+	p.addRecovery()
 	return p
+}
+
+// addMergeFaults selects PurgeWithin, and adds two or three of mergeKinds to one plan in two. Like addObjectCorruption, it
+// uses a separate random number generator.
+func (p *Plan) addMergeFaults() {
+	r := rand.New(rand.NewPCG(p.Seed, 2591)) // this stream selects none of the regression seeds
+	selected := r.IntN(2) == 0
+	p.PurgeWithin = time.Duration(1+r.IntN(8)) * time.Second
+	if !selected {
+		return
+	}
+	for _, i := range r.Perm(len(mergeKinds))[:2+r.IntN(2)] {
+		p.Faults = append(p.Faults, Fault{
+			Kind: mergeKinds[i], At: time.Second + time.Duration(r.Int64N(int64(p.Duration-7*time.Second))),
+			For: time.Second + time.Duration(r.Int64N(int64(4*time.Second))), Other: 1, Random: r.Uint64(),
+		})
+	}
+	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
+}
+
+// addRecovery gives one plan in four a RecoverAt. Like addObjectCorruption, it uses a separate random number generator.
+// It skips plans that corrupt objects, because a repair needs the records in a log.
+func (p *Plan) addRecovery() {
+	r := rand.New(rand.NewPCG(p.Seed, 10)) // this stream selects none of the regression seeds
+	if r.IntN(4) == 0 && !p.CorruptsObjects() {
+		p.RecoverAt = 8*time.Second + time.Duration(r.Int64N(int64(p.Duration-12*time.Second)))
+	}
+}
+
+// splitFaults returns the faults that start before the recovery, and the others with times relative to the recovery.
+func (p Plan) splitFaults() (before, after []Fault) {
+	for _, f := range p.Faults {
+		if f.At < p.RecoverAt {
+			before = append(before, f)
+		} else {
+			f.At -= p.RecoverAt
+			after = append(after, f)
+		}
+	}
+	return before, after
 }
 
 // addLogExpiry gives one plan in three a LogRetainAge of a few seconds. Like addObjectCorruption, it uses a separate
@@ -147,6 +206,9 @@ func (p *Plan) addObjectCorruption() {
 // CorruptsObjects reports whether the plan contains a CorruptObject fault.
 func (p Plan) CorruptsObjects() bool { return slices.Contains(p.Kinds(), CorruptObject) }
 
+// corruptsData reports whether the plan corrupts an object or a file.
+func (p Plan) corruptsData() bool { return p.CorruptsObjects() || slices.Contains(p.Kinds(), FlipBit) }
+
 // Kinds returns the distinct kinds of fault in the plan.
 func (p Plan) Kinds() []Kind {
 	var list []Kind
@@ -164,6 +226,12 @@ func (p Plan) String() string {
 	fmt.Fprintf(&b, "seed %d: %s with faults, power cut at the end: %t", p.Seed, p.Duration, p.PowerCutAtEnd)
 	if p.LogRetainAge > 0 {
 		fmt.Fprintf(&b, ", records leave the logs after %s", p.LogRetainAge)
+	}
+	if p.PurgeWithin > 0 {
+		fmt.Fprintf(&b, ", purge within %s", p.PurgeWithin)
+	}
+	if p.RecoverAt > 0 {
+		fmt.Fprintf(&b, ", recovery from the bucket at %.2fs", p.RecoverAt.Seconds())
 	}
 	for _, f := range p.Faults {
 		b.WriteString("\n\t" + f.String())

@@ -7,11 +7,12 @@ import (
 )
 
 func TestPlansAreDeterministicAndValid(t *testing.T) {
-	drawn := make(map[Kind]bool)
+	drawn, recovers := make(map[Kind]bool), false
 	for seed := range uint64(1000) {
 		p := NewPlan(seed)
 		require.Equal(t, p, NewPlan(seed), "a seed must determine the plan")
 		require.GreaterOrEqual(t, len(p.Kinds()), minKinds, "%s", p)
+		recovers = recovers || p.RecoverAt > 0
 		losses := 0
 		for _, f := range p.Faults {
 			drawn[f.Kind] = true
@@ -23,9 +24,12 @@ func TestPlansAreDeterministicAndValid(t *testing.T) {
 		}
 		require.LessOrEqual(t, losses, 1, "%s", p)
 	}
-	require.Len(t, drawn, len(kinds)+1, "every kind must occur, including CorruptObject")
+	require.Len(t, drawn, len(kinds)+len(mergeKinds)+1, "every kind must occur, including CorruptObject")
+	require.True(t, recovers, "some plans must recover from the bucket")
 	for seed := range regressionSeeds {
 		require.False(t, NewPlan(seed).CorruptsObjects(), "seed %d found its bug without corrupt objects", seed)
 		require.Zero(t, NewPlan(seed).LogRetainAge, "seed %d found its bug without expiring records", seed)
+		require.Zero(t, NewPlan(seed).RecoverAt, "seed %d found its bug without a recovery", seed)
+		require.Subset(t, kinds, NewPlan(seed).Kinds(), "seed %d found its bug without the faults for merges", seed)
 	}
 }

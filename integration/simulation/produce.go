@@ -84,7 +84,7 @@ func (s *sim) produceWithoutID(ctx context.Context, nc *nodeClient, host int) {
 		partition := r.Int32N(partitions)
 		// A request that timed out may take effect after a later one. Each request therefore gets its own producer
 		// name, so that the checker expects no order between them.
-		name := fmt.Sprintf("noid-%s-%d", nc.node, number)
+		name := s.inEpoch(fmt.Sprintf("noid-%s-%d", nc.node, number))
 		var values []string
 		for i := range 1 + r.IntN(4) {
 			values = append(values, uniqueValue(name, i, r))

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,12 +20,19 @@ import (
 
 // Result is the result of a run.
 type Result struct {
+	// History ends with the run. Earlier holds the histories that ended with a recovery from the bucket.
 	History *history.History
+	Earlier []*history.History
+	// Rewrites is set only by Run.
+	Rewrites Rewrites
 	// Virtual is the duration of the run on the virtual clock.
 	Virtual time.Duration
 	// Err is set if the cluster or a client did not recover, or if the run recorded no shard leader.
 	Err error
 }
+
+// Histories returns all histories of the run, in order.
+func (r *Result) Histories() []*history.History { return append(slices.Clone(r.Earlier), r.History) }
 
 const (
 	// lease is how long an isolated leader may continue to serve reads. It is twice the Raft leader lease.
@@ -44,13 +53,26 @@ type sim struct {
 	trace   *Trace
 	clients []*nodeClient
 	stop    atomic.Bool // tells the workload to stop
+
+	earlier []*history.History // the histories that ended with a recovery
+	// withCleanup adds the cleaned topics and their clients, and the comparison of the manifest with the bucket.
+	withCleanup bool
+	keptObjects sync.Map // the names from keepForOperator
 }
 
 // Run executes a plan in the caller's synctest bubble, and stores the nodes' files in dir. It returns after all of its
 // goroutines have exited.
 func Run(plan Plan, dir string, trace *Trace) *Result {
 	s := newSim(plan, trace)
-	return s.execute(dir, s.runWorkloadAndVerify)
+	s.withCleanup, s.h.UnlistedLimit = true, unlistedLimit
+	flags := mergeFlags(plan)
+	maps.Copy(flags, s.flags)
+	s.flags = flags
+	result := s.execute(dir, s.runWorkloadAndVerify)
+	if result.Err == nil {
+		result.Rewrites, result.Err = s.countRewrites()
+	}
+	return result
 }
 
 func (s *sim) runWorkloadAndVerify(ctx context.Context) error {
@@ -121,7 +143,7 @@ func (s *sim) execute(dir string, script func(context.Context) error) *Result {
 	// out and exit.
 	_ = pause.For(context.Background(), time.Minute)
 	trace.finish()
-	return &Result{History: s.h, Virtual: took, Err: err}
+	return &Result{History: s.h, Earlier: s.earlier, Virtual: took, Err: err}
 }
 
 // rand returns a random number generator for one client or step of the run. Each stream number gives an independent
@@ -170,6 +192,9 @@ func (s *sim) prepare(ctx context.Context) error {
 		return fmt.Errorf("create the topic: %w", err)
 	}
 	s.trace.Event("run", "the cluster is healthy")
+	if s.withCleanup {
+		return s.createCleanedTopics(ctx)
+	}
 	return nil
 }
 
@@ -199,9 +224,8 @@ func (s *sim) checkHealthy(ctx context.Context) error {
 	return nil
 }
 
-// runWorkload runs the workload while it injects the plan's faults. It then heals the cluster and waits for the clients
-// to stop.
-func (s *sim) runWorkload(ctx context.Context) error {
+// startClients starts the workload, and returns a function that waits for the clients to stop.
+func (s *sim) startClients(ctx context.Context) (await func() error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var errs []error
@@ -214,8 +238,8 @@ func (s *sim) runWorkload(ctx context.Context) error {
 			}
 		})
 	}
-	run("producer a", func() error { return s.produce(ctx, "a", 20, longDeliveryTimeout) })
-	run("producer b", func() error { return s.produce(ctx, "b", 21, shortDeliveryTimeout) })
+	run("producer a", func() error { return s.produce(ctx, s.inEpoch("a"), 20, longDeliveryTimeout) })
+	run("producer b", func() error { return s.produce(ctx, s.inEpoch("b"), 21, shortDeliveryTimeout) })
 	run("producer without an id", func() error { s.produceWithoutID(ctx, s.clients[s.plan.Seed%nodes], 22); return nil })
 	for i, nc := range s.clients {
 		run("reader "+nc.node, func() error { s.read(ctx, nc, 30+i); return nil })
@@ -225,9 +249,32 @@ func (s *sim) runWorkload(ctx context.Context) error {
 	run("offsets", func() error { s.watchOffsets(ctx, s.clients); return nil })
 	run("topics 1", func() error { s.changeTopics(ctx, s.clients[0], 50); return nil })
 	run("topics 2", func() error { s.changeTopics(ctx, s.clients[1+s.plan.Seed%2], 51); return nil })
+	if s.withCleanup {
+		for i, p := range cleanedPartitions(cleanedTopics...) {
+			run("writer of "+p.String(), func() error { return s.writeCleaned(ctx, p, uint64(60+i)) })
+		}
+		for i, nc := range s.clients {
+			run("scanner "+nc.node, func() error { return s.scanRepeatedly(ctx, nc, uint64(70+i)) })
+		}
+	}
+	return func() error {
+		wg.Wait()
+		return errors.Join(errs...)
+	}
+}
 
-	started := time.Now()
-	err := newNemesis(s).run(ctx, s.plan.Faults)
+// runWorkload runs the workload while it injects the plan's faults. It then heals the cluster and waits for the clients
+// to stop.
+func (s *sim) runWorkload(ctx context.Context) error {
+	before, faults := s.plan.splitFaults()
+	if s.plan.RecoverAt > 0 {
+		if err := s.runUntilRecovery(ctx, before); err != nil {
+			return err
+		}
+	}
+	awaitClients := s.startClients(ctx)
+	started := time.Now().Add(-s.plan.RecoverAt)
+	err := newNemesis(s).run(ctx, faults)
 	if err == nil {
 		err = s.heal(ctx)
 	}
@@ -239,8 +286,7 @@ func (s *sim) runWorkload(ctx context.Context) error {
 		_ = pause.For(ctx, 100*time.Millisecond)
 	}
 	s.stop.Store(true)
-	wg.Wait()
-	return errors.Join(append(errs, err)...)
+	return errors.Join(awaitClients(), err)
 }
 
 // start starts a node unless it is already running.
@@ -308,10 +354,18 @@ func (s *sim) verify(ctx context.Context) error {
 	if err := s.readAllBack(ctx); err != nil {
 		return err
 	}
-	if err := pause.For(ctx, 8*time.Second); err != nil { // several upload intervals
+	if err := s.awaitUploads(ctx); err != nil {
 		return err
 	}
 	return s.readAllBack(ctx)
+}
+
+// awaitUploads waits for several upload intervals.
+func (s *sim) awaitUploads(ctx context.Context) error {
+	if s.withCleanup {
+		return s.takeInventories(ctx)
+	}
+	return pause.For(ctx, 8*time.Second)
 }
 
 // readAllBack reads all records and committed offsets through every node.
@@ -324,6 +378,11 @@ func (s *sim) readAllBack(ctx context.Context) error {
 		}
 		if err := retry(ctx, func(ctx context.Context) error { return s.fetchCommitted(ctx, nc) }); err != nil {
 			return fmt.Errorf("fetch committed offsets from node %s: %w", nc.node, err)
+		}
+		if s.withCleanup {
+			if err := s.scanBack(ctx, nc); err != nil {
+				return fmt.Errorf("read back: %w", err)
+			}
 		}
 	}
 	return nil

@@ -81,12 +81,13 @@ func TestSimulation(t *testing.T) {
 	var wg sync.WaitGroup
 	var seedsRun atomic.Int64
 	var counts searchCounts
+	var rewrites rewriteCounts
 	started := time.Now()
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
 			for seed := range seedQueue {
 				fmt.Print(seed, " ") // print the seed first, because a panic's output does not include it
-				t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { runSeed(t, seed, &counts) })
+				t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { runSeed(t, seed, &counts, &rewrites) })
 				seedsRun.Add(1)
 			}
 		})
@@ -101,6 +102,7 @@ func TestSimulation(t *testing.T) {
 	fmt.Printf("\nsimulation: %d seeds in %s, %.1f s of wall time each, %d of %d linearizability checks timed out\n",
 		seedsRun.Load(), took.Round(time.Second), took.Seconds()/float64(max(seedsRun.Load(), 1)), undecided, searches)
 	require.LessOrEqual(t, float64(undecided), maxUndecided*float64(searches), "too many linearizability checks timed out")
+	rewrites.check(t)
 }
 
 // chosenSeeds yields the seeds that the flags select, starting with the regression seeds.
@@ -124,13 +126,14 @@ func chosenSeeds(started time.Time) iter.Seq[uint64] {
 }
 
 // runSeed runs one seed. A failure reports the violations, the trace file and the command that repeats the run.
-func runSeed(t *testing.T, seed uint64, counts *searchCounts) {
+func runSeed(t *testing.T, seed uint64, counts *searchCounts, rewrites *rewriteCounts) {
 	t.Helper()
 	plan := NewPlan(seed)
 	description := fmt.Sprintf("%s\nto repeat: make simulate SEED=%d", plan, seed)
 	result := runAndCheck(t, fmt.Sprintf("seed-%d", seed), description, counts, func(dir string, trace *Trace) *Result { return Run(plan, dir, trace) })
 	if !t.Failed() {
-		t.Logf("%d operations acknowledged in %s, faults: %v", result.History.Acked(), result.Virtual.Round(time.Millisecond), plan.Kinds())
+		t.Logf("%d operations acknowledged in %s, faults: %v, %+v", result.History.Acked(), result.Virtual.Round(time.Millisecond), plan.Kinds(), result.Rewrites)
+		rewrites.add(t, plan, result)
 	}
 }
 
@@ -148,10 +151,13 @@ func runAndCheck(t *testing.T, name, description string, counts *searchCounts, r
 	var result *Result
 	synctest.Test(t, func(*testing.T) { result = run(dir, trace) })
 	stop()
-	violations := result.History.Check()
-	summary := counts.add(result.History)
-	trace.Event("checker", "%s", summary)
-	t.Log(summary)
+	var violations []history.Violation
+	for _, h := range result.Histories() {
+		violations = append(violations, h.Check()...)
+		summary := counts.add(h)
+		trace.Event("checker", "%s", summary)
+		t.Log(summary)
+	}
 	for _, v := range violations {
 		trace.Event("checker", "%s", v)
 	}

@@ -19,7 +19,7 @@ const topicNames = 3
 func (s *sim) changeTopics(ctx context.Context, nc *nodeClient, host int) {
 	r := s.rand(uint64(host))
 	for !s.stopping(ctx) {
-		name := fmt.Sprintf("x%d", r.IntN(topicNames))
+		name := s.inEpoch(fmt.Sprintf("x%d", r.IntN(topicNames)))
 		reqCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		switch r.IntN(4) {
 		case 0:

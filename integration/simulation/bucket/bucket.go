@@ -1,5 +1,5 @@
 // Package bucket provides an in-memory object store with fault injection. Requests can be slow, fail with 503 before or
-// after they take effect, or take effect after the caller has timed out.
+// after they take effect, be throttled or denied, or take effect after the caller has timed out.
 package bucket
 
 import (
@@ -13,8 +13,10 @@ import (
 	"sync"
 	"time"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
 // Behavior configures the store's latency and faults. Each fault is a fraction of all requests, from 0 to 1.
@@ -29,6 +31,13 @@ type Behavior struct {
 	// still takes effect, HangDelay after the caller has returned.
 	Hang      float64
 	HangDelay time.Duration
+	// Throttle is the fraction of requests that are throttled and have no effect.
+	Throttle float64
+	// LatePut is the fraction of PUT requests that fail with a gateway timeout, and take effect LatePutDelay later.
+	LatePut      float64
+	LatePutDelay time.Duration
+	// DenyDeletes denies all deletions.
+	DenyDeletes bool
 }
 
 // Bucket implements object.Bucket. It is safe for concurrent use.
@@ -38,14 +47,17 @@ type Bucket struct {
 	mu       sync.Mutex
 	rand     *rand.Rand // guarded by mu
 	behavior Behavior   // guarded by mu
-	delayed  sync.WaitGroup
+	// reset is closed to end the hanging requests.
+	reset chan struct{} // guarded by mu
+	// pending holds a channel for each hanging or delayed request, which is closed when the request has ended.
+	pending []chan struct{} // guarded by mu
 }
 
 var _ object.Bucket = (*Bucket)(nil)
 
 // New returns an empty store.
 func New(seed uint64, behavior Behavior) *Bucket {
-	return &Bucket{inner: object.NewMemory(), rand: rand.New(rand.NewPCG(seed, 3)), behavior: behavior}
+	return &Bucket{inner: object.NewMemory(), rand: rand.New(rand.NewPCG(seed, 3)), behavior: behavior, reset: make(chan struct{})}
 }
 
 // Set changes the behavior for subsequent requests.
@@ -83,8 +95,44 @@ func (b *Bucket) FlipBit(ctx context.Context, name string, random uint64) error 
 	return b.inner.Put(ctx, name, bytes.NewReader(data), int64(len(data)))
 }
 
-// Close waits for delayed requests to take effect.
-func (b *Bucket) Close() { b.delayed.Wait() }
+// Footer reads the footer of a segment object. It is not subject to faults.
+func (b *Bucket) Footer(ctx context.Context, name string) (*metav1.ObjectFooter, error) {
+	a, err := b.inner.Head(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return segment.ReadFooter(ctx, object.RangeReader{Getter: b.inner}, name, a.SizeBytes)
+}
+
+// Settle fails the hanging requests, as a reset of their connections would, and waits for delayed requests to take effect.
+func (b *Bucket) Settle() {
+	b.mu.Lock()
+	close(b.reset)
+	pending := b.pending
+	b.reset, b.pending = make(chan struct{}), nil
+	b.mu.Unlock()
+	for _, done := range pending {
+		<-done
+	}
+}
+
+// addPending registers a request that Settle must wait for.
+func (b *Bucket) addPending() (reset <-chan struct{}, done chan<- struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	ch := make(chan struct{})
+	b.pending = append(b.pending, ch)
+	return b.reset, ch
+}
+
+// method distinguishes the requests that faults treat differently.
+type method int
+
+const (
+	methodRead method = iota
+	methodPut
+	methodDelete
+)
 
 type outcome int
 
@@ -93,13 +141,19 @@ const (
 	reject
 	failAfter
 	hang
+	throttle
+	deny
+	landLate
 )
 
-var errSlowDown = fmt.Errorf("503 slow down: %w", object.ErrUnavailable)
+var (
+	errServiceUnavailable = fmt.Errorf("503 service unavailable: %w", object.ErrUnavailable)
+	errGatewayTimeout     = fmt.Errorf("504 gateway timeout: %w", object.ErrUnavailable)
+)
 
 // chooseOutcome returns a random outcome for a request, the request's latency, and how long its effect is delayed if it
-// hangs.
-func (b *Bucket) chooseOutcome() (outcome, time.Duration, time.Duration) {
+// hangs or lands late.
+func (b *Bucket) chooseOutcome(m method) (outcome, time.Duration, time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	behavior := b.behavior
@@ -114,34 +168,55 @@ func (b *Bucket) chooseOutcome() (outcome, time.Duration, time.Duration) {
 		return failAfter, wait, 0
 	case x < behavior.Reject+behavior.FailAfter+behavior.Hang:
 		return hang, wait, behavior.HangDelay
+	case x < behavior.Reject+behavior.FailAfter+behavior.Hang+behavior.Throttle:
+		return throttle, wait, 0
+	case m == methodPut && 1-x <= behavior.LatePut:
+		return landLate, wait, behavior.LatePutDelay
+	case m == methodDelete && behavior.DenyDeletes:
+		return deny, wait, 0
 	}
 	return succeed, wait, 0
 }
 
 // do runs a request. If the request is a mutation and hangs, it still takes effect later.
-func (b *Bucket) do(ctx context.Context, mutation bool, call func(context.Context) error) error {
-	result, latency, hangDelay := b.chooseOutcome()
-	if result == hang {
-		<-ctx.Done()
-		if mutation {
-			b.delayed.Go(func() {
-				<-time.After(hangDelay)
-				_ = call(context.WithoutCancel(ctx))
-			})
+func (b *Bucket) do(ctx context.Context, m method, call func(context.Context) error) error {
+	result, latency, delay := b.chooseOutcome(m)
+	takeEffectLater := func(done chan<- struct{}) {
+		defer close(done)
+		if m != methodRead {
+			<-time.After(delay)
+			_ = call(context.WithoutCancel(ctx))
 		}
+	}
+	if result == hang {
+		reset, done := b.addPending()
+		select {
+		case <-ctx.Done():
+		case <-reset:
+		}
+		go takeEffectLater(done) // joined by Settle
 		return errors.Join(ctx.Err(), object.ErrUnavailable)
 	}
 	if err := pause.For(ctx, latency); err != nil {
 		return errors.Join(err, object.ErrUnavailable)
 	}
-	if result == reject {
-		return errSlowDown
+	switch result {
+	case reject:
+		return errServiceUnavailable
+	case throttle:
+		return object.ErrThrottled
+	case deny:
+		return object.ErrDenied
+	case landLate:
+		_, done := b.addPending()
+		go takeEffectLater(done) // joined by Settle
+		return errGatewayTimeout
+	case failAfter:
+		_ = call(ctx)
+		return errServiceUnavailable
+	default:
+		return call(ctx)
 	}
-	err := call(ctx)
-	if result == failAfter {
-		return errSlowDown
-	}
-	return err
 }
 
 // Put implements object.Bucket.
@@ -153,12 +228,12 @@ func (b *Bucket) Put(ctx context.Context, name string, body io.ReadSeeker, sizeB
 	if err != nil {
 		return err
 	}
-	return b.do(ctx, true, func(ctx context.Context) error { return b.inner.Put(ctx, name, bytes.NewReader(data), sizeBytes) })
+	return b.do(ctx, methodPut, func(ctx context.Context) error { return b.inner.Put(ctx, name, bytes.NewReader(data), sizeBytes) })
 }
 
 // Get implements object.Bucket.
 func (b *Bucket) Get(ctx context.Context, name string, offset, length int64) (rc io.ReadCloser, err error) {
-	err = b.do(ctx, false, func(ctx context.Context) error {
+	err = b.do(ctx, methodRead, func(ctx context.Context) error {
 		rc, err = b.inner.Get(ctx, name, offset, length)
 		return err
 	})
@@ -170,7 +245,7 @@ func (b *Bucket) Get(ctx context.Context, name string, offset, length int64) (rc
 
 // Head implements object.Bucket.
 func (b *Bucket) Head(ctx context.Context, name string) (a object.Attributes, err error) {
-	err = b.do(ctx, false, func(ctx context.Context) error {
+	err = b.do(ctx, methodRead, func(ctx context.Context) error {
 		a, err = b.inner.Head(ctx, name)
 		return err
 	})
@@ -179,7 +254,7 @@ func (b *Bucket) Head(ctx context.Context, name string) (a object.Attributes, er
 
 // List implements object.Bucket.
 func (b *Bucket) List(ctx context.Context, prefix, token string) (page []object.Attributes, next string, err error) {
-	err = b.do(ctx, false, func(ctx context.Context) error {
+	err = b.do(ctx, methodRead, func(ctx context.Context) error {
 		page, next, err = b.inner.List(ctx, prefix, token)
 		return err
 	})
@@ -188,5 +263,5 @@ func (b *Bucket) List(ctx context.Context, prefix, token string) (page []object.
 
 // Delete implements object.Bucket.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	return b.do(ctx, true, func(ctx context.Context) error { return b.inner.Delete(ctx, name) })
+	return b.do(ctx, methodDelete, func(ctx context.Context) error { return b.inner.Delete(ctx, name) })
 }

@@ -38,9 +38,32 @@ func TestInjectedFaults(t *testing.T) {
 		b.Set(Behavior{})
 		_, err = b.Head(t.Context(), "o")
 		require.NoError(t, err)
-		b.Close()
+		b.Settle()
 		_, err = b.Head(t.Context(), "o")
 		require.ErrorIs(t, err, object.ErrNotFound, "a hanging deletion must take effect later")
+	})
+}
+
+func TestThrottledDeniedAndLateRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(1, Behavior{Throttle: 1})
+		require.ErrorIs(t, put(t.Context(), b), object.ErrThrottled)
+
+		b.Set(Behavior{LatePut: 1, LatePutDelay: time.Minute, DenyDeletes: true})
+		require.ErrorIs(t, put(t.Context(), b), object.ErrUnavailable)
+		_, err := b.Head(t.Context(), "o")
+		require.ErrorIs(t, err, object.ErrNotFound)
+		b.Settle()
+		require.ErrorIs(t, b.Delete(t.Context(), "o"), object.ErrDenied)
+		_, err = b.Head(t.Context(), "o")
+		require.NoError(t, err, "a late PUT must take effect, and a denied deletion must not")
+
+		b.Set(Behavior{Hang: 1})
+		result := make(chan error)
+		go func() { result <- put(t.Context(), b) }()
+		synctest.Wait()
+		b.Settle()
+		require.ErrorIs(t, <-result, object.ErrUnavailable)
 	})
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,11 +12,17 @@ import (
 	"sync"
 	"time"
 
+	dto "github.com/prometheus/client_model/go"
+
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/simulation/bucket"
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/wire"
 )
+
+// ObjectStore is the URL under which the nodes know the simulated bucket.
+const ObjectStore = "s3://simulation/s?region=r"
 
 // Config describes a cluster.
 type Config struct {
@@ -71,7 +78,7 @@ func (c *Cluster) flags(n *Node, dir string) map[string]string {
 		seeds = append(seeds, other.addrWithPort(gossipPort))
 	}
 	f := map[string]string{
-		"node-id": n.ID, "data-dir": dir, "log-level": "info", "log-format": "text", "object-store": "s3://simulation/s?region=r",
+		"node-id": n.ID, "data-dir": dir, "log-level": "info", "log-format": "text", "object-store": ObjectStore,
 		"grpc-addr": n.addrWithPort(grpcPort), "http-addr": n.addrWithPort(httpPort), "raft-addr": n.addrWithPort(raftPort), "gossip-addr": n.addrWithPort(gossipPort),
 		"join": strings.Join(seeds, ","), "bootstrap-expect": fmt.Sprint(c.cfg.Nodes), "shards": "2",
 		"upload-interval": "2s", "upload-bytes": "64KiB", "checkpoint-bytes": "64KiB", "log-retain-bytes": "32KiB",
@@ -120,12 +127,46 @@ func (c *Cluster) Close() error {
 		wg.Go(func() { errs[i] = n.Stop() })
 	}
 	wg.Wait()
+	c.AwaitExits()
+	c.Bucket.Settle()
+	return errors.Join(errs...)
+}
+
+func (c *Cluster) allIncarnations() []*incarnation {
 	c.mu.Lock()
-	incarnations := c.incarnations
-	c.mu.Unlock()
-	for _, inc := range incarnations {
+	defer c.mu.Unlock()
+	return c.incarnations
+}
+
+// AwaitExits waits for all incarnations to exit. A crashed incarnation can still reach the bucket while it shuts down.
+func (c *Cluster) AwaitExits() {
+	for _, inc := range c.allIncarnations() {
 		<-inc.done
 	}
-	c.Bucket.Close()
-	return errors.Join(errs...)
+}
+
+// Metadata returns the newest metadata that any incarnation has applied, or nil if none has finished starting.
+func (c *Cluster) Metadata() (newest *fsm.View) {
+	for _, inc := range c.allIncarnations() {
+		// A recovery starts a new Raft log. Its id sorts after those of all earlier recoveries.
+		v := inc.node.Metadata()
+		if v != nil && (newest == nil || cmp.Or(cmp.Compare(v.RecoveryID(), newest.RecoveryID()), cmp.Compare(v.Index(), newest.Index())) > 0) {
+			newest = v
+		}
+	}
+	return newest
+}
+
+// Metrics returns the metrics of all incarnations, running or not.
+func (c *Cluster) Metrics() (all []*dto.MetricFamily, _ error) {
+	for _, inc := range c.allIncarnations() {
+		if gatherer := inc.node.Metrics(); gatherer != nil {
+			families, err := gatherer.Gather()
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, families...)
+		}
+	}
+	return all, nil
 }

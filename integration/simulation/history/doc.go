@@ -5,7 +5,9 @@
 //   - a high watermark that decreases;
 //   - a partition that two members of a consumer group own at the same time;
 //   - lost committed offsets, and records that a group skips;
-//   - responses that are not linearizable.
+//   - responses that are not linearizable;
+//   - gaps that neither compaction nor retention explains, and old values of deleted keys (CleanedLog);
+//   - missing and leaked objects (Inventory), and uploaded records that a recovery loses (Recover).
 //
 // A test creates a History and records the start and the end of every operation. After the faults have ended, it reads
 // all data back (ReadBack) and calls Check:

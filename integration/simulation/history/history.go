@@ -31,6 +31,8 @@ type History struct {
 	// LinearizeTimeout limits the wall time of each linearizability check. The default is 10 s. The CheckCounts method
 	// reports how many checks timed out.
 	LinearizeTimeout time.Duration
+	// UnlistedLimit is how long the bucket may store an object that the manifest does not list. See Inventory.
+	UnlistedLimit time.Duration
 
 	start time.Time
 
@@ -49,11 +51,16 @@ type History struct {
 	restarts    map[string][]int64 // event numbers of the restarts, by node
 	checks      int                // linearizability checks in the last Check
 	undecided   int
+
+	cleaned           map[Partition]*CleanedLog
+	inventories       []inventory
+	recovery          *Recovery // set if the history ends with a recovery
+	removedTombstones int       // found by the last Check
 }
 
 // New returns an empty history that starts now.
 func New() *History {
-	return &History{LinearizeTimeout: 10 * time.Second, start: time.Now(), restarts: make(map[string][]int64)}
+	return &History{LinearizeTimeout: 10 * time.Second, start: time.Now(), restarts: make(map[string][]int64), cleaned: make(map[Partition]*CleanedLog)}
 }
 
 // outcome is how an operation ended.

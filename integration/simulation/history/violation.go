@@ -22,6 +22,10 @@ const (
 	CommitPhantom      Kind = "COMMIT PHANTOM"      // a returned offset was never committed
 	Skipped            Kind = "SKIPPED"             // a record below a group's committed offset was not processed
 	NotLinearizable    Kind = "NOT LINEARIZABLE"    // no order of the operations explains the responses
+	Stale              Kind = "STALE"               // a consumer of a compacted partition ends up with an old value
+	Stuck              Kind = "STUCK"               // a response before the end of the log has no record
+	ObjectMissing      Kind = "OBJECT MISSING"      // the manifest lists an object that the bucket lacks
+	ObjectLeaked       Kind = "OBJECT LEAKED"       // the bucket keeps an object that the manifest does not list
 	Misuse             Kind = "MISUSE"              // the test violated the rules of History
 )
 
@@ -74,8 +78,11 @@ func (h *History) Check() []Violation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := &checker{h: h, counts: make(map[violationKey]int)}
-	h.checks, h.undecided = 0, 0
+	h.checks, h.undecided, h.removedTombstones = 0, 0, 0
 	c.checkRecords()
+	c.checkCleanedLogs()
+	c.checkObjects()
+	c.checkRecovery()
 	c.checkWatermarks()
 	c.checkOwnership()
 	c.checkCommits()

@@ -1,0 +1,109 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
+	"github.com/streamhouse/streamhouse/cluster/recovery"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/integration/simulation/cluster"
+	"github.com/streamhouse/streamhouse/integration/simulation/disk"
+	"github.com/streamhouse/streamhouse/integration/simulation/history"
+	"github.com/streamhouse/streamhouse/internal/pause"
+)
+
+// inEpoch returns a name that differs after a recovery. A recovery rewinds committed offsets and topic changes, so the
+// clients then use a new group and new topics.
+func (s *sim) inEpoch(name string) string {
+	if len(s.earlier) == 0 {
+		return name
+	}
+	return name + "-recovered"
+}
+
+// runUntilRecovery runs the workload and the faults that precede the plan's recovery. Then all nodes lose their disks
+// while requests are in flight, and the cluster is recovered from the bucket.
+func (s *sim) runUntilRecovery(ctx context.Context, faults []Fault) error {
+	if err := pause.For(ctx, objectGrace); err != nil { // wait for a metadata backup with the topics' configs
+		return err
+	}
+	clientCtx, abandonClients := context.WithCancel(ctx)
+	defer abandonClients()
+	awaitClients := s.startClients(clientCtx)
+
+	faultCtx, endFaults := context.WithTimeout(ctx, s.plan.RecoverAt)
+	defer endFaults()
+	nemesis := newNemesis(s)
+	err := nemesis.run(faultCtx, faults)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = nil // the active faults were interrupted
+	}
+	<-faultCtx.Done()
+
+	s.trace.Event("nemesis", "all nodes lose their disks")
+	err = errors.Join(err, nemesis.crashAll(disk.LoseNone))
+	uploaded := uploadedEnds(s.c.Metadata())
+	abandonClients()
+	if err := errors.Join(err, awaitClients()); err != nil {
+		return err
+	}
+	return s.recoverFromBucket(ctx, uploaded)
+}
+
+// recoverFromBucket does what an operator does with "streamhouse cluster recover", and starts empty nodes.
+func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partition]int64) error {
+	s.c.Net.Heal()
+	s.c.Bucket.Set(cluster.HealthyBucket)
+	s.c.AwaitExits()
+	s.c.Bucket.Settle()
+	lost, err := bootstrap.RecoverableCluster(ctx, s.c.Bucket, cluster.ObjectStore)
+	if err != nil {
+		return fmt.Errorf("find the cluster to recover: %w", err)
+	}
+	plan, err := recovery.NewPlan(ctx, s.c.Bucket, lost)
+	if err != nil {
+		return fmt.Errorf("plan the recovery: %w", err)
+	}
+	s.trace.Event("run", "recovering from %s: %+v", plan.Checkpoint, plan.Report)
+	if n := plan.Report.LostRecords(); n > 0 {
+		return fmt.Errorf("the recovery reports %d lost records, although no object was lost: %+v", n, plan.Report.Topics)
+	}
+	if err := errors.Join(plan.CheckComplete(), plan.Execute(ctx, s.c.Bucket)); err != nil {
+		return fmt.Errorf("execute the recovery: %w", err)
+	}
+	// The janitor leaves the objects that a recovery did not adopt to the operator.
+	names, err := s.c.Bucket.Names(ctx, segmentSuffix)
+	if err != nil {
+		return err
+	}
+	s.keepForOperator(slices.DeleteFunc(names, plan.View.ObjectKnown)...)
+
+	s.earlier = append(s.earlier, s.h)
+	s.h = s.h.Recover(history.Recovery{Uploaded: uploaded, Ends: uploadedEnds(plan.View)})
+	for _, n := range s.c.Nodes {
+		n.Wipe()
+	}
+	if err := s.awaitRecovery(ctx); err != nil {
+		return err
+	}
+	return s.setCleanupPolicy(ctx, s.rand(80), "compact") // the recovery may have interrupted a ChangePolicy fault
+}
+
+// uploadedEnds returns the offset at which the manifest ends for each partition that the clients write to.
+func uploadedEnds(view *fsm.View) map[history.Partition]int64 {
+	all := cleanedPartitions(cleanedTopics...)
+	for number := range int32(partitions) {
+		all = append(all, topicPartition(number))
+	}
+	ends := make(map[history.Partition]int64)
+	for _, p := range all {
+		id, _ := view.PartitionID(p.Topic, p.Number)
+		if part, ok := view.Partition(id); ok {
+			ends[p] = part.UploadedEnd
+		}
+	}
+	return ends
+}
