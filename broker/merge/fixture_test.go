@@ -93,10 +93,15 @@ type fixture struct {
 
 func newFixture(t *testing.T, policy Policy) *fixture {
 	t.Helper()
+	return newFixtureAtLevel(t, policy, fsm.FeatureLevelMerges)
+}
+
+func newFixtureAtLevel(t *testing.T, policy Policy, featureLevel uint32) *fixture {
+	t.Helper()
 	f := &fixture{t: t, meta: &metadata{state: fsm.New()}, store: object.NewMemory(), written: make(map[uint64][]record.Record)}
 	f.bucket = &bucket{Bucket: f.store}
 	f.propose(&metav1.Command{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "c", ClusterName: "c", Shards: 1}}})
-	f.propose(&metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevelMerges}}})
+	f.propose(&metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: featureLevel}}})
 	f.merger = f.newMerger(policy)
 	return f
 }
