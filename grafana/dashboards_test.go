@@ -62,6 +62,8 @@ var requiredPanels = map[string][]struct{ title, metrics string }{
 		{"Operations per hour", "streamhouse_cache_hits_total streamhouse_cache_misses_total"},
 		{"Utilization", "streamhouse_cache_size_bytes streamhouse_cache_capacity_bytes"},
 		{"S3 GETs avoided", "streamhouse_cache_hits_total streamhouse_s3_requests_total"},
+		{"Prefetching", "streamhouse_cache_prefetch_bytes_total streamhouse_cache_prefetch_wasted_bytes_total"},
+		{"Hedged requests", "streamhouse_cache_hedges_total streamhouse_cache_hedges_won_total"},
 	},
 }
 

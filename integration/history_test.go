@@ -67,7 +67,7 @@ func TestTruncatedRecordsAreReadFromS3(t *testing.T) {
 			before.Sum("streamhouse_s3_requests_total", harness.Labels{"operation": "GET"})
 		require.GreaterOrEqual(t, countedGets, float64(firstGets-gets), "%s must count its GET requests", n.ID)
 
-		ledger.Verify(t, n) // a second read lets the read-ahead of the first read finish
+		ledger.Verify(t, n) // a second read lets the prefetches of the first read finish
 		firstGets = c.Proxy.Count(http.MethodGet, ".seg")
 		ledger.Verify(t, n)
 		second := n.MustScrape(t)

@@ -65,8 +65,8 @@ func (w *workload) counterBounds(l *countedLoad, ps *processes) []counterBound {
 		{"streamhouse_consumer_rebalances_total", "", sumGroupEpochs(survivor)},
 		{"streamhouse_segment_writes_total", notDeleted, scriptPlusLoad(sumValues(w.writes), l.maxSegmentsWritten)},
 		{"streamhouse_segment_flushes_total", notDeleted, l.maxSegmentsStored},
-		{"streamhouse_cache_hits_total", "", scriptPlusLoad(w.hits, func() float64 { return l.history.total()*archiveBlocks + processStarts })},
-		{"streamhouse_cache_misses_total", "", scriptPlusLoad(w.misses, func() float64 { return processStarts*archiveBlocks + l.newObjectGets() })},
+		{"streamhouse_cache_hits_total", "", scriptPlusLoad(w.hits, func() float64 { return (l.history.total() + l.newObjectGets()) * cacheReadsPerSegment })},
+		{"streamhouse_cache_misses_total", "", scriptPlusLoad(w.misses, func() float64 { return (processStarts + l.newObjectGets()) * cacheReadsPerSegment })},
 	}
 	return append(bounds, w.s3Bounds()...)
 }
@@ -126,7 +126,7 @@ func (l *countedLoad) maxSegmentsWritten() float64 {
 }
 
 // newObjectGets returns the number of GET requests for objects that were uploaded during the load. A replica reads
-// these objects if it lags behind the uploads. Each object is one cache block.
+// these objects if it lags behind the uploads. One GET fetches a whole object.
 func (l *countedLoad) newObjectGets() float64 {
 	n := 0.0
 	for _, r := range l.w.c.Proxy.Requests() {

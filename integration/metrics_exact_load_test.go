@@ -21,9 +21,10 @@ const (
 	loadValueBytes = 100
 	// loadMaxReadRecords is the maximum number of records that a countedLoad reads per request.
 	loadMaxReadRecords = 5
-	// archiveRecords is the number of records that workload.readHistory writes, and archiveBlocks is the number of
-	// cache blocks that they occupy.
-	archiveRecords, archiveBlocks = 5, 3
+	// archiveRecords is the number of records that workload.readHistory writes.
+	archiveRecords = 5
+	// cacheReadsPerSegment is how often the first read of a segment uses the cache: for the index and for the batches.
+	cacheReadsPerSegment = 2
 )
 
 // tally counts requests on the client side. It treats the outcome of failed and in-flight requests as unknown. A tally

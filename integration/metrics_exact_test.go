@@ -101,6 +101,10 @@ func (w *workload) expectations() []expectation {
 		}),
 		expectSums("streamhouse_cache_hits_total", map[string]float64{"": w.hits}),
 		expectSums("streamhouse_cache_misses_total", map[string]float64{"": w.misses}),
+		expectSums("streamhouse_cache_prefetch_bytes_total", map[string]float64{"": 0}), // the reads were not sequential
+		expectSums("streamhouse_cache_prefetch_wasted_bytes_total", map[string]float64{"": 0}),
+		expectSums("streamhouse_cache_hedges_total", map[string]float64{"": 0}), // too few GETs to earn a hedge
+		expectSums("streamhouse_cache_hedges_won_total", map[string]float64{"": 0}),
 		expectSums("streamhouse_cache_size_bytes", map[string]float64{"": w.cachedBytes}),
 		[]expectation{
 			onAllNodes("streamhouse_consumer_records_total", `{consumer_group="auditors",topic="archive"}`), // exported by every node, although only one served the reads

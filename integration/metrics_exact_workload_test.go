@@ -16,9 +16,6 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// blockBytes is the size of a cache block.
-const blockBytes = 1 << 20
-
 // workload runs a fixed script against a cluster with one shard, and counts what the metrics should report.
 type workload struct {
 	t *testing.T
@@ -352,9 +349,9 @@ func (w *workload) rebalance() {
 	require.NoError(w.t, commitAs("one", one.GetMemberEpoch(), &streamhousev1.CommittedOffset{Offset: 5})(callContext(w.t), w.leader))
 }
 
-// readHistory writes an object of three blocks and reads it twice through the node without a replica. That node reads
-// uploaded records only through its cache. The first read takes two GETs: one for the index in the last block, and one
-// for the other blocks. The second read is served from the cache.
+// readHistory writes an object and reads it twice through the node without a replica. That node reads uploaded records
+// only through its cache. The first read misses the index and the batches, and fetches both with one GET. The second
+// read has the decoded index, and finds the batches in the cache.
 func (w *workload) readHistory() {
 	const recordBytes = 500_000
 	req := &streamhousev1.ProduceBatchRequest{Topic: "archive", Partition: new(int32), Acks: streamhousev1.Acks_ACKS_DURABLE}
@@ -378,17 +375,15 @@ func (w *workload) readHistory() {
 	for _, size := range objects {
 		w.cachedBytes = max(w.cachedBytes, float64(size))
 	}
-	require.Greater(w.t, w.cachedBytes, 2.0*blockBytes)
-	require.Less(w.t, w.cachedBytes, 3.0*blockBytes)
 	for range 2 {
 		gets := w.c.Proxy.Count(http.MethodGet, ".seg")
 		w.read(w.nonReplica, "auditors", &streamhousev1.ConsumeRequest{Topic: "archive", MaxBytes: 8 << 20})
 		if w.misses == 0 {
-			w.misses, w.hits = 3, 1
-			require.Equal(w.t, gets+2, w.c.Proxy.Count(http.MethodGet, ".seg"))
+			w.misses = cacheReadsPerSegment
+			require.Equal(w.t, gets+1, w.c.Proxy.Count(http.MethodGet, ".seg"))
 			continue
 		}
-		w.hits += 3
+		w.hits++
 		require.Equal(w.t, gets, w.c.Proxy.Count(http.MethodGet, ".seg"), "the second read must not access S3")
 	}
 }

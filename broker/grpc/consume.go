@@ -137,7 +137,7 @@ func readFromProto(req readRequest, wait *durationpb.Duration) (broker.Read, err
 // requested offset on. Unless the client accepts sparse batches, they are split into dense ones. Clients have always
 // accepted gaps between batches.
 func batchesOf(f *broker.ReadResult, acceptSparse bool) (data []byte, next int64, records int, err error) {
-	batches, err := record.SplitStored(f.Batches)
+	batches, err := record.SplitVerified(f.Batches) // storage has verified the bytes, and the client verifies each batch
 	if err != nil || len(batches) == 0 {
 		return nil, f.Offset, 0, err
 	}

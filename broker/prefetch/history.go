@@ -107,9 +107,10 @@ func (h *History) begin(ctx context.Context, req Request) *reader {
 	r, isNew := h.observeLocked(req, now)
 	r.reading++
 	r.deferredSince = time.Time{}
-	crowded := isNew && h.arrivals.add(req, now)
-	r.hasNeighbors = r.hasNeighbors || crowded
-	due := h.planLocked(r, req, crowded)
+	if isNew {
+		h.arrivals.join(r, req.Segment.Object, now)
+	}
+	due := h.planLocked(r, req, isNew && r.crowd() > 1)
 	h.cache.Fetch(ctx, r.nextRead)
 	h.cache.Prefetch(ctx, due)
 	return r

@@ -3,7 +3,6 @@ package prefetch
 import (
 	"iter"
 	"sort"
-	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/cache"
@@ -57,11 +56,11 @@ func segmentsFrom(p *fsm.Partition, offset, end int64) iter.Seq2[int, *fsm.Segme
 }
 
 // planLocked brings a reader's claims up to date for a read, and returns the ranges that are due for prefetching. If
-// crowded is set, it also claims the surroundings of the segment; see arrivals.
+// arriving is set, it also claims the surroundings of the segment.
 //
 // The claims reach further than the ranges that are due. When a block becomes due, there is therefore a long run of
 // claimed blocks behind it, and one large request fetches them all.
-func (h *History) planLocked(r *reader, req Request, crowded bool) (due []cache.Range) {
+func (h *History) planLocked(r *reader, req Request, arriving bool) (due []cache.Range) {
 	s, window := req.Segment, h.windowLocked(r)
 	moved := r.object != s.Object || r.unplanned > r.window/replanSteps || req.Offset < r.offset
 	if moved || r.offset != req.Offset || r.maxBytes < req.MaxBytes {
@@ -75,8 +74,12 @@ func (h *History) planLocked(r *reader, req Request, crowded bool) (due []cache.
 
 	readBytes := r.nextRead[0].Length
 	reach := readBytes + window
-	claims := h.ahead(r, req, reach, r.sequential() || r.hasNeighbors)
-	if crowded {
+	claimed, inCrowd := reach, r.crowd() > 1
+	if inCrowd {
+		claimed = max(reach, readBytes+min(h.shareOf(r), h.smallBytes()))
+	}
+	claims := h.ahead(r, req, claimed, inCrowd || r.sequential())
+	if arriving {
 		claims = append(claims, h.surroundings(s))
 	}
 	h.cache.SetClaim(&r.claim, claims)
@@ -128,46 +131,3 @@ func (h *History) ahead(r *reader, req Request, n int64, roundUp bool) []cache.R
 
 // smallBytes returns the size up to which a segment is not worth a request of its own.
 func (h *History) smallBytes() int64 { return h.cache.RequestBytes() / 4 }
-
-// surroundings returns the part of an object that one full request would fetch together with a small segment.
-func (h *History) surroundings(s *fsm.Segment) cache.Range {
-	size := h.cache.RequestBytes()
-	if int64(s.SizeBytes) > h.smallBytes() {
-		return cache.Range{}
-	}
-	from := int64(s.Position) / size * size
-	to := (int64(s.Position+s.SizeBytes) + size - 1) / size * size
-	return cache.Range{Object: s.Object, Offset: from, Length: min(to, int64(s.IndexPosition+s.IndexBytes)) - from}
-}
-
-const (
-	// crowdSize is the number of partitions that must start reading an object within arrivalPeriod to form a crowd.
-	crowdSize     = 3
-	arrivalPeriod = time.Second
-)
-
-// arrivals detects a consumer that starts on many partitions with a request for each, as gRPC clients do. Its first
-// requests arrive one by one, and would each cause a small GET before the neighbors have claimed anything. Once several
-// partitions have started in the same object, the others are likely to follow, so their segments are fetched as well.
-type arrivals struct {
-	since    time.Time
-	byObject map[string]arrival
-}
-
-type arrival struct {
-	count         int
-	lastPartition uint64
-}
-
-// add records the first read of a reader, and reports whether the reader is part of a crowd.
-func (a *arrivals) add(req Request, now time.Time) bool {
-	if now.Sub(a.since) > arrivalPeriod || len(a.byObject) >= maxReaders {
-		a.since, a.byObject = now, make(map[string]arrival)
-	}
-	seen := a.byObject[req.Segment.Object]
-	if seen.lastPartition != req.Partition.ID {
-		seen = arrival{seen.count + 1, req.Partition.ID}
-		a.byObject[req.Segment.Object] = seen
-	}
-	return seen.count >= crowdSize
-}

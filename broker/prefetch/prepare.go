@@ -28,7 +28,7 @@ func (h *History) Prepare(ctx context.Context, reqs []Request, maxBytes int) (re
 	readers, due := make([]*reader, len(reqs)), make([][]cache.Range, len(reqs))
 	for i, req := range reqs { // claim everything before the first GET is planned
 		r, _ := h.observeLocked(req, now)
-		r.hasNeighbors = r.hasNeighbors || len(reqs) > 1
+		r.listedWith = len(reqs)
 		readers[i], due[i] = r, h.planLocked(r, req, false)
 	}
 

@@ -41,8 +41,9 @@ type reader struct {
 	busy     time.Duration
 	wanted   int64 // the window in an unlimited cache
 
-	hasNeighbors  bool      // other partitions are being read together with this one
-	deferredSince time.Time // when Prepare first found the next read not ready, or zero
+	group         *arrivalGroup // or nil
+	listedWith    int           // number of reads in the latest call of Prepare
+	deferredSince time.Time     // when Prepare first found the next read not ready, or zero
 
 	plan
 	claim cache.Claim
@@ -66,7 +67,7 @@ func (h *History) observeLocked(req Request, now time.Time) (r *reader, isNew bo
 	h.recent.MoveToFront(r.element)
 	r.advance(req.Offset, now)
 	h.wantedBytes -= r.wanted
-	r.wanted = r.wantedWindow(req)
+	r.wanted = min(r.wantedWindow(req), h.shareOf(r))
 	h.wantedBytes += r.wanted
 	return r, isNew
 }
@@ -111,6 +112,9 @@ func (r *reader) wantedWindow(req Request) int64 {
 	return min(max(int64(r.consumed*growth), int64(req.MaxBytes)), maxWindowBytes)
 }
 
+// shareOf returns the largest window that each member of the reader's crowd can have.
+func (h *History) shareOf(r *reader) int64 { return h.cache.PrefetchBytes() / r.crowd() }
+
 // windowLocked returns the reader's window. If the windows do not fit into the cache, all shrink by the same factor,
 // so that they still last equally long.
 func (h *History) windowLocked(r *reader) int64 {
@@ -122,6 +126,9 @@ func (h *History) windowLocked(r *reader) int64 {
 
 func (h *History) removeLocked(r *reader) {
 	h.cache.SetClaim(&r.claim, nil)
+	if r.group != nil {
+		r.group.size--
+	}
 	h.wantedBytes -= r.wanted
 	h.recent.Remove(r.element)
 	r.element = nil

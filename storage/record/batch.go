@@ -61,8 +61,8 @@ func Parse(b []byte) (first Batch, rest []byte, err error) { return parse(b, fal
 // ParseStored is like Parse, but also accepts a sparse batch. Use it for batches that compaction may have filtered.
 func ParseStored(b []byte) (first Batch, rest []byte, err error) { return parse(b, true) }
 
-// ParseVerified is like ParseStored, but skips the CRC32C. Use it only for bytes whose integrity has just been
-// established by other means.
+// ParseVerified is like ParseStored, but skips the CRC32C. Use it only for bytes that another checksum has just
+// covered, or that the receiver verifies.
 func ParseVerified(b []byte) (first Batch, rest []byte, err error) {
 	if first, rest, err = cut(b); err == nil {
 		err = first.checkCounts(true)
@@ -125,12 +125,15 @@ func (b Batch) checkCounts(allowGaps bool) error {
 
 // Split parses b as a sequence of batches, using Parse. The batches alias b. Positions in errors are relative to the
 // start of b.
-func Split(b []byte) ([]Batch, error) { return split(b, false) }
+func Split(b []byte) ([]Batch, error) { return split(b, Parse) }
 
 // SplitStored is like Split, but uses ParseStored.
-func SplitStored(b []byte) ([]Batch, error) { return split(b, true) }
+func SplitStored(b []byte) ([]Batch, error) { return split(b, ParseStored) }
 
-func split(b []byte, allowGaps bool) ([]Batch, error) {
+// SplitVerified is like Split, but uses ParseVerified.
+func SplitVerified(b []byte) ([]Batch, error) { return split(b, ParseVerified) }
+
+func split(b []byte, parse func([]byte) (Batch, []byte, error)) ([]Batch, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
@@ -139,7 +142,7 @@ func split(b []byte, allowGaps bool) ([]Batch, error) {
 		var first Batch
 		var err error
 		at := len(b) - len(rest)
-		first, rest, err = parse(rest, allowGaps)
+		first, rest, err = parse(rest)
 		if err != nil {
 			return nil, shiftError(err, at)
 		}

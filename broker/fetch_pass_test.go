@@ -1,0 +1,49 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/broker/prefetch"
+)
+
+// coldHistory has nothing in its cache, and records how many partitions each call of Prepare has listed.
+type coldHistory struct {
+	History
+	prepared []int
+}
+
+func (h *coldHistory) Prepare(_ context.Context, reqs []prefetch.Request, _ int) []bool {
+	h.prepared = append(h.prepared, len(reqs))
+	return slices.Repeat([]bool{false}, len(reqs))
+}
+
+// A fetch waits for the object store only if it has nothing else to return.
+func TestFetchDefersColdPartitions(t *testing.T) {
+	f := newFixture(t)
+	f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n1/r", "n1/r"
+	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
+	f.Meta.CreateTopic(t, "recent", 1, nil)
+	f.write(t, "old", "new")
+	f.Upload(t, id, 2)
+	_, err := f.Write(t.Context(), &Write{Topic: "recent", Records: records("here")})
+	require.NoError(t, err)
+	history := &coldHistory{History: f.History}
+	f.Broker.cfg.History = history
+
+	reads := []PartitionRead{{Topic: "t", MaxBytes: 1000}, {Topic: "recent", MaxBytes: 1000}}
+	f.ReadPartitions(t.Context(), reads, 1<<20, 1<<20, time.Hour)
+	require.Equal(t, []int{1}, history.prepared, "only the uploaded partition needs the store, and the fetch does not wait for minBytes")
+	require.Zero(t, f.History.Reads)
+	require.NoError(t, reads[0].Err)
+	require.EqualValues(t, 2, reads[0].HighWatermark)
+	require.Positive(t, reads[1].Bytes())
+
+	reads[1].Offset = 1
+	f.ReadPartitions(t.Context(), reads, 1, 1<<20, time.Hour)
+	require.Positive(t, reads[0].Bytes())
+}
