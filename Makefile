@@ -39,7 +39,7 @@ STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed dashboards-and-simulation bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-release integration kafka applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed dashboards-and-simulation bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -126,14 +126,18 @@ verify: generate ## Check that generated files and go.mod files are up to date
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 	@tools/fuzz.sh $(FUZZTIME)
 
-bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare and bench-release
-	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Release)$$' -benchtime 1x -timeout 60m -v ./benchmarks
+bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare, bench-merge and bench-release
+	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Release)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
 # A published table must come from one run of this version, so other runs only print their results. Deployed has a table
 # of its own.
 bench-compare: $(BIN)/versitygw $(BIN)/nats-server ## Compare with JetStream and Kafka, and update the performance page; PART selects a part
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(filter-out Deployed,$(PART))$(STREAMHOUSE_BINARY),,-update-docs)
+
+bench-merge: $(BIN)/versitygw ## Run the merge policy for weeks on a virtual clock, then merge and compact with real nodes
+	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./broker/merge
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkMerge$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
 bench-release: $(BIN)/versitygw $(RELEASED) ## Compare the performance of this version with the latest release
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkRelease$$' -benchtime 1x -timeout 60m -v ./benchmarks
@@ -190,6 +194,7 @@ nightly: $(MONITORING) $(RELEASED) $(BIN)/helm $(STORES) $(BIN)/weed ## Run the 
 	$(MAKE) fuzz FUZZTIME=5m
 	$(MAKE) bench
 	$(MAKE) bench-compare PART=.
+	$(MAKE) bench-merge
 	$(MAKE) bench-release
 
 clean: ## Remove bin/; cluster data is kept

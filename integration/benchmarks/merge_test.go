@@ -1,0 +1,155 @@
+package benchmarks
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sys/unix"
+
+	"github.com/streamhouse/streamhouse/integration/harness"
+)
+
+// BenchmarkMerge measures merges and compaction with real nodes. BenchmarkPolicy in broker/merge covers the weeks of
+// uploads that a real run cannot.
+func BenchmarkMerge(b *testing.B) {
+	b.Run("beside", measureBesideMerges)
+	b.Run("updates", measureBucketGrowth)
+	b.Run("keys", measureCompactionMemory)
+}
+
+// startForMerges starts a cluster in which only the merger reads objects.
+func startForMerges(b *testing.B, nodes int, extraFlags map[string]string) *history {
+	b.Helper()
+	f := flags(extraFlags)
+	f["scrub-bytes-per-second"] = "0"
+	c := harness.NewCluster(b, harness.Options{Nodes: nodes, Plaintext: true, Flags: f})
+	return &history{Cluster: c, kafkaAddrs: startForKafka(c)}
+}
+
+// restartMerging restarts all nodes with a rate for merges.
+func (h *history) restartMerging(b *testing.B, rate string) {
+	b.Helper()
+	h.KillAll()
+	for _, n := range h.Nodes {
+		n.SetFlag("merge-bytes-per-second", rate)
+		n.Start()
+	}
+	h.WaitInSync(time.Minute)
+	balanceLeaders(b, h.Cluster)
+}
+
+// measureBesideMerges measures how merges at their default rate affect a producer of another topic.
+func measureBesideMerges(b *testing.B) {
+	h := startForMerges(b, fullOrShort(3, 1), map[string]string{"merge-bytes-per-second": "0", "upload-bytes": fullOrShort("16MiB", "64KiB")})
+	dataset{"backlog", 120, fullOrShort[int64](2048, 1) << 10}.load(b, h.kafkaAddrs)
+	h.CreateTopic(topicName, 12, nil)
+	if !testing.Short() { // In production, the object store runs on another machine.
+		require.NoError(b, unix.Setpriority(unix.PRIO_PGRP, h.Gateway.PID(), lowestPriority))
+	}
+	type side struct{ p99, throughput, mergeRates []float64 }
+	measure := func(rate string, into *side) func() {
+		return func() {
+			h.restartMerging(b, rate)
+			writers := kafkaWriters(h.kafkaAddrs, kgo.DefaultProduceTopic(topicName))
+			steady := writers(b, options{window: 100_000, recordBytes: 1 << 10, timed: true})
+			steady.steady(fullOrShort(1000, 1), 1000) // Let the client find the leaders, and the mergers start.
+			before, start := h.MustSum("streamhouse_merge_bytes_total", nil), time.Now()
+			into.p99 = append(into.p99, percentile(steady.steady(int(1000*roundDuration().Seconds()), 1000), 99))
+			into.throughput = append(into.throughput, writers(b, options{window: 5000, recordBytes: 1 << 10}).saturate(roundDuration()/2))
+			into.mergeRates = append(into.mergeRates, (h.MustSum("streamhouse_merge_bytes_total", nil)-before)/time.Since(start).Seconds()/1e6)
+		}
+	}
+	var beside, alone side
+	for b.Loop() {
+		alternate(fullOrShort(5, 1), measure("32MiB", &beside), measure("0", &alone))
+	}
+	require.True(b, median(beside.mergeRates) > 0 || testing.Short(), "no merges ran")
+	label := fmt.Sprintf("beside merges at %s MB/s vs. none: ", formatValue(median(beside.mergeRates)))
+	addRatio(b, label+"produce latency at 1000 records/s, p99", "ms", atMost(1.05), beside.p99, alone.p99)
+	addRatio(b, label+"produce, 5000 records in flight", "records/s", atLeast(0.95), beside.throughput, alone.throughput)
+}
+
+// writeKeys writes one small record for each number in [from, to), with the number modulo keys as its key.
+func writeKeys(b *testing.B, h *history, from, to, keys uint64) {
+	b.Helper()
+	cl := kafkaClient(b, h.kafkaAddrs, kgo.DefaultProduceTopic(topicName), kgo.UnknownTopicRetries(-1), kgo.MaxBufferedRecords(200_000))
+	defer cl.Close()
+	firstErr := kgo.AbortingFirstErrPromise(cl)
+	for number := from; number < to; number++ {
+		data := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), number%keys), number)
+		cl.Produce(b.Context(), &kgo.Record{Key: data[:8], Value: data[8:]}, firstErr.Promise())
+	}
+	require.NoError(b, firstErr.Err())
+	harness.Eventually(b, time.Minute, "the records are uploaded", func(ctx context.Context) error {
+		return checkGauge(ctx, h.Cluster, "streamhouse_shard_upload_backlog_bytes", 0)
+	})
+}
+
+// measureBucketGrowth checks that the bucket stops growing while 1,000 keys are updated a million times.
+func measureBucketGrowth(b *testing.B) {
+	h := startForMerges(b, 1, map[string]string{"upload-interval": "100ms", "object-grace": "1s"})
+	h.CreateTopic(topicName, 1, map[string]string{"cleanup.policy": "compact"})
+	step := fullOrShort[uint64](200_000, 2000)
+	var sizes []float64
+	for b.Loop() {
+		for i := range fullOrShort[uint64](5, 1) {
+			writeKeys(b, h, i*step, (i+1)*step, 1000)
+			sleep(b.Context(), fullOrShort(8*time.Second, 0)) // This covers a pass, a metadata backup and several graces.
+			sizes = append(sizes, segmentObjectBytes(b, h.Cluster))
+		}
+	}
+	b.Logf("bytes in the bucket after each %d updates: %.0f", step, sizes)
+	// The size varies by up to the dirty ratio's factor of 2. Without compaction, it would grow fivefold.
+	checkResult(b, "bucket after 1,000,000 updates of 1000 keys vs. after 200,000", sizes[len(sizes)-1]/sizes[0], "×", atMost(2))
+}
+
+func segmentObjectBytes(b *testing.B, c *harness.Cluster) (bytes float64) {
+	b.Helper()
+	objects, err := c.Gateway.Objects(b.Context(), harness.Bucket, "")
+	require.NoError(b, err)
+	for name, size := range objects {
+		if strings.HasSuffix(name, ".seg") {
+			bytes += float64(size)
+		}
+	}
+	return bytes
+}
+
+// measureCompactionMemory measures how much a node's resident memory grows while it compacts a partition with five times
+// as many keys as fit into the default --merge-memory.
+func measureCompactionMemory(b *testing.B) {
+	h := startForMerges(b, 1, map[string]string{"merge-bytes-per-second": "0", "upload-interval": fullOrShort("5s", "100ms")})
+	h.CreateTopic(topicName, 1, map[string]string{"cleanup.policy": "compact", "segment.ms": "1"})
+	keys := fullOrShort[uint64](50_000_000, 1000)
+	writeKeys(b, h, 0, keys+keys/5, keys)
+	before := h.Topic(topicName).GetPartitions()[0].GetSegmentBytes()
+	h.restartMerging(b, "0")
+	sleep(b.Context(), fullOrShort(3*time.Second, 0))
+	idle, peak := residentMB(b, h.Nodes[0].Process().PID()), 0.0
+	h.restartMerging(b, "1GiB")
+	var took time.Duration
+	for b.Loop() {
+		took = harness.Eventually(b, 30*time.Minute, "the partition is compacted", func(ctx context.Context) error {
+			peak = max(peak, residentMB(b, h.Nodes[0].Process().PID()))
+			if passes, err := h.Sum(ctx, "streamhouse_compaction_passes_total", nil); err != nil || passes == 0 {
+				return errors.Join(errors.New("no pass has finished"), err)
+			}
+			return nil
+		})
+	}
+	require.Less(b, h.Topic(topicName).GetPartitions()[0].GetSegmentBytes(), before)
+	label := "compaction of 50 million keys in 60 million records: "
+	checkResult(b, label+"added resident memory", (peak-idle)*1e6/(1<<20), "MiB", atMost(300))
+	addResult(result{label: label + "duration without a rate limit", value: took.Seconds(), unit: "s"})
+	for _, direction := range []string{"read", "written"} {
+		bytes := h.MustSum("streamhouse_merge_bytes_total", harness.Labels{"direction": direction})
+		addResult(result{label: label + "bytes " + direction + " vs. size of the partition", value: bytes / float64(before), unit: "×"})
+	}
+}
