@@ -288,6 +288,20 @@ func TestObjectsOfDeletedTopicsAreDeleted(t *testing.T) {
 	})
 }
 
+// The first attempt of a PUT times out, and takes effect after the janitor has deleted the result of the second attempt.
+func TestRecreatedObjectIsDeletedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newJanitorFixture(t, nil)
+		s.upload("C/00/0/a.seg", 1, 0)
+		s.trim(1, 10)
+		advance(2 * hour)
+		require.Empty(t, s.names())
+		s.put("C/00/0/a.seg")
+		advance(2 * hour)
+		require.Empty(t, s.names())
+	})
+}
+
 // A failed delete is retried later, and the metadata rejects the object's name until the delete succeeds.
 func TestObjectStoreUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -23,6 +23,9 @@ func (j *janitor) dropOrphans(ctx context.Context) error {
 	}
 	var orphans []object.Attributes
 	err := object.Walk(ctx, j.cfg.Bucket, clusterID+"/", func(a object.Attributes) error {
+		// A PUT that had timed out can recreate an object after its deletion. The object is still marked, so it is not an
+		// orphan, and must be deleted again.
+		delete(j.deleted, a.Name)
 		if strings.HasSuffix(a.Name, segment.NameSuffix) && now.Sub(a.ModTime) > j.cfg.ObjectGrace &&
 			!j.cfg.Metadata.View().ObjectKnown(a.Name) {
 			orphans = append(orphans, a)
