@@ -156,7 +156,8 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 	return nil
 }
 
-// dropObjects marks objects for deletion. It skips objects that have live segments.
+// dropObjects marks objects for deletion. It skips objects that have live segments. An object that is in doubt is forgotten
+// instead. It then is an unknown object of an earlier recovery epoch, which the janitor reports and leaves to the operator.
 func (m *mutation) dropObjects(c *metav1.DropObjects) *Rejection {
 	for _, name := range c.GetObjects() {
 		if r := validateString("objects", name, true); r != nil {
@@ -170,6 +171,9 @@ func (m *mutation) dropObjects(c *metav1.DropObjects) *Rejection {
 			}
 			m.objects = m.objects.Delete(name)
 			m.unused = m.unused.Delete(name)
+			if o.inDoubt {
+				continue
+			}
 		}
 		if _, ok := m.dropped.Get(name); !ok {
 			m.dropped = m.dropped.Set(name, c.GetTimeMs())

@@ -100,6 +100,8 @@ func (rb *rebuild) addObjects(b *viewBuilder, live map[string]uint32) {
 		if o.deadSinceMs == 0 && rb.released[name] && b.v.featureLevel >= FeatureLevelMerges {
 			o.deadSinceMs = rb.in.TimeMs
 		}
+		known, _ := rb.base.objects.Get(name)
+		o.inDoubt = (known.inDoubt || rb.inDoubt[name]) && b.v.featureLevel >= FeatureLevelMerges
 		b.objects.Set(name, o)
 		if o.live == 0 {
 			b.unused.Set(name, struct{}{})

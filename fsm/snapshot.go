@@ -213,7 +213,7 @@ func (sw *snapshotWriter) objects(v *View) {
 	for it := v.objects.Iterator(); !it.Done(); {
 		name, o, _ := it.Next()
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Object{Object: &metav1.ObjectItem{
-			Object: name, ObjectBytes: o.bytes, LiveSegments: o.live, DeadSinceMs: o.deadSinceMs,
+			Object: name, ObjectBytes: o.bytes, LiveSegments: o.live, DeadSinceMs: o.deadSinceMs, InDoubt: o.inDoubt,
 		}}})
 	}
 	for d := range v.DroppedObjects() {

@@ -130,4 +130,6 @@ type object struct {
 	live  uint32 // number of its segments in the manifest
 	// deadSinceMs is when the object first held bytes that are no longer needed. It is recorded from FeatureLevelMerges on.
 	deadSinceMs int64
+	// inDoubt is set if a recovery found a segment in the object that may be the only copy of its records.
+	inDoubt bool
 }

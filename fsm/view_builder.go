@@ -109,7 +109,9 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 		return nil
 	case *metav1.SnapshotItem_Object:
 		name := b.intern(it.Object.GetObject())
-		b.objects.Set(name, object{bytes: it.Object.GetObjectBytes(), live: it.Object.GetLiveSegments(), deadSinceMs: it.Object.GetDeadSinceMs()})
+		b.objects.Set(name, object{
+			bytes: it.Object.GetObjectBytes(), live: it.Object.GetLiveSegments(), deadSinceMs: it.Object.GetDeadSinceMs(), inDoubt: it.Object.GetInDoubt(),
+		})
 		if it.Object.GetLiveSegments() == 0 {
 			b.unused.Set(name, struct{}{})
 		}

@@ -21,6 +21,7 @@ func (n *Node) newMerger() {
 	n.merger = merge.New(merge.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Bucket: n.bucket, Policy: n.mergePolicy(), BytesPerSecond: n.cfg.MergeBytesPerSecond,
 		LedShards: n.ledShards, MustYield: n.uploadsNeedStore, OnCorrupt: func(object string) { n.scrubber.ReportCorrupt(object) },
+		CheckClock:    func(ctx context.Context) error { return n.controller.CheckClock(ctx) },
 		MetricsTopics: n.cfg.MetricsTopics, Logger: n.log, Registerer: n.reg,
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/scrub"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
+	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/cluster/gossip"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/peer"
@@ -92,6 +93,7 @@ type Node struct {
 	broker         *broker.Broker
 	kafkaServer    *kafka.Server // nil without a Kafka listener
 	scrubber       *scrub.Scrubber
+	controller     *controller.Controller
 	merger         *merge.Merger
 }
 

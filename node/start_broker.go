@@ -219,6 +219,7 @@ func (n *Node) startController(ctx context.Context, st *stack) error {
 		},
 		BootstrapNodes: n.cfg.BootstrapExpect, ReplaceAfter: n.cfg.ReplaceAfter, ObjectGrace: n.cfg.ObjectGrace, Logger: n.log, Registerer: n.reg,
 	})
+	n.controller = c
 	st.push("controller", serve(ctx, "controller", n.fatal, c.Run).stop)
 	return nil
 }

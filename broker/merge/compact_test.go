@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -197,6 +198,51 @@ func TestInterruptedPassIsNotNoted(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCompactionDistrustsWrongClocks(t *testing.T) {
+	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+		eager, lagging := f.createCompacted("eager", 1)[0], f.createCompacted("lagging", 1, fsm.ConfigMinCompactionLag, "60000")[0]
+		f.skew = 365 * day
+		f.upload(batches{eager: keyed("a=1", "a=2"), lagging: keyed("a=1", "a=2")})
+		f.merger.cfg.CheckClock = func(context.Context) error { return errors.New("the clock jumped") }
+		f.compact()
+		require.Len(t, f.stored(eager), 2)
+		require.ErrorContains(t, f.merger.Failures()[0].Err, "the clock jumped")
+
+		f.merger.cfg.CheckClock, f.skew = func(context.Context) error { return nil }, 0
+		f.upload(batches{lagging: keyed("b=1")})
+		f.compact()
+		require.Len(t, f.stored(eager), 1)
+		require.Len(t, f.stored(lagging), 3)
+		f.advance(time.Minute)
+		f.compact()
+		require.Len(t, f.stored(lagging), 2)
+	})
+}
+
+func TestObjectThatAlwaysFailsBlocksNoOtherWork(t *testing.T) {
+	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+		compacted, plain := f.createCompacted("compacted", 2), f.createTopic("plain", 2)
+		bad := f.upload(batches{compacted[0]: keyed("a=1", "a=2"), plain[0]: keyed("a=1", "a=2")})
+		f.upload(batches{compacted[1]: keyed("a=1", "a=2")})
+		f.upload(batches{plain[1]: keyed("a=1", "a=2")})
+		f.trim(plain[0], 1)
+		f.trim(plain[1], 1)
+		f.advance(defaultPolicy.PurgeWithin)
+		f.bucket.beforeGet = func(name string) error {
+			if name == bad {
+				return object.ErrUnavailable
+			}
+			return nil
+		}
+		for range 300 {
+			f.compact()
+		}
+		require.Len(t, f.stored(compacted[1]), 1)
+		require.Len(t, f.stored(plain[1]), 1)
+		require.Empty(t, f.corrupt)
+	})
 }
 
 // Two mergers work on the same shard, as during a leader change, while records are uploaded and trimmed and requests fail.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -87,6 +88,8 @@ type fixture struct {
 	merger  *Merger
 	corrupt []string
 	codec   record.Compression
+	// skew is added to the time in the name of an uploaded object.
+	skew time.Duration
 	// written holds every record that was uploaded, by partition id and offset.
 	written map[uint64][]record.Record
 }
@@ -110,7 +113,8 @@ func (f *fixture) newMerger(policy Policy) *Merger {
 	m := New(Config{
 		NodeID: "n", Metadata: f.meta, Bucket: f.bucket, Policy: policy, BytesPerSecond: 32 << 20,
 		LedShards: func() []uint32 { return []uint32{0} }, MustYield: func() bool { return false },
-		OnCorrupt: func(name string) { f.corrupt = append(f.corrupt, name) },
+		CheckClock: func(context.Context) error { return nil },
+		OnCorrupt:  func(name string) { f.corrupt = append(f.corrupt, name) },
 	})
 	f.t.Cleanup(m.endPass)
 	return m
@@ -168,7 +172,8 @@ type batches map[uint64][][]record.Record
 func (f *fixture) upload(all batches) string {
 	f.t.Helper()
 	view := f.meta.View()
-	name, w := upload.NewObject(view, "n", 0)
+	_, w := upload.NewObject(view, "n", 0)
+	name := segment.Name("c", 0, ulid.MustNewDefault(time.Now().Add(f.skew)))
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		w.Begin(upload.Describe(view, f.partition(id)))
 		for _, records := range all[id] {

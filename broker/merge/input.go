@@ -29,7 +29,7 @@ const (
 	getTimeout = 2 * time.Minute
 )
 
-// sourceError means that an object cannot be read, although the object store works.
+// sourceError means that an object cannot be read.
 type sourceError struct {
 	object string
 	err    error
@@ -102,8 +102,9 @@ func (in *input) batches(run *Run) ([][]record.Batch, error) {
 	return all, nil
 }
 
-// load reads the input of a job. It fails only if the object store does. If a single object is missing or unreadable, the
-// runs in that object fail later, and the others are not affected. The input is valid until the next call.
+// load reads the input of a job, which is valid until the next call. If an object is missing, denied or truncated, the runs
+// in that object fail later, and the others are not affected. Any other error may affect the whole object store, so load
+// stops and returns it as a *sourceError.
 func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 	if int64(cap(m.buffer)) < job.bytes {
 		m.buffer = nil // Let the collector free the old buffer first.
@@ -116,9 +117,12 @@ func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 		for _, pieces := range groupIntoGets(in.pieces[name]) {
 			eg.Go(func() error {
 				err := m.get(ctx, job.Reason, name, pieces)
+				if err == nil {
+					return nil
+				}
 				// A denial can affect a single object, for example if it is archived or its encryption key is disabled.
 				if !errors.Is(err, object.ErrNotFound) && !errors.Is(err, object.ErrDenied) && !errors.Is(err, segment.ErrCorrupt) {
-					return err
+					return &sourceError{name, err}
 				}
 				in.mu.Lock()
 				defer in.mu.Unlock()

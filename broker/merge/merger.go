@@ -61,6 +61,8 @@ type Config struct {
 	MustYield func() bool
 	// OnCorrupt is called with the name of a listed object that is corrupt or missing.
 	OnCorrupt func(object string)
+	// CheckClock returns an error if this node's clock is not trustworthy. Compaction waits in that case.
+	CheckClock func(ctx context.Context) error
 	// MetricsTopics, Logger and Registerer are optional.
 	MetricsTopics topiclabel.Filter
 	Logger        *slog.Logger
@@ -92,6 +94,7 @@ type Merger struct {
 	buffer          []byte // holds the input of a job
 	jobs            uint64 // number of jobs so far
 	lastJob         map[turn]uint64
+	clockCheckedAt  time.Time // when CheckClock last succeeded
 	turnDelays      *delays[turn]
 	objectDelays    *delays[string]
 	partitionDelays *delays[uint64]
@@ -220,6 +223,10 @@ func (m *Merger) runJob(ctx context.Context, view *fsm.View, s *Shard, reason Re
 			return false, nil
 		}
 		return true, m.copyRuns(ctx, view, job)
+	}
+	if err := m.checkClock(ctx); err != nil {
+		m.endPass() // It may have selected its records by the wrong time.
+		return true, err
 	}
 	if m.pass == nil {
 		due := s.dueCompactions()

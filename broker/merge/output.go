@@ -48,6 +48,9 @@ func newOutput(run Run, inputs [][]record.Batch) (*output, error) {
 func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
 	in, err := m.load(ctx, job)
 	if err != nil {
+		if source, ok := errors.AsType[*sourceError](err); ok {
+			m.objectDelays.fail(source.object) // If only this object fails, the next job succeeds without it.
+		}
 		return err
 	}
 	var outputs []output

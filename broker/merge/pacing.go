@@ -55,6 +55,11 @@ func (d *delays[K]) fail(key K) {
 	d.entries[key] = delay{time.Now().Add(length), length}
 }
 
+// failForLongest is for a key that has failed many times already.
+func (d *delays[K]) failForLongest(key K) {
+	d.entries[key] = delay{time.Now().Add(d.longest), d.longest}
+}
+
 func (d *delays[K]) reset(key K) { delete(d.entries, key) }
 
 func (d *delays[K]) active(key K) bool {

@@ -11,13 +11,37 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
-// pass compacts some partitions of a shard, one job at a time. Other jobs run between its jobs, so that a large partition
-// does not delay them for hours. New uploads do not extend a pass, because a busy partition would then never finish one.
+const (
+	// clockCheckInterval is how long a successful check of the clock is valid.
+	clockCheckInterval = time.Minute
+	// maxLoadFailures is how often in a row a job of a pass may fail to read before its partition leaves the pass.
+	maxLoadFailures = 10
+)
+
+// pass compacts some partitions of a shard, one job at a time. The merges and purges of other partitions run between its
+// jobs. New uploads do not extend a pass, because a busy partition would then never finish one.
 type pass struct {
 	shard uint32
 	// queue holds the unfinished partitions. They share the key set, so only the first can be in the middle of a round.
 	queue []*compactor
 	keys  *keySet
+	// loadFailures counts the consecutive jobs that failed to read their input.
+	loadFailures int
+}
+
+// checkClock returns an error if the clock must not be used for compaction. A clock that is ahead would remove records
+// that are younger than min.compaction.lag.ms, and one that is behind would shorten the life of tombstones.
+func (m *Merger) checkClock(ctx context.Context) error {
+	// The wall clock is compared, so that a jump causes another check.
+	now := time.Now().Round(0)
+	if now.Sub(m.clockCheckedAt).Abs() < clockCheckInterval {
+		return nil
+	}
+	if err := m.cfg.CheckClock(ctx); err != nil {
+		return fmt.Errorf("compaction is paused: %w", err)
+	}
+	m.clockCheckedAt = now
+	return nil
 }
 
 func (m *Merger) startPass(shard uint32, due []compaction) error {
@@ -102,8 +126,13 @@ func (m *Merger) continuePass(ctx context.Context) error {
 	chunks, job := p.nextChunks(view, m.cfg.Policy.objectBytes())
 	in, err := m.load(ctx, job)
 	if err != nil {
-		return err // No chunk was visited, so the job can be repeated.
+		// No chunk was visited, so the job can be repeated. But one object that always fails must not block the node.
+		if p.loadFailures++; p.loadFailures == maxLoadFailures {
+			m.dropReadersOf(err, chunks)
+		}
+		return err
 	}
+	p.loadFailures = 0
 	p.queue = p.queue[len(chunks):]
 	var outputs []output
 	written := make(map[uint64]bool)
@@ -137,6 +166,18 @@ func (m *Merger) continuePass(ctx context.Context) error {
 		}
 	}
 	return m.noteCompactions(ctx, finished)
+}
+
+// dropReadersOf removes the partitions from the pass whose chunks are in the object that err names.
+func (m *Merger) dropReadersOf(err error, chunks []chunk) {
+	m.pass.loadFailures = 0
+	source, _ := errors.AsType[*sourceError](err)
+	for _, c := range chunks {
+		if source == nil || slices.ContainsFunc(c.run.Inputs, func(s fsm.Segment) bool { return s.Object == source.object }) {
+			m.pass.queue = slices.DeleteFunc(m.pass.queue, func(other *compactor) bool { return other == c.compactor })
+			m.partitionDelays.failForLongest(c.ID)
+		}
+	}
 }
 
 // compactChunk visits a chunk, and returns what replaces it. It returns nil if the chunk stays as it is for now.

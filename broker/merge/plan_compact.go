@@ -115,6 +115,14 @@ func measureDirty(p partition, nowMs int64) dirtyPart {
 			continue
 		}
 		firstMs, lastMs := s.UploadTimes()
+		// An upload from a node with a wrong clock must not hold back the rest of the partition. Its age is unknown, so a
+		// minimum lag protects it until a later segment is old enough.
+		if lastMs > nowMs+maxClockSkewMs {
+			if d.tooYoung = config.MinLagMs > 0; d.tooYoung {
+				continue
+			}
+			firstMs, lastMs = nowMs-maxClockSkewMs, nowMs-maxClockSkewMs
+		}
 		cleanableMs := after(lastMs, config.MinLagMs)
 		if d.tooYoung = cleanableMs > nowMs; d.tooYoung {
 			break

@@ -43,15 +43,17 @@ func (s *Shard) countSegment(p partition, seg *fsm.Segment) {
 
 // measure computes the dead bytes. Their amount is an estimate, but whether there are any is exact, because the deadline
 // depends on it: the listed segments fill the space before the first index if and only if no other segment has bytes.
-func (o *objectUsage) measure(view *fsm.View) {
+func (o *objectUsage) measure(view *fsm.View, nowMs int64) {
 	bytes, _ := view.ObjectBytes(o.name)
 	o.bytes = int64(bytes)
 	if unlisted := o.firstIndexPosition - segment.DataPosition - o.dataBytes; unlisted > 0 {
 		o.deadBytes = max(unlisted, o.bytes-o.dataBytes-o.overheadBytes)
 	}
 	if o.deadBytes += o.trimmedBytes; o.deadBytes > 0 {
-		// The time is unknown if the bytes died before an upgrade. They cannot be older than their object.
-		o.deadSinceMs = cmp.Or(view.ObjectDeadSinceMs(o.name), fsm.ObjectCreatedMs(o.name))
+		// The time is unknown if the bytes died before an upgrade, or by a wrong clock. They cannot be older than their object.
+		if o.deadSinceMs = view.ObjectDeadSinceMs(o.name); o.deadSinceMs == 0 || o.deadSinceMs > nowMs+maxClockSkewMs {
+			o.deadSinceMs = min(fsm.ObjectCreatedMs(o.name), nowMs)
+		}
 	}
 }
 
@@ -62,7 +64,7 @@ func (s *Shard) findPurges(view *fsm.View, nowMs int64) {
 	var settled []*objectUsage
 	var settledBytes int64
 	for _, o := range s.objects {
-		o.measure(view)
+		o.measure(view, nowMs)
 		s.Objects++
 		s.LiveBytes += o.bytes - o.deadBytes
 		if o.deadBytes == 0 {

@@ -25,6 +25,8 @@ const (
 	// A shard is purged when more than purgeAbovePercent of its bytes are dead, until purgeToPercent are left.
 	purgeAbovePercent = 20
 	purgeToPercent    = 15
+	// maxClockSkewMs is how far in the future a time in the metadata may be before it counts as wrong.
+	maxClockSkewMs = 60 * 60 * 1000
 	// negligibleBytes is the amount of dead or uncompacted bytes that is not worth a request by itself.
 	negligibleBytes = 64 << 10
 )

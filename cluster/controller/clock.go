@@ -2,6 +2,8 @@ package controller
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,6 +31,26 @@ func (w *clockWatch) trusted(wall, monotonic time.Duration) bool {
 		w.offset, w.lastJump = offset, monotonic
 	}
 	return w.lastJump == 0 || monotonic-w.lastJump > clockJumpPause
+}
+
+// clockJumped reports whether the wall clock has jumped within clockJumpPause, and how far it has moved since startup.
+func (c *Controller) clockJumped(now time.Time) (offset time.Duration, jumped bool) {
+	c.clockMu.Lock()
+	defer c.clockMu.Unlock()
+	jumped = !c.clock.trusted(now.Round(0).Sub(c.startedAt.Round(0)), now.Sub(c.startedAt))
+	return c.clock.offset, jumped
+}
+
+// CheckClock returns an error if this node's clock must not decide about the deletion of records. It works on every node,
+// and sends a request to each of the others.
+func (c *Controller) CheckClock(ctx context.Context) error {
+	if offset, jumped := c.clockJumped(time.Now()); jumped {
+		return fmt.Errorf("this node's clock jumped within the last hour, and has moved by %s", offset)
+	}
+	if c.clockDiffersFromMajority(ctx) {
+		return errors.New("this node's clock differs from the clocks of most other nodes")
+	}
+	return nil
 }
 
 // clockDiffersFromMajority reports whether most of the responding nodes disagree with this node's clock. Unlike

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -38,7 +39,9 @@ type Controller struct {
 	janitor       *janitor
 	lastTrimmedID uint64 // id of the last partition that retention trimmed
 	startedAt     time.Time
-	clock         clockWatch
+
+	clockMu sync.Mutex
+	clock   clockWatch // guarded by clockMu
 }
 
 // New returns a controller; Run starts it.

@@ -67,8 +67,8 @@ func firstRetainedOffset(p *fsm.Partition, c fsm.EffectiveConfig, nowMs int64) i
 // applyRetention runs one round of retention, resuming after the partition at which the previous round stopped.
 func (c *Controller) applyRetention(ctx context.Context) {
 	now := time.Now()
-	if !c.clock.trusted(now.Round(0).Sub(c.startedAt.Round(0)), now.Sub(c.startedAt)) {
-		c.cfg.Logger.Warn("retention is paused because this node's clock jumped within the last hour", "clock_moved_by", c.clock.offset.String())
+	if offset, jumped := c.clockJumped(now); jumped {
+		c.cfg.Logger.Warn("retention is paused because this node's clock jumped within the last hour", "clock_moved_by", offset.String())
 		return
 	}
 	view := c.cfg.Metadata.View()

@@ -1440,7 +1440,10 @@ type ObjectItem struct {
 	LiveSegments uint32                 `protobuf:"varint,3,opt,name=live_segments,json=liveSegments,proto3" json:"live_segments,omitempty"`
 	// When the object first held bytes that the manifest no longer needs, or 0 if that has not happened at feature level
 	// 9 or above.
-	DeadSinceMs   int64 `protobuf:"varint,4,opt,name=dead_since_ms,json=deadSinceMs,proto3" json:"dead_since_ms,omitempty"`
+	DeadSinceMs int64 `protobuf:"varint,4,opt,name=dead_since_ms,json=deadSinceMs,proto3" json:"dead_since_ms,omitempty"`
+	// True if the object also holds a segment that a recovery could neither use nor prove to be unneeded. Such an object
+	// is never marked for deletion. It is set only at feature level 9 or above.
+	InDoubt       bool `protobuf:"varint,5,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1501,6 +1504,13 @@ func (x *ObjectItem) GetDeadSinceMs() int64 {
 		return x.DeadSinceMs
 	}
 	return 0
+}
+
+func (x *ObjectItem) GetInDoubt() bool {
+	if x != nil {
+		return x.InDoubt
+	}
+	return false
 }
 
 // ObjectFooter describes the contents of an object, so that the object can be read without the metadata.
@@ -1835,13 +1845,14 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x11DroppedObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12\x1d\n" +
 	"\n" +
-	"dropped_ms\x18\x02 \x01(\x03R\tdroppedMs\"\x90\x01\n" +
+	"dropped_ms\x18\x02 \x01(\x03R\tdroppedMs\"\xab\x01\n" +
 	"\n" +
 	"ObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12!\n" +
 	"\fobject_bytes\x18\x02 \x01(\x04R\vobjectBytes\x12#\n" +
 	"\rlive_segments\x18\x03 \x01(\rR\fliveSegments\x12\"\n" +
-	"\rdead_since_ms\x18\x04 \x01(\x03R\vdeadSinceMs\"\x8b\x02\n" +
+	"\rdead_since_ms\x18\x04 \x01(\x03R\vdeadSinceMs\x12\x19\n" +
+	"\bin_doubt\x18\x05 \x01(\bR\ainDoubt\"\x8b\x02\n" +
 	"\fObjectFooter\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
