@@ -17,20 +17,7 @@ import (
 // waitUploaded waits until all current records of a topic are in the object store.
 func waitUploaded(t *testing.T, c *harness.Cluster, topic string) {
 	t.Helper()
-	ends, err := c.Running()[0].HighWatermarks(t.Context(), topic)
-	require.NoError(t, err)
-	harness.Eventually(t, syncTimeout, "all records are uploaded", func(ctx context.Context) error {
-		topic, err := c.TryTopic(ctx, topic)
-		if err != nil {
-			return err
-		}
-		for _, p := range topic.GetPartitions() {
-			if p.GetUploadedEndOffset() < ends[p.GetPartition()] {
-				return fmt.Errorf("partition %d is uploaded up to offset %d of %d", p.GetPartition(), p.GetUploadedEndOffset(), ends[p.GetPartition()])
-			}
-		}
-		return nil
-	})
+	c.WaitUploaded(topic, syncTimeout)
 }
 
 // waitTruncated waits until no shard log on any node is larger than the given size.
