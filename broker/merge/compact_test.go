@@ -118,7 +118,7 @@ func TestCompactionConfigs(t *testing.T) {
 	})
 }
 
-// tinyPolicy has room for 580 keys, and for chunks of 4 KiB.
+// tinyPolicy has room for 580 keys, and for chunks of 2 KiB.
 var tinyPolicy = Policy{PurgeWithin: time.Hour, ObjectGrace: time.Minute, MemoryBytes: 16 << 10}
 
 // uploadKeys uploads each of n keys once, 100 keys at a time.
@@ -152,7 +152,7 @@ func TestMoreKeysThanFitInMemory(t *testing.T) {
 			require.Equal(t, f.written[id][keys:], f.stored(id))
 			require.EqualValues(t, 2*keys, f.partition(id).CompactedEnd)
 			if keys == 2000 {
-				require.EqualValues(t, 10, f.bucket.puts, "each chunk of the old values is written once")
+				require.EqualValues(t, 20, f.bucket.puts, "each chunk of the old values is written once")
 			}
 		})
 	}
@@ -172,7 +172,7 @@ func TestPassStopsWhenThePolicyChanges(t *testing.T) {
 		}
 		f.advance(time.Second)
 		f.drainCompaction()
-		require.Len(t, f.stored(id), 800, "only the first chunk was compacted")
+		require.Len(t, f.stored(id), 900, "only the first chunk was compacted")
 		require.Zero(t, f.partition(id).CompactedEnd)
 	})
 }

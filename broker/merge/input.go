@@ -20,7 +20,7 @@ import (
 
 const (
 	// maxGetBytes limits the size of one GET request, which is the unit in which reads are paced.
-	maxGetBytes = 8 << 20
+	maxGetBytes = 4 << 20
 	// maxSkippedBytes is the largest distance between two ranges that share a GET request.
 	maxSkippedBytes = 256 << 10
 	// parallelGets is the number of GET requests in flight.
@@ -108,7 +108,7 @@ func (in *input) batches(run *Run) ([][]record.Batch, error) {
 func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 	if int64(cap(m.buffer)) < job.bytes {
 		m.buffer = nil // Let the collector free the old buffer first.
-		m.buffer = make([]byte, max(job.bytes, min(2*job.bytes, m.cfg.Policy.objectBytes())))
+		m.buffer = make([]byte, job.bytes+job.bytes/8) // The next job is often slightly larger.
 	}
 	in := newInput(job, m.buffer)
 	eg, ctx := errgroup.WithContext(ctx)

@@ -123,7 +123,7 @@ func (m *Merger) continuePass(ctx context.Context) error {
 			m.endPass()
 		}
 	}()
-	chunks, job := p.nextChunks(view, m.cfg.Policy.objectBytes())
+	chunks, job := p.nextChunks(view, m.cfg.Policy.chunkBytes())
 	in, err := m.load(ctx, job)
 	if err != nil {
 		// No chunk was visited, so the job can be repeated. But one object that always fails must not block the node.

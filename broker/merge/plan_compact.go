@@ -144,7 +144,7 @@ func (s *Shard) dueCompactions() []compaction {
 	slices.SortStableFunc(due, func(a, b compaction) int { return cmp.Compare(a.DueSinceMs, b.DueSinceMs) })
 	var bytes int64
 	for i := range due {
-		if bytes += due[i].SegmentBytes(); i > 0 && (bytes > s.policy.objectBytes() || i == maxRuns) {
+		if bytes += due[i].SegmentBytes(); i > 0 && (bytes > s.policy.chunkBytes() || i == maxRuns) {
 			return due[:i]
 		}
 	}

@@ -70,6 +70,10 @@ type Policy struct {
 // is still rewritten.
 func (p Policy) objectBytes() int64 { return min(p.MemoryBytes/4, maxObjectBytes) }
 
+// chunkBytes returns the size at which a job of a compaction pass is full. It is smaller, because the keys of the pass take
+// half of the memory, and the garbage of decoding lets the heap grow to twice the input.
+func (p Policy) chunkBytes() int64 { return min(p.MemoryBytes/8, maxObjectBytes) }
+
 // settleMs returns how long work without a deadline waits for more work of its kind. Meanwhile, retention or a merge
 // often releases the rest of an object, which is then not rewritten at all. A rewrite frees no space before the grace
 // period has passed, so a fraction of that period costs little.

@@ -125,7 +125,8 @@ func segmentObjectBytes(b *testing.B, c *harness.Cluster) (bytes float64) {
 // measureCompactionMemory measures how much a node's resident memory grows while it compacts a partition with five times
 // as many keys as fit into the default --merge-memory.
 func measureCompactionMemory(b *testing.B) {
-	h := startForMerges(b, 1, map[string]string{"merge-bytes-per-second": "0", "upload-interval": fullOrShort("5s", "100ms")})
+	// The cache of the newest records is off. The collector's headroom for it would count as memory of the pass.
+	h := startForMerges(b, 1, map[string]string{"merge-bytes-per-second": "0", "tail-bytes": "0", "upload-interval": fullOrShort("2s", "100ms")})
 	h.CreateTopic(topicName, 1, map[string]string{"cleanup.policy": "compact", "segment.ms": "1"})
 	keys := fullOrShort[uint64](50_000_000, 1000)
 	writeKeys(b, h, 0, keys+keys/5, keys)
