@@ -29,6 +29,15 @@ const numberBytes = 8
 
 func (d dataset) bytes() int64 { return d.records << 10 }
 
+func (d dataset) partitionOf(number int64) int32 { return int32(number % int64(d.partitions)) }
+
+// numbered returns a copy of content that starts with a record's number.
+func numbered(content []byte, number int64) []byte {
+	value := slices.Clone(content)
+	binary.BigEndian.PutUint64(value, uint64(number))
+	return value
+}
+
 // producer returns a client for write.
 func (d dataset) producer(b *testing.B, addrs []string) *kgo.Client {
 	b.Helper()
@@ -40,9 +49,7 @@ func (d dataset) write(b *testing.B, cl *kgo.Client, from, to int64) {
 	b.Helper()
 	content, firstErr := incompressibleValue(), kgo.AbortingFirstErrPromise(cl)
 	for number := from; number < to; number++ {
-		value := slices.Clone(content)
-		binary.BigEndian.PutUint64(value, uint64(number))
-		cl.Produce(b.Context(), &kgo.Record{Partition: int32(number % int64(d.partitions)), Value: value}, firstErr.Promise())
+		cl.Produce(b.Context(), &kgo.Record{Partition: d.partitionOf(number), Value: numbered(content, number)}, firstErr.Promise())
 	}
 	require.NoError(b, firstErr.Err())
 }

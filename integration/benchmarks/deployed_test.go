@@ -84,7 +84,7 @@ func compareZones(b *testing.B) {
 		return func(b *testing.B) {
 			w := writers(b, options{window: 5000, recordBytes: 1 << 10})
 			w.saturate(roundDuration() / 4)
-			measure := func() float64 { return w.saturate(roundDuration() / 2) }
+			measure := func() float64 { return w.saturate(roundDuration()) }
 			d.runRounds(b, "produce, 5000 records in flight, "+label, "records/s", atLeast(0.85), with(harness.ZoneRoundTrip, measure), with(0, measure))
 		}
 	}

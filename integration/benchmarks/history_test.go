@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -99,14 +100,17 @@ func (h *history) loadInUploads(b *testing.B, d dataset, uploads int64) {
 	b.Helper()
 	h.restart(b, drainFlags())
 	h.CreateTopic(d.topic, d.partitions, nil)
-	cl := d.producer(b, h.kafkaAddrs)
-	defer cl.Close()
+	p, err := client.NewProducer(h.Client(client.Config{}), client.ProducerConfig{Acks: client.AcksDurable, Partitioner: client.Manual})
+	require.NoError(b, err)
+	content := incompressibleValue()
 	for i := range uploads {
-		d.write(b, cl, i*d.records/uploads, (i+1)*d.records/uploads)
-		harness.Eventually(b, time.Minute, "the records are uploaded", func(ctx context.Context) error {
-			return checkGauge(ctx, h.Cluster, "streamhouse_shard_upload_backlog_bytes", 0)
-		})
+		var records []*client.Record
+		for number := i * d.records / uploads; number < (i+1)*d.records/uploads; number++ {
+			records = append(records, &client.Record{Topic: d.topic, Partition: d.partitionOf(number), Value: numbered(content, number)})
+		}
+		require.NoError(b, p.ProduceSync(b.Context(), records...))
 	}
+	require.NoError(b, p.Close(b.Context()))
 	h.awaitTruncation(b)
 }
 
