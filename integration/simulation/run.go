@@ -102,10 +102,14 @@ func scrubFlags() map[string]string {
 	return map[string]string{"scrub-interval": "2s", "scrub-bytes-per-second": "256MiB", retainFlag: "64MiB"}
 }
 
+// repairTime covers several rounds of the scrubber, which repairs an object after two checks have found it corrupt.
+const repairTime = 12 * time.Second
+
 // forceObjectReads gives the nodes time to repair corrupt objects, and then makes them truncate their logs. From then
 // on, uploaded records are read from the object store. The nodes must run with scrubFlags.
 func (s *sim) forceObjectReads(ctx context.Context) error {
-	if err := pause.For(ctx, recoveryTimeout); err != nil { // a request that hangs in the object store takes a minute to time out
+	s.c.Bucket.Settle() // otherwise a hanging request would block the scrubber for a minute
+	if err := pause.For(ctx, repairTime); err != nil {
 		return err
 	}
 	s.trace.Event("run", "restarting the nodes to truncate their logs")
