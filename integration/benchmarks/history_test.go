@@ -98,7 +98,7 @@ func (h *history) load(b *testing.B, d dataset) {
 // loadInUploads writes a dataset in equal parts, each of which is uploaded before the next one is written.
 func (h *history) loadInUploads(b *testing.B, d dataset, uploads int64) {
 	b.Helper()
-	h.restart(b, drainFlags())
+	h.restart(b, nil) // With a short upload interval, the uploads would split some of the parts.
 	h.CreateTopic(d.topic, d.partitions, nil)
 	p, err := client.NewProducer(h.Client(client.Config{}), client.ProducerConfig{Acks: client.AcksDurable, Partitioner: client.Manual})
 	require.NoError(b, err)
@@ -111,6 +111,7 @@ func (h *history) loadInUploads(b *testing.B, d dataset, uploads int64) {
 		require.NoError(b, p.ProduceSync(b.Context(), records...))
 	}
 	require.NoError(b, p.Close(b.Context()))
+	h.restart(b, drainFlags())
 	h.awaitTruncation(b)
 }
 
