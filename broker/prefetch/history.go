@@ -106,7 +106,7 @@ func (h *History) begin(ctx context.Context, req Request) *reader {
 	now := time.Now()
 	r, isNew := h.observeLocked(req, now)
 	r.reading++
-	r.deferredSince = time.Time{}
+	r.deferral = deferral{}
 	if isNew {
 		h.arrivals.join(r, req.Segment.Object, now)
 	}

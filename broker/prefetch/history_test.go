@@ -277,11 +277,12 @@ func TestPrepareDoesNotDeferForever(t *testing.T) {
 		errDown := errors.New("down")
 		f.store.fault = func(int) (time.Duration, error) { return 0, errDown }
 		reqs := []Request{request(ps[0], 0, mib), request(ps[1], 0, mib)}
-		for started := time.Now(); time.Since(started) <= maxDeferral; f.sleep(10 * time.Millisecond) {
+		for started := time.Now(); time.Since(started) <= 2*maxDeferral; f.sleep(10 * time.Millisecond) {
 			require.Equal(t, []bool{false, false}, f.Prepare(t.Context(), reqs, mib))
 		}
 		gets, _ := f.store.totals()
 		require.Equal(t, 2, gets, "polling does not repeat the failed GETs")
+		f.sleep(100 * time.Millisecond)
 		for i, want := range [][]bool{{true, false}, {false, true}} {
 			require.Equal(t, want, f.Prepare(t.Context(), reqs, mib))
 			_, err := f.Read(t.Context(), reqs[i])

@@ -10,7 +10,7 @@ import (
 const (
 	// lookaheadResponses is how many responses of a client with many partitions are fetched in advance.
 	lookaheadResponses = 4
-	// maxDeferral is how long Prepare reports a read as not ready before it lets the read wait for the store.
+	// maxDeferral is how long Prepare reports a read as not ready before it takes the next step; see escalate.
 	maxDeferral = 500 * time.Millisecond
 )
 
@@ -18,8 +18,8 @@ const (
 // does not wait, and reports for each read whether its records are in memory.
 //
 // The caller should serve those reads first. They include the neighbors that a GET has brought along, so the memory
-// of the GET is free again before the client's rotation would have reached them. Because a busy client might then never
-// wait for a partition whose GETs fail, Prepare also reports one read as ready that it has deferred for too long.
+// of the GET is free again before the client's rotation would have reached them. In each call, Prepare also escalates
+// one read that it has deferred for too long, which may make that read ready.
 func (h *History) Prepare(ctx context.Context, reqs []Request, maxBytes int) (ready []bool) {
 	h.decodeIndexes(ctx, reqs)
 	h.mu.Lock()
@@ -40,7 +40,7 @@ func (h *History) Prepare(ctx context.Context, reqs []Request, maxBytes int) (re
 			unfilled -= r.nextRead[0].Length
 		}
 	}
-	lookahead, overdue := lookaheadResponses*int64(maxBytes), false
+	lookahead, escalated := lookaheadResponses*int64(maxBytes), false
 	for i, r := range readers {
 		switch size := r.nextRead[0].Length; {
 		case states[i] != cache.Missing:
@@ -53,17 +53,35 @@ func (h *History) Prepare(ctx context.Context, reqs []Request, maxBytes int) (re
 		lookahead -= r.nextRead[0].Length
 		switch {
 		case states[i] == cache.Loaded:
-			ready[i], r.deferredSince = true, time.Time{}
+			ready[i], r.deferral = true, deferral{}
 		case r.deferredSince.IsZero():
 			r.deferredSince = now
-		case !overdue && now.Sub(r.deferredSince) > maxDeferral:
-			ready[i], overdue = true, true
+		case !escalated && now.Sub(r.deferredSince) > maxDeferral:
+			ready[i], escalated = h.escalate(ctx, r, now), true
 		}
 	}
 	for _, ranges := range due {
 		h.cache.Prefetch(ctx, ranges)
 	}
 	return ready
+}
+
+// deferral describes a read that Prepare has reported as not ready.
+type deferral struct {
+	deferredSince time.Time
+	forced        bool // its fetch was started even without room for prefetching
+}
+
+// escalate keeps a client whose other partitions always have records from starving a deferred read. The first time, it
+// forces the fetch. If that has not helped either, it reports that the read should wait for the object store, so that
+// the client learns of an error.
+func (h *History) escalate(ctx context.Context, r *reader, now time.Time) (mustWait bool) {
+	if r.forced {
+		return true
+	}
+	h.cache.Fetch(ctx, r.nextRead)
+	r.deferral = deferral{deferredSince: now, forced: true}
+	return false
 }
 
 // decodeIndexes decodes the indexes that have arrived for reads whose position was estimated. If an estimate was wrong,

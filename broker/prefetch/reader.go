@@ -41,11 +41,11 @@ type reader struct {
 	busy     time.Duration
 	wanted   int64 // the window in an unlimited cache
 
-	group         *arrivalGroup // or nil
-	listedWith    int           // number of reads in the latest call of Prepare
-	deferredSince time.Time     // when Prepare first found the next read not ready, or zero
+	group      *arrivalGroup // or nil
+	listedWith int           // number of reads in the latest call of Prepare
 
 	plan
+	deferral
 	claim cache.Claim
 }
 

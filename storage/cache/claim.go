@@ -80,6 +80,10 @@ func (c *Cache) State(ranges []Range) State {
 // predicted, and for blocks that are read repeatedly.
 func (c *Cache) PrefetchBytes() int64 { return c.cfg.CapacityBytes / 4 * 3 }
 
+// urgentBytes is a higher limit than PrefetchBytes, which slow readers can fill for a long time. It applies to the
+// requests whose blocks will be consumed soon: those of a fast reader, and those that a read is waiting for.
+func (c *Cache) urgentBytes() int64 { return c.cfg.CapacityBytes / 8 * 7 }
+
 // Prefetch starts fetching the missing blocks of claimed ranges, in order, and returns without waiting. It stops at the
 // first request for which there is no room. Postponing the request keeps it large, and never evicts a claimed block.
 // ctx only attaches the requests to the caller's trace.
@@ -89,8 +93,7 @@ func (c *Cache) Prefetch(ctx context.Context, ranges []Range) {
 		total += r.Length
 	}
 	if total >= c.cfg.RequestBytes {
-		// Many slow readers can fill PrefetchBytes for a long time. A fast reader frees its memory soon, so it may have more.
-		limit += c.cfg.CapacityBytes / 8
+		limit = c.urgentBytes()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,8 +14,8 @@ const (
 )
 
 // fetchLocked starts requests for those of some consecutive, pinned blocks that are missing. The requests include the
-// claimed blocks nearby if there is room for prefetching. fetchLocked returns false, and starts nothing, if there is no
-// memory for the pinned blocks.
+// claimed blocks nearby if there is room for them. fetchLocked returns false, and starts nothing, if there is no memory
+// for the pinned blocks.
 func (c *Cache) fetchLocked(ctx context.Context, blocks []*block) bool {
 	var required int64
 	for _, b := range blocks {
@@ -35,7 +35,7 @@ func (c *Cache) fetchLocked(ctx context.Context, blocks []*block) bool {
 			continue
 		}
 		first, n := c.planLocked(b.key, now)
-		if c.neededBytesLocked()+n*c.cfg.BlockBytes+required > c.PrefetchBytes() {
+		if c.neededBytesLocked()+n*c.cfg.BlockBytes+required > c.urgentBytes() {
 			first, n = b.key.number, 1
 			for rest := blocks[i:]; n < int64(len(rest)) && rest[n].missing(); {
 				n++
