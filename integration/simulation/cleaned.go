@@ -170,6 +170,7 @@ func (s *sim) readPage(ctx context.Context, nc *nodeClient, p history.Partition,
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	req := &streamhousev1.ConsumeRequest{Topic: p.Topic, Partition: p.Number, Offset: from, MaxRecords: maxRecords}
+	lagging := s.c.MissesCompaction(nc.node, p.Topic, p.Number)
 	resp, err := nc.Consume(ctx, req)
 	logStart := logStartOf(err)
 	if logStart > from {
@@ -181,6 +182,7 @@ func (s *sim) readPage(ctx context.Context, nc *nodeClient, p history.Partition,
 	}
 	page := history.Page{
 		Node: nc.node, From: req.GetOffset(), Next: resp.GetNextOffset(), LogStart: max(logStart, resp.GetLogStartOffset()), HighWatermark: resp.GetHighWatermark(),
+		Lagging: lagging,
 	}
 	for _, r := range resp.GetRecords() {
 		page.Records = append(page.Records, history.KeyedRecord{Offset: r.GetOffset(), Key: string(r.GetKey()), Value: string(r.GetValue())})

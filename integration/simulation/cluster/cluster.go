@@ -157,6 +157,25 @@ func (c *Cluster) Metadata() (newest *fsm.View) {
 	return newest
 }
 
+// MissesCompaction reports whether a running node has not yet learned of a finished compaction pass over a partition.
+func (c *Cluster) MissesCompaction(nodeID, topic string, number int32) bool {
+	compactedEnd := func(v *fsm.View) int64 {
+		if v != nil {
+			id, _ := v.PartitionID(topic, number)
+			if p, ok := v.Partition(id); ok {
+				return p.CompactedEnd
+			}
+		}
+		return 0
+	}
+	for _, n := range c.Nodes {
+		if inc := n.running(); inc != nil && n.ID == nodeID {
+			return compactedEnd(inc.node.Metadata()) < compactedEnd(c.Metadata())
+		}
+	}
+	return false
+}
+
 // Metrics returns the metrics of all incarnations, running or not.
 func (c *Cluster) Metrics() (all []*dto.MetricFamily, _ error) {
 	for _, inc := range c.allIncarnations() {

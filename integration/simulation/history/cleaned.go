@@ -114,6 +114,8 @@ type Page struct {
 	From, Next              int64
 	LogStart, HighWatermark int64
 	Records                 []KeyedRecord
+	// Lagging is set if the node's metadata lacked a finished compaction pass when the request was sent.
+	Lagging bool
 }
 
 // IsLast reports whether the page reaches the end of the log.

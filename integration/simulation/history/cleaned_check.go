@@ -132,7 +132,8 @@ func (c *cleanedChecker) checkGap(p *receivedPage, from, to int64) {
 
 // checkCurrentValues checks Kafka's guarantee for tombstones: a consumer that reads from the start to the end within
 // DeleteRetention ends up with the current value of every key. A key is exempt if it was written again beyond the offset
-// at which the consumer stopped.
+// at which the consumer stopped, or if its value came from a node with lagging metadata, for which the guarantee does
+// not hold.
 func (c *cleanedChecker) checkCurrentValues(s *Scan) {
 	if !c.cleanup.Compacted || len(s.pages) == 0 {
 		return
@@ -158,7 +159,7 @@ func (c *cleanedChecker) checkCurrentValues(s *Scan) {
 		for r := c.successors[seen.Offset]; r != nil && r.op.begin < last.at; r = c.successors[r.Offset] {
 			current = r
 		}
-		if current != nil && current.Offset < last.Next && current.Value != seen.Value {
+		if current != nil && current.Offset < last.Next && current.Value != seen.Value && !seen.page.Lagging {
 			c.report(Stale, c.partition, "a consumer read up to offset %d between %s and %s, and kept %s=%q from offset %d on node %s at %s, "+
 				"but missed %q at offset %d, written at %s", last.Next, c.timeOf(s.begin), c.timeOf(last.at), key, abbreviate(seen.Value), seen.Offset,
 				seen.page.Node, c.timeOf(seen.page.at), abbreviate(current.Value), current.Offset, c.timeOf(current.op.begin))
