@@ -47,6 +47,13 @@ func TestLibrdkafkaAdmin(t *testing.T) {
 	require.GreaterOrEqual(t, len(passed), minPassed)
 }
 
+// librdkafka's compaction test passes. It allows 20 seconds for compaction, which includes only uploaded records.
+func TestLibrdkafkaCompaction(t *testing.T) {
+	out := runLibrdkafka(t, startClusterWith(t, map[string]string{"upload-interval": "1s"}), "compaction")
+	require.Regexp(t, `= Test 0077\S* PASSED`, out)
+	t.Log(regexp.MustCompile(`Compaction test with \w+ compression: PASS`).FindAllString(out, -1))
+}
+
 func startLibrdkafkaCluster(t *testing.T) *cluster {
 	t.Helper()
 	return startClusterWith(t, map[string]string{"kafka-partitions": "4"}) // librdkafka's tests expect four partitions by default

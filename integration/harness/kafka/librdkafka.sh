@@ -1,23 +1,25 @@
 #!/usr/bin/env bash
 # Builds librdkafka's own tests, which ship with its source in an npm package, and runs those that need a cluster.
 #
-#   librdkafka.sh BOOTSTRAP classic    the suite, with the classic group protocol
-#   librdkafka.sh BOOTSTRAP consumer   the suite, with the group protocol of KIP-848
-#   librdkafka.sh BOOTSTRAP admin      the admin test, 0081, with both protocols
+#   librdkafka.sh BOOTSTRAP classic      the suite, with the classic group protocol
+#   librdkafka.sh BOOTSTRAP consumer     the suite, with the group protocol of KIP-848
+#   librdkafka.sh BOOTSTRAP admin        the admin test, 0081, with both protocols
+#   librdkafka.sh BOOTSTRAP compaction   the compaction test, 0077, which also needs what kafka.sh needs
 #
 # Needs a C and a C++ compiler, make and npm. The build takes minutes, and stays in the cache.
 set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
 version=1.11.1
 cache=${KAFKA_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kafka-reference}/librdkafka-$version
 source=$cache/package/deps/librdkafka
-mode=${2:?expected the mode: classic, consumer or admin}
+mode=${2:?expected the mode: classic, consumer, admin or compaction}
 
 skipped_tests=(
-  0033                     # its consumer may automatically recreate the topics that the test deletes
-  0052 0077 0109 0115 0119 # they call Apache Kafka's scripts
-  0064                     # it needs a build with TLS
-  0081                     # the admin mode runs it
-  0103 0129                # transactions
+  0033                # its consumer may automatically recreate the topics that the test deletes
+  0052 0109 0115 0119 # they call Apache Kafka's scripts
+  0064                # it needs a build with TLS
+  0077 0081           # the compaction and admin modes run them
+  0103 0129           # transactions
 )
 skipped_admin_subtests=(
   do_test_AlterConfigs do_test_IncrementalAlterConfigs # they change a broker's config, which is read-only here (docs/reference/kafka.md)
@@ -70,8 +72,15 @@ admin)
   done
   exit $status
   ;;
+compaction)
+  # The test creates its topics with kafka-topics.sh. Without -Q, it also uses compression and larger topics.
+  mkdir -p "$cache/kafka/bin"
+  printf '#!/usr/bin/env bash\nexec %q tool org.apache.kafka.tools.TopicCommand "$@"\n' "$here/kafka.sh" >"$cache/kafka/bin/kafka-topics.sh"
+  chmod +x "$cache/kafka/bin/kafka-topics.sh"
+  KAFKA_PATH=$cache/kafka BROKERS=$1 TESTS=0077 ./test-runner -E 2>&1
+  ;;
 *)
-  echo "unknown mode $mode; expected classic, consumer or admin" >&2
+  echo "unknown mode $mode; expected classic, consumer, admin or compaction" >&2
   exit 2
   ;;
 esac
