@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	shclient "github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/gaps"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -24,12 +27,15 @@ type cluster struct {
 	direct, lossy string
 	proxy         *lossyProxy
 	admin         *kgo.Client
+	nodes         *harness.Cluster
+	grpcAdmin     *shclient.Admin
+	compacted     map[string]*gaps.Topic
 }
 
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
-	c := &cluster{proxy: newLossyProxy()}
-	nodes := harness.NewCluster(t, harness.Options{Plaintext: true})
+	c := &cluster{proxy: newLossyProxy(), compacted: make(map[string]*gaps.Topic)}
+	nodes := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: gaps.Flags()})
 	for _, n := range nodes.Nodes {
 		proxied := harness.FreeAddr(t)
 		c.direct, c.lossy = harness.FreeAddr(t), c.proxy.listen(t, proxied)
@@ -38,11 +44,23 @@ func startCluster(t *testing.T) *cluster {
 	}
 	nodes.Start()
 	nodes.WaitInSync(timeout)
+	c.nodes, c.grpcAdmin = nodes, shclient.NewAdmin(nodes.Client(shclient.Config{}))
 	var err error
 	c.admin, err = kgo.NewClient(kgo.SeedBrokers(c.direct))
 	require.NoError(t, err)
 	t.Cleanup(c.admin.Close)
 	return c
+}
+
+// compactedTopic returns the compacted topic that the cells with these codecs share. It creates the topic on first use,
+// and is not safe for concurrent use.
+func (c *cluster) compactedTopic(t *testing.T, codecs []string) *gaps.Topic {
+	t.Helper()
+	name := "compacted-" + strings.Join(codecs, "-")
+	if c.compacted[name] == nil {
+		c.compacted[name] = gaps.Create(t, c.nodes, c.direct, name, codecs)
+	}
+	return c.compacted[name]
 }
 
 // topic is the topic of one cell. The cell's consumer group has the same name.
@@ -124,11 +142,11 @@ func (tp topic) read(t *testing.T, minRecords int) (records []*kgo.Record, ends 
 	return records, ends
 }
 
-// committed returns the positive committed offsets of the topic's group.
-func (tp topic) committed(t *testing.T) map[int32]int64 {
+// committed returns the positive committed offsets of a group that reads the topic.
+func (tp topic) committed(t *testing.T, group string) map[int32]int64 {
 	t.Helper()
 	request := kmsg.NewPtrOffsetFetchRequest()
-	request.Group = tp.name
+	request.Group = group
 	response, err := request.RequestWith(t.Context(), tp.admin)
 	require.NoError(t, err)
 	require.NoError(t, kerr.ErrorForCode(response.ErrorCode))

@@ -9,8 +9,9 @@
 //	idempotent BOOTSTRAP TOPIC COUNT
 //		Writes COUNT records with an idempotent producer. The keys are idempotent-0, idempotent-1 and so on. The
 //		driver waits for the result of the first record, and then sends a record every 2 ms without waiting.
-//	consume BOOTSTRAP TOPIC COUNT
-//		Reads COUNT records from the start of the topic in a consumer group named TOPIC, and commits their offsets.
+//	consume BOOTSTRAP TOPIC COUNT GROUP
+//		Reads COUNT records as a member of GROUP, and commits their offsets. A partition without a committed offset is
+//		read from its start.
 //
 // The value of a record is its key repeated 20 times, so that every codec can compress it. Drivers log to stderr, and
 // print one line per record to stdout:

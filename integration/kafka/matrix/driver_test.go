@@ -40,11 +40,11 @@ type output struct {
 }
 
 // run runs a driver command to completion. If the test eventually fails, the end of the client's log is printed.
-func (d driver) run(t *testing.T, command, bootstrap, topic string, count int, codecs ...string) output {
+func (d driver) run(t *testing.T, command, bootstrap, topic string, count int, operands ...string) output {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	args := slices.Concat(d.command[1:], []string{command, bootstrap, topic, strconv.Itoa(count)}, codecs)
+	args := slices.Concat(d.command[1:], []string{command, bootstrap, topic, strconv.Itoa(count)}, operands)
 	cmd := exec.CommandContext(ctx, d.command[0], args...)
 	var stderr bytes.Buffer
 	cmd.Env, cmd.Stderr = append(os.Environ(), d.env...), &stderr

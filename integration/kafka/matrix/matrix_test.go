@@ -10,6 +10,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/gaps"
 )
 
 const (
@@ -22,22 +25,26 @@ var codecNames = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
 // result is a line of the table that TestMatrix logs.
 type result struct {
-	client, version         string
-	roundTrip, lostResponse string
+	client, version                    string
+	roundTrip, compacted, lostResponse string
 }
 
 // TestMatrix tests the oldest and the newest release of each client, and the releases that are marked as regressions.
-// With STREAMHOUSE_NIGHTLY=1, it tests all releases. Use -run 'TestMatrix/sarama-1.46' to select cells, and -v to show
-// the table of results.
+// Only the oldest releases read a compacted topic. With STREAMHOUSE_NIGHTLY=1, all releases run every scenario. Use
+// -run 'TestMatrix/sarama-1.46' to select cells, and -v to show the table of results.
 func TestMatrix(t *testing.T) {
 	c := startCluster(t)
 	var results []*result
 	t.Cleanup(func() { t.Log(formatResults(results)) }) // runs after the parallel subtests
 	for _, cl := range clients {
-		for _, r := range cl.selected() {
+		for i, r := range cl.selected() {
 			name := cl.name + "-" + r.version
+			var compacted *gaps.Topic
+			if i == 0 || harness.Nightly() {
+				compacted = c.compactedTopic(t, cl.codecsOf(r))
+			}
 			t.Run(name, func(t *testing.T) {
-				res := &result{client: cl.name, version: r.version, roundTrip: "not run", lostResponse: "not run"}
+				res := &result{client: cl.name, version: r.version, roundTrip: "not run", compacted: "not run", lostResponse: "not run"}
 				results = append(results, res)
 				t.Parallel()
 				d := cl.install(t, r)
@@ -45,6 +52,12 @@ func TestMatrix(t *testing.T) {
 					res.roundTrip = "FAILED"
 					res.roundTrip = checkRoundTrip(t, d, c.createTopic(t, name, 3), cl.codecsOf(r))
 				})
+				if compacted != nil {
+					t.Run("compacted", func(t *testing.T) {
+						res.compacted = "FAILED"
+						res.compacted = checkCompacted(t, d, c, compacted, name+"-compacted")
+					})
+				}
 				if r.idempotence == notIdempotent {
 					res.lostResponse = "not idempotent"
 					return
@@ -82,10 +95,26 @@ func checkRoundTrip(t *testing.T, d driver, tp topic, codecs []string) string {
 	}
 	require.ElementsMatch(t, want, storedKeys, "stored keys")
 
-	consumed := d.run(t, "consume", tp.direct, tp.name, len(want))
+	consumed := d.run(t, "consume", tp.direct, tp.name, len(want), tp.name)
 	require.Equal(t, sortedByPartition(stored), sortedByPartition(consumed.records), "consumed records")
-	require.Equal(t, ends, tp.committed(t), "committed offsets")
+	require.Equal(t, ends, tp.committed(t, tp.name), "committed offsets")
 	return fmt.Sprintf("%d records (%s)", len(want), strings.Join(codecs, ", "))
+}
+
+// checkCompacted checks that a group reads a compacted topic to its end, from the start of one partition and from inside
+// a gap in each of the others. It returns a summary.
+func checkCompacted(t *testing.T, d driver, c *cluster, tp *gaps.Topic, group string) string {
+	t.Helper()
+	tp.WaitCompacted(t)
+	tp.CommitStarts(t, c.grpcAdmin, group)
+	var want []record
+	for _, r := range tp.Records(tp.Starts) {
+		want = append(want, record{partition: r.Partition, offset: r.Offset, key: r.Key, value: r.Value})
+	}
+	consumed := d.run(t, "consume", c.direct, tp.Name, len(want), group)
+	require.Equal(t, want, sortedByPartition(consumed.records), "consumed records")
+	tp.RequireNoLag(t, c.grpcAdmin, group)
+	return fmt.Sprintf("%d records, lag 0", len(want))
 }
 
 // checkLostResponse runs an idempotent producer through the lossy proxy, and checks that every acknowledged record is
@@ -129,9 +158,9 @@ func sortedByPartition(records []record) []record {
 
 func formatResults(results []*result) string {
 	var table strings.Builder
-	table.WriteString("results:\n| client | version | produced, consumed and committed | after a lost response |\n| --- | --- | --- | --- |\n")
+	table.WriteString("results:\n" + header("client", "version", "produced, consumed and committed", "compacted topic", "after a lost response"))
 	for _, r := range results {
-		fmt.Fprintf(&table, "| %s | %s | %s | %s |\n", r.client, r.version, r.roundTrip, r.lostResponse)
+		table.WriteString(row(r.client, r.version, r.roundTrip, r.compacted, r.lostResponse))
 	}
 	return table.String()
 }

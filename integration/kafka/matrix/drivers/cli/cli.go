@@ -19,13 +19,13 @@ type Args struct {
 type Driver struct {
 	Produce    func(a Args, codec string)
 	Idempotent func(a Args)
-	Consume    func(a Args)
+	Consume    func(a Args, group string)
 }
 
 // Run executes the command that os.Args names.
 func (d Driver) Run() {
 	if len(os.Args) < 5 {
-		panic("usage: driver produce|idempotent|consume BOOTSTRAP TOPIC COUNT [CODEC...]")
+		panic("usage: driver produce|idempotent|consume BOOTSTRAP TOPIC COUNT [CODEC...|GROUP]")
 	}
 	count, err := strconv.Atoi(os.Args[4])
 	Check(err)
@@ -38,7 +38,7 @@ func (d Driver) Run() {
 	case "idempotent":
 		d.Idempotent(a)
 	case "consume":
-		d.Consume(a)
+		d.Consume(a, os.Args[5])
 	default:
 		panic(fmt.Sprintf("unknown command %q; expected produce, idempotent or consume", os.Args[1]))
 	}

@@ -57,8 +57,8 @@ func idempotent(a cli.Args) {
 	inFlight.Wait()
 }
 
-func consume(a cli.Args) {
-	cl := newClient(a, kgo.ConsumerGroup(a.Topic), kgo.ConsumeTopics(a.Topic))
+func consume(a cli.Args, group string) {
+	cl := newClient(a, kgo.ConsumerGroup(group), kgo.ConsumeTopics(a.Topic))
 	defer cl.Close()
 	for read := 0; read < a.Count; {
 		fetches := cl.PollFetches(context.Background())

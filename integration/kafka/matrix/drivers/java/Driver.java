@@ -14,7 +14,7 @@ public record Driver(String bootstrap, String topic, int count) {
     switch (args[0]) {
       case "produce" -> List.of(args).subList(4, args.length).forEach(driver::produce);
       case "idempotent" -> driver.idempotent();
-      case "consume" -> driver.consume();
+      case "consume" -> driver.consume(args[4]);
       default -> throw new IllegalArgumentException("unknown command " + args[0] + "; expected produce, idempotent or consume");
     }
   }
@@ -49,8 +49,8 @@ public record Driver(String bootstrap, String topic, int count) {
         (metadata, error) -> System.out.println(error == null ? "acked " + key : "failed " + key + " " + error));
   }
 
-  private void consume() {
-    Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "group.id", topic, "auto.offset.reset", "earliest");
+  private void consume(String group) {
+    Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest");
     try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
       consumer.subscribe(List.of(topic));
       for (int read = 0; read < count; ) {

@@ -8,7 +8,7 @@ const { Kafka, CompressionCodecs, CompressionTypes } = require('kafkajs');
 CompressionCodecs[CompressionTypes.Snappy] = require('kafkajs-snappy');
 
 const compressions = { none: CompressionTypes.None, gzip: CompressionTypes.GZIP, snappy: CompressionTypes.Snappy };
-const [command, bootstrap, topic, countText, ...codecs] = process.argv.slice(2);
+const [command, bootstrap, topic, countText, ...operands] = process.argv.slice(2);
 const count = Number(countText);
 const logCreator = () => ({ log }) => console.error(JSON.stringify(log)); // the default logger writes to stdout
 const kafka = new Kafka({ brokers: [bootstrap], logCreator });
@@ -27,7 +27,7 @@ async function send(producer, series, first, end, compression) {
 async function produce() {
   const producer = kafka.producer();
   await producer.connect();
-  for (const codec of codecs) {
+  for (const codec of operands) {
     await send(producer, codec, 0, count, compressions[codec]);
   }
   await producer.disconnect();
@@ -45,7 +45,7 @@ async function idempotent() {
 }
 
 async function consume() {
-  const consumer = kafka.consumer({ groupId: topic });
+  const consumer = kafka.consumer({ groupId: operands[0] });
   await consumer.connect();
   await consumer.subscribe({ topic, fromBeginning: true });
   let read = 0;

@@ -28,8 +28,8 @@ func produce(a cli.Args, codec string) {
 	cli.Check(w.Close())
 }
 
-func consume(a cli.Args) {
-	r := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{a.Bootstrap}, GroupID: a.Topic, Topic: a.Topic, ErrorLogger: log.Default()})
+func consume(a cli.Args, group string) {
+	r := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{a.Bootstrap}, GroupID: group, Topic: a.Topic, ErrorLogger: log.Default()})
 	messages := make([]kafka.Message, 0, a.Count)
 	for range a.Count {
 		m, err := r.FetchMessage(context.Background())

@@ -33,8 +33,8 @@ async def idempotent(args: cli.Args) -> None:
         await producer.flush()
 
 
-async def consume(args: cli.Args) -> None:
-    consumer = AIOKafkaConsumer(args.topic, bootstrap_servers=args.bootstrap, group_id=args.topic, auto_offset_reset="earliest")
+async def consume(args: cli.Args, group: str) -> None:
+    consumer = AIOKafkaConsumer(args.topic, bootstrap_servers=args.bootstrap, group_id=group, auto_offset_reset="earliest")
     async with consumer:
         for _ in range(args.count):
             message = await consumer.getone()
@@ -46,5 +46,5 @@ if __name__ == "__main__":
     cli.run(
         lambda args, codec: asyncio.run(produce(args, codec)),
         lambda args: asyncio.run(idempotent(args)),
-        lambda args: asyncio.run(consume(args)),
+        lambda args, group: asyncio.run(consume(args, group)),
     )

@@ -22,7 +22,7 @@ class Args:
 def run(
     produce: Callable[[Args, str], None],
     idempotent: Callable[[Args], None],
-    consume: Callable[[Args], None],
+    consume: Callable[[Args, str], None],
 ) -> None:
     """Execute the command that the command line names."""
     parser = argparse.ArgumentParser()
@@ -30,17 +30,17 @@ def run(
     parser.add_argument("bootstrap")
     parser.add_argument("topic")
     parser.add_argument("count", type=int)
-    parser.add_argument("codecs", nargs="*")
+    parser.add_argument("operands", nargs="*", help="the codecs to produce with, or the group to consume in")
     parsed = parser.parse_args()
     logging.basicConfig(level=logging.WARNING)
     args = Args(parsed.bootstrap, parsed.topic, parsed.count)
     if parsed.command == "produce":
-        for codec in parsed.codecs:
+        for codec in parsed.operands:
             produce(args, codec)
     elif parsed.command == "idempotent":
         idempotent(args)
     else:
-        consume(args)
+        consume(args, parsed.operands[0])
 
 
 def record(series: str, i: int) -> tuple[bytes, bytes]:

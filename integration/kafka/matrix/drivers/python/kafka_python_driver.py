@@ -34,8 +34,8 @@ def idempotent(args: cli.Args) -> None:
     producer.close()
 
 
-def consume(args: cli.Args) -> None:
-    consumer = KafkaConsumer(args.topic, bootstrap_servers=args.bootstrap, group_id=args.topic, auto_offset_reset="earliest")
+def consume(args: cli.Args, group: str) -> None:
+    consumer = KafkaConsumer(args.topic, bootstrap_servers=args.bootstrap, group_id=group, auto_offset_reset="earliest")
     for message in itertools.islice(consumer, args.count):
         cli.consumed(message.partition, message.offset, message.key, message.value)
     consumer.commit()

@@ -121,8 +121,8 @@ def idempotent(args: cli.Args) -> None:
     write(args, "idempotent", {"enable.idempotence": "true"}, paced=True)
 
 
-def consume(args: cli.Args) -> None:
-    consumer = new_client(CONSUMER, args, {"group.id": args.topic, "auto.offset.reset": "earliest"})
+def consume(args: cli.Args, group: str) -> None:
+    consumer = new_client(CONSUMER, args, {"group.id": group, "auto.offset.reset": "earliest"})
     check(rd.poll_set_consumer(consumer))
     topics = rd.topic_partition_list_new(1)
     rd.topic_partition_list_add(topics, args.topic.encode(), UNASSIGNED_PARTITION)

@@ -88,10 +88,10 @@ func reportResults(p sarama.AsyncProducer, count int) {
 	}
 }
 
-func consume(a cli.Args) {
+func consume(a cli.Args, groupID string) {
 	cfg := newConfig(sarama.V0_11_0_0)
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
-	group, err := sarama.NewConsumerGroup([]string{a.Bootstrap}, a.Topic, cfg)
+	group, err := sarama.NewConsumerGroup([]string{a.Bootstrap}, groupID, cfg)
 	cli.Check(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
