@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -17,21 +19,34 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
+const connectTimeout = 2 * time.Minute
+
 // A Kafka Connect worker, which keeps its state in compacted topics, runs a source and a sink connector.
 func TestKafkaConnect(t *testing.T) {
-	c := startCluster(t)
-	dir, restAddr := t.TempDir(), harness.FreeAddr(t)
-	script, err := filepath.Abs("../harness/kafka/kafka.sh")
-	require.NoError(t, err)
-	run(t, "clients", nil, script, "compile", dir, "Pipe.java")
-	services := filepath.Join(dir, "META-INF", "services")
+	w := newConnectWorker(t, startCluster(t))
+	w.start(t)
+	w.putSource(t, "source", "numbers", 100)
+	w.putSink(t)
+	w.waitNumbers(t, 100)
+}
+
+// connectWorker is a Kafka Connect worker that has the connectors of Pipe.java.
+type connectWorker struct {
+	dir, restAddr string
+}
+
+// newConnectWorker prepares a worker with additional NAME=VALUE settings.
+func newConnectWorker(t *testing.T, c *cluster, settings ...string) connectWorker {
+	t.Helper()
+	w := connectWorker{dir: t.TempDir(), restAddr: harness.FreeAddr(t)}
+	run(t, "", nil, "../harness/kafka/kafka.sh", "compile", w.dir, "clients/Pipe.java")
+	services := filepath.Join(w.dir, "META-INF", "services")
 	require.NoError(t, os.MkdirAll(services, 0o700))
 	for kind, class := range map[string]string{"source.SourceConnector": "Pipe$Source", "sink.SinkConnector": "Pipe$Sink"} {
 		require.NoError(t, os.WriteFile(filepath.Join(services, "org.apache.kafka.connect."+kind), []byte(class+"\n"), 0o600))
 	}
-	worker := filepath.Join(dir, "worker.properties")
 	converter := "org.apache.kafka.connect.storage.StringConverter"
-	require.NoError(t, os.WriteFile(worker, fmt.Appendf(nil, `bootstrap.servers=%s
+	require.NoError(t, os.WriteFile(filepath.Join(w.dir, "worker.properties"), fmt.Appendf(nil, `bootstrap.servers=%s
 group.id=connect
 key.converter=%s
 value.converter=%s
@@ -39,46 +54,74 @@ offset.storage.topic=connect-offsets
 config.storage.topic=connect-configs
 status.storage.topic=connect-status
 offset.flush.interval.ms=500
+plugin.discovery=service_load
 listeners=http://%s
-`, c.addrs[0], converter, converter, restAddr), 0o600))
-	harness.Start(t, harness.Command{
-		Name: "connect", Path: script, Args: []string{"tool", "org.apache.kafka.connect.cli.ConnectDistributed", worker},
-		Env: []string{"KAFKA_CLASSPATH=" + dir}, LogPath: filepath.Join(dir, "connect.log"),
-	})
-	file := filepath.Join(dir, "numbers")
-	for name, config := range map[string]map[string]string{
-		"source": {"connector.class": "Pipe$Source", "topic": "numbers"},
-		"sink":   {"connector.class": "Pipe$Sink", "topics": "numbers", "file": file},
-	} {
-		config["tasks.max"] = "1"
-		body, err := json.Marshal(map[string]any{"name": name, "config": config})
-		require.NoError(t, err)
-		harness.Eventually(t, 2*time.Minute, "the connector "+name+" is accepted", func(ctx context.Context) error {
-			return post(ctx, "http://"+restAddr+"/connectors", body)
-		})
-	}
-	harness.Eventually(t, 2*time.Minute, "the sink has written everything", func(context.Context) error {
-		b, err := os.ReadFile(file)
-		if n := len(strings.Fields(string(b))); err == nil && n != 100 {
-			err = fmt.Errorf("got %d lines, want 100", n)
-		}
-		return err
+%s
+`, c.addrs[0], converter, converter, w.restAddr, strings.Join(settings, "\n")), 0o600))
+	return w
+}
+
+func (w connectWorker) start(t *testing.T) *harness.Process {
+	t.Helper()
+	return harness.Start(t, harness.Command{
+		Name: "connect", Path: "../harness/kafka/kafka.sh", Env: []string{"KAFKA_CLASSPATH=" + w.dir}, LogPath: filepath.Join(w.dir, "connect.log"),
+		Args: []string{"tool", "org.apache.kafka.connect.cli.ConnectDistributed", filepath.Join(w.dir, "worker.properties")},
 	})
 }
 
-func post(ctx context.Context, url string, body []byte) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
-	if err != nil {
+// putSource creates or changes a connector that writes the numbers below end to a topic.
+func (w connectWorker) putSource(t *testing.T, name, topic string, end int) {
+	t.Helper()
+	w.call(t, http.MethodPut, "/connectors/"+name+"/config", map[string]string{"connector.class": "Pipe$Source", "topic": topic, "end": strconv.Itoa(end)})
+}
+
+// putSink creates the connector "sink", which appends the topic "numbers" to a file.
+func (w connectWorker) putSink(t *testing.T) {
+	t.Helper()
+	w.call(t, http.MethodPut, "/connectors/sink/config", map[string]string{"connector.class": "Pipe$Sink", "topics": "numbers", "file": filepath.Join(w.dir, "numbers")})
+}
+
+// waitNumbers waits until the sink's file has each number below end exactly once.
+func (w connectWorker) waitNumbers(t *testing.T, end int) {
+	t.Helper()
+	var want, got []string
+	for i := range end {
+		want = append(want, strconv.Itoa(i))
+	}
+	harness.Eventually(t, connectTimeout, "the sink has written everything", func(context.Context) error {
+		b, err := os.ReadFile(filepath.Join(w.dir, "numbers"))
+		if got = strings.Fields(string(b)); err == nil && len(got) < end {
+			err = fmt.Errorf("got %d lines, want %d", len(got), end)
+		}
 		return err
+	})
+	require.ElementsMatch(t, want, got)
+}
+
+// call repeats a request to the REST API until it succeeds, and returns the body of the response. config may be nil.
+func (w connectWorker) call(t *testing.T, method, path string, config map[string]string) string {
+	t.Helper()
+	var request, response []byte
+	if config != nil {
+		var err error
+		request, err = json.Marshal(config)
+		require.NoError(t, err)
 	}
-	req.Header.Set("Content-Type", "application/json")
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
+	harness.Eventually(t, connectTimeout, method+" "+path, func(ctx context.Context) error {
+		req, err := http.NewRequestWithContext(ctx, method, "http://"+w.restAddr+path, bytes.NewReader(request))
+		if err != nil {
+			return err
+		}
+		req.Header.Set("Content-Type", "application/json")
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = res.Body.Close() }()
+		if response, err = io.ReadAll(res.Body); err == nil && res.StatusCode >= http.StatusMultipleChoices {
+			err = fmt.Errorf("status %s: %s", res.Status, response)
+		}
 		return err
-	}
-	defer func() { _ = res.Body.Close() }()
-	if res.StatusCode != http.StatusCreated && res.StatusCode != http.StatusConflict {
-		return fmt.Errorf("status %s", res.Status)
-	}
-	return nil
+	})
+	return string(response)
 }

@@ -11,6 +11,7 @@ import org.apache.kafka.connect.source.*;
 public class Pipe {
     static final ConfigDef CONFIG = new ConfigDef()
         .define("topic", ConfigDef.Type.STRING, "", ConfigDef.Importance.HIGH, "topic to write to")
+        .define("end", ConfigDef.Type.INT, 0, ConfigDef.Importance.HIGH, "number at which to stop writing")
         .define("file", ConfigDef.Type.STRING, "", ConfigDef.Importance.HIGH, "file to append to");
 
     public static class Source extends SourceConnector {
@@ -25,19 +26,19 @@ public class Pipe {
     }
 
     public static class Numbers extends SourceTask {
-        private static final int RECORDS = 100;
         private static final Map<String, String> PARTITION = Map.of("of", "numbers");
         private String topic;
-        private int next;
+        private int next, end;
 
         @Override public void start(Map<String, String> props) {
             topic = props.get("topic");
+            end = Integer.parseInt(props.get("end"));
             Map<String, Object> offset = context.offsetStorageReader().offset(PARTITION);
             next = offset == null ? 0 : ((Number) offset.get("next")).intValue();
         }
 
         @Override public List<SourceRecord> poll() throws InterruptedException {
-            if (next == RECORDS) {
+            if (next >= end) {
                 Thread.sleep(100);
                 return null;
             }
