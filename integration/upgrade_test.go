@@ -31,12 +31,16 @@ type upgradeLoad interface {
 // upgrade is a cluster that is being upgraded from an earlier release under load.
 type upgrade struct {
 	*harness.Cluster
-	loads []upgradeLoad
+	// kafkaAddrs and held are set only if the release serves Kafka clients.
+	kafkaAddrs []string
+	held       *heldTopic
+	loads      []upgradeLoad
 }
 
 // A cluster is upgraded from each release, node by node and under load. Nodes of both versions act as leaders in the
 // mixed cluster, a node can be downgraded while the upgrade is held, and no acknowledged write is lost. The test also
-// uses TLS, enforced ACLs and Kafka clients if the release supports them.
+// uses TLS, enforced ACLs and Kafka clients if the release supports them. A topic with the compact policy keeps every
+// value until its compaction is enabled.
 func TestUpgradeFromReleases(t *testing.T) {
 	t.Parallel()
 	for _, r := range releases {
@@ -88,13 +92,15 @@ func TestUpgradeFromReleases(t *testing.T) {
 			for _, l := range u.loads {
 				l.verify(t)
 			}
+			u.enableCompaction(t)
 
 			second.Stop()
 			second.Binary = r.binary(t)
 			second.Start()
 			require.Error(t, second.Process().Wait(syncTimeout))
 			require.Equal(t, 1, second.Process().ExitCode(), "the release must not start at the new feature level")
-			require.Contains(t, second.Process().Log(), "feature level")
+			// The release may replay a command of the new level, such as a merge, before it checks the level.
+			require.Regexp(t, "feature level|a newer version of streamhouse wrote it", second.Process().Log())
 		})
 	}
 }
@@ -102,19 +108,41 @@ func TestUpgradeFromReleases(t *testing.T) {
 func startUpgrade(t *testing.T, r release) *upgrade {
 	t.Helper()
 	// Frequent snapshots force each version to restore snapshots that the other version wrote.
-	flags := fastUploadFlags(map[string]string{"checkpoint-bytes": "256KiB"})
-	u := &upgrade{Cluster: r.prepare(t, harness.Options{Plaintext: !r.servesKafka(), Enforce: r.servesKafka(), Flags: flags})}
-	var kafkaAddrs []string
+	u := startRelease(t, r, map[string]string{"checkpoint-bytes": "256KiB"})
+	u.startLoads(r)
 	if r.servesKafka() {
-		kafkaAddrs = u.ListenKafka()
+		u.loads = append(u.loads, startKafkaLoad(t, u.Cluster, u.kafkaAddrs), newReplicaComparison(t, u.Cluster, u.kafkaAddrs))
+	}
+	return u
+}
+
+// startRelease starts a cluster of a release, without load.
+func startRelease(t *testing.T, r release, flags map[string]string) *upgrade {
+	t.Helper()
+	u := &upgrade{Cluster: r.prepare(t, harness.Options{Plaintext: !r.servesKafka(), Enforce: r.servesKafka(), Flags: fastUploadFlags(flags)})}
+	if r.servesKafka() {
+		u.kafkaAddrs = u.ListenKafka()
 	}
 	u.Start()
 	u.WaitInSync(syncTimeout)
-	u.loads = []upgradeLoad{startGRPCLoad(u.Cluster)}
-	if r.servesKafka() {
-		u.loads = append(u.loads, startKafkaLoad(t, u.Cluster, kafkaAddrs), newReplicaComparison(t, u.Cluster, kafkaAddrs))
-	}
 	return u
+}
+
+// startLoads starts the loads that use the gRPC API.
+func (u *upgrade) startLoads(r release) {
+	u.loads = []upgradeLoad{startGRPCLoad(u.Cluster)}
+	if r.servesKafka() { // The first release had no cleanup.policy.
+		u.held = &heldTopic{newKeyedTopic(u.Cluster, "prices")}
+		u.loads = append(u.loads, u.held)
+	}
+}
+
+// enableCompaction enables the compaction of the held topic, if there is one. The loads cannot be verified afterwards.
+func (u *upgrade) enableCompaction(t *testing.T) {
+	t.Helper()
+	if u.held != nil {
+		u.held.enable(t)
+	}
 }
 
 func (u *upgrade) check(t *testing.T) {
