@@ -76,9 +76,15 @@ func (p *readPass) prepareHistory(ctx context.Context, reads []PartitionRead) (d
 			continue
 		}
 		end := p.endOfHistory(partition)
-		if s, ok := partition.FindSegment(r.Offset); ok && r.Offset < end && !fsm.IsLost(s.Object) {
+		s, ok := partition.FindSegment(r.Offset)
+		for ok && s.SizeBytes == 0 && !fsm.IsLost(s.Object) { // The read will skip the segments that compaction has emptied.
+			s, ok = partition.FindSegment(s.EndOffset)
+		}
+		if ok && r.Offset < end && !fsm.IsLost(s.Object) {
 			r.inHistory = true
-			reqs = append(reqs, prefetch.Request{Partition: partition, Segment: s, Offset: r.Offset, MaxBytes: max(min(r.MaxBytes, p.maxBytes), 1), End: end})
+			reqs = append(reqs, prefetch.Request{
+				Partition: partition, Segment: s, Offset: max(r.Offset, s.BaseOffset), MaxBytes: max(min(r.MaxBytes, p.maxBytes), 1), End: end,
+			})
 			owners = append(owners, r)
 		}
 	}

@@ -290,3 +290,14 @@ func TestPrepareDoesNotDeferForever(t *testing.T) {
 		}
 	})
 }
+
+func TestPrepareEscalatesForSlowClient(t *testing.T) {
+	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+		reqs := []Request{request(f.addShard(1, 1, kib)[0], 0, mib)}
+		f.store.fault = func(int) (time.Duration, error) { return 0, errors.New("down") }
+		for _, want := range []bool{false, false, true} {
+			require.Equal(t, []bool{want}, f.Prepare(t.Context(), reqs, mib))
+			f.sleep(2 * idleTimeout)
+		}
+	})
+}

@@ -19,6 +19,9 @@ const (
 	// idleTimeout is how long a reader keeps its claims without a request. Its blocks stay cached after that, but they
 	// count as consumed.
 	idleTimeout = 5 * time.Second
+	// deferralTimeout is how long an idle reader is remembered if its last read was deferred. It is Kafka's default for the
+	// longest time between two polls.
+	deferralTimeout = 5 * time.Minute
 	// maxReaders limits the memory for tracking readers. The least recently seen one is dropped first.
 	maxReaders = 16 << 10
 )
@@ -55,6 +58,13 @@ func (h *History) observeLocked(req Request, now time.Time) (r *reader, isNew bo
 		oldest := h.recent.Back().Value.(*reader)
 		if h.recent.Len() < maxReaders && now.Sub(oldest.seen) < idleTimeout {
 			break
+		}
+		if h.recent.Len() < maxReaders && !oldest.deferredSince.IsZero() && now.Sub(oldest.deferredSince) < deferralTimeout {
+			// A slow client must still find its deferral, or its read would never be escalated. Only the claim expires.
+			h.cache.SetClaim(&oldest.claim, nil)
+			oldest.object, oldest.seen = "", now
+			h.recent.MoveToFront(oldest.element)
+			continue
 		}
 		h.removeLocked(oldest)
 	}

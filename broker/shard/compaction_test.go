@@ -32,6 +32,7 @@ func TestCompactedOffsetsAreNotReadLocally(t *testing.T) {
 	require.True(t, inMemory)
 
 	n.noteCompaction(1, 3)
+	require.EqualValues(t, 3, n.shard.LocalStart(1), "the compacted offsets must be prefetched")
 	_, err := n.shard.Read(t.Context(), 1, 2, 1000)
 	require.ErrorIs(t, err, ErrBelowLocalLogStart)
 	_, inMemory = n.shard.ReadShared(1, 2, 1000)

@@ -35,8 +35,8 @@ func (f *replicaFSM) highWatermarkLocked(partitionID uint64) int64 {
 	return 0
 }
 
-// LocalStart returns the first offset of the partition that this replica still stores, or the high watermark if it
-// stores none.
+// LocalStart returns the first offset of the partition that Read can return, or the high watermark if this replica stores
+// no records.
 func (s *Shard) LocalStart(partitionID uint64) int64 {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
@@ -51,7 +51,7 @@ func (s *Shard) LocalStart(partitionID uint64) int64 {
 			start = min(start, x.points[i].base)
 		}
 	}
-	return start
+	return max(start, s.compactedEnd(partitionID))
 }
 
 // LeaderHighWatermark returns a high watermark that includes every record acknowledged before the call. It returns

@@ -135,9 +135,8 @@ func measureCompactionMemory(b *testing.B) {
 	sleep(b.Context(), fullOrShort(3*time.Second, 0))
 	idle, peak := residentMB(b, h.Nodes[0].Process().PID()), 0.0
 	h.restartMerging(b, "1GiB")
-	var took time.Duration
 	for b.Loop() {
-		took = harness.Eventually(b, 30*time.Minute, "the partition is compacted", func(ctx context.Context) error {
+		harness.Eventually(b, 30*time.Minute, "the partition is compacted", func(ctx context.Context) error {
 			peak = max(peak, residentMB(b, h.Nodes[0].Process().PID()))
 			if passes, err := h.Sum(ctx, "streamhouse_compaction_passes_total", nil); err != nil || passes == 0 {
 				return errors.Join(errors.New("no pass has finished"), err)
@@ -148,7 +147,6 @@ func measureCompactionMemory(b *testing.B) {
 	require.Less(b, h.Topic(topicName).GetPartitions()[0].GetSegmentBytes(), before)
 	label := "compaction of 50 million keys in 60 million records: "
 	checkResult(b, label+"added resident memory", (peak-idle)*1e6/(1<<20), "MiB", atMost(300))
-	addResult(result{label: label + "duration without a rate limit", value: took.Seconds(), unit: "s"})
 	for _, direction := range []string{"read", "written"} {
 		bytes := h.MustSum("streamhouse_merge_bytes_total", harness.Labels{"direction": direction})
 		addResult(result{label: label + "bytes " + direction + " vs. size of the partition", value: bytes / float64(before), unit: "×"})

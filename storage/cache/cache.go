@@ -235,7 +235,11 @@ func (c *Cache) forgetIf(match func(*block) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, b := range c.blocks {
-		if b.loaded && match(b) {
+		switch {
+		case !b.loaded || !match(b):
+		case b.pins == 0:
+			c.evictLocked(b) // The block keeps its claims, so that its readers can prefetch it again.
+		default:
 			delete(c.blocks, key)
 			b.forgotten = true
 			c.settleLocked(b)

@@ -10,6 +10,10 @@ import (
 // idle connections.
 const maxRequests = 64
 
+// maxFetchRequests is the number of requests in flight at which Fetch pauses too. One request of a client can name
+// thousands of partitions in different objects.
+const maxFetchRequests = 4 * maxRequests
+
 // Claim declares the ranges that one reader expects to read. The zero value claims nothing. A Claim must not be copied
 // once it is set, and its owner must eventually set it to no ranges.
 type Claim struct{ blocks []*block }
@@ -115,13 +119,14 @@ func (c *Cache) Prefetch(ctx context.Context, ranges []Range) {
 }
 
 // Fetch starts the requests that a read of claimed ranges would start, but does not wait for them. Unlike Prefetch, it
-// may use the whole capacity. It skips a range whose last request has just failed, or for which there is no memory.
-// A client is already waiting for the ranges, so their read counts as a miss even if they arrive before it.
+// may use the whole capacity. It skips a range whose last request has just failed, or for which there is no memory, and
+// it starts nothing while maxFetchRequests are in flight. A client is already waiting for the ranges, so their read
+// counts as a miss even if they arrive before it.
 func (c *Cache) Fetch(ctx context.Context, ranges []Range) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	for i := range ranges {
+	for i := 0; i < len(ranges) && c.requests < maxFetchRequests; i++ {
 		var blocks []*block
 		for key := range c.keys(ranges[i : i+1]) {
 			b := c.blocks[key]

@@ -21,7 +21,8 @@ func addGoogleCredentials(client *http.Client) error {
 }
 
 // googleTokens looks for credentials at the first request and not in Open, because the search can involve the network,
-// and a node must be able to start during an outage. It repeats the search until it succeeds.
+// and a node must be able to start during an outage. It repeats the search until it succeeds. The library probes for a
+// metadata server only once per process, unless GCE_METADATA_HOST names one.
 type googleTokens struct {
 	mu    sync.Mutex
 	found *auth.Credentials
