@@ -35,9 +35,15 @@ func dump(v *View) string {
 			part, _ := v.Partition(id)
 			p("  partition %d id=%d shard=%d start=%d uploaded=%d bytes=%d", part.Number, id, part.Shard, part.LogStart,
 				part.UploadedEnd, part.SegmentBytes())
+			if part.CompactedEnd > 0 {
+				p("    compacted=%d at=%d tombstones=%v", part.CompactedEnd, part.CompactedMs, part.Tombstones)
+			}
 			for _, s := range part.Segments {
 				p("    segment %d-%d %s at=%d+%d index=%d+%d max=%d", s.BaseOffset, s.EndOffset, s.Object, s.Position,
 					s.SizeBytes, s.IndexPosition, s.IndexBytes, s.MaxTimestampMs)
+				if s.Merged() {
+					p("      uploaded=%d-%d level=%d", s.FirstUploadMs, s.LastUploadMs, s.Level)
+				}
 			}
 		}
 	}

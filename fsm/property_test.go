@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
-var allConfigs = []map[string]string{nil, {ConfigRetentionMs: "5"}, {ConfigRetentionBytes: "-1"}, {"nope": "1"}}
+var allConfigs = []map[string]string{nil, {ConfigRetentionMs: "5"}, {ConfigRetentionBytes: "-1"}, {"nope": "1"}, compactPolicy}
 
 // drawCommand draws a command from a small set of names, so that commands often affect each other.
 func drawCommand(t *rapid.T) *metav1.Command {
@@ -19,9 +19,11 @@ func drawCommand(t *rapid.T) *metav1.Command {
 	node := func() string { return fmt.Sprintf("n%d", drawInt("node", 3)) }
 	replica := func() string { return fmt.Sprintf("%s/r%d", node(), drawInt("replica", 3)) }
 	object := func() string { return fmt.Sprintf("o%d", drawInt("object", 5)) }
-	switch drawInt("kind", 16) {
+	switch drawInt("kind", 19) {
 	case 0:
-		return registerNode(node(), fmt.Sprintf("0%d", drawInt("incarnation", 3)))
+		cmd := registerNode(node(), fmt.Sprintf("0%d", drawInt("incarnation", 3)))
+		cmd.GetRegisterNode().FeatureLevel = FeatureLevel
+		return cmd
 	case 1:
 		return &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
 			NodeId: node(), State: metav1.NodeState(drawInt("state", 3)),
@@ -60,6 +62,16 @@ func drawCommand(t *rapid.T) *metav1.Command {
 		return drop(object(), object())
 	case 15:
 		return replace(object(), drawCommit(t, object()))
+	case 16:
+		base := int64(drawInt("base", 8))
+		cmd := merge(object(), []string{object(), object(), object()},
+			mergedSegment(uint64(drawInt("partition", 6)), base, base+int64(drawInt("length", 8)), uint64(100*drawInt("size", 2))))
+		cmd.GetMergeSegments().Shard, cmd.GetMergeSegments().Compacted = uint32(drawInt("shard", 2)), rapid.Bool().Draw(t, "compacted")
+		return cmd
+	case 17:
+		return note(uint64(drawInt("partition", 6)), int64(drawInt("end", 8)), int64(drawInt("removed", 8)), rapid.Bool().Draw(t, "kept"), int64(drawInt("time", 3)))
+	case 18:
+		return expire(uint64(drawInt("partition", 6)), int64(drawInt("end", 8)))
 	default:
 		return forget(object())
 	}
@@ -81,13 +93,15 @@ func TestProperties(t *testing.T) {
 		s := New()
 		_, err := s.Apply(1, initCluster(rapid.Uint32Range(1, 3).Draw(t, "shards")))
 		require.NoError(t, err)
+		_, err = s.Apply(2, setLevel(rapid.SampledFrom([]uint32{1, FeatureLevel}).Draw(t, "level")))
+		require.NoError(t, err)
 		ends := make(map[uint64]int64)
 		starts := make(map[uint64]int64)
 		for i := range uint64(rapid.IntRange(1, 60).Draw(t, "commands")) {
 			cmd := drawCommand(t)
 			before := s.View()
 			beforeDump := dump(before)
-			res, err := s.Apply(i+2, cmd)
+			res, err := s.Apply(i+3, cmd)
 			require.NoError(t, err)
 			v := s.View()
 			require.NoError(t, v.Check(), "%v", cmd)
@@ -98,7 +112,7 @@ func TestProperties(t *testing.T) {
 				require.Equal(t, beforeDump, dump(&after), "a rejected command changed the state: %v", cmd)
 			}
 			checkOffsetsMonotonic(t, v, ends, starts)
-			checkIdempotent(t, s, i+3, cmd, res)
+			checkIdempotent(t, s, i+4, cmd, res)
 		}
 		raw := snapshotOf(t, s.View())
 		require.Equal(t, dump(s.View()), dump(restoreView(t, raw)))
@@ -155,17 +169,22 @@ func checkRestoredReplicaAgrees(t *rapid.T, s *State, v *View) {
 
 // FuzzApply applies arbitrary length-prefixed commands. Apply must not panic, and all invariants must hold.
 func FuzzApply(f *testing.F) {
-	var all []byte
-	for _, c := range []*metav1.Command{
+	for _, commands := range [][]*metav1.Command{{
 		initCluster(2), registerNode("n1", "01"), createShard(0, "n1/a"), createTopic(1, "t", 3, nil),
 		commit("o", 0, segment(2, 0, 5)), replace("o", commit("p", 0, segment(2, 0, 5))), trim(2, 3), deleteTopic(1, "t"), purgeTopic(1, 0), drop("o"),
 		allocateIDs(7), setLevel(1),
-	} {
-		raw, err := proto.Marshal(c)
-		require.NoError(f, err)
-		all = append(append(all, byte(len(raw))), raw...)
+	}, {
+		initCluster(1), setLevel(FeatureLevelMerges), createTopic(1, "t", 1, compactPolicy), commit("o", 0, segment(1, 0, 5)),
+		compacting(merge("m", []string{"o"}, mergedSegment(1, 0, 5, 50))), note(1, 5, 0, true, 9), expire(1, 5),
+	}} {
+		var all []byte
+		for _, c := range commands {
+			raw, err := proto.Marshal(c)
+			require.NoError(f, err)
+			all = append(append(all, byte(len(raw))), raw...)
+		}
+		f.Add(all)
 	}
-	f.Add(all)
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		s := New()
 		for i := uint64(1); len(raw) > 1; i++ {
