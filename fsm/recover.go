@@ -38,6 +38,8 @@ type Recovery struct {
 	// ID is a ULID that is newer than the ids of all earlier recoveries. TimeMs is its timestamp.
 	ID     string
 	TimeMs int64
+	// Epochs lists the ids of all earlier recoveries from which a cluster has started.
+	Epochs []string
 	// Base is the newest readable metadata backup, or nil if there is none. BaseName is the name of the newest backup,
 	// readable or not, or empty if there is none.
 	Base     *View

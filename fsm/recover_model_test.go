@@ -1,11 +1,13 @@
 package fsm
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/oklog/ulid/v2"
@@ -49,6 +51,7 @@ type modelCluster struct {
 	logs    map[uint64][]modelRecord // every record that was ever uploaded, by partition id and offset
 	bucket  map[string]*modelObject
 	backups []*View // the readable backups, oldest first
+	epochs  []string
 }
 
 func newModelCluster(t *testing.T) *modelCluster {
@@ -247,7 +250,7 @@ func (c *modelCluster) cleanUp(spare func(name string) bool) {
 // plan computes a recovery. Like the real one, it has the footers of listed objects only where it asks for them.
 func (c *modelCluster) plan(base *View) (*View, *RecoveryReport) {
 	c.t.Helper()
-	r := &Recovery{ID: c.newID(), Base: base, ClusterID: "C1", ClusterName: "test", Shards: 1}
+	r := &Recovery{ID: c.newID(), Epochs: c.epochs, Base: base, ClusterID: "C1", ClusterName: "test", Shards: 1}
 	r.TimeMs = c.nowMs
 	for _, name := range slices.Sorted(maps.Keys(c.bucket)) {
 		o := c.bucket[name].FoundObject
@@ -273,11 +276,16 @@ func (c *modelCluster) recoverFrom(base *View) *RecoveryReport {
 	c.t.Helper()
 	old := c.view()
 	v, report := c.plan(base)
-	c.state = &State{view: v}
+	c.state, c.epochs = &State{view: v}, append(c.epochs, v.RecoveryID())
+	defer func() {
+		if c.t.Failed() {
+			c.t.Logf("before:\n%sbackup:\n%safter:\n%sbucket:\n%s", dump(old), dump(cmp.Or(base, emptyView())), dump(v), c.dumpBucket())
+		}
+	}()
 	c.backups = append(c.backups[:slices.Index(c.backups, base)+1], v)
 	for _, id := range []uint64{plainID, compactedID} {
-		was, _ := old.Partition(id)
-		if p, ok := v.Partition(id); ok || was.UploadedEnd > 0 {
+		if was, ok := old.Partition(id); ok && was.UploadedEnd > 0 {
+			p, _ := v.Partition(id)
 			c.requireComplete(was, p)
 			c.apply(trim(id, was.LogStart))
 		}
@@ -287,6 +295,19 @@ func (c *modelCluster) recoverFrom(base *View) *RecoveryReport {
 		c.apply(AlterTopicCommand("compacted", 0, compactPolicy, nil)(0))
 	}
 	return report
+}
+
+func (c *modelCluster) dumpBucket() string {
+	var b strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(c.bucket)) {
+		o := c.bucket[name]
+		for _, s := range o.Footer.GetSegments() {
+			e := s.GetEntry()
+			fmt.Fprintf(&b, "%s epoch=%s partition=%d %d-%d uploaded=%d-%d start=%d compacted=%d %v\n", name, o.RecoveryID, e.GetPartitionId(),
+				e.GetBaseOffset(), e.GetEndOffset(), e.GetFirstUploadMs(), e.GetLastUploadMs(), s.GetLogStartOffset(), s.GetCompactedMs(), o.records[e.GetPartitionId()])
+		}
+	}
+	return b.String()
 }
 
 func (c *modelCluster) requireComplete(was, p *Partition) {
@@ -376,7 +397,8 @@ func (c *randomCluster) recoverFromAnyBackup() {
 	late, _ := c.put(c.segment(p, p.UploadedEnd, p.UploadedEnd+2, []modelRecord{{offset: p.UploadedEnd}, {offset: p.UploadedEnd + 1}}))
 	lateObject := c.bucket[late]
 	delete(c.bucket, late)
-	if report := c.recoverFrom(base); newest {
+	// The initial metadata of a recovery from an older backup can list the deleted objects of trimmed records.
+	if report := c.recoverFrom(base); newest && base.Index() > 1 {
 		require.Empty(c.t, report.Missing())
 	}
 	if c.earlier = c.view(); c.oneIn(2) {

@@ -29,7 +29,7 @@ func (rb *rebuild) rebuildPartitions() error {
 
 // rebuildPartition chooses a partition's segments from those that the backup lists and those that were found.
 func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
-	found = dropSuperseded(found, func(s *candidate) { rb.reject(s, "its offsets were reassigned after a later recovery") })
+	found = dropSuperseded(found, rb.in.Epochs, func(s *candidate) { rb.reject(s, "its offsets were reassigned after a later recovery") })
 	listed := rb.listedCandidates(p)
 	usable, corrupt := adoptRepairs(listed, found, rb.base.recoveryID)
 	all := slices.Concat(listed, usable, corrupt)
@@ -99,34 +99,46 @@ func isRepairOf(s, old *Segment) bool {
 // segment. A segment is superseded if it extends past the offset at which a later epoch resumed. All segments of the
 // newest epoch are kept. There is more than one epoch only if the backups of the later epochs are corrupt.
 //
-// An epoch resumed at or below each of its uploads. A merged segment may consist of records from earlier epochs, so its
-// upload times decide what it proves. If it has records from both sides of the recovery, the epoch resumed somewhere
+// The next epoch resumed at or below each later upload. A merged segment may consist of records from earlier epochs, so
+// its upload times decide what it proves. If it has records from both sides of the recovery, the epoch resumed somewhere
 // inside it, and the older segments that overlap it are doubtful.
-func dropSuperseded(found []*candidate, onDropped func(*candidate)) []*candidate {
+func dropSuperseded(found []*candidate, epochs []string, onDropped func(*candidate)) []*candidate {
 	slices.SortStableFunc(found, func(a, b *candidate) int { return cmp.Compare(b.epoch, a.epoch) })
 	kept := make([]*candidate, 0, len(found))
-	// The epochs that were seen so far resumed between these offsets.
-	earliest, latest := int64(math.MaxInt64), int64(math.MaxInt64)
 	for i := 0; i < len(found); {
-		certainUpTo, possibleUpTo := earliest, latest
 		epoch := found[i].epoch
-		for epochMs := ulidMs(epoch); i < len(found) && found[i].epoch == epoch; i++ {
-			s := found[i]
-			switch {
-			case !s.Merged() || s.FirstUploadMs >= epochMs:
-				earliest, latest = min(earliest, s.BaseOffset), min(latest, s.BaseOffset)
-			case s.LastUploadMs >= epochMs:
-				earliest, latest = min(earliest, s.BaseOffset), min(latest, s.EndOffset-1)
-			}
-			if s.EndOffset > possibleUpTo {
+		earliest, latest := resumedBetween(found[:i], epoch, epochs)
+		for ; i < len(found) && found[i].epoch == epoch; i++ {
+			if s := found[i]; s.EndOffset > latest {
 				onDropped(s)
-				continue
+			} else {
+				s.doubtful = s.EndOffset > earliest
+				kept = append(kept, s)
 			}
-			s.doubtful = s.EndOffset > certainUpTo
-			kept = append(kept, s)
 		}
 	}
 	return kept
+}
+
+// resumedBetween returns bounds for the offset at which the successor of an epoch resumed, given the segments of all
+// later epochs. The successor itself may have no segments left.
+func resumedBetween(later []*candidate, epoch string, epochs []string) (earliest, latest int64) {
+	nextMs := int64(math.MaxInt64)
+	for _, e := range epochs {
+		if e > epoch {
+			nextMs = min(nextMs, ulidMs(e))
+		}
+	}
+	earliest, latest = math.MaxInt64, math.MaxInt64
+	for _, s := range later {
+		switch {
+		case !s.Merged() || s.FirstUploadMs >= nextMs:
+			earliest, latest = min(earliest, s.BaseOffset), min(latest, s.BaseOffset)
+		case s.LastUploadMs >= nextMs:
+			earliest, latest = min(earliest, s.BaseOffset), min(latest, s.EndOffset-1)
+		}
+	}
+	return earliest, latest
 }
 
 // dropLostRaces removes the uploads that were never committed, because they span an offset at which a committed segment

@@ -86,7 +86,7 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	id := nextID(time.Now(), p.plannedListing, bases, recoveries)
 	r := &fsm.Recovery{
 		ID: id.String(), TimeMs: int64(id.Time()), Base: base, BaseName: p.plannedListing.base, ClusterID: c.ID, ClusterName: c.Name,
-		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Objects: objects,
+		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Objects: objects, Epochs: recoveries.allClaimed,
 	}
 	if err := readFooters(ctx, b, r, func(name string) bool { return base == nil || !base.ObjectKnown(name) }); err != nil {
 		return nil, err
