@@ -79,8 +79,10 @@ test-long: ## Run the rest of CI: race detector, integration, Kafka clients, pac
 	@$(TIMED) "Kafka clients" $(MAKE) kafka
 
 # The race detector is CPU-bound. With more parallelism, the tests would starve each other's Raft elections.
+# The packages in SEQUENTIAL start no goroutines, so the detector could find nothing in them.
+SEQUENTIAL := storage/record|fsm/access|node/config|internal/archtest|internal/lines
 test-race:
-	$(TEST) -p 2 -parallel 1 -race -timeout $(TEST_TIMEOUT) ./...
+	$(TEST) -p 2 -parallel 1 -race -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
 
 # test-long runs the next four targets concurrently. Tests of real servers mostly wait, which leaves the CPU to the race
 # detector. The last two targets start when the race detector has finished.

@@ -91,6 +91,21 @@ func TestRecoverIgnoresUploadAcrossMergedEnd(t *testing.T) {
 	require.False(t, c.view().ObjectKnown(lostRace), "the object may have the only copy of some records")
 }
 
+// A purge may move the listed segments out of such an object, but the janitor must not delete it afterwards.
+func TestListedObjectInDoubtIsNeverMarkedForDeletion(t *testing.T) {
+	c := newModelCluster(t)
+	c.uploadPlain(2)
+	shared, _ := c.put(c.segment(c.partition(plainID), 2, 50, nil), c.produce(compactedID, 1))
+	c.merge(plainID, 0, 2)
+	c.cleanUp(nil)
+	c.recoverFrom(nil)
+	require.Equal(t, []string{shared}, c.listed(compactedID))
+	c.merge(compactedID, 0, 1)
+	c.cleanUp(nil)
+	require.Contains(t, c.bucket, shared)
+	require.False(t, c.view().ObjectKnown(shared))
+}
+
 // deleteKey leaves an old value of key 1 in a shared object and in an orphan, and removes the key's tombstone. It returns
 // a backup from before the compaction.
 func (c *modelCluster) deleteKey() *View {
