@@ -10,8 +10,12 @@ import (
 	"github.com/streamhouse/streamhouse/internal/disk"
 )
 
-// diskCheckInterval is how long a measurement of the free disk space is cached.
-const diskCheckInterval = 250 * time.Millisecond
+const (
+	// diskCheckInterval is how long a measurement of the free disk space is cached.
+	diskCheckInterval = 250 * time.Millisecond
+	// minSnapshotMargin is the least free disk space that a snapshot needs in addition to the size of its batches.
+	minSnapshotMargin = 16 << 20
+)
 
 // Budget limits the total size of a node's shard logs and reserves free disk space. It is safe for concurrent use.
 type Budget struct {
@@ -98,6 +102,16 @@ func (b *Budget) CheckGroups() error {
 	free, err := b.freeBytes()
 	if err == nil && free < b.minFreeBytes/2 {
 		err = fmt.Errorf("%w: %d bytes free in %s", ErrDiskFull, free, b.dir)
+	}
+	return err
+}
+
+// checkSnapshot returns ErrDiskFull unless the disk has room for a snapshot with batches of the given size. The margin
+// is for the rest of the state, and for the other shards, which may write their snapshots at the same time.
+func (b *Budget) checkSnapshot(batchBytes int64) error {
+	free, err := b.freeBytes()
+	if required := batchBytes + max(b.minFreeBytes/2, minSnapshotMargin); err == nil && free < required {
+		err = fmt.Errorf("%w: %d bytes free, %d required for a snapshot in %s", ErrDiskFull, free, required, b.dir)
 	}
 	return err
 }

@@ -19,3 +19,14 @@ func TestGroupsUseReservedDiskSpace(t *testing.T) {
 	require.NoError(t, b.CheckGroups())
 	require.ErrorIs(t, NewBudget(dir, math.MaxInt64, space.Free*3).CheckGroups(), ErrDiskFull)
 }
+
+// A snapshot needs room for its batches, and must leave half of the reserved disk space free.
+func TestSnapshotNeedsDiskSpace(t *testing.T) {
+	dir := t.TempDir()
+	space, err := disk.StatSpace(dir)
+	require.NoError(t, err)
+	b := NewBudget(dir, math.MaxInt64, space.Free/2*3)
+	require.NoError(t, b.checkSnapshot(0))
+	require.ErrorIs(t, b.checkSnapshot(space.Free/2), ErrDiskFull)
+	require.ErrorIs(t, NewBudget(dir, math.MaxInt64, space.Free*3).checkSnapshot(0), ErrDiskFull)
+}

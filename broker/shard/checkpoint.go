@@ -24,10 +24,24 @@ var errStateReplaced = errors.New("state was replaced by the leader's snapshot")
 // on every replica.
 func (s *Shard) runCheckpoints(ctx context.Context) {
 	var retainedBytes int64 // bytes up to the snapshot index that the last checkpoint did not truncate
+	pace := expiryPacer{step: s.expiry.step}
+	var warnedAt time.Time
 	for pause.For(ctx, checkpointTick) == nil {
+		start := time.Now()
 		bytes := s.replica.LogBytes()
 		tooLarge := bytes > s.cfg.CheckpointBytes && bytes-retainedBytes >= s.cfg.CheckpointBytes/4
-		if !tooLarge && !s.expiryNeedsCheckpoint() {
+		expiring := !tooLarge && pace.allows(start) && s.expiryNeedsCheckpoint()
+		if expiring {
+			// A failed write of the snapshot would stop the node, which is worse than keeping the records for longer.
+			if err := s.cfg.Budget.checkSnapshot(min(s.PendingBytes(), maxPinnedBytes)); err != nil {
+				expiring = false
+				if start.Sub(warnedAt) >= time.Minute {
+					warnedAt = start
+					s.log.Warn("failed to checkpoint the shard; retrying", "error", err, "log_bytes", bytes)
+				}
+			}
+		}
+		if !tooLarge && !expiring {
 			retainedBytes = min(retainedBytes, bytes)
 			continue
 		}
@@ -37,6 +51,9 @@ func (s *Shard) runCheckpoints(ctx context.Context) {
 				s.log.Warn("failed to checkpoint the shard; retrying", "error", err, "log_bytes", bytes)
 			}
 			continue
+		}
+		if expiring {
+			pace.record(start, s.replica.TruncatableIndex())
 		}
 		remainingBytes := s.replica.LogBytes()
 		retainedBytes = remainingBytes - growth

@@ -25,13 +25,44 @@ type expirySchedule struct {
 	eraseAt time.Duration
 	// catchUp is how long the followers get between a snapshot and the truncation that it allows.
 	catchUp time.Duration
+	// step is the time between two stages.
+	step time.Duration
 }
 
 func newExpirySchedule(retainAge time.Duration) expirySchedule {
 	step := min(retainAge/8, maxExpiryStep)
 	return expirySchedule{
 		snapshotAt: retainAge - 3*step, pinAt: retainAge - 2*step, eraseAt: retainAge - step, catchUp: min(step/2, replica.MaxLag),
+		step: step,
 	}
+}
+
+// expiryPacer limits how often a replica repeats a stage of its expirySchedule. Ages alone do not, because every record
+// arrives expired if the replica's clock is far ahead of the leader's.
+//
+// The interval starts at one tick and doubles up to one step. A fixed interval of one step would delay a replica that
+// catches up, for example after a start, because it may need a few rounds to apply and remove its old records. With
+// correct clocks, the stages otherwise recur less often than once per step, so the pacer does not delay them.
+type expiryPacer struct {
+	step     time.Duration
+	interval time.Duration
+	next     time.Time // has a monotonic clock reading
+	covered  uint64    // TruncatableIndex of the last round that counted
+}
+
+func (p *expiryPacer) allows(now time.Time) bool { return !now.Before(p.next) }
+
+// record counts a round that began at start. A round without a new snapshot, as on a replica without a leader, does not
+// count.
+func (p *expiryPacer) record(start time.Time, covered uint64) {
+	if covered == p.covered {
+		return
+	}
+	if start.Sub(p.next) >= p.step {
+		p.interval = 0
+	}
+	p.interval = min(max(2*p.interval, checkpointTick), p.step)
+	p.next, p.covered = start.Add(p.interval), covered
 }
 
 // snapshotBatches says which of a replica's snapshots on disk may include batches.
@@ -100,11 +131,14 @@ func (s *Shard) expiryNeedsCheckpoint() bool {
 func (s *Shard) runExpiry(ctx context.Context) {
 	// The files may hold entries of any age that were deleted before the replica was opened.
 	erased := false
+	pace := expiryPacer{step: s.expiry.step}
 	for pause.For(ctx, checkpointTick) == nil {
 		err := s.removeOldSnapshots()
-		if !erased || s.replica.OldestRecordAge() >= s.expiry.eraseAt {
+		if start := time.Now(); !erased || pace.allows(start) && s.replica.OldestRecordAge() >= s.expiry.eraseAt {
+			covered := s.replica.TruncatableIndex()
 			expireErr := s.expire(ctx)
 			erased = expireErr == nil
+			pace.record(start, covered)
 			err = errors.Join(err, expireErr)
 		}
 		if err != nil && ctx.Err() == nil {

@@ -165,3 +165,42 @@ func TestRetainAgeLimitsUploadInterval(t *testing.T) {
 	n.write(1, 1, secret, false)
 	n.waitErased()
 }
+
+// A replica whose records all arrive expired soon acts only once per step. One that catches up is hardly delayed.
+func TestExpiryPacer(t *testing.T) {
+	p := expiryPacer{step: maxExpiryStep}
+	now, covered := time.Now(), uint64(0)
+	rounds := func(d time.Duration, newEntries uint64) (n int) {
+		for end := now.Add(d); now.Before(end); now = now.Add(checkpointTick) {
+			if covered += newEntries; p.allows(now) {
+				p.record(now, covered)
+				n++
+			}
+		}
+		return n
+	}
+	require.Equal(t, 60, rounds(time.Minute, 0), "rounds without a new snapshot do not count")
+	require.Equal(t, 6, rounds(time.Minute, 1))
+	rounds(2*p.step, 1)
+	require.Equal(t, 10, rounds(10*p.step, 1))
+	now = now.Add(2 * p.step)
+	require.Equal(t, 6, rounds(time.Minute, 1), "a pause resets the interval")
+}
+
+// Expiry writes no snapshot while the disk is full, because a failed write would stop the node.
+func TestExpiryWaitsForDiskSpace(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, 1, retainFor(0))
+	n.write(1, 1, secret, true)
+	n.configure = func(c *Config) {
+		retainFor(time.Second)(c)
+		c.Budget = NewBudget(t.TempDir(), 1<<40, 1<<60)
+	}
+	n.restart()
+	require.Never(t, func() bool { return len(n.snapshotNames()) > 0 }, 3*checkpointTick, 100*time.Millisecond)
+	require.True(t, n.shard.expiryNeedsCheckpoint())
+
+	n.configure = retainFor(time.Second)
+	n.restart()
+	n.waitErased()
+}

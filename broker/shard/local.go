@@ -216,7 +216,10 @@ func (l *local) drop(partitionID uint64) {
 
 // trim removes the index points, extents and rejected batches before firstIndex.
 func (l *local) trim(firstIndex uint64) {
-	l.firstIndex = max(l.firstIndex, firstIndex)
+	if firstIndex <= l.firstIndex {
+		return
+	}
+	l.firstIndex = firstIndex
 	for id, x := range l.index {
 		if x.trim(firstIndex); len(x.points) == 0 {
 			delete(l.index, id)

@@ -81,3 +81,15 @@ func TestSetMemoryEvictsImmediately(t *testing.T) {
 	require.False(t, inMemory)
 	require.Contains(t, string(n.read(1, 0)), "old")
 }
+
+// A replica without a leader attempts a checkpoint at every tick, which must not copy the index.
+func TestTrimCopiesOnlyIfLogStartMoved(t *testing.T) {
+	l := newLocal(0)
+	l.addBatch(1, 7, newMemBatch(t, 0, 1))
+	l.trim(5)
+	before := &l.index[1].points[0]
+	l.trim(5)
+	require.Same(t, before, &l.index[1].points[0])
+	l.trim(8)
+	require.Empty(t, l.index)
+}

@@ -73,7 +73,7 @@ func (s *snapshotStore) removeUnfinished() error {
 func (s *snapshotStore) removeOld() error {
 	s.finalizeMu.Lock()
 	defer s.finalizeMu.Unlock()
-	metas, err := s.List()
+	metas, err := s.listAll()
 	if err != nil || len(metas) == 0 {
 		return err
 	}
@@ -82,7 +82,16 @@ func (s *snapshotStore) removeOld() error {
 	if err != nil {
 		return err
 	}
+	// Remove the unlisted directories first, because verifyListed tolerates them only while keptSnapshots are listed.
+	var unlisted, listed []fs.DirEntry
 	for _, e := range entries {
+		if slices.ContainsFunc(metas, func(m *raft.SnapshotMeta) bool { return m.ID == e.Name() }) {
+			listed = append(listed, e)
+		} else {
+			unlisted = append(unlisted, e)
+		}
+	}
+	for _, e := range slices.Concat(unlisted, listed) {
 		// Use the name, because a crash may have interrupted the library after it removed meta.json.
 		var term, index uint64
 		if _, err := fmt.Sscanf(e.Name(), "%d-%d-", &term, &index); err != nil || e.Name() == newest.ID ||

@@ -82,3 +82,26 @@ func TestSystemErrorIsNotCorruption(t *testing.T) {
 		require.ErrorIs(t, err, raftlog.ErrCorrupt)
 	}
 }
+
+// If removeOld is interrupted, a snapshot that an earlier crash left partly removed does not count as corruption.
+func TestInterruptedRemovalOfOldSnapshots(t *testing.T) {
+	s, err := openSnapshots(t.TempDir(), hclog.NewNullLogger(), nil, func(uint64, raft.Configuration) {})
+	require.NoError(t, err)
+	for i := range uint64(keptSnapshots) {
+		sink, err := s.Create(raft.SnapshotVersionMax, 10+i, 1, raft.Configuration{}, 1, nil)
+		require.NoError(t, err)
+		require.NoError(t, sink.Close())
+	}
+	partial := filepath.Join(s.dir, "1-9-1") // the oldest snapshot, but the last by name
+	require.NoError(t, os.Mkdir(partial, 0o750))
+	require.NoError(t, os.MkdirAll(filepath.Join(partial+unfinishedExt, "obstacle"), 0o750)) // makes the rename fail
+	require.Error(t, s.removeOld())
+	_, _, err = s.verify()
+	require.NoError(t, err)
+
+	require.NoError(t, s.removeUnfinished())
+	require.NoError(t, s.removeOld())
+	remaining, err := os.ReadDir(s.dir)
+	require.NoError(t, err)
+	require.Len(t, remaining, 1)
+}

@@ -25,9 +25,14 @@ func (i instant) ageAt(now instant) time.Duration {
 	return max(time.UnixMilli(now.wallMs).Sub(time.UnixMilli(i.wallMs)), now.monotonic-i.monotonic)
 }
 
-// ageSpan is a range of entries whose records were written at about the same time. Its last entry holds records.
+// ageSpan is a range of entries whose records were written at about the same time. Its last entry holds records,
+// unless a suffix was deleted.
+//
+// A span never crosses terms, because each term begins with a no-op entry. Deleting a suffix could otherwise make that
+// entry the span's last. The FSM never applies a no-op, so the span could not expire until another command is applied.
 type ageSpan struct {
 	first, last uint64
+	term        uint64
 	written     instant // when the oldest records were written
 }
 
@@ -41,27 +46,27 @@ type ages struct {
 }
 
 // add records a new entry whose records have the timestamp wallMs.
-func (a *ages) add(index uint64, wallMs int64, now instant) {
+func (a *ages) add(index, term uint64, wallMs int64, now instant) {
 	width := maxSpan
 	if a.maxAge > 0 {
 		width = min(width, a.maxAge/32)
 	}
 	if n := len(a.spans); n > 0 {
-		if s := &a.spans[n-1]; wallMs >= s.written.wallMs && wallMs-s.written.wallMs <= width.Milliseconds() {
+		if s := &a.spans[n-1]; term == s.term && wallMs >= s.written.wallMs && wallMs-s.written.wallMs <= width.Milliseconds() {
 			s.last = index
 			return
 		}
 	}
 	written := instant{wallMs, now.monotonic}
 	written.monotonic -= written.ageAt(now)
-	a.spans = append(a.spans, ageSpan{index, index, written})
+	a.spans = append(a.spans, ageSpan{index, index, term, written})
 }
 
 // load is like add, for an entry that was on disk when the store was opened. A timestamp in the future says nothing
 // about the entry's age, so the entry counts as expired. Otherwise a node that restarts often would keep the entry
 // until its clock has caught up with the timestamp.
-func (a *ages) load(index uint64, wallMs int64, now instant) {
-	a.add(index, wallMs, now)
+func (a *ages) load(index, term uint64, wallMs int64, now instant) {
+	a.add(index, term, wallMs, now)
 	if wallMs > now.wallMs+clockTolerance.Milliseconds() {
 		a.spans[len(a.spans)-1].written.monotonic = now.monotonic - a.maxAge
 	}

@@ -37,7 +37,7 @@ func TestAgesWithClockSteps(t *testing.T) {
 			if tt.onDisk {
 				add = a.load
 			}
-			add(7, at(tt.written, 0).wallMs, at(0, 0))
+			add(7, 1, at(tt.written, 0).wallMs, at(0, 0))
 			require.Equal(t, tt.want, a.oldest(tt.now))
 			require.EqualValues(t, 7, a.lastOlderThan(tt.want, tt.now))
 			require.Zero(t, a.lastOlderThan(tt.want+time.Second, tt.now))
@@ -49,7 +49,7 @@ func TestAgesWithClockSteps(t *testing.T) {
 func TestAgesWithUnorderedTimestamps(t *testing.T) {
 	a, now := ages{}, at(0, 0)
 	for i, age := range []time.Duration{5, 1, 9, 2} {
-		a.add(uint64(i+1), at(-age*time.Hour, 0).wallMs, now)
+		a.add(uint64(i+1), 1, at(-age*time.Hour, 0).wallMs, now)
 	}
 	require.Equal(t, 9*time.Hour, a.oldest(now))
 	require.EqualValues(t, 3, a.lastOlderThan(4*time.Hour, now))
@@ -88,4 +88,13 @@ func TestStoreTracksRecordAges(t *testing.T) {
 	require.Equal(t, 30*time.Hour, s.OldestRecordAge().Truncate(time.Hour))
 	require.NoError(t, s.Erase(t.Context()))
 	require.Equal(t, 10*time.Hour, s.OldestRecordAge().Truncate(time.Hour))
+}
+
+// After a suffix is deleted, the no-op entry of a new term does not count as the last expired entry.
+func TestAgesAfterSuffixTruncation(t *testing.T) {
+	a, now := ages{}, at(0, 0)
+	a.add(1, 1, now.wallMs, now)
+	a.add(3, 2, now.wallMs, now) // entry 2 is the no-op
+	a.drop(3, 3)
+	require.EqualValues(t, 1, a.lastOlderThan(time.Hour, at(time.Hour, time.Hour)))
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/disk"
 )
 
-// errNoSpace means that a segment was not copied because the copy could fill the disk.
-var errNoSpace = errors.New("not enough free disk space to copy the segment")
+// errNoSpace means that a segment was left unchanged because the writes could fill the disk.
+var errNoSpace = errors.New("not enough free disk space to rewrite the segment")
 
 // Erase removes deleted entries from the files of a WAL. DeleteRange leaves them in three places:
 //
@@ -59,6 +59,10 @@ func (w *wal) eraseNext() (done bool, err error) {
 	}
 	for _, s := range w.segments {
 		if s.staleEnd > s.end {
+			// On a copy-on-write file system, overwriting allocates new blocks.
+			if err := w.checkSpace(s, s.staleEnd-s.end); err != nil {
+				return false, err
+			}
 			return false, s.zeroStale()
 		}
 	}
@@ -68,6 +72,14 @@ func (w *wal) eraseNext() (done bool, err error) {
 		}
 	}
 	return true, nil
+}
+
+// checkSpace returns errNoSpace unless the disk has ample room to rewrite the given number of bytes of s.
+func (w *wal) checkSpace(s *segment, bytes int64) error {
+	if space, err := disk.StatSpace(w.dir); err == nil && space.Free < 2*max(bytes, w.segmentBytes) {
+		return fmt.Errorf("%s: %w", s.path, errNoSpace)
+	}
+	return nil
 }
 
 // zeroStale overwrites the stale bytes that follow the last write.
@@ -93,8 +105,8 @@ func (s *segment) hasDeletedEntries() bool {
 // old or the new file in the list, both of which are complete, and open removes the other.
 func (w *wal) replaceWithCopy(i int) error {
 	old := w.segments[i]
-	if space, err := disk.StatSpace(w.dir); err == nil && space.Free < 2*max(old.end, w.segmentBytes) {
-		return fmt.Errorf("%s: %w", old.path, errNoSpace)
+	if err := w.checkSpace(old, old.end); err != nil {
+		return err
 	}
 	logs, err := old.readAll()
 	if err != nil {

@@ -222,3 +222,17 @@ func TestReadsDuringErase(t *testing.T) {
 		require.NoError(t, s.Erase(t.Context()))
 	}
 }
+
+// Erase does not overwrite stale bytes while the disk is nearly full, and the store remains usable.
+func TestEraseNeedsSpaceToOverwrite(t *testing.T) {
+	t.Parallel()
+	s := openStore(t, OpenWAL, config(t))
+	fill(t, s, 1, 2, 100)
+	w := s.backend.(*wal)
+	tail, segmentBytes := w.segments[len(w.segments)-1], w.segmentBytes
+	tail.staleEnd, w.segmentBytes = tail.end+100, 1<<60 // no disk has room for such a segment
+	require.ErrorIs(t, s.Erase(t.Context()), errNoSpace)
+	w.segmentBytes = segmentBytes
+	require.NoError(t, s.Erase(t.Context()))
+	require.Zero(t, tail.staleEnd)
+}

@@ -74,7 +74,7 @@ func (s *Store) load(first, last, snapshotIndex, snapshotTerm uint64) (term uint
 		term = t
 		s.sizes.add(index, e.bytes)
 		if e.hasRecords {
-			s.ages.load(index, e.recordMs, now)
+			s.ages.load(index, term, e.recordMs, now)
 		}
 		return nil
 	})

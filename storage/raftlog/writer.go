@@ -73,7 +73,7 @@ func (s *Store) enqueue(logs []*raft.Log) {
 	now := s.now()
 	for _, l := range logs {
 		if unixMs, ok := s.cfg.recordTime(l); ok {
-			s.ages.add(l.Index, unixMs, now)
+			s.ages.add(l.Index, l.Term, unixMs, now)
 		}
 		s.cache.add(l)
 		s.sizes.add(l.Index, logBytes(l))
