@@ -31,12 +31,14 @@ const (
 	// alone would give up a few retained records for a longer range of deleted ones.
 	costLastGapEnd = iota
 	costLostOffsets
-	costDoubtfulOffsets
 	// An outdated segment may have an old value of a key whose tombstone has since been removed from a later segment.
 	// Segments that are not outdated have no such values. Among outdated ones, those that the last pass wrote or left
 	// alone have none either, and they are the ones with the fewest records.
 	costOutdatedOffsets
 	costOutdatedRecords
+	// Most doubtful segments are valid, and avoiding one is no reason to take an orphan with old values. An upload whose
+	// offsets were reassigned does not win by the criteria above, because it has a record at every offset.
+	costDoubtfulOffsets
 	// The cluster has accepted every listed segment, and an upload has all of its records. A merged segment may be an
 	// orphan that the cluster has rejected, for example because the topic was no longer to be compacted.
 	costUnlistedOffsets

@@ -439,7 +439,11 @@ func (c *randomCluster) step() {
 // Whatever was merged, compacted, trimmed and deleted, and whichever backup is readable, a recovery restores every
 // retained record and no deleted key. The seeds are fixed, so that the test fails either always or never.
 func TestRecoverRandomMerges(t *testing.T) {
+	seeds := []uint64{902} // An orphan with old values is the only alternative to a doubtful segment.
 	for seed := range *histories {
+		seeds = append(seeds, seed)
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := &randomCluster{modelCluster: newModelCluster(t), rnd: rand.New(rand.NewPCG(seed, 2))}
 			c.uploadTo(plainID, compactedID)
