@@ -8,6 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/replica"
@@ -81,6 +82,8 @@ type Config struct {
 	ObjectStore string
 	// Report returns this node's report for the cluster status. It may be nil.
 	Report func(ctx context.Context) *routing.NodeReport
+	// MergePolicy determines which merges, purges and compactions are reported as due.
+	MergePolicy merge.Policy
 	// MaxRecordBytes limits the size of a record. The default is 8 MiB.
 	MaxRecordBytes int
 	// MaxRequestBytes limits the size of a request, and of the batches that one read returns. The default is 16 MiB.

@@ -33,6 +33,8 @@ type Topic struct {
 	Config map[string]string
 	// Partitions is sorted by partition number.
 	Partitions []Partition
+	// CompactionHeld is true if the topic is not compacted until that is enabled; see [TopicChange].
+	CompactionHeld bool
 }
 
 // Partition describes the placement and the size of a partition.
@@ -52,6 +54,8 @@ type Partition struct {
 	LogStartOffset, UploadedEndOffset int64
 	// Segments and SegmentBytes are the number and the total size of the partition's segments in the object store.
 	Segments, SegmentBytes int64
+	// Compaction is set only by [Admin.DescribeCompaction].
+	Compaction *Compaction
 }
 
 // TopicSummary describes a topic without the details of its partitions.
@@ -83,12 +87,12 @@ type TopicChange struct {
 }
 
 func topicFrom(t *streamhousev1.Topic) Topic {
-	out := Topic{Name: t.GetName(), ID: uuidFrom(t.GetUuid()), Created: time.UnixMilli(t.GetCreatedMs()), Config: t.GetConfig()}
+	out := Topic{Name: t.GetName(), ID: uuidFrom(t.GetUuid()), Created: time.UnixMilli(t.GetCreatedMs()), Config: t.GetConfig(), CompactionHeld: t.GetCompactionHeld()}
 	for _, p := range t.GetPartitions() {
 		out.Partitions = append(out.Partitions, Partition{
 			Number: p.GetPartition(), ID: p.GetId(), Shard: p.GetShard(), Leader: p.GetLeader(), Replicas: p.GetReplicas(),
 			LogStartOffset: p.GetLogStartOffset(), UploadedEndOffset: p.GetUploadedEndOffset(),
-			Segments: p.GetSegments(), SegmentBytes: p.GetSegmentBytes(),
+			Segments: p.GetSegments(), SegmentBytes: p.GetSegmentBytes(), Compaction: compactionFrom(p.GetCompaction()),
 		})
 	}
 	return out

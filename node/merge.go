@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/merge"
+	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/broker/shard"
 )
 
@@ -30,6 +32,17 @@ func (n *Node) newMerger() {
 func (n *Node) startMerger(ctx context.Context, st *stack) error {
 	st.push("merger", serve(ctx, "merger", n.fatal, n.merger.Run).stop)
 	return nil
+}
+
+// mergeReport describes this node's merges to the node that serves cluster storage or topic describe.
+func (n *Node) mergeReport() *routing.MergeReport {
+	r := &routing.MergeReport{Disabled: n.cfg.MergeBytesPerSecond == 0, Paused: n.uploadsNeedStore()}
+	failures := n.merger.Failures()
+	for _, number := range slices.Sorted(maps.Keys(failures)) {
+		f := failures[number]
+		r.Failures = append(r.Failures, routing.MergeFailure{Shard: number, TimeMs: f.Time.UnixMilli(), Reason: f.Reason.String(), Message: f.Err.Error()})
+	}
+	return r
 }
 
 func (n *Node) ledShards() (numbers []uint32) {

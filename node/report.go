@@ -17,6 +17,7 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 		Version: observability.Build().Version, ObjectStore: object.Redact(n.cfg.ObjectStore), CheckWritable: n.shards.CheckWritable,
 		CheckStore:         func(ctx context.Context) error { return n.store.Check(ctx, store, bootstrap.ClusterFileName) },
 		CertificateProblem: n.ports.store.Problem,
+		Merges:             n.mergeReport,
 		Logger:             n.log.With("logger", "node"),
 	}
 	st.push("reporter", serve(ctx, "reporter", n.fatal, n.reporter.Run).stop)

@@ -64,6 +64,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 		FreshNodes:  n.freshNodes,
 		ObjectStore: object.Redact(n.cfg.ObjectStore),
 		Report:      n.reporter.Report,
+		MergePolicy: n.mergePolicy(),
 		HoldUpgrade: func(ctx context.Context, hold bool) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)
 		},

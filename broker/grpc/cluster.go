@@ -5,6 +5,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -62,6 +63,32 @@ func shardToProto(s *broker.ShardStatus) *streamhousev1.ShardStatus {
 		})
 	}
 	return out
+}
+
+// GetClusterStorage implements streamhousev1.ClusterServiceServer.
+func (s *clusterService) GetClusterStorage(ctx context.Context, _ *streamhousev1.GetClusterStorageRequest) (*streamhousev1.GetClusterStorageResponse, error) {
+	c, err := s.broker.StorageStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	res := &streamhousev1.GetClusterStorageResponse{
+		TimeMs: c.Time.UnixMilli(), ObjectStore: c.ObjectStore, Outdated: c.Outdated, HeldTopics: c.HeldTopics,
+		ReleasedObjects: int64(c.ReleasedObjects), OldestMarkedMs: c.OldestMarkedMs,
+		ObjectGraceMs: c.Policy.ObjectGrace.Milliseconds(), PurgeWithinMs: c.Policy.PurgeWithin.Milliseconds(),
+	}
+	for _, sh := range c.Shards {
+		out := &streamhousev1.ShardStorage{
+			Shard: sh.Number, Leader: sh.Leader, Objects: int64(sh.Objects), Segments: int64(sh.Segments),
+			LiveBytes: sh.LiveBytes, DeadBytes: sh.DeadBytes, DeadSinceMs: sh.DeadSinceMs, Obstacle: sh.Obstacle, LastFailure: sh.LastFailure.Proto(),
+		}
+		for _, reason := range merge.Reasons {
+			if due := sh.Due[reason]; due.Items > 0 {
+				out.Due = append(out.Due, &streamhousev1.DueWork{Reason: reason.String(), Items: int64(due.Items), SinceMs: due.SinceMs})
+			}
+		}
+		res.Shards = append(res.Shards, out)
+	}
+	return res, nil
 }
 
 // DrainNode implements streamhousev1.ClusterServiceServer.

@@ -28,6 +28,15 @@ func (s *service) GetTopic(ctx context.Context, req *streamhousev1.GetTopicReque
 	res := &streamhousev1.GetTopicResponse{
 		Topic: topicToProto(t), MaxRecordBytes: int64(limits.RecordBytes), MaxRequestBytes: int64(limits.RequestBytes),
 	}
+	if req.GetIncludeCompaction() {
+		for i, c := range s.broker.DescribeCompaction(ctx, t) {
+			p := &t.Partitions[i]
+			res.Topic.Partitions[i].Compaction = &streamhousev1.PartitionCompaction{
+				State: c.State.String(), Explanation: c.Explanation, CompactedEndOffset: p.CompactedEnd, DirtyRatio: c.DirtyRatio,
+				LastPassMs: p.CompactedMs, DueMs: c.DueSinceMs, TombstonesEndOffset: p.Tombstones.End, TombstonesUntilMs: c.TombstonesUntilMs,
+			}
+		}
+	}
 	for _, n := range s.broker.ReplicaNodes(t) {
 		res.Nodes = append(res.Nodes, &streamhousev1.NodeAddress{NodeId: n.ID, GrpcAddr: n.Listeners[fsm.ListenerGRPC]})
 	}
@@ -68,7 +77,8 @@ func (s *service) DeleteTopic(ctx context.Context, req *streamhousev1.DeleteTopi
 
 func topicToProto(t *broker.TopicInfo) *streamhousev1.Topic {
 	out := &streamhousev1.Topic{
-		Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, Partitions: make([]*streamhousev1.Partition, len(t.Partitions)),
+		Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, CompactionHeld: t.CompactionHeld,
+		Partitions: make([]*streamhousev1.Partition, len(t.Partitions)),
 	}
 	for i, p := range t.Partitions {
 		out.Partitions[i] = &streamhousev1.Partition{

@@ -32,7 +32,9 @@ type Reporter struct {
 	CheckStore func(ctx context.Context) error
 	// CertificateProblem returns why a certificate is rejected, or "". It may be nil.
 	CertificateProblem func() string
-	Logger             *slog.Logger
+	// Merges returns the state of the node's merges. It may be nil.
+	Merges func() *routing.MergeReport
+	Logger *slog.Logger
 }
 
 // Report returns the status of this node. It takes less than a second.
@@ -43,6 +45,9 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	}
 	if r.CertificateProblem != nil {
 		out.CertificateError = r.CertificateProblem()
+	}
+	if r.Merges != nil {
+		out.Merges = r.Merges()
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeCheckTimeout)
 	defer cancel()

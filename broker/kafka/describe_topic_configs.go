@@ -33,7 +33,7 @@ const (
 )
 
 var topicConfigInfos = map[string]topicConfigInfo{
-	fsm.ConfigCleanupPolicy:   {listConfig, "log.cleanup.policy", "With delete, retention applies. With compact, every record needs a key."},
+	fsm.ConfigCleanupPolicy:   {listConfig, "log.cleanup.policy", "With delete, retention applies. With compact, every record needs a key, and the older values of each key are removed."},
 	fsm.ConfigMaxMessageBytes: {intConfig, "message.max.bytes", "The maximum size of a write. The node's own limit applies if it is lower."},
 	fsm.ConfigRetentionBytes:  {longConfig, "log.retention.bytes", "The maximum number of bytes that each partition retains. A negative value means no limit."},
 	fsm.ConfigRetentionMs:     {longConfig, "", "How long records are retained after their upload. -1 means no limit."},
@@ -41,13 +41,18 @@ var topicConfigInfos = map[string]topicConfigInfo{
 	fsm.ConfigTimestampBefore: {longConfig, "log.message.timestamp.before.max.ms", "How much earlier than its arrival time a record's timestamp may be."},
 	fsm.ConfigTimestampType:   {stringConfig, "log.message.timestamp.type", "Whether a record's timestamp is set by the producer or is its arrival time."},
 
+	fsm.ConfigDeleteRetention:  {longConfig, "log.cleaner.delete.retention.ms", "How long a tombstone is retained after compaction has removed the older values of its key."},
+	fsm.ConfigMaxCompactionLag: {longConfig, "log.cleaner.max.compaction.lag.ms", "How long after its upload a record causes a compaction, regardless of the dirty ratio."},
+	fsm.ConfigMinDirtyRatio:    {doubleConfig, "log.cleaner.min.cleanable.ratio", "The share of uncompacted bytes above which a partition is compacted."},
+	fsm.ConfigMinCompactionLag: {longConfig, "log.cleaner.min.compaction.lag.ms", "How long after its upload a record is safe from compaction."},
+	fsm.ConfigSegmentMs:        {longConfig, "", "The longest time for which a few uncompacted records wait for more before they are compacted."},
+
 	"message.timestamp.difference.max.ms": {longConfig, "", "The default of message.timestamp.before.max.ms and message.timestamp.after.max.ms."},
 
 	"compression.gzip.level":                  {kind: intConfig, synonym: "compression.gzip.level"},
 	"compression.lz4.level":                   {kind: intConfig, synonym: "compression.lz4.level"},
 	"compression.type":                        {kind: stringConfig, synonym: "compression.type"},
 	"compression.zstd.level":                  {kind: intConfig, synonym: "compression.zstd.level"},
-	"delete.retention.ms":                     {kind: longConfig, synonym: "log.cleaner.delete.retention.ms"},
 	"errors.deadletterqueue.group.enable":     {kind: boolConfig},
 	"file.delete.delay.ms":                    {kind: longConfig, synonym: "log.segment.delete.delay.ms"},
 	"flush.messages":                          {kind: longConfig, synonym: "log.flush.interval.messages"},
@@ -58,12 +63,9 @@ var topicConfigInfos = map[string]topicConfigInfo{
 	"leader.replication.throttled.replicas":   {kind: listConfig},
 	"local.retention.bytes":                   {kind: longConfig, synonym: "log.local.retention.bytes"},
 	"local.retention.ms":                      {kind: longConfig, synonym: "log.local.retention.ms"},
-	"max.compaction.lag.ms":                   {kind: longConfig, synonym: "log.cleaner.max.compaction.lag.ms"},
 	"max.decompressed.message.bytes":          {kind: intConfig, synonym: "max.decompressed.message.bytes"},
 	"message.downconversion.enable":           {kind: boolConfig},
 	"message.format.version":                  {kind: stringConfig},
-	"min.cleanable.dirty.ratio":               {kind: doubleConfig, synonym: "log.cleaner.min.cleanable.ratio"},
-	"min.compaction.lag.ms":                   {kind: longConfig, synonym: "log.cleaner.min.compaction.lag.ms"},
 	"min.insync.replicas":                     {kind: intConfig, synonym: "min.insync.replicas"},
 	"preallocate":                             {kind: boolConfig, synonym: "log.preallocate"},
 	"remote.copy.lag.bytes":                   {kind: longConfig, synonym: "log.remote.copy.lag.bytes"},
@@ -74,7 +76,6 @@ var topicConfigInfos = map[string]topicConfigInfo{
 	"segment.bytes":                           {kind: intConfig, synonym: "log.segment.bytes"},
 	"segment.index.bytes":                     {kind: intConfig, synonym: "log.index.size.max.bytes"},
 	"segment.jitter.ms":                       {kind: longConfig},
-	"segment.ms":                              {kind: longConfig},
 	"unclean.leader.election.enable":          {kind: boolConfig, synonym: "unclean.leader.election.enable"},
 }
 

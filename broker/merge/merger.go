@@ -98,6 +98,7 @@ type Merger struct {
 	turnDelays      *delays[turn]
 	objectDelays    *delays[string]
 	partitionDelays *delays[uint64]
+	heldLogged      bool
 
 	mu       sync.Mutex
 	failures map[uint32]Failure // the last failure in each shard
@@ -128,6 +129,7 @@ func (m *Merger) Run(ctx context.Context) error {
 	defer m.endPass()
 	for {
 		view, start := m.cfg.Metadata.View(), time.Now()
+		m.reportHeld(view)
 		shards := m.survey(view)
 		surveyTime := time.Since(start)
 		wait := busySurveyPauses * surveyTime

@@ -30,6 +30,7 @@ type metrics struct {
 	objects     *prometheus.CounterVec
 	errors      *prometheus.CounterVec
 	compactions prometheus.Counter
+	heldTopics  prometheus.Gauge
 
 	topics topiclabel.Filter
 	survey atomic.Pointer[[]*Shard]
@@ -49,6 +50,9 @@ func newMetrics(reg prometheus.Registerer, topics topiclabel.Filter) *metrics {
 		}, []string{"reason"}),
 		compactions: f.NewCounter(prometheus.CounterOpts{
 			Name: "streamhouse_compaction_passes_total", Help: "Total number of finished compaction passes over a partition.",
+		}),
+		heldTopics: f.NewGauge(prometheus.GaugeOpts{
+			Name: "streamhouse_compaction_held_topics", Help: "Number of topics that are not compacted until an operator enables their compaction after an upgrade.",
 		}),
 		topics: topics,
 	}

@@ -31,6 +31,11 @@ const (
 	CompactionDue
 )
 
+// String returns the name of the state in the API.
+func (s CompactionState) String() string {
+	return [...]string{"off", "held", "clean", "too_young", "below_ratio", "settling", "due"}[s]
+}
+
 // Compaction is the compaction state of a partition.
 type Compaction struct {
 	State CompactionState
@@ -81,7 +86,7 @@ func (p Policy) compactionOf(part partition, nowMs int64) Compaction {
 	// The controller has checked the age already, but delete.retention.ms may have been raised since.
 	if t := part.Tombstones; t.Expired && after(t.SinceMs, config.DeleteRetentionMs) <= nowMs {
 		c.tombstonesEnd = t.End
-		dueMs = min(dueMs, nowMs, after(t.SinceMs, max(config.DeleteRetentionMs, 2*p.ObjectGrace.Milliseconds())))
+		dueMs = min(dueMs, nowMs, p.TombstonesUntilMs(t, config))
 	}
 	if dueMs <= nowMs {
 		c.State = CompactionDue
@@ -90,6 +95,12 @@ func (p Policy) compactionOf(part partition, nowMs int64) Compaction {
 		c.DueSinceMs = dueMs
 	}
 	return c
+}
+
+// TombstonesUntilMs returns the earliest time at which a pass removes the waiting tombstones. The controller keeps them
+// for at least two grace periods, until no replaced object has an older value of their keys.
+func (p Policy) TombstonesUntilMs(t fsm.Tombstones, config fsm.CompactionConfig) int64 {
+	return after(t.SinceMs, max(config.DeleteRetentionMs, 2*p.ObjectGrace.Milliseconds()))
 }
 
 // dirtyPart describes the uncompacted segments of a partition that are old enough for a pass.

@@ -1,6 +1,8 @@
 package routing
 
 import (
+	"strings"
+
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/cluster/transport"
@@ -21,6 +23,55 @@ type NodeReport struct {
 	// CertificateError explains why clients reject the node's certificate, or why the node rejects another node's
 	// certificate.
 	CertificateError string
+	// Merges is nil if the node runs a release without merges.
+	Merges *MergeReport
+}
+
+// MergeReport describes the merges, purges and compaction in the shards that a node leads.
+type MergeReport struct {
+	// Disabled means that the node's settings turn them off. Paused means that they currently yield to uploads.
+	Disabled, Paused bool
+	// Failures holds the last failure in each shard, sorted by shard.
+	Failures []MergeFailure
+}
+
+// MergeFailure is an error of a merge, a purge or a compaction pass.
+type MergeFailure struct {
+	Shard  uint32
+	TimeMs int64
+	// Reason is the name of a merge.Reason.
+	Reason, Message string
+}
+
+// Proto converts the failure to its protobuf message. It returns nil for a nil failure.
+func (f *MergeFailure) Proto() *streamhousev1.MergeFailure {
+	if f == nil {
+		return nil
+	}
+	// An error may quote a response of the object store, and protobuf rejects a string that is not valid UTF-8.
+	return &streamhousev1.MergeFailure{Shard: f.Shard, TimeMs: f.TimeMs, Reason: f.Reason, Message: strings.ToValidUTF8(f.Message, "?")}
+}
+
+func (r *MergeReport) proto() *streamhousev1.MergeReport {
+	if r == nil {
+		return nil
+	}
+	out := &streamhousev1.MergeReport{Disabled: r.Disabled, Paused: r.Paused}
+	for _, f := range r.Failures {
+		out.Failures = append(out.Failures, f.Proto())
+	}
+	return out
+}
+
+func mergeReportFromProto(r *streamhousev1.MergeReport) *MergeReport {
+	if r == nil {
+		return nil
+	}
+	out := &MergeReport{Disabled: r.GetDisabled(), Paused: r.GetPaused()}
+	for _, f := range r.GetFailures() {
+		out.Failures = append(out.Failures, MergeFailure{Shard: f.GetShard(), TimeMs: f.GetTimeMs(), Reason: f.GetReason(), Message: f.GetMessage()})
+	}
+	return out
 }
 
 // Proto converts the report to its protobuf message. It returns nil for a nil report.
@@ -30,7 +81,7 @@ func (r *NodeReport) Proto() *streamhousev1.NodeReport {
 	}
 	return &streamhousev1.NodeReport{
 		Version: r.Version, Refusal: streamhousev1.ErrorReason(r.RejectReason), RefusalMessage: r.RejectMessage,
-		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError,
+		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError, Merges: r.Merges.proto(),
 	}
 }
 
@@ -38,6 +89,7 @@ func reportFromProto(r *streamhousev1.NodeReport) *NodeReport {
 	return &NodeReport{
 		Version: r.GetVersion(), RejectReason: reason.Reason(r.GetRefusal()), RejectMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
+		Merges: mergeReportFromProto(r.GetMerges()),
 	}
 }
 

@@ -282,6 +282,18 @@ func (n *Node) GetClusterStatus(context.Context, *streamhousev1.GetClusterStatus
 	return resp, nil
 }
 
+// GetClusterStorage reports one shard without objects.
+func (n *Node) GetClusterStorage(context.Context, *streamhousev1.GetClusterStorageRequest) (*streamhousev1.GetClusterStorageResponse, error) {
+	if err := n.beginRequestAndLock("GetClusterStorage"); err != nil {
+		return nil, err
+	}
+	defer n.c.mu.Unlock()
+	return &streamhousev1.GetClusterStorageResponse{
+		TimeMs: createdMs, ObjectStore: "file:///store", ObjectGraceMs: time.Hour.Milliseconds(), PurgeWithinMs: 24 * time.Hour.Milliseconds(),
+		Shards: []*streamhousev1.ShardStorage{{Shard: 0, Leader: "n1"}},
+	}, nil
+}
+
 func (n *Node) setState(method, id string, st streamhousev1.NodeState) error {
 	if err := n.beginRequestAndLock(method); err != nil {
 		return err

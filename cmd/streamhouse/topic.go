@@ -26,6 +26,8 @@ type topicJSON struct {
 	Config     map[string]string `json:"config"`
 	Partitions int               `json:"partitions"`
 	Details    []partitionJSON   `json:"partition_details,omitempty"`
+	// CompactionHeld is omitted by topic list, which does not know it.
+	CompactionHeld bool `json:"compaction_held,omitempty"`
 }
 
 type partitionJSON struct {
@@ -39,6 +41,8 @@ type partitionJSON struct {
 	HighWatermark     *int64   `json:"high_watermark,omitempty"`
 	Segments          int64    `json:"segments"`
 	SegmentBytes      int64    `json:"segment_bytes"`
+	// Compaction is omitted unless the topic has the compact policy.
+	Compaction *compactionJSON `json:"compaction,omitempty"`
 }
 
 func newTopicJSON(name string, id uuid.UUID, created time.Time, config map[string]string) topicJSON {
@@ -94,15 +98,20 @@ func (a *app) topicCreate() *cobra.Command {
 		Long: `Create a topic. When the command returns, the topic exists on all nodes.
 
 retention.ms sets how long records are kept (7 days by default, -1 for unlimited), and
-retention.bytes limits the size of each partition (unlimited by default). With
-cleanup.policy=compact, nothing is deleted by age or size. max.message.bytes limits the size
-of a record.
+retention.bytes limits the size of each partition (unlimited by default). max.message.bytes
+limits the size of a record.
+
+With cleanup.policy=compact, the topic keeps the last value of each key, and nothing is
+deleted by age or size. cleanup.policy=compact,delete does both. min.cleanable.dirty.ratio,
+min.compaction.lag.ms and max.compaction.lag.ms determine when a partition is compacted, and
+delete.retention.ms how long a tombstone stays.
 
 message.timestamp.type selects the producer's time or the time of arrival.
 message.timestamp.before.max.ms and message.timestamp.after.max.ms reject records with a
 timestamp too far in the past or the future.`,
 		Example: `  streamhouse topic create events --partitions 12
-  streamhouse topic create audit --config retention.ms=-1 --config max.message.bytes=65536`,
+  streamhouse topic create audit --config retention.ms=-1 --config max.message.bytes=65536
+  streamhouse topic create prices --config cleanup.policy=compact`,
 		Args: exactArgs("NAME"),
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 			config, err := parseConfigs(configs)
@@ -161,12 +170,17 @@ func (a *app) topicDescribe() *cobra.Command {
 		Use:   "describe NAME",
 		Short: "Show a topic and its partitions",
 		Long: `Show a topic and its partitions. For each partition, the command shows the shard, leader,
-replicas and offsets, and how much data is in the object store.`,
+replicas and offsets, and how much data is in the object store.
+
+For a topic with cleanup.policy=compact, a second table shows the offset below which each key
+has one record, the share of the uploaded bytes that is not compacted yet, the last pass, the
+tombstones that await their removal, and what the next pass is waiting for. If the topic's
+compaction is held since an upgrade, the command says how to enable it.`,
 		Example: `  streamhouse topic describe events
   streamhouse topic describe events -o json | jq '.partition_details[].high_watermark'`,
 		Args: exactArgs("NAME"),
 		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
-			t, err := admin.DescribeTopic(ctx, args[0])
+			t, err := admin.DescribeCompaction(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -183,7 +197,7 @@ replicas and offsets, and how much data is in the object store.`,
 // writeTopic prints a topic. ends holds the high watermarks, and is nil if they are unknown.
 func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, details bool) error {
 	j := newTopicJSON(t.Name, t.ID, t.Created, t.Config)
-	j.Partitions = len(t.Partitions)
+	j.Partitions, j.CompactionHeld = len(t.Partitions), t.CompactionHeld
 	if !details {
 		rows := a.newTable("NAME", "PARTITIONS", "CREATED", "CONFIG")
 		rows.Add(j.Name, j.Partitions, j.Created, j.configText())
@@ -194,7 +208,7 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, 
 		pj := partitionJSON{
 			Partition: p.Number, ID: p.ID, Shard: p.Shard, Leader: p.Leader, Replicas: append([]string{}, p.Replicas...),
 			LogStartOffset: p.LogStartOffset, UploadedEndOffset: p.UploadedEndOffset,
-			Segments: p.Segments, SegmentBytes: p.SegmentBytes,
+			Segments: p.Segments, SegmentBytes: p.SegmentBytes, Compaction: newCompactionJSON(p.Compaction),
 		}
 		end := ""
 		if n, ok := ends[pj.Partition]; ok {
@@ -203,12 +217,16 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, 
 		j.Details = append(j.Details, pj)
 		rows.Add(pj.Partition, pj.Shard, a.leaderText(pj.Leader), strings.Join(pj.Replicas, ","), pj.LogStartOffset, end, pj.UploadedEndOffset, pj.Segments, output.Bytes(pj.SegmentBytes))
 	}
-	if f == output.Table {
-		if _, err := fmt.Fprintf(a.stdout, "Topic %s, id %s, %s, created %s, config %s\n\n", j.Name, j.UUID, output.Count(j.Partitions, "partition"), j.Created, cmp.Or(j.configText(), "none")); err != nil {
-			return err
-		}
+	if f != output.Table {
+		return output.Write(a.stdout, f, j, nil, []string{j.Name})
 	}
-	return output.Write(a.stdout, f, j, rows, []string{j.Name})
+	if _, err := fmt.Fprintf(a.stdout, "Topic %s, id %s, %s, created %s, config %s\n", j.Name, j.UUID, output.Count(j.Partitions, "partition"), j.Created, cmp.Or(j.configText(), "none")); err != nil {
+		return err
+	}
+	if err := a.appendTables(rows); err != nil {
+		return err
+	}
+	return a.writeCompaction(t, time.Now())
 }
 
 func (a *app) topicAlter() *cobra.Command {

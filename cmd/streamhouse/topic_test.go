@@ -1,13 +1,17 @@
 package main
 
 import (
+	"bytes"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/client/clienttest"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 )
 
 func TestTopicCommands(t *testing.T) {
@@ -58,6 +62,25 @@ func TestDescribeWithoutWatermarks(t *testing.T) {
 	r := s.run("", "topic", "describe", "a")
 	require.Equal(t, exitOK, r.code)
 	require.Equal(t, "failed to get the high watermarks: a checksum is wrong (CORRUPT_DATA)\n", r.stderr)
+}
+
+func TestCompactionOutput(t *testing.T) {
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	topic := client.Topic{Name: "prices", Partitions: []client.Partition{
+		{Number: 0, Compaction: &client.Compaction{
+			State: "below_ratio", Explanation: "dirty 12% of 50% (min.cleanable.dirty.ratio)", CompactedEndOffset: 9000, DirtyRatio: 0.125,
+			LastPass: now.Add(-90 * time.Minute), TombstonesEndOffset: 8000, TombstonesUntil: now.Add(5 * time.Hour),
+		}},
+		{Number: 1, Compaction: &client.Compaction{State: "clean", Explanation: "no uploaded records"}},
+	}}
+	var out bytes.Buffer
+	a := &app{stdout: output.Pipe{W: &out}}
+	require.NoError(t, a.writeCompaction(topic, now))
+	golden(t, "topic-compaction.txt", out.String())
+
+	topic.CompactionHeld = true
+	require.NoError(t, a.writeCompaction(topic, now))
+	require.Contains(t, out.String(), "run: streamhouse topic alter prices --enable-compaction\n")
 }
 
 func TestClusterCommands(t *testing.T) {

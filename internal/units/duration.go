@@ -106,3 +106,23 @@ func FormatDuration(d time.Duration) string {
 		return d.String()
 	}
 }
+
+// FormatAge formats d approximately, such as 45s, 12m, 3h20m or 2d5h. It formats a negative duration as 0s.
+func FormatAge(d time.Duration) string {
+	twoUnits := func(large time.Duration, largeName string, small time.Duration, smallName string) string {
+		if rest := d % large / small; rest > 0 {
+			return fmt.Sprintf("%d%s%d%s", d/large, largeName, rest, smallName)
+		}
+		return fmt.Sprintf("%d%s", d/large, largeName)
+	}
+	switch {
+	case d >= 2*day:
+		return twoUnits(day, "d", time.Hour, "h")
+	case d >= time.Hour:
+		return twoUnits(time.Hour, "h", time.Minute, "m")
+	case d >= time.Minute:
+		return fmt.Sprintf("%dm", d/time.Minute)
+	default:
+		return fmt.Sprintf("%ds", max(d, 0)/time.Second)
+	}
+}

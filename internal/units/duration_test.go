@@ -59,3 +59,12 @@ func TestFormatDuration(t *testing.T) {
 		require.Equal(t, text, FormatDuration(d))
 	}
 }
+
+func TestFormatAge(t *testing.T) {
+	for d, want := range map[time.Duration]string{
+		-time.Hour: "0s", 59900 * time.Millisecond: "59s", 150 * time.Second: "2m", time.Hour: "1h", 200 * time.Minute: "3h20m",
+		47 * time.Hour: "47h", 48 * time.Hour: "2d", 53*time.Hour + time.Minute: "2d5h",
+	} {
+		require.Equal(t, want, FormatAge(d))
+	}
+}

@@ -495,8 +495,10 @@ type NodeReport struct {
 	// Why clients reject the node's certificate, or why the node rejects the certificate of another node. It is empty if
 	// there is no such problem.
 	CertificateError string `protobuf:"bytes,6,opt,name=certificate_error,json=certificateError,proto3" json:"certificate_error,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The state of the node's merges, purges and compaction. Nodes before feature level 9 do not set it.
+	Merges        *MergeReport `protobuf:"bytes,7,opt,name=merges,proto3" json:"merges,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -571,6 +573,148 @@ func (x *NodeReport) GetCertificateError() string {
 	return ""
 }
 
+func (x *NodeReport) GetMerges() *MergeReport {
+	if x != nil {
+		return x.Merges
+	}
+	return nil
+}
+
+// MergeReport describes the merges, purges and compaction in the shards that a node leads.
+type MergeReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if --merge-bytes-per-second is 0.
+	Disabled bool `protobuf:"varint,1,opt,name=disabled,proto3" json:"disabled,omitempty"`
+	// True while no job starts, because the object store throttles the node or its uploads are behind.
+	Paused bool `protobuf:"varint,2,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The last failure in each shard since the node became its leader, sorted by shard.
+	Failures      []*MergeFailure `protobuf:"bytes,3,rep,name=failures,proto3" json:"failures,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeReport) Reset() {
+	*x = MergeReport{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeReport) ProtoMessage() {}
+
+func (x *MergeReport) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeReport.ProtoReflect.Descriptor instead.
+func (*MergeReport) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *MergeReport) GetDisabled() bool {
+	if x != nil {
+		return x.Disabled
+	}
+	return false
+}
+
+func (x *MergeReport) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *MergeReport) GetFailures() []*MergeFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+// MergeFailure is an error of a merge, a purge or a compaction pass. The leader retries the work.
+type MergeFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The time in milliseconds since the Unix epoch.
+	TimeMs int64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Why the job ran; see DueWork.reason.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeFailure) Reset() {
+	*x = MergeFailure{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeFailure) ProtoMessage() {}
+
+func (x *MergeFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeFailure.ProtoReflect.Descriptor instead.
+func (*MergeFailure) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *MergeFailure) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *MergeFailure) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *MergeFailure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *MergeFailure) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // ShardStatus describes a shard, the Raft group that replicates a set of partitions.
 type ShardStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -592,7 +736,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +748,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +761,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ShardStatus) GetShard() uint32 {
@@ -684,7 +828,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -696,7 +840,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -709,7 +853,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplicaStatus) GetReplicaId() string {
@@ -740,6 +884,352 @@ func (x *ReplicaStatus) GetAppliedIndex() uint64 {
 	return 0
 }
 
+// GetClusterStorageRequest is the request for GetClusterStorage.
+type GetClusterStorageRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetClusterStorageRequest) Reset() {
+	*x = GetClusterStorageRequest{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetClusterStorageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetClusterStorageRequest) ProtoMessage() {}
+
+func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetClusterStorageRequest.ProtoReflect.Descriptor instead.
+func (*GetClusterStorageRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
+}
+
+// GetClusterStorageResponse describes the records in the object store. The responding node computes it from its metadata
+// and its own settings, so only the leaders' reports are missing while leaders are down. Times are in milliseconds since
+// the Unix epoch.
+type GetClusterStorageResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The responding node's clock.
+	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// The URL of the responding node's object store, without credentials.
+	ObjectStore string `protobuf:"bytes,2,opt,name=object_store,json=objectStore,proto3" json:"object_store,omitempty"`
+	// True if the responding node could not catch up with the metadata group, so this response may be stale.
+	Outdated bool `protobuf:"varint,3,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	// The shards, sorted by number.
+	Shards []*ShardStorage `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`
+	// The number of objects that hold no live records, and only await their deletion. The shards do not count them.
+	ReleasedObjects int64 `protobuf:"varint,5,opt,name=released_objects,json=releasedObjects,proto3" json:"released_objects,omitempty"`
+	// When the oldest of those objects was marked for deletion, or 0 if none is marked.
+	OldestMarkedMs int64 `protobuf:"varint,6,opt,name=oldest_marked_ms,json=oldestMarkedMs,proto3" json:"oldest_marked_ms,omitempty"`
+	// The value of --object-grace: how long a marked object stays in the bucket, in milliseconds.
+	ObjectGraceMs int64 `protobuf:"varint,7,opt,name=object_grace_ms,json=objectGraceMs,proto3" json:"object_grace_ms,omitempty"`
+	// The value of --purge-within in milliseconds.
+	PurgeWithinMs int64 `protobuf:"varint,8,opt,name=purge_within_ms,json=purgeWithinMs,proto3" json:"purge_within_ms,omitempty"`
+	// The topics whose compaction is held, sorted by name. Topics that the caller may not describe are omitted.
+	HeldTopics    []string `protobuf:"bytes,9,rep,name=held_topics,json=heldTopics,proto3" json:"held_topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetClusterStorageResponse) Reset() {
+	*x = GetClusterStorageResponse{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetClusterStorageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetClusterStorageResponse) ProtoMessage() {}
+
+func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetClusterStorageResponse.ProtoReflect.Descriptor instead.
+func (*GetClusterStorageResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *GetClusterStorageResponse) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *GetClusterStorageResponse) GetObjectStore() string {
+	if x != nil {
+		return x.ObjectStore
+	}
+	return ""
+}
+
+func (x *GetClusterStorageResponse) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
+}
+
+func (x *GetClusterStorageResponse) GetShards() []*ShardStorage {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *GetClusterStorageResponse) GetReleasedObjects() int64 {
+	if x != nil {
+		return x.ReleasedObjects
+	}
+	return 0
+}
+
+func (x *GetClusterStorageResponse) GetOldestMarkedMs() int64 {
+	if x != nil {
+		return x.OldestMarkedMs
+	}
+	return 0
+}
+
+func (x *GetClusterStorageResponse) GetObjectGraceMs() int64 {
+	if x != nil {
+		return x.ObjectGraceMs
+	}
+	return 0
+}
+
+func (x *GetClusterStorageResponse) GetPurgeWithinMs() int64 {
+	if x != nil {
+		return x.PurgeWithinMs
+	}
+	return 0
+}
+
+func (x *GetClusterStorageResponse) GetHeldTopics() []string {
+	if x != nil {
+		return x.HeldTopics
+	}
+	return nil
+}
+
+// ShardStorage describes the objects that hold a shard's live records.
+type ShardStorage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The ID of the leading node, or empty if the leader is unknown.
+	Leader   string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
+	Objects  int64  `protobuf:"varint,3,opt,name=objects,proto3" json:"objects,omitempty"`
+	Segments int64  `protobuf:"varint,4,opt,name=segments,proto3" json:"segments,omitempty"`
+	// The size of the objects without their dead bytes.
+	LiveBytes int64 `protobuf:"varint,5,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
+	// An estimate of the bytes that were deleted or copied to another object.
+	DeadBytes int64 `protobuf:"varint,6,opt,name=dead_bytes,json=deadBytes,proto3" json:"dead_bytes,omitempty"`
+	// When the oldest dead bytes became dead, or 0 if there are none.
+	DeadSinceMs int64 `protobuf:"varint,7,opt,name=dead_since_ms,json=deadSinceMs,proto3" json:"dead_since_ms,omitempty"`
+	// The work that is due, with one entry for each reason that has any.
+	Due []*DueWork `protobuf:"bytes,8,rep,name=due,proto3" json:"due,omitempty"`
+	// A human-readable reason why the shard's work does not run or may not run, or empty if no obstacle is known.
+	Obstacle string `protobuf:"bytes,9,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// The last failure since the leader was elected. It is absent if there was none, or the leader did not respond.
+	LastFailure   *MergeFailure `protobuf:"bytes,10,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardStorage) Reset() {
+	*x = ShardStorage{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardStorage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardStorage) ProtoMessage() {}
+
+func (x *ShardStorage) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardStorage.ProtoReflect.Descriptor instead.
+func (*ShardStorage) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ShardStorage) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ShardStorage) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *ShardStorage) GetObjects() int64 {
+	if x != nil {
+		return x.Objects
+	}
+	return 0
+}
+
+func (x *ShardStorage) GetSegments() int64 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
+func (x *ShardStorage) GetLiveBytes() int64 {
+	if x != nil {
+		return x.LiveBytes
+	}
+	return 0
+}
+
+func (x *ShardStorage) GetDeadBytes() int64 {
+	if x != nil {
+		return x.DeadBytes
+	}
+	return 0
+}
+
+func (x *ShardStorage) GetDeadSinceMs() int64 {
+	if x != nil {
+		return x.DeadSinceMs
+	}
+	return 0
+}
+
+func (x *ShardStorage) GetDue() []*DueWork {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *ShardStorage) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *ShardStorage) GetLastFailure() *MergeFailure {
+	if x != nil {
+		return x.LastFailure
+	}
+	return nil
+}
+
+// DueWork is the work of a shard that is due for one reason.
+type DueWork struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "deadline" if objects have held dead bytes for --purge-within, "dead_bytes" if too many of the shard's bytes are
+	// dead, "compact" for compaction, or "merge" for partitions with many small segments.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The number of objects for "deadline" and "dead_bytes", and otherwise the number of partitions.
+	Items int64 `protobuf:"varint,2,opt,name=items,proto3" json:"items,omitempty"`
+	// When the oldest item became due.
+	SinceMs       int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DueWork) Reset() {
+	*x = DueWork{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DueWork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DueWork) ProtoMessage() {}
+
+func (x *DueWork) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DueWork.ProtoReflect.Descriptor instead.
+func (*DueWork) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DueWork) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DueWork) GetItems() int64 {
+	if x != nil {
+		return x.Items
+	}
+	return 0
+}
+
+func (x *DueWork) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
 // DrainNodeRequest names the node to drain.
 type DrainNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -750,7 +1240,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +1252,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +1265,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DrainNodeRequest) GetNodeId() string {
@@ -794,7 +1284,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +1296,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,7 +1309,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 // UndrainNodeRequest names the node to make active again.
@@ -832,7 +1322,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +1334,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +1347,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UndrainNodeRequest) GetNodeId() string {
@@ -876,7 +1366,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +1378,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +1391,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 // DecommissionNodeRequest names the node to remove.
@@ -914,7 +1404,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +1416,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +1429,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DecommissionNodeRequest) GetNodeId() string {
@@ -958,7 +1448,7 @@ type DecommissionNodeResponse struct {
 
 func (x *DecommissionNodeResponse) Reset() {
 	*x = DecommissionNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +1460,7 @@ func (x *DecommissionNodeResponse) String() string {
 func (*DecommissionNodeResponse) ProtoMessage() {}
 
 func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +1473,7 @@ func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeResponse.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 // TransferLeaderRequest names a shard and the node that should lead it.
@@ -997,7 +1487,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1499,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1512,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint32 {
@@ -1048,7 +1538,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1550,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1563,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 // HoldUpgradeRequest is the request for HoldUpgrade.
@@ -1087,7 +1577,7 @@ type HoldUpgradeRequest struct {
 
 func (x *HoldUpgradeRequest) Reset() {
 	*x = HoldUpgradeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1589,7 @@ func (x *HoldUpgradeRequest) String() string {
 func (*HoldUpgradeRequest) ProtoMessage() {}
 
 func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1602,7 @@ func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HoldUpgradeRequest) GetHold() bool {
@@ -1133,7 +1623,7 @@ type HoldUpgradeResponse struct {
 
 func (x *HoldUpgradeResponse) Reset() {
 	*x = HoldUpgradeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1635,7 @@ func (x *HoldUpgradeResponse) String() string {
 func (*HoldUpgradeResponse) ProtoMessage() {}
 
 func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1648,7 @@ func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HoldUpgradeResponse) GetFeatureLevel() uint32 {
@@ -1213,7 +1703,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\tlisteners\x18\r \x03(\v2).streamhouse.v1.NodeStatus.ListenersEntryR\tlisteners\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb9\x02\n" +
 	"\n" +
 	"NodeReport\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x125\n" +
@@ -1221,7 +1711,17 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x0frefusal_message\x18\x03 \x01(\tR\x0erefusalMessage\x12!\n" +
 	"\fobject_store\x18\x04 \x01(\tR\vobjectStore\x12,\n" +
 	"\x12object_store_error\x18\x05 \x01(\tR\x10objectStoreError\x12+\n" +
-	"\x11certificate_error\x18\x06 \x01(\tR\x10certificateError\"\xfc\x01\n" +
+	"\x11certificate_error\x18\x06 \x01(\tR\x10certificateError\x123\n" +
+	"\x06merges\x18\a \x01(\v2\x1b.streamhouse.v1.MergeReportR\x06merges\"{\n" +
+	"\vMergeReport\x12\x1a\n" +
+	"\bdisabled\x18\x01 \x01(\bR\bdisabled\x12\x16\n" +
+	"\x06paused\x18\x02 \x01(\bR\x06paused\x128\n" +
+	"\bfailures\x18\x03 \x03(\v2\x1c.streamhouse.v1.MergeFailureR\bfailures\"o\n" +
+	"\fMergeFailure\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x17\n" +
+	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xfc\x01\n" +
 	"\vShardStatus\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -1235,7 +1735,37 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12#\n" +
-	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\"+\n" +
+	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\"\x1a\n" +
+	"\x18GetClusterStorageRequest\"\xef\x02\n" +
+	"\x19GetClusterStorageResponse\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12!\n" +
+	"\fobject_store\x18\x02 \x01(\tR\vobjectStore\x12\x1a\n" +
+	"\boutdated\x18\x03 \x01(\bR\boutdated\x124\n" +
+	"\x06shards\x18\x04 \x03(\v2\x1c.streamhouse.v1.ShardStorageR\x06shards\x12)\n" +
+	"\x10released_objects\x18\x05 \x01(\x03R\x0freleasedObjects\x12(\n" +
+	"\x10oldest_marked_ms\x18\x06 \x01(\x03R\x0eoldestMarkedMs\x12&\n" +
+	"\x0fobject_grace_ms\x18\a \x01(\x03R\robjectGraceMs\x12&\n" +
+	"\x0fpurge_within_ms\x18\b \x01(\x03R\rpurgeWithinMs\x12\x1f\n" +
+	"\vheld_topics\x18\t \x03(\tR\n" +
+	"heldTopics\"\xdc\x02\n" +
+	"\fShardStorage\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
+	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x18\n" +
+	"\aobjects\x18\x03 \x01(\x03R\aobjects\x12\x1a\n" +
+	"\bsegments\x18\x04 \x01(\x03R\bsegments\x12\x1d\n" +
+	"\n" +
+	"live_bytes\x18\x05 \x01(\x03R\tliveBytes\x12\x1d\n" +
+	"\n" +
+	"dead_bytes\x18\x06 \x01(\x03R\tdeadBytes\x12\"\n" +
+	"\rdead_since_ms\x18\a \x01(\x03R\vdeadSinceMs\x12)\n" +
+	"\x03due\x18\b \x03(\v2\x17.streamhouse.v1.DueWorkR\x03due\x12\x1a\n" +
+	"\bobstacle\x18\t \x01(\tR\bobstacle\x12?\n" +
+	"\flast_failure\x18\n" +
+	" \x01(\v2\x1c.streamhouse.v1.MergeFailureR\vlastFailure\"R\n" +
+	"\aDueWork\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05items\x18\x02 \x01(\x03R\x05items\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"+\n" +
 	"\x10DrainNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x13\n" +
 	"\x11DrainNodeResponse\"-\n" +
@@ -1272,43 +1802,54 @@ func file_streamhouse_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_streamhouse_v1_cluster_proto_goTypes = []any{
-	(NodeState)(0),                   // 0: streamhouse.v1.NodeState
-	(*GetClusterStatusRequest)(nil),  // 1: streamhouse.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil), // 2: streamhouse.v1.GetClusterStatusResponse
-	(*Founding)(nil),                 // 3: streamhouse.v1.Founding
-	(*NodeStatus)(nil),               // 4: streamhouse.v1.NodeStatus
-	(*NodeReport)(nil),               // 5: streamhouse.v1.NodeReport
-	(*ShardStatus)(nil),              // 6: streamhouse.v1.ShardStatus
-	(*ReplicaStatus)(nil),            // 7: streamhouse.v1.ReplicaStatus
-	(*DrainNodeRequest)(nil),         // 8: streamhouse.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 9: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeRequest)(nil),       // 10: streamhouse.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),      // 11: streamhouse.v1.UndrainNodeResponse
-	(*DecommissionNodeRequest)(nil),  // 12: streamhouse.v1.DecommissionNodeRequest
-	(*DecommissionNodeResponse)(nil), // 13: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderRequest)(nil),    // 14: streamhouse.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 15: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeRequest)(nil),       // 16: streamhouse.v1.HoldUpgradeRequest
-	(*HoldUpgradeResponse)(nil),      // 17: streamhouse.v1.HoldUpgradeResponse
-	nil,                              // 18: streamhouse.v1.NodeStatus.ListenersEntry
-	(ErrorReason)(0),                 // 19: streamhouse.v1.ErrorReason
+	(NodeState)(0),                    // 0: streamhouse.v1.NodeState
+	(*GetClusterStatusRequest)(nil),   // 1: streamhouse.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil),  // 2: streamhouse.v1.GetClusterStatusResponse
+	(*Founding)(nil),                  // 3: streamhouse.v1.Founding
+	(*NodeStatus)(nil),                // 4: streamhouse.v1.NodeStatus
+	(*NodeReport)(nil),                // 5: streamhouse.v1.NodeReport
+	(*MergeReport)(nil),               // 6: streamhouse.v1.MergeReport
+	(*MergeFailure)(nil),              // 7: streamhouse.v1.MergeFailure
+	(*ShardStatus)(nil),               // 8: streamhouse.v1.ShardStatus
+	(*ReplicaStatus)(nil),             // 9: streamhouse.v1.ReplicaStatus
+	(*GetClusterStorageRequest)(nil),  // 10: streamhouse.v1.GetClusterStorageRequest
+	(*GetClusterStorageResponse)(nil), // 11: streamhouse.v1.GetClusterStorageResponse
+	(*ShardStorage)(nil),              // 12: streamhouse.v1.ShardStorage
+	(*DueWork)(nil),                   // 13: streamhouse.v1.DueWork
+	(*DrainNodeRequest)(nil),          // 14: streamhouse.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),         // 15: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeRequest)(nil),        // 16: streamhouse.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),       // 17: streamhouse.v1.UndrainNodeResponse
+	(*DecommissionNodeRequest)(nil),   // 18: streamhouse.v1.DecommissionNodeRequest
+	(*DecommissionNodeResponse)(nil),  // 19: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderRequest)(nil),     // 20: streamhouse.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),    // 21: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeRequest)(nil),        // 22: streamhouse.v1.HoldUpgradeRequest
+	(*HoldUpgradeResponse)(nil),       // 23: streamhouse.v1.HoldUpgradeResponse
+	nil,                               // 24: streamhouse.v1.NodeStatus.ListenersEntry
+	(ErrorReason)(0),                  // 25: streamhouse.v1.ErrorReason
 }
 var file_streamhouse_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.v1.GetClusterStatusResponse.nodes:type_name -> streamhouse.v1.NodeStatus
-	6,  // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
+	8,  // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
 	3,  // 2: streamhouse.v1.GetClusterStatusResponse.founding:type_name -> streamhouse.v1.Founding
 	0,  // 3: streamhouse.v1.NodeStatus.state:type_name -> streamhouse.v1.NodeState
 	5,  // 4: streamhouse.v1.NodeStatus.report:type_name -> streamhouse.v1.NodeReport
-	18, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
-	19, // 6: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
-	7,  // 7: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	24, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
+	25, // 6: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
+	6,  // 7: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
+	7,  // 8: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
+	9,  // 9: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
+	12, // 10: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
+	13, // 11: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
+	7,  // 12: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_cluster_proto_init() }
@@ -1323,7 +1864,7 @@ func file_streamhouse_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_cluster_proto_rawDesc), len(file_streamhouse_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

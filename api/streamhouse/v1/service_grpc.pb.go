@@ -935,12 +935,13 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	ClusterService_GetClusterStatus_FullMethodName = "/streamhouse.v1.ClusterService/GetClusterStatus"
-	ClusterService_DrainNode_FullMethodName        = "/streamhouse.v1.ClusterService/DrainNode"
-	ClusterService_UndrainNode_FullMethodName      = "/streamhouse.v1.ClusterService/UndrainNode"
-	ClusterService_DecommissionNode_FullMethodName = "/streamhouse.v1.ClusterService/DecommissionNode"
-	ClusterService_TransferLeader_FullMethodName   = "/streamhouse.v1.ClusterService/TransferLeader"
-	ClusterService_HoldUpgrade_FullMethodName      = "/streamhouse.v1.ClusterService/HoldUpgrade"
+	ClusterService_GetClusterStatus_FullMethodName  = "/streamhouse.v1.ClusterService/GetClusterStatus"
+	ClusterService_GetClusterStorage_FullMethodName = "/streamhouse.v1.ClusterService/GetClusterStorage"
+	ClusterService_DrainNode_FullMethodName         = "/streamhouse.v1.ClusterService/DrainNode"
+	ClusterService_UndrainNode_FullMethodName       = "/streamhouse.v1.ClusterService/UndrainNode"
+	ClusterService_DecommissionNode_FullMethodName  = "/streamhouse.v1.ClusterService/DecommissionNode"
+	ClusterService_TransferLeader_FullMethodName    = "/streamhouse.v1.ClusterService/TransferLeader"
+	ClusterService_HoldUpgrade_FullMethodName       = "/streamhouse.v1.ClusterService/HoldUpgrade"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -951,6 +952,9 @@ const (
 type ClusterServiceClient interface {
 	// GetClusterStatus returns the nodes and shards of the cluster, as seen by the responding node.
 	GetClusterStatus(ctx context.Context, in *GetClusterStatusRequest, opts ...grpc.CallOption) (*GetClusterStatusResponse, error)
+	// GetClusterStorage returns what each shard stores in the object store, and which merges, purges and compactions are
+	// due.
+	GetClusterStorage(ctx context.Context, in *GetClusterStorageRequest, opts ...grpc.CallOption) (*GetClusterStorageResponse, error)
 	// DrainNode starts moving a node's replicas and leaderships to other nodes, and returns without waiting for the
 	// moves. It fails with CANNOT_PLACE_REPLICAS if no other node can hold the replicas.
 	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
@@ -977,6 +981,16 @@ func (c *clusterServiceClient) GetClusterStatus(ctx context.Context, in *GetClus
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetClusterStatusResponse)
 	err := c.cc.Invoke(ctx, ClusterService_GetClusterStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) GetClusterStorage(ctx context.Context, in *GetClusterStorageRequest, opts ...grpc.CallOption) (*GetClusterStorageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetClusterStorageResponse)
+	err := c.cc.Invoke(ctx, ClusterService_GetClusterStorage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1041,6 +1055,9 @@ func (c *clusterServiceClient) HoldUpgrade(ctx context.Context, in *HoldUpgradeR
 type ClusterServiceServer interface {
 	// GetClusterStatus returns the nodes and shards of the cluster, as seen by the responding node.
 	GetClusterStatus(context.Context, *GetClusterStatusRequest) (*GetClusterStatusResponse, error)
+	// GetClusterStorage returns what each shard stores in the object store, and which merges, purges and compactions are
+	// due.
+	GetClusterStorage(context.Context, *GetClusterStorageRequest) (*GetClusterStorageResponse, error)
 	// DrainNode starts moving a node's replicas and leaderships to other nodes, and returns without waiting for the
 	// moves. It fails with CANNOT_PLACE_REPLICAS if no other node can hold the replicas.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
@@ -1065,6 +1082,9 @@ type UnimplementedClusterServiceServer struct{}
 
 func (UnimplementedClusterServiceServer) GetClusterStatus(context.Context, *GetClusterStatusRequest) (*GetClusterStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetClusterStatus not implemented")
+}
+func (UnimplementedClusterServiceServer) GetClusterStorage(context.Context, *GetClusterStorageRequest) (*GetClusterStorageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetClusterStorage not implemented")
 }
 func (UnimplementedClusterServiceServer) DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DrainNode not implemented")
@@ -1116,6 +1136,24 @@ func _ClusterService_GetClusterStatus_Handler(srv interface{}, ctx context.Conte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).GetClusterStatus(ctx, req.(*GetClusterStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_GetClusterStorage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetClusterStorageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).GetClusterStorage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_GetClusterStorage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).GetClusterStorage(ctx, req.(*GetClusterStorageRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1220,6 +1258,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetClusterStatus",
 			Handler:    _ClusterService_GetClusterStatus_Handler,
+		},
+		{
+			MethodName: "GetClusterStorage",
+			Handler:    _ClusterService_GetClusterStorage_Handler,
 		},
 		{
 			MethodName: "DrainNode",

@@ -33,9 +33,12 @@ type Topic struct {
 	// docs/reference/configuration.md.
 	Config map[string]string `protobuf:"bytes,4,rep,name=config,proto3" json:"config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The creation time in milliseconds since the Unix epoch.
-	CreatedMs     int64 `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CreatedMs int64 `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	// True if the topic had the compact policy before feature level 9, and its compaction has not been enabled yet. See
+	// AlterTopicRequest.enable_compaction.
+	CompactionHeld bool `protobuf:"varint,6,opt,name=compaction_held,json=compactionHeld,proto3" json:"compaction_held,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -103,6 +106,13 @@ func (x *Topic) GetCreatedMs() int64 {
 	return 0
 }
 
+func (x *Topic) GetCompactionHeld() bool {
+	if x != nil {
+		return x.CompactionHeld
+	}
+	return false
+}
+
 // Partition is an ordered log of records with increasing offsets.
 type Partition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -123,7 +133,9 @@ type Partition struct {
 	// The ID of the node that leads the shard, or empty if the responding node does not know the leader.
 	Leader string `protobuf:"bytes,8,opt,name=leader,proto3" json:"leader,omitempty"`
 	// The IDs of the nodes that hold a replica.
-	Replicas      []string `protobuf:"bytes,9,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas []string `protobuf:"bytes,9,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// Set if the request has include_compaction, and the topic's cleanup.policy includes "compact".
+	Compaction    *PartitionCompaction `protobuf:"bytes,10,opt,name=compaction,proto3" json:"compaction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -221,6 +233,124 @@ func (x *Partition) GetReplicas() []string {
 	return nil
 }
 
+func (x *Partition) GetCompaction() *PartitionCompaction {
+	if x != nil {
+		return x.Compaction
+	}
+	return nil
+}
+
+// PartitionCompaction describes how far a partition is compacted. It covers only the uploaded records. Times are in
+// milliseconds since the Unix epoch.
+type PartitionCompaction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of "held", "clean", "too_young", "below_ratio", "settling" and "due". Later versions may add states.
+	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// A human-readable explanation of what the next pass is waiting for.
+	Explanation string `protobuf:"bytes,2,opt,name=explanation,proto3" json:"explanation,omitempty"`
+	// The offset below which each key has at most one record.
+	CompactedEndOffset int64 `protobuf:"varint,3,opt,name=compacted_end_offset,json=compactedEndOffset,proto3" json:"compacted_end_offset,omitempty"`
+	// The share of the bytes that is not compacted yet, from 0 to 1. It ignores the records that are younger than
+	// min.compaction.lag.ms.
+	DirtyRatio float64 `protobuf:"fixed64,4,opt,name=dirty_ratio,json=dirtyRatio,proto3" json:"dirty_ratio,omitempty"`
+	// When the last pass finished, or 0 if there was none.
+	LastPassMs int64 `protobuf:"varint,5,opt,name=last_pass_ms,json=lastPassMs,proto3" json:"last_pass_ms,omitempty"`
+	// When the next pass became due, or becomes due without further writes. 0 if there is no such time.
+	DueMs int64 `protobuf:"varint,6,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	// The offset below which tombstones await their removal, or 0 if none do.
+	TombstonesEndOffset int64 `protobuf:"varint,7,opt,name=tombstones_end_offset,json=tombstonesEndOffset,proto3" json:"tombstones_end_offset,omitempty"`
+	// The earliest time at which those tombstones are removed.
+	TombstonesUntilMs int64 `protobuf:"varint,8,opt,name=tombstones_until_ms,json=tombstonesUntilMs,proto3" json:"tombstones_until_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *PartitionCompaction) Reset() {
+	*x = PartitionCompaction{}
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionCompaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionCompaction) ProtoMessage() {}
+
+func (x *PartitionCompaction) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionCompaction.ProtoReflect.Descriptor instead.
+func (*PartitionCompaction) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PartitionCompaction) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *PartitionCompaction) GetExplanation() string {
+	if x != nil {
+		return x.Explanation
+	}
+	return ""
+}
+
+func (x *PartitionCompaction) GetCompactedEndOffset() int64 {
+	if x != nil {
+		return x.CompactedEndOffset
+	}
+	return 0
+}
+
+func (x *PartitionCompaction) GetDirtyRatio() float64 {
+	if x != nil {
+		return x.DirtyRatio
+	}
+	return 0
+}
+
+func (x *PartitionCompaction) GetLastPassMs() int64 {
+	if x != nil {
+		return x.LastPassMs
+	}
+	return 0
+}
+
+func (x *PartitionCompaction) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
+func (x *PartitionCompaction) GetTombstonesEndOffset() int64 {
+	if x != nil {
+		return x.TombstonesEndOffset
+	}
+	return 0
+}
+
+func (x *PartitionCompaction) GetTombstonesUntilMs() int64 {
+	if x != nil {
+		return x.TombstonesUntilMs
+	}
+	return 0
+}
+
 // CreateTopicRequest is the request for CreateTopic.
 type CreateTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -236,7 +366,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[2]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -248,7 +378,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[2]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -261,7 +391,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{2}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CreateTopicRequest) GetName() string {
@@ -295,7 +425,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[3]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -307,7 +437,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[3]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -320,7 +450,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{3}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -332,15 +462,18 @@ func (x *CreateTopicResponse) GetTopic() *Topic {
 
 // GetTopicRequest names the topic to describe.
 type GetTopicRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// True adds the compaction state of each partition. The node then queries the partitions' leaders, so producers and
+	// consumers should not set it.
+	IncludeCompaction bool `protobuf:"varint,2,opt,name=include_compaction,json=includeCompaction,proto3" json:"include_compaction,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetTopicRequest) Reset() {
 	*x = GetTopicRequest{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[4]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +485,7 @@ func (x *GetTopicRequest) String() string {
 func (*GetTopicRequest) ProtoMessage() {}
 
 func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[4]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +498,7 @@ func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetTopicRequest) GetName() string {
@@ -373,6 +506,13 @@ func (x *GetTopicRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *GetTopicRequest) GetIncludeCompaction() bool {
+	if x != nil {
+		return x.IncludeCompaction
+	}
+	return false
 }
 
 // GetTopicResponse contains a topic and the metadata that a client needs to produce to it and consume from it.
@@ -391,7 +531,7 @@ type GetTopicResponse struct {
 
 func (x *GetTopicResponse) Reset() {
 	*x = GetTopicResponse{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -403,7 +543,7 @@ func (x *GetTopicResponse) String() string {
 func (*GetTopicResponse) ProtoMessage() {}
 
 func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -416,7 +556,7 @@ func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetTopicResponse) GetTopic() *Topic {
@@ -459,7 +599,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +611,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +624,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeAddress) GetNodeId() string {
@@ -510,7 +650,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +662,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +675,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{8}
 }
 
 // ListTopicsResponse lists topics.
@@ -549,7 +689,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +701,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +714,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*TopicSummary {
@@ -599,7 +739,7 @@ type TopicSummary struct {
 
 func (x *TopicSummary) Reset() {
 	*x = TopicSummary{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +751,7 @@ func (x *TopicSummary) String() string {
 func (*TopicSummary) ProtoMessage() {}
 
 func (x *TopicSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +764,7 @@ func (x *TopicSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSummary.ProtoReflect.Descriptor instead.
 func (*TopicSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TopicSummary) GetName() string {
@@ -682,7 +822,7 @@ type AlterTopicRequest struct {
 
 func (x *AlterTopicRequest) Reset() {
 	*x = AlterTopicRequest{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +834,7 @@ func (x *AlterTopicRequest) String() string {
 func (*AlterTopicRequest) ProtoMessage() {}
 
 func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +847,7 @@ func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicRequest.ProtoReflect.Descriptor instead.
 func (*AlterTopicRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AlterTopicRequest) GetName() string {
@@ -757,7 +897,7 @@ type AlterTopicResponse struct {
 
 func (x *AlterTopicResponse) Reset() {
 	*x = AlterTopicResponse{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +909,7 @@ func (x *AlterTopicResponse) String() string {
 func (*AlterTopicResponse) ProtoMessage() {}
 
 func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +922,7 @@ func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicResponse.ProtoReflect.Descriptor instead.
 func (*AlterTopicResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AlterTopicResponse) GetTopic() *Topic {
@@ -809,7 +949,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +961,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +974,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteTopicRequest) GetName() string {
@@ -853,7 +993,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +1005,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_topic_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_topic_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,14 +1018,14 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_v1_topic_proto_rawDescGZIP(), []int{14}
 }
 
 var File_streamhouse_v1_topic_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\n" +
-	"\x1astreamhouse/v1/topic.proto\x12\x0estreamhouse.v1\"\xff\x01\n" +
+	"\x1astreamhouse/v1/topic.proto\x12\x0estreamhouse.v1\"\xa8\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x129\n" +
@@ -894,10 +1034,11 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"partitions\x129\n" +
 	"\x06config\x18\x04 \x03(\v2!.streamhouse.v1.Topic.ConfigEntryR\x06config\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x1a9\n" +
+	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12'\n" +
+	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9e\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x02\n" +
 	"\tPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -907,7 +1048,22 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\bsegments\x18\x06 \x01(\x03R\bsegments\x12#\n" +
 	"\rsegment_bytes\x18\a \x01(\x03R\fsegmentBytes\x12\x16\n" +
 	"\x06leader\x18\b \x01(\tR\x06leader\x12\x1a\n" +
-	"\breplicas\x18\t \x03(\tR\breplicas\"\xcb\x01\n" +
+	"\breplicas\x18\t \x03(\tR\breplicas\x12C\n" +
+	"\n" +
+	"compaction\x18\n" +
+	" \x01(\v2#.streamhouse.v1.PartitionCompactionR\n" +
+	"compaction\"\xbd\x02\n" +
+	"\x13PartitionCompaction\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\tR\x05state\x12 \n" +
+	"\vexplanation\x18\x02 \x01(\tR\vexplanation\x120\n" +
+	"\x14compacted_end_offset\x18\x03 \x01(\x03R\x12compactedEndOffset\x12\x1f\n" +
+	"\vdirty_ratio\x18\x04 \x01(\x01R\n" +
+	"dirtyRatio\x12 \n" +
+	"\flast_pass_ms\x18\x05 \x01(\x03R\n" +
+	"lastPassMs\x12\x15\n" +
+	"\x06due_ms\x18\x06 \x01(\x03R\x05dueMs\x122\n" +
+	"\x15tombstones_end_offset\x18\a \x01(\x03R\x13tombstonesEndOffset\x12.\n" +
+	"\x13tombstones_until_ms\x18\b \x01(\x03R\x11tombstonesUntilMs\"\xcb\x01\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -918,9 +1074,10 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
 	"\x13CreateTopicResponse\x12+\n" +
-	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\"%\n" +
+	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\"T\n" +
 	"\x0fGetTopicRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xc8\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
+	"\x12include_compaction\x18\x02 \x01(\bR\x11includeCompaction\"\xc8\x01\n" +
 	"\x10GetTopicResponse\x12+\n" +
 	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\x121\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x1b.streamhouse.v1.NodeAddressR\x05nodes\x12(\n" +
@@ -975,43 +1132,45 @@ func file_streamhouse_v1_topic_proto_rawDescGZIP() []byte {
 	return file_streamhouse_v1_topic_proto_rawDescData
 }
 
-var file_streamhouse_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_streamhouse_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_streamhouse_v1_topic_proto_goTypes = []any{
 	(*Topic)(nil),               // 0: streamhouse.v1.Topic
 	(*Partition)(nil),           // 1: streamhouse.v1.Partition
-	(*CreateTopicRequest)(nil),  // 2: streamhouse.v1.CreateTopicRequest
-	(*CreateTopicResponse)(nil), // 3: streamhouse.v1.CreateTopicResponse
-	(*GetTopicRequest)(nil),     // 4: streamhouse.v1.GetTopicRequest
-	(*GetTopicResponse)(nil),    // 5: streamhouse.v1.GetTopicResponse
-	(*NodeAddress)(nil),         // 6: streamhouse.v1.NodeAddress
-	(*ListTopicsRequest)(nil),   // 7: streamhouse.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),  // 8: streamhouse.v1.ListTopicsResponse
-	(*TopicSummary)(nil),        // 9: streamhouse.v1.TopicSummary
-	(*AlterTopicRequest)(nil),   // 10: streamhouse.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),  // 11: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicRequest)(nil),  // 12: streamhouse.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil), // 13: streamhouse.v1.DeleteTopicResponse
-	nil,                         // 14: streamhouse.v1.Topic.ConfigEntry
-	nil,                         // 15: streamhouse.v1.CreateTopicRequest.ConfigEntry
-	nil,                         // 16: streamhouse.v1.TopicSummary.ConfigEntry
-	nil,                         // 17: streamhouse.v1.AlterTopicRequest.SetConfigEntry
+	(*PartitionCompaction)(nil), // 2: streamhouse.v1.PartitionCompaction
+	(*CreateTopicRequest)(nil),  // 3: streamhouse.v1.CreateTopicRequest
+	(*CreateTopicResponse)(nil), // 4: streamhouse.v1.CreateTopicResponse
+	(*GetTopicRequest)(nil),     // 5: streamhouse.v1.GetTopicRequest
+	(*GetTopicResponse)(nil),    // 6: streamhouse.v1.GetTopicResponse
+	(*NodeAddress)(nil),         // 7: streamhouse.v1.NodeAddress
+	(*ListTopicsRequest)(nil),   // 8: streamhouse.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),  // 9: streamhouse.v1.ListTopicsResponse
+	(*TopicSummary)(nil),        // 10: streamhouse.v1.TopicSummary
+	(*AlterTopicRequest)(nil),   // 11: streamhouse.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),  // 12: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicRequest)(nil),  // 13: streamhouse.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil), // 14: streamhouse.v1.DeleteTopicResponse
+	nil,                         // 15: streamhouse.v1.Topic.ConfigEntry
+	nil,                         // 16: streamhouse.v1.CreateTopicRequest.ConfigEntry
+	nil,                         // 17: streamhouse.v1.TopicSummary.ConfigEntry
+	nil,                         // 18: streamhouse.v1.AlterTopicRequest.SetConfigEntry
 }
 var file_streamhouse_v1_topic_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.v1.Topic.partitions:type_name -> streamhouse.v1.Partition
-	14, // 1: streamhouse.v1.Topic.config:type_name -> streamhouse.v1.Topic.ConfigEntry
-	15, // 2: streamhouse.v1.CreateTopicRequest.config:type_name -> streamhouse.v1.CreateTopicRequest.ConfigEntry
-	0,  // 3: streamhouse.v1.CreateTopicResponse.topic:type_name -> streamhouse.v1.Topic
-	0,  // 4: streamhouse.v1.GetTopicResponse.topic:type_name -> streamhouse.v1.Topic
-	6,  // 5: streamhouse.v1.GetTopicResponse.nodes:type_name -> streamhouse.v1.NodeAddress
-	9,  // 6: streamhouse.v1.ListTopicsResponse.topics:type_name -> streamhouse.v1.TopicSummary
-	16, // 7: streamhouse.v1.TopicSummary.config:type_name -> streamhouse.v1.TopicSummary.ConfigEntry
-	17, // 8: streamhouse.v1.AlterTopicRequest.set_config:type_name -> streamhouse.v1.AlterTopicRequest.SetConfigEntry
-	0,  // 9: streamhouse.v1.AlterTopicResponse.topic:type_name -> streamhouse.v1.Topic
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	15, // 1: streamhouse.v1.Topic.config:type_name -> streamhouse.v1.Topic.ConfigEntry
+	2,  // 2: streamhouse.v1.Partition.compaction:type_name -> streamhouse.v1.PartitionCompaction
+	16, // 3: streamhouse.v1.CreateTopicRequest.config:type_name -> streamhouse.v1.CreateTopicRequest.ConfigEntry
+	0,  // 4: streamhouse.v1.CreateTopicResponse.topic:type_name -> streamhouse.v1.Topic
+	0,  // 5: streamhouse.v1.GetTopicResponse.topic:type_name -> streamhouse.v1.Topic
+	7,  // 6: streamhouse.v1.GetTopicResponse.nodes:type_name -> streamhouse.v1.NodeAddress
+	10, // 7: streamhouse.v1.ListTopicsResponse.topics:type_name -> streamhouse.v1.TopicSummary
+	17, // 8: streamhouse.v1.TopicSummary.config:type_name -> streamhouse.v1.TopicSummary.ConfigEntry
+	18, // 9: streamhouse.v1.AlterTopicRequest.set_config:type_name -> streamhouse.v1.AlterTopicRequest.SetConfigEntry
+	0,  // 10: streamhouse.v1.AlterTopicResponse.topic:type_name -> streamhouse.v1.Topic
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_topic_proto_init() }
@@ -1025,7 +1184,7 @@ func file_streamhouse_v1_topic_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_topic_proto_rawDesc), len(file_streamhouse_v1_topic_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,155 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+)
+
+// Storage describes a cluster's records in the object store.
+type Storage struct {
+	// Time is the clock of the node that served the request. Use it to compute ages.
+	Time time.Time
+	// ObjectStore is the URL of the object store, without credentials.
+	ObjectStore string
+	// Outdated is true if the responding node could not catch up with the metadata group, so the figures may be stale.
+	Outdated bool
+	// Shards is sorted by shard number.
+	Shards []ShardStorage
+	// ReleasedObjects is the number of objects that hold no live records, and only await their deletion. The shards do
+	// not count them.
+	ReleasedObjects int64
+	// OldestMarked is when the oldest of those objects was marked for deletion, or the zero time if none is marked.
+	OldestMarked time.Time
+	// ObjectGrace and PurgeWithin are the responding node's --object-grace and --purge-within.
+	ObjectGrace, PurgeWithin time.Duration
+	// HeldTopics lists the topics whose compaction is held; see [TopicChange]. It omits the topics that the caller may not
+	// describe.
+	HeldTopics []string
+}
+
+// ShardStorage describes the objects that hold a shard's live records.
+type ShardStorage struct {
+	// Number is the shard number, starting at 0.
+	Number uint32
+	// Leader is the ID of the leading node, or empty if the leader is unknown.
+	Leader string
+	// Objects and Segments count the objects, and the live segments in them.
+	Objects, Segments int64
+	// DeadBytes estimates the bytes in the objects that were deleted or copied to another object. LiveBytes is the rest.
+	LiveBytes, DeadBytes int64
+	// DeadSince is when the oldest dead bytes became dead, or the zero time if there are none.
+	DeadSince time.Time
+	// Due has one entry for each reason for which work is due.
+	Due []DueWork
+	// Obstacle explains why the work does not run or may not run. It is empty if no obstacle is known.
+	Obstacle string
+	// LastFailure is the last failure since the leader was elected. It is nil if there was none, or the leader did not
+	// respond.
+	LastFailure *MergeFailure
+}
+
+// DueWork is the work of a shard that is due for one reason.
+type DueWork struct {
+	// Reason is "deadline" or "dead_bytes" for objects to purge, and "compact" or "merge" for partitions.
+	Reason string
+	// Items is the number of objects or partitions.
+	Items int64
+	// Since is when the oldest item became due.
+	Since time.Time
+}
+
+// MergeFailure is an error of a merge, a purge or a compaction pass. The leader retries the work.
+type MergeFailure struct {
+	// Time is when the job failed.
+	Time time.Time
+	// Reason is why the job ran; see [DueWork]. Message is the error.
+	Reason, Message string
+}
+
+// Compaction describes how far a partition is compacted. It covers only the uploaded records.
+type Compaction struct {
+	// State is "held", "clean", "too_young", "below_ratio", "settling" or "due". Later versions may add states.
+	State string
+	// Explanation says in human-readable form what the next pass is waiting for.
+	Explanation string
+	// CompactedEndOffset is the offset below which each key has at most one record.
+	CompactedEndOffset int64
+	// DirtyRatio is the share of the bytes that is not compacted yet, from 0 to 1.
+	DirtyRatio float64
+	// LastPass is when the last pass finished. Due is when the next pass became due, or becomes due without further
+	// writes. Each is the zero time if there is no such time.
+	LastPass, Due time.Time
+	// TombstonesEndOffset is the offset below which tombstones await their removal, or 0 if none do.
+	TombstonesEndOffset int64
+	// TombstonesUntil is the earliest time at which those tombstones are removed.
+	TombstonesUntil time.Time
+}
+
+// ClusterStorage returns what each shard stores in the object store, and which work is due. It returns
+// [ErrFeatureLevelTooLow] if the node runs a version that does not report this.
+func (a *Admin) ClusterStorage(ctx context.Context) (Storage, error) {
+	res, err := request(ctx, a.c, idempotent, api.GetClusterStorage, &streamhousev1.GetClusterStorageRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		err = &Error{
+			Code: codes.Unimplemented, Reason: ErrFeatureLevelTooLow,
+			Message: "the node runs a version that does not report its storage; connect to an upgraded node",
+		}
+	}
+	if err != nil {
+		return Storage{}, err
+	}
+	s := Storage{
+		Time: time.UnixMilli(res.GetTimeMs()), ObjectStore: res.GetObjectStore(), Outdated: res.GetOutdated(), HeldTopics: res.GetHeldTopics(),
+		ReleasedObjects: res.GetReleasedObjects(), OldestMarked: optionalTime(res.GetOldestMarkedMs()),
+		ObjectGrace: time.Duration(res.GetObjectGraceMs()) * time.Millisecond, PurgeWithin: time.Duration(res.GetPurgeWithinMs()) * time.Millisecond,
+	}
+	for _, sh := range res.GetShards() {
+		s.Shards = append(s.Shards, shardStorageFrom(sh))
+	}
+	return s, nil
+}
+
+func shardStorageFrom(s *streamhousev1.ShardStorage) ShardStorage {
+	out := ShardStorage{
+		Number: s.GetShard(), Leader: s.GetLeader(), Objects: s.GetObjects(), Segments: s.GetSegments(),
+		LiveBytes: s.GetLiveBytes(), DeadBytes: s.GetDeadBytes(), DeadSince: optionalTime(s.GetDeadSinceMs()), Obstacle: s.GetObstacle(),
+	}
+	for _, d := range s.GetDue() {
+		out.Due = append(out.Due, DueWork{Reason: d.GetReason(), Items: d.GetItems(), Since: time.UnixMilli(d.GetSinceMs())})
+	}
+	if f := s.GetLastFailure(); f != nil {
+		out.LastFailure = &MergeFailure{Time: time.UnixMilli(f.GetTimeMs()), Reason: f.GetReason(), Message: f.GetMessage()}
+	}
+	return out
+}
+
+// DescribeCompaction is like [Admin.DescribeTopic], but also sets the Compaction of each partition if the topic's
+// cleanup.policy includes "compact". It takes longer, because the node queries the partitions' leaders.
+func (a *Admin) DescribeCompaction(ctx context.Context, name string) (Topic, error) {
+	res, err := request(ctx, a.c, idempotent, api.GetTopic, &streamhousev1.GetTopicRequest{Name: name, IncludeCompaction: true})
+	return topicFrom(res.GetTopic()), err
+}
+
+func compactionFrom(c *streamhousev1.PartitionCompaction) *Compaction {
+	if c == nil {
+		return nil
+	}
+	return &Compaction{
+		State: c.GetState(), Explanation: c.GetExplanation(), CompactedEndOffset: c.GetCompactedEndOffset(), DirtyRatio: c.GetDirtyRatio(),
+		LastPass: optionalTime(c.GetLastPassMs()), Due: optionalTime(c.GetDueMs()),
+		TombstonesEndOffset: c.GetTombstonesEndOffset(), TombstonesUntil: optionalTime(c.GetTombstonesUntilMs()),
+	}
+}
+
+// optionalTime converts Unix milliseconds to a time, and 0 to the zero time.
+func optionalTime(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}
