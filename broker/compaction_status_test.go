@@ -15,6 +15,7 @@ import (
 
 func TestEnableCompaction(t *testing.T) {
 	f, ctx := newFixture(t), t.Context()
+	f.Meta.SetFeatureLevel(t, fsm.FeatureLevelMerges-1)
 	compact := map[string]string{fsm.ConfigCleanupPolicy: "compact"}
 	f.Meta.CreateTopic(t, "t", 1, compact)
 	describe := func() CompactionInfo {

@@ -156,15 +156,18 @@ func (l *liveTest) queryNow(ctx context.Context, expr string) (model.Vector, err
 	return v, nil
 }
 
-// allPanelsNonZero checks that each query of the required panels has been above 0 at some point. The workload has
-// neither a long replay nor late responses, so the panels for those only need to have data.
+// quietPanels lists the required panels that only need to have data. The workload has no long replay, no late responses,
+// no lasting fault and no upgrade.
+var quietPanels = []string{"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics"}
+
+// allPanelsNonZero checks that each query of the required panels has been above 0 at some point.
 func (l *liveTest) allPanelsNonZero(ctx context.Context) error {
 	return l.eachTarget(func(d *grafana.Dashboard, p *grafana.Panel, q *grafana.Target) error {
 		if requiredPanels[d.UID] == nil {
 			return nil
 		}
 		m, err := l.querySinceStart(ctx, expandVars(q.Expr, selectAll(d)))
-		if err != nil || p.Title == "Prefetching" || p.Title == "Hedged requests" {
+		if err != nil || slices.Contains(quietPanels, p.Title) {
 			return err
 		}
 		for _, s := range m {

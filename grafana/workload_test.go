@@ -33,9 +33,9 @@ var groupByTopic = map[string]string{"orders": "workers", "clicks": "billing"}
 func startWorkload(t *testing.T, c *harness.Cluster, p *harness.Prometheus) *workload {
 	t.Helper()
 	w := &workload{cluster: c}
-	for topic := range groupByTopic {
-		c.CreateTopic(topic, 3, nil)
-	}
+	c.CreateTopic("orders", 3, nil)
+	// The topic has a dirty ratio, but that cannot exceed 1. No record is removed, so the lag of its group keeps growing.
+	c.CreateTopic("clicks", 3, map[string]string{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "1"})
 	var err error
 	w.producer, err = client.NewProducer(c.Client(client.Config{}), client.ProducerConfig{})
 	require.NoError(t, err)

@@ -89,6 +89,8 @@ func TestEveryAlertHasScenario(t *testing.T) {
 		}
 	}
 	covered = append(covered, "ObjectDamaged", "ReplicasDiffer") // covered by TestCorruptObjectsAreRewritten and TestDivergedReplicaIsRebuilt
+	// These wait for hours, which is too long even with alertSpeedup. TestOperatorSeesFailingRewrites covers their conditions.
+	covered = append(covered, "MergesBehind", "MergesFailing", "PurgeLate", "ObjectDeletionLate")
 	require.ElementsMatch(t, slices.Collect(maps.Keys(readAlerts(t))), covered)
 }
 

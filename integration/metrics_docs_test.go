@@ -44,6 +44,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	docs := readMetricDocs(t, "..")
 	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{"upload-interval": "300ms"})})
 	c.CreateTopic("orders", 2, nil)
+	c.CreateTopic("prices", 1, map[string]string{"cleanup.policy": "compact"})
 	_, err := produce(callContext(t), c.Nodes[0], "orders", 0, "x", streamhousev1.Acks_ACKS_DURABLE)
 	require.NoError(t, err)
 	require.NoError(t, commit("billing", "orders", &streamhousev1.CommittedOffset{Offset: 1})(callContext(t), c.Nodes[1]))

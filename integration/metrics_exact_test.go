@@ -80,7 +80,13 @@ func (w *workload) expectations() []expectation {
 	onAllNodes := func(metric, condition string) expectation {
 		return expectation{metric, fmt.Sprintf("count(%s %s)", metric, condition), nodes}
 	}
+	var segments float64
+	for _, p := range slices.Concat(w.c.Topic("orders").GetPartitions(), w.c.Topic("archive").GetPartitions()) {
+		segments += float64(p.GetSegments())
+	}
 	return slices.Concat(w.producerExpectations(),
+		// This workload rewrites nothing. TestOperatorSeesFailingRewrites checks the other metrics of rewrites.
+		expectSums("streamhouse_metadata_segments", map[string]float64{`shard="0"`: segments}),
 		expectSums("streamhouse_consumer_records_total", w.consumed),
 		expectSums("streamhouse_consumer_errors_total", w.consumeErrors),
 		expectSums("streamhouse_consumer_lag", map[string]float64{
@@ -108,6 +114,7 @@ func (w *workload) expectations() []expectation {
 		expectSums("streamhouse_cache_size_bytes", map[string]float64{"": w.cachedBytes}),
 		[]expectation{
 			onAllNodes("streamhouse_consumer_records_total", `{consumer_group="auditors",topic="archive"}`), // exported by every node, although only one served the reads
+			onAllNodes("streamhouse_compaction_held_topics", "== 0"),
 			onAllNodes("streamhouse_topics_total", "== 2"),
 			onAllNodes("streamhouse_partitions_total", `{topic="orders"} == 2`),
 			onAllNodes("streamhouse_partitions_total", `{topic="archive"} == 1`),

@@ -73,7 +73,13 @@ func (m *Metadata) MustApply(t *testing.T, cmd *metav1.Command) *metav1.Result {
 // FinishUpgrade raises the cluster to the newest feature level.
 func (m *Metadata) FinishUpgrade(t *testing.T) {
 	t.Helper()
-	m.MustApply(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	m.SetFeatureLevel(t, fsm.FeatureLevel)
+}
+
+// SetFeatureLevel raises the cluster to a feature level.
+func (m *Metadata) SetFeatureLevel(t *testing.T, level uint32) {
+	t.Helper()
+	m.MustApply(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: level}}})
 }
 
 // CreateTopic creates a topic.

@@ -17,6 +17,7 @@ func TestHeldTopicsAreCountedAndLoggedOnce(t *testing.T) {
 	var log bytes.Buffer
 	m := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	meta := brokertest.NewMetadata(t)
+	meta.SetFeatureLevel(t, fsm.FeatureLevelMerges-1)
 	compact := map[string]string{fsm.ConfigCleanupPolicy: "compact"}
 	meta.CreateTopic(t, "a", 1, compact)
 	meta.CreateTopic(t, "b", 1, compact)

@@ -343,6 +343,49 @@ groups:
           description: "Log writes on node {{ $labels.node }} are taking {{ $value | humanizeDuration }}, including the fsync. For 10 minutes, the p99 has been above 0.512s or a write has been pending for more than 10s."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/LogWriteSlow.md
 
+  - name: streamhouse-merges
+    rules:
+      # The gauge moves with a shard's leader, and max_over_time bridges the gap. After an upgrade, old work has been due
+      # since long ago, so most of the six hours are in "for". The threshold ignores a busy shard, in which some work is
+      # always due but none for long.
+      - alert: MergesBehind
+        expr: max by (job, shard, reason) (max_over_time(streamhouse_merge_due_seconds{reason!="deadline"}[5m])) > 3600
+        for: 5h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Merges or compaction in shard {{ $labels.shard }} are behind"
+          description: "Work of type {{ $labels.reason }} in shard {{ $labels.shard }} has been due for {{ $value | humanizeDuration }}. The bucket, the metadata or a compacted topic is larger than it should be."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MergesBehind.md
+      - alert: PurgeLate
+        expr: max by (job, shard) (max_over_time(streamhouse_merge_due_seconds{reason="deadline"}[5m])) > 3600
+        for: 5h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Deleted records of shard {{ $labels.shard }} are still in the bucket"
+          description: "An object of shard {{ $labels.shard }} has held deleted records for {{ $value | humanizeDuration }} longer than --purge-within."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/PurgeLate.md
+      # A leader retries a failing object or partition at least every 10 minutes.
+      - alert: MergesFailing
+        expr: sum by (job, reason) (increase(streamhouse_merge_errors_total[15m])) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Merges, purges or compaction keep failing"
+          description: "Work of type {{ $labels.reason }} has failed at least every 15 minutes for an hour. streamhouse cluster storage shows the error."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MergesFailing.md
+      - alert: ObjectDeletionLate
+        expr: max by (job) (max_over_time(streamhouse_janitor_deletion_overdue_seconds[5m])) > 3600
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Unused objects are not being deleted"
+          description: "An object should have been deleted {{ $value | humanizeDuration }} ago. The object store rejects deletes, or metadata backups fail."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ObjectDeletionLate.md
+
   - name: streamhouse-tls
     rules:
       - alert: CertificateExpiring
