@@ -56,15 +56,9 @@ func (b *Broker) StorageStatus(ctx context.Context) (*StorageStatus, error) {
 	view := b.meta.View()
 	s := &StorageStatus{
 		Time: time.Now(), ObjectStore: cmp.Or(b.cfg.ObjectStore, view.ObjectStore()), Outdated: !current, Policy: b.cfg.MergePolicy,
-		ReleasedObjects: view.NumDroppedObjects(),
-		HeldTopics:      slices.DeleteFunc(merge.HeldTopics(view), func(name string) bool { return b.isHidden(ctx, access.Topic(name)) }),
+		HeldTopics: slices.DeleteFunc(merge.HeldTopics(view), func(name string) bool { return b.isHidden(ctx, access.Topic(name)) }),
 	}
-	for range view.UnusedObjects() {
-		s.ReleasedObjects++
-	}
-	for o := range view.DroppedObjects() {
-		s.OldestMarkedMs = min(cmp.Or(s.OldestMarkedMs, o.DroppedMs), o.DroppedMs)
-	}
+	s.countReleased(view, b.oldestOverdueMarkMs(ctx))
 	surveyed := make(map[uint32]*merge.Shard)
 	for _, sh := range s.Policy.Survey(view, s.Time, merge.Scope{}) {
 		surveyed[sh.Number] = sh
@@ -78,6 +72,35 @@ func (b *Broker) StorageStatus(ctx context.Context) (*StorageStatus, error) {
 		})
 	}
 	return s, nil
+}
+
+// countReleased counts the objects that await their deletion. The metadata keeps an object's mark for days after the
+// deletion, so an object counts as deleted after its grace period, unless the janitor is stuck at an older or equal mark.
+func (s *StorageStatus) countReleased(view *fsm.View, oldestOverdueMarkMs int64) {
+	for range view.UnusedObjects() {
+		s.ReleasedObjects++
+	}
+	fromMs := cmp.Or(oldestOverdueMarkMs, s.Time.Add(-s.Policy.ObjectGrace).UnixMilli())
+	for o := range view.DroppedObjects() {
+		if o.DroppedMs >= fromMs {
+			s.ReleasedObjects++
+			s.OldestMarkedMs = min(cmp.Or(s.OldestMarkedMs, o.DroppedMs), o.DroppedMs)
+		}
+	}
+}
+
+// oldestOverdueMarkMs asks the metadata leader, whose janitor deletes the objects. It returns 0 if no deletion is overdue,
+// or if the leader does not say.
+func (b *Broker) oldestOverdueMarkMs(ctx context.Context) int64 {
+	leader, ok := b.meta.Leader()
+	if !ok {
+		return 0
+	}
+	report := b.report(ctx, leader)
+	if report == nil || report.Merges == nil {
+		return 0
+	}
+	return report.Merges.OldestOverdueMarkMs
 }
 
 // shardLeaders returns the node id of each shard's leader, or "" if it is unknown.

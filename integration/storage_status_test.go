@@ -20,7 +20,7 @@ func waitOutput(t *testing.T, n *harness.Node, pattern string, args ...string) {
 	t.Helper()
 	var stdout, stderr string
 	harness.Eventually(t, scrapeTimeout, strings.Join(args, " "), func(ctx context.Context) error {
-		if stdout, stderr, _ = runCLI(ctx, t, n, args...); !regexp.MustCompile(pattern).MatchString(stdout) {
+		if stdout, stderr, _ = runCLI(context.WithoutCancel(ctx), t, n, args...); !regexp.MustCompile(pattern).MatchString(stdout) {
 			return fmt.Errorf("the output does not match %s:\n%s%s", pattern, stdout, stderr)
 		}
 		return nil
@@ -69,11 +69,12 @@ func TestOperatorSeesFailingRewrites(t *testing.T) {
 	waitOutput(t, follower, `\n0 +2 +0% +\d+s ago +- +all uploaded records are compacted`, "topic", "describe", "prices")
 	waitConditions(t, p, 0, "MergesBehind", "PurgeLate", "MergesFailing")
 	waitConditions(t, p, 1, "ObjectDeletionLate")
-	waitOutput(t, follower, `To delete +\d objects?, .* the oldest has waited`, "cluster", "storage")
+	waitOutput(t, follower, `To delete +\d objects?, .* the oldest has waited ([5-9]|\d\d)s`, "cluster", "storage")
 
 	allowDeletes()
 	waitOutput(t, follower, `Dead +none\nTo delete +none`, "cluster", "storage")
 	waitConditions(t, p, 0, "ObjectDeletionLate")
+	p.WaitValue(scrapeTimeout, "sum(streamhouse_janitor_objects_dropped_total) - sum(streamhouse_janitor_objects_deleted_total)", 0)
 	objects, err := c.Gateway.Objects(t.Context(), harness.Bucket, "")
 	require.NoError(t, err)
 	var storedBytes, rewrites, rejected float64

@@ -37,6 +37,9 @@ func (n *Node) startMerger(ctx context.Context, st *stack) error {
 // mergeReport describes this node's merges to the node that serves cluster storage or topic describe.
 func (n *Node) mergeReport() *routing.MergeReport {
 	r := &routing.MergeReport{Disabled: n.cfg.MergeBytesPerSecond == 0, Paused: n.uploadsNeedStore()}
+	if n.serving.Load() { // the controller starts after the server that asks for this report
+		r.OldestOverdueMarkMs = n.controller.OldestOverdueMarkMs()
+	}
 	failures := n.merger.Failures()
 	for _, number := range slices.Sorted(maps.Keys(failures)) {
 		f := failures[number]

@@ -33,6 +33,9 @@ type MergeReport struct {
 	Disabled, Paused bool
 	// Failures holds the last failure in each shard, sorted by shard.
 	Failures []MergeFailure
+	// OldestOverdueMarkMs is when the oldest object whose deletion is overdue was marked, or 0 if there is none. Only the
+	// leader of the metadata group sets it.
+	OldestOverdueMarkMs int64
 }
 
 // MergeFailure is an error of a merge, a purge or a compaction pass.
@@ -56,7 +59,7 @@ func (r *MergeReport) proto() *streamhousev1.MergeReport {
 	if r == nil {
 		return nil
 	}
-	out := &streamhousev1.MergeReport{Disabled: r.Disabled, Paused: r.Paused}
+	out := &streamhousev1.MergeReport{Disabled: r.Disabled, Paused: r.Paused, OldestOverdueMarkMs: r.OldestOverdueMarkMs}
 	for _, f := range r.Failures {
 		out.Failures = append(out.Failures, f.Proto())
 	}
@@ -67,7 +70,7 @@ func mergeReportFromProto(r *streamhousev1.MergeReport) *MergeReport {
 	if r == nil {
 		return nil
 	}
-	out := &MergeReport{Disabled: r.GetDisabled(), Paused: r.GetPaused()}
+	out := &MergeReport{Disabled: r.GetDisabled(), Paused: r.GetPaused(), OldestOverdueMarkMs: r.GetOldestOverdueMarkMs()}
 	for _, f := range r.GetFailures() {
 		out.Failures = append(out.Failures, MergeFailure{Shard: f.GetShard(), TimeMs: f.GetTimeMs(), Reason: f.GetReason(), Message: f.GetMessage()})
 	}

@@ -54,6 +54,16 @@ func New(cfg Config) *Controller {
 	return c
 }
 
+// OldestOverdueMarkMs returns when the oldest object was marked that the janitor should have deleted and has not. It
+// returns 0 if there is none, or if this node does not lead the metadata group.
+func (c *Controller) OldestOverdueMarkMs() int64 {
+	dueMs := c.janitor.oldestDueMs.Load()
+	if dueMs == 0 || !c.cfg.Metadata.IsLeader() {
+		return 0
+	}
+	return dueMs - c.cfg.ObjectGrace.Milliseconds()
+}
+
 // Run reconciles until ctx is done, then waits for its goroutines and returns nil.
 func (c *Controller) Run(ctx context.Context) error {
 	if err := c.cfg.Validate(); err != nil {

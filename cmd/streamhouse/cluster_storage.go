@@ -185,7 +185,7 @@ func (a *app) storageSummary(s client.Storage) *output.Rows {
 	rows.Add("Live", fmt.Sprintf("%s in %s and %s", output.Bytes(total.LiveBytes), output.Count(total.Objects, "object"), output.Count(total.Segments, "segment")))
 	dead := "none"
 	if total.DeadBytes > 0 {
-		dead = fmt.Sprintf("%s, %d%% of these objects; due for a purge within %s (--purge-within)",
+		dead = fmt.Sprintf("%s, %d%% of these objects; purged at the latest after %s (--purge-within)",
 			output.Bytes(total.DeadBytes), 100*total.DeadBytes/(total.LiveBytes+total.DeadBytes), units.FormatDuration(s.PurgeWithin))
 	}
 	rows.Add("Dead", dead)

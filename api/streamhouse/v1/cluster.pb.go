@@ -588,9 +588,12 @@ type MergeReport struct {
 	// True while no job starts, because the object store throttles the node or its uploads are behind.
 	Paused bool `protobuf:"varint,2,opt,name=paused,proto3" json:"paused,omitempty"`
 	// The last failure in each shard since the node became its leader, sorted by shard.
-	Failures      []*MergeFailure `protobuf:"bytes,3,rep,name=failures,proto3" json:"failures,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Failures []*MergeFailure `protobuf:"bytes,3,rep,name=failures,proto3" json:"failures,omitempty"`
+	// When the oldest object whose deletion is overdue was marked, in milliseconds since the Unix epoch, or 0 if there is
+	// none. Only the leader of the metadata group sets it.
+	OldestOverdueMarkMs int64 `protobuf:"varint,4,opt,name=oldest_overdue_mark_ms,json=oldestOverdueMarkMs,proto3" json:"oldest_overdue_mark_ms,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *MergeReport) Reset() {
@@ -642,6 +645,13 @@ func (x *MergeReport) GetFailures() []*MergeFailure {
 		return x.Failures
 	}
 	return nil
+}
+
+func (x *MergeReport) GetOldestOverdueMarkMs() int64 {
+	if x != nil {
+		return x.OldestOverdueMarkMs
+	}
+	return 0
 }
 
 // MergeFailure is an error of a merge, a purge or a compaction pass. The leader retries the work.
@@ -935,6 +945,7 @@ type GetClusterStorageResponse struct {
 	// The shards, sorted by number.
 	Shards []*ShardStorage `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`
 	// The number of objects that hold no live records, and only await their deletion. The shards do not count them.
+	// While a deletion is overdue, this includes the objects that were marked later and are already deleted.
 	ReleasedObjects int64 `protobuf:"varint,5,opt,name=released_objects,json=releasedObjects,proto3" json:"released_objects,omitempty"`
 	// When the oldest of those objects was marked for deletion, or 0 if none is marked.
 	OldestMarkedMs int64 `protobuf:"varint,6,opt,name=oldest_marked_ms,json=oldestMarkedMs,proto3" json:"oldest_marked_ms,omitempty"`
@@ -1712,11 +1723,12 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\fobject_store\x18\x04 \x01(\tR\vobjectStore\x12,\n" +
 	"\x12object_store_error\x18\x05 \x01(\tR\x10objectStoreError\x12+\n" +
 	"\x11certificate_error\x18\x06 \x01(\tR\x10certificateError\x123\n" +
-	"\x06merges\x18\a \x01(\v2\x1b.streamhouse.v1.MergeReportR\x06merges\"{\n" +
+	"\x06merges\x18\a \x01(\v2\x1b.streamhouse.v1.MergeReportR\x06merges\"\xb0\x01\n" +
 	"\vMergeReport\x12\x1a\n" +
 	"\bdisabled\x18\x01 \x01(\bR\bdisabled\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x128\n" +
-	"\bfailures\x18\x03 \x03(\v2\x1c.streamhouse.v1.MergeFailureR\bfailures\"o\n" +
+	"\bfailures\x18\x03 \x03(\v2\x1c.streamhouse.v1.MergeFailureR\bfailures\x123\n" +
+	"\x16oldest_overdue_mark_ms\x18\x04 \x01(\x03R\x13oldestOverdueMarkMs\"o\n" +
 	"\fMergeFailure\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
