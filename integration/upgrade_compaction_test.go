@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -85,6 +86,7 @@ func (h heldTopic) verify(t *testing.T) {
 	for _, n := range h.cluster.Nodes {
 		require.Equal(t, h.values, readValues(t, n, h.name), n.ID)
 	}
+	assert.Contains(t, h.run(t, "describe"), "--enable-compaction")
 }
 
 // enable enables compaction, and waits until the older values are gone.
@@ -92,6 +94,7 @@ func (h heldTopic) enable(t *testing.T) {
 	t.Helper()
 	h.run(t, "alter", "--enable-compaction")
 	h.waitCompacted(t)
+	assert.NotContains(t, h.run(t, "describe"), "--enable-compaction")
 }
 
 // run runs a subcommand of `streamhouse topic`, and returns all of its output.
