@@ -33,7 +33,7 @@ func TestFetchDefersColdPartitions(t *testing.T) {
 	_, err := f.Write(t.Context(), &Write{Topic: "recent", Records: records("here")})
 	require.NoError(t, err)
 	history := &coldHistory{History: f.History}
-	f.Broker.cfg.History = history
+	f.cfg.History = history
 
 	reads := []PartitionRead{{Topic: "t", MaxBytes: 1000}, {Topic: "recent", MaxBytes: 1000}}
 	f.ReadPartitions(t.Context(), reads, 1<<20, 1<<20, time.Hour)

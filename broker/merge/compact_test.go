@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -34,7 +35,8 @@ func (f *fixture) compaction(id uint64) Compaction {
 }
 
 func TestCompactionKeepsTheLastRecordOfEachKey(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		ids := f.createCompacted("t", 50)
 		for _, records := range [][][]record.Record{keyed("a=1", "b=1", "=x", "a=2"), keyed("c=", "b=2", "=x", "a=3")} {
 			all := make(batches)
@@ -59,7 +61,8 @@ func TestCompactionKeepsTheLastRecordOfEachKey(t *testing.T) {
 }
 
 func TestTombstoneOutlivesTheOlderValues(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		id := f.createCompacted("t", 1)[0]
 		f.upload(batches{id: keyed("a=1", "b=1", "a", "c=1")})
 		f.compact()
@@ -90,7 +93,8 @@ func TestTombstoneOutlivesTheOlderValues(t *testing.T) {
 }
 
 func TestCompactionConfigs(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		require.Equal(t, CompactionOff, f.compaction(f.createTopic("plain", 1)[0]).State)
 		id := f.createTopic("t", 1, fsm.ConfigCleanupPolicy, "compact", fsm.ConfigMinCompactionLag, "60000")[0]
 		requireState := func(want CompactionState, records int) {
@@ -143,7 +147,8 @@ func (f *fixture) drainCompaction() {
 func TestMoreKeysThanFitInMemory(t *testing.T) {
 	// With 2,000 keys, the bits of the obsolete records fit into their share of the memory. With 10,000 they do not.
 	for _, keys := range []int{2000, 10_000} {
-		inBubble(t, tinyPolicy, func(t *testing.T, f *fixture) {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, tinyPolicy)
 			id := f.createCompacted("t", 1)[0]
 			f.uploadKeys(id, keys, "old")
 			f.uploadKeys(id, keys, "new")
@@ -159,7 +164,8 @@ func TestMoreKeysThanFitInMemory(t *testing.T) {
 }
 
 func TestPassStopsWhenThePolicyChanges(t *testing.T) {
-	inBubble(t, tinyPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, tinyPolicy)
 		id := f.createCompacted("t", 1)[0]
 		for range 10 {
 			f.uploadKeys(id, 100, "v")
@@ -184,7 +190,8 @@ func TestInterruptedPassIsNotNoted(t *testing.T) {
 		"rejected commit": func(f *fixture, id uint64) error { f.trim(id, 100); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t, defaultPolicy)
 				id := f.createCompacted("t", 1)[0]
 				f.uploadKeys(id, 200, "old")
 				f.upload(batches{id: keyed("150", "last=1")})
@@ -201,7 +208,8 @@ func TestInterruptedPassIsNotNoted(t *testing.T) {
 }
 
 func TestCompactionDistrustsWrongClocks(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		eager, lagging := f.createCompacted("eager", 1)[0], f.createCompacted("lagging", 1, fsm.ConfigMinCompactionLag, "60000")[0]
 		f.skew = 365 * day
 		f.upload(batches{eager: keyed("a=1", "a=2"), lagging: keyed("a=1", "a=2")})
@@ -222,7 +230,8 @@ func TestCompactionDistrustsWrongClocks(t *testing.T) {
 }
 
 func TestObjectThatAlwaysFailsBlocksNoOtherWork(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		compacted, plain := f.createCompacted("compacted", 2), f.createTopic("plain", 2)
 		bad := f.upload(batches{compacted[0]: keyed("a=1", "a=2"), plain[0]: keyed("a=1", "a=2")})
 		f.upload(batches{compacted[1]: keyed("a=1", "a=2")})
@@ -250,7 +259,7 @@ func TestRandomHistoriesKeepWhatMustStay(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			policy := Policy{PurgeWithin: time.Hour, ObjectGrace: time.Minute, MemoryBytes: 1 << (10 + seed%6)}
-			inBubble(t, policy, func(_ *testing.T, f *fixture) { runRandomHistory(f, rand.New(rand.NewPCG(seed, 0))) })
+			synctest.Test(t, func(t *testing.T) { runRandomHistory(newFixture(t, policy), rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
 }

@@ -87,11 +87,11 @@ func (in *input) ReadRange(_ context.Context, name string, offset, length int64)
 }
 
 // batches verifies the segments of a run, and returns the batches of each. The error is a *sourceError.
-func (in *input) batches(run *Run) ([][]record.Batch, error) {
+func (in *input) batches(ctx context.Context, run *Run) ([][]record.Batch, error) {
 	all := make([][]record.Batch, len(run.Inputs))
 	for i := range run.Inputs {
 		s := &run.Inputs[i]
-		data, err := segment.ReadAll(context.Background(), in, s.Ref(run.ID)) // The bytes are in memory, so nothing blocks.
+		data, err := segment.ReadAll(ctx, in, s.Ref(run.ID))
 		if err == nil {
 			all[i], err = record.SplitStored(data)
 		}
@@ -107,7 +107,7 @@ func (in *input) batches(run *Run) ([][]record.Batch, error) {
 // stops and returns it as a *sourceError.
 func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 	if int64(cap(m.buffer)) < job.bytes {
-		m.buffer = nil // Let the collector free the old buffer first.
+		m.buffer = nil                                 // Let the collector free the old buffer first.
 		m.buffer = make([]byte, job.bytes+job.bytes/8) // The next job is often slightly larger.
 	}
 	in := newInput(job, m.buffer)

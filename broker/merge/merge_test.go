@@ -16,13 +16,6 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-func inBubble(t *testing.T, policy Policy, test func(t *testing.T, f *fixture)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) { //nolint:thelper // This is the test, not a helper.
-		test(t, newFixture(t, policy))
-	})
-}
-
 // uploadEachMinute uploads a record to each partition, n times.
 func (f *fixture) uploadEachMinute(n int, ids ...uint64) (names []string) {
 	for range n {
@@ -37,7 +30,8 @@ func (f *fixture) uploadEachMinute(n int, ids ...uint64) (names []string) {
 }
 
 func TestSmallSegmentsAreMergedByLevels(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		ids := f.createTopic("t", 20, fsm.ConfigRetentionMs, "-1")
 		start := time.Now().UnixMilli()
 		for range fanIn*fanIn + fanIn + 3 {
@@ -62,7 +56,8 @@ func TestSmallSegmentsAreMergedByLevels(t *testing.T) {
 }
 
 func TestRarelyWrittenPartitionDoesNotKeepMergedObjects(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		ids := f.createTopic("t", 2)
 		f.uploadEachMinute(2, ids...)
 		f.uploadEachMinute(fanIn-2, ids[0])
@@ -72,7 +67,8 @@ func TestRarelyWrittenPartitionDoesNotKeepMergedObjects(t *testing.T) {
 }
 
 func TestMergedSegmentSpansAnEighthOfTheRetention(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		short := f.createTopic("short", 1, fsm.ConfigRetentionMs, "3600000")[0]
 		day := f.createTopic("day", 1, fsm.ConfigRetentionMs, "86400000")[0]
 		small := f.createTopic("small", 1, fsm.ConfigRetentionBytes, "40000")[0]
@@ -94,7 +90,8 @@ func TestMergedSegmentSpansAnEighthOfTheRetention(t *testing.T) {
 }
 
 func TestManyDeadBytesArePurgedAfterTheySettle(t *testing.T) {
-	inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultPolicy)
 		logs, audit := f.createTopic("logs", 1)[0], f.createTopic("audit", 1, fsm.ConfigRetentionMs, "-1")[0]
 		for range 3 {
 			f.upload(batches{logs: sized(1, 100_000), audit: keyed("k=v")})
@@ -120,7 +117,8 @@ func TestOneDeletedRecordIsPurgedByTheDeadline(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t, defaultPolicy)
 				large, people := f.createTopic("large", 1)[0], f.createTopic("people", 1)[0]
 				source := f.upload(batches{large: sized(10, 100_000), people: keyed("k=secret", "k=public")})
 				f.advance(time.Hour)
@@ -164,7 +162,8 @@ func TestUnreadableSourceIsLeftOutAndRetried(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t, defaultPolicy)
 				id := f.createTopic("t", 1)[0]
 				bad := f.uploadEachMinute(40, id)[20]
 				data := f.object(bad)
@@ -185,7 +184,8 @@ func TestUnreadableSourceIsLeftOutAndRetried(t *testing.T) {
 
 func TestMergerBacksOffWhileTheStoreFails(t *testing.T) {
 	for _, storeErr := range []error{object.ErrUnavailable, object.ErrDenied} {
-		inBubble(t, defaultPolicy, func(t *testing.T, f *fixture) {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, defaultPolicy)
 			id := f.createTopic("t", 1)[0]
 			f.uploadEachMinute(fanIn, id)
 			f.bucket.beforeGet = func(string) error { return storeErr }
@@ -208,7 +208,8 @@ func TestMergerBacksOffWhileTheStoreFails(t *testing.T) {
 }
 
 func TestMergerYieldsAndKeepsItsRate(t *testing.T) {
-	inBubble(t, Policy{PurgeWithin: time.Hour, ObjectGrace: time.Hour, MemoryBytes: 8 << 20}, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, Policy{PurgeWithin: time.Hour, ObjectGrace: time.Hour, MemoryBytes: 8 << 20})
 		id := f.createTopic("t", 1)[0]
 		for range 4 * fanIn {
 			f.upload(batches{id: sized(1, 128_000)})

@@ -138,7 +138,7 @@ func (m *Merger) Run(ctx context.Context) error {
 			wait = max(idleInterval, min(idleSurveyPauses*surveyTime, time.Minute))
 		}
 		if pause.For(ctx, wait) != nil {
-			return nil //nolint:nilerr // The node is shutting down.
+			return nil
 		}
 	}
 }

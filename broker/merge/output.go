@@ -56,7 +56,7 @@ func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
 	var outputs []output
 	for i := range job.Runs {
 		var out *output
-		batches, err := in.batches(&job.Runs[i])
+		batches, err := in.batches(ctx, &job.Runs[i])
 		if err == nil {
 			out, err = newOutput(job.Runs[i], batches)
 		}

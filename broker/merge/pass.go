@@ -137,7 +137,7 @@ func (m *Merger) continuePass(ctx context.Context) error {
 	var outputs []output
 	written := make(map[uint64]bool)
 	chunks = slices.DeleteFunc(chunks, func(c chunk) bool {
-		out, err := m.compactChunk(in, &c)
+		out, err := m.compactChunk(ctx, in, &c)
 		if err != nil {
 			m.failRun(ctx, job, &c.run, err)
 		} else if out != nil {
@@ -181,11 +181,11 @@ func (m *Merger) dropReadersOf(err error, chunks []chunk) {
 }
 
 // compactChunk visits a chunk, and returns what replaces it. It returns nil if the chunk stays as it is for now.
-func (m *Merger) compactChunk(in *input, c *chunk) (*output, error) {
+func (m *Merger) compactChunk(ctx context.Context, in *input, c *chunk) (*output, error) {
 	if len(c.run.Inputs) == 0 {
 		return nil, nil //nolint:nilnil // Having nothing to write is not an error.
 	}
-	batches, err := in.batches(&c.run)
+	batches, err := in.batches(ctx, &c.run)
 	if err == nil {
 		err = c.visit(m.pass.keys, &c.run, batches)
 	}

@@ -178,7 +178,8 @@ func request(p *fsm.Partition, offset int64, maxBytes int) Request {
 func (f *fixture) readAt(req Request) (bytes int, next int64) {
 	data, err := f.Read(f.t.Context(), req)
 	got := record.Share(data)
-	if !assert.NoError(f.t, err) || !assert.Equal(f.t, req.Offset+int64(got.Records), got.End) {
+	if want := req.Offset + int64(got.Records); err != nil || got.End != want {
+		f.t.Errorf("read at offset %d ended at %d with error %v; expected the end %d", req.Offset, got.End, err, want)
 		return 0, req.End
 	}
 	assert.LessOrEqual(f.t, f.cache.SizeBytes(), f.capacity)

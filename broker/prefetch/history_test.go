@@ -23,14 +23,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const defaultCapacity = 256 * mib
 
-func simulate(t *testing.T, capacity int64, test func(t *testing.T, f *fixture)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, capacity)) })
-}
-
 // A replay waits only while its window opens, and not at the boundaries of objects.
 func TestReplayOfOnePartition(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		ps := f.addShard(1, 4, 40*mib)
 		c := f.measure(ps, 500e6, func() { f.consume(ps, mib, 500e6) })
 		require.Less(t, c.stalled, 6*roundTrip)
@@ -48,7 +44,8 @@ func TestNeighborsShareGETs(t *testing.T) {
 		"a request for each partition": func(f *fixture, ps []*fsm.Partition) { f.consume(ps, 64*kib, 200e6) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t, defaultCapacity)
 				ps := f.addShard(200, 4, 160*kib)
 				c := f.measure(ps, 200e6, func() { replay(f, ps) })
 				require.Less(t, c.stalled, 4*roundTrip)
@@ -60,7 +57,8 @@ func TestNeighborsShareGETs(t *testing.T) {
 }
 
 func TestReplayOfTinySegments(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		ps := f.addShard(17, 60, 2*kib)
 		c := f.measure(ps, 100e6, func() { f.fetch(ps, 100e6) })
 		require.Equal(t, 60, c.gets, "one GET for each object")
@@ -72,7 +70,8 @@ func TestReplayOfTinySegments(t *testing.T) {
 func TestThousandReadersDoNotThrash(t *testing.T) {
 	for _, kafka := range []bool{false, true} {
 		t.Run(fmt.Sprint("kafka=", kafka), func(t *testing.T) {
-			simulate(t, 32*mib, func(t *testing.T, f *fixture) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t, 32*mib)
 				ps := slices.Concat(f.addShard(500, 2, 64*kib), f.addShard(500, 2, 64*kib))
 				c := f.measure(ps, 200e6, func() {
 					if kafka {
@@ -88,7 +87,8 @@ func TestThousandReadersDoNotThrash(t *testing.T) {
 }
 
 func TestSeekTakesOneRoundTrip(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		p := f.addShard(1, 2, 16*mib)[0]
 		started := time.Now()
 		f.readAt(request(p, p.UploadedEnd/4, mib))
@@ -103,7 +103,8 @@ func TestSeekTakesOneRoundTrip(t *testing.T) {
 // If the records differ in size, the position of an offset cannot be estimated. The second round trip is shared by all
 // partitions of the request.
 func TestSeekIntoUnevenSegments(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		batches := slices.Concat(slices.Repeat([]record.Batch{batchOf(t, 100)}, 1000), slices.Repeat([]record.Batch{batchOf(t, 64*kib)}, 64))
 		var reqs []Request
 		for _, p := range f.addPartitions(4) {
@@ -124,7 +125,8 @@ func TestSeekIntoUnevenSegments(t *testing.T) {
 }
 
 func TestSlowReaderHasSmallWindow(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		p := f.addShard(1, 2, 32*mib)[0]
 		var offset, read int64
 		for i := range 20 {
@@ -140,7 +142,8 @@ func TestSlowReaderHasSmallWindow(t *testing.T) {
 }
 
 func TestSeveralReadersOfOnePartition(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		p := f.addShard(1, 3, 24*mib)[0]
 		started := time.Now()
 		var wg sync.WaitGroup
@@ -162,7 +165,8 @@ func TestSeveralReadersOfOnePartition(t *testing.T) {
 
 // A client that takes only some records of each response, as one with max_records does, is still one reader.
 func TestReaderThatUsesPartOfEachResponse(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		p := f.addShard(1, 4, 4*mib)[0]
 		for offset := int64(0); offset < p.UploadedEnd/2; {
 			_, next := f.readAt(request(p, offset, mib))
@@ -175,7 +179,8 @@ func TestReaderThatUsesPartOfEachResponse(t *testing.T) {
 }
 
 func TestReplayDoesNotEvictWindowOfSlowReader(t *testing.T) {
-	simulate(t, 16*mib, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 16*mib)
 		slow, fast := f.addShard(1, 1, 8*mib)[0], f.addShard(1, 4, 16*mib)
 		_, offset := f.readAt(request(slow, 0, mib))
 		f.sleep(time.Second)
@@ -189,7 +194,8 @@ func TestReplayDoesNotEvictWindowOfSlowReader(t *testing.T) {
 }
 
 func TestAbandonedWindowIsReleased(t *testing.T) {
-	simulate(t, 16*mib, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 16*mib)
 		abandoned, other := f.addShard(1, 1, 16*mib)[0], f.addShard(1, 2, 16*mib)
 		_, offset := f.readAt(request(abandoned, 0, mib))
 		f.readAt(request(abandoned, offset, mib))
@@ -201,7 +207,8 @@ func TestAbandonedWindowIsReleased(t *testing.T) {
 }
 
 func TestPrefetchStopsWhereLocalLogBegins(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		p := f.addShard(1, 4, 4*mib)[0]
 		for offset := int64(0); offset < p.Segments[2].BaseOffset; {
 			req := request(p, offset, mib)
@@ -216,7 +223,8 @@ func TestPrefetchStopsWhereLocalLogBegins(t *testing.T) {
 
 // A merge replaces the segments in the middle of a replay, and their objects disappear while they are being prefetched.
 func TestReaderFollowsReplacedSegments(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		p := f.addShard(1, 32, mib)[0]
 		merged := &fsm.Partition{ID: p.ID}
 		f.upload([]*fsm.Partition{merged}, slices.Repeat([]record.Batch{batchOf(t, 16*kib)}, int(p.UploadedEnd))...)
@@ -238,7 +246,8 @@ func TestReaderFollowsReplacedSegments(t *testing.T) {
 }
 
 func TestFailedPrefetchesDoNotFailReads(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		ps := f.addShard(1, 16, mib)
 		f.store.fault = func(get int) (time.Duration, error) {
 			if get >= 5 && get <= 10 { // the second read has opened the window
@@ -256,7 +265,8 @@ func TestFailedPrefetchesDoNotFailReads(t *testing.T) {
 }
 
 func TestHedgesHideSlowTail(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		ps := f.addShard(1, 64, mib)
 		f.store.fault = func(get int) (time.Duration, error) {
 			if get == 50 {
@@ -272,7 +282,8 @@ func TestHedgesHideSlowTail(t *testing.T) {
 
 // The client must learn that a partition is unreadable, even if its other partitions always have records.
 func TestPrepareDoesNotDeferForever(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		ps := slices.Concat(f.addShard(1, 1, kib), f.addShard(1, 1, kib))
 		errDown := errors.New("down")
 		f.store.fault = func(int) (time.Duration, error) { return 0, errDown }
@@ -292,7 +303,8 @@ func TestPrepareDoesNotDeferForever(t *testing.T) {
 }
 
 func TestPrepareEscalatesForSlowClient(t *testing.T) {
-	simulate(t, defaultCapacity, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
 		reqs := []Request{request(f.addShard(1, 1, kib)[0], 0, mib)}
 		f.store.fault = func(int) (time.Duration, error) { return 0, errors.New("down") }
 		for _, want := range []bool{false, false, true} {

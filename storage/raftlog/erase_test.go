@@ -208,7 +208,9 @@ func TestReadsDuringErase(t *testing.T) {
 	reader.Go(func() {
 		for {
 			var l raft.Log
-			assert.NoError(t, s.GetLog(last, &l))
+			if err := s.GetLog(last, &l); err != nil {
+				t.Error(err)
+			}
 			assert.Equal(t, entry(last, 100).Data, l.Data)
 			select {
 			case <-done:

@@ -121,14 +121,14 @@ func TestInspectFindsInconsistencies(t *testing.T) {
 		{"a wrong offset in a batch", func(p *parts) {
 			b := p.data[headBytes:]
 			record.Batch(b).SetBaseOffset(7)
-			p.updateChecksums(0)
+			p.updateChecksums()
 		}},
 		{"a record that does not decode", func(p *parts) {
 			b := record.Batch(p.data[headBytes:])
 			b = b[:b.SizeBytes()]
 			b[record.HeaderBytes]++ // the first record's length
 			binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], castagnoli))
-			p.updateChecksums(0)
+			p.updateChecksums()
 		}},
 	}
 	for _, tt := range tests {
@@ -146,12 +146,12 @@ func TestInspectFindsInconsistencies(t *testing.T) {
 	}
 }
 
-// updateChecksums recomputes the checksums of segment i, which must have a single span.
-func (p *parts) updateChecksums(i int) {
-	e := p.footer.Segments[i].Entry
+// updateChecksums recomputes the checksums of the first segment, which must have a single span.
+func (p *parts) updateChecksums() {
+	e := p.footer.Segments[0].Entry
 	crc := crc32.Checksum(p.data[e.GetPosition():e.GetPosition()+e.GetSizeBytes()], castagnoli)
-	p.footer.Segments[i].Crc32C = crc
-	binary.BigEndian.PutUint32(p.indexes[i][indexHeaderBytes+24:], crc)
+	p.footer.Segments[0].Crc32C = crc
+	binary.BigEndian.PutUint32(p.indexes[0][indexHeaderBytes+24:], crc)
 }
 
 // An index whose entries are out of order is rejected.

@@ -145,8 +145,11 @@ func (seg *InspectedSegment) addSpan(object string, position int64, data []byte)
 		}
 		newest = max(newest, b.MaxTimestamp())
 		if seg.Records == 0 {
-			// The base timestamp may be that of a removed record. Check has already decoded the batch without errors.
-			for r := range b.All() {
+			// The base timestamp may be that of a removed record.
+			for r, err := range b.All() {
+				if err != nil {
+					return 0, wrapCorrupt(object, position+int64(at), err)
+				}
 				seg.FirstTimestampMs = r.TimestampMs
 				break
 			}

@@ -185,12 +185,12 @@ func TestInspectFindsInconsistentGaps(t *testing.T) {
 		"a dense version 2 index":     func(p *parts) { p.indexes[2][3] = versionSparse },
 		"a wrong record count":        func(p *parts) { p.footer.Segments[0].Records++ },
 		"records in an empty segment": func(p *parts) { p.footer.Segments[1].Records++ },
-		"a batch before the base":     func(p *parts) { record.Batch(p.data[headBytes:]).SetBaseOffset(99); p.updateChecksums(0) },
-		"overlapping batches":         func(p *parts) { record.Batch(p.data[headBytes:]).SetBaseOffset(147); p.updateChecksums(0) },
+		"a batch before the base":     func(p *parts) { record.Batch(p.data[headBytes:]).SetBaseOffset(99); p.updateChecksums() },
+		"overlapping batches":         func(p *parts) { record.Batch(p.data[headBytes:]).SetBaseOffset(147); p.updateChecksums() },
 		"a batch past the end": func(p *parts) {
 			first := record.Batch(p.data[headBytes:])
 			first[first.SizeBytes():].SetBaseOffset(200)
-			p.updateChecksums(0)
+			p.updateChecksums()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
