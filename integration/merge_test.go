@@ -84,8 +84,12 @@ func TestBucketShrinksToLiveRecords(t *testing.T) {
 		return err
 	})
 	var segments int64
-	harness.Eventually(t, syncTimeout, "the small segments are merged", func(context.Context) error {
-		if segments = c.Topic("audit").GetPartitions()[0].GetSegments(); segments > uploads/2 {
+	harness.Eventually(t, syncTimeout, "the small segments are merged", func(ctx context.Context) error {
+		topic, err := c.TryTopic(ctx, "audit")
+		if err != nil {
+			return err
+		}
+		if segments = topic.GetPartitions()[0].GetSegments(); segments > uploads/2 {
 			return fmt.Errorf("%d uploads left %d segments", uploads, segments)
 		}
 		return nil
@@ -101,7 +105,8 @@ func TestBucketShrinksToLiveRecords(t *testing.T) {
 func waitValues(t *testing.T, n *harness.Node, topic string, want map[int32]map[int64]string) {
 	t.Helper()
 	harness.Eventually(t, syncTimeout, topic+" is compacted on "+n.ID, func(context.Context) error {
-		if got := readValues(t, n, topic); !reflect.DeepEqual(got, want) {
+		got := readValues(t, n, topic) //nolint:contextcheck // readValues has its own timeout
+		if !reflect.DeepEqual(got, want) {
 			return fmt.Errorf("got %v, want %v", got, want)
 		}
 		return nil

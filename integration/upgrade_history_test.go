@@ -47,8 +47,8 @@ func TestUpgradeShrinksHistory(t *testing.T) {
 			quiet.Verify(t, u.Nodes[0]) // while its segments are being merged
 			var after storage
 			took := harness.Eventually(t, 10*time.Minute, "the history shrinks", func(ctx context.Context) error {
-				_ = pause.For(ctx, 2*time.Second) // Listing the bucket is expensive for the S3 server.
-				after = measureStorage(t, u.Cluster)
+				_ = pause.For(ctx, 2*time.Second)    // Listing the bucket is expensive for the S3 server.
+				after = measureStorage(t, u.Cluster) //nolint:contextcheck // measureStorage has its own timeouts
 				return after.checkLimits()
 			})
 			t.Logf("before the upgrade: %+v; %v after it: %+v", before, took.Round(time.Second), after)
@@ -80,8 +80,12 @@ func writeFragmentedHistory(t *testing.T, c *harness.Cluster) *harness.Ledger {
 		c.StartProducer(quiet, harness.ProducerConfig{Name: "p", Partitions: quietPartitions, BatchRecords: 1, Interval: 80 * time.Millisecond}),
 		c.StartProducer(harness.NewLedger("deleted"), harness.ProducerConfig{Name: "p", Partitions: shards, RecordBytes: 4000, Interval: 80 * time.Millisecond}),
 	}
-	harness.Eventually(t, 5*time.Minute, "the quiet partitions have many segments", func(context.Context) error {
-		for _, p := range c.Topic("quiet").GetPartitions() {
+	harness.Eventually(t, 5*time.Minute, "the quiet partitions have many segments", func(ctx context.Context) error {
+		topic, err := c.TryTopic(ctx, "quiet")
+		if err != nil {
+			return err
+		}
+		for _, p := range topic.GetPartitions() {
 			if p.GetSegments() < maxQuietSegments+20 {
 				return fmt.Errorf("partition %d has %d segments", p.GetPartition(), p.GetSegments())
 			}

@@ -57,7 +57,7 @@ func profiled[T any](b *testing.B, c *harness.Cluster, measure func() T) func() 
 		var wg sync.WaitGroup
 		wg.Go(func() { // A node needs the duration of a profile in advance, so take short ones until the measurement ends.
 			for ctx.Err() == nil && !b.Failed() {
-				profiles = append(profiles, startCPUProfiles(b, c, 1)()...)
+				profiles = append(profiles, startCPUProfiles(b, c, 1)()...) //nolint:contextcheck // the last profile must be complete
 			}
 		})
 		outcome := measure()

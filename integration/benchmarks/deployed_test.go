@@ -82,6 +82,7 @@ func compareZones(b *testing.B) {
 	d := comparison{clusters: []*harness.Cluster{c}, baselineName: "2 ms between nodes vs. none"}
 	throughput := func(label string, writers writerFactory) func(*testing.B) {
 		return func(b *testing.B) {
+			b.Helper()
 			w := writers(b, options{window: 5000, recordBytes: 1 << 10})
 			w.saturate(roundDuration() / 4)
 			measure := func() float64 { return w.saturate(roundDuration()) }

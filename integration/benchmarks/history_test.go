@@ -124,7 +124,7 @@ func (h *history) awaitTruncation(b *testing.B) {
 	cl := filler.producer(b, h.kafkaAddrs)
 	defer cl.Close()
 	harness.Eventually(b, time.Minute, "the logs are truncated", func(ctx context.Context) error {
-		filler.write(b, cl, 0, int64(filler.partitions))
+		filler.write(b, cl, 0, int64(filler.partitions)) //nolint:contextcheck // a failed write fails the benchmark, and is not retried
 		sleep(ctx, 200*time.Millisecond)
 		return checkGauge(ctx, h.Cluster, "streamhouse_shard_log_bytes", 16<<10)
 	})

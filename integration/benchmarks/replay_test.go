@@ -223,10 +223,10 @@ func (r *datasetReader) startAtRate(b *testing.B, bytesPerSecond float64) (stop 
 	go func() {
 		var err error
 		for err == nil && ctx.Err() == nil && r.delivered < r.records {
-			err = r.readUntil(b.Context(), r.delivered+1)
+			err = r.readUntil(b.Context(), r.delivered+1) //nolint:contextcheck // stopping must not cancel a poll
 			// A poll returns several megabytes, so the rate is measured up to the end of the pause that follows it.
 			due := start.Add(time.Duration(float64((r.delivered-first)<<10) / bytesPerSecond * float64(time.Second)))
-			sleep(b.Context(), time.Until(due))
+			sleep(b.Context(), time.Until(due)) //nolint:contextcheck // stopping must not shorten the pause
 		}
 		took = time.Since(start)
 		readErr <- err

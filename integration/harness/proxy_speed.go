@@ -44,12 +44,12 @@ func (p *Proxy) Downloads() Downloads { return Downloads{p.gets.Load(), p.downlo
 
 // forward passes a request to the S3 server at the configured speed.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request) {
-	speed := p.speed.Load()
+	speed, ctx := p.speed.Load(), r.Context()
 	if operation(r) == http.MethodGet {
 		p.gets.Add(1)
 		pace := pacer{bytesPerSecond: speed.BytesPerSecond}
 		w = &pacedResponse{ResponseWriter: w, beforeWrite: func(n int) error {
-			if err := pace.await(r.Context(), n); err != nil {
+			if err := pace.await(ctx, n); err != nil {
 				return err
 			}
 			p.downloadedBytes.Add(int64(n))
@@ -57,7 +57,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request) {
 		}}
 	}
 	if speed.BytesPerSecond > 0 && r.ContentLength != 0 {
-		pace, ctx := pacer{bytesPerSecond: speed.BytesPerSecond}, r.Context()
+		pace := pacer{bytesPerSecond: speed.BytesPerSecond}
 		body := &pacedBody{ReadCloser: r.Body, afterRead: func(n int) error { return pace.await(ctx, n) }}
 		r = r.WithContext(ctx) // A handler must not modify its request.
 		r.Body = body
@@ -66,7 +66,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request) {
 	if speed.SlowEvery > 0 && p.forwarded.Add(1)%speed.SlowEvery == 0 {
 		delay += speed.SlowDelay
 	}
-	if delay > 0 && !wait(r.Context(), nil, delay) {
+	if delay > 0 && !wait(ctx, nil, delay) {
 		panic(http.ErrAbortHandler)
 	}
 	p.backend.ServeHTTP(w, r)

@@ -80,7 +80,8 @@ func TestKafkaConnectSurvivesCompaction(t *testing.T) {
 func (w connectWorker) waitOffset(t *testing.T, connector string, next int) {
 	t.Helper()
 	harness.Eventually(t, connectTimeout, fmt.Sprintf("%s has the offset %d", connector, next), func(context.Context) error {
-		if offsets := w.call(t, http.MethodGet, "/connectors/"+connector+"/offsets", nil); !strings.Contains(offsets, fmt.Sprintf(`{"next":%d}`, next)) {
+		offsets := w.call(t, http.MethodGet, "/connectors/"+connector+"/offsets", nil) //nolint:contextcheck // call has its own timeout
+		if !strings.Contains(offsets, fmt.Sprintf(`{"next":%d}`, next)) {
 			return fmt.Errorf("got %s", offsets)
 		}
 		return nil

@@ -88,7 +88,7 @@ func Create(tb testing.TB, c *harness.Cluster, kafkaAddr, name string, codecName
 		producer, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddr), kgo.DefaultProduceTopic(name), kgo.ManualFlushing(),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codecs[codec]))
 		require.NoError(tb, err)
-		defer producer.Close() //nolint:gocritic,revive // The producers are used after the loop.
+		defer producer.Close() // The producers are used after the loop.
 		producers[codec] = producer
 	}
 	for _, upload := range tp.uploads {

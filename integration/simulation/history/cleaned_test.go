@@ -13,6 +13,9 @@ const deleteRetention = time.Minute
 
 var compacted = Cleanup{Compacted: true, DeleteRetention: deleteRetention}
 
+// advanceClock advances the virtual clock of a synctest bubble.
+func advanceClock(d time.Duration) { <-time.After(d) }
+
 // newCleanedLog returns a log with the acknowledged records 0:a=1, 1:b=1, 2:a=2, 3:b (a tombstone) and 4:c=1.
 func newCleanedLog(h *History, cleanup Cleanup) *CleanedLog {
 	h.AddCleanedLog(p0, cleanup)
@@ -50,7 +53,7 @@ func TestCleanedLog(t *testing.T) {
 		return func(l *CleanedLog) { l.FinalScan().Received(pageOf(l, 0, 5, offsets...)) }
 	}
 	later := func(f func(*CleanedLog)) func(*CleanedLog) {
-		return func(l *CleanedLog) { time.Sleep(deleteRetention); f(l) }
+		return func(l *CleanedLog) { advanceClock(deleteRetention); f(l) }
 	}
 	startsAt2 := func(l *CleanedLog) {
 		p := pageOf(l, 2, 5, 2, 3, 4)
@@ -61,7 +64,7 @@ func TestCleanedLog(t *testing.T) {
 		return later(func(l *CleanedLog) {
 			s := l.Scan()
 			s.Received(pageOf(l, 0, 2, 0, 1))
-			time.Sleep(took)
+			advanceClock(took)
 			s.Received(pageOf(l, 2, 5, 2, 4))
 		})
 	}
@@ -128,7 +131,7 @@ func TestRemovedTombstonesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := New()
 		l := newCleanedLog(h, compacted)
-		time.Sleep(deleteRetention)
+		advanceClock(deleteRetention)
 		for range 2 {
 			l.Scan().Received(pageOf(l, 0, 5, 2, 4))
 		}
@@ -152,7 +155,7 @@ func TestInventory(t *testing.T) {
 				h := New()
 				h.UnlistedLimit = time.Minute
 				h.Inventory([]string{"a"}, []string{"a", "b"})
-				time.Sleep(h.UnlistedLimit + time.Second)
+				advanceClock(h.UnlistedLimit + time.Second)
 				h.Inventory(tc.listed, tc.stored)
 				require.Equal(t, tc.want, violationKinds(h))
 			})
