@@ -27,7 +27,7 @@ func startDiskCluster(t *testing.T) *alertEnv {
 	disk := harness.NewDisk(t, alertDiskBytes)
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: fastUploadFlags(map[string]string{
 		"upload-interval": "200ms", "checkpoint-bytes": "64KiB", "log-retain-bytes": "0", "tail-bytes": "0",
-		"cache-bytes":   "8MiB",
+		"cache-bytes":   "1MiB",
 		"disk-min-free": "128MiB",
 	})})
 	c.Nodes[0].Dir = disk.Dir
@@ -45,10 +45,10 @@ func startDiskCluster(t *testing.T) *alertEnv {
 	return &alertEnv{c: c, disk: disk}
 }
 
-// coldReads repeatedly reads more data from the object store than fits in the cache.
+// coldReads repeatedly reads records from the object store that are too large for the cache to prefetch.
 func coldReads(t *testing.T, env *alertEnv) func() {
 	t.Helper()
-	const objects = 12 // each object fills one cache block
+	const objects = 12
 	value := strings.Repeat("h", 1<<20)
 	for range objects {
 		_, err := produce(callContext(t), env.c.Nodes[0], "history", 0, value, streamhousev1.Acks_ACKS_DURABLE)

@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -44,6 +45,14 @@ func TestUnknownNamesCreateNoSeries(t *testing.T) {
 		_, err := consume(callContext(t), n, "orders", 0, 0, 0)
 		require.NoError(t, err)
 	}
+	leader := c.ShardLeader(0)
+	harness.Eventually(t, syncTimeout, "the shard's leader exports its storage metrics", func(ctx context.Context) error {
+		m, err := leader.Metrics(ctx)
+		if err == nil && len(m.Select("streamhouse_metadata_segments", nil)) == 0 {
+			err = errors.New("the series is missing")
+		}
+		return err
+	})
 	before, first := countSeries(t, c), scrapeAll(t, c)
 
 	var wg sync.WaitGroup
