@@ -39,7 +39,7 @@ STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed dashboards-and-simulation bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -73,9 +73,9 @@ main-job:
 	cd integration && $(TEST) -timeout $(TEST_TIMEOUT) ./mainjob
 
 test-long: ## Run the rest of CI: race detector, integration, Kafka clients, packages, chart, simulation
-	@$(TIMED) "monitoring tools" $(MAKE) $(BIN)/versitygw $(MONITORING)
+	@$(TIMED) "tools" $(MAKE) $(BIN)/versitygw $(BIN)/helm $(MONITORING)
 	@$(TIMED) "earlier releases" $(MAKE) $(RELEASED)
-	@$(MAKE) -j3 server-tests dashboards-and-simulation bench-smoke-timed
+	@$(MAKE) -j3 server-tests remaining-tests bench-smoke-timed
 	@$(TIMED) "Kafka clients" $(MAKE) kafka
 
 # The race detector is CPU-bound. With more parallelism, the tests would starve each other's Raft elections.
@@ -88,16 +88,16 @@ test-race:
 # detector. The last two targets start when the race detector has finished.
 server-tests:
 	@$(TIMED) "integration tests" $(MAKE) integration
-	@$(TIMED) "packages" $(MAKE) packages
 	@$(TIMED) "Helm chart" $(MAKE) chart
-	@$(TIMED) "object stores" $(MAKE) stores-suite
 
 test-race-timed:
 	@$(TIMED) "race detector" $(MAKE) test-race
 
-dashboards-and-simulation: test-race-timed
+remaining-tests: test-race-timed
 	@$(TIMED) "dashboards" nice -n 10 $(MAKE) dashboards
-	@$(TIMED) "simulated clusters" nice -n 15 $(MAKE) simulate
+	@$(TIMED) "simulated clusters" nice -n 15 $(MAKE) simulate BUDGET=2m
+	@$(TIMED) "object stores" $(MAKE) stores-suite
+	@$(TIMED) "packages" $(MAKE) packages
 
 bench-smoke-timed: test-race-timed
 	@$(TIMED) "benchmarks" nice -n 10 $(MAKE) bench-smoke
