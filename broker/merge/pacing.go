@@ -34,7 +34,7 @@ func (p *pacer) wait(ctx context.Context, bytes int64) error {
 	return pause.For(ctx, delay)
 }
 
-// delays postpones the work on whatever has failed, for twice as long after each failure. Nothing is left out for good,
+// delays postpones the work on whatever has failed, for twice as long after each failure. Nothing is skipped permanently,
 // because an operator may have fixed the cause.
 type delays[K comparable] struct {
 	shortest, longest time.Duration

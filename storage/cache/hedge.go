@@ -41,8 +41,8 @@ func (t *typical) add(sample float64) {
 	*t += (min(typical(sample), 2**t) - *t) / 8
 }
 
-// patience returns how long a request may take to deliver n bytes before it is late.
-func (h *hedger) patience(n int64) time.Duration {
+// hedgeDelay returns how long a request may take to deliver n bytes before it is late.
+func (h *hedger) hedgeDelay(n int64) time.Duration {
 	usual := float64(h.latency) + float64(n)*float64(h.byteSeconds)
 	return max(time.Duration(lateFactor*usual*float64(time.Second)), minHedgeDelay)
 }
@@ -88,13 +88,13 @@ func (c *Cache) hedge(ctx context.Context, r *request, won func()) error {
 func (c *Cache) startHedge(ctx context.Context, r *request) (*attempt, time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	patience := c.hedger.patience(int64(r.delivered+1) * c.cfg.BlockBytes)
-	if wait := patience - time.Since(r.started); wait > 0 {
+	hedgeDelay := c.hedger.hedgeDelay(int64(r.delivered+1) * c.cfg.BlockBytes)
+	if wait := hedgeDelay - time.Since(r.started); wait > 0 {
 		return nil, wait
 	}
 	if ctx.Err() != nil || r.delivered == len(r.blocks) || c.hedger.credit < requestsPerHedge ||
 		c.neededBytesLocked()+c.cfg.BlockBytes > c.cfg.CapacityBytes {
-		return nil, patience
+		return nil, hedgeDelay
 	}
 	c.hedger.credit -= requestsPerHedge
 	c.reserveLocked(c.cfg.BlockBytes) // each attempt fills a buffer of its own
