@@ -278,12 +278,14 @@ func TestJoinWhileSavingAssignment(t *testing.T) {
 		first := f.joinAll(t, joinRequest(""))
 		release := f.store.hold()
 		var id string
+		var stale sync.WaitGroup
+		defer stale.Wait() // the end of the test would otherwise cancel the request before it has returned
 		for member, res := range first {
 			id = member
-			go func() {
+			stale.Go(func() {
 				_, err := f.Sync(t.Context(), "g", MemberRef{MemberID: member, Generation: res.Generation}, nil)
 				assert.ErrorIs(t, err, ErrRebalancing)
-			}()
+			})
 		}
 		synctest.Wait()
 		joined := f.joinAsync(t, joinRequest(""))
