@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 )
 
 // Metadata gives read access to the metadata group. *metadata.Group implements it. Implementations must be safe for
@@ -82,6 +83,8 @@ type Config struct {
 	ObjectStore string
 	// Report returns this node's report for the cluster status. It may be nil.
 	Report func(ctx context.Context) *routing.NodeReport
+	// Events holds the recent events of this node. It may be nil.
+	Events *events.Log
 	// MergePolicy determines which merges, purges and compactions are reported as due.
 	MergePolicy merge.Policy
 	// MaxRecordBytes limits the size of a record. The default is 8 MiB.

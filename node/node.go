@@ -26,6 +26,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/node/config"
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/storage/cache"
@@ -67,6 +68,7 @@ type Node struct {
 	tracing        *observability.Tracing // nil if tracing is disabled
 	objectMetrics  *object.Metrics
 	clientMetrics  *broker.Metrics
+	events         events.Log
 	ports          ports
 	auth           *auth.Authorizer
 	metadata       lazyMetadata

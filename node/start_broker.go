@@ -40,7 +40,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		Settings:  n.cfg.Settings,
 		Groups:    &recovery.GroupBackups{Bucket: n.bucket, Grace: n.cfg.ObjectGrace, Logger: n.log},
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
-		Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
+		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
 	})
 	st.push("shards", serve(ctx, "shards", n.fatal, n.shards.Run).stop)
 	n.newMerger()
@@ -64,6 +64,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 		FreshNodes:  n.freshNodes,
 		ObjectStore: object.Redact(n.cfg.ObjectStore),
 		Report:      n.reporter.Report,
+		Events:      &n.events,
 		MergePolicy: n.mergePolicy(),
 		HoldUpgrade: func(ctx context.Context, hold bool) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)

@@ -22,6 +22,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
@@ -57,6 +58,8 @@ type Config struct {
 	LogWrites *raftlog.WriteMonitor
 	// Disk performs the file operations of the shards' logs. The default is raftlog.OSDisk.
 	Disk raftlog.Disk
+	// Events receives the elections, repairs and rebalances in the shards. It may be nil.
+	Events *events.Log
 	// Fatal shuts down the node. It must not block.
 	Fatal      func(error)
 	Logger     *slog.Logger
@@ -227,7 +230,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk,
 		},
 		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,
-		Settings: settings, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,
+		Settings: settings, Events: h.cfg.Events, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 )
 
 // Settings are the node settings that apply to shards. A new setting needs a field here and a row in the table in
@@ -56,6 +57,8 @@ type Config struct {
 	// Metrics are shared by the shards of the node.
 	Metrics *Metrics
 	Settings
+	// Events receives repairs and the rebalances of consumer groups. It may be nil.
+	Events *events.Log
 	// Logger may be nil.
 	Logger *slog.Logger
 	// TracerProvider receives the spans of appends and uploads. It may be nil.

@@ -1,0 +1,130 @@
+// Package events keeps a short history of what happened on a node, such as elections, failures and rebalances.
+//
+// Each node records what it sees in a Log, in memory. The broker collects the logs of all nodes and combines them into
+// one timeline.
+package events
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Kind is the category of an event.
+type Kind string
+
+// Kinds of event.
+const (
+	KindElection  Kind = "election"
+	KindNode      Kind = "node"
+	KindRebalance Kind = "rebalance"
+	KindRepair    Kind = "repair"
+	KindStorage   Kind = "storage"
+)
+
+// Severity says whether an event needs attention.
+type Severity string
+
+// Severities of an event.
+const (
+	Info    Severity = "info"
+	Warning Severity = "warning"
+	Error   Severity = "error"
+)
+
+const (
+	// maxPerKind limits the events of each kind in a Log, so that rebalances cannot evict a node failure.
+	maxPerKind = 256
+	// maxPerSubject limits the events about one consumer group, node or shard within a kind, so that a group that
+	// rebalances continuously evicts only its own events.
+	maxPerSubject = 16
+	// maxMessageBytes limits a message, which may quote an error or a client id.
+	maxMessageBytes = 512
+)
+
+// Event is something that happened in the cluster.
+type Event struct {
+	Time     time.Time
+	Kind     Kind
+	Severity Severity
+	// Message describes the event in full sentences.
+	Message string
+	// Node, Shards and Group are what the event is about. Each may be empty. Group is a consumer group, and only callers
+	// that may describe it see the event.
+	Node   string
+	Shards []uint32
+	Group  string
+}
+
+func (e *Event) sameSubject(other *Event) bool {
+	if e.Group != "" || other.Group != "" {
+		return e.Group == other.Group
+	}
+	return e.Node == other.Node && slices.Equal(e.Shards, other.Shards)
+}
+
+// Log holds the most recent events of a node. It is safe for concurrent use. The zero value is an empty log, and a nil
+// *Log discards all events.
+type Log struct {
+	mu     sync.Mutex
+	byKind map[Kind][]Event // oldest first
+}
+
+// Record adds an event, and evicts an older one if a limit is reached. Time defaults to now, and Severity to Info. Record
+// does no I/O, so it may be called with locks held.
+func (l *Log) Record(e Event) {
+	if l == nil {
+		return
+	}
+	if e.Time.IsZero() {
+		e.Time = time.Now()
+	}
+	if e.Severity == "" {
+		e.Severity = Info
+	}
+	if len(e.Message) > maxMessageBytes {
+		e.Message = e.Message[:maxMessageBytes] + "..."
+	}
+	e.Message = strings.ToValidUTF8(e.Message, "?") // protobuf and JSON require valid UTF-8
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.byKind == nil {
+		l.byKind = make(map[Kind][]Event)
+	}
+	l.byKind[e.Kind] = append(makeRoom(l.byKind[e.Kind], &e), e)
+}
+
+// makeRoom evicts the oldest event about e's subject if the subject is at its limit, or else the oldest event of all if
+// the list is full.
+func makeRoom(list []Event, e *Event) []Event {
+	count := 0
+	for i := len(list) - 1; i >= 0; i-- {
+		if !list[i].sameSubject(e) {
+			continue
+		}
+		if count++; count == maxPerSubject {
+			return slices.Delete(list, i, i+1)
+		}
+	}
+	if len(list) == maxPerKind {
+		return slices.Delete(list, 0, 1)
+	}
+	return list
+}
+
+// Events returns the events in the log, oldest first.
+func (l *Log) Events() []Event {
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock()
+	var all []Event
+	for _, list := range l.byKind {
+		all = append(all, list...)
+	}
+	l.mu.Unlock()
+	slices.SortStableFunc(all, func(a, b Event) int { return a.Time.Compare(b.Time) })
+	return all
+}
