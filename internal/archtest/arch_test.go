@@ -42,6 +42,7 @@ var areas = []area{
 	{"internal/protocodec", 1},
 	{"internal/certs", 1},
 	{"internal/iomutex", 0},
+	{"console", 0},          // static files; the application uses only the HTTP API
 	{"internal/cputime", 0}, // used by benchmarks
 	{"storage/record", 5},   // the batch format, shared by the protocols and the log
 	{"storage/", 10},
