@@ -1,34 +1,44 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/demo"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/dev"
-	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 func (a *app) devCommand() *cobra.Command {
 	cfg := dev.Config{ReadyTimeout: time.Minute, StopTimeout: 30 * time.Second, Logf: a.logf}
+	var withDemo bool
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a local development cluster",
 		Long: `Run a cluster on this machine until you press Ctrl-C. Each node is a separate process that
-listens on loopback.
+listens on loopback and serves the web console.
 
-A node that is killed is not restarted, and the other nodes keep running. If you run the
-command again with the same directory, the cluster restarts with its data. Flags after --
-are passed to every node.`,
+A node that is killed stays down, and the other nodes keep running. To start it again, press
+Enter or send SIGUSR1 to this command. If you run the command again with the same directory,
+the cluster restarts with its data. Flags after -- are passed to every node.
+
+With --demo, the command also writes about 35 records per second to four topics, and reads
+them in three consumer groups. One group lags, because it is slow on one partition.`,
 		Example: `  streamhouse dev
+  streamhouse dev --demo
   streamhouse dev --nodes 1 --data-dir /tmp/one -- --log-level debug`,
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
@@ -39,13 +49,7 @@ are passed to every node.`,
 				return fmt.Errorf("locate the streamhouse binary: %w", err)
 			}
 			cfg.Binary, cfg.ServerArgs, cfg.KafkaOptional = binary, args, !cmd.Flags().Changed("kafka-port")
-			c, err := dev.New(cfg)
-			if err != nil {
-				return usagef("%s", err)
-			}
-			return c.Run(ctx, func(ctx context.Context, nodes []*dev.Node) error {
-				return a.showCluster(ctx, cfg, nodes, c.UserFiles())
-			})
+			return a.runDev(ctx, cfg, withDemo)
 		}),
 	}
 	f := cmd.Flags()
@@ -53,6 +57,7 @@ are passed to every node.`,
 	f.StringVar(&cfg.Dir, "data-dir", "./data/dev", "`directory` for the data and logs of all nodes")
 	_ = cmd.MarkFlagDirname("data-dir") // the flag exists
 	f.StringVar(&cfg.ObjectStore, "object-store", "", "`url` of the object store (default: <data-dir>/objects)")
+	f.BoolVar(&withDemo, "demo", false, "run a small, steady workload with a lagging consumer group")
 	f.BoolVar(&cfg.TLS, "tls", false, "use TLS on all ports, with certificates in <data-dir>/tls")
 	numberFlag(f, &cfg.GRPCPort, "grpc-port", "", 50051, "gRPC `port` of n1; increases by one for each further node")
 	numberFlag(f, &cfg.HTTPPort, "http-port", "", 8080, "HTTP `port` of n1")
@@ -62,17 +67,54 @@ are passed to every node.`,
 	return cmd
 }
 
-// showCluster waits until every shard has a leader, then prints the nodes and some example commands.
-func (a *app) showCluster(ctx context.Context, cfg dev.Config, nodes []*dev.Node, user certs.ClientFiles) error {
+// runDev runs the cluster, and the demo workload if withDemo is set, until ctx is done.
+func (a *app) runDev(ctx context.Context, cfg dev.Config, withDemo bool) error {
+	restart := make(chan os.Signal, 1)
+	signal.Notify(restart, syscall.SIGUSR1)
+	defer signal.Stop(restart)
+	cfg.Restart, cfg.RestartHint = restart, fmt.Sprintf("run kill -USR1 %d", os.Getpid())
+	if output.IsTerminal(a.stdin) {
+		cfg.RestartHint = "press Enter here or " + cfg.RestartHint
+		go signalOnEnter(a.stdin, restart) // a read from a terminal cannot be canceled, so this ends with the process
+	}
+	c, err := dev.New(cfg)
+	if err != nil {
+		return usagef("%s", err)
+	}
+	return c.Run(ctx, func(ctx context.Context, nodes []*dev.Node) error {
+		clientCfg := client.Config{TLSFiles: client.TLSFiles(c.UserFiles())}
+		for _, n := range nodes {
+			clientCfg.Addrs = append(clientCfg.Addrs, n.GRPCAddr)
+		}
+		if err := a.waitShards(ctx, clientCfg, len(nodes), cfg.ReadyTimeout); err != nil {
+			return err
+		}
+		if withDemo {
+			w, err := demo.New(ctx, clientCfg, a.logf)
+			if err != nil {
+				return fmt.Errorf("start the demo: %w", err)
+			}
+			c.Go(ctx, w.Run)
+		}
+		return a.showCluster(cfg, c, nodes, withDemo)
+	})
+}
+
+// signalOnEnter sends a signal for each line that the user enters.
+func signalOnEnter(terminal io.Reader, signals chan<- os.Signal) {
+	signal.Ignore(syscall.SIGTTIN) // otherwise the read would suspend a command that runs in the background
+	for lines := bufio.NewScanner(terminal); lines.Scan(); {
+		signals <- syscall.SIGUSR1
+	}
+}
+
+// showCluster prints the nodes, some example commands and the address of the console.
+func (a *app) showCluster(cfg dev.Config, c *dev.Cluster, nodes []*dev.Node, withDemo bool) error {
 	var grpcAddrs []string
 	rows := a.newTable("ID", "PID", "GRPC", "HTTP", "KAFKA")
 	for _, n := range nodes {
 		grpcAddrs = append(grpcAddrs, n.GRPCAddr)
 		rows.Add(n.ID, n.PID, n.GRPCAddr, n.HTTPAddr, cmp.Or(n.KafkaAddr, "-"))
-	}
-	addrs := strings.Join(grpcAddrs, ",")
-	if err := a.waitShards(ctx, client.Config{Addrs: grpcAddrs, TLSFiles: client.TLSFiles(user)}, len(nodes), cfg.ReadyTimeout); err != nil {
-		return err
 	}
 	if _, err := rows.WriteTo(a.stdout); err != nil {
 		return err
@@ -82,20 +124,26 @@ func (a *app) showCluster(ctx context.Context, cfg dev.Config, nodes []*dev.Node
 		binaryName = os.Args[0]
 	}
 	if nodes[0].GRPCAddr != client.DefaultAddr || len(nodes) > 1 {
-		a.logf("\n  export STREAMHOUSE_ADDR=%s", addrs)
+		a.logf("\n  export STREAMHOUSE_ADDR=%s", strings.Join(grpcAddrs, ","))
 	}
 	curlArgs := "http://" + nodes[0].HTTPAddr
 	if cfg.TLS {
-		a.logf("  %s", exportTLS(user))
+		a.logf("  %s", exportTLS(c.UserFiles()))
 		curlArgs = fmt.Sprintf(`--cacert "$%s" --cert "$%s" --key "$%s" https://%s`, envTLSCA, envTLSCert, envTLSKey, nodes[0].HTTPAddr)
 	}
 	a.logf("\n  produce  seq 1000 | sed 's/$/:order/' | %[1]s produce events --create 3 --key-separator :\n"+
 		"  consume  %[1]s consume events --group billing --max 400\n"+
 		"  lag      %[1]s group describe billing\n"+
 		"  status   %[1]s cluster status\n"+
-		"  scrape   curl -s %[2]s/metrics\n"+
-		"  stop     Ctrl-C; logs and data are in %[3]s\n", binaryName, curlArgs, cfg.Dir)
-	_, err := fmt.Fprintln(a.stdout, "cluster ready")
+		"  scrape   curl -s %[2]s/metrics", binaryName, curlArgs)
+	if withDemo {
+		a.logf("  demo     %s group describe %s", binaryName, demo.LaggingGroup)
+	}
+	if last := nodes[len(nodes)-1]; len(nodes) > 1 {
+		a.logf("  fail     kill -9 %d (node %s); to start it again, %s", last.PID, last.ID, cfg.RestartHint)
+	}
+	a.logf("  stop     Ctrl-C; logs and data are in %s\n", cfg.Dir)
+	_, err := fmt.Fprintf(a.stdout, "Open the console at %s\n\ncluster ready\n", a.style.Bold(c.ConsoleURL(nodes[0])))
 	return err
 }
 

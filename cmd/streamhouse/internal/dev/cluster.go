@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -30,6 +31,7 @@ type Cluster struct {
 	scheme string
 
 	children sync.WaitGroup
+	clients  sync.WaitGroup // see Go
 	exits    chan exit
 
 	mu      sync.Mutex
@@ -49,9 +51,9 @@ func New(cfg Config) (*Cluster, error) {
 	return &Cluster{cfg: cfg, scheme: "http", exits: make(chan exit, cfg.Nodes), running: make(map[*Node]*exec.Cmd)}, nil
 }
 
-// Run starts the nodes, calls onReady once all of them are ready, and stops them when ctx is done. A node that exits is
-// not restarted. Run returns an error if a node exits during startup, if all nodes have exited, or if a node had to be
-// killed.
+// Run starts the nodes, calls onReady once all of them are ready, and stops them when ctx is done. A node that exits
+// stays down until Config.Restart fires, so that the user has time to watch the outage. Run returns an error if a node
+// exits during startup, if all nodes have exited, or if a node had to be killed.
 func (c *Cluster) Run(ctx context.Context, onReady func(context.Context, []*Node) error) (err error) {
 	// Linux sends Pdeathsig when the thread that started the child exits, so stay on one thread.
 	runtime.LockOSThread()
@@ -65,7 +67,12 @@ func (c *Cluster) Run(ctx context.Context, onReady func(context.Context, []*Node
 		return err
 	}
 	c.nodes = c.cfg.nodes() // prepare may have made the directory absolute or disabled Kafka
-	defer func() { err = errors.Join(err, c.stop()) }()
+	ctx, cancel := context.WithCancel(ctx)
+	defer func() {
+		cancel()
+		c.clients.Wait()
+		err = errors.Join(err, c.stop())
+	}()
 	for _, n := range c.nodes {
 		if err := c.start(context.WithoutCancel(ctx), n); err != nil {
 			return err
@@ -77,16 +84,44 @@ func (c *Cluster) Run(ctx context.Context, onReady func(context.Context, []*Node
 	if err := onReady(ctx, c.nodes); err != nil {
 		return err
 	}
-	for left := len(c.nodes); left > 0; left-- {
+	return c.supervise(ctx)
+}
+
+// Go runs a client of the cluster in the background. It must be called from onReady, with the context that onReady
+// received. Run waits for the client before it stops the nodes, so that consumers can leave their groups.
+func (c *Cluster) Go(ctx context.Context, client func(context.Context)) {
+	c.clients.Go(func() { client(ctx) })
+}
+
+// supervise reports the nodes that exit, and restarts them on request, until ctx is done.
+func (c *Cluster) supervise(ctx context.Context) error {
+	var down []*Node
+	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case e := <-c.exits:
 			c.cfg.Logf("node %s (pid %d) exited: %v", e.node.ID, e.node.PID, e.err)
+			down = append(down, e.node)
+			up := slices.IndexFunc(c.nodes, func(n *Node) bool { return !slices.Contains(down, n) })
+			if up < 0 {
+				return errors.New("all nodes have exited; see " + c.cfg.Dir + "/*.log")
+			}
+			c.cfg.Logf("  see what happened at %s\n  to start %s again, %s", c.ConsoleURL(c.nodes[up]), e.node.ID, c.cfg.RestartHint)
+		case <-c.cfg.Restart:
+			for _, n := range down {
+				if err := c.start(context.WithoutCancel(ctx), n); err != nil {
+					return err
+				}
+				c.cfg.Logf("node %s restarted (pid %d)", n.ID, n.PID)
+			}
+			down = nil
 		}
 	}
-	return errors.New("all nodes have exited; see " + c.cfg.Dir + "/*.log")
 }
+
+// ConsoleURL returns the address of a node's web console.
+func (c *Cluster) ConsoleURL(n *Node) string { return c.scheme + "://" + n.HTTPAddr + "/ui/" }
 
 // start starts a node's process, which is killed when ctx is done.
 func (c *Cluster) start(ctx context.Context, n *Node) error {

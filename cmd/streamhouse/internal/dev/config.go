@@ -40,6 +40,10 @@ type Config struct {
 	ReadyTimeout time.Duration
 	// StopTimeout limits the wait for the nodes to stop before they are killed.
 	StopTimeout time.Duration
+	// Restart starts the nodes that have exited again, each time it receives a value. It may be nil. RestartHint tells
+	// the user how to trigger it.
+	Restart     <-chan os.Signal
+	RestartHint string
 	// Logf prints a message for the user.
 	Logf func(format string, args ...any)
 }

@@ -177,6 +177,28 @@ func TestKilledNodesAreNotRestarted(t *testing.T) {
 	require.ErrorContains(t, <-done, "all nodes have exited")
 }
 
+func TestKilledNodeRestartsOnRequest(t *testing.T) {
+	var w logRecorder
+	cfg := newConfig(t, "ok", &w)
+	restart := make(chan os.Signal)
+	cfg.Restart, cfg.RestartHint = restart, "press Enter"
+	c := newCluster(t, cfg)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	done := make(chan error, 1)
+	go func() {
+		done <- c.Run(ctx, func(_ context.Context, nodes []*Node) error { return syscall.Kill(nodes[0].PID, syscall.SIGKILL) })
+	}()
+	require.Eventually(t, func() bool {
+		return w.contains("http://" + loopback(cfg.HTTPPort+1) + "/ui/\n  to start n1 again, press Enter")
+	}, time.Minute, 10*time.Millisecond, "the message names the console of a node that still runs")
+	restart <- syscall.SIGUSR1
+	require.Eventually(t, func() bool { return c.probeReady(ctx, c.nodes[0]) == "" }, time.Minute, 10*time.Millisecond)
+	cancel()
+	require.NoError(t, <-done)
+	require.False(t, w.contains("node n2 restarted"))
+}
+
 func TestRunFails(t *testing.T) {
 	noop := func(context.Context, []*Node) error { return nil }
 	t.Run("a node exits immediately", func(t *testing.T) {
