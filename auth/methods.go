@@ -29,8 +29,10 @@ const (
 	Kafka = "kafka/"
 	// HTTPMetrics is the method name of a metrics scrape.
 	HTTPMetrics = "http/metrics"
-	// HTTPDebug is the method name of every other HTTP route except the health probes.
+	// HTTPDebug is the method name of the HTTP routes for debugging, such as profiles.
 	HTTPDebug = "http/debug"
+	// HTTPAPI is the prefix of the method names of the HTTP API. The rest of a name is the OpenAPI operation id.
+	HTTPAPI = "http/api/"
 
 	servicePrefix  = "/streamhouse.v1.StreamHouseService/"
 	clusterPrefix  = "/streamhouse.v1.ClusterService/"
@@ -114,6 +116,20 @@ var Methods = map[string]Method{
 
 	HTTPMetrics: {Permissions: []Permission{describeCluster}, Diagnostic: true},
 	HTTPDebug:   {Permissions: []Permission{alterCluster}, Diagnostic: true},
+
+	// The HTTP API: sessions and access control.
+	HTTPAPI + "GetOpenAPI": {AllowAnonymous: true},
+	HTTPAPI + "GetSession": {AllowAnonymous: true},
+
+	// The HTTP API: topics.
+
+	// The HTTP API: records.
+
+	// The HTTP API: groups.
+
+	// The HTTP API: the cluster.
+
+	// The HTTP API: charts.
 
 	Kafka + "ApiVersions":                  {AllowAnonymous: true},
 	Kafka + "SASLHandshake":                {AllowAnonymous: true},

@@ -33,10 +33,12 @@ type httpConfig struct {
 	// Access authorizes requests; nil allows all of them. MetricsPublic bypasses it for /metrics.
 	Access        httpAuthorizer
 	MetricsPublic bool
-	Logger        *slog.Logger
+	// API serves the paths below /api/ and authorizes them itself. If it is nil, there is no console either.
+	API    http.Handler
+	Logger *slog.Logger
 }
 
-// httpServer serves /metrics, /health, /live, /ready and /debug/pprof/.
+// httpServer serves /metrics, /health, /live, /ready and /debug/pprof/, and optionally the API and the console.
 type httpServer struct {
 	cfg       httpConfig
 	listener  net.Listener
@@ -49,7 +51,7 @@ func newHTTPServer(l net.Listener, cfg httpConfig) *httpServer {
 	cfg.Logger = cfg.Logger.With("logger", "http")
 	s := &httpServer{cfg: cfg, listener: l, readiness: observability.NewReadiness(cfg.Ready)}
 	s.http = &http.Server{
-		Handler:           s.restrict(s.routes()),
+		Handler:           withAPI(cfg.API, s.restrict(s.routes())),
 		ConnContext:       withConn,
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second, // limits the wait for a request body

@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/host"
+	"github.com/streamhouse/streamhouse/broker/httpapi"
 	"github.com/streamhouse/streamhouse/broker/kafka"
 	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/scrub"
@@ -93,7 +94,8 @@ type Node struct {
 	shards         *host.Host
 	groups         *host.Replicas
 	broker         *broker.Broker
-	kafkaServer    *kafka.Server // nil without a Kafka listener
+	api            *httpapi.Server // nil without --http-api
+	kafkaServer    *kafka.Server   // nil without a Kafka listener
 	scrubber       *scrub.Scrubber
 	controller     *controller.Controller
 	merger         *merge.Merger

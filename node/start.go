@@ -104,9 +104,12 @@ func (n *Node) startHTTP(ctx context.Context, st *stack) error {
 	if err != nil {
 		return fmt.Errorf("--http-addr: %w", err)
 	}
-	srv := newHTTPServer(n.forClients(l, n.ports.http), httpConfig{
-		Gatherer: n.reg, Ready: n.Ready, Access: httpAccess{n.auth}, MetricsPublic: n.cfg.MetricsPublic, Logger: n.log,
-	})
+	cfg := httpConfig{Gatherer: n.reg, Ready: n.Ready, Access: httpAccess{n.auth}, MetricsPublic: n.cfg.MetricsPublic, Logger: n.log}
+	if n.cfg.HTTPAPI {
+		n.api = n.newAPI() //nolint:contextcheck // the server ends its requests in Stop
+		cfg.API = n.api
+	}
+	srv := newHTTPServer(n.forClients(l, n.ports.http), cfg)
 	n.listeners[fsm.ListenerHTTP] = n.cfg.Advertised(l.Addr().String())
 	st.push("http", serve(ctx, "http", n.fatal, srv.Run).stop)
 	return nil

@@ -101,6 +101,11 @@ func (s *Server) Listener(l net.Listener) net.Listener {
 	}
 }
 
+// Limiters returns the limits on the bytes of requests and responses in flight, so that another listener can share them.
+func (s *Server) Limiters() (requests, responses *inflight.Limiter) {
+	return s.guard.Requests, s.guard.Responses
+}
+
 // Idle reports whether no client is waiting for a response.
 func (s *Server) Idle() bool { return s.guard.Idle() }
 

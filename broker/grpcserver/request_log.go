@@ -59,7 +59,7 @@ func (l *requestLog) logFailure(ctx context.Context, method string, req any, err
 	}
 	attrs := []slog.Attr{slog.String("method", method), slog.String("code", st.Code().String()), slog.String("error", st.Message())}
 	if e, ok := errors.AsType[*reason.Error](err); ok {
-		attrs = append(attrs, slog.String("reason", reasonName(e.Reason)))
+		attrs = append(attrs, slog.String("reason", ReasonName(e.Reason)))
 		if e.Cause != nil {
 			attrs = append(attrs, slog.String("cause", e.Cause.Error()))
 		}

@@ -79,15 +79,22 @@ var retryDelays = map[reason.Reason]time.Duration{
 	reason.CoordinatorFull:      5 * time.Second,
 }
 
-func codeOf(errReason reason.Reason) codes.Code {
+// RetryDelay returns how long a client should wait before it retries after an error, if the reason has such a delay.
+func RetryDelay(errReason reason.Reason) (time.Duration, bool) {
+	delay, ok := retryDelays[errReason]
+	return delay, ok
+}
+
+// CodeOf returns the gRPC code of a reason.
+func CodeOf(errReason reason.Reason) codes.Code {
 	if c, ok := reasonCodes[errReason]; ok {
 		return c
 	}
 	return codes.Internal
 }
 
-// reasonName returns the name of a reason as it appears in ErrorInfo.
-func reasonName(errReason reason.Reason) string {
+// ReasonName returns the name of a reason as it appears in ErrorInfo.
+func ReasonName(errReason reason.Reason) string {
 	if errReason == reason.None {
 		errReason = reason.Internal
 	}
@@ -105,12 +112,12 @@ func ToStatus(err error) error {
 	}
 	e := reason.Of(err)
 	details := []protoadapt.MessageV1{
-		&errdetails.ErrorInfo{Reason: reasonName(e.Reason), Domain: streamhousev1.ErrorDomain, Metadata: e.Metadata},
+		&errdetails.ErrorInfo{Reason: ReasonName(e.Reason), Domain: streamhousev1.ErrorDomain, Metadata: e.Metadata},
 	}
 	if delay, ok := retryDelays[e.Reason]; ok {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(delay)})
 	}
-	st := status.New(codeOf(e.Reason), truncateMessage(e.Message))
+	st := status.New(CodeOf(e.Reason), TruncateMessage(e.Message))
 	detailed, detailsErr := st.WithDetails(details...)
 	if detailsErr != nil {
 		return st.Err() // details cannot hold invalid UTF-8
@@ -128,7 +135,8 @@ func nativeStatus(err error) *status.Status {
 	return nil
 }
 
-func truncateMessage(text string) string {
+// TruncateMessage returns an error message as valid UTF-8 of limited length.
+func TruncateMessage(text string) string {
 	text = strings.ToValidUTF8(text, "?")
 	if len(text) > maxMessageBytes {
 		text = strings.ToValidUTF8(text[:maxMessageBytes], "") + "…"
@@ -165,6 +173,6 @@ func FromStatus(err error, sent bool) error {
 func StreamError(err error) *streamhousev1.Error {
 	e := reason.Of(err)
 	return &streamhousev1.Error{
-		Code: int32(codeOf(e.Reason)), Reason: streamhousev1.ErrorReason(e.Reason), Message: truncateMessage(e.Message), Metadata: e.Metadata,
+		Code: int32(CodeOf(e.Reason)), Reason: streamhousev1.ErrorReason(e.Reason), Message: TruncateMessage(e.Message), Metadata: e.Metadata,
 	}
 }

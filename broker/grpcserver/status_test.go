@@ -70,7 +70,7 @@ func TestErrorsAreDocumented(t *testing.T) {
 		if errReason == reason.None {
 			continue
 		}
-		row := fmt.Sprintf("| `%s` | `%s` |", reasonName(errReason), wireCode(code))
+		row := fmt.Sprintf("| `%s` | `%s` |", ReasonName(errReason), wireCode(code))
 		require.Contains(t, string(text), row)
 	}
 }

@@ -66,6 +66,7 @@ var areas = []area{
 	{"broker/brokertest", 32},
 	{"broker/grpc", 34},
 	{"broker/kafka", 34},
+	{"broker/httpapi", 34},
 	{"broker", 33},
 	{"node/config", 38},
 	{"node", 40},

@@ -25,6 +25,7 @@ type Config struct {
 	Zone          string
 	GRPCAddr      string
 	HTTPAddr      string
+	HTTPAPI       bool
 	RaftAddr      string
 	GossipAddr    string
 	AdvertiseAddr string
@@ -118,7 +119,8 @@ func (c *Config) settings() []setting {
 		{"zone", name(&c.Zone, zoneRule), "", "failure domain of this node; the replicas of a shard are spread across zones"},
 
 		{"grpc-addr", addr(&c.GRPCAddr), "127.0.0.1:50051", "listen address for gRPC clients"},
-		{"http-addr", addr(&c.HTTPAddr), "127.0.0.1:8080", "listen address for /metrics, /health, /live, /ready and /debug/pprof/"},
+		{"http-addr", addr(&c.HTTPAddr), "127.0.0.1:8080", "listen address for /metrics, /health, /live, /ready and /debug/pprof/, and for --http-api"},
+		{"http-api", boolean(&c.HTTPAPI), "false", "serve the JSON API at /api/v1/ and the console at /ui/ on --http-addr"},
 		{"raft-addr", addr(&c.RaftAddr), "127.0.0.1:7000", "listen address for Raft and other node-to-node traffic"},
 		{"gossip-addr", addr(&c.GossipAddr), "127.0.0.1:7946", "listen address for gossip (TCP and UDP)"},
 		{"advertise-addr", text(&c.AdvertiseAddr, "host", false), "", "host name or IP address at which clients and other nodes reach this node, if it differs from the listen address"},

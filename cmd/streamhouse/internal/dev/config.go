@@ -171,6 +171,7 @@ func (c *Config) serverArgs(n *Node, all []*Node) []string {
 		"--data-dir", n.dir,
 		"--grpc-addr", n.GRPCAddr,
 		"--http-addr", n.HTTPAddr,
+		"--http-api",
 		"--raft-addr", n.raftAddr,
 		"--gossip-addr", n.gossipAddr,
 		"--object-store", c.ObjectStore,

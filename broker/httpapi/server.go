@@ -1,0 +1,155 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+const (
+	// Root is the prefix of all paths that the server handles.
+	Root = "/api/"
+	// basePath is the prefix of the routes of this version of the API.
+	basePath = Root + "v1"
+)
+
+// Config configures a Server. Auth, CallerOf and WaitingFor are required.
+type Config struct {
+	NodeID, Version string
+	Auth            *auth.Authorizer
+	// CallerOf identifies the client of a request's connection.
+	CallerOf func(*http.Request) auth.Caller
+	// WaitingFor describes what the node is waiting for before it calls Start. It may return an empty string.
+	WaitingFor func() string
+	// Hosts lists the names, other than loopback addresses, under which a proxy on this machine serves the API.
+	Hosts []string
+	// MaxRequestBytes limits the body of a produce request. The default is 16 MiB.
+	MaxRequestBytes int
+	// Logger, Registerer and TracerProvider may be nil.
+	Logger         *slog.Logger
+	Registerer     prometheus.Registerer
+	TracerProvider trace.TracerProvider
+}
+
+// Backend holds the components that exist only once the node has joined a cluster.
+type Backend struct {
+	Broker *broker.Broker
+	// Requests and Responses limit the bytes in flight. They are shared with the gRPC listener.
+	Requests, Responses *inflight.Limiter
+	// GRPCAddr and KafkaAddr are the node's advertised addresses. KafkaAddr may be empty.
+	GRPCAddr, KafkaAddr string
+}
+
+// Server is the http.Handler of the API. It rejects most requests until Start is called.
+type Server struct {
+	cfg    Config
+	auth   *auth.Authorizer
+	log    *slog.Logger
+	mux    *http.ServeMux
+	api    huma.API
+	routes []route
+
+	// Start sets broker and backend, and then started. A route with WhileStarting must check started before using them.
+	broker  *broker.Broker
+	backend Backend
+	started atomic.Bool
+
+	mu       sync.Mutex      // orders serving.Add before Stop's serving.Wait
+	stopping context.Context // done once Stop is called
+	stop     context.CancelFunc
+	serving  sync.WaitGroup
+}
+
+// New returns a server with all routes registered. It starts no goroutines.
+func New(cfg Config) *Server {
+	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, routing.DefaultMaxRequestBytes)
+	s := &Server{
+		cfg: cfg, auth: cfg.Auth, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "api"),
+		mux: http.NewServeMux(), api: newAPI(),
+	}
+	s.stopping, s.stop = context.WithCancel(context.Background())
+	s.registerSession()
+	s.registerTopics()
+	s.registerRecords()
+	s.registerGroups()
+	s.registerCluster()
+	s.registerCharts()
+	s.registerOpenAPI()
+	s.mux.HandleFunc("/", s.serveUnknown)
+	return s
+}
+
+// Start makes the server accept all requests. It must be called at most once.
+func (s *Server) Start(b Backend) {
+	s.broker, s.backend = b.Broker, b
+	s.started.Store(true)
+}
+
+// Stop ends all streams and rejects new requests. It waits for the requests in flight until ctx is done.
+func (s *Server) Stop(ctx context.Context) {
+	s.mu.Lock()
+	s.stop()
+	s.mu.Unlock()
+	done := make(chan struct{})
+	go func() {
+		s.serving.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+var errShuttingDown = reason.Sentinel(reason.ShuttingDown, "the node is shutting down; retry on another node")
+
+// enter registers a request that Stop must wait for. Unless it fails, the caller must call serving.Done.
+func (s *Server) enter() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping.Err() != nil {
+		return errShuttingDown
+	}
+	s.serving.Add(1)
+	return nil
+}
+
+// ServeHTTP implements http.Handler for the paths below Root.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("Cache-Control", "no-store")
+	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("X-Content-Type-Options", "nosniff")
+	s.mux.ServeHTTP(w, r)
+}
+
+// serveUnknown responds to a request that matches no route.
+func (s *Server) serveUnknown(w http.ResponseWriter, r *http.Request) {
+	var allowed []string
+	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
+		if _, pattern := s.mux.Handler(&http.Request{Method: method, URL: r.URL}); pattern != "/" {
+			allowed = append(allowed, method)
+		}
+	}
+	err := withStatus(http.StatusNotFound, reason.Invalid("path", "%.200q does not exist; %s/openapi.json lists the routes", r.URL.Path, basePath))
+	if list := strings.Join(allowed, ", "); list != "" {
+		w.Header().Set("Allow", list)
+		err = withStatus(http.StatusMethodNotAllowed, reason.Invalid("method", "got %.20s; this path supports %s", r.Method, list))
+	}
+	newExchange(s, &route{}, w, r).writeError(err)
+}

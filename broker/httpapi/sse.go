@@ -1,0 +1,126 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// keepAliveInterval is how often a stream sends a comment, so that proxies do not close it while it is idle.
+const keepAliveInterval = 15 * time.Second
+
+// handleStream registers a route that sends server-sent events. events maps the name of each event to a value whose
+// type documents its data.
+//
+// If the handler fails before its first event, the client gets an ordinary error response. A later error is sent as an
+// event named error. The handler's context has no deadline. It is canceled when the client disconnects, its credentials
+// are revoked, or the node stops.
+func handleStream[I any](s *Server, r route, events map[string]any, handler func(context.Context, *I, *eventStream) error) {
+	r.streams = true
+	types := map[string]any{"error": Error{}}
+	maps.Copy(types, events)
+	schema := &huma.Schema{}
+	for _, name := range slices.Sorted(maps.Keys(types)) {
+		schema.OneOf = append(schema.OneOf, &huma.Schema{
+			Type: huma.TypeObject, Required: []string{"event", "data"},
+			Properties: map[string]*huma.Schema{
+				"event": {Type: huma.TypeString, Enum: []any{name}},
+				"data":  s.schemaOf(reflect.TypeOf(types[name])),
+			},
+		})
+	}
+	response := &huma.Response{
+		Description: "A stream of server-sent events. The schema describes one event, whose data is JSON.",
+		Content:     map[string]*huma.MediaType{mediaEvents: {Schema: schema}},
+	}
+	register(s, r, response, func(ctx context.Context, x *exchange, in *I) error {
+		x.events = &eventStream{x: x}
+		return x.events.run(ctx, func(ctx context.Context) error { return handler(ctx, in, x.events) })
+	})
+}
+
+// eventStream sends server-sent events to one client.
+type eventStream struct {
+	x  *exchange
+	mu sync.Mutex // serializes the handler's events and the keep-alive comments
+}
+
+// run calls the handler, and ends it early if the stream may not continue.
+func (e *eventStream) run(ctx context.Context, handler func(context.Context) error) error {
+	s := e.x.s
+	ctx, cancel := context.WithCancelCause(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel(nil)
+	defer context.AfterFunc(s.stopping, func() { cancel(errShuttingDown) })() //nolint:contextcheck // the server's lifetime is independent of the request
+	defer auth.Watch(ctx, s.auth.Admit, cancel)()
+	wg.Go(func() {
+		for pause.For(ctx, keepAliveInterval) == nil {
+			if err := e.keepAlive(); err != nil {
+				cancel(err)
+			}
+		}
+	})
+	err := handler(ctx)
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+// send sends one event, and blocks while the client is not reading. It releases the memory that the broker has reserved
+// for the event's records. It must not be called concurrently.
+func (e *eventStream) send(name string, data any) error {
+	text, err := encodeJSON(data)
+	if err != nil {
+		return err
+	}
+	release, err := e.x.countResponse(len(text))
+	if err != nil {
+		return err
+	}
+	defer release()
+	return e.write(name, text)
+}
+
+func (e *eventStream) write(name string, data []byte) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.x.status == 0 {
+		e.x.w.Header().Set("Content-Type", mediaEvents)
+		e.x.w.Header().Set("X-Accel-Buffering", "no") // nginx would otherwise hold events back
+		e.x.writeHeader(http.StatusOK)
+	}
+	return e.flushLocked([]byte("event: "+name+"\ndata: "), data, []byte("\n\n"))
+}
+
+func (e *eventStream) keepAlive() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.x.status == 0 {
+		return nil
+	}
+	return e.flushLocked([]byte(":\n\n"))
+}
+
+var errClientGone = reason.Sentinel(reason.Canceled, "the client has disconnected or stopped reading")
+
+func (e *eventStream) flushLocked(parts ...[]byte) error {
+	for _, part := range parts {
+		if e.x.write(part) != nil {
+			return errClientGone
+		}
+	}
+	if e.x.conn.Flush() != nil {
+		return errClientGone
+	}
+	return nil
+}

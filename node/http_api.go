@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/streamhouse/streamhouse/auth"
+	clientgrpc "github.com/streamhouse/streamhouse/broker/grpc"
+	"github.com/streamhouse/streamhouse/broker/httpapi"
+	"github.com/streamhouse/streamhouse/console"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/observability"
+)
+
+const consolePath = "/ui/"
+
+// newAPI returns the HTTP API. Until startAPI runs, it reports what the node is waiting for.
+func (n *Node) newAPI() *httpapi.Server {
+	return httpapi.New(httpapi.Config{
+		NodeID: n.cfg.NodeID, Version: observability.Build().Version, Auth: n.auth, MaxRequestBytes: n.cfg.MaxRequestBytes,
+		CallerOf: func(r *http.Request) auth.Caller { return callerOf(r.Context().Value(connKey{}).(net.Conn)) },
+		WaitingFor: func() string {
+			if dependency := n.waitingFor.Load(); dependency != nil {
+				return *dependency
+			}
+			return ""
+		},
+		Logger: n.log, Registerer: n.reg, TracerProvider: n.tracing.Provider(),
+	})
+}
+
+// startAPI connects the HTTP API to the broker. The API shares the memory limits of the gRPC server.
+func (n *Node) startAPI(ctx context.Context, st *stack, clientServer *clientgrpc.Server) {
+	if n.api == nil {
+		return
+	}
+	backend := httpapi.Backend{Broker: n.broker, GRPCAddr: n.listeners[fsm.ListenerGRPC], KafkaAddr: n.listeners[fsm.ListenerKafka]}
+	backend.Requests, backend.Responses = clientServer.Limiters()
+	n.api.Start(backend)
+	st.push("http api", func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.gracePeriod(clientGracePeriod))
+		defer cancel()
+		n.api.Stop(ctx)
+		return nil
+	})
+}
+
+// withAPI serves the API and the console, and passes all other requests to next. The console's files are public,
+// because they contain no data. If api is nil, withAPI returns next.
+func withAPI(api, next http.Handler) http.Handler {
+	if api == nil {
+		return next
+	}
+	files := observability.WithWriteDeadline(console.Handler(), writeTimeout)
+	redirect := observability.WithWriteDeadline(http.RedirectHandler(consolePath, http.StatusFound), writeTimeout)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch path := r.URL.Path; {
+		case strings.HasPrefix(path, httpapi.Root):
+			api.ServeHTTP(w, r)
+		case strings.HasPrefix(path, consolePath):
+			files.ServeHTTP(w, r)
+		case path+"/" == consolePath, path == "/" && r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html"):
+			redirect.ServeHTTP(w, r)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
