@@ -26,6 +26,7 @@ type Broker struct {
 	tracer     tracing.Tracer
 	polls      *routing.Polls
 	lags       followerLags
+	topicIndex topicIndex
 }
 
 // New returns a Broker. It starts no goroutines.

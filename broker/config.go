@@ -87,6 +87,8 @@ type Config struct {
 	Events *events.Log
 	// MergePolicy determines which merges, purges and compactions are reported as due.
 	MergePolicy merge.Policy
+	// BucketPrice is the price of storing one gigabyte in the object store for a month.
+	BucketPrice float64
 	// MaxRecordBytes limits the size of a record. The default is 8 MiB.
 	MaxRecordBytes int
 	// MaxRequestBytes limits the size of a request, and of the batches that one read returns. The default is 16 MiB.

@@ -73,21 +73,11 @@ func leaderEpoch(view *fsm.View, leader routing.LeaderInfo) int32 {
 // describePartitions describes a topic's partitions except for their leaders, and adds their shards to leaders.
 func describePartitions(view *fsm.View, t *fsm.Topic, leaders map[uint32]*routing.LeaderInfo) *TopicInfo {
 	out := &TopicInfo{Topic: t, Partitions: make([]PartitionInfo, 0, len(t.PartitionIDs))}
-	for _, id := range t.PartitionIDs {
-		p, ok := view.Partition(id)
-		if !ok {
-			continue // deleted in the meantime
-		}
-		info := PartitionInfo{Partition: p}
-		if sh, ok := view.Shard(p.Shard); ok {
-			for _, r := range sh.Replicas {
-				info.Replicas = append(info.Replicas, r.GetNodeId())
-			}
-		}
+	for p := range partitionsOf(view, t.PartitionIDs) {
 		if leaders[p.Shard] == nil {
 			leaders[p.Shard] = new(routing.LeaderInfo)
 		}
-		out.Partitions = append(out.Partitions, info)
+		out.Partitions = append(out.Partitions, PartitionInfo{Partition: p, Replicas: replicaNodes(view, p.Shard)})
 	}
 	return out
 }

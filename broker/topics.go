@@ -39,15 +39,20 @@ func (b *Broker) topicInfo(ctx context.Context, name string) (*TopicInfo, error)
 // Topics returns the topics that the caller may describe, sorted by name. If the metadata leader does not respond, the
 // list may be stale.
 func (b *Broker) Topics(ctx context.Context) ([]*fsm.Topic, error) {
-	barrierCtx, cancel := context.WithTimeout(ctx, listBarrierTimeout)
+	if err := b.tryBarrier(ctx, listBarrierTimeout); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Collect(b.meta.View().Topics()), func(t *fsm.Topic) bool { return b.isHidden(ctx, access.Topic(t.Name)) }), nil
+}
+
+// tryBarrier waits for current metadata until the timeout. It fails only if ctx is done.
+func (b *Broker) tryBarrier(ctx context.Context, timeout time.Duration) error {
+	barrierCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := b.meta.Barrier(barrierCtx); err != nil {
 		b.log.Debug("failed to reach the metadata leader; the topic list may be stale", "error", err)
 	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(slices.Collect(b.meta.View().Topics()), func(t *fsm.Topic) bool { return b.isHidden(ctx, access.Topic(t.Name)) }), nil
+	return ctx.Err()
 }
 
 // isHidden reports whether a resource must be omitted from lists for this caller.

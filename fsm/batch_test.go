@@ -78,7 +78,7 @@ func TestTopicsChangedSince(t *testing.T) {
 
 	v := &View{index: 2}
 	for range 2*journalEntries + 1 {
-		v.journal.add(2, "t")
+		v.journal.topics.add(2, "t")
 	}
 	_, ok = v.TopicsChangedSince(TopicCursor{index: 1})
 	require.False(t, ok, "part of entry 2 was evicted")

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/streamhouse/streamhouse/internal/units"
@@ -156,6 +157,21 @@ func checkInertValue(key, value, defaultValue string) error {
 
 // ConfigKeys returns the sorted keys of all topic configs that this binary knows.
 func ConfigKeys() []string { return slices.Sorted(maps.Keys(configs)) }
+
+// listedConfigKeys is the sorted list of configs that are reported even if a topic does not set them.
+var listedConfigKeys = sync.OnceValue(ConfigKeys)
+
+// ConfigKeys returns the sorted union of the known configs and those that the topic sets. The caller must not modify
+// the result.
+func (t *Topic) ConfigKeys() []string {
+	keys := slices.Clip(listedConfigKeys())
+	for key := range t.Config {
+		if i, listed := slices.BinarySearch(keys, key); !listed {
+			keys = slices.Insert(keys, i, key)
+		}
+	}
+	return keys
+}
 
 // NormalizeConfig converts sizes and durations with units, such as 7d or 10GB, to the plain numbers that are stored. It
 // leaves other values unchanged, for ValidateConfig to check.

@@ -5,32 +5,57 @@ import (
 	"sort"
 )
 
-// journalEntries is the minimum number of recent entries that a journal retains. It holds at most twice as many.
+// journalEntries is the minimum number of recent entries that a changeLog retains. It holds at most twice as many.
 const journalEntries = 16_384
 
-// journal lists the topics that were recently created or deleted, so that readers can follow the changes without
-// scanning all topics. It is not replicated state, and snapshots omit it.
+// journal lists recent changes, so that readers can follow them without scanning all topics. It is not replicated
+// state, and snapshots omit it.
 type journal struct {
 	// origin identifies the journal. A restored snapshot starts a new one.
 	origin *byte
-	// completeAfter is a log index. The journal contains every change after it.
+	// topics has the names of the topics that were created or deleted.
+	topics changeLog[string]
+	// partitions has the ids of the partitions that were created, or whose size in the object store may have changed.
+	partitions changeLog[uint64]
+}
+
+// changeLog lists the subjects of recent changes in log order.
+type changeLog[T any] struct {
+	// completeAfter is a log index. The list contains every change after it.
 	completeAfter uint64
-	entries       []journalEntry
+	entries       []change[T]
 }
 
-type journalEntry struct {
-	index uint64
-	topic string
+type change[T any] struct {
+	index   uint64
+	subject T
 }
 
-func (j *journal) add(index uint64, topic string) {
-	if len(j.entries) == 2*journalEntries {
-		j.completeAfter, j.entries = j.entries[journalEntries-1].index, slices.Clone(j.entries[journalEntries:])
+func (l *changeLog[T]) add(index uint64, subject T) {
+	if len(l.entries) == 2*journalEntries {
+		l.completeAfter, l.entries = l.entries[journalEntries-1].index, slices.Clone(l.entries[journalEntries:])
 	}
-	j.entries = append(j.entries, journalEntry{index, topic})
+	l.entries = append(l.entries, change[T]{index, subject})
 }
 
-// TopicCursor is a reader's position in the history of topic creations and deletions. The zero value is the position of
+// between returns the subjects of the changes between two cursors, or false if the list does not cover them.
+func (l *changeLog[T]) between(from, to TopicCursor) (subjects []T, ok bool) {
+	if from.origin != to.origin || from.index < l.completeAfter || from.index > to.index {
+		return nil, false
+	}
+	for _, e := range l.entries[sort.Search(len(l.entries), func(i int) bool { return l.entries[i].index > from.index }):] {
+		subjects = append(subjects, e.subject)
+	}
+	return subjects, true
+}
+
+// setResized stores a partition whose segments have changed.
+func (m *mutation) setResized(p *Partition) {
+	m.partitions = m.partitions.Set(p.ID, p)
+	m.journal.partitions.add(m.index, p.ID)
+}
+
+// TopicCursor is a reader's position in the history of topics and their partitions. The zero value is the position of
 // a reader that has seen no view yet.
 type TopicCursor struct {
 	origin *byte
@@ -43,12 +68,11 @@ func (v *View) TopicCursor() TopicCursor { return TopicCursor{v.journal.origin, 
 // TopicsChangedSince returns the names of the topics that were created or deleted after the cursor. A name may appear
 // more than once. If ok is false, the journal does not cover the cursor, and the caller must compare all topics.
 func (v *View) TopicsChangedSince(c TopicCursor) (names []string, ok bool) {
-	if c.origin != v.journal.origin || c.index < v.journal.completeAfter || c.index > v.index {
-		return nil, false
-	}
-	entries := v.journal.entries
-	for _, e := range entries[sort.Search(len(entries), func(i int) bool { return entries[i].index > c.index }):] {
-		names = append(names, e.topic)
-	}
-	return names, true
+	return v.journal.topics.between(c, v.TopicCursor())
+}
+
+// PartitionsChangedSince is like TopicsChangedSince, but returns the ids of the partitions that were created, or whose
+// SegmentBytes may have changed.
+func (v *View) PartitionsChangedSince(c TopicCursor) (ids []uint64, ok bool) {
+	return v.journal.partitions.between(c, v.TopicCursor())
 }

@@ -93,7 +93,7 @@ func (m *mutation) commitSegment(object string, shard uint32, e *metav1.SegmentE
 	p.Segments = append(p.Segments, seg)
 	p.UploadedEnd = seg.EndOffset
 	p.segmentBytes += int64(seg.SizeBytes)
-	m.partitions = m.partitions.Set(p.ID, &p)
+	m.setResized(&p)
 	return metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED
 }
 
@@ -152,7 +152,7 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 		o, _ := m.objects.Get(first.Object)
 		m.setObject(first.Object, m.withDeadBytes(o, c.GetTimeMs()))
 	}
-	m.partitions = m.partitions.Set(p.ID, &p)
+	m.setResized(&p)
 	return nil
 }
 

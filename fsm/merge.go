@@ -71,7 +71,7 @@ func (m *mutation) mergeRun(c *metav1.MergeSegments, e *metav1.SegmentEntry) met
 	p := *known
 	p.Segments = slices.Concat(known.Segments[:from], []Segment{seg}, known.Segments[to:])
 	p.segmentBytes += int64(seg.SizeBytes) - int64(totalBytes(run))
-	m.partitions = m.partitions.Set(p.ID, &p)
+	m.setResized(&p)
 	m.releaseSegments(run, c.GetTimeMs())
 	return metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED
 }

@@ -52,7 +52,7 @@ func (m *mutation) createTopic(c *metav1.CreateTopic) *Rejection {
 		return r
 	}
 	m.setTopic(t)
-	m.journal.add(m.index, t.Name)
+	m.journal.topics.add(m.index, t.Name)
 	return nil
 }
 
@@ -81,6 +81,7 @@ func (m *mutation) addPartitions(t *Topic, n int) *Rejection {
 		if len(ids) < len(previous) {
 			shard = previous[len(ids)]
 		}
+		m.journal.partitions.add(m.index, id)
 		m.partitions = m.partitions.Set(id, &Partition{
 			ID:        id,
 			TopicUUID: t.UUID,
@@ -160,7 +161,7 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	if m.featureLevel >= FeatureLevelKafkaRules {
 		m.placements.add(t.Name, shards)
 	}
-	m.journal.add(m.index, t.Name)
+	m.journal.topics.add(m.index, t.Name)
 	m.topics = m.topics.Delete(t.Name)
 	m.topicsByUUID = m.topicsByUUID.Delete(string(uuid[:]))
 	m.deleted = m.deleted.Set(string(uuid[:]), &DeletedTopic{

@@ -66,6 +66,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 		Report:      n.reporter.Report,
 		Events:      &n.events,
 		MergePolicy: n.mergePolicy(),
+		BucketPrice: n.cfg.ObjectStorePrice,
 		HoldUpgrade: func(ctx context.Context, hold bool) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)
 		},

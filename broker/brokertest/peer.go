@@ -46,7 +46,7 @@ type Peer struct {
 	Node   string
 	Shards map[uint32]*Replica
 	Down   bool
-	// Stalled makes GetHighWatermark and GetReplica hang.
+	// Stalled makes GetHighWatermark, GetUsage and GetReplica hang.
 	Stalled bool
 	// ExtraServers lists the servers that each Raft group has in addition to n1 and n2.
 	ExtraServers []replica.Server
@@ -123,7 +123,7 @@ func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...
 			po.PeerAddr.Addr = &net.TCPAddr{}
 		}
 	}
-	if p.Stalled && (name == "GetReplica" || name == "GetHighWatermark") {
+	if p.Stalled && (name == "GetReplica" || name == "GetHighWatermark" || name == "GetUsage") {
 		<-ctx.Done()
 	}
 	if err := ctx.Err(); err != nil {

@@ -1,10 +1,8 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -17,11 +15,7 @@ type topicConfigInfo struct {
 	kind kmsg.ConfigType
 	// synonym is the broker config that provides the default in Kafka. It is empty if Kafka lists none.
 	synonym string
-	// doc is empty for a config that has no effect.
-	doc string
 }
-
-const noEffectDoc = "Stored for compatibility with Apache Kafka. It has no effect."
 
 const (
 	boolConfig   = kmsg.ConfigTypeBoolean
@@ -33,21 +27,21 @@ const (
 )
 
 var topicConfigInfos = map[string]topicConfigInfo{
-	fsm.ConfigCleanupPolicy:   {listConfig, "log.cleanup.policy", "With delete, retention applies. With compact, every record needs a key, and the older values of each key are removed."},
-	fsm.ConfigMaxMessageBytes: {intConfig, "message.max.bytes", "The maximum size of a write. The node's own limit applies if it is lower."},
-	fsm.ConfigRetentionBytes:  {longConfig, "log.retention.bytes", "The maximum number of bytes that each partition retains. A negative value means no limit."},
-	fsm.ConfigRetentionMs:     {longConfig, "", "How long records are retained after their upload. -1 means no limit."},
-	fsm.ConfigTimestampAfter:  {longConfig, "log.message.timestamp.after.max.ms", "How much later than its arrival time a record's timestamp may be."},
-	fsm.ConfigTimestampBefore: {longConfig, "log.message.timestamp.before.max.ms", "How much earlier than its arrival time a record's timestamp may be."},
-	fsm.ConfigTimestampType:   {stringConfig, "log.message.timestamp.type", "Whether a record's timestamp is set by the producer or is its arrival time."},
+	fsm.ConfigCleanupPolicy:   {listConfig, "log.cleanup.policy"},
+	fsm.ConfigMaxMessageBytes: {intConfig, "message.max.bytes"},
+	fsm.ConfigRetentionBytes:  {longConfig, "log.retention.bytes"},
+	fsm.ConfigRetentionMs:     {longConfig, ""},
+	fsm.ConfigTimestampAfter:  {longConfig, "log.message.timestamp.after.max.ms"},
+	fsm.ConfigTimestampBefore: {longConfig, "log.message.timestamp.before.max.ms"},
+	fsm.ConfigTimestampType:   {stringConfig, "log.message.timestamp.type"},
 
-	fsm.ConfigDeleteRetention:  {longConfig, "log.cleaner.delete.retention.ms", "How long a tombstone is retained after compaction has removed the older values of its key."},
-	fsm.ConfigMaxCompactionLag: {longConfig, "log.cleaner.max.compaction.lag.ms", "How long after its upload a record causes a compaction, regardless of the dirty ratio."},
-	fsm.ConfigMinDirtyRatio:    {doubleConfig, "log.cleaner.min.cleanable.ratio", "The share of uncompacted bytes above which a partition is compacted."},
-	fsm.ConfigMinCompactionLag: {longConfig, "log.cleaner.min.compaction.lag.ms", "How long after its upload a record is safe from compaction."},
-	fsm.ConfigSegmentMs:        {longConfig, "", "The longest time for which a few uncompacted records wait for more before they are compacted."},
+	fsm.ConfigDeleteRetention:  {longConfig, "log.cleaner.delete.retention.ms"},
+	fsm.ConfigMaxCompactionLag: {longConfig, "log.cleaner.max.compaction.lag.ms"},
+	fsm.ConfigMinDirtyRatio:    {doubleConfig, "log.cleaner.min.cleanable.ratio"},
+	fsm.ConfigMinCompactionLag: {longConfig, "log.cleaner.min.compaction.lag.ms"},
+	fsm.ConfigSegmentMs:        {longConfig, ""},
 
-	"message.timestamp.difference.max.ms": {longConfig, "", "The default of message.timestamp.before.max.ms and message.timestamp.after.max.ms."},
+	"message.timestamp.difference.max.ms": {longConfig, ""},
 
 	"compression.gzip.level":                  {kind: intConfig, synonym: "compression.gzip.level"},
 	"compression.lz4.level":                   {kind: intConfig, synonym: "compression.lz4.level"},
@@ -79,34 +73,12 @@ var topicConfigInfos = map[string]topicConfigInfo{
 	"unclean.leader.election.enable":          {kind: boolConfig, synonym: "unclean.leader.election.enable"},
 }
 
-// listedConfigKeys is the sorted list of configs that are reported even if a topic does not set them.
-var listedConfigKeys = fsm.ConfigKeys()
-
-// topicConfigKeys returns the sorted union of listedConfigKeys and the keys that the topic sets. The caller must not
-// modify the result.
-func topicConfigKeys(t *fsm.Topic) []string {
-	keys := slices.Clip(listedConfigKeys)
-	for key := range t.Config {
-		if i, listed := slices.BinarySearch(keys, key); !listed {
-			keys = slices.Insert(keys, i, key)
-		}
-	}
-	return keys
-}
-
 // topicConfig returns the value that a topic sets, or else the default.
 func (c *requestContext) topicConfig(t *fsm.Topic, key string) (string, kmsg.ConfigSource) {
 	if value, set := t.Config[key]; set {
 		return value, kmsg.ConfigSourceDynamicTopicConfig
 	}
-	return c.defaultTopicConfig(key), kmsg.ConfigSourceDefaultConfig
-}
-
-func (c *requestContext) defaultTopicConfig(key string) string {
-	if key == fsm.ConfigMaxMessageBytes {
-		return strconv.Itoa(c.broker.Limits(&fsm.Topic{}).RecordBytes)
-	}
-	return fsm.ConfigDefault(key)
+	return c.broker.DefaultTopicConfig(key), kmsg.ConfigSourceDefaultConfig
 }
 
 // describeTopicConfigs returns the part of a DescribeConfigs response for one topic. An empty list of names selects all
@@ -122,7 +94,7 @@ func (c *requestContext) describeTopicConfigs(
 		}
 		return out
 	}
-	for _, key := range topicConfigKeys(found.Topic) {
+	for _, key := range found.Topic.ConfigKeys() {
 		if len(requested.ConfigNames) > 0 && !slices.Contains(requested.ConfigNames, key) {
 			continue
 		}
@@ -135,11 +107,11 @@ func (c *requestContext) describeTopicConfigs(
 		}
 		if r.IncludeSynonyms && info.synonym != "" {
 			d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
-				Name: info.synonym, Value: new(c.defaultTopicConfig(key)), Source: kmsg.ConfigSourceDefaultConfig,
+				Name: info.synonym, Value: new(c.broker.DefaultTopicConfig(key)), Source: kmsg.ConfigSourceDefaultConfig,
 			})
 		}
 		if r.IncludeDocumentation {
-			d.Documentation = new(cmp.Or(info.doc, noEffectDoc))
+			d.Documentation = new(fsm.ConfigDescription(key))
 		}
 		out.Configs = append(out.Configs, d)
 	}

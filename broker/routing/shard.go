@@ -61,6 +61,8 @@ type Replica interface {
 	// Producers returns the idempotent producers of partitions from this replica's applied state. It also works on
 	// followers.
 	Producers(partitionIDs []uint64) map[uint64][]shard.ProducerInfo
+	// Usage returns the sizes of partitions. It fails unless this replica is the leader.
+	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
 	// AppliedProgress returns the progress of all consumer groups from this replica's applied state. It also works on
 	// followers.
 	AppliedProgress() []group.Progress
@@ -88,6 +90,8 @@ type Leader interface {
 	Append(ctx context.Context, batches []shard.AppendBatch, durable bool) ([]shard.AppendResult, error)
 	// HighWatermark returns a high watermark that includes every record acknowledged before the call.
 	HighWatermark(ctx context.Context, partitionID uint64) (int64, error)
+	// Usage returns the sizes of partitions, or ErrNoUsage if the leader runs an older release.
+	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
 	// Fetch reads a partition from another node. If the leader is on this node, it returns ErrLocalLeader, and the
 	// caller reads the replica directly.
 	Fetch(ctx context.Context, f Fetch) (FetchResult, error)

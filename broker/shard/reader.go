@@ -40,6 +40,11 @@ func (f *replicaFSM) highWatermarkLocked(partitionID uint64) int64 {
 func (s *Shard) LocalStart(partitionID uint64) int64 {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
+	return max(s.firstLocalOffsetLocked(partitionID), s.compactedEnd(partitionID))
+}
+
+// firstLocalOffsetLocked is like LocalStart, but ignores compaction.
+func (s *Shard) firstLocalOffsetLocked(partitionID uint64) int64 {
 	l, start := s.fsm.local, s.fsm.highWatermarkLocked(partitionID)
 	for _, run := range []memRun{l.tail.runs[partitionID], l.pinned[partitionID]} {
 		if len(run) > 0 {
@@ -51,7 +56,7 @@ func (s *Shard) LocalStart(partitionID uint64) int64 {
 			start = min(start, x.points[i].base)
 		}
 	}
-	return max(start, s.compactedEnd(partitionID))
+	return start
 }
 
 // LeaderHighWatermark returns a high watermark that includes every record acknowledged before the call. It returns

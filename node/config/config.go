@@ -38,6 +38,8 @@ type Config struct {
 	// auto-creation.
 	KafkaPartitions int
 	ObjectStore     string
+	// ObjectStorePrice is in US dollars per gigabyte and month.
+	ObjectStorePrice float64
 	// Join lists the gossip addresses of other nodes.
 	Join []string
 	// BootstrapExpect is the number of new nodes required to bootstrap a cluster. Zero disables bootstrapping.
@@ -150,6 +152,7 @@ func (c *Config) settings() []setting {
 		{"audit-file", filePath(&c.AuditFile), "", "append the audit log to this file as JSON (default: write it to the node's log)"},
 
 		{"object-store", text(&c.ObjectStore, "url", false), "", "URL of the object store: s3://BUCKET/PREFIX?region=…, gs://BUCKET/PREFIX, azblob://CONTAINER/PREFIX?account=… or file:///DIR (default: file://<data-dir>/objects for a single node)"},
+		{"object-store-price", price(&c.ObjectStorePrice), "0.023", "price of the object store in US dollars per GB and month, for the cost estimates of the HTTP API and the console"},
 		{"join", list(&c.Join), "", "comma-separated gossip addresses of other nodes"},
 		{"bootstrap-expect", number(&c.BootstrapExpect, 1000), "", "bootstrap a new cluster once this many new nodes have discovered each other; 0 never bootstraps (default: 1 without --join, otherwise 0)"},
 		{"rejoin", boolean(&c.Rejoin), "false", "if this node was removed from the cluster, move its files aside and join as a new node; requires --join"},

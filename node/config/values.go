@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"regexp"
 	"slices"
@@ -156,6 +157,17 @@ func number(p *int, hi int) value {
 			return 0, fmt.Errorf("%q must be a number from %s", s, limits)
 		}
 		return n, nil
+	})
+}
+
+func price(p *float64) value {
+	format := func(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
+	return bounded(p, "price", 0, 100, format, func(s, limits string) (float64, error) {
+		f, err := strconv.ParseFloat(s, 64)
+		if err != nil || math.IsNaN(f) {
+			return 0, fmt.Errorf("%q must be a number from %s", s, limits)
+		}
+		return f, nil
 	})
 }
 

@@ -27,6 +27,7 @@ const (
 	NodeService_ReadMetadataIndex_FullMethodName  = "/streamhouse.node.v1.NodeService/ReadMetadataIndex"
 	NodeService_Append_FullMethodName             = "/streamhouse.node.v1.NodeService/Append"
 	NodeService_GetHighWatermark_FullMethodName   = "/streamhouse.node.v1.NodeService/GetHighWatermark"
+	NodeService_GetUsage_FullMethodName           = "/streamhouse.node.v1.NodeService/GetUsage"
 	NodeService_Fetch_FullMethodName              = "/streamhouse.node.v1.NodeService/Fetch"
 	NodeService_FindOffset_FullMethodName         = "/streamhouse.node.v1.NodeService/FindOffset"
 	NodeService_CommitOffsets_FullMethodName      = "/streamhouse.node.v1.NodeService/CommitOffsets"
@@ -58,6 +59,8 @@ type NodeServiceClient interface {
 	Append(ctx context.Context, in *AppendRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 	// GetHighWatermark returns a partition's high watermark. It must be sent to the shard's leader.
 	GetHighWatermark(ctx context.Context, in *GetHighWatermarkRequest, opts ...grpc.CallOption) (*GetHighWatermarkResponse, error)
+	// GetUsage returns the sizes of partitions. It must be sent to the shard's leader. Older releases do not implement it.
+	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
 	// Fetch reads records from a replica's memory or local log.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
 	// FindOffset looks up a timestamp among the replica's records that are not in the object store yet.
@@ -138,6 +141,16 @@ func (c *nodeServiceClient) GetHighWatermark(ctx context.Context, in *GetHighWat
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetHighWatermarkResponse)
 	err := c.cc.Invoke(ctx, NodeService_GetHighWatermark_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetUsageResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetUsage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -281,6 +294,8 @@ type NodeServiceServer interface {
 	Append(context.Context, *AppendRequest) (*AppendResponse, error)
 	// GetHighWatermark returns a partition's high watermark. It must be sent to the shard's leader.
 	GetHighWatermark(context.Context, *GetHighWatermarkRequest) (*GetHighWatermarkResponse, error)
+	// GetUsage returns the sizes of partitions. It must be sent to the shard's leader. Older releases do not implement it.
+	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
 	// Fetch reads records from a replica's memory or local log.
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
 	// FindOffset looks up a timestamp among the replica's records that are not in the object store yet.
@@ -331,6 +346,9 @@ func (UnimplementedNodeServiceServer) Append(context.Context, *AppendRequest) (*
 }
 func (UnimplementedNodeServiceServer) GetHighWatermark(context.Context, *GetHighWatermarkRequest) (*GetHighWatermarkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetHighWatermark not implemented")
+}
+func (UnimplementedNodeServiceServer) GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetUsage not implemented")
 }
 func (UnimplementedNodeServiceServer) Fetch(context.Context, *FetchRequest) (*FetchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Fetch not implemented")
@@ -475,6 +493,24 @@ func _NodeService_GetHighWatermark_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServiceServer).GetHighWatermark(ctx, req.(*GetHighWatermarkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetUsage(ctx, req.(*GetUsageRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -721,6 +757,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetHighWatermark",
 			Handler:    _NodeService_GetHighWatermark_Handler,
+		},
+		{
+			MethodName: "GetUsage",
+			Handler:    _NodeService_GetUsage_Handler,
 		},
 		{
 			MethodName: "Fetch",

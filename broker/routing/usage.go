@@ -1,0 +1,48 @@
+package routing
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/broker/shard"
+)
+
+// ErrNoUsage means that the node runs a release that does not report the usage of partitions.
+var ErrNoUsage = errors.New("the node's release does not report the usage of partitions")
+
+// Usage implements Leader.
+func (r *remote) Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error) {
+	res, err := call(ctx, &nodev1.GetUsageRequest{Shard: r.shard, PartitionIds: q.PartitionIDs, PendingOnly: q.PendingOnly}, r.client.GetUsage)
+	if status.Code(err) == codes.Unimplemented {
+		return nil, ErrNoUsage
+	}
+	usage := make([]shard.Usage, len(res.GetPartitions()))
+	for i, u := range res.GetPartitions() {
+		usage[i] = shard.Usage{
+			PartitionID: u.GetPartitionId(), HighWatermark: u.GetHighWatermark(), RetainedBytes: u.GetRetainedBytes(),
+			PendingBytes: u.GetPendingBytes(), LocalBytes: u.GetLocalBytes(), MemoryBytes: u.GetMemoryBytes(),
+		}
+	}
+	return usage, err
+}
+
+// GetUsage implements nodev1.NodeServiceServer.
+func (s *service) GetUsage(ctx context.Context, req *nodev1.GetUsageRequest) (*nodev1.GetUsageResponse, error) {
+	local, err := s.local(req.GetShard())
+	if err != nil {
+		return nil, err
+	}
+	usage, err := local.Usage(ctx, shard.UsageQuery{PartitionIDs: req.GetPartitionIds(), PendingOnly: req.GetPendingOnly()})
+	res := &nodev1.GetUsageResponse{Partitions: make([]*nodev1.PartitionUsage, len(usage))}
+	for i, u := range usage {
+		res.Partitions[i] = &nodev1.PartitionUsage{
+			PartitionId: u.PartitionID, HighWatermark: u.HighWatermark, RetainedBytes: u.RetainedBytes,
+			PendingBytes: u.PendingBytes, LocalBytes: u.LocalBytes, MemoryBytes: u.MemoryBytes,
+		}
+	}
+	return res, err
+}

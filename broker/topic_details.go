@@ -1,0 +1,128 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+)
+
+// bytesPerGB is the gigabyte of Config.BucketPrice.
+const bytesPerGB = 1e9
+
+// TopicSummary holds the size and the traffic of a topic.
+type TopicSummary struct {
+	*fsm.Topic
+	// BucketBytes is the size of the topic's segments in the object store, and MonthlyCost is their price.
+	BucketBytes int64
+	MonthlyCost float64
+	// RetainedBytes also includes the records that are not uploaded yet. It is nil if a shard did not report them.
+	RetainedBytes *int64
+	// Rate is nil if it is unknown.
+	Rate *TopicRate
+}
+
+// TopicDetails adds to a TopicSummary the figures that require a visit to every partition.
+type TopicDetails struct {
+	TopicSummary
+	Segments    int64
+	BucketPrice float64
+	// Usage is nil if a shard did not report its part.
+	Usage *TopicUsage
+	Gaps  Gaps
+}
+
+// TopicUsage is the sum of shard.Usage over the partitions of a topic.
+type TopicUsage struct {
+	// Offsets is the number of offsets between the log start offsets and the high watermarks.
+	Offsets                               int64
+	PendingBytes, LocalBytes, MemoryBytes int64
+}
+
+func (b *Broker) summarizeTopic(t *fsm.Topic, bucketBytes int64, rates *TopicRates) TopicSummary {
+	s := TopicSummary{Topic: t, BucketBytes: bucketBytes, MonthlyCost: float64(bucketBytes) / bytesPerGB * b.cfg.BucketPrice}
+	if rate, ok := rates.Of(t.Name); ok {
+		s.Rate = &rate
+	}
+	return s
+}
+
+// TopicDetails returns the figures of a topic within about a second, with one request to each of its shards. t must come
+// from a method that authorizes the caller. A caller that has changed the topic, but may not describe it, gets only the
+// figures from the metadata, as in the responses of the gRPC API.
+func (b *Broker) TopicDetails(ctx context.Context, t *fsm.Topic) *TopicDetails {
+	usage, rates := usageByShard{}, &TopicRates{}
+	hidden := b.isHidden(ctx, access.Topic(t.Name))
+	if !hidden {
+		usage, rates = b.queryUsageAndRates(ctx, b.usageQueriesFor(t.PartitionIDs))
+	}
+	view, reported := b.meta.View(), usage.byPartition()
+	d := &TopicDetails{BucketPrice: b.cfg.BucketPrice, Gaps: b.gaps(view, usage, rates.MissingNodes)}
+	var sum TopicUsage
+	var bucketBytes, retainedBytes int64
+	for p := range partitionsOf(view, t.PartitionIDs) {
+		u := reported[p.ID]
+		d.Segments += int64(len(p.Segments))
+		bucketBytes += p.SegmentBytes()
+		retainedBytes += u.RetainedBytes
+		sum.Offsets += max(u.HighWatermark-p.LogStart, 0)
+		sum.PendingBytes += u.PendingBytes
+		sum.LocalBytes += u.LocalBytes
+		sum.MemoryBytes += u.MemoryBytes
+	}
+	d.TopicSummary = b.summarizeTopic(t, bucketBytes, rates)
+	if !hidden && len(d.Gaps.Shards) == 0 {
+		d.RetainedBytes, d.Usage = &retainedBytes, &sum
+	}
+	return d
+}
+
+func (b *Broker) usageQueriesFor(partitionIDs []uint64) usageQueries {
+	queries := make(usageQueries)
+	for p := range partitionsOf(b.meta.View(), partitionIDs) {
+		queries.add(p, false)
+	}
+	return queries
+}
+
+// PartitionDetails describes a partition and its size.
+type PartitionDetails struct {
+	*fsm.Partition
+	// Leader is "" if no leader responded.
+	Leader   string
+	Replicas []string
+	// HighWatermark is nil if no leader responded. RetainedBytes is also nil if the leader runs an older release.
+	HighWatermark, RetainedBytes *int64
+}
+
+// PartitionDetails describes up to limit partitions of a topic within about a second, starting with the partition whose
+// number is first. t must come from a method that checks the permission to describe the topic.
+func (b *Broker) PartitionDetails(ctx context.Context, t *fsm.Topic, first, limit int) []PartitionDetails {
+	ctx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
+	defer cancel()
+	ids := t.PartitionIDs[min(first, len(t.PartitionIDs)):]
+	ids = ids[:min(limit, len(ids))]
+	usage := b.queryUsage(ctx, b.usageQueriesFor(ids))
+	view, reported := b.meta.View(), usage.byPartition()
+	out := make([]PartitionDetails, 0, len(ids))
+	for p := range partitionsOf(view, ids) {
+		d := PartitionDetails{Partition: p, Replicas: replicaNodes(view, p.Shard)}
+		if s := usage[p.Shard]; s != nil {
+			if d.Leader = s.leader; s.reported {
+				u := reported[p.ID]
+				d.HighWatermark, d.RetainedBytes = &u.HighWatermark, &u.RetainedBytes
+			}
+		}
+		out = append(out, d)
+	}
+	// A leader of an older release returns only one high watermark at a time.
+	for i, d := range out {
+		if d.Leader != "" && d.HighWatermark == nil && ctx.Err() == nil {
+			if end, err := b.router.HighWatermark(ctx, d.Partition); err == nil {
+				out[i].HighWatermark = &end
+			}
+		}
+	}
+	return out
+}
