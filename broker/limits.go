@@ -2,7 +2,6 @@ package broker
 
 import (
 	"fmt"
-	"strconv"
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -14,14 +13,6 @@ type Limits struct{ RecordBytes, RequestBytes int }
 // Limits returns the limits of a topic on this node.
 func (b *Broker) Limits(t *fsm.Topic) Limits {
 	return Limits{RecordBytes: b.maxRecordBytes(t), RequestBytes: b.cfg.MaxRequestBytes}
-}
-
-// DefaultTopicConfig returns the value of a config for topics that do not set it.
-func (b *Broker) DefaultTopicConfig(key string) string {
-	if key == fsm.ConfigMaxMessageBytes {
-		return strconv.Itoa(b.cfg.MaxRecordBytes)
-	}
-	return fsm.ConfigDefault(key)
 }
 
 // maxRecordBytes returns the record size limit: the lower of the topic's config and this node's setting.

@@ -96,13 +96,11 @@ type PartitionDetails struct {
 	HighWatermark, RetainedBytes *int64
 }
 
-// PartitionDetails describes up to limit partitions of a topic within about a second, starting with the partition whose
-// number is first. t must come from a method that checks the permission to describe the topic.
-func (b *Broker) PartitionDetails(ctx context.Context, t *fsm.Topic, first, limit int) []PartitionDetails {
+// PartitionDetails describes partitions within about a second. The ids must belong to a topic that the caller is
+// authorized to describe.
+func (b *Broker) PartitionDetails(ctx context.Context, ids []uint64) []PartitionDetails {
 	ctx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
 	defer cancel()
-	ids := t.PartitionIDs[min(first, len(t.PartitionIDs)):]
-	ids = ids[:min(limit, len(ids))]
 	usage := b.queryUsage(ctx, b.usageQueriesFor(ids))
 	view, reported := b.meta.View(), usage.byPartition()
 	out := make([]PartitionDetails, 0, len(ids))

@@ -72,6 +72,9 @@ func TestTopicsChangedSince(t *testing.T) {
 	names, ok := m.state.View().TopicsChangedSince(since)
 	require.True(t, ok)
 	require.Equal(t, []string{"c", "a"}, names)
+	ids, ok := m.state.View().PartitionsChangedSince(since)
+	require.True(t, ok)
+	require.Equal(t, []uint64{3, 4}, ids)
 
 	_, ok = restoreView(t, snapshotOf(t, m.state.View())).TopicsChangedSince(since)
 	require.False(t, ok, "a snapshot has no journal")
