@@ -122,6 +122,14 @@ var Methods = map[string]Method{
 	HTTPAPI + "GetSession": {AllowAnonymous: true},
 
 	// The HTTP API: topics.
+	HTTPAPI + "ListTopics":        {Permissions: []Permission{describeTopic}, AnyUser: true},
+	HTTPAPI + "CreateTopic":       {Permissions: []Permission{createTopic}},
+	HTTPAPI + "GetTopic":          {Permissions: []Permission{describeTopic}},
+	HTTPAPI + "AlterTopic":        {Permissions: []Permission{alterTopicConfigs, alterTopic}},
+	HTTPAPI + "DeleteTopic":       {Permissions: []Permission{deleteTopic}},
+	HTTPAPI + "ListPartitions":    {Permissions: []Permission{describeTopic}},
+	HTTPAPI + "GetTopicConfigs":   {Permissions: []Permission{describeTopicConfigs}},
+	HTTPAPI + "AlterTopicConfigs": {Permissions: []Permission{alterTopicConfigs}},
 
 	// The HTTP API: records.
 

@@ -1,0 +1,103 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+)
+
+// TopicConfig is one config of a topic.
+type TopicConfig struct {
+	Name        string `json:"name" example:"retention.ms" doc:"The config's name, which is the same as in Kafka."`
+	Value       string `json:"value" example:"2592000000" doc:"The value that the topic sets, or else the default."`
+	Default     string `json:"default" example:"604800000" doc:"The value for topics that do not set the config."`
+	Explicit    bool   `json:"explicit" doc:"Whether the topic sets the config."`
+	HasEffect   bool   `json:"has_effect" doc:"False for a config that is stored only for compatibility with Kafka."`
+	Description string `json:"description" doc:"What the config does."`
+}
+
+// TopicConfigs lists the configs of a topic.
+type TopicConfigs struct {
+	Configs []TopicConfig `json:"configs" doc:"All supported configs, sorted by name. The list is empty if the caller may change the configs but is denied describe-configs."`
+}
+
+// ConfigChange describes changes to the configs of a topic.
+type ConfigChange struct {
+	Set   ConfigValues `json:"set,omitzero" example:"{\"retention.ms\":\"30d\"}" doc:"The configs to set, by name."`
+	Unset []string     `json:"unset,omitzero" example:"[\"retention.bytes\"]" doc:"The configs to reset to their defaults."`
+}
+
+// ConfigValues holds the values of topic configs by name.
+type ConfigValues map[string]ConfigValue
+
+func (v ConfigValues) strings() map[string]string {
+	out := make(map[string]string, len(v))
+	for name, value := range v {
+		out[name] = string(value)
+	}
+	return out
+}
+
+// ConfigValue is the value of a topic config. A request may contain it as a string or as a number.
+type ConfigValue string
+
+// UnmarshalJSON implements json.Unmarshaler. It keeps the text of a number, so that a large integer stays exact.
+func (v *ConfigValue) UnmarshalJSON(text []byte) error {
+	switch jsontext.Value(text).Kind() {
+	case '0':
+		*v = ConfigValue(text)
+		return nil
+	case '"':
+		return json.Unmarshal(text, (*string)(v))
+	default:
+		return fmt.Errorf("got %.40s; must be a string or a number", text)
+	}
+}
+
+// Schema implements huma.SchemaProvider. Like those of Offset, the keywords are extensions, so that the error for a wrong
+// type comes from UnmarshalJSON.
+func (ConfigValue) Schema(huma.Registry) *huma.Schema {
+	return &huma.Schema{
+		Description: "Durations and sizes may have a unit, as in 30d or 10GB.",
+		Extensions:  map[string]any{"type": []string{huma.TypeString, huma.TypeNumber}},
+	}
+}
+
+func (s *Server) getTopicConfigs(ctx context.Context, in *TopicPath) (*TopicConfigs, error) {
+	t, err := s.broker.FindTopic(ctx, access.DescribeConfigs, in.Topic)
+	if err != nil {
+		return nil, err
+	}
+	return s.describeTopicConfigs(ctx, t), nil
+}
+
+type alterTopicConfigsInput struct {
+	TopicPath
+	Body ConfigChange
+}
+
+func (s *Server) alterTopicConfigs(ctx context.Context, in *alterTopicConfigsInput) (*TopicConfigs, error) {
+	t, err := s.broker.AlterTopic(ctx, broker.TopicChange{Name: in.Topic, Set: in.Body.Set.strings(), Unset: in.Body.Unset})
+	if err != nil {
+		return nil, err
+	}
+	return s.describeTopicConfigs(ctx, t.Topic), nil
+}
+
+func (s *Server) describeTopicConfigs(ctx context.Context, t *fsm.Topic) *TopicConfigs {
+	out := new(TopicConfigs)
+	for _, c := range s.broker.TopicConfigs(ctx, t) {
+		out.Configs = append(out.Configs, TopicConfig{
+			Name: c.Name, Value: c.Value, Default: c.Default, Explicit: c.Explicit,
+			HasEffect: fsm.ConfigHasEffect(c.Name), Description: fsm.ConfigDescription(c.Name),
+		})
+	}
+	return out
+}
