@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +27,8 @@ type Write struct {
 	Batches []byte
 	// Records is used if Batches is nil. The records of each partition keep their order and get consecutive offsets.
 	Records []record.Record
+	// Partitions may override AnyPartition for individual records. It is nil, or has one element for each record.
+	Partitions []int32
 	// Producer identifies the idempotent producer of Records, if there is one.
 	Producer *Producer
 	// Durable writes are acknowledged once they are in the object store.
@@ -62,6 +65,7 @@ type plannedWrite struct {
 	rules    shard.Rules
 	bytes    int               // total size of the batches that the broker built
 	builders []*record.Builder // the builders that own the memory of those batches
+	assigned []int32           // the partition of each record, if the write has AnyPartition
 
 	quotaTime  time.Duration // see auth.Charge
 	batchEpoch int32         // see batchLeaderEpoch
@@ -85,21 +89,29 @@ func (w *plannedWrite) release() {
 	w.builders, w.batches = nil, nil
 }
 
-// Write stores a write and returns its batches in order. If the partitions turn out to be deleted, it looks them up
-// again and retries once, because the topic may have been recreated.
+// Write stores a write and returns its batches in order.
 func (b *Broker) Write(ctx context.Context, w *Write) ([]StoredBatch, error) {
+	planned, err := b.store(ctx, w)
+	if err != nil {
+		return nil, err
+	}
+	defer planned.release()
+	return planned.outcome()
+}
+
+// store plans and appends a write. The caller must release the result. If the partitions turn out to be deleted, store
+// looks them up again and retries once, because the topic may have been recreated.
+func (b *Broker) store(ctx context.Context, w *Write) (*plannedWrite, error) {
 	for retried := false; ; retried = true {
 		planned, err := b.plan(ctx, w)
 		if err != nil {
 			return nil, err
 		}
 		b.append(ctx, planned)
-		deleted := planned.allDeleted()
-		written, err := planned.outcome()
-		planned.release()
-		if !deleted || retried {
-			return written, err
+		if retried || !planned.allDeleted() {
+			return planned, nil
 		}
+		planned.release()
 		if err := b.meta.Barrier(ctx); err != nil {
 			return nil, err
 		}
@@ -193,7 +205,8 @@ func (b *Broker) planRecords(ctx context.Context, planned *plannedWrite, w *Writ
 	if err != nil {
 		return err
 	}
-	numbers, byNumber := assignPartitions(w.Records, int32(len(t.PartitionIDs)))
+	planned.assigned = assignPartitions(w, int32(len(t.PartitionIDs)))
+	numbers, byNumber := groupByPartition(w.Records, planned.assigned)
 	for _, number := range numbers {
 		if err := build(number, byNumber[number]); err != nil {
 			return err
@@ -202,20 +215,36 @@ func (b *Broker) planRecords(ctx context.Context, planned *plannedWrite, w *Writ
 	return nil
 }
 
-// assignPartitions assigns records to partitions by their keys. All records without a key go to one partition, which is
-// chosen at random for each call. numbers lists the partitions in the order of their first records.
-func assignPartitions(records []record.Record, partitions int32) (numbers []int32, byNumber map[int32][]record.Record) {
+// assignPartitions returns the partition of each record. Unless the write names it, the key determines it. All other
+// records go to one partition, which is chosen at random for each call.
+func assignPartitions(w *Write, partitions int32) []int32 {
 	sticky := rand.Int32N(partitions)
-	byNumber = make(map[int32][]record.Record, 1)
-	for _, r := range records {
-		number := sticky
-		if r.Key != nil {
-			number = record.PartitionForKey(r.Key, partitions)
+	assigned := make([]int32, len(w.Records))
+	for i := range w.Records {
+		switch key := w.Records[i].Key; {
+		case w.Partitions != nil && w.Partitions[i] != AnyPartition:
+			assigned[i] = w.Partitions[i]
+		case key != nil:
+			assigned[i] = record.PartitionForKey(key, partitions)
+		default:
+			assigned[i] = sticky
 		}
+	}
+	return assigned
+}
+
+// groupByPartition groups records by their assigned partitions. numbers lists the partitions in the order of their
+// first records.
+func groupByPartition(records []record.Record, assigned []int32) (numbers []int32, byNumber map[int32][]record.Record) {
+	if len(assigned) > 0 && slices.Min(assigned) == slices.Max(assigned) {
+		return assigned[:1], map[int32][]record.Record{assigned[0]: records}
+	}
+	byNumber = make(map[int32][]record.Record)
+	for i, number := range assigned {
 		if _, ok := byNumber[number]; !ok {
 			numbers = append(numbers, number)
 		}
-		byNumber[number] = append(byNumber[number], r)
+		byNumber[number] = append(byNumber[number], records[i])
 	}
 	return numbers, byNumber
 }
@@ -248,18 +277,9 @@ func (b *Broker) buildBatch(planned *plannedWrite, ref partitionRef, c record.Bu
 	stats := record.Stats{Records: int32(len(records)), OldestMs: math.MaxInt64}
 	for i := range records {
 		r := &records[i]
-		bytes := len(r.Key) + len(r.Value)
-		for _, h := range r.Headers {
-			bytes += len(h.Key) + len(h.Value)
-		}
-		if bytes > limit {
-			return b.withRecordLimit(reason.TooLarge(reason.RecordTooLarge, "a record", bytes, limit), ref.topic)
-		}
-		if r.Key == nil && compacted {
-			return reason.Invalid("records.key", "must be set, because the topic is compacted")
-		}
-		if r.TimestampMs < 0 {
-			return reason.Invalid("records.timestamp_ms", "got %d; must not be negative", r.TimestampMs)
+		bytes, err := b.checkRecord(r, ref.topic, limit, compacted)
+		if err != nil {
+			return err
 		}
 		bl.Append(*r)
 		stats.PayloadBytes += int64(bytes)
@@ -274,6 +294,23 @@ func (b *Broker) buildBatch(planned *plannedWrite, ref partitionRef, c record.Bu
 		return reason.TooLarge(reason.RequestTooLarge, "the request, encoded as record batches,", planned.bytes, b.cfg.MaxRequestBytes)
 	}
 	return planned.add(ref, batch, stats, time.Now().UnixMilli())
+}
+
+// checkRecord validates a record for a topic with the given size limit and policy, and returns its size.
+func (b *Broker) checkRecord(r *record.Record, t *fsm.Topic, limit int, compacted bool) (bytes int, err error) {
+	bytes = len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		bytes += len(h.Key) + len(h.Value)
+	}
+	switch {
+	case bytes > limit:
+		return 0, b.withRecordLimit(reason.TooLarge(reason.RecordTooLarge, "a record", bytes, limit), t)
+	case r.Key == nil && compacted:
+		return 0, reason.Invalid("records.key", "must be set, because the topic is compacted")
+	case r.TimestampMs < 0:
+		return 0, reason.Invalid("records.timestamp_ms", "got %d; must not be negative", r.TimestampMs)
+	}
+	return bytes, nil
 }
 
 // add applies the topic's timestamp rules to a validated batch, and adds the batch to the write.

@@ -23,7 +23,7 @@ func TestAssignPartitions(t *testing.T) {
 	}
 	seen := map[int32]bool{}
 	for range 200 {
-		numbers, byPartition := assignPartitions(records, 7)
+		numbers, byPartition := groupByPartition(records, assignPartitions(&Write{Records: records}, 7))
 		require.Len(t, numbers, len(byPartition))
 		n := record.PartitionForKey([]byte("k1"), 7)
 		require.Contains(t, byPartition[n], records[1])

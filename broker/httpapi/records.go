@@ -1,3 +1,150 @@
 package httpapi
 
-func (s *Server) registerRecords() {}
+import (
+	"context"
+	"net/http"
+	"time"
+	"unicode/utf8"
+
+	"github.com/streamhouse/streamhouse/broker/browse"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// Record is a stored record.
+type Record struct {
+	Partition   int32    `json:"partition" doc:"The record's partition."`
+	Offset      Offset   `json:"offset" doc:"The record's offset."`
+	TimestampMs int64    `json:"timestamp_ms" doc:"The record's timestamp. It is -1 if a Kafka client wrote the record without one."`
+	Key         *string  `json:"key,omitzero" example:"order-1042" doc:"The key, if it is valid UTF-8. Without key and key_base64, the key is null."`
+	KeyBase64   []byte   `json:"key_base64,omitzero" doc:"The key, if it is not valid UTF-8."`
+	Value       *string  `json:"value,omitzero" example:"paid" doc:"The value, if it is valid UTF-8. Without value and value_base64, the value is null."`
+	ValueBase64 []byte   `json:"value_base64,omitzero" doc:"The value, if it is not valid UTF-8."`
+	Headers     []Header `json:"headers" doc:"The headers in their original order."`
+	SizeBytes   int      `json:"size_bytes" doc:"The size of the key, the value and the headers before truncation."`
+	Truncated   bool     `json:"truncated,omitzero" doc:"Whether max_value_bytes has shortened the key, the value or the headers."`
+}
+
+// Header is a name and a value that are attached to a record.
+type Header struct {
+	Key         string  `json:"key" example:"trace-id" doc:"The header's name."`
+	Value       *string `json:"value,omitzero" example:"4bf92f35" doc:"The value as text. Without value and value_base64, the value is null."`
+	ValueBase64 []byte  `json:"value_base64,omitzero" doc:"The value as base64, instead of value."`
+}
+
+// RecordPage is a page of records.
+type RecordPage struct {
+	Records               []Record `json:"records" doc:"The records. A page holds at most 2 MiB, so it can have fewer records than the limit."`
+	NextCursor            string   `json:"next_cursor" doc:"The cursor of the next page. At the end of the log, it remains valid for polling."`
+	More                  bool     `json:"more" doc:"Whether the end of the log has not been reached yet, or its start when reading backward."`
+	Skipped               int64    `json:"skipped,omitzero" doc:"How many offsets after the cursor were deleted before this page could return them."`
+	UnavailablePartitions []int32  `json:"unavailable_partitions,omitzero" doc:"The partitions whose leaders did not respond. Their newest records may be missing."`
+}
+
+// SourceParams are the parameters of every read.
+type SourceParams struct {
+	Topic         string `path:"topic" example:"orders" doc:"The topic's name."`
+	MaxValueBytes int    `query:"max_value_bytes" minimum:"0" doc:"Truncates each key, value and header to this size, and keeps 100 headers of a record. 0 means no limit."`
+}
+
+func (p SourceParams) source(partition Optional[int32]) browse.Source {
+	src := browse.Source{Topic: p.Topic, Partition: browse.AllPartitions, MaxValueBytes: p.MaxValueBytes}
+	if partition.IsSet {
+		src.Partition = partition.Value
+	}
+	return src
+}
+
+// PositionParams say where a page or a search starts.
+type PositionParams struct {
+	Partition   Optional[int32]  `query:"partition" minimum:"0" doc:"The partition to read. The default is all partitions."`
+	From        string           `query:"from" enum:"start,end" default:"start" doc:"start reads forward. end reads backward, newest first."`
+	Offset      Optional[Offset] `query:"offset" doc:"Starts at this offset, or before it with from=end. It requires a partition."`
+	TimestampMs Optional[int64]  `query:"timestamp_ms" minimum:"0" doc:"Starts at the first record with at least this timestamp, or before that record with from=end."`
+}
+
+func (p PositionParams) position() browse.Position {
+	return browse.Position{Backward: p.From == "end", Offset: (*int64)(p.Offset.Pointer()), TimestampMs: p.TimestampMs.Pointer()}
+}
+
+type listRecordsInput struct {
+	SourceParams
+	PositionParams
+
+	Limit  int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"The highest number of records to return."`
+	Cursor string `query:"cursor" doc:"The next_cursor of the previous page. It determines the partitions, the direction and the position."`
+	WaitMs int64  `query:"wait_ms" minimum:"0" maximum:"25000" doc:"How long a forward read waits for a record at the end of the log."`
+}
+
+type getRecordInput struct {
+	SourceParams
+
+	Partition int32  `path:"partition" minimum:"0" doc:"The record's partition."`
+	Offset    Offset `path:"offset" doc:"The record's offset."`
+}
+
+func (s *Server) registerRecords() {
+	s.registerProduce()
+	handle(s, route{
+		ID: "ListRecords", Method: http.MethodGet, Path: "/topics/{topic}/records", Tag: "Records", Summary: "Read a page of records",
+		Description: "Without a partition, up to 2,000 partitions are merged by time. Across pages, the records of a partition appear " +
+			"exactly once and in order.",
+	}, s.listRecords)
+	handle(s, route{
+		ID: "GetRecord", Method: http.MethodGet, Path: "/topics/{topic}/partitions/{partition}/records/{offset}", Tag: "Records",
+		Summary: "Read one record", Description: "If there is no record at that offset, the status is 404 and the reason is OFFSET_OUT_OF_RANGE.",
+	}, s.getRecord)
+	s.registerRecordStreams()
+}
+
+func (s *Server) listRecords(ctx context.Context, in *listRecordsInput) (*RecordPage, error) {
+	page, err := s.browser.Page(ctx, browse.PageRequest{
+		Source: in.source(in.Partition), Position: in.position(), Cursor: in.Cursor, Limit: in.Limit, Wait: time.Duration(in.WaitMs) * time.Millisecond,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &RecordPage{
+		Records: recordsOf(page.Records), NextCursor: page.Cursor, More: page.More, Skipped: page.Expired, UnavailablePartitions: page.Unconfirmed,
+	}, nil
+}
+
+func (s *Server) getRecord(ctx context.Context, in *getRecordInput) (*Record, error) {
+	r, err := s.browser.Record(ctx, in.source(Optional[int32]{in.Partition, true}), int64(in.Offset))
+	if err != nil {
+		if reason.Of(err).Reason == reason.OffsetOutOfRange {
+			err = withStatus(http.StatusNotFound, err)
+		}
+		return nil, err
+	}
+	return new(recordOf(&r)), nil
+}
+
+func recordsOf(records []browse.Record) []Record {
+	out := make([]Record, len(records))
+	for i := range records {
+		out[i] = recordOf(&records[i])
+	}
+	return out
+}
+
+func recordOf(r *browse.Record) Record {
+	out := Record{
+		Partition: r.Partition, Offset: Offset(r.Offset), TimestampMs: r.TimestampMs, Headers: make([]Header, len(r.Headers)),
+		SizeBytes: r.SizeBytes, Truncated: r.Truncated,
+	}
+	out.Key, out.KeyBase64 = textOrBinary(r.Key)
+	out.Value, out.ValueBase64 = textOrBinary(r.Value)
+	for i, h := range r.Headers {
+		out.Headers[i].Key = h.Key
+		out.Headers[i].Value, out.Headers[i].ValueBase64 = textOrBinary(h.Value)
+	}
+	return out
+}
+
+// textOrBinary returns b as text if it is valid UTF-8, and as bytes otherwise. For nil it returns neither.
+func textOrBinary(b []byte) (text *string, binary []byte) {
+	if b == nil || !utf8.Valid(b) {
+		return nil, b
+	}
+	return new(string(b)), nil
+}

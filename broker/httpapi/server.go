@@ -15,6 +15,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/browse"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -65,6 +66,7 @@ type Server struct {
 
 	// Start sets broker and backend, and then started. A route with WhileStarting must check started before using them.
 	broker  *broker.Broker
+	browser *browse.Browser
 	backend Backend
 	started atomic.Bool
 
@@ -96,6 +98,7 @@ func New(cfg Config) *Server {
 // Start makes the server accept all requests. It must be called at most once.
 func (s *Server) Start(b Backend) {
 	s.broker, s.backend = b.Broker, b
+	s.browser = browse.New(b.Broker, b.Responses)
 	s.started.Store(true)
 }
 

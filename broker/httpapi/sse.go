@@ -91,6 +91,11 @@ func (e *eventStream) send(name string, data any) error {
 	return e.write(name, text)
 }
 
+// sendWithID is like send, but gives the event an id, which a client sends as Last-Event-ID when it reconnects.
+func (e *eventStream) sendWithID(name, id string, data any) error {
+	return e.send(name+"\nid: "+id, data)
+}
+
 func (e *eventStream) write(name string, data []byte) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()

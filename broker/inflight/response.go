@@ -32,6 +32,12 @@ func (l *Limiter) WithResponse(ctx context.Context) (context.Context, *Response)
 	return context.WithValue(ctx, responseKey{}, r), r
 }
 
+// WithoutResponse returns a context in which Reserve and TryReserve do nothing. A request that reads on several
+// goroutines uses it, and accounts for its memory itself.
+func WithoutResponse(ctx context.Context) context.Context {
+	return context.WithValue(ctx, responseKey{}, nil)
+}
+
 // Reserve blocks until n bytes are reserved for the response. Call it before reading the records. It does nothing if
 // ctx has no Response or already has n bytes reserved. It returns ErrResponseLimit if ctx is done or the connection
 // closes first.

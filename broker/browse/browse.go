@@ -1,0 +1,164 @@
+// Package browse reads topics for people and scripts: in pages, as a live tail, or in a search.
+//
+// A request has one lane for each partition that it reads. A lane is the range of offsets that remains to be read, and
+// it shrinks from the front or from the back. Pages and tails merge their lanes by time, and a search takes them in
+// turns. The node keeps no state between requests, because a cursor holds the position of every lane.
+package browse
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+const (
+	// AllPartitions selects every partition of a topic.
+	AllPartitions = -1
+	// MaxMergedPartitions limits the partitions of a page or a tail. Each of them costs a read for every page, and a
+	// few bytes in the cursor.
+	MaxMergedPartitions = 2000
+	// MaxRecords limits the records in a page, and the matches of a search.
+	MaxRecords = 1000
+	// MaxPageBytes limits the size of the records in a page or an event. The first record may exceed it.
+	MaxPageBytes = 2 << 20
+	// MaxSearches limits the concurrent searches on a node.
+	MaxSearches = 8
+)
+
+// Browser serves pages, tails and searches. It is safe for concurrent use.
+type Browser struct {
+	broker   *broker.Broker
+	memory   *inflight.Limiter
+	searches chan struct{} // holds one element for each running search
+}
+
+// New returns a Browser that counts the memory of its reads against a limiter.
+func New(b *broker.Broker, memory *inflight.Limiter) *Browser {
+	return &Browser{broker: b, memory: memory, searches: make(chan struct{}, MaxSearches)}
+}
+
+// Source says what a request reads.
+type Source struct {
+	Topic string
+	// Partition is a partition number, or AllPartitions.
+	Partition int32
+	// MaxValueBytes truncates the keys, values and headers of the returned records. 0 means no limit.
+	MaxValueBytes int
+}
+
+// Position says where a read starts. By default, that is the start of the log, or its end if Backward is set.
+type Position struct {
+	// Backward reads the records before the position, newest first.
+	Backward bool
+	// At most one of Offset and TimestampMs may be set. Offset requires a single partition.
+	Offset, TimestampMs *int64
+}
+
+// scope is the set of partitions that a request reads.
+type scope struct {
+	Source
+	reader *broker.TopicReader
+}
+
+func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
+	reader, err := b.broker.OpenTopic(ctx, src.Topic)
+	if err == nil && src.Partition != AllPartitions {
+		err = reader.Require(ctx, src.Partition)
+	}
+	return &scope{Source: src, reader: reader}, err
+}
+
+// partitions returns the numbers of the partitions in ascending order.
+func (s *scope) partitions() []int32 {
+	if s.Partition != AllPartitions {
+		return []int32{s.Partition}
+	}
+	numbers := make([]int32, len(s.reader.Topic().PartitionIDs))
+	for i := range numbers {
+		numbers[i] = int32(i)
+	}
+	return numbers
+}
+
+// checkMergeable returns an error if the scope has too many partitions for a page or a tail.
+func (s *scope) checkMergeable() error {
+	if n := len(s.reader.Topic().PartitionIDs); s.Partition == AllPartitions && n > MaxMergedPartitions {
+		return reason.Invalid("partition", "must be set, because topic %q has %d partitions and at most %d can be read together", s.Topic, n, MaxMergedPartitions).
+			With("limit", strconv.Itoa(MaxMergedPartitions))
+	}
+	return nil
+}
+
+// locate returns the offset of a position in each partition, and the bounds of the partitions.
+func (s *scope) locate(ctx context.Context, at Position) (offsets []int64, bounds []broker.Bounds, err error) {
+	numbers := s.partitions()
+	switch {
+	case at.Offset != nil && at.TimestampMs != nil:
+		return nil, nil, reason.Invalid("offset", "must not be set together with timestamp_ms")
+	case at.Offset != nil && len(numbers) > 1:
+		return nil, nil, reason.Invalid("partition", "must be set if offset is set")
+	case at.TimestampMs != nil:
+		if offsets, err = s.reader.FindTime(ctx, numbers, *at.TimestampMs); err != nil {
+			return nil, nil, err
+		}
+	}
+	bounds, err = s.reader.Bounds(ctx, numbers, true)
+	if err != nil || offsets != nil {
+		return offsets, bounds, err
+	}
+	if at.Offset != nil {
+		return []int64{*at.Offset}, bounds, bounds[0].Check(*at.Offset)
+	}
+	offsets = make([]int64, len(bounds))
+	for i, b := range bounds {
+		if offsets[i] = b.Start; at.Backward {
+			offsets[i] = b.End
+		}
+	}
+	return offsets, bounds, nil
+}
+
+// lanes returns a lane for each partition, which runs from its offset to one of its bounds.
+func (s *scope) lanes(offsets []int64, bounds []broker.Bounds, backward bool) []*lane {
+	lanes := make([]*lane, len(offsets))
+	for i, number := range s.partitions() {
+		l := &lane{scope: s, partition: number, backward: backward, from: offsets[i], to: bounds[i].End}
+		if backward {
+			l.from, l.to = bounds[i].Start, offsets[i]
+			if bounds[i].Confirmed {
+				l.to = min(l.to, bounds[i].End)
+			}
+		}
+		lanes[i] = l
+	}
+	return lanes
+}
+
+// unconfirmed returns the partitions whose leaders have not confirmed the bounds.
+func (s *scope) unconfirmed(bounds []broker.Bounds) (numbers []int32) {
+	for i, number := range s.partitions() {
+		if !bounds[i].Confirmed {
+			numbers = append(numbers, number)
+		}
+	}
+	return numbers
+}
+
+// reserve waits for the memory of a request's reads and results. A request reserves everything at once, because
+// requests that hold some memory while they wait for more could block each other.
+func (b *Browser) reserve(ctx context.Context, bytes int) (release func(), err error) {
+	if b.memory.Acquire(ctx, bytes) != nil {
+		return nil, inflight.ErrResponseLimit
+	}
+	return func() { b.memory.Release(bytes) }, nil
+}
+
+func checkLimit(limit int) error {
+	if limit < 1 || limit > MaxRecords {
+		return reason.Invalid("limit", "got %d; must be between 1 and %d", limit, MaxRecords)
+	}
+	return nil
+}

@@ -1,0 +1,82 @@
+package browse
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// Filter selects the records that meet all of its conditions. The zero Filter selects every record.
+type Filter struct {
+	// Key is the exact key, or nil for any key.
+	Key []byte
+	// HeaderKey is the name of a header that the record must have, or empty. HeaderValue is the exact value of that
+	// header, or nil for any value.
+	HeaderKey   string
+	HeaderValue []byte
+	// Text must occur in the key, in the value, or in the name or the value of a header. ASCII case is ignored.
+	Text string
+}
+
+// matcher applies a Filter. It is not safe for concurrent use.
+type matcher struct {
+	Filter
+	text    []byte // Text in lower case
+	lowered []byte // reused for the field that is being searched
+}
+
+func newMatcher(f Filter) *matcher {
+	return &matcher{Filter: f, text: appendLower(nil, []byte(f.Text))}
+}
+
+func (m *matcher) matches(r *record.Record) bool {
+	if m.Key != nil && (r.Key == nil || !bytes.Equal(r.Key, m.Key)) {
+		return false
+	}
+	if m.HeaderKey != "" && !slices.ContainsFunc(r.Headers, m.isHeader) {
+		return false
+	}
+	return len(m.text) == 0 || m.hasText(r.Value) || m.hasText(r.Key) ||
+		slices.ContainsFunc(r.Headers, func(h record.Header) bool { return m.hasText([]byte(h.Key)) || m.hasText(h.Value) })
+}
+
+func (m *matcher) isHeader(h record.Header) bool {
+	return h.Key == m.HeaderKey && (m.HeaderValue == nil || h.Value != nil && bytes.Equal(h.Value, m.HeaderValue))
+}
+
+// hasText searches a lowercase copy of b. The copy and the vectorized search together are several times faster than a
+// comparison that ignores case at every position.
+func (m *matcher) hasText(b []byte) bool {
+	if len(b) < len(m.text) {
+		return false
+	}
+	m.lowered = appendLower(m.lowered[:0], b)
+	return bytes.Contains(m.lowered, m.text)
+}
+
+// appendLower appends src to dst with the letters A to Z in lower case.
+//
+// It converts eight bytes at a time. Adding 0x80-c to the low seven bits of a byte sets the high bit if they are at
+// least c, and never carries into the next byte. Two such sums therefore mark the bytes from 'A' to 'Z', and the mark
+// is shifted to the bit that distinguishes the cases.
+func appendLower(dst, src []byte) []byte {
+	const ones, highBits = 0x0101010101010101, 0x8080808080808080
+	n := len(dst)
+	dst = slices.Grow(dst, len(src))[:n+len(src)]
+	out := dst[n:]
+	for ; len(src) >= 8 && len(out) >= 8; src, out = src[8:], out[8:] {
+		w := binary.LittleEndian.Uint64(src)
+		low := w &^ highBits
+		upper := (low + (0x80-'A')*ones) &^ (low + (0x80-'Z'-1)*ones) &^ w & highBits
+		binary.LittleEndian.PutUint64(out, w|upper>>2)
+	}
+	for i, c := range src {
+		if 'A' <= c && c <= 'Z' {
+			c += 'a' - 'A'
+		}
+		out[i] = c
+	}
+	return dst
+}

@@ -1,0 +1,182 @@
+package browse
+
+import (
+	"context"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+const (
+	// maxSpanGrowth limits how fast the window of a backward lane grows from one step to the next.
+	maxSpanGrowth = 8
+	// maxSpan keeps the size of a window from overflowing.
+	maxSpan = 1 << 62
+)
+
+// lane is the part of a partition that a request has yet to read: the offsets in [from, to). A forward lane advances
+// from, and a backward lane lowers to. Only one goroutine at a time may use a lane.
+type lane struct {
+	*scope
+	partition int32
+	backward  bool
+	from, to  int64
+	// span is the number of offsets in the next window of a backward lane, or 0 before the first step.
+	span int64
+	// expired counts the offsets that were deleted before a forward lane reached them.
+	expired int64
+}
+
+// step describes how much of a lane to read at once, and which records to return.
+type step struct {
+	matcher *matcher
+	// The result has at most maxRecords records and maxBytes, but the first record may exceed maxBytes.
+	maxRecords, maxBytes int
+	// readBytes is the size of a read. A backward step aims at a window of windowBytes.
+	readBytes, windowBytes int
+	// accept may end a forward step before a matching record, which saves copying it.
+	accept func(*record.Record) bool
+	// onRead is called after each read with its size. An error ends the step.
+	onRead func(ctx context.Context, bytes int) error
+}
+
+// remaining returns the number of offsets in the lane.
+func (l *lane) remaining() int64 { return max(l.to-l.from, 0) }
+
+// position returns the offset that a cursor stores for the lane.
+func (l *lane) position() int64 {
+	if l.backward {
+		return l.to
+	}
+	return l.from
+}
+
+// next removes some offsets from the lane, and returns the matching records among them in the lane's direction.
+func (l *lane) next(ctx context.Context, s step) ([]Record, error) {
+	if l.backward {
+		return l.nextBackward(ctx, s)
+	}
+	var out []Record
+	size := 0
+	got, err := l.read(ctx, l.from, s, func(r *record.Record) bool {
+		if len(out) == s.maxRecords || s.accept != nil && !s.accept(r) {
+			return false
+		}
+		copied := newRecord(l.partition, r, l.MaxValueBytes)
+		if size += copied.cost(); size > s.maxBytes && len(out) > 0 {
+			return false
+		}
+		out = append(out, copied)
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	l.expired += max(min(got.logStart, l.to)-l.from, 0)
+	l.from = got.next
+	return out, nil
+}
+
+// nextBackward reads a window at the end of the lane.
+//
+// Logs and the prefetcher work only forward, so the window is scanned forward, and only its newest matches are kept.
+// The size of a window is chosen in offsets, but neither the size of the records nor the gaps that compaction has left
+// are known in advance. Each window therefore scales the next one toward windowBytes, which crosses a gap in a
+// logarithmic number of steps. If a window turns out to be far too large, it is abandoned, and the next step tries the
+// newer half of its unread part.
+func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
+	if l.span == 0 {
+		l.span = int64(s.maxRecords)
+	}
+	start := max(l.from, l.to-l.span)
+	var kept []Record
+	keptBytes, windowBytes, dropped := 0, 0, false
+	keep := func(r *record.Record) bool {
+		kept = append(kept, newRecord(l.partition, r, l.MaxValueBytes))
+		keptBytes += kept[len(kept)-1].cost()
+		for len(kept) > s.maxRecords || keptBytes > s.maxBytes && len(kept) > 1 {
+			keptBytes -= kept[0].cost()
+			kept[0], kept, dropped = Record{}, kept[1:], true
+		}
+		return true
+	}
+	for offset := start; offset < l.to; {
+		if windowBytes > 2*s.windowBytes {
+			l.span = (l.to - offset + 1) / 2
+			return nil, nil
+		}
+		got, err := l.read(ctx, offset, s, keep)
+		if err != nil {
+			return nil, err
+		}
+		offset, windowBytes, l.from = got.next, windowBytes+got.recordBytes, max(l.from, got.logStart)
+	}
+	if dropped {
+		l.span, l.to = l.to-kept[0].Offset, kept[0].Offset
+	} else {
+		growth := min(float64(s.windowBytes)/float64(max(windowBytes, 1)), maxSpanGrowth)
+		l.span, l.to = int64(min(float64(l.to-start)*growth, maxSpan))+1, start
+	}
+	slices.Reverse(kept)
+	return kept, nil
+}
+
+// readResult describes one read of a lane.
+type readResult struct {
+	next     int64 // where the next read starts
+	logStart int64
+	// recordBytes is about the uncompressed size of the records that were examined.
+	recordBytes int
+}
+
+// read reads once at offset, and calls visit with each matching record before the end of the lane. If visit returns
+// false, the next read starts at that record.
+func (l *lane) read(ctx context.Context, offset int64, s step, visit func(*record.Record) bool) (readResult, error) {
+	const minRecordBytes = 8
+	f, err := l.reader.Read(ctx, l.partition, offset, s.readBytes)
+	if err == nil && s.onRead != nil {
+		err = s.onRead(ctx, len(f.Batches))
+	}
+	if err != nil {
+		return readResult{}, err
+	}
+	if len(f.Batches) == 0 && f.Offset == offset {
+		return readResult{}, reason.New(reason.NoLeader, "no replica of topic %q, partition %d has offset %d", l.Topic, l.partition, offset)
+	}
+	got := readResult{next: min(f.Offset, l.to), logStart: f.LogStart}
+	var current record.Record // declared once, because it escapes
+	for rest := f.Batches; len(rest) > 0 && got.next < l.to; {
+		var batch record.Batch
+		if batch, rest, err = record.ParseStored(rest); err != nil {
+			return got, l.undecodable(err)
+		}
+		for current, err = range batch.All() {
+			if err != nil {
+				return got, l.undecodable(err)
+			}
+			if current.Offset < got.next {
+				continue
+			}
+			if current.Offset >= l.to {
+				break
+			}
+			if s.matcher.matches(&current) && !visit(&current) {
+				got.next = current.Offset
+				return got, nil
+			}
+			got.recordBytes += minRecordBytes + contentBytes(&current)
+		}
+		got.next = min(max(got.next, batch.NextOffset()), l.to)
+		if err := ctx.Err(); err != nil { // a read of compressed batches can expand to gigabytes
+			return got, err
+		}
+	}
+	return got, nil
+}
+
+func (l *lane) undecodable(err error) error {
+	e := reason.New(reason.CorruptData, "failed to read topic %q, partition %d: %s", l.Topic, l.partition, err)
+	e.Cause = err
+	return e
+}

@@ -1,0 +1,140 @@
+package browse
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// PageRequest is a request for one page of records.
+type PageRequest struct {
+	Source
+	Position
+	// Cursor continues an earlier page. It takes precedence over Position.
+	Cursor string
+	// Limit is the highest number of records to return.
+	Limit int
+	// Wait is how long a forward read waits for a record at the end of the log.
+	Wait time.Duration
+}
+
+// Page is a page of records. Across pages, the records of a partition appear exactly once and in order.
+type Page struct {
+	Records []Record
+	// Cursor continues after the last record. At the end of the log, it remains valid for polling.
+	Cursor string
+	// More means that the read has not reached the end of the log, or its start if the read goes backward.
+	More bool
+	// Expired counts the offsets that were deleted after the previous page and before this one could return them.
+	Expired int64
+	// Unconfirmed lists the partitions whose leaders did not respond. Their newest records may be missing.
+	Unconfirmed []int32
+}
+
+// Page reads a page of records, merged by time if it spans partitions.
+func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
+	if err := checkLimit(req.Limit); err != nil {
+		return nil, err
+	}
+	if req.Wait < 0 || req.Wait > broker.MaxWait {
+		return nil, reason.Invalid("wait_ms", "got %d; must be between 0 and %d", req.Wait.Milliseconds(), broker.MaxWait.Milliseconds())
+	}
+	until := time.Now().Add(req.Wait)
+	s, err := b.open(ctx, req.Source)
+	if err != nil {
+		return nil, err
+	}
+	at := cursor{backward: req.Backward}
+	var bounds []broker.Bounds
+	if req.Cursor != "" {
+		at, bounds, err = s.resume(ctx, req.Cursor)
+	} else if err = s.checkMergeable(); err == nil {
+		at.offsets, bounds, err = s.locate(ctx, req.Position)
+	}
+	if err != nil {
+		return nil, err
+	}
+	page := &Page{}
+	for {
+		lanes := s.lanes(at.offsets, bounds, at.backward)
+		if page.Records, err = b.merge(ctx, &merge{limit: req.Limit}, lanes); err != nil {
+			return nil, err
+		}
+		for i, l := range lanes {
+			at.offsets[i] = l.position()
+			page.More = page.More || l.remaining() > 0
+			page.Expired += l.expired
+		}
+		if len(page.Records) > 0 || at.backward || time.Until(until) <= 0 {
+			break
+		}
+		err := s.reader.Await(ctx, s.partitions(), at.offsets, min(time.Until(until), confirmInterval))
+		if err != nil && reason.Of(err).Reason == reason.ShuttingDown {
+			break // the client polls again, and reaches another node
+		}
+		if err == nil {
+			at.offsets, bounds, err = s.refresh(ctx, at.offsets, true)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	page.Cursor, page.Unconfirmed = s.cursorAt(at.offsets, at.backward), s.unconfirmed(bounds)
+	s.reader.Count(len(page.Records))
+	return page, nil
+}
+
+// merge runs m within the node's memory limit.
+func (b *Browser) merge(ctx context.Context, m *merge, lanes []*lane) ([]Record, error) {
+	if remaining(lanes) == 0 {
+		return nil, nil
+	}
+	release, err := b.reserve(ctx, mergeMemoryBytes)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	return m.run(ctx, lanes)
+}
+
+// remaining returns the number of offsets in the lanes.
+func remaining(lanes []*lane) (n int64) {
+	for _, l := range lanes {
+		n += l.remaining()
+	}
+	return n
+}
+
+// Record returns the record at exactly the given offset of src.Partition.
+func (b *Browser) Record(ctx context.Context, src Source, offset int64) (Record, error) {
+	s, err := b.open(ctx, src)
+	if err != nil {
+		return Record{}, err
+	}
+	_, bounds, err := s.locate(ctx, Position{Offset: &offset})
+	if err != nil {
+		return Record{}, err
+	}
+	missing := func(why string) error {
+		return reason.New(reason.OffsetOutOfRange, "topic %q, partition %d has no record at offset %d: %s", s.Topic, s.Partition, offset, why).
+			With("log_start_offset", strconv.FormatInt(bounds[0].Start, 10)).With("high_watermark", strconv.FormatInt(bounds[0].End, 10))
+	}
+	switch {
+	case offset >= bounds[0].End && !bounds[0].Confirmed:
+		return Record{}, reason.New(reason.NoLeader, "the leader of topic %q, partition %d does not respond, and this node does not have offset %d", s.Topic, s.Partition, offset)
+	case offset >= bounds[0].End:
+		return Record{}, missing("it has not been written yet")
+	}
+	records, err := b.merge(ctx, &merge{limit: 1}, []*lane{{scope: s, partition: s.partitions()[0], from: offset, to: offset + 1}})
+	if err != nil {
+		return Record{}, err
+	}
+	if len(records) == 0 {
+		return Record{}, missing("it was removed, for example by compaction")
+	}
+	s.reader.Count(1)
+	return records[0], nil
+}

@@ -1,0 +1,103 @@
+package httpapi
+
+import (
+	"context"
+	"mime"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/grpcserver"
+	"github.com/streamhouse/streamhouse/broker/httpapi/internal/recordjson"
+)
+
+// The two media types in use for JSON Lines.
+const (
+	mediaJSONLines = "application/jsonl"
+	mediaNDJSON    = "application/x-ndjson"
+)
+
+// NewRecords documents the JSON body of a produce request, which package recordjson decodes.
+type NewRecords struct {
+	Records []NewRecord `json:"records" minItems:"1" maxItems:"100000" doc:"The records. Those of one partition keep their order."`
+}
+
+// NewRecord documents a record to be written.
+type NewRecord struct {
+	Key         *string  `json:"key,omitzero" example:"order-1042" doc:"The key as text. Without key and key_base64, the key is null."`
+	KeyBase64   []byte   `json:"key_base64,omitzero" doc:"The key as base64, instead of key."`
+	Value       *string  `json:"value,omitzero" example:"paid" doc:"The value as text. JSON must be encoded as a string. Without value and value_base64, the value is null."`
+	ValueBase64 []byte   `json:"value_base64,omitzero" doc:"The value as base64, instead of value."`
+	Headers     []Header `json:"headers,omitzero" doc:"The headers. A name may occur more than once."`
+	Partition   *int32   `json:"partition,omitzero" minimum:"0" doc:"The partition. By default, the key determines it as in Kafka, and all records without a key go to one random partition."`
+	TimestampMs *int64   `json:"timestamp_ms,omitzero" minimum:"0" doc:"The timestamp. The default is the current time."`
+}
+
+// WrittenRecords is the response to a produce request.
+type WrittenRecords struct {
+	Records []WrittenRecord `json:"records" doc:"Where each record was stored, in the order of the request."`
+}
+
+// WrittenRecord is where a record was stored.
+type WrittenRecord struct {
+	Partition int32  `json:"partition" doc:"The record's partition."`
+	Offset    Offset `json:"offset" doc:"The record's offset."`
+}
+
+func (w *WrittenRecords) appendJSON(b []byte) []byte {
+	const typicalBytes = len(`{"partition":10,"offset":"1234567890"},`)
+	b = append(slices.Grow(b, (len(w.Records)+1)*typicalBytes), `{"records":[`...)
+	for i, r := range w.Records {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = strconv.AppendInt(append(b, `{"partition":`...), int64(r.Partition), 10)
+		b = strconv.AppendInt(append(b, `,"offset":"`...), int64(r.Offset), 10)
+		b = append(b, `"}`...)
+	}
+	return append(b, "]}"...)
+}
+
+type produceInput struct {
+	Topic string `path:"topic" example:"orders" doc:"The topic's name."`
+	Acks  string `query:"acks" enum:"quorum,durable" default:"quorum" doc:"Whether to respond once a quorum has the records on disk, or once they are also in the object store."`
+}
+
+func (s *Server) registerProduce() {
+	handle(s, route{
+		ID: "ProduceRecords", Method: http.MethodPost, Path: "/topics/{topic}/records", Tag: "Records", Summary: "Write records",
+		Description: "The body is a JSON object, or one record per line. If any record is invalid, none is written. A request that " +
+			"spans partitions can fail in part, with the reason OUTCOME_UNKNOWN. The error's metadata then lists records by their " +
+			"index, such as 0-3,7: written_records were stored, unknown_records may have been stored, and the others were not.",
+		RawBody: map[string]any{mediaJSON: NewRecords{}, mediaJSONLines: NewRecord{}, mediaNDJSON: NewRecord{}},
+	}, s.produce)
+}
+
+func (s *Server) produce(ctx context.Context, in *produceInput) (*WrittenRecords, error) {
+	body, contentType := rawBody(ctx)
+	decodedBytes := recordjson.MemoryBytes(body)
+	if !s.backend.Requests.Admit(ctx, decodedBytes) {
+		return nil, grpcserver.ErrRequestLimit
+	}
+	defer s.backend.Requests.Release(decodedBytes)
+
+	decode := recordjson.Decode
+	if mediaType, _, _ := mime.ParseMediaType(contentType); mediaType == mediaJSONLines || mediaType == mediaNDJSON {
+		decode = recordjson.DecodeLines
+	}
+	req, err := decode(body, time.Now().UnixMilli())
+	if err != nil {
+		return nil, err
+	}
+	stored, err := s.broker.WriteRecords(ctx, broker.Write{Topic: in.Topic, Records: req.Records, Partitions: req.Partitions, Durable: in.Acks == "durable"})
+	if err != nil {
+		return nil, err
+	}
+	out := &WrittenRecords{Records: make([]WrittenRecord, len(stored))}
+	for i, r := range stored {
+		out.Records[i] = WrittenRecord{Partition: r.Partition, Offset: Offset(r.Offset)}
+	}
+	return out, nil
+}

@@ -1,0 +1,244 @@
+package broker
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+const (
+	// boundsTimeout is how long Bounds waits for the leaders, so that a dead node does not stall the caller.
+	boundsTimeout = time.Second
+	// A partition without a replica on this node has to be polled. The interval grows with the number of such
+	// partitions, which limits the rate of queries.
+	minPollInterval          = 100 * time.Millisecond
+	pollIntervalPerPartition = 5 * time.Millisecond
+)
+
+// TopicReader reads one incarnation of a topic on behalf of a caller. Its methods fail with TOPIC_NOT_FOUND once the
+// topic is deleted, even if it was recreated. They are safe for concurrent use, except for Refresh.
+//
+// Its reads reserve no memory, because they may run concurrently. The caller accounts for them.
+type TopicReader struct {
+	b     *Broker
+	topic *fsm.Topic
+}
+
+// OpenTopic returns a reader of the named topic, if the caller may read it.
+func (b *Broker) OpenTopic(ctx context.Context, name string) (*TopicReader, error) {
+	t, err := b.FindTopic(ctx, access.Read, name)
+	if err != nil {
+		return nil, err
+	}
+	return &TopicReader{b: b, topic: t}, nil
+}
+
+// Topic returns the topic as of the last Refresh.
+func (r *TopicReader) Topic() *fsm.Topic { return r.topic }
+
+// Refresh checks the caller's permission again, and picks up the partitions that the topic has gained.
+func (r *TopicReader) Refresh(ctx context.Context) error {
+	if err := r.b.stillMayRead(ctx, r.topic.Name, ""); err != nil {
+		return err
+	}
+	ref, err := r.partition(ctx, 0)
+	if err == nil {
+		r.topic = ref.topic
+	}
+	return err
+}
+
+// Require returns an error unless the topic has the given partition. It finds a partition that was just added through
+// another node. Like Refresh, it must not be called concurrently.
+func (r *TopicReader) Require(ctx context.Context, number int32) error {
+	if _, err := r.partition(ctx, number); err != nil {
+		return err
+	}
+	return r.Refresh(ctx)
+}
+
+func (r *TopicReader) partition(ctx context.Context, number int32) (partitionRef, error) {
+	ref, err := r.b.partitionOf(ctx, r.topic.Name, number)
+	if err == nil && ref.topic.PartitionIDs[0] != r.topic.PartitionIDs[0] {
+		err = topicNotFound(r.topic.Name)
+	}
+	return ref, err
+}
+
+// Bounds is the range of offsets in a partition.
+type Bounds struct {
+	// Start is the log start offset, and End is the high watermark.
+	Start, End int64
+	// Confirmed means that End comes from the leader. Otherwise the partition may have newer records.
+	Confirmed bool
+}
+
+// Check returns an OFFSET_OUT_OF_RANGE error if a read cannot start at offset.
+func (b Bounds) Check(offset int64) error {
+	if offset < b.Start || offset > b.End && b.Confirmed {
+		return outOfRange(offset, b.Start, b.End)
+	}
+	return nil
+}
+
+// Bounds returns the bounds of the given partitions. With confirm, it queries all leaders, and otherwise only those of
+// the shards that have no replica on this node. If a leader does not respond within a second, the bounds are what this
+// node can serve without it.
+func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool) ([]Bounds, error) {
+	out := make([]Bounds, len(numbers))
+	queries := make(map[uint32][]func(context.Context)) // by shard
+	for i, number := range numbers {
+		ref, err := r.partition(ctx, number)
+		if err != nil {
+			return nil, err
+		}
+		p := ref.partition
+		out[i] = Bounds{Start: p.LogStart, End: p.NextBase()}
+		local, ok := r.b.router.Local(p.Shard)
+		if ok {
+			out[i].End = max(out[i].End, local.HighWatermark(p.ID))
+		}
+		if ok && !confirm {
+			continue
+		}
+		queries[p.Shard] = append(queries[p.Shard], func(ctx context.Context) {
+			if end, err := r.b.router.HighWatermark(ctx, p); err == nil {
+				out[i].End, out[i].Confirmed = max(out[i].End, r.b.watermarks.Raise(p.ID, end)), true
+			}
+		})
+	}
+	queryCtx, cancel := context.WithTimeout(ctx, boundsTimeout)
+	defer cancel()
+	// Each shard has its own group, so that the queries to a dead leader do not hold up the others.
+	var shards errgroup.Group
+	for _, list := range queries {
+		shards.Go(func() error {
+			var eg errgroup.Group
+			eg.SetLimit(listConcurrency)
+			for _, query := range list {
+				eg.Go(func() error { query(queryCtx); return nil })
+			}
+			return eg.Wait()
+		})
+	}
+	_ = shards.Wait() // a failed query leaves the bounds unconfirmed
+	return out, ctx.Err()
+}
+
+// FindTime returns the offset of the first record whose timestamp is at least timestampMs in each of the given
+// partitions, or the high watermark if there is no such record.
+func (r *TopicReader) FindTime(ctx context.Context, numbers []int32, timestampMs int64) ([]int64, error) {
+	offsets := make([]int64, len(numbers))
+	eg, ctx := errgroup.WithContext(inflight.WithoutResponse(ctx))
+	eg.SetLimit(listConcurrency)
+	for i, number := range numbers {
+		eg.Go(func() error {
+			ref, err := r.partition(ctx, number)
+			if err == nil {
+				offsets[i], _, err = r.b.findTime(ctx, ref, timestampMs)
+			}
+			return err
+		})
+	}
+	return offsets, eg.Wait()
+}
+
+// Read reads a partition at an offset below its high watermark, and charges the bytes to the caller's quota. If the
+// record at offset has been deleted or was lost, the result has no batches, and its Offset is where the log continues.
+func (r *TopicReader) Read(ctx context.Context, number int32, offset int64, maxBytes int) (ReadResult, error) {
+	if r.b.polls.Ended() {
+		return ReadResult{}, errShuttingDown
+	}
+	ref, err := r.partition(ctx, number)
+	if err != nil {
+		return ReadResult{}, err
+	}
+	if start := ref.partition.LogStart; offset < start {
+		return ReadResult{Offset: start, LogStart: start}, nil
+	}
+	ctx, cancel := context.WithTimeout(inflight.WithoutResponse(ctx), routing.DefaultDeadline) // a stream has no deadline
+	defer cancel()
+	f, err := r.b.read(ctx, ref, offset, maxBytes, 0)
+	if next, ok := endOfGap(err); ok {
+		return ReadResult{Offset: next, LogStart: ref.partition.LogStart}, nil
+	}
+	if err != nil {
+		if start, parseErr := strconv.ParseInt(reason.Of(err).Metadata["log_start_offset"], 10, 64); parseErr == nil && offset < start {
+			return ReadResult{Offset: start, LogStart: start}, nil // the records were deleted during the read
+		}
+		return ReadResult{}, err
+	}
+	if err := r.b.stillMayRead(ctx, r.topic.Name, ""); err != nil {
+		return ReadResult{}, err
+	}
+	r.b.auth.Charge(ctx, access.ConsumeBytes, len(f.Batches))
+	return f, nil
+}
+
+var errShuttingDown = reason.Sentinel(reason.ShuttingDown, "the node is shutting down")
+
+// Throttle waits until the caller's quota allows another read of the given size.
+func (r *TopicReader) Throttle(ctx context.Context, bytes int) error {
+	return r.b.auth.WaitForQuota(ctx, access.ConsumeBytes, bytes)
+}
+
+// Count adds records that the caller receives to the consumer metrics.
+func (r *TopicReader) Count(records int) { r.b.countConsumed(r.topic.Name, "", records) }
+
+// Await waits at most d for one of the given partitions to get a record at or after its offset. It may return early
+// without such a record, so the caller checks the bounds afterward.
+func (r *TopicReader) Await(ctx context.Context, numbers []int32, offsets []int64, d time.Duration) error {
+	type watched struct {
+		replica routing.Replica
+		ids     []uint64
+		offsets []int64
+	}
+	shards, polled := make(map[uint32]*watched), 0
+	for i, number := range numbers {
+		ref, err := r.partition(ctx, number)
+		if err != nil {
+			return err
+		}
+		local, ok := r.b.router.Local(ref.partition.Shard)
+		if !ok {
+			polled++
+			continue
+		}
+		w := shards[ref.partition.Shard]
+		if w == nil {
+			w = &watched{replica: local}
+			shards[ref.partition.Shard] = w
+		}
+		w.ids, w.offsets = append(w.ids, ref.partition.ID), append(w.offsets, offsets[i])
+	}
+	if polled > 0 {
+		d = min(d, max(minPollInterval, time.Duration(polled)*pollIntervalPerPartition))
+	}
+	changed := make(chan struct{}, 1)
+	for _, w := range shards {
+		defer w.replica.Watch(w.ids, changed)()
+		for i, id := range w.ids {
+			if w.replica.HighWatermark(id) > w.offsets[i] {
+				return nil
+			}
+		}
+	}
+	waitCtx, cancel := r.b.polls.WithTimeout(ctx, d)
+	defer cancel()
+	select {
+	case <-changed:
+	case <-waitCtx.Done():
+	}
+	if r.b.polls.Ended() {
+		return errShuttingDown
+	}
+	return ctx.Err()
+}
