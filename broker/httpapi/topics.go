@@ -43,7 +43,7 @@ type Topic struct {
 // TopicStorage says where the bytes of a topic are. Each size is a part of the topic's size_bytes.
 type TopicStorage struct {
 	MemoryBytes        *int64  `json:"memory_bytes,omitzero" doc:"The part of size_bytes that the leaders hold in memory as their newest records. It counts one copy, and excludes blocks that are cached from the bucket. It is absent if a shard did not report."`
-	DiskBytes          *int64  `json:"disk_bytes,omitzero" doc:"The part of size_bytes that the leaders can read from their local logs, uploaded or not. It counts one copy; each follower has about as much. It is an estimate if a log starts within a segment, and is absent if a shard did not report."`
+	DiskBytes          *int64  `json:"disk_bytes,omitzero" doc:"The part of size_bytes that the leaders have in their local logs and can read without the bucket, uploaded or not. It includes memory_bytes. It counts one copy; each follower has about as much. It is an estimate if a log starts within a segment, and is absent if a shard did not report."`
 	PendingUploadBytes *int64  `json:"pending_upload_bytes,omitzero" doc:"The part of size_bytes that is replicated on the nodes but not in the bucket yet. It counts one copy. Under continuous writes it is an estimate, to within about 256 KiB for each partition. It is absent if a shard did not report."`
 	BucketBytes        int64   `json:"bucket_bytes" doc:"The part of size_bytes that is in the bucket, which equals the topic's bucket_bytes."`
 	Segments           int64   `json:"segments" doc:"The number of segments in the bucket. One object can hold segments of many partitions."`

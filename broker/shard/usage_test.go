@@ -38,7 +38,7 @@ func TestUsageFollowsRecordsIntoTheBucket(t *testing.T) {
 	require.Equal(t, []Usage{want}, n.usage(first), "a batch that is pinned and in the tail counts once")
 
 	require.NoError(t, n.shard.Flush(t.Context(), 1, 6))
-	want.PendingBytes, want.MemoryBytes = 0, 2*batch
+	want.PendingBytes, want.LocalBytes, want.MemoryBytes = 0, 2*batch, 2*batch // the checkpoint has truncated the log
 	require.Equal(t, []Usage{want}, n.usage(first))
 	require.Empty(t, n.usage(UsageQuery{PendingOnly: true}))
 
