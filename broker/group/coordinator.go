@@ -13,6 +13,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/group/classic"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 )
 
 // removeTimeout limits one attempt to remove a member, so that a stuck removal does not block other removals. It also
@@ -45,18 +46,22 @@ type Coordinator struct {
 	logger    *slog.Logger
 	// limitLoggedMs is the time of the last message from logLimit.
 	limitLoggedMs atomic.Int64
+	history       rebalanceHistory
+	events        *events.Log
 }
 
 // NewCoordinator returns a coordinator for the groups of a log.
 func NewCoordinator(log Log, view func() *fsm.View, retention time.Duration, logger *slog.Logger) *Coordinator {
 	c := &Coordinator{log: log, view: view, sessions: newSessions(), retention: retention, logger: logger}
 	c.classic = classic.NewCoordinator(classicStore{c}, logger)
+	c.classic.OnRebalance = c.recordClassicStart
 	return c
 }
 
 // ResetSessions starts a new session for every member. Call it when this replica becomes the leader.
 func (c *Coordinator) ResetSessions() {
 	c.sessions.reset(c.members(), time.Now().Add(inheritedGrace))
+	c.history.reset() // another leader may have rebalanced the groups in the meantime
 	c.classic.Start()
 }
 
@@ -170,6 +175,9 @@ func (c *Coordinator) proposeWithCause(ctx context.Context, cmd Command, cause s
 		return Result{}, err
 	}
 	c.logRebalance(cmd.Group, result.rebalance, cause)
+	if rejected == nil {
+		c.recordOutcome(cmd, result, cause)
+	}
 	result.rebalance = nil
 	return result, rejected
 }

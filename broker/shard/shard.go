@@ -58,6 +58,7 @@ func Open(cfg Config) (*Shard, error) {
 		tracer:    tracing.New(cfg.TracerProvider),
 	}
 	s.Coordinator = group.NewCoordinator(groupLog{s}, cfg.Metadata.View, cfg.GroupOffsetsRetention, s.log)
+	s.RecordEvents(cfg.Events)
 	s.fsm = newReplicaFSM(cfg.Shard, cfg.TailBytes, cfg.Replica.Fatal)
 	s.fsm.leaderTerm = s.readyTerm.Load
 	s.fsm.replicaID = cfg.Replica.ID

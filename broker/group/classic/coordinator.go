@@ -67,6 +67,10 @@ type Store interface {
 
 // Coordinator coordinates classic groups while its replica leads the shard. It is safe for concurrent use.
 type Coordinator struct {
+	// OnRebalance is called with the coordinator's lock held whenever a rebalance starts. It may be nil, and must be set
+	// before the coordinator is used.
+	OnRebalance func(group string, s RebalanceStart)
+
 	store Store
 	log   *slog.Logger
 
@@ -105,6 +109,9 @@ func (c *Coordinator) groupLocked(name string) *liveGroup {
 	g := c.groups[name]
 	if g == nil {
 		g = newLiveGroup(c.store.LoadClassic(name), time.Now(), c.log.With("group", name))
+		if c.OnRebalance != nil {
+			g.onRebalance = func(s RebalanceStart) { c.OnRebalance(name, s) }
+		}
 		c.groups[name] = g
 	}
 	return g

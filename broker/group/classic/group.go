@@ -58,6 +58,8 @@ type liveGroup struct {
 	// a write.
 	unsaved *State
 	saveSem chan struct{}
+
+	onRebalance func(RebalanceStart) // may be nil
 }
 
 // member is the coordinator's in-memory state of a member.
@@ -235,11 +237,9 @@ func (g *liveGroup) join(r *Join, now time.Time) (wait chan JoinResult, result *
 		m.lastSeen = now
 		return nil, g.joinResult(m), nil // the member's previous response was lost
 	}
-	cause := "the leader rejoined"
-	if changed {
-		cause = "the member rejoined with a different subscription"
-	}
+	topics := g.Topics(&m.Member)
 	g.updateMember(m, r, now)
+	cause := rejoinCause(changed, len(topics) > 0 && slices.Equal(topics, g.Topics(&m.Member)))
 	return g.awaitRebalance(m, now, WithReason(cause, r.Reason)), nil, nil
 }
 
@@ -315,6 +315,9 @@ func (g *liveGroup) rebalanceTimeout() time.Duration {
 // prepare starts a rebalance. by is the member that caused it.
 func (g *liveGroup) prepare(now time.Time, by *member, cause string) {
 	g.logMember(RebalanceMessage, by, cause)
+	if g.onRebalance != nil {
+		g.onRebalance(RebalanceStart{Generation: g.Generation + 1, Members: len(g.members), By: by.Member, Cause: cause})
+	}
 	for _, m := range g.members {
 		m.respondSync(SyncResult{Err: ErrRebalancing})
 	}

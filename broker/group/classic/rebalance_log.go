@@ -10,6 +10,30 @@ const (
 	removalMessage = "removed a member from a rebalancing consumer group"
 )
 
+// RebalanceStart describes the start of a rebalance.
+type RebalanceStart struct {
+	// Generation is the generation that the rebalance will produce.
+	Generation int32
+	Members    int
+	// By is the member that caused the rebalance.
+	By    Member
+	Cause string
+}
+
+// rejoinCause returns the cause of a rebalance that a current member starts. A subscription also lists the partitions
+// that the member owns, so it can change although the topics are the same. Only the group leader can start a rebalance
+// with an unchanged subscription.
+func rejoinCause(subscriptionChanged, sameTopics bool) string {
+	switch {
+	case !subscriptionChanged:
+		return "the leader rejoined, usually because the partitions of a subscribed topic changed"
+	case sameTopics:
+		return "the member rejoined, usually to hand over partitions or because the partitions of a subscribed topic changed"
+	default:
+		return "the member rejoined with a different subscription"
+	}
+}
+
 // WithReason appends the reason that a client has given (KIP-800) to the cause of a rebalance.
 func WithReason(cause, reason string) string {
 	if reason == "" {
