@@ -139,6 +139,12 @@ var Methods = map[string]Method{
 	HTTPAPI + "SearchRecords":  {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
 
 	// The HTTP API: groups.
+	HTTPAPI + "ListGroups":    {Permissions: []Permission{describeGroup}, AnyUser: true},
+	HTTPAPI + "GetGroup":      {Permissions: []Permission{describeGroup}},
+	HTTPAPI + "DeleteGroup":   {Permissions: []Permission{deleteGroup}},
+	HTTPAPI + "GetOffsets":    {Permissions: []Permission{describeGroup, describeTopic}},
+	HTTPAPI + "CommitOffsets": {Permissions: []Permission{readGroup, readTopic}},
+	HTTPAPI + "PlanReset":     {Permissions: []Permission{describeGroup, describeTopic}},
 
 	// The HTTP API: the cluster.
 

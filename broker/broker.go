@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -26,6 +27,7 @@ type Broker struct {
 	tracer     tracing.Tracer
 	polls      *routing.Polls
 	lags       followerLags
+	lagMonitor *lag.Monitor
 	topicIndex topicIndex
 }
 
@@ -46,6 +48,7 @@ func New(cfg Config) (*Broker, error) {
 		metrics:    cfg.Metrics,
 		tracer:     tracing.New(cfg.TracerProvider),
 		polls:      routing.NewPolls(),
+		lagMonitor: newLagMonitor(&cfg),
 	}, nil
 }
 
@@ -57,12 +60,13 @@ const (
 	watermarkSweepInterval = time.Minute
 )
 
-// Run adds and removes metric series as topics and consumer groups come and go. It returns nil when ctx is done.
-// Requests are served even if Run is not running.
+// Run adds and removes metric series as topics and consumer groups come and go, and samples the lag of the groups. It
+// returns nil when ctx is done. Requests are served even if Run is not running.
 func (b *Broker) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { b.syncGroupSeries(ctx) })
+	wg.Go(func() { b.lagMonitor.Run(ctx) })
 	sweep := time.NewTicker(watermarkSweepInterval)
 	defer sweep.Stop()
 	for {

@@ -8,6 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -66,6 +67,8 @@ type Config struct {
 	// Router sends requests to shard leaders.
 	Router  *routing.Router
 	History History
+	// Segments reads the timestamps of uploaded records, to find the lag of consumer groups in seconds. It may be nil.
+	Segments lag.Segments
 	// Status returns the status of this node's replica of a Raft group, or an error if the node has no such replica.
 	Status func(g transport.Group) (*replica.Status, error)
 	// Alive reports whether gossip considers a node alive. If nil, all nodes count as alive.

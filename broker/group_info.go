@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -116,6 +117,17 @@ type GroupInfo struct {
 	Coordinator string
 	Members     []MemberInfo
 	Partitions  []GroupPartition
+	// Rebalances lists the last rebalances, newest first.
+	Rebalances []group.Rebalance
+}
+
+// Summary summarizes the group's membership.
+func (g *GroupInfo) Summary() group.Summary {
+	s := g.NamedState.Summary()
+	if len(g.Rebalances) > 0 && g.Rebalances[0].Ended.IsZero() {
+		s.Rebalancing = true // the replicated state does not show the rebalance of a classic group
+	}
+	return s
 }
 
 // MemberInfo describes a member of a group.
@@ -132,51 +144,105 @@ type GroupPartition struct {
 	// MemberID is the partition's owner, or "" if it has none.
 	MemberID string
 	// Committed is -1 if nothing is committed.
-	Committed                    int64
-	Metadata                     string
-	LogStart, HighWatermark, Lag int64
+	Committed int64
+	Metadata  string
+	LogStart  int64
+	// HighWatermark and Lag are -1 if the partition's leader did not respond.
+	HighWatermark, Lag int64
+	// LagSeconds is the age of the oldest unread record, 0 if there is none, or nil if it is unknown.
+	LagSeconds *float64
+	Trend      lag.Trend
+
+	id    uint64
+	shard uint32
 }
 
-// Group returns a group with its members, assignments, offsets and lag.
+// Group returns a group with its members, assignments, offsets and lag. It fails if the leader of a partition does not
+// respond, unless the group has never read that partition. In that case it omits the partition.
 func (b *Broker) Group(ctx context.Context, name string) (*GroupInfo, error) {
 	if err := b.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {
 		return nil, err
 	}
-	if err := checkKafkaGroupName(name); err != nil {
+	g, err := b.groupWithoutLag(ctx, name)
+	if err != nil {
 		return nil, err
+	}
+	probeCtx, cancel := routing.WithLeaderTimeout(ctx)
+	defer cancel()
+	failed := b.addLag(ctx, probeCtx, g)
+	for i := range g.Partitions {
+		if p := &g.Partitions[i]; failed[p.shard] != nil && (p.MemberID != "" || p.Committed >= 0) {
+			return nil, failed[p.shard]
+		}
+	}
+	g.Partitions = slices.DeleteFunc(g.Partitions, func(p GroupPartition) bool { return failed[p.shard] != nil })
+	return g, nil
+}
+
+// PartialGroup is like Group, but waits only about a second for other nodes. It includes the partitions whose leader
+// did not respond, without their lag.
+func (b *Broker) PartialGroup(ctx context.Context, name string) (*GroupInfo, error) {
+	if err := b.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {
+		return nil, err
+	}
+	stateCtx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
+	defer cancel()
+	g, err := b.groupWithoutLag(stateCtx, name)
+	if err != nil {
+		return nil, err
+	}
+	probeCtx, cancel := context.WithTimeout(ctx, lag.ProbeTimeout)
+	defer cancel()
+	b.addLag(ctx, probeCtx, g)
+	return g, nil
+}
+
+// groupState returns the replicated state of a group and the node that coordinates it.
+func (b *Broker) groupState(ctx context.Context, name string) (state GroupSummary, coordinator string, err error) {
+	if err := checkKafkaGroupName(name); err != nil {
+		return state, "", err
 	}
 	number, err := b.groupShard(ctx, name)
 	if err != nil {
-		return nil, err
+		return state, "", err
 	}
 	groups, coordinator, err := b.shardGroups(ctx, number, name)
 	if err != nil {
-		return nil, err
+		return state, "", err
 	}
 	if len(groups) == 0 {
-		return nil, groupNotFound(name)
+		return state, "", groupNotFound(name)
+	}
+	return GroupSummary{groups[0], number}, coordinator, nil
+}
+
+// groupWithoutLag returns the members and the partitions of a group, without the topics that the caller may not
+// describe.
+func (b *Broker) groupWithoutLag(ctx context.Context, name string) (*GroupInfo, error) {
+	state, coordinator, err := b.groupState(ctx, name)
+	if err != nil {
+		return nil, err
 	}
 	offsets, err := b.fetchCommitted(ctx, name, nil)
 	if err != nil {
 		return nil, err
 	}
-	groups[0] = b.FilterTopics(ctx, groups[0])
-	g := &GroupInfo{GroupSummary: GroupSummary{groups[0], number}, Coordinator: coordinator}
-	for _, m := range groups[0].Members {
+	state.NamedState = b.FilterTopics(ctx, state.NamedState)
+	g := &GroupInfo{GroupSummary: state, Coordinator: coordinator, Partitions: b.groupPartitions(ctx, &state.NamedState, offsets)}
+	for _, m := range state.Members {
 		g.Members = append(g.Members, MemberInfo{m, b.TopicPartitions(m.Assigned), b.TopicPartitions(m.Revoking)})
 	}
-	g.Partitions, err = b.groupPartitions(ctx, &groups[0], offsets)
-	return g, err
+	return g, nil
 }
 
-// groupPartitions describes every partition that a group consumes or has consumed, including those that no member has
+// groupPartitions lists every partition that a group consumes or has consumed, including those that no member has
 // started to read.
-func (b *Broker) groupPartitions(ctx context.Context, g *group.NamedState, offsets []group.Offset) ([]GroupPartition, error) {
+func (b *Broker) groupPartitions(ctx context.Context, g *group.NamedState, offsets []group.Offset) []GroupPartition {
 	view := b.meta.View()
 	all := make(map[uint64]*GroupPartition)
 	partition := func(id uint64) *GroupPartition {
 		if all[id] == nil {
-			all[id] = &GroupPartition{Committed: -1}
+			all[id] = &GroupPartition{Committed: -1, HighWatermark: -1, Lag: -1}
 		}
 		return all[id]
 	}
@@ -205,47 +271,18 @@ func (b *Broker) groupPartitions(ctx context.Context, g *group.NamedState, offse
 			}
 		}
 	}
-	var mu sync.Mutex
 	var out []GroupPartition
-	eg, egCtx := errgroup.WithContext(ctx)
-	eg.SetLimit(listConcurrency)
 	for id, p := range all {
 		var ok bool
 		if p.Topic, p.Partition, ok = view.PartitionName(id); !ok || b.isHidden(ctx, access.Topic(p.Topic)) {
 			continue
 		}
-		eg.Go(func() error {
-			if err := b.fillLag(egCtx, p); err != nil {
-				if p.MemberID == "" && p.Committed < 0 {
-					return nil // omit a partition that the group has never read if its lag is unavailable
-				}
-				return err
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			out = append(out, *p)
-			return nil
-		})
-	}
-	if err := eg.Wait(); err != nil {
-		return nil, err
+		stored, _ := view.Partition(id)
+		p.id, p.shard, p.LogStart = id, stored.Shard, stored.LogStart
+		out = append(out, *p)
 	}
 	slices.SortFunc(out, func(x, y GroupPartition) int {
 		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Partition, y.Partition))
 	})
-	return out, nil
-}
-
-func (b *Broker) fillLag(ctx context.Context, p *GroupPartition) error {
-	ref, err := b.partitionOf(ctx, p.Topic, p.Partition)
-	if err != nil {
-		return err
-	}
-	end, err := b.router.HighWatermark(ctx, ref.partition)
-	if err != nil {
-		return err
-	}
-	p.LogStart, p.HighWatermark = ref.partition.LogStart, end
-	p.Lag = group.Lag(p.Committed, ref.partition.LogStart, end)
-	return nil
+	return out
 }

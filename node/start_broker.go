@@ -25,7 +25,11 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/segment"
 )
+
+// lagIndexCacheBytes limits the segment indexes that are cached for finding the lag of consumer groups in seconds.
+const lagIndexCacheBytes = 1 << 20
 
 // startShards runs the shard replicas that the metadata assigns to this node.
 func (n *Node) startShards(ctx context.Context, st *stack) error {
@@ -60,6 +64,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	n.broker, err = broker.New(broker.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: metadata.Commands{Proposer: n.group}, Auth: n.auth, Router: router,
 		History:     prefetch.New(n.blockCache),
+		Segments:    segment.NewReader(object.RangeReader{Getter: n.bucket}, lagIndexCacheBytes),
 		Status:      n.groups.Status,
 		FreshNodes:  n.freshNodes,
 		ObjectStore: object.Redact(n.cfg.ObjectStore),
@@ -78,6 +83,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	if err != nil {
 		return err
 	}
+	n.reg.MustRegister(n.broker.LagMonitor())
 	st.push("broker", serve(ctx, "broker", n.fatal, n.broker.Run).stop)
 	return nil
 }
@@ -101,7 +107,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 	peerServer, err := routing.NewServer(routing.ServerConfig{
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
-		ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
+		Lag: n.broker.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
 	})
 	if err != nil {
 		return err

@@ -137,7 +137,7 @@ func (s *service) DescribeGroup(ctx context.Context, req *streamhousev1.Describe
 	for _, p := range g.Partitions {
 		res.Partitions = append(res.Partitions, &streamhousev1.GroupPartition{
 			Topic: p.Topic, Partition: p.Partition, CommittedOffset: p.Committed, Metadata: p.Metadata,
-			LogStartOffset: p.LogStart, HighWatermark: p.HighWatermark, Lag: p.Lag, MemberId: p.MemberID,
+			LogStartOffset: p.LogStart, HighWatermark: p.HighWatermark, Lag: p.Lag, LagSeconds: p.LagSeconds, MemberId: p.MemberID,
 		})
 	}
 	return res, nil

@@ -43,15 +43,24 @@ func NewPlan(ctx context.Context, admin Admin, group, topic string, to client.Po
 	if err != nil {
 		return nil, err
 	}
+	from := make(map[int32]int64, len(committed))
+	for partition, c := range committed {
+		from[partition] = c.Offset
+	}
+	return Between(group, topic, from, targets), nil
+}
+
+// Between returns a plan that moves the group from its committed offsets to the targets. Both are keyed by partition.
+func Between(group, topic string, committed, targets map[int32]int64) *Plan {
 	plan := &Plan{Group: group, Topic: topic}
 	for _, partition := range slices.Sorted(maps.Keys(targets)) {
 		move := Move{Partition: partition, To: targets[partition]}
-		if c, ok := committed[partition]; ok {
-			move.From = &c.Offset
+		if offset, ok := committed[partition]; ok {
+			move.From = &offset
 		}
 		plan.Moves = append(plan.Moves, move)
 	}
-	return plan, nil
+	return plan
 }
 
 // Restrict limits the plan to one partition. If the plan has no such partition, Restrict returns false and leaves the

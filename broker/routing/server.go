@@ -64,6 +64,8 @@ type ServerConfig struct {
 	Digests  Digests
 	// Report returns this node's report; see host.Reporter. It may be nil.
 	Report func(ctx context.Context) *NodeReport
+	// Lag describes the consumer groups that this node coordinates. If it is nil, those requests are not implemented.
+	Lag LagMonitor
 	// ServeKafka serves a forwarded Kafka request and returns the body of the response. It is nil on a node without a
 	// Kafka listener.
 	ServeKafka func(ctx context.Context, r KafkaRequest) ([]byte, error)

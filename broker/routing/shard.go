@@ -5,6 +5,7 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -97,6 +98,8 @@ type Leader interface {
 	Fetch(ctx context.Context, f Fetch) (FetchResult, error)
 	// FindTime returns the first record at or after a timestamp, among the records that have not been uploaded.
 	FindTime(ctx context.Context, partitionID uint64, timestampMs int64) (FindTimeResult, error)
+	// Probe returns high watermarks and record timestamps, with one result for each probe.
+	Probe(ctx context.Context, probes []lag.Probe) ([]lag.ProbeResult, error)
 	// TransferLeadership transfers the shard's leadership to another replica.
 	TransferLeadership(ctx context.Context, replicaID string) error
 	GroupLeader

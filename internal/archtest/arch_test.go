@@ -59,6 +59,7 @@ var areas = []area{
 	{"broker/upload", 28},
 	{"broker/shard", 29},
 	{"broker/merge", 29},
+	{"broker/lag", 29},
 	{"broker/grpcserver", 30},
 	{"broker/routing", 31},
 	{"broker/host", 32},

@@ -1182,7 +1182,10 @@ type GroupPartition struct {
 	// if that is higher or no offset is committed.
 	Lag int64 `protobuf:"varint,7,opt,name=lag,proto3" json:"lag,omitempty"`
 	// The member that owns the partition, or empty if there is no owner.
-	MemberId      string `protobuf:"bytes,8,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	MemberId string `protobuf:"bytes,8,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// The age of the oldest unread record in seconds, or 0 if there is none. It is absent if the age is unknown, and in
+	// the responses of older releases.
+	LagSeconds    *float64 `protobuf:"fixed64,9,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1271,6 +1274,13 @@ func (x *GroupPartition) GetMemberId() string {
 		return x.MemberId
 	}
 	return ""
+}
+
+func (x *GroupPartition) GetLagSeconds() float64 {
+	if x != nil && x.LagSeconds != nil {
+		return *x.LagSeconds
+	}
+	return 0
 }
 
 // DeleteGroupRequest names the consumer group to delete.
@@ -1441,7 +1451,7 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\x06topics\x18\x06 \x03(\tR\x06topics\x12;\n" +
 	"\bassigned\x18\a \x03(\v2\x1f.streamhouse.v1.TopicPartitionsR\bassigned\x12;\n" +
 	"\brevoking\x18\b \x03(\v2\x1f.streamhouse.v1.TopicPartitionsR\brevoking\x12\x12\n" +
-	"\x04away\x18\t \x01(\bR\x04away\"\x8b\x02\n" +
+	"\x04away\x18\t \x01(\bR\x04away\"\xc1\x02\n" +
 	"\x0eGroupPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12)\n" +
@@ -1450,7 +1460,10 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\x05 \x01(\x03R\x0elogStartOffset\x12%\n" +
 	"\x0ehigh_watermark\x18\x06 \x01(\x03R\rhighWatermark\x12\x10\n" +
 	"\x03lag\x18\a \x01(\x03R\x03lag\x12\x1b\n" +
-	"\tmember_id\x18\b \x01(\tR\bmemberId\"*\n" +
+	"\tmember_id\x18\b \x01(\tR\bmemberId\x12$\n" +
+	"\vlag_seconds\x18\t \x01(\x01H\x00R\n" +
+	"lagSeconds\x88\x01\x01B\x0e\n" +
+	"\f_lag_seconds\"*\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x15\n" +
 	"\x13DeleteGroupResponse*u\n" +
@@ -1521,6 +1534,7 @@ func file_streamhouse_v1_group_proto_init() {
 	if File_streamhouse_v1_group_proto != nil {
 		return
 	}
+	file_streamhouse_v1_group_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1759,6 +1759,738 @@ func (x *GetGroupsResponse) GetGroups() [][]byte {
 	return nil
 }
 
+type ProbePartitionsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The leader reads a limited number of records, in the order of the probes.
+	Probes        []*PartitionProbe `protobuf:"bytes,2,rep,name=probes,proto3" json:"probes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbePartitionsRequest) Reset() {
+	*x = ProbePartitionsRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbePartitionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbePartitionsRequest) ProtoMessage() {}
+
+func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbePartitionsRequest.ProtoReflect.Descriptor instead.
+func (*ProbePartitionsRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ProbePartitionsRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ProbePartitionsRequest) GetProbes() []*PartitionProbe {
+	if x != nil {
+		return x.Probes
+	}
+	return nil
+}
+
+// PartitionProbe selects a partition and one of its records.
+type PartitionProbe struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// -1 if only the high watermark is needed.
+	Offset        int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionProbe) Reset() {
+	*x = PartitionProbe{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionProbe) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionProbe) ProtoMessage() {}
+
+func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionProbe.ProtoReflect.Descriptor instead.
+func (*PartitionProbe) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *PartitionProbe) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *PartitionProbe) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+type ProbePartitionsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result for each probe.
+	Results       []*PartitionProbeResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbePartitionsResponse) Reset() {
+	*x = ProbePartitionsResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbePartitionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbePartitionsResponse) ProtoMessage() {}
+
+func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbePartitionsResponse.ProtoReflect.Descriptor instead.
+func (*ProbePartitionsResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ProbePartitionsResponse) GetResults() []*PartitionProbeResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// PartitionProbeResult is the result of one probe.
+type PartitionProbeResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HighWatermark int64                  `protobuf:"varint,1,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	// True if the leader has read the record from its memory or its local log.
+	Found         bool  `protobuf:"varint,2,opt,name=found,proto3" json:"found,omitempty"`
+	TimestampMs   int64 `protobuf:"varint,3,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionProbeResult) Reset() {
+	*x = PartitionProbeResult{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionProbeResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionProbeResult) ProtoMessage() {}
+
+func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionProbeResult.ProtoReflect.Descriptor instead.
+func (*PartitionProbeResult) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *PartitionProbeResult) GetHighWatermark() int64 {
+	if x != nil {
+		return x.HighWatermark
+	}
+	return 0
+}
+
+func (x *PartitionProbeResult) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
+func (x *PartitionProbeResult) GetTimestampMs() int64 {
+	if x != nil {
+		return x.TimestampMs
+	}
+	return 0
+}
+
+type GetGroupSummariesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetGroupSummariesRequest) Reset() {
+	*x = GetGroupSummariesRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetGroupSummariesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetGroupSummariesRequest) ProtoMessage() {}
+
+func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetGroupSummariesRequest.ProtoReflect.Descriptor instead.
+func (*GetGroupSummariesRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *GetGroupSummariesRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+type GetGroupSummariesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Groups        []*GroupSummary        `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetGroupSummariesResponse) Reset() {
+	*x = GetGroupSummariesResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetGroupSummariesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetGroupSummariesResponse) ProtoMessage() {}
+
+func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetGroupSummariesResponse.ProtoReflect.Descriptor instead.
+func (*GetGroupSummariesResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *GetGroupSummariesResponse) GetGroups() []*GroupSummary {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// GroupSummary is a consumer group in a list. See lag.Summary.
+type GroupSummary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Members       int32                  `protobuf:"varint,3,opt,name=members,proto3" json:"members,omitempty"`
+	Rebalancing   bool                   `protobuf:"varint,4,opt,name=rebalancing,proto3" json:"rebalancing,omitempty"`
+	Sampled       bool                   `protobuf:"varint,5,opt,name=sampled,proto3" json:"sampled,omitempty"`
+	Topics        []*TopicLag            `protobuf:"bytes,6,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupSummary) Reset() {
+	*x = GroupSummary{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupSummary) ProtoMessage() {}
+
+func (x *GroupSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
+func (*GroupSummary) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *GroupSummary) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *GroupSummary) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *GroupSummary) GetMembers() int32 {
+	if x != nil {
+		return x.Members
+	}
+	return 0
+}
+
+func (x *GroupSummary) GetRebalancing() bool {
+	if x != nil {
+		return x.Rebalancing
+	}
+	return false
+}
+
+func (x *GroupSummary) GetSampled() bool {
+	if x != nil {
+		return x.Sampled
+	}
+	return false
+}
+
+func (x *GroupSummary) GetTopics() []*TopicLag {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+// TopicLag is the lag of a consumer group in one topic. A value is -1 if it is unknown.
+type TopicLag struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Records       int64                  `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	Seconds       float64                `protobuf:"fixed64,3,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicLag) Reset() {
+	*x = TopicLag{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicLag) ProtoMessage() {}
+
+func (x *TopicLag) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicLag.ProtoReflect.Descriptor instead.
+func (*TopicLag) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *TopicLag) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *TopicLag) GetRecords() int64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *TopicLag) GetSeconds() float64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+type GetGroupReportRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetGroupReportRequest) Reset() {
+	*x = GetGroupReportRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetGroupReportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetGroupReportRequest) ProtoMessage() {}
+
+func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetGroupReportRequest.ProtoReflect.Descriptor instead.
+func (*GetGroupReportRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *GetGroupReportRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *GetGroupReportRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type GetGroupReportResponse struct {
+	state      protoimpl.MessageState  `protogen:"open.v1"`
+	Partitions []*GroupPartitionReport `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Newest first.
+	Rebalances    []*GroupRebalance `protobuf:"bytes,2,rep,name=rebalances,proto3" json:"rebalances,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetGroupReportResponse) Reset() {
+	*x = GetGroupReportResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetGroupReportResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetGroupReportResponse) ProtoMessage() {}
+
+func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetGroupReportResponse.ProtoReflect.Descriptor instead.
+func (*GetGroupReportResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *GetGroupReportResponse) GetPartitions() []*GroupPartitionReport {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *GetGroupReportResponse) GetRebalances() []*GroupRebalance {
+	if x != nil {
+		return x.Rebalances
+	}
+	return nil
+}
+
+// GroupPartitionReport describes a consumer group in one partition. See lag.PartitionReport.
+type GroupPartitionReport struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	PartitionId    uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	LagSeconds     *float64               `protobuf:"fixed64,2,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`
+	Outlook        string                 `protobuf:"bytes,3,opt,name=outlook,proto3" json:"outlook,omitempty"`
+	ProduceRate    *float64               `protobuf:"fixed64,4,opt,name=produce_rate,json=produceRate,proto3,oneof" json:"produce_rate,omitempty"`
+	ConsumeRate    *float64               `protobuf:"fixed64,5,opt,name=consume_rate,json=consumeRate,proto3,oneof" json:"consume_rate,omitempty"`
+	CatchUpSeconds *float64               `protobuf:"fixed64,6,opt,name=catch_up_seconds,json=catchUpSeconds,proto3,oneof" json:"catch_up_seconds,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *GroupPartitionReport) Reset() {
+	*x = GroupPartitionReport{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupPartitionReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupPartitionReport) ProtoMessage() {}
+
+func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupPartitionReport.ProtoReflect.Descriptor instead.
+func (*GroupPartitionReport) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *GroupPartitionReport) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *GroupPartitionReport) GetLagSeconds() float64 {
+	if x != nil && x.LagSeconds != nil {
+		return *x.LagSeconds
+	}
+	return 0
+}
+
+func (x *GroupPartitionReport) GetOutlook() string {
+	if x != nil {
+		return x.Outlook
+	}
+	return ""
+}
+
+func (x *GroupPartitionReport) GetProduceRate() float64 {
+	if x != nil && x.ProduceRate != nil {
+		return *x.ProduceRate
+	}
+	return 0
+}
+
+func (x *GroupPartitionReport) GetConsumeRate() float64 {
+	if x != nil && x.ConsumeRate != nil {
+		return *x.ConsumeRate
+	}
+	return 0
+}
+
+func (x *GroupPartitionReport) GetCatchUpSeconds() float64 {
+	if x != nil && x.CatchUpSeconds != nil {
+		return *x.CatchUpSeconds
+	}
+	return 0
+}
+
+// GroupRebalance is a rebalance of a consumer group. See group.Rebalance.
+type GroupRebalance struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	StartedMs int64                  `protobuf:"varint,1,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
+	// 0 while the rebalance is in progress.
+	EndedMs       int64  `protobuf:"varint,2,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	Epoch         int32  `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Members       int32  `protobuf:"varint,4,opt,name=members,proto3" json:"members,omitempty"`
+	Cause         string `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
+	MemberId      string `protobuf:"bytes,6,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	ClientHost    string `protobuf:"bytes,7,opt,name=client_host,json=clientHost,proto3" json:"client_host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupRebalance) Reset() {
+	*x = GroupRebalance{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupRebalance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupRebalance) ProtoMessage() {}
+
+func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupRebalance.ProtoReflect.Descriptor instead.
+func (*GroupRebalance) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *GroupRebalance) GetStartedMs() int64 {
+	if x != nil {
+		return x.StartedMs
+	}
+	return 0
+}
+
+func (x *GroupRebalance) GetEndedMs() int64 {
+	if x != nil {
+		return x.EndedMs
+	}
+	return 0
+}
+
+func (x *GroupRebalance) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *GroupRebalance) GetMembers() int32 {
+	if x != nil {
+		return x.Members
+	}
+	return 0
+}
+
+func (x *GroupRebalance) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *GroupRebalance) GetMemberId() string {
+	if x != nil {
+		return x.MemberId
+	}
+	return ""
+}
+
+func (x *GroupRebalance) GetClientHost() string {
+	if x != nil {
+		return x.ClientHost
+	}
+	return ""
+}
+
 type GetNodeReportRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1767,7 +2499,7 @@ type GetNodeReportRequest struct {
 
 func (x *GetNodeReportRequest) Reset() {
 	*x = GetNodeReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[28]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +2511,7 @@ func (x *GetNodeReportRequest) String() string {
 func (*GetNodeReportRequest) ProtoMessage() {}
 
 func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[28]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +2524,7 @@ func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 type GetNodeReportResponse struct {
@@ -1804,7 +2536,7 @@ type GetNodeReportResponse struct {
 
 func (x *GetNodeReportResponse) Reset() {
 	*x = GetNodeReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[29]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +2548,7 @@ func (x *GetNodeReportResponse) String() string {
 func (*GetNodeReportResponse) ProtoMessage() {}
 
 func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[29]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +2561,7 @@ func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetNodeReportResponse) GetReport() *v1.NodeReport {
@@ -1850,7 +2582,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[30]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2594,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[30]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2607,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Group) GetMetadata() bool {
@@ -1901,7 +2633,7 @@ type GetReplicaRequest struct {
 
 func (x *GetReplicaRequest) Reset() {
 	*x = GetReplicaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[31]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2645,7 @@ func (x *GetReplicaRequest) String() string {
 func (*GetReplicaRequest) ProtoMessage() {}
 
 func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[31]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2658,7 @@ func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetReplicaRequest) GetGroup() *Group {
@@ -1968,7 +2700,7 @@ type GetReplicaResponse struct {
 
 func (x *GetReplicaResponse) Reset() {
 	*x = GetReplicaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[32]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2712,7 @@ func (x *GetReplicaResponse) String() string {
 func (*GetReplicaResponse) ProtoMessage() {}
 
 func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[32]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2725,7 @@ func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetReplicaResponse) GetReplicaId() string {
@@ -2113,7 +2845,7 @@ type DigestLogRequest struct {
 
 func (x *DigestLogRequest) Reset() {
 	*x = DigestLogRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[33]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2857,7 @@ func (x *DigestLogRequest) String() string {
 func (*DigestLogRequest) ProtoMessage() {}
 
 func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[33]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2870,7 @@ func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogRequest.ProtoReflect.Descriptor instead.
 func (*DigestLogRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DigestLogRequest) GetGroup() *Group {
@@ -2178,7 +2910,7 @@ type DigestLogResponse struct {
 
 func (x *DigestLogResponse) Reset() {
 	*x = DigestLogResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2922,7 @@ func (x *DigestLogResponse) String() string {
 func (*DigestLogResponse) ProtoMessage() {}
 
 func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2935,7 @@ func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogResponse.ProtoReflect.Descriptor instead.
 func (*DigestLogResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DigestLogResponse) GetReplicaId() string {
@@ -2246,7 +2978,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +2990,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +3003,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Server) GetReplicaId() string {
@@ -2310,7 +3042,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +3054,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +3067,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() *Group {
@@ -2382,7 +3114,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2394,7 +3126,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2407,7 +3139,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ChangeMembershipResponse) GetIndex() uint64 {
@@ -2427,7 +3159,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +3171,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +3184,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TransferLeadershipRequest) GetGroup() *Group {
@@ -2477,7 +3209,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +3221,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +3234,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 type ForwardKafkaRequest struct {
@@ -2525,7 +3257,7 @@ type ForwardKafkaRequest struct {
 
 func (x *ForwardKafkaRequest) Reset() {
 	*x = ForwardKafkaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +3269,7 @@ func (x *ForwardKafkaRequest) String() string {
 func (*ForwardKafkaRequest) ProtoMessage() {}
 
 func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +3282,7 @@ func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaRequest.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ForwardKafkaRequest) GetKey() int32 {
@@ -2612,7 +3344,7 @@ type ForwardKafkaResponse struct {
 
 func (x *ForwardKafkaResponse) Reset() {
 	*x = ForwardKafkaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2624,7 +3356,7 @@ func (x *ForwardKafkaResponse) String() string {
 func (*ForwardKafkaResponse) ProtoMessage() {}
 
 func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2637,7 +3369,7 @@ func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaResponse.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ForwardKafkaResponse) GetBody() []byte {
@@ -2774,7 +3506,66 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\"+\n" +
 	"\x11GetGroupsResponse\x12\x16\n" +
-	"\x06groups\x18\x01 \x03(\fR\x06groups\"\x16\n" +
+	"\x06groups\x18\x01 \x03(\fR\x06groups\"k\n" +
+	"\x16ProbePartitionsRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12;\n" +
+	"\x06probes\x18\x02 \x03(\v2#.streamhouse.node.v1.PartitionProbeR\x06probes\"K\n" +
+	"\x0ePartitionProbe\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\"^\n" +
+	"\x17ProbePartitionsResponse\x12C\n" +
+	"\aresults\x18\x01 \x03(\v2).streamhouse.node.v1.PartitionProbeResultR\aresults\"v\n" +
+	"\x14PartitionProbeResult\x12%\n" +
+	"\x0ehigh_watermark\x18\x01 \x01(\x03R\rhighWatermark\x12\x14\n" +
+	"\x05found\x18\x02 \x01(\bR\x05found\x12!\n" +
+	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMs\"0\n" +
+	"\x18GetGroupSummariesRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\"V\n" +
+	"\x19GetGroupSummariesResponse\x129\n" +
+	"\x06groups\x18\x01 \x03(\v2!.streamhouse.node.v1.GroupSummaryR\x06groups\"\xcb\x01\n" +
+	"\fGroupSummary\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
+	"\amembers\x18\x03 \x01(\x05R\amembers\x12 \n" +
+	"\vrebalancing\x18\x04 \x01(\bR\vrebalancing\x12\x18\n" +
+	"\asampled\x18\x05 \x01(\bR\asampled\x125\n" +
+	"\x06topics\x18\x06 \x03(\v2\x1d.streamhouse.node.v1.TopicLagR\x06topics\"T\n" +
+	"\bTopicLag\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\x03R\arecords\x12\x18\n" +
+	"\aseconds\x18\x03 \x01(\x01R\aseconds\"C\n" +
+	"\x15GetGroupReportRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xa8\x01\n" +
+	"\x16GetGroupReportResponse\x12I\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2).streamhouse.node.v1.GroupPartitionReportR\n" +
+	"partitions\x12C\n" +
+	"\n" +
+	"rebalances\x18\x02 \x03(\v2#.streamhouse.node.v1.GroupRebalanceR\n" +
+	"rebalances\"\xbf\x02\n" +
+	"\x14GroupPartitionReport\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12$\n" +
+	"\vlag_seconds\x18\x02 \x01(\x01H\x00R\n" +
+	"lagSeconds\x88\x01\x01\x12\x18\n" +
+	"\aoutlook\x18\x03 \x01(\tR\aoutlook\x12&\n" +
+	"\fproduce_rate\x18\x04 \x01(\x01H\x01R\vproduceRate\x88\x01\x01\x12&\n" +
+	"\fconsume_rate\x18\x05 \x01(\x01H\x02R\vconsumeRate\x88\x01\x01\x12-\n" +
+	"\x10catch_up_seconds\x18\x06 \x01(\x01H\x03R\x0ecatchUpSeconds\x88\x01\x01B\x0e\n" +
+	"\f_lag_secondsB\x0f\n" +
+	"\r_produce_rateB\x0f\n" +
+	"\r_consume_rateB\x13\n" +
+	"\x11_catch_up_seconds\"\xce\x01\n" +
+	"\x0eGroupRebalance\x12\x1d\n" +
+	"\n" +
+	"started_ms\x18\x01 \x01(\x03R\tstartedMs\x12\x19\n" +
+	"\bended_ms\x18\x02 \x01(\x03R\aendedMs\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x05R\x05epoch\x12\x18\n" +
+	"\amembers\x18\x04 \x01(\x05R\amembers\x12\x14\n" +
+	"\x05cause\x18\x05 \x01(\tR\x05cause\x12\x1b\n" +
+	"\tmember_id\x18\x06 \x01(\tR\bmemberId\x12\x1f\n" +
+	"\vclient_host\x18\a \x01(\tR\n" +
+	"clientHost\"\x16\n" +
 	"\x14GetNodeReportRequest\"K\n" +
 	"\x15GetNodeReportResponse\x122\n" +
 	"\x06report\x18\x01 \x01(\v2\x1a.streamhouse.v1.NodeReportR\x06report\"9\n" +
@@ -2848,7 +3639,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x1dMEMBERSHIP_CHANGE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eMEMBERSHIP_CHANGE_ADD_NONVOTER\x10\x01\x12\x1d\n" +
 	"\x19MEMBERSHIP_CHANGE_PROMOTE\x10\x02\x12\x1c\n" +
-	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xfa\r\n" +
+	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xc7\x10\n" +
 	"\vNodeService\x12K\n" +
 	"\x04Join\x12 .streamhouse.node.v1.JoinRequest\x1a!.streamhouse.node.v1.JoinResponse\x12l\n" +
 	"\x0fProposeMetadata\x12+.streamhouse.node.v1.ProposeMetadataRequest\x1a,.streamhouse.node.v1.ProposeMetadataResponse\x12r\n" +
@@ -2862,7 +3653,10 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\rCommitOffsets\x12).streamhouse.node.v1.CommitOffsetsRequest\x1a*.streamhouse.node.v1.CommitOffsetsResponse\x12c\n" +
 	"\fFetchOffsets\x12(.streamhouse.node.v1.FetchOffsetsRequest\x1a).streamhouse.node.v1.FetchOffsetsResponse\x12W\n" +
 	"\bRunGroup\x12$.streamhouse.node.v1.RunGroupRequest\x1a%.streamhouse.node.v1.RunGroupResponse\x12Z\n" +
-	"\tGetGroups\x12%.streamhouse.node.v1.GetGroupsRequest\x1a&.streamhouse.node.v1.GetGroupsResponse\x12c\n" +
+	"\tGetGroups\x12%.streamhouse.node.v1.GetGroupsRequest\x1a&.streamhouse.node.v1.GetGroupsResponse\x12l\n" +
+	"\x0fProbePartitions\x12+.streamhouse.node.v1.ProbePartitionsRequest\x1a,.streamhouse.node.v1.ProbePartitionsResponse\x12r\n" +
+	"\x11GetGroupSummaries\x12-.streamhouse.node.v1.GetGroupSummariesRequest\x1a..streamhouse.node.v1.GetGroupSummariesResponse\x12i\n" +
+	"\x0eGetGroupReport\x12*.streamhouse.node.v1.GetGroupReportRequest\x1a+.streamhouse.node.v1.GetGroupReportResponse\x12c\n" +
 	"\fForwardKafka\x12(.streamhouse.node.v1.ForwardKafkaRequest\x1a).streamhouse.node.v1.ForwardKafkaResponse\x12f\n" +
 	"\rGetNodeReport\x12).streamhouse.node.v1.GetNodeReportRequest\x1a*.streamhouse.node.v1.GetNodeReportResponse\x12]\n" +
 	"\n" +
@@ -2884,7 +3678,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -2915,78 +3709,102 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*RunGroupResponse)(nil),           // 26: streamhouse.node.v1.RunGroupResponse
 	(*GetGroupsRequest)(nil),           // 27: streamhouse.node.v1.GetGroupsRequest
 	(*GetGroupsResponse)(nil),          // 28: streamhouse.node.v1.GetGroupsResponse
-	(*GetNodeReportRequest)(nil),       // 29: streamhouse.node.v1.GetNodeReportRequest
-	(*GetNodeReportResponse)(nil),      // 30: streamhouse.node.v1.GetNodeReportResponse
-	(*Group)(nil),                      // 31: streamhouse.node.v1.Group
-	(*GetReplicaRequest)(nil),          // 32: streamhouse.node.v1.GetReplicaRequest
-	(*GetReplicaResponse)(nil),         // 33: streamhouse.node.v1.GetReplicaResponse
-	(*DigestLogRequest)(nil),           // 34: streamhouse.node.v1.DigestLogRequest
-	(*DigestLogResponse)(nil),          // 35: streamhouse.node.v1.DigestLogResponse
-	(*Server)(nil),                     // 36: streamhouse.node.v1.Server
-	(*ChangeMembershipRequest)(nil),    // 37: streamhouse.node.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),   // 38: streamhouse.node.v1.ChangeMembershipResponse
-	(*TransferLeadershipRequest)(nil),  // 39: streamhouse.node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 40: streamhouse.node.v1.TransferLeadershipResponse
-	(*ForwardKafkaRequest)(nil),        // 41: streamhouse.node.v1.ForwardKafkaRequest
-	(*ForwardKafkaResponse)(nil),       // 42: streamhouse.node.v1.ForwardKafkaResponse
-	nil,                                // 43: streamhouse.node.v1.JoinRequest.ListenersEntry
-	(*v1.NodeReport)(nil),              // 44: streamhouse.v1.NodeReport
+	(*ProbePartitionsRequest)(nil),     // 29: streamhouse.node.v1.ProbePartitionsRequest
+	(*PartitionProbe)(nil),             // 30: streamhouse.node.v1.PartitionProbe
+	(*ProbePartitionsResponse)(nil),    // 31: streamhouse.node.v1.ProbePartitionsResponse
+	(*PartitionProbeResult)(nil),       // 32: streamhouse.node.v1.PartitionProbeResult
+	(*GetGroupSummariesRequest)(nil),   // 33: streamhouse.node.v1.GetGroupSummariesRequest
+	(*GetGroupSummariesResponse)(nil),  // 34: streamhouse.node.v1.GetGroupSummariesResponse
+	(*GroupSummary)(nil),               // 35: streamhouse.node.v1.GroupSummary
+	(*TopicLag)(nil),                   // 36: streamhouse.node.v1.TopicLag
+	(*GetGroupReportRequest)(nil),      // 37: streamhouse.node.v1.GetGroupReportRequest
+	(*GetGroupReportResponse)(nil),     // 38: streamhouse.node.v1.GetGroupReportResponse
+	(*GroupPartitionReport)(nil),       // 39: streamhouse.node.v1.GroupPartitionReport
+	(*GroupRebalance)(nil),             // 40: streamhouse.node.v1.GroupRebalance
+	(*GetNodeReportRequest)(nil),       // 41: streamhouse.node.v1.GetNodeReportRequest
+	(*GetNodeReportResponse)(nil),      // 42: streamhouse.node.v1.GetNodeReportResponse
+	(*Group)(nil),                      // 43: streamhouse.node.v1.Group
+	(*GetReplicaRequest)(nil),          // 44: streamhouse.node.v1.GetReplicaRequest
+	(*GetReplicaResponse)(nil),         // 45: streamhouse.node.v1.GetReplicaResponse
+	(*DigestLogRequest)(nil),           // 46: streamhouse.node.v1.DigestLogRequest
+	(*DigestLogResponse)(nil),          // 47: streamhouse.node.v1.DigestLogResponse
+	(*Server)(nil),                     // 48: streamhouse.node.v1.Server
+	(*ChangeMembershipRequest)(nil),    // 49: streamhouse.node.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),   // 50: streamhouse.node.v1.ChangeMembershipResponse
+	(*TransferLeadershipRequest)(nil),  // 51: streamhouse.node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 52: streamhouse.node.v1.TransferLeadershipResponse
+	(*ForwardKafkaRequest)(nil),        // 53: streamhouse.node.v1.ForwardKafkaRequest
+	(*ForwardKafkaResponse)(nil),       // 54: streamhouse.node.v1.ForwardKafkaResponse
+	nil,                                // 55: streamhouse.node.v1.JoinRequest.ListenersEntry
+	(*v1.NodeReport)(nil),              // 56: streamhouse.v1.NodeReport
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	43, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	55, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,  // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
 	10, // 2: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	15, // 3: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
 	21, // 4: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
 	21, // 5: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	44, // 6: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
-	31, // 7: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
-	36, // 8: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	31, // 9: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
-	31, // 10: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
-	0,  // 11: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
-	31, // 12: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	1,  // 13: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,  // 14: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,  // 15: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,  // 16: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	11, // 17: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	13, // 18: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	16, // 19: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	18, // 20: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	20, // 21: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	23, // 22: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	25, // 23: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	27, // 24: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	41, // 25: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	29, // 26: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	32, // 27: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	34, // 28: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	37, // 29: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	39, // 30: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	2,  // 31: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,  // 32: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,  // 33: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	9,  // 34: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	12, // 35: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	14, // 36: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	17, // 37: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	19, // 38: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	22, // 39: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	24, // 40: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	26, // 41: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	28, // 42: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	42, // 43: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	30, // 44: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	33, // 45: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	35, // 46: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	38, // 47: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	40, // 48: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	31, // [31:49] is the sub-list for method output_type
-	13, // [13:31] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	30, // 6: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
+	32, // 7: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
+	35, // 8: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
+	36, // 9: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
+	39, // 10: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
+	40, // 11: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
+	56, // 12: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	43, // 13: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
+	48, // 14: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
+	43, // 15: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
+	43, // 16: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
+	0,  // 17: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
+	43, // 18: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
+	1,  // 19: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,  // 20: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,  // 21: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,  // 22: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	11, // 23: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	13, // 24: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	16, // 25: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	18, // 26: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	20, // 27: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	23, // 28: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	25, // 29: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	27, // 30: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	29, // 31: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	33, // 32: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	37, // 33: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	53, // 34: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	41, // 35: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	44, // 36: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	46, // 37: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	49, // 38: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	51, // 39: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	2,  // 40: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,  // 41: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,  // 42: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	9,  // 43: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	12, // 44: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	14, // 45: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	17, // 46: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	19, // 47: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	22, // 48: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	24, // 49: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	26, // 50: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	28, // 51: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	31, // 52: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	34, // 53: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	38, // 54: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	54, // 55: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	42, // 56: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	45, // 57: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	47, // 58: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	50, // 59: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	52, // 60: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	40, // [40:61] is the sub-list for method output_type
+	19, // [19:40] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -2994,13 +3812,14 @@ func file_streamhouse_node_v1_node_proto_init() {
 	if File_streamhouse_node_v1_node_proto != nil {
 		return
 	}
+	file_streamhouse_node_v1_node_proto_msgTypes[38].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   43,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

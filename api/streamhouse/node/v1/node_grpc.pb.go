@@ -34,6 +34,9 @@ const (
 	NodeService_FetchOffsets_FullMethodName       = "/streamhouse.node.v1.NodeService/FetchOffsets"
 	NodeService_RunGroup_FullMethodName           = "/streamhouse.node.v1.NodeService/RunGroup"
 	NodeService_GetGroups_FullMethodName          = "/streamhouse.node.v1.NodeService/GetGroups"
+	NodeService_ProbePartitions_FullMethodName    = "/streamhouse.node.v1.NodeService/ProbePartitions"
+	NodeService_GetGroupSummaries_FullMethodName  = "/streamhouse.node.v1.NodeService/GetGroupSummaries"
+	NodeService_GetGroupReport_FullMethodName     = "/streamhouse.node.v1.NodeService/GetGroupReport"
 	NodeService_ForwardKafka_FullMethodName       = "/streamhouse.node.v1.NodeService/ForwardKafka"
 	NodeService_GetNodeReport_FullMethodName      = "/streamhouse.node.v1.NodeService/GetNodeReport"
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
@@ -73,6 +76,14 @@ type NodeServiceClient interface {
 	RunGroup(ctx context.Context, in *RunGroupRequest, opts ...grpc.CallOption) (*RunGroupResponse, error)
 	// GetGroups returns consumer groups stored in a shard. It must be sent to the shard's leader.
 	GetGroups(ctx context.Context, in *GetGroupsRequest, opts ...grpc.CallOption) (*GetGroupsResponse, error)
+	// ProbePartitions returns the high watermarks of partitions and the timestamps of records. It must be sent to the
+	// shard's leader. Older releases do not implement it, nor the two methods that follow.
+	ProbePartitions(ctx context.Context, in *ProbePartitionsRequest, opts ...grpc.CallOption) (*ProbePartitionsResponse, error)
+	// GetGroupSummaries lists the consumer groups of a shard with their lag. It must be sent to the shard's leader.
+	GetGroupSummaries(ctx context.Context, in *GetGroupSummariesRequest, opts ...grpc.CallOption) (*GetGroupSummariesResponse, error)
+	// GetGroupReport returns the lag in seconds, the trends and the last rebalances of a consumer group. It must be sent
+	// to the group's coordinator.
+	GetGroupReport(ctx context.Context, in *GetGroupReportRequest, opts ...grpc.CallOption) (*GetGroupReportResponse, error)
 	// ForwardKafka serves a Kafka group request that a client sent to the previous coordinator. Nodes before feature
 	// level 8 do not implement it.
 	ForwardKafka(ctx context.Context, in *ForwardKafkaRequest, opts ...grpc.CallOption) (*ForwardKafkaResponse, error)
@@ -217,6 +228,36 @@ func (c *nodeServiceClient) GetGroups(ctx context.Context, in *GetGroupsRequest,
 	return out, nil
 }
 
+func (c *nodeServiceClient) ProbePartitions(ctx context.Context, in *ProbePartitionsRequest, opts ...grpc.CallOption) (*ProbePartitionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProbePartitionsResponse)
+	err := c.cc.Invoke(ctx, NodeService_ProbePartitions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetGroupSummaries(ctx context.Context, in *GetGroupSummariesRequest, opts ...grpc.CallOption) (*GetGroupSummariesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetGroupSummariesResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetGroupSummaries_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetGroupReport(ctx context.Context, in *GetGroupReportRequest, opts ...grpc.CallOption) (*GetGroupReportResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetGroupReportResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetGroupReport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) ForwardKafka(ctx context.Context, in *ForwardKafkaRequest, opts ...grpc.CallOption) (*ForwardKafkaResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ForwardKafkaResponse)
@@ -308,6 +349,14 @@ type NodeServiceServer interface {
 	RunGroup(context.Context, *RunGroupRequest) (*RunGroupResponse, error)
 	// GetGroups returns consumer groups stored in a shard. It must be sent to the shard's leader.
 	GetGroups(context.Context, *GetGroupsRequest) (*GetGroupsResponse, error)
+	// ProbePartitions returns the high watermarks of partitions and the timestamps of records. It must be sent to the
+	// shard's leader. Older releases do not implement it, nor the two methods that follow.
+	ProbePartitions(context.Context, *ProbePartitionsRequest) (*ProbePartitionsResponse, error)
+	// GetGroupSummaries lists the consumer groups of a shard with their lag. It must be sent to the shard's leader.
+	GetGroupSummaries(context.Context, *GetGroupSummariesRequest) (*GetGroupSummariesResponse, error)
+	// GetGroupReport returns the lag in seconds, the trends and the last rebalances of a consumer group. It must be sent
+	// to the group's coordinator.
+	GetGroupReport(context.Context, *GetGroupReportRequest) (*GetGroupReportResponse, error)
 	// ForwardKafka serves a Kafka group request that a client sent to the previous coordinator. Nodes before feature
 	// level 8 do not implement it.
 	ForwardKafka(context.Context, *ForwardKafkaRequest) (*ForwardKafkaResponse, error)
@@ -367,6 +416,15 @@ func (UnimplementedNodeServiceServer) RunGroup(context.Context, *RunGroupRequest
 }
 func (UnimplementedNodeServiceServer) GetGroups(context.Context, *GetGroupsRequest) (*GetGroupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetGroups not implemented")
+}
+func (UnimplementedNodeServiceServer) ProbePartitions(context.Context, *ProbePartitionsRequest) (*ProbePartitionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ProbePartitions not implemented")
+}
+func (UnimplementedNodeServiceServer) GetGroupSummaries(context.Context, *GetGroupSummariesRequest) (*GetGroupSummariesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetGroupSummaries not implemented")
+}
+func (UnimplementedNodeServiceServer) GetGroupReport(context.Context, *GetGroupReportRequest) (*GetGroupReportResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetGroupReport not implemented")
 }
 func (UnimplementedNodeServiceServer) ForwardKafka(context.Context, *ForwardKafkaRequest) (*ForwardKafkaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ForwardKafka not implemented")
@@ -623,6 +681,60 @@ func _NodeService_GetGroups_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_ProbePartitions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProbePartitionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).ProbePartitions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_ProbePartitions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).ProbePartitions(ctx, req.(*ProbePartitionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetGroupSummaries_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetGroupSummariesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetGroupSummaries(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetGroupSummaries_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetGroupSummaries(ctx, req.(*GetGroupSummariesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetGroupReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetGroupReportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetGroupReport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetGroupReport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetGroupReport(ctx, req.(*GetGroupReportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_ForwardKafka_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ForwardKafkaRequest)
 	if err := dec(in); err != nil {
@@ -785,6 +897,18 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetGroups",
 			Handler:    _NodeService_GetGroups_Handler,
+		},
+		{
+			MethodName: "ProbePartitions",
+			Handler:    _NodeService_ProbePartitions_Handler,
+		},
+		{
+			MethodName: "GetGroupSummaries",
+			Handler:    _NodeService_GetGroupSummaries_Handler,
+		},
+		{
+			MethodName: "GetGroupReport",
+			Handler:    _NodeService_GetGroupReport_Handler,
 		},
 		{
 			MethodName: "ForwardKafka",

@@ -1,0 +1,196 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/lag"
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+)
+
+// groupReportTimeout limits the wait for a coordinator's report, which itself waits for up to lag.ProbeTimeout.
+const groupReportTimeout = lag.ProbeTimeout + 400*time.Millisecond
+
+func newLagMonitor(cfg *Config) *lag.Monitor {
+	return lag.New(lag.Config{
+		View: cfg.Metadata.View, Probe: cfg.Router.Probe, Segments: cfg.Segments,
+		Coordinator: func(shard uint32) (lag.Coordinator, error) {
+			local, ok := cfg.Router.Local(shard)
+			if !ok {
+				return nil, routing.NoLeader(shard, nil)
+			}
+			return local.GroupCoordinator(), nil
+		},
+	})
+}
+
+// LagMonitor returns the monitor of the groups that this node coordinates. It does not check permissions.
+func (b *Broker) LagMonitor() *lag.Monitor { return b.lagMonitor }
+
+// addLag fills in the lag and the trend of a group's partitions, and its rebalances. It waits for the partitions' leaders
+// until probeCtx is done, and returns the errors of the shards that did not respond.
+func (b *Broker) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map[uint32]error) {
+	var report lag.Report
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, groupReportTimeout)
+		defer cancel()
+		report, _ = b.router.GroupReport(ctx, b.lagMonitor, g.Shard, g.Name) // without a report, its values are unknown
+	})
+	failed = b.addHighWatermarks(probeCtx, g.Partitions)
+	wg.Wait()
+
+	g.Rebalances = report.Rebalances
+	for i := range g.Partitions {
+		p := &g.Partitions[i]
+		found := report.Partitions[p.id]
+		p.LagSeconds, p.Trend = found.Seconds, found.Trend
+		p.Trend.Outlook = cmp.Or(p.Trend.Outlook, lag.Unknown)
+		if p.Lag == 0 {
+			p.LagSeconds, p.Trend.Outlook, p.Trend.CatchUpSeconds = new(0.0), lag.CaughtUp, nil
+		}
+	}
+	return failed
+}
+
+// addHighWatermarks fills in the high watermarks and the lag in records, with one request to each shard.
+func (b *Broker) addHighWatermarks(ctx context.Context, partitions []GroupPartition) (failed map[uint32]error) {
+	byShard := make(map[uint32][]*GroupPartition)
+	for i := range partitions {
+		byShard[partitions[i].shard] = append(byShard[partitions[i].shard], &partitions[i])
+	}
+	failed = make(map[uint32]error)
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for number, list := range byShard {
+		wg.Go(func() {
+			probes := make([]lag.Probe, len(list))
+			for i, p := range list {
+				probes[i] = lag.Probe{PartitionID: p.id, Offset: -1}
+			}
+			results, err := b.router.Probe(ctx, number, probes)
+			if err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				failed[number] = err
+				return
+			}
+			for i, p := range list {
+				p.HighWatermark, p.Lag = results[i].HighWatermark, group.Lag(p.Committed, p.LogStart, results[i].HighWatermark)
+			}
+		})
+	}
+	wg.Wait()
+	return failed
+}
+
+// GroupTotals sums up the partitions of a group.
+type GroupTotals struct {
+	// Lag omits the partitions whose lag is unknown.
+	Lag int64
+	// LagSeconds is the highest value of any partition, or nil if the value of a partition is unknown.
+	LagSeconds *float64
+	lag.Trend
+}
+
+// Totals sums up the partitions that the caller may describe.
+func (g *GroupInfo) Totals() GroupTotals {
+	total := GroupTotals{LagSeconds: new(0.0)}
+	trends := make([]lag.Trend, len(g.Partitions))
+	for i := range g.Partitions {
+		p := &g.Partitions[i]
+		total.Lag += max(p.Lag, 0)
+		total.LagSeconds, trends[i] = lag.Max(total.LagSeconds, p.LagSeconds), p.Trend
+	}
+	total.Trend = lag.Total(trends)
+	return total
+}
+
+// GroupQuery selects and orders consumer groups.
+type GroupQuery struct {
+	// Search selects the groups whose name contains it, ignoring case. Topic selects the groups that consume a topic.
+	// Both may be empty.
+	Search, Topic string
+	// ByLag sorts by the lag in seconds, in descending order, instead of by name.
+	ByLag bool
+}
+
+// GroupList is the result of a GroupQuery.
+type GroupList struct {
+	Groups []*ListedLag
+	// UnavailableShards lists the shards whose groups are missing, because their leaders did not respond.
+	UnavailableShards []uint32
+}
+
+// ListedLag is a group in a GroupList. It covers only the topics that the caller may describe.
+type ListedLag struct {
+	*lag.Summary
+
+	// Lag is in records. Both values are -1 if they are unknown.
+	Lag        int64
+	LagSeconds float64
+}
+
+// FindGroups returns the matching consumer groups that the caller may describe. Their lag comes from the last sample of
+// each coordinator, so the list costs one request for each shard.
+func (b *Broker) FindGroups(ctx context.Context, q GroupQuery) (*GroupList, error) {
+	queryCtx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
+	defer cancel()
+	view, err := b.viewWithShards(queryCtx)
+	if err != nil {
+		return nil, err
+	}
+	shards := min(view.NumShards(), fsm.GroupSlots)
+	found, errs := make([][]lag.Summary, shards), make([]error, shards)
+	var wg sync.WaitGroup
+	for number := range shards {
+		wg.Go(func() { found[number], errs[number] = b.router.GroupSummaries(queryCtx, b.lagMonitor, number) })
+	}
+	wg.Wait()
+
+	list, search := &GroupList{}, strings.ToLower(q.Search)
+	hidden := func(t lag.TopicLag) bool { return b.isHidden(ctx, access.Topic(t.Topic)) }
+	for number := range shards {
+		if errs[number] != nil {
+			list.UnavailableShards = append(list.UnavailableShards, number)
+			continue
+		}
+		for i := range found[number] {
+			g := &found[number][i]
+			if search != "" && !strings.Contains(strings.ToLower(g.Name), search) || b.isHidden(ctx, access.Group(g.Name)) {
+				continue
+			}
+			if slices.ContainsFunc(g.Topics, hidden) {
+				g.Topics = slices.DeleteFunc(slices.Clone(g.Topics), hidden)
+			}
+			if q.Topic == "" || slices.ContainsFunc(g.Topics, func(t lag.TopicLag) bool { return t.Topic == q.Topic }) {
+				list.Groups = append(list.Groups, newListedLag(g))
+			}
+		}
+	}
+	slices.SortFunc(list.Groups, func(x, y *ListedLag) int {
+		if q.ByLag && x.LagSeconds != y.LagSeconds {
+			return cmp.Compare(y.LagSeconds, x.LagSeconds)
+		}
+		return strings.Compare(x.Name, y.Name)
+	})
+	return list, nil
+}
+
+func newListedLag(g *lag.Summary) *ListedLag {
+	if !g.Sampled {
+		return &ListedLag{g, -1, -1}
+	}
+	var total lag.TopicLag
+	for _, t := range g.Topics {
+		total.Add(t)
+	}
+	return &ListedLag{g, total.Records, total.Seconds}
+}

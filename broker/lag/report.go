@@ -1,0 +1,155 @@
+package lag
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+// Summary is a group in a list.
+type Summary struct {
+	group.Summary
+
+	// Sampled is set once the coordinator has sampled the group. Topics is sorted by name, and must not be modified.
+	Sampled bool
+	Topics  []TopicLag
+}
+
+// TopicLag is the lag of a group in all partitions of a topic. A value is -1 if it is unknown for any partition.
+type TopicLag struct {
+	Topic string
+	// Records is the sum over the partitions, and Seconds is the maximum.
+	Records int64
+	Seconds float64
+}
+
+// Add adds the lag in other partitions to l.
+func (l *TopicLag) Add(other TopicLag) {
+	if l.Records < 0 || other.Records < 0 {
+		l.Records = -1
+	} else {
+		l.Records += other.Records
+	}
+	if l.Seconds < 0 || other.Seconds < 0 {
+		l.Seconds = -1
+	} else {
+		l.Seconds = max(l.Seconds, other.Seconds)
+	}
+}
+
+// summarizeLocked sums up a group's tracks by topic. The topics stay apart, because a caller may not be allowed to see
+// all of them.
+func (m *Monitor) summarizeLocked(view *fsm.View, positions *group.Positions, nowMs int64) {
+	g := m.groups[positions.Group]
+	if g == nil {
+		return // a concurrent sample has found that the group is gone
+	}
+	topics := []TopicLag{}
+	for id := range positions.Partitions {
+		name, _, ok := view.PartitionName(id)
+		if !ok {
+			continue
+		}
+		one := TopicLag{Records: -1, Seconds: -1}
+		if t := g.tracks[id]; t != nil {
+			if t.end >= 0 {
+				one.Records = max(t.end-t.at.offset, 0)
+			}
+			if seconds, ok := t.seconds(t.at, nowMs); ok {
+				one.Seconds = seconds
+			}
+		}
+		i, found := slices.BinarySearchFunc(topics, name, func(l TopicLag, name string) int { return cmp.Compare(l.Topic, name) })
+		if !found {
+			topics = slices.Insert(topics, i, TopicLag{Topic: name})
+		}
+		topics[i].Add(one)
+	}
+	g.topics = topics
+}
+
+// Summaries lists the groups of a shard that this node leads, in no particular order. The members are current, and the
+// lag is that of the last sample. Summaries does not block.
+func (m *Monitor) Summaries(shard uint32) ([]Summary, error) {
+	c, err := m.cfg.Coordinator(shard)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := c.Summaries()
+	if err != nil {
+		return nil, err
+	}
+	all := make([]Summary, len(groups))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i, s := range groups {
+		all[i].Summary = s
+		if g := m.groups[s.Name]; g != nil && g.topics != nil {
+			all[i].Sampled, all[i].Topics = true, g.topics
+		}
+	}
+	return all, nil
+}
+
+// Report is what only the coordinator knows about a group.
+type Report struct {
+	// Partitions is keyed by partition id.
+	Partitions map[uint64]PartitionReport
+	// Rebalances lists the last rebalances, newest first.
+	Rebalances []group.Rebalance
+}
+
+// PartitionReport describes a group in one partition.
+type PartitionReport struct {
+	// Seconds is the age of the oldest unread record, 0 if there is none, or nil if it is unknown.
+	Seconds *float64
+	Trend
+}
+
+// Report refreshes a group that this node coordinates and describes it. It waits for other nodes and for the bucket for
+// at most ProbeTimeout in total. The report of a group that does not exist is empty.
+func (m *Monitor) Report(ctx context.Context, shard uint32, name string) (Report, error) {
+	c, err := m.cfg.Coordinator(shard)
+	if err != nil {
+		return Report{}, err
+	}
+	groups, err := c.Positions(name)
+	if err != nil || len(groups) == 0 {
+		return Report{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
+	defer cancel()
+	items, reads := m.refresh(ctx, groups, ProbeTimeout)
+	for _, done := range reads {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+	report := Report{Partitions: make(map[uint64]PartitionReport, len(items)), Rebalances: c.Rebalances(name)}
+	nowMs := time.Now().UnixMilli()
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, it := range items {
+		p := PartitionReport{Trend: Trend{Outlook: Unknown}}
+		if seconds, ok := it.track.seconds(it.at, nowMs); ok {
+			p.Seconds = &seconds
+		}
+		if it.end >= 0 {
+			// Only periodic samples extend the history, so that its size and order do not depend on requests.
+			s, h := it.sample(nowMs, slices.Clone(m.ends[it.partition.ID]).add(nowMs, it.end)), it.track.history.clone()
+			h.observe(s)
+			p.Trend = h.trend(s)
+		}
+		report.Partitions[it.partition.ID] = p
+	}
+	if len(reads) > 0 {
+		m.summarizeLocked(m.cfg.View(), &groups[0], nowMs)
+	}
+	return report, nil
+}

@@ -1,0 +1,73 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/streamhouse/streamhouse/broker/offsetreset"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// OffsetReset describes where to move the committed offsets of a consumer group.
+type OffsetReset struct {
+	Group, Topic string
+	// Partitions is empty to select all partitions.
+	Partitions []int32
+	// To is the new position, unless Offset is set. An offset outside the log is clamped to the nearer end.
+	To     Position
+	Offset *int64
+}
+
+// ResetPlan is a reset that has not been executed.
+type ResetPlan struct {
+	*offsetreset.Plan
+
+	// Members is the number of members of the group. The offsets can be committed only while it is 0.
+	Members int
+}
+
+// PlanReset returns the offsets that a reset would commit. It changes nothing. The group need not exist.
+func (b *Broker) PlanReset(ctx context.Context, r OffsetReset) (*ResetPlan, error) {
+	committed, err := b.CommittedOffsets(ctx, r.Group, r.Topic, r.Partitions)
+	if err != nil {
+		return nil, err
+	}
+	targets, err := b.resetTargets(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	plan := &ResetPlan{Plan: offsetreset.Between(r.Group, r.Topic, byPartition(committed), targets)}
+	state, _, err := b.groupState(ctx, r.Group)
+	if err != nil && reason.Of(err).Reason != reason.GroupNotFound {
+		return nil, err
+	}
+	plan.Members = len(state.Members)
+	return plan, nil
+}
+
+func (b *Broker) resetTargets(ctx context.Context, r OffsetReset) (map[int32]int64, error) {
+	if r.Offset == nil {
+		targets, err := b.ListOffsets(ctx, r.Topic, r.Partitions, r.To)
+		return byPartition(targets), err
+	}
+	ends, err := b.ListOffsets(ctx, r.Topic, r.Partitions, Latest)
+	if err != nil {
+		return nil, err
+	}
+	starts, err := b.ListOffsets(ctx, r.Topic, r.Partitions, Earliest)
+	if err != nil {
+		return nil, err
+	}
+	targets, start := byPartition(ends), byPartition(starts)
+	for number, end := range targets {
+		targets[number] = min(max(*r.Offset, start[number]), end)
+	}
+	return targets, nil
+}
+
+func byPartition(offsets []PartitionOffset) map[int32]int64 {
+	m := make(map[int32]int64, len(offsets))
+	for _, o := range offsets {
+		m[o.Partition] = o.Offset
+	}
+	return m
+}
