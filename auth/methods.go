@@ -86,6 +86,7 @@ var Methods = map[string]Method{
 	servicePrefix + "DeleteGroup":          {Permissions: []Permission{deleteGroup}},
 
 	clusterPrefix + "GetClusterStatus":  {Permissions: []Permission{describeCluster}, Diagnostic: true},
+	clusterPrefix + "ListClusterEvents": {Permissions: []Permission{describeCluster}, Diagnostic: true},
 	clusterPrefix + "GetClusterStorage": {Permissions: []Permission{describeCluster}},
 	clusterPrefix + "DrainNode":         {Permissions: []Permission{alterCluster}},
 	clusterPrefix + "UndrainNode":       {Permissions: []Permission{alterCluster}},
@@ -147,6 +148,13 @@ var Methods = map[string]Method{
 	HTTPAPI + "PlanReset":     {Permissions: []Permission{describeGroup, describeTopic}},
 
 	// The HTTP API: the cluster.
+	HTTPAPI + "GetCluster":        {Permissions: []Permission{describeCluster}, Diagnostic: true},
+	HTTPAPI + "ListClusterEvents": {Permissions: []Permission{describeCluster}, Diagnostic: true},
+	HTTPAPI + "GetClusterStorage": {Permissions: []Permission{describeCluster}},
+	HTTPAPI + "DrainNode":         {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "UndrainNode":       {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "DecommissionNode":  {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "TransferLeader":    {Permissions: []Permission{alterCluster}},
 
 	// The HTTP API: charts.
 

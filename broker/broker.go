@@ -4,7 +4,10 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/lag"
@@ -28,6 +31,8 @@ type Broker struct {
 	polls      *routing.Polls
 	lags       followerLags
 	lagMonitor *lag.Monitor
+	assessing  singleflight.Group // see ClusterHealth
+	lastHealth atomic.Pointer[ClusterHealth]
 	topicIndex topicIndex
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -73,6 +74,10 @@ type Config struct {
 	Status func(g transport.Group) (*replica.Status, error)
 	// Alive reports whether gossip considers a node alive. If nil, all nodes count as alive.
 	Alive func(nodeID string) bool
+	// DownSince returns when a node went down, and CurrentAt when this node last knew that its metadata was current. Both
+	// return the zero time if that is unknown, and may be nil.
+	DownSince func(nodeID string) time.Time
+	CurrentAt func() time.Time
 	// CanLeave returns an error if a node's replicas cannot be moved to other nodes. If nil, every node can leave.
 	CanLeave func(nodeID string) error
 	// FreshNodes returns the live nodes that have not joined a cluster yet, as a map from node id to incarnation. It
@@ -114,6 +119,12 @@ func (c *Config) setDefaults() {
 	}
 	if c.Alive == nil {
 		c.Alive = func(string) bool { return true }
+	}
+	if c.DownSince == nil {
+		c.DownSince = func(string) time.Time { return time.Time{} }
+	}
+	if c.CurrentAt == nil {
+		c.CurrentAt = func() time.Time { return time.Time{} }
 	}
 	if c.CanLeave == nil {
 		c.CanLeave = func(string) error { return nil }

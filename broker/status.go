@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/replica"
@@ -28,8 +29,12 @@ const statusConcurrency = 32
 type ClusterStatus struct {
 	// View is the metadata on which the status is based.
 	View *fsm.View
-	// Outdated means that this node could not confirm that View is current.
-	Outdated       bool
+	// Outdated means that this node could not confirm that View is current. OutdatedSince is when it last knew that, or
+	// the zero time if it has not caught up since it started.
+	Outdated      bool
+	OutdatedSince time.Time
+	// WaitsFor says what the node is waiting for, until the cluster has been bootstrapped.
+	WaitsFor       string
 	NodeID         string
 	MetadataLeader string
 	// MetadataVoters counts all voters of the metadata group, including replicas that have been replaced but not yet
@@ -49,6 +54,8 @@ type NodeStatus struct {
 	Alive             bool
 	MetadataRole      string
 	Replicas, Leaders int32
+	// DownSince is the zero time if the node is alive, or was already down when this node started.
+	DownSince time.Time
 	// Report is what the node reports about itself, or nil if it did not respond.
 	Report *routing.NodeReport
 }
@@ -74,16 +81,39 @@ func (b *Broker) ClusterStatus(ctx context.Context) (*ClusterStatus, error) {
 	if err := b.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
+	return b.clusterStatus(ctx), nil
+}
+
+// clusterStatus catches up with the metadata group while it queries the nodes, so that an unresponsive metadata leader
+// costs one timeout and not two. It repeats the queries in the rare case that the nodes or replicas have changed.
+func (b *Broker) clusterStatus(ctx context.Context) *ClusterStatus {
 	ctx, cancel := context.WithTimeout(ctx, 3*routing.QueryTimeout)
 	defer cancel()
 	fresh := b.cfg.FreshNodes() // read first, so that the view includes every node that has already joined
-	current := b.catchUp(ctx)
+	current := make(chan bool, 1)
+	go func() { current <- b.catchUp(ctx) }()
+	s := b.queryNodes(ctx, b.meta.View())
+	outdated := !<-current
 	view := b.meta.View()
-	leader, _ := b.meta.Leader()
-	s := &ClusterStatus{
-		View: view, Outdated: !current, NodeID: b.cfg.NodeID, MetadataLeader: leader,
-		ObjectStore: cmp.Or(b.cfg.ObjectStore, view.ObjectStore()), JoiningNodes: unregistered(fresh, view),
+	if !view.SamePlacement(s.View) {
+		s = b.queryNodes(ctx, view)
 	}
+	s.View, s.NodeID, s.JoiningNodes = view, b.cfg.NodeID, unregistered(fresh, view)
+	s.ObjectStore = cmp.Or(b.cfg.ObjectStore, view.ObjectStore())
+	s.MetadataLeader, _ = b.meta.Leader()
+	if outdated {
+		s.Outdated, s.OutdatedSince = true, b.cfg.CurrentAt()
+	}
+	if view.ClusterID() == "" {
+		s.WaitsFor = "the first entry of the metadata group"
+	}
+	return s
+}
+
+// queryNodes returns a status that describes the nodes and shards of a view.
+func (b *Broker) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus {
+	s := &ClusterStatus{View: view}
+	leader, _ := b.meta.Leader()
 	nodes := view.Nodes()
 	reports := make([]*routing.NodeReport, len(nodes))
 	var metaRoles map[string]string
@@ -108,11 +138,11 @@ func (b *Broker) ClusterStatus(ctx context.Context) (*ClusterStatus, error) {
 	}
 	for i, n := range nodes {
 		s.Nodes = append(s.Nodes, NodeStatus{
-			Node: n, Alive: b.cfg.Alive(n.ID), MetadataRole: metaRoles[n.MetadataReplicaID],
+			Node: n, Alive: b.cfg.Alive(n.ID), DownSince: b.cfg.DownSince(n.ID), MetadataRole: metaRoles[n.MetadataReplicaID],
 			Replicas: replicas[n.ID], Leaders: leaders[n.ID], Report: reports[i],
 		})
 	}
-	return s, nil
+	return s
 }
 
 // catchUp waits briefly for a metadata barrier, and reports whether it succeeded.
@@ -206,7 +236,7 @@ func (b *Broker) shardStatus(ctx context.Context, view *fsm.View) []ShardStatus 
 			assigned = append(assigned, shardReplica{i, r.GetReplicaId()})
 		}
 	}
-	b.queryReplicas(ctx, shards, assigned, statuses)
+	unresponsive := b.queryReplicas(ctx, shards, assigned, statuses)
 	for i := range shards {
 		mentioned := roles(mostRecentStatus(statuses[i]))
 		for _, status := range statuses[i] {
@@ -215,7 +245,7 @@ func (b *Broker) shardStatus(ctx context.Context, view *fsm.View) []ShardStatus 
 			}
 		}
 		for id := range mentioned {
-			if _, queried := statuses[i][id]; !queried {
+			if _, queried := statuses[i][id]; !queried && !unresponsive[fsm.NodeOf(id)] {
 				others = append(others, shardReplica{i, id})
 			}
 		}
@@ -228,16 +258,38 @@ func (b *Broker) shardStatus(ctx context.Context, view *fsm.View) []ShardStatus 
 	return out
 }
 
-// queryReplicas stores the status of each replica in statuses, or nil if the replica does not respond.
-func (b *Broker) queryReplicas(ctx context.Context, shards []*fsm.Shard, replicas []shardReplica, statuses []map[string]*replica.Status) {
-	var mu sync.Mutex
-	forEachConcurrently(len(replicas), func(i int) {
-		r := replicas[i]
-		s := b.replicaStatus(ctx, fsm.NodeOf(r.id), transport.Shard(shards[r.index].Number))
-		mu.Lock()
-		defer mu.Unlock()
-		statuses[r.index][r.id] = s
-	})
+// queryReplicas stores the status of each replica in statuses, or nil if the replica does not respond. It sends one
+// request to each node, and returns the nodes that did not respond.
+func (b *Broker) queryReplicas(ctx context.Context, shards []*fsm.Shard, replicas []shardReplica, statuses []map[string]*replica.Status) map[string]bool {
+	wanted := make(map[string][]uint32)
+	for _, r := range replicas {
+		wanted[fsm.NodeOf(r.id)] = append(wanted[fsm.NodeOf(r.id)], shards[r.index].Number)
+	}
+	nodes := slices.Sorted(maps.Keys(wanted))
+	responses := make([]map[uint32]*replica.Status, len(nodes))
+	forEachConcurrently(len(nodes), func(i int) { responses[i] = b.shardStatuses(ctx, nodes[i], wanted[nodes[i]]) })
+	unresponsive := make(map[string]bool)
+	for _, r := range replicas {
+		i, _ := slices.BinarySearch(nodes, fsm.NodeOf(r.id))
+		statuses[r.index][r.id] = responses[i][shards[r.index].Number]
+		unresponsive[nodes[i]] = responses[i] == nil
+	}
+	return unresponsive
+}
+
+// shardStatuses returns the status of a node's replicas of the given shards, or nil if the node does not respond.
+func (b *Broker) shardStatuses(ctx context.Context, nodeID string, shards []uint32) map[uint32]*replica.Status {
+	if nodeID != b.cfg.NodeID {
+		if !b.cfg.Alive(nodeID) {
+			return nil
+		}
+		return b.router.ShardStatuses(ctx, nodeID, shards)
+	}
+	out := make(map[uint32]*replica.Status, len(shards))
+	for _, number := range shards {
+		out[number] = b.replicaStatus(ctx, nodeID, transport.Shard(number))
+	}
+	return out
 }
 
 // forEachConcurrently calls fn for each i from 0 to n-1, with at most statusConcurrency calls at a time, and waits for

@@ -213,6 +213,9 @@ type NodeReport struct {
 	// CertificateError says why clients reject the node's certificate, or why the node rejects the certificate of
 	// another node.
 	CertificateError string
+	// DiskTotalBytes and DiskFreeBytes describe the disk of the node's data directory, and LogBytes is the total size of
+	// the shard logs on it. All are 0 if the node does not report its disk.
+	DiskTotalBytes, DiskFreeBytes, LogBytes int64
 }
 
 func standingOf(res *streamhousev1.GetClusterStatusResponse) Standing {
@@ -230,6 +233,7 @@ func reportOf(r *streamhousev1.NodeReport) NodeReport {
 	out := NodeReport{
 		Version: r.GetVersion(), RefusalMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
+		DiskTotalBytes: r.GetDiskTotalBytes(), DiskFreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes(),
 	}
 	if r.GetRefusal() != streamhousev1.ErrorReason_ERROR_REASON_UNSPECIFIED {
 		out.Refusal = Reason(r.GetRefusal().Name())

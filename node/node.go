@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/scrub"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
+	"github.com/streamhouse/streamhouse/cluster/changes"
 	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/cluster/gossip"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
@@ -87,6 +88,7 @@ type Node struct {
 	transport      *transport.Transport
 	resolver       *bootstrap.Resolver
 	gossip         *gossip.Gossip
+	liveness       *changes.Liveness
 	peers          *peer.Pool
 	group          *metadata.Group
 	checkpointer   *recovery.Checkpointer
@@ -159,6 +161,9 @@ func (n *Node) Run(ctx context.Context) error {
 	defer func() { _ = logs.stop() }() // the logger stops last and never fails
 	build := observability.Build()
 	n.log.Info("starting node", "version", build.Version, "revision", build.Revision, "data_dir", n.cfg.DataDir, "settings", n.cfg.GivenText())
+	n.events.Record(events.Event{
+		Kind: events.KindNode, Node: n.cfg.NodeID, Key: "started/" + build.Version, Message: events.Witnesses + " started with version " + build.Version + ".",
+	})
 	n.reg = observability.NewRegistry(time.Now())
 	st := &stack{log: n.log}
 	startErr := n.start(ctx, st)

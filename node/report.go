@@ -18,6 +18,9 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 		CheckStore:         func(ctx context.Context) error { return n.store.Check(ctx, store, bootstrap.ClusterFileName) },
 		CertificateProblem: n.ports.store.Problem,
 		Merges:             n.mergeReport,
+		Disk:               n.shards.DiskUsage,
+		Events:             &n.events,
+		NodeID:             n.cfg.NodeID,
 		Logger:             n.log.With("logger", "node"),
 	}
 	st.push("reporter", serve(ctx, "reporter", n.fatal, n.reporter.Run).stop)

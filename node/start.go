@@ -48,6 +48,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.startBootstrapServer,
 		n.startCluster,
 		n.startMetadata,
+		n.startEvents,
 		n.startShards,
 		n.startBroker,
 		n.startKafka,
@@ -168,7 +169,7 @@ func (n *Node) startStore(ctx context.Context, st *stack) error {
 	if err != nil {
 		return fmt.Errorf("--object-store %s: %w", object.Redact(n.cfg.ObjectStore), err)
 	}
-	n.store = object.NewMonitor(n.log)
+	n.store = object.NewMonitor(n.log, &n.events)
 	instrumented := object.WithMonitor(object.WithMetrics(object.WithTracing(b, n.tracing.Provider()), n.objectMetrics), n.store)
 	n.bucketNoRetry = instrumented
 	n.bucket = object.WithRetry(instrumented, object.RetryConfig{Metrics: n.objectMetrics})
@@ -300,7 +301,7 @@ func (n *Node) metadataConfig(replicaID, dir string) metadata.Config {
 		Replica: replica.Config{
 			Dir: dir, Group: transport.Metadata, ID: replicaID,
 			Addr: n.gossip.Self().RaftAddr, Store: replica.Bolt, Transport: n.transport, Timeouts: n.timeouts(metadataCommitTimeout),
-			Logger: n.log, LogCacheBytes: metaCacheBytes, Writes: n.raftLogMetrics.Metadata, Disk: n.env.Disk,
+			Logger: n.log, LogCacheBytes: metaCacheBytes, Writes: n.raftLogMetrics.Metadata, Disk: n.env.Disk, Events: &n.events,
 		},
 		Peers: n.peers, Fatal: n.fatal, Logger: n.log,
 	}

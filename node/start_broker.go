@@ -76,6 +76,8 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)
 		},
 		Alive:          n.alive,
+		DownSince:      n.liveness.DownSince,
+		CurrentAt:      n.group.CurrentAt,
 		CanLeave:       n.canLeave,
 		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		Logger: n.log, Metrics: n.clientMetrics, TracerProvider: n.tracing.Provider(),
@@ -108,6 +110,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
 		Lag: n.broker.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
+		Events: &n.events,
 	})
 	if err != nil {
 		return err

@@ -46,13 +46,13 @@ type Peer struct {
 	Node   string
 	Shards map[uint32]*Replica
 	Down   bool
-	// Stalled makes GetHighWatermark, GetUsage and GetReplica hang.
+	// Stalled makes GetHighWatermark, GetUsage, GetReplica and GetReplicas hang.
 	Stalled bool
 	// ExtraServers lists the servers that each Raft group has in addition to n1 and n2.
 	ExtraServers []replica.Server
 	// Replaying simulates a leader that has not applied its configuration yet.
 	Replaying bool
-	// OldRelease simulates a release that does not report in-sync replicas.
+	// OldRelease simulates a release that does not report in-sync replicas, and lacks GetReplicas and GetEvents.
 	OldRelease bool
 	// BeforeResponse holds hooks by method name. Each hook runs once, after the next call of its method is served and
 	// before the response is returned.
@@ -123,7 +123,10 @@ func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...
 			po.PeerAddr.Addr = &net.TCPAddr{}
 		}
 	}
-	if p.Stalled && (name == "GetReplica" || name == "GetHighWatermark" || name == "GetUsage") {
+	if p.OldRelease && (name == "GetReplicas" || name == "GetEvents") {
+		return status.Error(codes.Unimplemented, "unknown method")
+	}
+	if p.Stalled && (name == "GetReplica" || name == "GetReplicas" || name == "GetHighWatermark" || name == "GetUsage") {
 		<-ctx.Done()
 	}
 	if err := ctx.Err(); err != nil {

@@ -2,6 +2,7 @@ package grpc
 
 import (
 	"context"
+	"strings"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
@@ -29,8 +30,8 @@ func (s *clusterService) GetClusterStatus(ctx context.Context, _ *streamhousev1.
 		ObjectStore: c.ObjectStore, FeatureLevel: c.View.FeatureLevel(), WantedShards: c.View.NumShards(),
 		JoiningNodes: c.JoiningNodes, Outdated: c.Outdated, MetadataVoters: uint32(c.MetadataVoters),
 	}
-	if c.View.ClusterID() == "" {
-		res.Founding = &streamhousev1.Founding{WaitsFor: "the first entry of the metadata group"}
+	if c.WaitsFor != "" {
+		res.Founding = &streamhousev1.Founding{WaitsFor: c.WaitsFor}
 	}
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
@@ -63,6 +64,22 @@ func shardToProto(s *broker.ShardStatus) *streamhousev1.ShardStatus {
 		})
 	}
 	return out
+}
+
+// ListClusterEvents implements streamhousev1.ClusterServiceServer.
+func (s *clusterService) ListClusterEvents(ctx context.Context, req *streamhousev1.ListClusterEventsRequest) (*streamhousev1.ListClusterEventsResponse, error) {
+	history, err := s.broker.ClusterEvents(ctx, int(req.GetLimit()))
+	if err != nil {
+		return nil, err
+	}
+	res := &streamhousev1.ListClusterEventsResponse{MissingNodes: history.MissingNodes}
+	for _, e := range history.Events {
+		res.Events = append(res.Events, &streamhousev1.ClusterEvent{
+			TimeMs: e.Time.UnixMilli(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
+			NodeId: e.Node, Shards: e.Shards, Group: strings.ToValidUTF8(e.Group, "?"),
+		})
+	}
+	return res, nil
 }
 
 // GetClusterStorage implements streamhousev1.ClusterServiceServer.

@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"time"
 
 	"github.com/streamhouse/streamhouse/client"
 )
@@ -19,6 +20,10 @@ const (
 	// Unavailable means that a shard or the metadata group does not accept writes.
 	Unavailable State = "unavailable"
 )
+
+// CatchUpTime is how long a replica may take to apply committed entries before it counts as lagging. The controller uses
+// the same limit.
+const CatchUpTime = 500 * time.Millisecond
 
 // Commits maps shard numbers to commit indexes.
 type Commits map[uint32]uint64
@@ -47,6 +52,10 @@ type Report struct {
 	// StopImpacts maps each node to the Raft groups that would become unavailable if it stopped.
 	StopImpacts map[string]StopImpact
 }
+
+// MayCatchUp reports whether a responsive replica is among the lagging ones. Such a replica may only be trailing a busy
+// leader.
+func (r Report) MayCatchUp() bool { return slices.ContainsFunc(r.Lagging, Replica.Responsive) }
 
 // Metadata describes the state of the metadata group.
 type Metadata struct {

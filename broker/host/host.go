@@ -22,6 +22,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
@@ -149,6 +150,15 @@ func (h *Host) CheckWritable() error {
 	return err
 }
 
+// DiskUsage returns the size of the node's disk and of the logs on it. It is zero if the disk cannot be queried.
+func (h *Host) DiskUsage() routing.DiskUsage {
+	space, err := disk.StatSpace(h.cfg.Dir)
+	if err != nil {
+		return routing.DiskUsage{}
+	}
+	return routing.DiskUsage{TotalBytes: space.Size, FreeBytes: space.Free, LogBytes: h.budget.LogBytes()}
+}
+
 // All returns the running replicas.
 func (h *Host) All() []*shard.Shard {
 	h.mu.RLock()
@@ -227,7 +237,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 			Dir: h.dir(number, replicaID), Group: transport.Shard(number), ID: replicaID, Addr: h.cfg.RaftAddr,
 			Store: replica.WAL, Transport: h.cfg.Transport, Timeouts: h.cfg.Timeouts, Logger: h.cfg.Logger,
 			Fatal: h.cfg.Fatal, Reopen: func(error) { h.reopenLater(number, replicaID) }, RetainBytes: min(settings.LogRetainBytes, share), LogCacheBytes: max(settings.TailBytes, minLogCacheBytes),
-			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk,
+			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events,
 		},
 		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,
 		Settings: settings, Events: h.cfg.Events, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,

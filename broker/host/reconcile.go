@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
@@ -183,6 +184,10 @@ func (h *Host) discardLost(ctx context.Context, sh *fsm.Shard, r *metav1.Replica
 	if err := h.recordState(ctx, sh.Number, r.GetReplicaId(), metav1.ReplicaState_REPLICA_STATE_LOST); err != nil {
 		return err
 	}
+	h.cfg.Events.Record(events.Event{
+		Kind: events.KindRepair, Severity: events.Warning, Node: h.cfg.NodeID, Shards: []uint32{sh.Number}, Key: "discarded/" + h.cfg.NodeID,
+		Message: fmt.Sprintf("Node %s discarded its missing or corrupt replica of %s, which is rebuilt from the other replicas.", h.cfg.NodeID, events.ShardList),
+	})
 	return replica.Discard(dir)
 }
 

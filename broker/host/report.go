@@ -2,10 +2,12 @@ package host
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -34,6 +36,11 @@ type Reporter struct {
 	CertificateProblem func() string
 	// Merges returns the state of the node's merges. It may be nil.
 	Merges func() *routing.MergeReport
+	// Disk returns the usage of the node's disk. It may be nil.
+	Disk func() routing.DiskUsage
+	// Events receives the changes in whether the node, whose id is NodeID, accepts writes. It may be nil.
+	Events *events.Log
+	NodeID string
 	Logger *slog.Logger
 }
 
@@ -45,6 +52,9 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	}
 	if r.CertificateProblem != nil {
 		out.CertificateError = r.CertificateProblem()
+	}
+	if r.Disk != nil {
+		out.Disk = r.Disk()
 	}
 	if r.Merges != nil {
 		out.Merges = r.Merges()
@@ -68,11 +78,13 @@ func (r *Reporter) Run(ctx context.Context) error {
 		case err != nil && start.IsZero():
 			start = time.Now()
 			r.Logger.Warn("node is rejecting writes", "reason", reason.Of(err).Reason.String(), "error", err)
+			r.record(events.Error, fmt.Sprintf("Node %s started to reject writes: %v.", r.NodeID, err))
 			fallthrough
 		case err != nil:
 			last = time.Now()
 		case !start.IsZero() && time.Since(last) >= writableSettleTime:
 			r.Logger.Info("node is accepting writes again", "refused", last.Sub(start).Round(time.Second))
+			r.record(events.Info, fmt.Sprintf("Node %s accepts writes again after %s.", r.NodeID, events.FormatDuration(last.Sub(start))))
 			start = time.Time{}
 		}
 		select {
@@ -81,4 +93,8 @@ func (r *Reporter) Run(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
+}
+
+func (r *Reporter) record(severity events.Severity, message string) {
+	r.Events.Record(events.Event{Kind: events.KindStorage, Severity: severity, Node: r.NodeID, Message: message})
 }

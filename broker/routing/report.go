@@ -25,6 +25,13 @@ type NodeReport struct {
 	CertificateError string
 	// Merges is nil if the node runs a release without merges.
 	Merges *MergeReport
+	// Disk is zero if the node cannot query its disk or runs a release that does not report it.
+	Disk DiskUsage
+}
+
+// DiskUsage describes the disk of a node's data directory. LogBytes is the total size of the shard logs on it.
+type DiskUsage struct {
+	TotalBytes, FreeBytes, LogBytes int64
 }
 
 // MergeReport describes the merges, purges and compaction in the shards that a node leads.
@@ -85,6 +92,7 @@ func (r *NodeReport) Proto() *streamhousev1.NodeReport {
 	return &streamhousev1.NodeReport{
 		Version: r.Version, Refusal: streamhousev1.ErrorReason(r.RejectReason), RefusalMessage: r.RejectMessage,
 		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError, Merges: r.Merges.proto(),
+		DiskTotalBytes: r.Disk.TotalBytes, DiskFreeBytes: r.Disk.FreeBytes, LogBytes: r.Disk.LogBytes,
 	}
 }
 
@@ -93,6 +101,7 @@ func reportFromProto(r *streamhousev1.NodeReport) *NodeReport {
 		Version: r.GetVersion(), RejectReason: reason.Reason(r.GetRefusal()), RejectMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
 		Merges: mergeReportFromProto(r.GetMerges()),
+		Disk:   DiskUsage{TotalBytes: r.GetDiskTotalBytes(), FreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes()},
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
 
@@ -66,6 +67,8 @@ type ServerConfig struct {
 	Report func(ctx context.Context) *NodeReport
 	// Lag describes the consumer groups that this node coordinates. If it is nil, those requests are not implemented.
 	Lag LagMonitor
+	// Events holds this node's recent events. It may be nil.
+	Events *events.Log
 	// ServeKafka serves a forwarded Kafka request and returns the body of the response. It is nil on a node without a
 	// Kafka listener.
 	ServeKafka func(ctx context.Context, r KafkaRequest) ([]byte, error)

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -70,6 +71,7 @@ func (s *Scrubber) checkObjects(ctx context.Context, leads map[uint32]bool) {
 			s.setObjectCorrupt(name, true)
 			s.metrics.corrupt.WithLabelValues("object").Inc()
 			s.log.Error("object is corrupt or missing", "object", name, "error", err)
+			s.recordObject(events.Error, l.shard, "Object %s in the bucket is corrupt or missing. The leader of its shard tries to repair it.", name)
 		default:
 			s.setObjectCorrupt(name, false)
 		}
@@ -172,6 +174,7 @@ func (s *Scrubber) repairObject(ctx context.Context, name string, l listing) (pr
 	if segments > 0 {
 		s.metrics.rewritten.Inc()
 		s.log.Warn("repaired a corrupt object from the log", "object", name, "segments", segments, "of", len(l.entries))
+		s.recordObject(events.Info, l.shard, "Records of the corrupt object %s were written to a new object from the local log.", name)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -193,6 +196,7 @@ func (s *Scrubber) repairObject(ctx context.Context, name string, l listing) (pr
 	if n := s.corruptObjects[name]; n != nil && !n.logged {
 		n.logged = true
 		s.log.Error("cannot fully repair a corrupt object from the log of this node; restore an earlier version of the object", "object", name, "error", err)
+		s.recordObject(events.Error, l.shard, "Object %s cannot be fully repaired from the local log. Restore an earlier version of it.", name)
 	}
 	return true
 }

@@ -56,6 +56,7 @@ func (s *Scrubber) checkReplica(ctx context.Context, r LocalReplica) {
 	default:
 		s.metrics.corrupt.WithLabelValues("log").Inc()
 		s.log.Error("replica is corrupt", "shard", r.Shard, "metadata", r.IsMetadata, "replica", id, "error", err)
+		s.recordCorruptReplica(r, id, err)
 		s.setReplicaError(id, err)
 		s.repair(ctx, r, id, err)
 	}

@@ -15,6 +15,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -73,6 +74,8 @@ type Config struct {
 	BytesPerSecond int64
 	// Interval is the time between the starts of two rounds.
 	Interval time.Duration
+	// Events receives the corruption that the scrubber finds and repairs. It may be nil.
+	Events *events.Log
 	// Logger and Registerer may be nil.
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer

@@ -133,6 +133,19 @@ func (g *Group) Ready() error {
 // CaughtUp reports whether this node has applied everything that was committed before it started.
 func (g *Group) CaughtUp() bool { return g.caughtUp.Load() }
 
+// CurrentAt returns when this node last led the group or heard from its leader. It returns the zero time if the node has
+// not caught up since it started.
+func (g *Group) CurrentAt() time.Time {
+	switch {
+	case !g.CaughtUp():
+		return time.Time{}
+	case g.IsLeader():
+		return time.Now()
+	default:
+		return g.replica.Raft().LastContact()
+	}
+}
+
 // runCatchUp waits for one barrier, after which the node can become ready.
 func (g *Group) runCatchUp(ctx context.Context) {
 	if err := g.Barrier(ctx); err == nil {

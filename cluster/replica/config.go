@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
@@ -70,6 +71,8 @@ type Config struct {
 	Writes *raftlog.WriteMonitor
 	// Disk writes the log. It defaults to the operating system's file system.
 	Disk raftlog.Disk
+	// Events receives the changes of leader. It may be nil.
+	Events *events.Log
 	// Logger may be nil.
 	Logger *slog.Logger
 }

@@ -27,6 +27,7 @@ type Replica struct {
 	// startupIndex is the last log index at startup. Configurations up to this index may be outdated.
 	startupIndex uint64
 	transport    *transport.RaftTransport
+	elections    electionRecorder
 
 	configuration     atomic.Pointer[configuration] // the newest committed configuration; nil until one is known
 	applied           atomic.Uint64                 // index of the last command that the FSM has applied; see AppliedIndex
@@ -69,11 +70,13 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	log = log.With("logger", "raft", "group", cfg.Group.String())
 	r := &Replica{cfg: cfg, log: log, connLost: make(chan struct{}, 1), opened: make(chan struct{}), closing: make(chan struct{})}
+	r.elections.cfg = &r.cfg
 	if err := r.openFiles(log); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	tr, err := cfg.Transport.Raft(transport.RaftConfig{
-		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, OnDisconnect: r.connectionLost, Logger: newHCLog(log),
+		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, Logger: newHCLog(log),
+		OnDisconnect: r.connectionLost, OnTimeoutNow: r.askedToLead,
 	})
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -87,6 +90,7 @@ func Open(cfg Config) (*Replica, error) {
 		}
 		return nil, errors.Join(fmt.Errorf("start Raft for %s: %w", cfg.Group, err), r.Close())
 	}
+	r.watchElections()
 	tr.Serve(r.raft)
 	r.startupIndex = r.raft.LastIndex()
 	close(r.opened)

@@ -60,6 +60,8 @@ type RaftConfig struct {
 	// OnDisconnect is called when another replica has closed a connection that it had used. It may be nil and must not
 	// block.
 	OnDisconnect func()
+	// OnTimeoutNow is called when the leader tells this replica to start an election. It may be nil and must not block.
+	OnTimeoutNow func()
 	// Logger may be nil.
 	Logger hclog.Logger
 }

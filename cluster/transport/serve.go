@@ -126,6 +126,10 @@ func (r *RaftTransport) handleNext(buffered *bufio.Reader, dec *codec.Decoder, i
 		return r.handleAppend(rpc, args)
 	case *raft.InstallSnapshotRequest:
 		return r.handleInstallSnapshot(rpc, args)
+	case *raft.TimeoutNowRequest:
+		if r.cfg.OnTimeoutNow != nil {
+			r.cfg.OnTimeoutNow()
+		}
 	}
 	response, err := r.dispatch(rpc, r.queue)
 	return handledRPC{response: response}, err

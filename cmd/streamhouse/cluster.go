@@ -21,6 +21,7 @@ change in the background after the command has returned.`,
 		`  streamhouse cluster status
   streamhouse cluster drain n2 --wait --timeout 10m`,
 		a.clusterStatus(),
+		a.clusterEvents(),
 		a.clusterStorage(),
 		a.nodeChangeCommand(new(connection), (*client.Admin).DrainNode, isDrained, cobra.Command{
 			Use: "drain NODE", Short: "Move all replicas and leaders off a node",

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,10 +18,6 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
-
-// catchUpTime is how long a replica may take to apply committed entries before it counts as lagging. The controller uses
-// the same limit.
-const catchUpTime = 500 * time.Millisecond
 
 // statusJSON is the output of -o json. Its field names, and those of the nested types, are stable.
 type statusJSON struct {
@@ -86,6 +81,9 @@ type nodeJSON struct {
 	ObjectStore      string `json:"object_store"`
 	ObjectStoreError string `json:"object_store_error"`
 	CertificateError string `json:"certificate_error"`
+	DiskTotalBytes   int64  `json:"disk_total_bytes"`
+	DiskFreeBytes    int64  `json:"disk_free_bytes"`
+	LogBytes         int64  `json:"log_bytes"`
 }
 
 type lossJSON struct {
@@ -124,6 +122,7 @@ func newStatusJSON(c client.Cluster, r health.Report) statusJSON {
 			Stop:    lossJSON{Metadata: stop.Metadata, Shards: append([]uint32{}, stop.Shards...)},
 			Version: n.Report.Version, FeatureLevel: n.FeatureLevel, Refusal: string(n.Report.Refusal),
 			ObjectStore: n.Report.ObjectStore, ObjectStoreError: n.Report.ObjectStoreError, CertificateError: n.Report.CertificateError,
+			DiskTotalBytes: n.Report.DiskTotalBytes, DiskFreeBytes: n.Report.DiskFreeBytes, LogBytes: n.Report.LogBytes,
 		})
 	}
 	for _, sh := range c.Shards {
@@ -236,7 +235,7 @@ func assessUntilOK(ctx context.Context, admin *client.Admin) (client.Cluster, he
 }
 
 // assess fetches and evaluates the cluster status. Followers always trail the leader slightly, so if a replica appears
-// to lag, assess checks again after catchUpTime.
+// to lag, assess checks again after health.CatchUpTime.
 func assess(ctx context.Context, admin *client.Admin) (client.Cluster, health.Report, error) {
 	c, err := admin.ClusterStatus(ctx)
 	if err != nil {
@@ -247,7 +246,7 @@ func assess(ctx context.Context, admin *client.Admin) (client.Cluster, health.Re
 	if len(r.Lagging) == 0 {
 		return c, r, nil
 	}
-	if err := pause.For(ctx, catchUpTime); err != nil {
+	if err := pause.For(ctx, health.CatchUpTime); err != nil {
 		return c, r, err
 	}
 	if c, err = admin.ClusterStatus(ctx); err != nil {

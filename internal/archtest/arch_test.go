@@ -38,7 +38,7 @@ var areas = []area{
 	{"internal/buffers", 0},
 	{"internal/connlimit", 0},
 	{"internal/disk", 0},
-	{"internal/events", 0},
+	{"internal/events", 1},
 	{"internal/protocodec", 1},
 	{"internal/certs", 1},
 	{"internal/iomutex", 0},

@@ -5,10 +5,13 @@
 package events
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/streamhouse/streamhouse/internal/units"
 )
 
 // Kind is the category of an event.
@@ -55,6 +58,11 @@ type Event struct {
 	Node   string
 	Shards []uint32
 	Group  string
+	// Key identifies a fact that several nodes record, or that one node records for several shards. Timeline merges
+	// events with the same key that are close in time. Their Message may contain Witnesses and ShardList.
+	Key string
+	// Election is set instead of Message in an election that a replica records. Timeline writes the message.
+	Election *Election
 }
 
 func (e *Event) sameSubject(other *Event) bool {
@@ -127,4 +135,12 @@ func (l *Log) Events() []Event {
 	l.mu.Unlock()
 	slices.SortStableFunc(all, func(a, b Event) int { return a.Time.Compare(b.Time) })
 	return all
+}
+
+// FormatDuration formats the length of an outage for a message, such as 0.6s, 45s or 3h20m.
+func FormatDuration(d time.Duration) string {
+	if d < 10*time.Second {
+		return fmt.Sprintf("%.1fs", d.Seconds())
+	}
+	return units.FormatAge(d)
 }

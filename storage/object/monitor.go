@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/streamhouse/streamhouse/internal/events"
 )
 
 const (
@@ -22,7 +24,8 @@ const (
 // Monitor tracks the availability of an object store by observing the node's normal requests. It logs once when the
 // store becomes unavailable and once when it recovers. It is safe for concurrent use.
 type Monitor struct {
-	log *slog.Logger
+	log    *slog.Logger
+	events *events.Log
 
 	mu           sync.Mutex
 	lastResponse time.Time // time of the last successful response
@@ -31,8 +34,10 @@ type Monitor struct {
 	unavailable  bool      // whether the outage has been logged
 }
 
-// NewMonitor returns a monitor for WithMonitor.
-func NewMonitor(log *slog.Logger) *Monitor { return &Monitor{log: log.With("logger", "objectstore")} }
+// NewMonitor returns a monitor for WithMonitor. It also records outages in history, which may be nil.
+func NewMonitor(log *slog.Logger, history *events.Log) *Monitor {
+	return &Monitor{log: log.With("logger", "objectstore"), events: history}
+}
 
 // WithMonitor reports the outcome of every attempt to m. It must be wrapped by WithRetry.
 func WithMonitor(b Bucket, m *Monitor) Bucket { return &monitoredBucket{b, m} }
@@ -75,6 +80,10 @@ func (m *Monitor) record(ctx context.Context, err error) {
 	case responded(err):
 		if m.unavailable {
 			m.log.Info("object store is available again after an outage", "away", now.Sub(m.failingSince).Round(time.Millisecond))
+			m.events.Record(events.Event{
+				Kind: events.KindStorage, Key: "store available",
+				Message: fmt.Sprintf("The object store is available to %s again after %s.", events.Witnesses, events.FormatDuration(now.Sub(m.failingSince))),
+			})
 		}
 		m.lastResponse, m.failingSince, m.unavailable = now, time.Time{}, false
 	case m.failingSince.IsZero():
@@ -82,6 +91,11 @@ func (m *Monitor) record(ctx context.Context, err error) {
 	case !m.unavailable && now.Sub(m.failingSince) >= unavailableAfter:
 		m.unavailable = true
 		m.log.Warn("object store is unavailable; records stay in the local log, and reads of uploaded records and writes with acks=durable are blocked", "error", err)
+		m.events.Record(events.Event{
+			Kind: events.KindStorage, Severity: events.Error, Key: "store unavailable",
+			Message: fmt.Sprintf("The object store became unavailable to %s. New records stay in the local logs, and uploaded records may be unreadable. "+
+				"The error was: %v.", events.Witnesses, err),
+		})
 	}
 }
 

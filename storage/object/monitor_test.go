@@ -25,7 +25,7 @@ func (b *throttlingBucket) Head(context.Context, string) (Attributes, error) {
 
 func TestThrottlingIsVisibleThroughRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := NewMonitor(slog.New(slog.DiscardHandler))
+		m := NewMonitor(slog.New(slog.DiscardHandler), nil)
 		store := &throttlingBucket{left: 1}
 		b := WithRetry(WithMonitor(store, m), RetryConfig{Tries: 2})
 		require.False(t, m.ThrottledWithin(time.Minute))

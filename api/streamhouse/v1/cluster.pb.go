@@ -496,9 +496,14 @@ type NodeReport struct {
 	// there is no such problem.
 	CertificateError string `protobuf:"bytes,6,opt,name=certificate_error,json=certificateError,proto3" json:"certificate_error,omitempty"`
 	// The state of the node's merges, purges and compaction. Nodes before feature level 9 do not set it.
-	Merges        *MergeReport `protobuf:"bytes,7,opt,name=merges,proto3" json:"merges,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Merges *MergeReport `protobuf:"bytes,7,opt,name=merges,proto3" json:"merges,omitempty"`
+	// The size and the free space of the disk that holds the node's data directory, and the total size of the shard logs
+	// on it. All are 0 if the node cannot query its disk or is too old to report it.
+	DiskTotalBytes int64 `protobuf:"varint,8,opt,name=disk_total_bytes,json=diskTotalBytes,proto3" json:"disk_total_bytes,omitempty"`
+	DiskFreeBytes  int64 `protobuf:"varint,9,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	LogBytes       int64 `protobuf:"varint,10,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -578,6 +583,27 @@ func (x *NodeReport) GetMerges() *MergeReport {
 		return x.Merges
 	}
 	return nil
+}
+
+func (x *NodeReport) GetDiskTotalBytes() int64 {
+	if x != nil {
+		return x.DiskTotalBytes
+	}
+	return 0
+}
+
+func (x *NodeReport) GetDiskFreeBytes() int64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *NodeReport) GetLogBytes() int64 {
+	if x != nil {
+		return x.LogBytes
+	}
+	return 0
 }
 
 // MergeReport describes the merges, purges and compaction in the shards that a node leads.
@@ -894,6 +920,205 @@ func (x *ReplicaStatus) GetAppliedIndex() uint64 {
 	return 0
 }
 
+// ListClusterEventsRequest is the request for ListClusterEvents.
+type ListClusterEventsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The maximum number of events to return, at most 1,000. 0 means 100.
+	Limit         int32 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListClusterEventsRequest) Reset() {
+	*x = ListClusterEventsRequest{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClusterEventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClusterEventsRequest) ProtoMessage() {}
+
+func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClusterEventsRequest.ProtoReflect.Descriptor instead.
+func (*ListClusterEventsRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListClusterEventsRequest) GetLimit() int32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// ListClusterEventsResponse is the recent history of the cluster.
+type ListClusterEventsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The newest events, newest first. Events about consumer groups that the caller may not describe are omitted.
+	Events []*ClusterEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// The nodes that did not respond or are too old to record events. Events that only they have seen are missing.
+	MissingNodes  []string `protobuf:"bytes,2,rep,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListClusterEventsResponse) Reset() {
+	*x = ListClusterEventsResponse{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClusterEventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClusterEventsResponse) ProtoMessage() {}
+
+func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClusterEventsResponse.ProtoReflect.Descriptor instead.
+func (*ListClusterEventsResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ListClusterEventsResponse) GetEvents() []*ClusterEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *ListClusterEventsResponse) GetMissingNodes() []string {
+	if x != nil {
+		return x.MissingNodes
+	}
+	return nil
+}
+
+// ClusterEvent is something that happened in the cluster.
+type ClusterEvent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The clock of the node that saw the event first, in milliseconds since the Unix epoch.
+	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// "election", "node", "rebalance", "repair" or "storage".
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// "info", "warning" or "error".
+	Severity string `protobuf:"bytes,3,opt,name=severity,proto3" json:"severity,omitempty"`
+	// A human-readable description. Its wording may change between versions.
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// The node, the shards and the consumer group that the event is about. Each may be empty.
+	NodeId        string   `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Shards        []uint32 `protobuf:"varint,6,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	Group         string   `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterEvent) Reset() {
+	*x = ClusterEvent{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterEvent) ProtoMessage() {}
+
+func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterEvent.ProtoReflect.Descriptor instead.
+func (*ClusterEvent) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ClusterEvent) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *ClusterEvent) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ClusterEvent) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
+func (x *ClusterEvent) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *ClusterEvent) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ClusterEvent) GetShards() []uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *ClusterEvent) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 // GetClusterStorageRequest is the request for GetClusterStorage.
 type GetClusterStorageRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -903,7 +1128,7 @@ type GetClusterStorageRequest struct {
 
 func (x *GetClusterStorageRequest) Reset() {
 	*x = GetClusterStorageRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1140,7 @@ func (x *GetClusterStorageRequest) String() string {
 func (*GetClusterStorageRequest) ProtoMessage() {}
 
 func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1153,7 @@ func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 // GetClusterStorageResponse describes the records in the object store. The responding node computes it from its metadata
@@ -961,7 +1186,7 @@ type GetClusterStorageResponse struct {
 
 func (x *GetClusterStorageResponse) Reset() {
 	*x = GetClusterStorageResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1198,7 @@ func (x *GetClusterStorageResponse) String() string {
 func (*GetClusterStorageResponse) ProtoMessage() {}
 
 func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1211,7 @@ func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetClusterStorageResponse) GetTimeMs() int64 {
@@ -1078,7 +1303,7 @@ type ShardStorage struct {
 
 func (x *ShardStorage) Reset() {
 	*x = ShardStorage{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1315,7 @@ func (x *ShardStorage) String() string {
 func (*ShardStorage) ProtoMessage() {}
 
 func (x *ShardStorage) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1328,7 @@ func (x *ShardStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStorage.ProtoReflect.Descriptor instead.
 func (*ShardStorage) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ShardStorage) GetShard() uint32 {
@@ -1192,7 +1417,7 @@ type DueWork struct {
 
 func (x *DueWork) Reset() {
 	*x = DueWork{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1204,7 +1429,7 @@ func (x *DueWork) String() string {
 func (*DueWork) ProtoMessage() {}
 
 func (x *DueWork) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1217,7 +1442,7 @@ func (x *DueWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueWork.ProtoReflect.Descriptor instead.
 func (*DueWork) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DueWork) GetReason() string {
@@ -1251,7 +1476,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1263,7 +1488,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1276,7 +1501,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DrainNodeRequest) GetNodeId() string {
@@ -1295,7 +1520,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1532,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1545,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 // UndrainNodeRequest names the node to make active again.
@@ -1333,7 +1558,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1570,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1583,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UndrainNodeRequest) GetNodeId() string {
@@ -1377,7 +1602,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1614,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1627,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 // DecommissionNodeRequest names the node to remove.
@@ -1415,7 +1640,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1652,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1665,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DecommissionNodeRequest) GetNodeId() string {
@@ -1459,7 +1684,7 @@ type DecommissionNodeResponse struct {
 
 func (x *DecommissionNodeResponse) Reset() {
 	*x = DecommissionNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1696,7 @@ func (x *DecommissionNodeResponse) String() string {
 func (*DecommissionNodeResponse) ProtoMessage() {}
 
 func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1709,7 @@ func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeResponse.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 // TransferLeaderRequest names a shard and the node that should lead it.
@@ -1498,7 +1723,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1735,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1748,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint32 {
@@ -1549,7 +1774,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1786,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1799,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 // HoldUpgradeRequest is the request for HoldUpgrade.
@@ -1588,7 +1813,7 @@ type HoldUpgradeRequest struct {
 
 func (x *HoldUpgradeRequest) Reset() {
 	*x = HoldUpgradeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1825,7 @@ func (x *HoldUpgradeRequest) String() string {
 func (*HoldUpgradeRequest) ProtoMessage() {}
 
 func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1838,7 @@ func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HoldUpgradeRequest) GetHold() bool {
@@ -1634,7 +1859,7 @@ type HoldUpgradeResponse struct {
 
 func (x *HoldUpgradeResponse) Reset() {
 	*x = HoldUpgradeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1646,7 +1871,7 @@ func (x *HoldUpgradeResponse) String() string {
 func (*HoldUpgradeResponse) ProtoMessage() {}
 
 func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1659,7 +1884,7 @@ func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HoldUpgradeResponse) GetFeatureLevel() uint32 {
@@ -1714,7 +1939,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\tlisteners\x18\r \x03(\v2).streamhouse.v1.NodeStatus.ListenersEntryR\tlisteners\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb9\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa8\x03\n" +
 	"\n" +
 	"NodeReport\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x125\n" +
@@ -1723,7 +1948,11 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\fobject_store\x18\x04 \x01(\tR\vobjectStore\x12,\n" +
 	"\x12object_store_error\x18\x05 \x01(\tR\x10objectStoreError\x12+\n" +
 	"\x11certificate_error\x18\x06 \x01(\tR\x10certificateError\x123\n" +
-	"\x06merges\x18\a \x01(\v2\x1b.streamhouse.v1.MergeReportR\x06merges\"\xb0\x01\n" +
+	"\x06merges\x18\a \x01(\v2\x1b.streamhouse.v1.MergeReportR\x06merges\x12(\n" +
+	"\x10disk_total_bytes\x18\b \x01(\x03R\x0ediskTotalBytes\x12&\n" +
+	"\x0fdisk_free_bytes\x18\t \x01(\x03R\rdiskFreeBytes\x12\x1b\n" +
+	"\tlog_bytes\x18\n" +
+	" \x01(\x03R\blogBytes\"\xb0\x01\n" +
 	"\vMergeReport\x12\x1a\n" +
 	"\bdisabled\x18\x01 \x01(\bR\bdisabled\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x128\n" +
@@ -1747,7 +1976,20 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12#\n" +
-	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\"\x1a\n" +
+	"\rapplied_index\x18\x04 \x01(\x04R\fappliedIndex\"0\n" +
+	"\x18ListClusterEventsRequest\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\x05R\x05limit\"v\n" +
+	"\x19ListClusterEventsResponse\x124\n" +
+	"\x06events\x18\x01 \x03(\v2\x1c.streamhouse.v1.ClusterEventR\x06events\x12#\n" +
+	"\rmissing_nodes\x18\x02 \x03(\tR\fmissingNodes\"\xb8\x01\n" +
+	"\fClusterEvent\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1a\n" +
+	"\bseverity\x18\x03 \x01(\tR\bseverity\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x17\n" +
+	"\anode_id\x18\x05 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06shards\x18\x06 \x03(\rR\x06shards\x12\x14\n" +
+	"\x05group\x18\a \x01(\tR\x05group\"\x1a\n" +
 	"\x18GetClusterStorageRequest\"\xef\x02\n" +
 	"\x19GetClusterStorageResponse\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12!\n" +
@@ -1814,7 +2056,7 @@ func file_streamhouse_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                    // 0: streamhouse.v1.NodeState
 	(*GetClusterStatusRequest)(nil),   // 1: streamhouse.v1.GetClusterStatusRequest
@@ -1826,22 +2068,25 @@ var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(*MergeFailure)(nil),              // 7: streamhouse.v1.MergeFailure
 	(*ShardStatus)(nil),               // 8: streamhouse.v1.ShardStatus
 	(*ReplicaStatus)(nil),             // 9: streamhouse.v1.ReplicaStatus
-	(*GetClusterStorageRequest)(nil),  // 10: streamhouse.v1.GetClusterStorageRequest
-	(*GetClusterStorageResponse)(nil), // 11: streamhouse.v1.GetClusterStorageResponse
-	(*ShardStorage)(nil),              // 12: streamhouse.v1.ShardStorage
-	(*DueWork)(nil),                   // 13: streamhouse.v1.DueWork
-	(*DrainNodeRequest)(nil),          // 14: streamhouse.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),         // 15: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeRequest)(nil),        // 16: streamhouse.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),       // 17: streamhouse.v1.UndrainNodeResponse
-	(*DecommissionNodeRequest)(nil),   // 18: streamhouse.v1.DecommissionNodeRequest
-	(*DecommissionNodeResponse)(nil),  // 19: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderRequest)(nil),     // 20: streamhouse.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),    // 21: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeRequest)(nil),        // 22: streamhouse.v1.HoldUpgradeRequest
-	(*HoldUpgradeResponse)(nil),       // 23: streamhouse.v1.HoldUpgradeResponse
-	nil,                               // 24: streamhouse.v1.NodeStatus.ListenersEntry
-	(ErrorReason)(0),                  // 25: streamhouse.v1.ErrorReason
+	(*ListClusterEventsRequest)(nil),  // 10: streamhouse.v1.ListClusterEventsRequest
+	(*ListClusterEventsResponse)(nil), // 11: streamhouse.v1.ListClusterEventsResponse
+	(*ClusterEvent)(nil),              // 12: streamhouse.v1.ClusterEvent
+	(*GetClusterStorageRequest)(nil),  // 13: streamhouse.v1.GetClusterStorageRequest
+	(*GetClusterStorageResponse)(nil), // 14: streamhouse.v1.GetClusterStorageResponse
+	(*ShardStorage)(nil),              // 15: streamhouse.v1.ShardStorage
+	(*DueWork)(nil),                   // 16: streamhouse.v1.DueWork
+	(*DrainNodeRequest)(nil),          // 17: streamhouse.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),         // 18: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeRequest)(nil),        // 19: streamhouse.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),       // 20: streamhouse.v1.UndrainNodeResponse
+	(*DecommissionNodeRequest)(nil),   // 21: streamhouse.v1.DecommissionNodeRequest
+	(*DecommissionNodeResponse)(nil),  // 22: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderRequest)(nil),     // 23: streamhouse.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),    // 24: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeRequest)(nil),        // 25: streamhouse.v1.HoldUpgradeRequest
+	(*HoldUpgradeResponse)(nil),       // 26: streamhouse.v1.HoldUpgradeResponse
+	nil,                               // 27: streamhouse.v1.NodeStatus.ListenersEntry
+	(ErrorReason)(0),                  // 28: streamhouse.v1.ErrorReason
 }
 var file_streamhouse_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.v1.GetClusterStatusResponse.nodes:type_name -> streamhouse.v1.NodeStatus
@@ -1849,19 +2094,20 @@ var file_streamhouse_v1_cluster_proto_depIdxs = []int32{
 	3,  // 2: streamhouse.v1.GetClusterStatusResponse.founding:type_name -> streamhouse.v1.Founding
 	0,  // 3: streamhouse.v1.NodeStatus.state:type_name -> streamhouse.v1.NodeState
 	5,  // 4: streamhouse.v1.NodeStatus.report:type_name -> streamhouse.v1.NodeReport
-	24, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
-	25, // 6: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
+	27, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
+	28, // 6: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
 	6,  // 7: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
 	7,  // 8: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
 	9,  // 9: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
-	12, // 10: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
-	13, // 11: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
-	7,  // 12: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	12, // 10: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
+	15, // 11: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
+	16, // 12: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
+	7,  // 13: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_cluster_proto_init() }
@@ -1876,7 +2122,7 @@ func file_streamhouse_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_cluster_proto_rawDesc), len(file_streamhouse_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

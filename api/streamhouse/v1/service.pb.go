@@ -50,9 +50,10 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
 	"ListGroups\x12!.streamhouse.v1.ListGroupsRequest\x1a\".streamhouse.v1.ListGroupsResponse\x12\\\n" +
 	"\rDescribeGroup\x12$.streamhouse.v1.DescribeGroupRequest\x1a%.streamhouse.v1.DescribeGroupResponse\x12V\n" +
-	"\vDeleteGroup\x12\".streamhouse.v1.DeleteGroupRequest\x1a#.streamhouse.v1.DeleteGroupResponse2\xab\x05\n" +
+	"\vDeleteGroup\x12\".streamhouse.v1.DeleteGroupRequest\x1a#.streamhouse.v1.DeleteGroupResponse2\x95\x06\n" +
 	"\x0eClusterService\x12e\n" +
 	"\x10GetClusterStatus\x12'.streamhouse.v1.GetClusterStatusRequest\x1a(.streamhouse.v1.GetClusterStatusResponse\x12h\n" +
+	"\x11ListClusterEvents\x12(.streamhouse.v1.ListClusterEventsRequest\x1a).streamhouse.v1.ListClusterEventsResponse\x12h\n" +
 	"\x11GetClusterStorage\x12(.streamhouse.v1.GetClusterStorageRequest\x1a).streamhouse.v1.GetClusterStorageResponse\x12P\n" +
 	"\tDrainNode\x12 .streamhouse.v1.DrainNodeRequest\x1a!.streamhouse.v1.DrainNodeResponse\x12V\n" +
 	"\vUndrainNode\x12\".streamhouse.v1.UndrainNodeRequest\x1a#.streamhouse.v1.UndrainNodeResponse\x12e\n" +
@@ -83,40 +84,42 @@ var file_streamhouse_v1_service_proto_goTypes = []any{
 	(*DescribeGroupRequest)(nil),         // 19: streamhouse.v1.DescribeGroupRequest
 	(*DeleteGroupRequest)(nil),           // 20: streamhouse.v1.DeleteGroupRequest
 	(*GetClusterStatusRequest)(nil),      // 21: streamhouse.v1.GetClusterStatusRequest
-	(*GetClusterStorageRequest)(nil),     // 22: streamhouse.v1.GetClusterStorageRequest
-	(*DrainNodeRequest)(nil),             // 23: streamhouse.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 24: streamhouse.v1.UndrainNodeRequest
-	(*DecommissionNodeRequest)(nil),      // 25: streamhouse.v1.DecommissionNodeRequest
-	(*TransferLeaderRequest)(nil),        // 26: streamhouse.v1.TransferLeaderRequest
-	(*HoldUpgradeRequest)(nil),           // 27: streamhouse.v1.HoldUpgradeRequest
-	(*CreateTopicResponse)(nil),          // 28: streamhouse.v1.CreateTopicResponse
-	(*GetTopicResponse)(nil),             // 29: streamhouse.v1.GetTopicResponse
-	(*ListTopicsResponse)(nil),           // 30: streamhouse.v1.ListTopicsResponse
-	(*AlterTopicResponse)(nil),           // 31: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicResponse)(nil),          // 32: streamhouse.v1.DeleteTopicResponse
-	(*InitProducerResponse)(nil),         // 33: streamhouse.v1.InitProducerResponse
-	(*ProduceResponse)(nil),              // 34: streamhouse.v1.ProduceResponse
-	(*ProduceBatchResponse)(nil),         // 35: streamhouse.v1.ProduceBatchResponse
-	(*ProduceRecordBatchesResponse)(nil), // 36: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceStreamResponse)(nil),        // 37: streamhouse.v1.ProduceStreamResponse
-	(*ConsumeResponse)(nil),              // 38: streamhouse.v1.ConsumeResponse
-	(*ConsumeRecordBatchesResponse)(nil), // 39: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ConsumeStreamResponse)(nil),        // 40: streamhouse.v1.ConsumeStreamResponse
-	(*ListOffsetsResponse)(nil),          // 41: streamhouse.v1.ListOffsetsResponse
-	(*CommitOffsetResponse)(nil),         // 42: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetResponse)(nil),            // 43: streamhouse.v1.GetOffsetResponse
-	(*GroupHeartbeatResponse)(nil),       // 44: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupResponse)(nil),           // 45: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsResponse)(nil),           // 46: streamhouse.v1.ListGroupsResponse
-	(*DescribeGroupResponse)(nil),        // 47: streamhouse.v1.DescribeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 48: streamhouse.v1.DeleteGroupResponse
-	(*GetClusterStatusResponse)(nil),     // 49: streamhouse.v1.GetClusterStatusResponse
-	(*GetClusterStorageResponse)(nil),    // 50: streamhouse.v1.GetClusterStorageResponse
-	(*DrainNodeResponse)(nil),            // 51: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 52: streamhouse.v1.UndrainNodeResponse
-	(*DecommissionNodeResponse)(nil),     // 53: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderResponse)(nil),       // 54: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeResponse)(nil),          // 55: streamhouse.v1.HoldUpgradeResponse
+	(*ListClusterEventsRequest)(nil),     // 22: streamhouse.v1.ListClusterEventsRequest
+	(*GetClusterStorageRequest)(nil),     // 23: streamhouse.v1.GetClusterStorageRequest
+	(*DrainNodeRequest)(nil),             // 24: streamhouse.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 25: streamhouse.v1.UndrainNodeRequest
+	(*DecommissionNodeRequest)(nil),      // 26: streamhouse.v1.DecommissionNodeRequest
+	(*TransferLeaderRequest)(nil),        // 27: streamhouse.v1.TransferLeaderRequest
+	(*HoldUpgradeRequest)(nil),           // 28: streamhouse.v1.HoldUpgradeRequest
+	(*CreateTopicResponse)(nil),          // 29: streamhouse.v1.CreateTopicResponse
+	(*GetTopicResponse)(nil),             // 30: streamhouse.v1.GetTopicResponse
+	(*ListTopicsResponse)(nil),           // 31: streamhouse.v1.ListTopicsResponse
+	(*AlterTopicResponse)(nil),           // 32: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicResponse)(nil),          // 33: streamhouse.v1.DeleteTopicResponse
+	(*InitProducerResponse)(nil),         // 34: streamhouse.v1.InitProducerResponse
+	(*ProduceResponse)(nil),              // 35: streamhouse.v1.ProduceResponse
+	(*ProduceBatchResponse)(nil),         // 36: streamhouse.v1.ProduceBatchResponse
+	(*ProduceRecordBatchesResponse)(nil), // 37: streamhouse.v1.ProduceRecordBatchesResponse
+	(*ProduceStreamResponse)(nil),        // 38: streamhouse.v1.ProduceStreamResponse
+	(*ConsumeResponse)(nil),              // 39: streamhouse.v1.ConsumeResponse
+	(*ConsumeRecordBatchesResponse)(nil), // 40: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ConsumeStreamResponse)(nil),        // 41: streamhouse.v1.ConsumeStreamResponse
+	(*ListOffsetsResponse)(nil),          // 42: streamhouse.v1.ListOffsetsResponse
+	(*CommitOffsetResponse)(nil),         // 43: streamhouse.v1.CommitOffsetResponse
+	(*GetOffsetResponse)(nil),            // 44: streamhouse.v1.GetOffsetResponse
+	(*GroupHeartbeatResponse)(nil),       // 45: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupResponse)(nil),           // 46: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsResponse)(nil),           // 47: streamhouse.v1.ListGroupsResponse
+	(*DescribeGroupResponse)(nil),        // 48: streamhouse.v1.DescribeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 49: streamhouse.v1.DeleteGroupResponse
+	(*GetClusterStatusResponse)(nil),     // 50: streamhouse.v1.GetClusterStatusResponse
+	(*ListClusterEventsResponse)(nil),    // 51: streamhouse.v1.ListClusterEventsResponse
+	(*GetClusterStorageResponse)(nil),    // 52: streamhouse.v1.GetClusterStorageResponse
+	(*DrainNodeResponse)(nil),            // 53: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 54: streamhouse.v1.UndrainNodeResponse
+	(*DecommissionNodeResponse)(nil),     // 55: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderResponse)(nil),       // 56: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeResponse)(nil),          // 57: streamhouse.v1.HoldUpgradeResponse
 }
 var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.v1.StreamHouseService.CreateTopic:input_type -> streamhouse.v1.CreateTopicRequest
@@ -141,42 +144,44 @@ var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	19, // 19: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
 	20, // 20: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
 	21, // 21: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
-	22, // 22: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
-	23, // 23: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
-	24, // 24: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
-	25, // 25: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
-	26, // 26: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
-	27, // 27: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
-	28, // 28: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
-	29, // 29: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
-	30, // 30: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
-	31, // 31: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
-	32, // 32: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
-	33, // 33: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
-	34, // 34: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
-	35, // 35: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
-	36, // 36: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
-	37, // 37: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
-	38, // 38: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
-	39, // 39: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
-	40, // 40: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
-	41, // 41: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
-	42, // 42: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
-	43, // 43: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
-	44, // 44: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
-	45, // 45: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
-	46, // 46: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
-	47, // 47: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
-	48, // 48: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
-	49, // 49: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
-	50, // 50: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
-	51, // 51: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
-	52, // 52: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
-	53, // 53: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
-	54, // 54: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
-	55, // 55: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
-	28, // [28:56] is the sub-list for method output_type
-	0,  // [0:28] is the sub-list for method input_type
+	22, // 22: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
+	23, // 23: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
+	24, // 24: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
+	25, // 25: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
+	26, // 26: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
+	27, // 27: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
+	28, // 28: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
+	29, // 29: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
+	30, // 30: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
+	31, // 31: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
+	32, // 32: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
+	33, // 33: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
+	34, // 34: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
+	35, // 35: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
+	36, // 36: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
+	37, // 37: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
+	38, // 38: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
+	39, // 39: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
+	40, // 40: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
+	41, // 41: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
+	42, // 42: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
+	43, // 43: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
+	44, // 44: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
+	45, // 45: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
+	46, // 46: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
+	47, // 47: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
+	48, // 48: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
+	49, // 49: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
+	50, // 50: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
+	51, // 51: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
+	52, // 52: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
+	53, // 53: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
+	54, // 54: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
+	55, // 55: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
+	56, // 56: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
+	57, // 57: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
+	29, // [29:58] is the sub-list for method output_type
+	0,  // [0:29] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

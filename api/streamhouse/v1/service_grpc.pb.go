@@ -936,6 +936,7 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	ClusterService_GetClusterStatus_FullMethodName  = "/streamhouse.v1.ClusterService/GetClusterStatus"
+	ClusterService_ListClusterEvents_FullMethodName = "/streamhouse.v1.ClusterService/ListClusterEvents"
 	ClusterService_GetClusterStorage_FullMethodName = "/streamhouse.v1.ClusterService/GetClusterStorage"
 	ClusterService_DrainNode_FullMethodName         = "/streamhouse.v1.ClusterService/DrainNode"
 	ClusterService_UndrainNode_FullMethodName       = "/streamhouse.v1.ClusterService/UndrainNode"
@@ -952,6 +953,8 @@ const (
 type ClusterServiceClient interface {
 	// GetClusterStatus returns the nodes and shards of the cluster, as seen by the responding node.
 	GetClusterStatus(ctx context.Context, in *GetClusterStatusRequest, opts ...grpc.CallOption) (*GetClusterStatusResponse, error)
+	// ListClusterEvents returns the recent elections, node failures, rebalances and repairs that the nodes have seen.
+	ListClusterEvents(ctx context.Context, in *ListClusterEventsRequest, opts ...grpc.CallOption) (*ListClusterEventsResponse, error)
 	// GetClusterStorage returns what each shard stores in the object store, and which merges, purges and compactions are
 	// due.
 	GetClusterStorage(ctx context.Context, in *GetClusterStorageRequest, opts ...grpc.CallOption) (*GetClusterStorageResponse, error)
@@ -981,6 +984,16 @@ func (c *clusterServiceClient) GetClusterStatus(ctx context.Context, in *GetClus
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetClusterStatusResponse)
 	err := c.cc.Invoke(ctx, ClusterService_GetClusterStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) ListClusterEvents(ctx context.Context, in *ListClusterEventsRequest, opts ...grpc.CallOption) (*ListClusterEventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListClusterEventsResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ListClusterEvents_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1055,6 +1068,8 @@ func (c *clusterServiceClient) HoldUpgrade(ctx context.Context, in *HoldUpgradeR
 type ClusterServiceServer interface {
 	// GetClusterStatus returns the nodes and shards of the cluster, as seen by the responding node.
 	GetClusterStatus(context.Context, *GetClusterStatusRequest) (*GetClusterStatusResponse, error)
+	// ListClusterEvents returns the recent elections, node failures, rebalances and repairs that the nodes have seen.
+	ListClusterEvents(context.Context, *ListClusterEventsRequest) (*ListClusterEventsResponse, error)
 	// GetClusterStorage returns what each shard stores in the object store, and which merges, purges and compactions are
 	// due.
 	GetClusterStorage(context.Context, *GetClusterStorageRequest) (*GetClusterStorageResponse, error)
@@ -1082,6 +1097,9 @@ type UnimplementedClusterServiceServer struct{}
 
 func (UnimplementedClusterServiceServer) GetClusterStatus(context.Context, *GetClusterStatusRequest) (*GetClusterStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetClusterStatus not implemented")
+}
+func (UnimplementedClusterServiceServer) ListClusterEvents(context.Context, *ListClusterEventsRequest) (*ListClusterEventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListClusterEvents not implemented")
 }
 func (UnimplementedClusterServiceServer) GetClusterStorage(context.Context, *GetClusterStorageRequest) (*GetClusterStorageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetClusterStorage not implemented")
@@ -1136,6 +1154,24 @@ func _ClusterService_GetClusterStatus_Handler(srv interface{}, ctx context.Conte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).GetClusterStatus(ctx, req.(*GetClusterStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_ListClusterEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListClusterEventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ListClusterEvents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ListClusterEvents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ListClusterEvents(ctx, req.(*ListClusterEventsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1258,6 +1294,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetClusterStatus",
 			Handler:    _ClusterService_GetClusterStatus_Handler,
+		},
+		{
+			MethodName: "ListClusterEvents",
+			Handler:    _ClusterService_ListClusterEvents_Handler,
 		},
 		{
 			MethodName: "GetClusterStorage",

@@ -2833,6 +2833,369 @@ func (x *GetReplicaResponse) GetInSync() []string {
 	return nil
 }
 
+type GetReplicasRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shards        []uint32               `protobuf:"varint,1,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetReplicasRequest) Reset() {
+	*x = GetReplicasRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetReplicasRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetReplicasRequest) ProtoMessage() {}
+
+func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetReplicasRequest.ProtoReflect.Descriptor instead.
+func (*GetReplicasRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *GetReplicasRequest) GetShards() []uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+type GetReplicasResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replicas by shard, without time_ms. A shard of which the node has no replica is omitted.
+	Replicas      map[uint32]*GetReplicaResponse `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetReplicasResponse) Reset() {
+	*x = GetReplicasResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetReplicasResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetReplicasResponse) ProtoMessage() {}
+
+func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetReplicasResponse.ProtoReflect.Descriptor instead.
+func (*GetReplicasResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *GetReplicasResponse) GetReplicas() map[uint32]*GetReplicaResponse {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+type GetEventsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetEventsRequest) Reset() {
+	*x = GetEventsRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetEventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetEventsRequest) ProtoMessage() {}
+
+func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetEventsRequest.ProtoReflect.Descriptor instead.
+func (*GetEventsRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
+}
+
+type GetEventsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Oldest first.
+	Events        []*Event `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetEventsResponse) Reset() {
+	*x = GetEventsResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetEventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetEventsResponse) ProtoMessage() {}
+
+func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetEventsResponse.ProtoReflect.Descriptor instead.
+func (*GetEventsResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *GetEventsResponse) GetEvents() []*Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+// Event is an entry in a node's event log; see package internal/events.
+type Event struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time in nanoseconds since the Unix epoch.
+	TimeNs   int64    `protobuf:"varint,1,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Kind     string   `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Severity string   `protobuf:"bytes,3,opt,name=severity,proto3" json:"severity,omitempty"`
+	Message  string   `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	NodeId   string   `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Shards   []uint32 `protobuf:"varint,6,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	// The consumer group. Its type is bytes, so that no name from a Kafka client can make the response invalid.
+	Group []byte `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`
+	// Events with the same key that are close in time are records of the same fact.
+	Key string `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
+	// Set instead of message for a change of leader. shards is then empty for the metadata group.
+	Election      *Election `protobuf:"bytes,9,opt,name=election,proto3" json:"election,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Event) Reset() {
+	*x = Event{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Event) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Event) ProtoMessage() {}
+
+func (x *Event) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Event.ProtoReflect.Descriptor instead.
+func (*Event) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *Event) GetTimeNs() int64 {
+	if x != nil {
+		return x.TimeNs
+	}
+	return 0
+}
+
+func (x *Event) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Event) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
+func (x *Event) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *Event) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Event) GetShards() []uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *Event) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *Event) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Event) GetElection() *Election {
+	if x != nil {
+		return x.Election
+	}
+	return nil
+}
+
+// Election is a change of leader in one Raft group, as one replica saw it.
+type Election struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	// The IDs of the new and the previous leader's nodes. The previous leader may be unknown.
+	Leader   string `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
+	Previous string `protobuf:"bytes,3,opt,name=previous,proto3" json:"previous,omitempty"`
+	// True if the previous leader transferred its leadership.
+	Planned bool `protobuf:"varint,4,opt,name=planned,proto3" json:"planned,omitempty"`
+	// How long the replica had no contact with a leader.
+	LeaderlessMs  int64 `protobuf:"varint,5,opt,name=leaderless_ms,json=leaderlessMs,proto3" json:"leaderless_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Election) Reset() {
+	*x = Election{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Election) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Election) ProtoMessage() {}
+
+func (x *Election) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Election.ProtoReflect.Descriptor instead.
+func (*Election) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Election) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Election) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *Election) GetPrevious() string {
+	if x != nil {
+		return x.Previous
+	}
+	return ""
+}
+
+func (x *Election) GetPlanned() bool {
+	if x != nil {
+		return x.Planned
+	}
+	return false
+}
+
+func (x *Election) GetLeaderlessMs() int64 {
+	if x != nil {
+		return x.LeaderlessMs
+	}
+	return 0
+}
+
 type DigestLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -2845,7 +3208,7 @@ type DigestLogRequest struct {
 
 func (x *DigestLogRequest) Reset() {
 	*x = DigestLogRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2857,7 +3220,7 @@ func (x *DigestLogRequest) String() string {
 func (*DigestLogRequest) ProtoMessage() {}
 
 func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2870,7 +3233,7 @@ func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogRequest.ProtoReflect.Descriptor instead.
 func (*DigestLogRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DigestLogRequest) GetGroup() *Group {
@@ -2910,7 +3273,7 @@ type DigestLogResponse struct {
 
 func (x *DigestLogResponse) Reset() {
 	*x = DigestLogResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2922,7 +3285,7 @@ func (x *DigestLogResponse) String() string {
 func (*DigestLogResponse) ProtoMessage() {}
 
 func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2935,7 +3298,7 @@ func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogResponse.ProtoReflect.Descriptor instead.
 func (*DigestLogResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DigestLogResponse) GetReplicaId() string {
@@ -2978,7 +3341,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3353,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3366,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Server) GetReplicaId() string {
@@ -3042,7 +3405,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3417,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3430,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() *Group {
@@ -3114,7 +3477,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3126,7 +3489,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3139,7 +3502,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ChangeMembershipResponse) GetIndex() uint64 {
@@ -3159,7 +3522,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3171,7 +3534,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3184,7 +3547,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TransferLeadershipRequest) GetGroup() *Group {
@@ -3209,7 +3572,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3221,7 +3584,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3234,7 +3597,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 type ForwardKafkaRequest struct {
@@ -3257,7 +3620,7 @@ type ForwardKafkaRequest struct {
 
 func (x *ForwardKafkaRequest) Reset() {
 	*x = ForwardKafkaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3269,7 +3632,7 @@ func (x *ForwardKafkaRequest) String() string {
 func (*ForwardKafkaRequest) ProtoMessage() {}
 
 func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3282,7 +3645,7 @@ func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaRequest.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ForwardKafkaRequest) GetKey() int32 {
@@ -3344,7 +3707,7 @@ type ForwardKafkaResponse struct {
 
 func (x *ForwardKafkaResponse) Reset() {
 	*x = ForwardKafkaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3356,7 +3719,7 @@ func (x *ForwardKafkaResponse) String() string {
 func (*ForwardKafkaResponse) ProtoMessage() {}
 
 func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3369,7 +3732,7 @@ func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaResponse.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ForwardKafkaResponse) GetBody() []byte {
@@ -3592,7 +3955,33 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\tgiving_up\x18\f \x01(\bR\bgivingUp\x123\n" +
 	"\x15configuration_current\x18\r \x01(\bR\x14configurationCurrent\x12\x17\n" +
 	"\atime_ms\x18\x0e \x01(\x03R\x06timeMs\x12\x17\n" +
-	"\ain_sync\x18\x0f \x03(\tR\x06inSync\"\x84\x01\n" +
+	"\ain_sync\x18\x0f \x03(\tR\x06inSync\",\n" +
+	"\x12GetReplicasRequest\x12\x16\n" +
+	"\x06shards\x18\x01 \x03(\rR\x06shards\"\xcf\x01\n" +
+	"\x13GetReplicasResponse\x12R\n" +
+	"\breplicas\x18\x01 \x03(\v26.streamhouse.node.v1.GetReplicasResponse.ReplicasEntryR\breplicas\x1ad\n" +
+	"\rReplicasEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12=\n" +
+	"\x05value\x18\x02 \x01(\v2'.streamhouse.node.v1.GetReplicaResponseR\x05value:\x028\x01\"\x12\n" +
+	"\x10GetEventsRequest\"G\n" +
+	"\x11GetEventsResponse\x122\n" +
+	"\x06events\x18\x01 \x03(\v2\x1a.streamhouse.node.v1.EventR\x06events\"\xfe\x01\n" +
+	"\x05Event\x12\x17\n" +
+	"\atime_ns\x18\x01 \x01(\x03R\x06timeNs\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1a\n" +
+	"\bseverity\x18\x03 \x01(\tR\bseverity\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x17\n" +
+	"\anode_id\x18\x05 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06shards\x18\x06 \x03(\rR\x06shards\x12\x14\n" +
+	"\x05group\x18\a \x01(\fR\x05group\x12\x10\n" +
+	"\x03key\x18\b \x01(\tR\x03key\x129\n" +
+	"\belection\x18\t \x01(\v2\x1d.streamhouse.node.v1.ElectionR\belection\"\x91\x01\n" +
+	"\bElection\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
+	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1a\n" +
+	"\bprevious\x18\x03 \x01(\tR\bprevious\x12\x18\n" +
+	"\aplanned\x18\x04 \x01(\bR\aplanned\x12#\n" +
+	"\rleaderless_ms\x18\x05 \x01(\x03R\fleaderlessMs\"\x84\x01\n" +
 	"\x10DigestLogRequest\x120\n" +
 	"\x05group\x18\x01 \x01(\v2\x1a.streamhouse.node.v1.GroupR\x05group\x12\x1f\n" +
 	"\vfirst_index\x18\x02 \x01(\x04R\n" +
@@ -3639,7 +4028,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x1dMEMBERSHIP_CHANGE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eMEMBERSHIP_CHANGE_ADD_NONVOTER\x10\x01\x12\x1d\n" +
 	"\x19MEMBERSHIP_CHANGE_PROMOTE\x10\x02\x12\x1c\n" +
-	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xc7\x10\n" +
+	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\x85\x12\n" +
 	"\vNodeService\x12K\n" +
 	"\x04Join\x12 .streamhouse.node.v1.JoinRequest\x1a!.streamhouse.node.v1.JoinResponse\x12l\n" +
 	"\x0fProposeMetadata\x12+.streamhouse.node.v1.ProposeMetadataRequest\x1a,.streamhouse.node.v1.ProposeMetadataResponse\x12r\n" +
@@ -3660,7 +4049,9 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\fForwardKafka\x12(.streamhouse.node.v1.ForwardKafkaRequest\x1a).streamhouse.node.v1.ForwardKafkaResponse\x12f\n" +
 	"\rGetNodeReport\x12).streamhouse.node.v1.GetNodeReportRequest\x1a*.streamhouse.node.v1.GetNodeReportResponse\x12]\n" +
 	"\n" +
-	"GetReplica\x12&.streamhouse.node.v1.GetReplicaRequest\x1a'.streamhouse.node.v1.GetReplicaResponse\x12Z\n" +
+	"GetReplica\x12&.streamhouse.node.v1.GetReplicaRequest\x1a'.streamhouse.node.v1.GetReplicaResponse\x12`\n" +
+	"\vGetReplicas\x12'.streamhouse.node.v1.GetReplicasRequest\x1a(.streamhouse.node.v1.GetReplicasResponse\x12Z\n" +
+	"\tGetEvents\x12%.streamhouse.node.v1.GetEventsRequest\x1a&.streamhouse.node.v1.GetEventsResponse\x12Z\n" +
 	"\tDigestLog\x12%.streamhouse.node.v1.DigestLogRequest\x1a&.streamhouse.node.v1.DigestLogResponse\x12o\n" +
 	"\x10ChangeMembership\x12,.streamhouse.node.v1.ChangeMembershipRequest\x1a-.streamhouse.node.v1.ChangeMembershipResponse\x12u\n" +
 	"\x12TransferLeadership\x12..streamhouse.node.v1.TransferLeadershipRequest\x1a/.streamhouse.node.v1.TransferLeadershipResponseBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/node/v1;nodev1b\x06proto3"
@@ -3678,7 +4069,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -3726,20 +4117,27 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*Group)(nil),                      // 43: streamhouse.node.v1.Group
 	(*GetReplicaRequest)(nil),          // 44: streamhouse.node.v1.GetReplicaRequest
 	(*GetReplicaResponse)(nil),         // 45: streamhouse.node.v1.GetReplicaResponse
-	(*DigestLogRequest)(nil),           // 46: streamhouse.node.v1.DigestLogRequest
-	(*DigestLogResponse)(nil),          // 47: streamhouse.node.v1.DigestLogResponse
-	(*Server)(nil),                     // 48: streamhouse.node.v1.Server
-	(*ChangeMembershipRequest)(nil),    // 49: streamhouse.node.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),   // 50: streamhouse.node.v1.ChangeMembershipResponse
-	(*TransferLeadershipRequest)(nil),  // 51: streamhouse.node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 52: streamhouse.node.v1.TransferLeadershipResponse
-	(*ForwardKafkaRequest)(nil),        // 53: streamhouse.node.v1.ForwardKafkaRequest
-	(*ForwardKafkaResponse)(nil),       // 54: streamhouse.node.v1.ForwardKafkaResponse
-	nil,                                // 55: streamhouse.node.v1.JoinRequest.ListenersEntry
-	(*v1.NodeReport)(nil),              // 56: streamhouse.v1.NodeReport
+	(*GetReplicasRequest)(nil),         // 46: streamhouse.node.v1.GetReplicasRequest
+	(*GetReplicasResponse)(nil),        // 47: streamhouse.node.v1.GetReplicasResponse
+	(*GetEventsRequest)(nil),           // 48: streamhouse.node.v1.GetEventsRequest
+	(*GetEventsResponse)(nil),          // 49: streamhouse.node.v1.GetEventsResponse
+	(*Event)(nil),                      // 50: streamhouse.node.v1.Event
+	(*Election)(nil),                   // 51: streamhouse.node.v1.Election
+	(*DigestLogRequest)(nil),           // 52: streamhouse.node.v1.DigestLogRequest
+	(*DigestLogResponse)(nil),          // 53: streamhouse.node.v1.DigestLogResponse
+	(*Server)(nil),                     // 54: streamhouse.node.v1.Server
+	(*ChangeMembershipRequest)(nil),    // 55: streamhouse.node.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),   // 56: streamhouse.node.v1.ChangeMembershipResponse
+	(*TransferLeadershipRequest)(nil),  // 57: streamhouse.node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 58: streamhouse.node.v1.TransferLeadershipResponse
+	(*ForwardKafkaRequest)(nil),        // 59: streamhouse.node.v1.ForwardKafkaRequest
+	(*ForwardKafkaResponse)(nil),       // 60: streamhouse.node.v1.ForwardKafkaResponse
+	nil,                                // 61: streamhouse.node.v1.JoinRequest.ListenersEntry
+	nil,                                // 62: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	(*v1.NodeReport)(nil),              // 63: streamhouse.v1.NodeReport
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	55, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	61, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,  // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
 	10, // 2: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	15, // 3: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
@@ -3751,60 +4149,68 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	36, // 9: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
 	39, // 10: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
 	40, // 11: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	56, // 12: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	63, // 12: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
 	43, // 13: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
-	48, // 14: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	43, // 15: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
-	43, // 16: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
-	0,  // 17: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
-	43, // 18: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	1,  // 19: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,  // 20: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,  // 21: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,  // 22: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	11, // 23: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	13, // 24: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	16, // 25: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	18, // 26: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	20, // 27: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	23, // 28: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	25, // 29: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	27, // 30: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	29, // 31: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	33, // 32: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	37, // 33: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	53, // 34: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	41, // 35: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	44, // 36: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	46, // 37: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	49, // 38: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	51, // 39: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	2,  // 40: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,  // 41: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,  // 42: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	9,  // 43: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	12, // 44: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	14, // 45: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	17, // 46: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	19, // 47: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	22, // 48: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	24, // 49: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	26, // 50: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	28, // 51: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	31, // 52: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	34, // 53: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	38, // 54: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	54, // 55: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	42, // 56: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	45, // 57: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	47, // 58: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	50, // 59: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	52, // 60: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	40, // [40:61] is the sub-list for method output_type
-	19, // [19:40] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	54, // 14: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
+	62, // 15: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	50, // 16: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
+	51, // 17: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
+	43, // 18: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
+	43, // 19: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
+	0,  // 20: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
+	43, // 21: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
+	45, // 22: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,  // 23: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,  // 24: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,  // 25: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,  // 26: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	11, // 27: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	13, // 28: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	16, // 29: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	18, // 30: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	20, // 31: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	23, // 32: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	25, // 33: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	27, // 34: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	29, // 35: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	33, // 36: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	37, // 37: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	59, // 38: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	41, // 39: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	44, // 40: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	46, // 41: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	48, // 42: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	52, // 43: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	55, // 44: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	57, // 45: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	2,  // 46: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,  // 47: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,  // 48: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	9,  // 49: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	12, // 50: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	14, // 51: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	17, // 52: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	19, // 53: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	22, // 54: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	24, // 55: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	26, // 56: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	28, // 57: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	31, // 58: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	34, // 59: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	38, // 60: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	60, // 61: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	42, // 62: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	45, // 63: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	47, // 64: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	49, // 65: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	53, // 66: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	56, // 67: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	58, // 68: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	46, // [46:69] is the sub-list for method output_type
+	23, // [23:46] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -3819,7 +4225,7 @@ func file_streamhouse_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   55,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

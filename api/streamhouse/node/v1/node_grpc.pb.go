@@ -40,6 +40,8 @@ const (
 	NodeService_ForwardKafka_FullMethodName       = "/streamhouse.node.v1.NodeService/ForwardKafka"
 	NodeService_GetNodeReport_FullMethodName      = "/streamhouse.node.v1.NodeService/GetNodeReport"
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
+	NodeService_GetReplicas_FullMethodName        = "/streamhouse.node.v1.NodeService/GetReplicas"
+	NodeService_GetEvents_FullMethodName          = "/streamhouse.node.v1.NodeService/GetEvents"
 	NodeService_DigestLog_FullMethodName          = "/streamhouse.node.v1.NodeService/DigestLog"
 	NodeService_ChangeMembership_FullMethodName   = "/streamhouse.node.v1.NodeService/ChangeMembership"
 	NodeService_TransferLeadership_FullMethodName = "/streamhouse.node.v1.NodeService/TransferLeadership"
@@ -92,6 +94,10 @@ type NodeServiceClient interface {
 	GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error)
 	// GetReplica describes this node's replica of a Raft group.
 	GetReplica(ctx context.Context, in *GetReplicaRequest, opts ...grpc.CallOption) (*GetReplicaResponse, error)
+	// GetReplicas describes this node's replicas of several shards. Older nodes do not implement it.
+	GetReplicas(ctx context.Context, in *GetReplicasRequest, opts ...grpc.CallOption) (*GetReplicasResponse, error)
+	// GetEvents returns the recent events that this node has seen. Older nodes do not implement it.
+	GetEvents(ctx context.Context, in *GetEventsRequest, opts ...grpc.CallOption) (*GetEventsResponse, error)
 	// DigestLog hashes a range of log entries as they are stored on disk by this node's replica of a Raft group.
 	DigestLog(ctx context.Context, in *DigestLogRequest, opts ...grpc.CallOption) (*DigestLogResponse, error)
 	// ChangeMembership adds, promotes or removes one server of a Raft group. It must be sent to the group's leader.
@@ -288,6 +294,26 @@ func (c *nodeServiceClient) GetReplica(ctx context.Context, in *GetReplicaReques
 	return out, nil
 }
 
+func (c *nodeServiceClient) GetReplicas(ctx context.Context, in *GetReplicasRequest, opts ...grpc.CallOption) (*GetReplicasResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetReplicasResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetReplicas_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetEvents(ctx context.Context, in *GetEventsRequest, opts ...grpc.CallOption) (*GetEventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetEventsResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetEvents_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) DigestLog(ctx context.Context, in *DigestLogRequest, opts ...grpc.CallOption) (*DigestLogResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DigestLogResponse)
@@ -365,6 +391,10 @@ type NodeServiceServer interface {
 	GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error)
 	// GetReplica describes this node's replica of a Raft group.
 	GetReplica(context.Context, *GetReplicaRequest) (*GetReplicaResponse, error)
+	// GetReplicas describes this node's replicas of several shards. Older nodes do not implement it.
+	GetReplicas(context.Context, *GetReplicasRequest) (*GetReplicasResponse, error)
+	// GetEvents returns the recent events that this node has seen. Older nodes do not implement it.
+	GetEvents(context.Context, *GetEventsRequest) (*GetEventsResponse, error)
 	// DigestLog hashes a range of log entries as they are stored on disk by this node's replica of a Raft group.
 	DigestLog(context.Context, *DigestLogRequest) (*DigestLogResponse, error)
 	// ChangeMembership adds, promotes or removes one server of a Raft group. It must be sent to the group's leader.
@@ -434,6 +464,12 @@ func (UnimplementedNodeServiceServer) GetNodeReport(context.Context, *GetNodeRep
 }
 func (UnimplementedNodeServiceServer) GetReplica(context.Context, *GetReplicaRequest) (*GetReplicaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetReplica not implemented")
+}
+func (UnimplementedNodeServiceServer) GetReplicas(context.Context, *GetReplicasRequest) (*GetReplicasResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetReplicas not implemented")
+}
+func (UnimplementedNodeServiceServer) GetEvents(context.Context, *GetEventsRequest) (*GetEventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetEvents not implemented")
 }
 func (UnimplementedNodeServiceServer) DigestLog(context.Context, *DigestLogRequest) (*DigestLogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DigestLog not implemented")
@@ -789,6 +825,42 @@ func _NodeService_GetReplica_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_GetReplicas_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetReplicasRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetReplicas(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetReplicas_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetReplicas(ctx, req.(*GetReplicasRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetEventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetEvents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetEvents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetEvents(ctx, req.(*GetEventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_DigestLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DigestLogRequest)
 	if err := dec(in); err != nil {
@@ -921,6 +993,14 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetReplica",
 			Handler:    _NodeService_GetReplica_Handler,
+		},
+		{
+			MethodName: "GetReplicas",
+			Handler:    _NodeService_GetReplicas_Handler,
+		},
+		{
+			MethodName: "GetEvents",
+			Handler:    _NodeService_GetEvents_Handler,
 		},
 		{
 			MethodName: "DigestLog",

@@ -1,0 +1,71 @@
+package routing
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/transport"
+)
+
+// fallbackConcurrency limits the concurrent queries to a node that does not support GetReplicas.
+const fallbackConcurrency = 16
+
+// ShardStatuses queries another node for the status of its replicas of the given shards, in one request. The result
+// omits the shards of which the node has no replica. It is nil if the node does not respond within QueryTimeout.
+func (r *Router) ShardStatuses(ctx context.Context, nodeID string, shards []uint32) map[uint32]*replica.Status {
+	client, err := r.cfg.Peers.Client(nodeID)
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+	res, err := client.GetReplicas(ctx, &nodev1.GetReplicasRequest{Shards: shards})
+	if status.Code(err) == codes.Unimplemented {
+		return r.statusOfEach(ctx, nodeID, shards)
+	}
+	if err != nil {
+		return nil
+	}
+	out := make(map[uint32]*replica.Status, len(res.GetReplicas()))
+	for number, s := range res.GetReplicas() {
+		out[number] = replica.StatusFromProto(s)
+	}
+	return out
+}
+
+// statusOfEach is ShardStatuses for a node of an older release.
+func (r *Router) statusOfEach(ctx context.Context, nodeID string, shards []uint32) map[uint32]*replica.Status {
+	statuses := make([]*replica.Status, len(shards))
+	var queries errgroup.Group
+	queries.SetLimit(fallbackConcurrency)
+	for i, number := range shards {
+		queries.Go(func() error {
+			statuses[i] = r.Status(ctx, nodeID, transport.Shard(number))
+			return nil
+		})
+	}
+	_ = queries.Wait() // a failed query leaves a nil status
+	out := make(map[uint32]*replica.Status, len(shards))
+	for i, s := range statuses {
+		if s != nil {
+			out[shards[i]] = s
+		}
+	}
+	return out
+}
+
+// GetReplicas implements nodev1.NodeServiceServer.
+func (s *service) GetReplicas(_ context.Context, req *nodev1.GetReplicasRequest) (*nodev1.GetReplicasResponse, error) {
+	res := &nodev1.GetReplicasResponse{Replicas: make(map[uint32]*nodev1.GetReplicaResponse)}
+	for _, number := range req.GetShards() {
+		if found, err := s.cfg.Groups.Status(transport.Shard(number)); err == nil {
+			res.Replicas[number] = found.Proto()
+		}
+	}
+	return res, nil
+}
