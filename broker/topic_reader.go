@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"strconv"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -17,10 +18,13 @@ import (
 const (
 	// boundsTimeout is how long Bounds waits for the leaders, so that a dead node does not stall the caller.
 	boundsTimeout = time.Second
+	// maxSingleQueries is the number of partitions in a shard up to which Bounds queries each one. For more, one query
+	// of their usage is cheaper, if the leader's release supports it.
+	maxSingleQueries = 4
 	// A partition without a replica on this node has to be polled. The interval grows with the number of such
-	// partitions, which limits the rate of queries.
+	// partitions, which limits the load on their leaders.
 	minPollInterval          = 100 * time.Millisecond
-	pollIntervalPerPartition = 5 * time.Millisecond
+	pollIntervalPerPartition = time.Millisecond
 )
 
 // TopicReader reads one incarnation of a topic on behalf of a caller. Its methods fail with TOPIC_NOT_FOUND once the
@@ -94,7 +98,7 @@ func (b Bounds) Check(offset int64) error {
 // node can serve without it.
 func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool) ([]Bounds, error) {
 	out := make([]Bounds, len(numbers))
-	queries := make(map[uint32][]func(context.Context)) // by shard
+	queries := make(map[uint32]map[*fsm.Partition]*Bounds) // by shard
 	for i, number := range numbers {
 		ref, err := r.partition(ctx, number)
 		if err != nil {
@@ -109,28 +113,54 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 		if ok && !confirm {
 			continue
 		}
-		queries[p.Shard] = append(queries[p.Shard], func(ctx context.Context) {
-			if end, err := r.b.router.HighWatermark(ctx, p); err == nil {
-				out[i].End, out[i].Confirmed = max(out[i].End, r.b.watermarks.Raise(p.ID, end)), true
-			}
-		})
+		if queries[p.Shard] == nil {
+			queries[p.Shard] = make(map[*fsm.Partition]*Bounds)
+		}
+		queries[p.Shard][p] = &out[i]
 	}
 	queryCtx, cancel := context.WithTimeout(ctx, boundsTimeout)
 	defer cancel()
-	// Each shard has its own group, so that the queries to a dead leader do not hold up the others.
-	var shards errgroup.Group
-	for _, list := range queries {
-		shards.Go(func() error {
-			var eg errgroup.Group
-			eg.SetLimit(listConcurrency)
-			for _, query := range list {
-				eg.Go(func() error { query(queryCtx); return nil })
+	var wg sync.WaitGroup
+	for number, bounds := range queries {
+		wg.Go(func() { r.b.confirmBounds(queryCtx, number, bounds) })
+	}
+	wg.Wait()
+	return out, ctx.Err()
+}
+
+// confirmBounds queries a shard's leader for the high watermarks of partitions. A failed query leaves its bounds
+// unconfirmed.
+func (b *Broker) confirmBounds(ctx context.Context, number uint32, bounds map[*fsm.Partition]*Bounds) {
+	confirm := func(p *fsm.Partition, end int64) {
+		bounds[p].End, bounds[p].Confirmed = max(bounds[p].End, b.watermarks.Raise(p.ID, end)), true
+	}
+	if len(bounds) > maxSingleQueries {
+		query := make(usageQueries)
+		for p := range bounds {
+			query.add(p, false)
+		}
+		if usage := b.queryUsage(ctx, query); usage[number].reported {
+			byID := usage.byPartition()
+			for p := range bounds {
+				confirm(p, byID[p.ID].HighWatermark)
 			}
-			return eg.Wait()
+			return
+		}
+	}
+	var eg errgroup.Group
+	eg.SetLimit(listConcurrency)
+	for p := range bounds {
+		if ctx.Err() != nil {
+			break
+		}
+		eg.Go(func() error {
+			if end, err := b.router.HighWatermark(ctx, p); err == nil {
+				confirm(p, end)
+			}
+			return nil
 		})
 	}
-	_ = shards.Wait() // a failed query leaves the bounds unconfirmed
-	return out, ctx.Err()
+	_ = eg.Wait()
 }
 
 // FindTime returns the offset of the first record whose timestamp is at least timestampMs in each of the given

@@ -1,0 +1,211 @@
+package browse
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/cluster/metadata"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// all reads every partition of the fixture's topic.
+var all = Source{Topic: "t", Partition: AllPartitions}
+
+// fixture is a Browser on node n1 of a cluster with the topic t.
+type fixture struct {
+	*Browser
+	*brokertest.Cluster
+
+	t *testing.T
+	// stored holds the records that exist, by partition.
+	stored map[int32][]record.Record
+}
+
+// newFixture returns a fixture. Unless replicas is set, n1 has to read from other nodes.
+func newFixture(t *testing.T, partitions uint32, replicas bool) *fixture {
+	t.Helper()
+	c := brokertest.NewCluster(t, replicas)
+	b, err := broker.New(broker.Config{
+		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: c.History, Status: c.Status,
+		Auth: auth.New(auth.Config{Metadata: c.Meta}),
+	})
+	require.NoError(t, err)
+	c.Meta.CreateTopic(t, "t", partitions, nil)
+	f := &fixture{Browser: New(b, inflight.NewLimiter(256<<20)), Cluster: c, t: t, stored: make(map[int32][]record.Record)}
+	t.Cleanup(func() { require.Zero(t, f.memory.Bytes(), "memory is still reserved") })
+	return f
+}
+
+func (f *fixture) partition(number int32) *fsm.Partition {
+	topic, _ := f.Meta.View().Topic("t")
+	p, _ := f.Meta.View().Partition(topic.PartitionIDs[number])
+	return p
+}
+
+// batchShape describes how a batch is stored.
+type batchShape struct {
+	compression record.Compression
+	gap         int64                    // offsets without records before the batch
+	keep        func(record.Record) bool // the records that survive compaction, in addition to the last; nil for all
+}
+
+// store appends one batch to a partition.
+func (f *fixture) store(number int32, shape batchShape, records ...record.Record) {
+	f.t.Helper()
+	bl := record.NewBuilder(record.BuilderConfig{ProducerID: -1, Compression: shape.compression})
+	for _, r := range records {
+		bl.Append(r)
+	}
+	batch, err := bl.Build()
+	require.NoError(f.t, err)
+	if shape.keep != nil {
+		batch, err = batch.Filter(func(r record.Record) bool { return r.Offset == int64(len(records)-1) || shape.keep(r) })
+		require.NoError(f.t, err)
+	}
+	p := f.partition(number)
+	s := f.Shards[p.Shard]
+	s.Set(func() {
+		if s.Logs[p.ID] == nil {
+			s.Logs[p.ID] = &brokertest.Log{}
+		}
+		l := s.Logs[p.ID]
+		batch.SetBaseOffset(l.Next + shape.gap)
+		l.Batches, l.Next = append(l.Batches, batch), batch.NextOffset()
+	})
+	for r, err := range batch.All() {
+		require.NoError(f.t, err)
+		f.stored[number] = append(f.stored[number], r)
+	}
+}
+
+// write appends one batch with the given values, whose timestamps increase across all partitions.
+func (f *fixture) write(number int32, values ...string) {
+	f.t.Helper()
+	now := int64(0)
+	for _, records := range f.stored {
+		now += int64(len(records))
+	}
+	records := make([]record.Record, len(values))
+	for i, v := range values {
+		records[i] = record.Record{TimestampMs: now + int64(i), Value: []byte(v)}
+	}
+	f.store(number, batchShape{}, records...)
+}
+
+// trim deletes the records of a partition that are below an offset.
+func (f *fixture) trim(number int32, offset int64) {
+	f.t.Helper()
+	require.NoError(f.t, metadata.Commands{Proposer: f.Meta}.TrimPartition(f.t.Context(), f.partition(number).ID, offset))
+	f.stored[number] = slices.DeleteFunc(f.stored[number], func(r record.Record) bool { return r.Offset < offset })
+}
+
+// newRandomFixture returns a topic with gaps, sparse and compressed batches, some large records and deleted prefixes.
+// Unless sorted is set, the timestamps of a partition go back and forth.
+func newRandomFixture(t *testing.T, rng *rand.Rand, sorted bool) *fixture {
+	t.Helper()
+	partitions := 1 + rng.Int32N(12)
+	f := newFixture(t, uint32(partitions), rng.IntN(2) == 0)
+	now := int64(1000)
+	for range rng.IntN(40) {
+		records := make([]record.Record, 1+rng.IntN(20))
+		for i := range records {
+			now += rng.Int64N(3)
+			records[i] = record.Record{TimestampMs: now, Key: fmt.Appendf(nil, "k%d", rng.IntN(8)), Value: fmt.Appendf(nil, "v%d", rng.Int())}
+			if !sorted {
+				records[i].TimestampMs -= rng.Int64N(500)
+			}
+		}
+		var shape batchShape
+		switch rng.IntN(12) {
+		case 0:
+			shape.gap = rng.Int64N(1 << rng.IntN(40))
+		case 1:
+			shape.keep = func(record.Record) bool { return rng.IntN(3) == 0 }
+		case 2:
+			shape.compression = record.Snappy
+		case 3:
+			records[0].Value = make([]byte, rng.IntN(MaxPageBytes*5/4)>>rng.IntN(3))
+		}
+		f.store(rng.Int32N(partitions), shape, records...)
+	}
+	for number := range partitions {
+		if records := f.stored[number]; len(records) > 0 && rng.IntN(4) == 0 {
+			f.Upload(t, f.partition(number).ID, records[len(records)-1].Offset+1)
+			f.Shards[f.partition(number).Shard].Set(func() { clear(f.Shards[f.partition(number).Shard].LocalLogStart) })
+			f.trim(number, records[rng.IntN(len(records))].Offset)
+			break
+		}
+	}
+	return f
+}
+
+// requireRecords checks that got holds exactly the stored records that match, in the order of each partition.
+func (f *fixture) requireRecords(got []Record, backward bool, matches func(record.Record) bool) {
+	f.t.Helper()
+	describe := func(r record.Record) string {
+		return fmt.Sprintf("%d %d %s %d %q", r.Offset, r.TimestampMs, r.Key, len(r.Value), r.Value[:min(len(r.Value), 30)])
+	}
+	want, have := make(map[int32][]string), make(map[int32][]string)
+	for number, records := range f.stored {
+		for _, r := range records {
+			if matches == nil || matches(r) {
+				want[number] = append(want[number], describe(r))
+			}
+		}
+		if backward {
+			slices.Reverse(want[number])
+		}
+	}
+	for _, r := range got {
+		have[r.Partition] = append(have[r.Partition], describe(r.Record))
+	}
+	require.Equal(f.t, want, have)
+}
+
+// asReader enforces ACLs and returns the context of a user who may read t, and a function that revokes the permission.
+func (f *fixture) asReader(quotas ...access.Quota) (_ context.Context, revoke func()) {
+	f.t.Helper()
+	f.Meta.FinishUpgrade(f.t)
+	ctx, admin := auth.WithCall(f.t.Context(), auth.SocketCaller(), ""), f.broker.Auth().Admin()
+	acls := []access.ACL{{User: "ann", Host: "*", Type: access.Topics, Name: "t", Operation: access.Read}}
+	require.NoError(f.t, admin.CreateUser(ctx, "root", true))
+	require.NoError(f.t, admin.CreateUser(ctx, "ann", false))
+	require.NoError(f.t, admin.SetMode(ctx, access.Enforce))
+	_, err := admin.ChangeACLs(ctx, nil, acls)
+	require.NoError(f.t, err)
+	if len(quotas) > 0 {
+		require.NoError(f.t, admin.SetQuotas(ctx, quotas))
+	}
+	token, _, err := admin.CreateToken(ctx, "ann", "", 0)
+	require.NoError(f.t, err)
+	caller := auth.NewCaller(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, true, nil).WithHeader("Bearer " + token)
+	return auth.WithCall(f.t.Context(), caller, auth.HTTPAPI+"SearchRecords"), func() {
+		_, err := admin.ChangeACLs(ctx, acls, nil)
+		require.NoError(f.t, err)
+	}
+}
+
+// values returns the values of records, separated by spaces.
+func values(records []Record) string {
+	var out []string
+	for _, r := range records {
+		out = append(out, string(r.Value))
+	}
+	return strings.Join(out, " ")
+}
