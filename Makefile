@@ -115,6 +115,7 @@ lint: $(BIN)/golangci-lint $(BIN)/buf $(BIN)/linters/.installed ## Run all linte
 
 generate: $(BIN)/buf $(BIN)/protoc-gen-go $(BIN)/protoc-gen-go-grpc ## Generate the protobuf code, documentation tables, CLI reference and dashboards
 	$(BIN)/buf generate
+	$(GO) test -count=1 ./broker/httpapi -run TestOpenAPI -update
 	$(GO) test -count=1 ./node/config -run TestDocumentation -update-docs
 	$(GO) test -count=1 ./cmd/streamhouse -run 'TestDocumentation|TestHelp' -update
 	cd integration && $(GO) test -count=1 ./kafka/matrix -run TestDocumentation -update-docs

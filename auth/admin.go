@@ -32,6 +32,11 @@ func (m Admin) State(ctx context.Context, op access.Operation) (*access.State, e
 	return m.a.state(), nil
 }
 
+// Allows reports whether State would authorize op. It neither blocks nor audits.
+func (m Admin) Allows(ctx context.Context, op access.Operation) bool {
+	return !m.a.decide(callOf(ctx), accessCheck{op: op, resource: access.Cluster, strict: true}).rejects()
+}
+
 // change authorizes a change, calls plan to build its command from the latest state, and then proposes and audits the
 // command.
 func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.ChangeAccess) error) error {

@@ -87,16 +87,6 @@ type Principal struct {
 	Admin bool
 }
 
-// Verify checks the caller's credentials against this node's metadata, regardless of the security mode. It neither
-// blocks nor audits. If the credentials are invalid, it returns the anonymous user and the error.
-func (a *Authorizer) Verify(c Caller) (Principal, error) {
-	p, err := c.principal(a.state())
-	if err != nil {
-		return Principal{User: access.Anonymous}, err
-	}
-	return p, nil
-}
-
 func unauthenticated(format string, args ...any) error {
 	return reason.New(reason.Unauthenticated, format, args...)
 }

@@ -67,6 +67,7 @@ type Login struct {
 	a          *Authorizer
 	caller     Caller
 	mechanism  string
+	method     string      // the method name in the audit log
 	user       access.User // the zero value if the user does not exist
 	scram      *scram
 	authzID    string // the authorization id of an OAUTHBEARER message; may be empty
@@ -79,7 +80,7 @@ func (a *Authorizer) NewLogin(c Caller, mechanism string) *Login {
 		return nil
 	}
 	c.token, c.login = nil, nil
-	return &Login{a: a, caller: c, mechanism: mechanism}
+	return &Login{a: a, caller: c, mechanism: mechanism, method: "sasl/" + mechanism}
 }
 
 // Step processes the client's next message and returns the response. When the exchange is complete, it returns either
@@ -137,7 +138,7 @@ func (l *Login) fail(ctx context.Context, err error) error {
 	if reason.Of(err).Reason != reason.Unauthenticated {
 		return err
 	}
-	c := &call{Caller: l.caller, method: "sasl/" + l.mechanism}
+	c := &call{Caller: l.caller, method: l.method}
 	err = l.a.reportDenial(ctx, c, &denial{err: err, user: cmp.Or(l.user.Name, access.Anonymous), enforced: true})
 	return cmp.Or(pause.For(ctx, failedLoginDelay), l.barrierErr, err)
 }
@@ -165,13 +166,17 @@ func (l *Login) checkScram(message string) (string, error) {
 	return response, nil
 }
 
-// checkPlain verifies a PLAIN message (RFC 4616). The password may be one of the user's tokens.
+// checkPlain verifies a PLAIN message (RFC 4616).
 func (l *Login) checkPlain(ctx context.Context, message string) error {
 	parts := strings.Split(message, "\x00")
 	if len(parts) != 3 || parts[0] != "" && parts[0] != parts[1] {
 		return errMalformed
 	}
-	name, password := parts[1], parts[2]
+	return l.checkPassword(ctx, parts[1], parts[2])
+}
+
+// checkPassword verifies a user's password, which may be one of the user's tokens.
+func (l *Login) checkPassword(ctx context.Context, name, password string) error {
 	want := l.keys(name, access.ScramSHA256, access.ScramSHA512)
 	if tokenFormat.MatchString(password) {
 		l.caller.token = hashToken(password)

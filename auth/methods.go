@@ -119,8 +119,22 @@ var Methods = map[string]Method{
 	HTTPDebug:   {Permissions: []Permission{alterCluster}, Diagnostic: true},
 
 	// The HTTP API: sessions and access control.
-	HTTPAPI + "GetOpenAPI": {AllowAnonymous: true},
-	HTTPAPI + "GetSession": {AllowAnonymous: true},
+	HTTPAPI + "GetOpenAPI":      {AllowAnonymous: true},
+	HTTPAPI + "GetSession":      {AllowAnonymous: true},
+	HTTPAPI + "CreateSession":   {AllowAnonymous: true},
+	HTTPAPI + "DeleteSession":   {AllowAnonymous: true},
+	HTTPAPI + "SetSecurityMode": {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "ListUsers":       {Permissions: []Permission{describeCluster}},
+	HTTPAPI + "CreateUser":      {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "AlterUser":       {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "DeleteUser":      {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "SetPassword":     {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "CreateToken":     {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "DeleteToken":     {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "ListACLs":        {Permissions: []Permission{describeCluster}},
+	HTTPAPI + "ChangeACLs":      {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "ListQuotas":      {Permissions: []Permission{describeCluster}},
+	HTTPAPI + "SetQuotas":       {Permissions: []Permission{alterCluster}},
 
 	// The HTTP API: topics.
 	HTTPAPI + "ListTopics":        {Permissions: []Permission{describeTopic}, AnyUser: true},

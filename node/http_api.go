@@ -14,12 +14,10 @@ import (
 	"github.com/streamhouse/streamhouse/observability"
 )
 
-const consolePath = "/ui/"
-
 // newAPI returns the HTTP API. Until startAPI runs, it reports what the node is waiting for.
 func (n *Node) newAPI() *httpapi.Server {
 	return httpapi.New(httpapi.Config{
-		NodeID: n.cfg.NodeID, Version: observability.Build().Version, Auth: n.auth, MaxRequestBytes: n.cfg.MaxRequestBytes,
+		NodeID: n.cfg.NodeID, Version: observability.Build().Version, Auth: n.auth, Hosts: n.cfg.HTTPHosts, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		CallerOf: func(r *http.Request) auth.Caller { return callerOf(r.Context().Value(connKey{}).(net.Conn)) },
 		WaitingFor: func() string {
 			if dependency := n.waitingFor.Load(); dependency != nil {
@@ -54,14 +52,14 @@ func withAPI(api, next http.Handler) http.Handler {
 		return next
 	}
 	files := observability.WithWriteDeadline(console.Handler(), writeTimeout)
-	redirect := observability.WithWriteDeadline(http.RedirectHandler(consolePath, http.StatusFound), writeTimeout)
+	redirect := observability.WithWriteDeadline(http.RedirectHandler(console.Prefix, http.StatusFound), writeTimeout)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {
 		case strings.HasPrefix(path, httpapi.Root):
 			api.ServeHTTP(w, r)
-		case strings.HasPrefix(path, consolePath):
+		case strings.HasPrefix(path, console.Prefix):
 			files.ServeHTTP(w, r)
-		case path+"/" == consolePath, path == "/" && r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html"):
+		case path+"/" == console.Prefix, path == "/" && r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html"):
 			redirect.ServeHTTP(w, r)
 		default:
 			next.ServeHTTP(w, r)

@@ -142,7 +142,7 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		err = g.status(ctx, err)
 	}()
 	defer g.codec.release(req)
-	defer recoverPanic(&err)
+	defer RecoverPanic(&err)
 	n, err := g.admit(ctx, req)
 	if err != nil {
 		return nil, err
@@ -172,7 +172,7 @@ func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 		g.log.finish(ss.Context(), info.FullMethod, started, nil, nil, err)
 		err = g.status(ss.Context(), err)
 	}()
-	defer recoverPanic(&err)
+	defer RecoverPanic(&err)
 	return handler(srv, ss)
 }
 
@@ -233,8 +233,8 @@ func (g *Guard) CountResponse(response *inflight.Response, res proto.Message) er
 	return nil
 }
 
-// recoverPanic turns a panic into an error. It must be deferred.
-func recoverPanic(err *error) {
+// RecoverPanic turns a panic into an error. It must be deferred.
+func RecoverPanic(err *error) {
 	if r := recover(); r != nil {
 		*err = &reason.Error{
 			Reason:  reason.Internal,

@@ -50,7 +50,7 @@ func (l *requestLog) finish(ctx context.Context, method string, started time.Tim
 
 func (l *requestLog) logFailure(ctx context.Context, method string, req any, err error) {
 	st, _ := status.FromError(ToStatus(err))
-	level := levelOf(st.Code())
+	level := LevelOf(st.Code())
 	if reason.Of(err).Reason == reason.NotLeader {
 		level = slog.LevelDebug // the forwarding node retries with the new leader
 	}
@@ -71,10 +71,10 @@ func (l *requestLog) logFailure(ctx context.Context, method string, req any, err
 func requestAttrs(req any) []slog.Attr {
 	var attrs []slog.Attr
 	if r, ok := req.(interface{ GetTopic() string }); ok && r.GetTopic() != "" {
-		attrs = append(attrs, slog.String("topic", truncateName(r.GetTopic())))
+		attrs = append(attrs, slog.String("topic", TruncateName(r.GetTopic())))
 	}
 	if r, ok := req.(interface{ GetGroup() string }); ok && r.GetGroup() != "" {
-		attrs = append(attrs, slog.String("group", truncateName(r.GetGroup())))
+		attrs = append(attrs, slog.String("group", TruncateName(r.GetGroup())))
 	}
 	if r, ok := req.(interface{ GetPartition() int32 }); ok {
 		attrs = append(attrs, slog.Int("partition", int(r.GetPartition())))
@@ -86,7 +86,7 @@ func requestAttrs(req any) []slog.Attr {
 		attrs = append(attrs, slog.Uint64("shard", uint64(r.GetShard())))
 	}
 	if r, ok := req.(*nodev1.AppendRequest); ok && len(r.GetBatches()) > 0 {
-		attrs = append(attrs, slog.String("topic", truncateName(r.GetBatches()[0].GetTopic())), slog.Int("batches", len(r.GetBatches())))
+		attrs = append(attrs, slog.String("topic", TruncateName(r.GetBatches()[0].GetTopic())), slog.Int("batches", len(r.GetBatches())))
 	}
 	return attrs
 }
@@ -94,8 +94,8 @@ func requestAttrs(req any) []slog.Attr {
 // maxNameBytes is the maximum length of a valid topic or group name.
 const maxNameBytes = 249
 
-// truncateName shortens a name for the log, because a client can send a name as large as a request.
-func truncateName(name string) string {
+// TruncateName shortens a name for the log, because a client can send a name as large as a request.
+func TruncateName(name string) string {
 	if len(name) <= maxNameBytes {
 		return name
 	}
@@ -125,7 +125,8 @@ func responseAttrs(res any) []slog.Attr {
 	}
 }
 
-func levelOf(code codes.Code) slog.Level {
+// LevelOf returns the level at which a request that failed with a code is logged.
+func LevelOf(code codes.Code) slog.Level {
 	switch code {
 	case codes.Internal, codes.DataLoss, codes.Unknown:
 		return slog.LevelError

@@ -3,10 +3,13 @@ package httpapi
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -18,60 +21,82 @@ type exchange struct {
 	r     *http.Request
 	conn  *http.ResponseController
 
-	caller   auth.Caller
+	readDeadline, writeDeadline deadline
+
+	peer    auth.Caller // the client as its connection identifies it
+	caller  auth.Caller // peer with the request's token or session
+	session *session    // nil unless the caller is identified by a session cookie
+
 	body     []byte
+	bodyRead bool
+	request  *inflight.Transfer // nil unless the body counts toward the in-flight limit
 	response *inflight.Response // nil before the server has started
 	events   *eventStream       // nil unless the route streams
+	handled  bool               // the route's handler was called
 	status   int                // 0 until the response header is written
 }
 
 type exchangeKey struct{}
 
 func newExchange(s *Server, rt *route, w http.ResponseWriter, r *http.Request) *exchange {
-	return &exchange{s: s, route: rt, w: w, r: r, conn: http.NewResponseController(w)}
+	x := &exchange{s: s, route: rt, w: w, r: r, conn: http.NewResponseController(w)}
+	x.readDeadline.set, x.writeDeadline.set = x.conn.SetReadDeadline, x.conn.SetWriteDeadline
+	return x
 }
 
 // exchangeOf returns the exchange of a handler's context.
 func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{}).(*exchange) }
 
-// rawBody returns the body of a route with RawBody, without a byte order mark, and its Content-Type header.
-func rawBody(ctx context.Context) (body []byte, contentType string) {
-	x := exchangeOf(ctx)
-	return x.body, x.r.Header.Get("Content-Type")
+// serve identifies the caller, runs the request, and reports its outcome.
+func (x *exchange) serve(ctx context.Context, handler func(context.Context) error) {
+	defer x.writeDeadline.detach()
+	started := time.Now()
+	x.identify()
+	ctx = auth.WithCall(context.WithValue(ctx, exchangeKey{}, x), x.caller, x.route.method())
+	ctx, span := x.startSpan(ctx)
+	err := x.run(ctx, handler)
+	if err != nil {
+		x.countRejection(err)
+		x.writeError(x.s.auth.Redact(ctx, err))
+	}
+	x.observe(ctx, span, time.Since(started), err)
 }
 
-func (x *exchange) serve(ctx context.Context, hasBody bool, handler func(context.Context) error) {
-	x.caller = x.s.cfg.CallerOf(x.r).WithHeader(x.r.Header.Get("Authorization"))
-	ctx = auth.WithCall(context.WithValue(ctx, exchangeKey{}, x), x.caller, x.route.method())
-	if err := x.run(ctx, hasBody, handler); err != nil {
-		x.writeError(x.s.auth.Redact(ctx, err))
+// identify determines the caller. A token takes precedence over a session, and a session over a certificate. A cookie
+// without a valid session is ignored, so that it locks nobody out.
+func (x *exchange) identify() {
+	x.peer = x.s.cfg.CallerOf(x.r)
+	if x.caller = x.peer.WithHeader(x.r.Header.Get("Authorization")); x.caller != x.peer {
+		return
+	}
+	if x.session = x.s.sessions.find(x.sessionID()); x.session != nil {
+		x.caller = x.peer.WithCredentials(x.session.credentials)
 	}
 }
 
-func (x *exchange) run(ctx context.Context, hasBody bool, handler func(context.Context) error) (err error) {
+// run admits the request, reads its body, and calls the handler within the node's limits.
+func (x *exchange) run(ctx context.Context, handler func(context.Context) error) (err error) {
+	defer grpcserver.RecoverPanic(&err)
+	if err := x.checkBrowser(); err != nil {
+		return err
+	}
 	if err := x.s.enter(); err != nil {
 		return err
 	}
 	defer x.s.serving.Done()
-	if !x.s.started.Load() && !x.route.WhileStarting {
-		return reason.New(reason.NoLeader, "node %s is starting", x.s.cfg.NodeID)
-	}
-	if err := x.s.auth.Admit(ctx); err != nil {
+	if err := x.admit(ctx); err != nil {
 		return err
 	}
-	if hasBody {
-		release, err := x.readBody()
-		defer release()
-		if err != nil {
-			return err
-		}
+	defer x.releaseBody()
+	if err := x.readBody(); err != nil {
+		return err
 	}
 	if !x.route.streams {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, routing.DefaultDeadline)
 		defer cancel()
 	}
-	if x.s.started.Load() {
+	if !x.route.WhileStarting {
 		var reserving context.Context
 		reserving, x.response = x.s.backend.Responses.WithResponse(ctx)
 		defer x.response.End()
@@ -80,4 +105,49 @@ func (x *exchange) run(ctx context.Context, hasBody bool, handler func(context.C
 		}
 	}
 	return handler(ctx)
+}
+
+// admit rejects a request before its body is read, or delays it while the caller is over a quota.
+func (x *exchange) admit(ctx context.Context) error {
+	s := x.s
+	switch {
+	case x.route.streams && x.r.Method == http.MethodHead: // net/http routes HEAD like GET, but the handler would never end
+		x.w.Header().Set("Allow", http.MethodGet)
+		return withStatus(http.StatusMethodNotAllowed, reason.Invalid("method", "a stream requires GET"))
+	case !x.route.WhileStarting && !s.started.Load():
+		return s.errStarting()
+	case x.route.ReturnsRecords && s.backend.Responses.Full():
+		return inflight.ErrResponseLimit
+	}
+	if err := s.auth.Admit(ctx); err != nil {
+		return err
+	}
+	delay, err := s.auth.Throttle(ctx)
+	if err != nil {
+		return err
+	}
+	return s.auth.Wait(ctx, delay)
+}
+
+// errStarting returns the error for a request that arrives before Start.
+func (s *Server) errStarting() error {
+	if dependency := s.cfg.WaitingFor(); dependency != "" {
+		return reason.New(reason.NoLeader, "node %s is starting: waiting for %s", s.cfg.NodeID, dependency)
+	}
+	return reason.New(reason.NoLeader, "node %s is starting", s.cfg.NodeID)
+}
+
+// countRejection counts a produce or consume request that failed before it reached its handler. Like the gRPC listener,
+// it omits the topic, because the caller may be unauthorized.
+func (x *exchange) countRejection(err error) {
+	if x.handled || !x.s.started.Load() {
+		return
+	}
+	switch auth.Methods[x.route.method()].Quota {
+	case access.ProduceBytes:
+		x.s.broker.CountProduceError("", err)
+	case access.ConsumeBytes:
+		x.s.broker.CountConsumeError("", "", err)
+	default:
+	}
 }

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
@@ -21,9 +20,8 @@ import (
 )
 
 const (
-	// A client must read each writeChunkBytes of a response within writeTimeout.
+	// A client must read each writeChunkBytes of a response within progressTimeout.
 	writeChunkBytes = 64 << 10
-	writeTimeout    = 30 * time.Second
 	// minCountedBytes is the size from which a response counts toward the in-flight limit until it is written.
 	minCountedBytes = 32 << 10
 	// Only responses within this range of sizes are compressed. Smaller ones gain little, and larger ones are bulk reads,
@@ -84,15 +82,13 @@ func (x *exchange) countResponse(size int) (release func(), err error) {
 		x.response.End()
 		return func() {}, nil
 	}
-	x.response.OnStall = x.abort
+	x.response.OnStall = func() { x.writeDeadline.cutOff(0) }
 	t, err := x.response.Send(size)
 	if err != nil {
 		return nil, err
 	}
 	return t.End, nil
 }
-
-func (x *exchange) abort() {}
 
 // writeError writes the response of a failed request. If a stream has started, it writes an error event instead.
 func (x *exchange) writeError(err error) {
@@ -115,7 +111,10 @@ func (x *exchange) writeError(err error) {
 
 func (x *exchange) writeHeader(status int) {
 	x.status = status
-	_ = x.conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only if the connection is closed
+	if x.r.ContentLength != 0 && !x.bodyRead { // net/http would otherwise wait for the body before it responds
+		x.w.Header().Set("Connection", "close")
+	}
+	x.writeDeadline.extend()
 	x.w.WriteHeader(status)
 }
 
@@ -162,7 +161,7 @@ func acceptsGzip(r *http.Request) bool {
 // write writes to the client, and fails if the client stops reading.
 func (x *exchange) write(b []byte) error {
 	for chunk := range slices.Chunk(b, writeChunkBytes) {
-		_ = x.conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // Write reports a closed connection
+		x.writeDeadline.extend()
 		if _, err := x.w.Write(chunk); err != nil {
 			return err
 		}

@@ -33,6 +33,8 @@ type route struct {
 
 	// streams is set for a route that sends server-sent events. It has no deadline.
 	streams bool
+	// hasBody is set for a route that takes a body.
+	hasBody bool
 }
 
 // method returns the route's key in auth.Methods.
@@ -82,14 +84,16 @@ func register[I any](s *Server, r route, success *huma.Response, handler func(co
 		s.documentRawBody(&r)
 	}
 	_, hasBody := reflect.TypeFor[I]().FieldByName("Body")
+	r.hasBody = hasBody || r.RawBody != nil
 	s.routes = append(s.routes, r)
 	s.mux.HandleFunc(r.Method+" "+basePath+r.Path, func(w http.ResponseWriter, req *http.Request) {
 		x := newExchange(s, &r, w, req)
-		x.serve(req.Context(), hasBody || r.RawBody != nil, func(ctx context.Context) error {
+		x.serve(req.Context(), func(ctx context.Context) error {
 			in, err := decode(ctx, req, x.body)
 			if err != nil {
 				return err
 			}
+			x.handled = true
 			return handler(ctx, x, in)
 		})
 	})

@@ -5,6 +5,8 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"path"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +21,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/tracing"
 )
 
 const (
@@ -36,7 +39,7 @@ type Config struct {
 	CallerOf func(*http.Request) auth.Caller
 	// WaitingFor describes what the node is waiting for before it calls Start. It may return an empty string.
 	WaitingFor func() string
-	// Hosts lists the names, other than loopback addresses, under which a proxy on this machine serves the API.
+	// Hosts lists the names, other than localhost, under which clients reach a node that needs no credentials.
 	Hosts []string
 	// MaxRequestBytes limits the body of a produce request. The default is 16 MiB.
 	MaxRequestBytes int
@@ -64,6 +67,10 @@ type Server struct {
 	api    huma.API
 	routes []route
 
+	sessions sessionTable
+	metrics  metrics
+	tracer   tracing.Tracer
+
 	// Start sets broker and backend, and then started. A route with WhileStarting must check started before using them.
 	broker  *broker.Broker
 	browser *browse.Browser
@@ -81,10 +88,13 @@ func New(cfg Config) *Server {
 	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, routing.DefaultMaxRequestBytes)
 	s := &Server{
 		cfg: cfg, auth: cfg.Auth, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "api"),
-		mux: http.NewServeMux(), api: newAPI(),
+		mux: http.NewServeMux(), api: newAPI(), metrics: newMetrics(cfg.Registerer), tracer: tracing.New(cfg.TracerProvider),
+		sessions: sessionTable{valid: cfg.Auth.StillValid, all: make(map[sessionKey]*session)},
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.registerSession()
+	s.registerUsers()
+	s.registerAccess()
 	s.registerTopics()
 	s.registerRecords()
 	s.registerGroups()
@@ -138,6 +148,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")
+	if p := r.URL.EscapedPath(); p != path.Clean(p) { // the mux would redirect to another resource
+		s.reject(w, r, errUnknownPath(r))
+		return
+	}
 	s.mux.ServeHTTP(w, r)
 }
 
@@ -149,10 +163,21 @@ func (s *Server) serveUnknown(w http.ResponseWriter, r *http.Request) {
 			allowed = append(allowed, method)
 		}
 	}
-	err := withStatus(http.StatusNotFound, reason.Invalid("path", "%.200q does not exist; %s/openapi.json lists the routes", r.URL.Path, basePath))
+	err := errUnknownPath(r)
 	if list := strings.Join(allowed, ", "); list != "" {
 		w.Header().Set("Allow", list)
 		err = withStatus(http.StatusMethodNotAllowed, reason.Invalid("method", "got %.20s; this path supports %s", r.Method, list))
 	}
-	newExchange(s, &route{}, w, r).writeError(err)
+	s.reject(w, r, err)
+}
+
+func errUnknownPath(r *http.Request) error {
+	return withStatus(http.StatusNotFound, reason.Invalid("path", "%.200q does not exist; %s/openapi.json lists the routes", r.URL.Path, basePath))
+}
+
+// reject responds to a request that has no route.
+func (s *Server) reject(w http.ResponseWriter, r *http.Request, err error) {
+	x := newExchange(s, &route{}, w, r)
+	x.writeError(err)
+	s.metrics.requests.WithLabelValues("unknown", strconv.Itoa(x.status)).Inc()
 }

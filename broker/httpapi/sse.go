@@ -17,8 +17,12 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// keepAliveInterval is how often a stream sends a comment, so that proxies do not close it while it is idle.
-const keepAliveInterval = 15 * time.Second
+const (
+	// keepAliveInterval is how often a stream sends a comment, so that proxies do not close it while it is idle.
+	keepAliveInterval = 15 * time.Second
+	// lastEventTimeout is how long the client of an interrupted stream has to read the reason.
+	lastEventTimeout = time.Second
+)
 
 // handleStream registers a route that sends server-sent events. events maps the name of each event to a value whose
 // type documents its data.
@@ -63,8 +67,14 @@ func (e *eventStream) run(ctx context.Context, handler func(context.Context) err
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel(nil)
-	defer context.AfterFunc(s.stopping, func() { cancel(errShuttingDown) })() //nolint:contextcheck // the server's lifetime is independent of the request
-	defer auth.Watch(ctx, s.auth.Admit, cancel)()
+	interrupt := func(err error) {
+		cancel(err)
+		e.x.writeDeadline.cutOff(lastEventTimeout) // the handler may be blocked on a client that does not read
+	}
+	s.metrics.streams.Inc()
+	defer s.metrics.streams.Dec()
+	defer context.AfterFunc(s.stopping, func() { interrupt(errShuttingDown) })() //nolint:contextcheck // the server's lifetime is independent of the request
+	defer auth.Watch(ctx, e.checkCaller, interrupt)()
 	wg.Go(func() {
 		for pause.For(ctx, keepAliveInterval) == nil {
 			if err := e.keepAlive(); err != nil {
@@ -74,6 +84,16 @@ func (e *eventStream) run(ctx context.Context, handler func(context.Context) err
 	})
 	err := handler(ctx)
 	return cmp.Or(context.Cause(ctx), err)
+}
+
+var errSessionEnded = reason.Sentinel(reason.Unauthenticated, "the session has ended; sign in again")
+
+// checkCaller returns an error if the caller could no longer open the stream.
+func (e *eventStream) checkCaller(ctx context.Context) error {
+	if x := e.x; x.session != nil && x.s.sessions.get(x.session.key) == nil {
+		return errSessionEnded
+	}
+	return e.x.s.auth.Admit(ctx)
 }
 
 // send sends one event, and blocks while the client is not reading. It releases the memory that the broker has reserved

@@ -47,6 +47,15 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
+// Begin acquires n bytes for a request that the caller receives itself, without waiting. It returns nil if there is no
+// capacity. If the transfer takes too long while the limiter is full, onStall is called, possibly more than once.
+func (l *Limiter) Begin(n int, onStall func()) *Transfer {
+	if l.Full() || !l.acquireOrCheckStalled(int64(n)) {
+		return nil
+	}
+	return l.register(&Transfer{onStall: onStall, bytes: int64(n)}).markCounted()
+}
+
 // register starts tracking a transfer. If its connection is already closed, the transfer ends immediately.
 func (l *Limiter) register(t *Transfer) *Transfer {
 	t.limiter, t.ended = l, make(chan struct{})

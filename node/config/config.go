@@ -26,6 +26,7 @@ type Config struct {
 	GRPCAddr      string
 	HTTPAddr      string
 	HTTPAPI       bool
+	HTTPHosts     []string
 	RaftAddr      string
 	GossipAddr    string
 	AdvertiseAddr string
@@ -99,6 +100,7 @@ const (
 // Rules for names. The second field is shown in errors.
 var (
 	nodeIDRule = nameRule{regexp.MustCompile(`^[a-zA-Z0-9._-]{1,64}$`), "[a-zA-Z0-9._-]{1,64}"}
+	hostRule   = nameRule{regexp.MustCompile(`^[a-zA-Z0-9._-]{1,253}$`), "[a-zA-Z0-9._-]{1,253}, a host name without a scheme or port"}
 	zoneRule   = nameRule{regexp.MustCompile(`^[a-zA-Z0-9._-]{0,64}$`), "[a-zA-Z0-9._-]{0,64}"}
 )
 
@@ -123,6 +125,7 @@ func (c *Config) settings() []setting {
 		{"grpc-addr", addr(&c.GRPCAddr), "127.0.0.1:50051", "listen address for gRPC clients"},
 		{"http-addr", addr(&c.HTTPAddr), "127.0.0.1:8080", "listen address for /metrics, /health, /live, /ready and /debug/pprof/, and for --http-api"},
 		{"http-api", boolean(&c.HTTPAPI), "false", "serve the JSON API at /api/v1/ and the console at /ui/ on --http-addr"},
+		{"http-hosts", hosts(&c.HTTPHosts), "", "comma-separated host names, other than localhost, under which the API is reached if it needs neither TLS nor credentials"},
 		{"raft-addr", addr(&c.RaftAddr), "127.0.0.1:7000", "listen address for Raft and other node-to-node traffic"},
 		{"gossip-addr", addr(&c.GossipAddr), "127.0.0.1:7946", "listen address for gossip (TCP and UDP)"},
 		{"advertise-addr", text(&c.AdvertiseAddr, "host", false), "", "host name or IP address at which clients and other nodes reach this node, if it differs from the listen address"},

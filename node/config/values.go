@@ -119,8 +119,13 @@ func checkAddr(s string) error {
 	return nil
 }
 
-func list(p *[]string) value {
-	return &field[[]string]{p, "host:port,...", "", func(s string) (parts []string, err error) {
+func list(p *[]string) value { return listOf(p, "host:port,...", checkAddr) }
+
+func hosts(p *[]string) value { return listOf(p, "host,...", hostRule.check) }
+
+// listOf returns a comma-separated list whose elements must pass check.
+func listOf(p *[]string, kind string, check func(string) error) value {
+	return &field[[]string]{p, kind, "", func(s string) (parts []string, err error) {
 		for part := range strings.SplitSeq(s, ",") {
 			if part = strings.TrimSpace(part); part != "" {
 				parts = append(parts, part)
@@ -129,7 +134,7 @@ func list(p *[]string) value {
 		return parts, nil
 	}, func(parts []string) error {
 		for _, a := range parts {
-			if err := checkAddr(a); err != nil {
+			if err := check(a); err != nil {
 				return err
 			}
 		}
