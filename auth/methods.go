@@ -171,6 +171,7 @@ var Methods = map[string]Method{
 	HTTPAPI + "TransferLeader":    {Permissions: []Permission{alterCluster}},
 
 	// The HTTP API: charts.
+	HTTPAPI + "GetCharts": {Permissions: []Permission{describeCluster, describeTopic, describeGroup}},
 
 	Kafka + "ApiVersions":                  {AllowAnonymous: true},
 	Kafka + "SASLHandshake":                {AllowAnonymous: true},

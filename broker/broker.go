@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -33,6 +34,7 @@ type Broker struct {
 	lagMonitor *lag.Monitor
 	assessing  singleflight.Group // see ClusterHealth
 	lastHealth atomic.Pointer[ClusterHealth]
+	charts     *charts.Cluster
 	topicIndex topicIndex
 }
 
@@ -54,6 +56,7 @@ func New(cfg Config) (*Broker, error) {
 		tracer:     tracing.New(cfg.TracerProvider),
 		polls:      routing.NewPolls(),
 		lagMonitor: newLagMonitor(&cfg),
+		charts:     newCharts(&cfg),
 	}, nil
 }
 
@@ -72,6 +75,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	defer wg.Wait()
 	wg.Go(func() { b.syncGroupSeries(ctx) })
 	wg.Go(func() { b.lagMonitor.Run(ctx) })
+	wg.Go(func() { b.charts.Run(ctx) })
 	sweep := time.NewTicker(watermarkSweepInterval)
 	defer sweep.Stop()
 	for {

@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
@@ -104,6 +105,8 @@ type Config struct {
 	Logger          *slog.Logger
 	// Metrics receives the broker's counts. If nil, no metrics are exported.
 	Metrics *Metrics
+	// Sampler holds this node's samples for the charts. If nil, the node has none.
+	Sampler *charts.Sampler
 	// TracerProvider creates the spans of requests. It may be nil.
 	TracerProvider trace.TracerProvider
 }
@@ -140,6 +143,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Sampler == nil {
+		c.Sampler = charts.NewSampler(charts.SamplerConfig{})
 	}
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(nil)

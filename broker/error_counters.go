@@ -6,6 +6,9 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/streamhouse/streamhouse/broker/charts"
 )
 
 // errorCounters counts errors by topic, error type and optionally consumer group. Every topic exports all error types
@@ -14,6 +17,7 @@ import (
 // for concurrent use.
 type errorCounters struct {
 	desc    *prometheus.Desc
+	field   *charts.Field
 	types   []string
 	byGroup bool
 	vec     *prometheus.CounterVec // creates the counters; not registered itself
@@ -24,13 +28,16 @@ type errorCounters struct {
 	used map[topicGroup]map[string]prometheus.Counter // guarded by mu
 }
 
-var _ prometheus.Collector = (*errorCounters)(nil)
+var (
+	_ prometheus.Collector = (*errorCounters)(nil)
+	_ charts.Source        = (*errorCounters)(nil)
+)
 
 // newErrorCounters creates the counters and registers them unless reg is nil. The labels must be in this order: topic,
 // consumer group (optional), error type.
-func newErrorCounters(reg prometheus.Registerer, opts prometheus.CounterOpts, labels, types []string) *errorCounters {
+func newErrorCounters(reg prometheus.Registerer, field *charts.Field, opts prometheus.CounterOpts, labels, types []string) *errorCounters {
 	c := &errorCounters{
-		desc: prometheus.NewDesc(opts.Name, opts.Help, labels, nil), types: types, byGroup: slices.Contains(labels, "consumer_group"),
+		desc: prometheus.NewDesc(opts.Name, opts.Help, labels, nil), field: field, types: types, byGroup: slices.Contains(labels, "consumer_group"),
 		vec: prometheus.NewCounterVec(opts, labels), used: make(map[topicGroup]map[string]prometheus.Counter),
 	}
 	if reg != nil {
@@ -78,6 +85,24 @@ func (c *errorCounters) labels(pair topicGroup, errType string) []string {
 		return []string{pair.topic, pair.group, errType}
 	}
 	return []string{pair.topic, errType}
+}
+
+// Sample implements charts.Source.
+func (c *errorCounters) Sample(add charts.AddFunc) {
+	allocated := make(map[charts.Key]prometheus.Counter)
+	c.mu.Lock()
+	for pair, counters := range c.used {
+		for errType, counter := range counters {
+			allocated[charts.Key{Topic: pair.topic, Group: pair.group, Detail: errType}] = counter
+		}
+	}
+	c.mu.Unlock()
+	for key, counter := range allocated {
+		var m dto.Metric
+		if counter.Write(&m) == nil {
+			add(c.field, key, m.GetCounter().GetValue())
+		}
+	}
 }
 
 // Describe implements prometheus.Collector.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/host"
 	"github.com/streamhouse/streamhouse/broker/httpapi"
 	"github.com/streamhouse/streamhouse/broker/kafka"
@@ -65,7 +66,8 @@ type Node struct {
 	cancel   context.CancelFunc    // set by Run
 
 	// The remaining fields are the node's components. They are set during startup and do not change afterwards.
-	reg            *prometheus.Registry
+	reg            *charts.Registry
+	sampler        *charts.Sampler
 	raftLogMetrics raftlog.Metrics
 	tracing        *observability.Tracing // nil if tracing is disabled
 	objectMetrics  *object.Metrics
@@ -164,7 +166,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.events.Record(events.Event{
 		Kind: events.KindNode, Node: n.cfg.NodeID, Key: "started/" + build.Version, Message: events.Witnesses + " started with version " + build.Version + ".",
 	})
-	n.reg = observability.NewRegistry(time.Now())
+	n.reg = charts.NewRegistry(observability.NewRegistry(time.Now()))
 	st := &stack{log: n.log}
 	startErr := n.start(ctx, st)
 	if startErr == nil {

@@ -50,6 +50,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.startMetadata,
 		n.startEvents,
 		n.startShards,
+		n.startSampler,
 		n.startBroker,
 		n.startKafka,
 		n.startGRPC,

@@ -80,7 +80,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 		CurrentAt:      n.group.CurrentAt,
 		CanLeave:       n.canLeave,
 		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
-		Logger: n.log, Metrics: n.clientMetrics, TracerProvider: n.tracing.Provider(),
+		Logger: n.log, Metrics: n.clientMetrics, Sampler: n.sampler, TracerProvider: n.tracing.Provider(),
 	})
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
 		Lag: n.broker.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
-		Events: &n.events,
+		Events: &n.events, Sampler: n.sampler,
 	})
 	if err != nil {
 		return err

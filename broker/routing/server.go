@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
@@ -69,6 +70,8 @@ type ServerConfig struct {
 	Lag LagMonitor
 	// Events holds this node's recent events. It may be nil.
 	Events *events.Log
+	// Sampler holds this node's samples for the charts. If nil, the node has none.
+	Sampler *charts.Sampler
 	// ServeKafka serves a forwarded Kafka request and returns the body of the response. It is nil on a node without a
 	// Kafka listener.
 	ServeKafka func(ctx context.Context, r KafkaRequest) ([]byte, error)
@@ -112,6 +115,9 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	}
 	if cfg.Report == nil {
 		cfg.Report = func(context.Context) *NodeReport { return nil }
+	}
+	if cfg.Sampler == nil {
+		cfg.Sampler = charts.NewSampler(charts.SamplerConfig{})
 	}
 	if cfg.MaxRequestBytes <= 0 {
 		cfg.MaxRequestBytes = DefaultMaxRequestBytes

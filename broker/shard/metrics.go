@@ -2,6 +2,7 @@ package shard
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,6 +31,9 @@ type Metrics struct {
 type topicMetrics struct {
 	sizes   batchSizes
 	latency prometheus.Observer
+	// segmentWrites and segmentFlushes sum the segment counters for the charts. The exported counters of a partition
+	// come and go with its leadership, so their sum would jump.
+	segmentWrites, segmentFlushes atomic.Uint64
 }
 
 // NewMetrics registers the metrics; reg may be nil.
@@ -135,8 +139,13 @@ func (m *Metrics) addLocked(label string) *topicMetrics {
 
 // countSegments adds to the segment counters of a partition.
 func (m *Metrics) countSegments(view *fsm.View, id uint64, writes, flushes float64) {
-	if topic, _, ok := view.PartitionName(id); ok && m.filter.Label(topic) == topiclabel.Other {
-		id = otherPartitions
+	if topic, _, ok := view.PartitionName(id); ok {
+		t := m.seriesFor(topic)
+		t.segmentWrites.Add(uint64(writes))
+		t.segmentFlushes.Add(uint64(flushes))
+		if m.filter.Label(topic) == topiclabel.Other {
+			id = otherPartitions
+		}
 	}
 	m.segments.add(id, writes, flushes)
 }

@@ -54,6 +54,7 @@ var areas = []area{
 	{"broker/health", 25},      // uses only the client
 	{"broker/offsetreset", 25}, // uses only the client
 	{"broker/group", 28},       // a pure state machine that shards apply
+	{"broker/charts", 28},
 	{"broker/inflight", 28},
 	{"broker/prefetch", 28},
 	{"broker/upload", 28},

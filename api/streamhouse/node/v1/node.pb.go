@@ -3742,6 +3742,812 @@ func (x *ForwardKafkaResponse) GetBody() []byte {
 	return nil
 }
 
+// SampleKey identifies a series of a sampled metric. The topic "(other)" stands for all series that are not named.
+type SampleKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// A partition or a shard.
+	Number int32 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	// The values of the remaining labels, such as the error type.
+	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SampleKey) Reset() {
+	*x = SampleKey{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleKey) ProtoMessage() {}
+
+func (x *SampleKey) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleKey.ProtoReflect.Descriptor instead.
+func (*SampleKey) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *SampleKey) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *SampleKey) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SampleKey) GetNumber() int32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SampleKey) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+type RankSamplesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller's clock.
+	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// If set, these restrict the fields that have such a label.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	// The IDs of the fields to rank, as defined in broker/charts.
+	Fields        []string `protobuf:"bytes,4,rep,name=fields,proto3" json:"fields,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RankSamplesRequest) Reset() {
+	*x = RankSamplesRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RankSamplesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RankSamplesRequest) ProtoMessage() {}
+
+func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RankSamplesRequest.ProtoReflect.Descriptor instead.
+func (*RankSamplesRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *RankSamplesRequest) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *RankSamplesRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RankSamplesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RankSamplesRequest) GetFields() []string {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
+// RankSamplesResponse uses ticks, which count intervals of five seconds since the Unix epoch.
+type RankSamplesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of ticks by which the node's clock is ahead of the caller's.
+	ClockOffset int64 `protobuf:"varint,1,opt,name=clock_offset,json=clockOffset,proto3" json:"clock_offset,omitempty"`
+	// The ticks of the node's first and newest samples, by its own clock. Both are 0 if it has none.
+	FirstTick int64 `protobuf:"varint,2,opt,name=first_tick,json=firstTick,proto3" json:"first_tick,omitempty"`
+	LastTick  int64 `protobuf:"varint,3,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"`
+	// One for each field of the request.
+	Rankings      []*SampleRanking `protobuf:"bytes,4,rep,name=rankings,proto3" json:"rankings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RankSamplesResponse) Reset() {
+	*x = RankSamplesResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RankSamplesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RankSamplesResponse) ProtoMessage() {}
+
+func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RankSamplesResponse.ProtoReflect.Descriptor instead.
+func (*RankSamplesResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *RankSamplesResponse) GetClockOffset() int64 {
+	if x != nil {
+		return x.ClockOffset
+	}
+	return 0
+}
+
+func (x *RankSamplesResponse) GetFirstTick() int64 {
+	if x != nil {
+		return x.FirstTick
+	}
+	return 0
+}
+
+func (x *RankSamplesResponse) GetLastTick() int64 {
+	if x != nil {
+		return x.LastTick
+	}
+	return 0
+}
+
+func (x *RankSamplesResponse) GetRankings() []*SampleRanking {
+	if x != nil {
+		return x.Rankings
+	}
+	return nil
+}
+
+type SampleRanking struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Series        []*RankedSeries        `protobuf:"bytes,1,rep,name=series,proto3" json:"series,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SampleRanking) Reset() {
+	*x = SampleRanking{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleRanking) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleRanking) ProtoMessage() {}
+
+func (x *SampleRanking) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleRanking.ProtoReflect.Descriptor instead.
+func (*SampleRanking) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *SampleRanking) GetSeries() []*RankedSeries {
+	if x != nil {
+		return x.Series
+	}
+	return nil
+}
+
+type RankedSeries struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   *SampleKey             `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The recent peak of the series.
+	Score         float32 `protobuf:"fixed32,2,opt,name=score,proto3" json:"score,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RankedSeries) Reset() {
+	*x = RankedSeries{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RankedSeries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RankedSeries) ProtoMessage() {}
+
+func (x *RankedSeries) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RankedSeries.ProtoReflect.Descriptor instead.
+func (*RankedSeries) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *RankedSeries) GetKey() *SampleKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *RankedSeries) GetScore() float32 {
+	if x != nil {
+		return x.Score
+	}
+	return 0
+}
+
+type ReadSamplesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tick of the last point, by the clock of the node that is called.
+	LastTick  int64 `protobuf:"varint,1,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"`
+	StepTicks int32 `protobuf:"varint,2,opt,name=step_ticks,json=stepTicks,proto3" json:"step_ticks,omitempty"`
+	Points    int32 `protobuf:"varint,3,opt,name=points,proto3" json:"points,omitempty"`
+	// If set, these restrict the fields that have such a label.
+	Topic         string             `protobuf:"bytes,4,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group         string             `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"`
+	Selections    []*SampleSelection `protobuf:"bytes,6,rep,name=selections,proto3" json:"selections,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadSamplesRequest) Reset() {
+	*x = ReadSamplesRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadSamplesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadSamplesRequest) ProtoMessage() {}
+
+func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadSamplesRequest.ProtoReflect.Descriptor instead.
+func (*ReadSamplesRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *ReadSamplesRequest) GetLastTick() int64 {
+	if x != nil {
+		return x.LastTick
+	}
+	return 0
+}
+
+func (x *ReadSamplesRequest) GetStepTicks() int32 {
+	if x != nil {
+		return x.StepTicks
+	}
+	return 0
+}
+
+func (x *ReadSamplesRequest) GetPoints() int32 {
+	if x != nil {
+		return x.Points
+	}
+	return 0
+}
+
+func (x *ReadSamplesRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ReadSamplesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReadSamplesRequest) GetSelections() []*SampleSelection {
+	if x != nil {
+		return x.Selections
+	}
+	return nil
+}
+
+type SampleSelection struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An unknown field has no series.
+	Field string `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	// The series to return by name. All others are combined by their detail.
+	Keys []*SampleKey `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Return the increase of a counter since the first point instead of its rate.
+	Cumulative    bool `protobuf:"varint,3,opt,name=cumulative,proto3" json:"cumulative,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SampleSelection) Reset() {
+	*x = SampleSelection{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleSelection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleSelection) ProtoMessage() {}
+
+func (x *SampleSelection) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleSelection.ProtoReflect.Descriptor instead.
+func (*SampleSelection) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *SampleSelection) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *SampleSelection) GetKeys() []*SampleKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *SampleSelection) GetCumulative() bool {
+	if x != nil {
+		return x.Cumulative
+	}
+	return false
+}
+
+type ReadSamplesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For each point, the time that its samples cover. It is 0 if the node has no sample for the point.
+	Seconds []float32 `protobuf:"fixed32,1,rep,packed,name=seconds,proto3" json:"seconds,omitempty"`
+	// One for each selection of the request.
+	Results       []*SampleResult `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadSamplesResponse) Reset() {
+	*x = ReadSamplesResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadSamplesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadSamplesResponse) ProtoMessage() {}
+
+func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadSamplesResponse.ProtoReflect.Descriptor instead.
+func (*ReadSamplesResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *ReadSamplesResponse) GetSeconds() []float32 {
+	if x != nil {
+		return x.Seconds
+	}
+	return nil
+}
+
+func (x *ReadSamplesResponse) GetResults() []*SampleResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type SampleResult struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Series []*SampleSeries        `protobuf:"bytes,1,rep,name=series,proto3" json:"series,omitempty"`
+	// The number of leading points for which the node has not kept every series that matches the topic and the group.
+	UnknownPoints int32 `protobuf:"varint,2,opt,name=unknown_points,json=unknownPoints,proto3" json:"unknown_points,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SampleResult) Reset() {
+	*x = SampleResult{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleResult) ProtoMessage() {}
+
+func (x *SampleResult) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleResult.ProtoReflect.Descriptor instead.
+func (*SampleResult) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *SampleResult) GetSeries() []*SampleSeries {
+	if x != nil {
+		return x.Series
+	}
+	return nil
+}
+
+func (x *SampleResult) GetUnknownPoints() int32 {
+	if x != nil {
+		return x.UnknownPoints
+	}
+	return 0
+}
+
+type SampleSeries struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   *SampleKey             `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The number of leading points for which the node has not kept this series.
+	UnknownPoints int32 `protobuf:"varint,2,opt,name=unknown_points,json=unknownPoints,proto3" json:"unknown_points,omitempty"`
+	// Columns without values are omitted.
+	Columns       []*SampleColumn `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SampleSeries) Reset() {
+	*x = SampleSeries{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleSeries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleSeries) ProtoMessage() {}
+
+func (x *SampleSeries) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleSeries.ProtoReflect.Descriptor instead.
+func (*SampleSeries) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *SampleSeries) GetKey() *SampleKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *SampleSeries) GetUnknownPoints() int32 {
+	if x != nil {
+		return x.UnknownPoints
+	}
+	return 0
+}
+
+func (x *SampleSeries) GetColumns() []*SampleColumn {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+type SampleColumn struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The bucket of a histogram, and otherwise 0.
+	Index int32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// One for each point. A gauge is NaN where it does not exist.
+	Values        []float32 `protobuf:"fixed32,2,rep,packed,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SampleColumn) Reset() {
+	*x = SampleColumn{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleColumn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleColumn) ProtoMessage() {}
+
+func (x *SampleColumn) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleColumn.ProtoReflect.Descriptor instead.
+func (*SampleColumn) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *SampleColumn) GetIndex() int32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *SampleColumn) GetValues() []float32 {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+type GetTopicRatesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTopicRatesRequest) Reset() {
+	*x = GetTopicRatesRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTopicRatesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTopicRatesRequest) ProtoMessage() {}
+
+func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTopicRatesRequest.ProtoReflect.Descriptor instead.
+func (*GetTopicRatesRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
+}
+
+// GetTopicRatesResponse lists the topics with recent traffic on a node. All lists have the same length.
+type GetTopicRatesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time that the counts cover. It is 0 if the node has no samples yet.
+	Seconds float32 `protobuf:"fixed32,1,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	// True if the node has more active topics than it can list.
+	Incomplete    bool      `protobuf:"varint,2,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Topics        []string  `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	RecordsIn     []float32 `protobuf:"fixed32,4,rep,packed,name=records_in,json=recordsIn,proto3" json:"records_in,omitempty"`
+	BytesIn       []float32 `protobuf:"fixed32,5,rep,packed,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
+	RecordsOut    []float32 `protobuf:"fixed32,6,rep,packed,name=records_out,json=recordsOut,proto3" json:"records_out,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTopicRatesResponse) Reset() {
+	*x = GetTopicRatesResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTopicRatesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTopicRatesResponse) ProtoMessage() {}
+
+func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTopicRatesResponse.ProtoReflect.Descriptor instead.
+func (*GetTopicRatesResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *GetTopicRatesResponse) GetSeconds() float32 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *GetTopicRatesResponse) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+func (x *GetTopicRatesResponse) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *GetTopicRatesResponse) GetRecordsIn() []float32 {
+	if x != nil {
+		return x.RecordsIn
+	}
+	return nil
+}
+
+func (x *GetTopicRatesResponse) GetBytesIn() []float32 {
+	if x != nil {
+		return x.BytesIn
+	}
+	return nil
+}
+
+func (x *GetTopicRatesResponse) GetRecordsOut() []float32 {
+	if x != nil {
+		return x.RecordsOut
+	}
+	return nil
+}
+
 var File_streamhouse_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_streamhouse_node_v1_node_proto_rawDesc = "" +
@@ -4023,12 +4829,74 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x04user\x18\x06 \x01(\tR\x04user\x12\x12\n" +
 	"\x04host\x18\a \x01(\tR\x04host\"*\n" +
 	"\x14ForwardKafkaResponse\x12\x12\n" +
-	"\x04body\x18\x01 \x01(\fR\x04body*\x96\x01\n" +
+	"\x04body\x18\x01 \x01(\fR\x04body\"g\n" +
+	"\tSampleKey\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\x05R\x06number\x12\x16\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\"q\n" +
+	"\x12RankSamplesRequest\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x16\n" +
+	"\x06fields\x18\x04 \x03(\tR\x06fields\"\xb4\x01\n" +
+	"\x13RankSamplesResponse\x12!\n" +
+	"\fclock_offset\x18\x01 \x01(\x03R\vclockOffset\x12\x1d\n" +
+	"\n" +
+	"first_tick\x18\x02 \x01(\x03R\tfirstTick\x12\x1b\n" +
+	"\tlast_tick\x18\x03 \x01(\x03R\blastTick\x12>\n" +
+	"\brankings\x18\x04 \x03(\v2\".streamhouse.node.v1.SampleRankingR\brankings\"J\n" +
+	"\rSampleRanking\x129\n" +
+	"\x06series\x18\x01 \x03(\v2!.streamhouse.node.v1.RankedSeriesR\x06series\"V\n" +
+	"\fRankedSeries\x120\n" +
+	"\x03key\x18\x01 \x01(\v2\x1e.streamhouse.node.v1.SampleKeyR\x03key\x12\x14\n" +
+	"\x05score\x18\x02 \x01(\x02R\x05score\"\xda\x01\n" +
+	"\x12ReadSamplesRequest\x12\x1b\n" +
+	"\tlast_tick\x18\x01 \x01(\x03R\blastTick\x12\x1d\n" +
+	"\n" +
+	"step_ticks\x18\x02 \x01(\x05R\tstepTicks\x12\x16\n" +
+	"\x06points\x18\x03 \x01(\x05R\x06points\x12\x14\n" +
+	"\x05topic\x18\x04 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x05 \x01(\tR\x05group\x12D\n" +
+	"\n" +
+	"selections\x18\x06 \x03(\v2$.streamhouse.node.v1.SampleSelectionR\n" +
+	"selections\"{\n" +
+	"\x0fSampleSelection\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x122\n" +
+	"\x04keys\x18\x02 \x03(\v2\x1e.streamhouse.node.v1.SampleKeyR\x04keys\x12\x1e\n" +
+	"\n" +
+	"cumulative\x18\x03 \x01(\bR\n" +
+	"cumulative\"l\n" +
+	"\x13ReadSamplesResponse\x12\x18\n" +
+	"\aseconds\x18\x01 \x03(\x02R\aseconds\x12;\n" +
+	"\aresults\x18\x02 \x03(\v2!.streamhouse.node.v1.SampleResultR\aresults\"p\n" +
+	"\fSampleResult\x129\n" +
+	"\x06series\x18\x01 \x03(\v2!.streamhouse.node.v1.SampleSeriesR\x06series\x12%\n" +
+	"\x0eunknown_points\x18\x02 \x01(\x05R\runknownPoints\"\xa4\x01\n" +
+	"\fSampleSeries\x120\n" +
+	"\x03key\x18\x01 \x01(\v2\x1e.streamhouse.node.v1.SampleKeyR\x03key\x12%\n" +
+	"\x0eunknown_points\x18\x02 \x01(\x05R\runknownPoints\x12;\n" +
+	"\acolumns\x18\x03 \x03(\v2!.streamhouse.node.v1.SampleColumnR\acolumns\"<\n" +
+	"\fSampleColumn\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x05R\x05index\x12\x16\n" +
+	"\x06values\x18\x02 \x03(\x02R\x06values\"\x16\n" +
+	"\x14GetTopicRatesRequest\"\xc4\x01\n" +
+	"\x15GetTopicRatesResponse\x12\x18\n" +
+	"\aseconds\x18\x01 \x01(\x02R\aseconds\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x02 \x01(\bR\n" +
+	"incomplete\x12\x16\n" +
+	"\x06topics\x18\x03 \x03(\tR\x06topics\x12\x1d\n" +
+	"\n" +
+	"records_in\x18\x04 \x03(\x02R\trecordsIn\x12\x19\n" +
+	"\bbytes_in\x18\x05 \x03(\x02R\abytesIn\x12\x1f\n" +
+	"\vrecords_out\x18\x06 \x03(\x02R\n" +
+	"recordsOut*\x96\x01\n" +
 	"\x10MembershipChange\x12!\n" +
 	"\x1dMEMBERSHIP_CHANGE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eMEMBERSHIP_CHANGE_ADD_NONVOTER\x10\x01\x12\x1d\n" +
 	"\x19MEMBERSHIP_CHANGE_PROMOTE\x10\x02\x12\x1c\n" +
-	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\x85\x12\n" +
+	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xb1\x14\n" +
 	"\vNodeService\x12K\n" +
 	"\x04Join\x12 .streamhouse.node.v1.JoinRequest\x1a!.streamhouse.node.v1.JoinResponse\x12l\n" +
 	"\x0fProposeMetadata\x12+.streamhouse.node.v1.ProposeMetadataRequest\x1a,.streamhouse.node.v1.ProposeMetadataResponse\x12r\n" +
@@ -4054,7 +4922,10 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\tGetEvents\x12%.streamhouse.node.v1.GetEventsRequest\x1a&.streamhouse.node.v1.GetEventsResponse\x12Z\n" +
 	"\tDigestLog\x12%.streamhouse.node.v1.DigestLogRequest\x1a&.streamhouse.node.v1.DigestLogResponse\x12o\n" +
 	"\x10ChangeMembership\x12,.streamhouse.node.v1.ChangeMembershipRequest\x1a-.streamhouse.node.v1.ChangeMembershipResponse\x12u\n" +
-	"\x12TransferLeadership\x12..streamhouse.node.v1.TransferLeadershipRequest\x1a/.streamhouse.node.v1.TransferLeadershipResponseBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/node/v1;nodev1b\x06proto3"
+	"\x12TransferLeadership\x12..streamhouse.node.v1.TransferLeadershipRequest\x1a/.streamhouse.node.v1.TransferLeadershipResponse\x12`\n" +
+	"\vRankSamples\x12'.streamhouse.node.v1.RankSamplesRequest\x1a(.streamhouse.node.v1.RankSamplesResponse\x12`\n" +
+	"\vReadSamples\x12'.streamhouse.node.v1.ReadSamplesRequest\x1a(.streamhouse.node.v1.ReadSamplesResponse\x12f\n" +
+	"\rGetTopicRates\x12).streamhouse.node.v1.GetTopicRatesRequest\x1a*.streamhouse.node.v1.GetTopicRatesResponseBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/node/v1;nodev1b\x06proto3"
 
 var (
 	file_streamhouse_node_v1_node_proto_rawDescOnce sync.Once
@@ -4069,7 +4940,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -4132,12 +5003,25 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*TransferLeadershipResponse)(nil), // 58: streamhouse.node.v1.TransferLeadershipResponse
 	(*ForwardKafkaRequest)(nil),        // 59: streamhouse.node.v1.ForwardKafkaRequest
 	(*ForwardKafkaResponse)(nil),       // 60: streamhouse.node.v1.ForwardKafkaResponse
-	nil,                                // 61: streamhouse.node.v1.JoinRequest.ListenersEntry
-	nil,                                // 62: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	(*v1.NodeReport)(nil),              // 63: streamhouse.v1.NodeReport
+	(*SampleKey)(nil),                  // 61: streamhouse.node.v1.SampleKey
+	(*RankSamplesRequest)(nil),         // 62: streamhouse.node.v1.RankSamplesRequest
+	(*RankSamplesResponse)(nil),        // 63: streamhouse.node.v1.RankSamplesResponse
+	(*SampleRanking)(nil),              // 64: streamhouse.node.v1.SampleRanking
+	(*RankedSeries)(nil),               // 65: streamhouse.node.v1.RankedSeries
+	(*ReadSamplesRequest)(nil),         // 66: streamhouse.node.v1.ReadSamplesRequest
+	(*SampleSelection)(nil),            // 67: streamhouse.node.v1.SampleSelection
+	(*ReadSamplesResponse)(nil),        // 68: streamhouse.node.v1.ReadSamplesResponse
+	(*SampleResult)(nil),               // 69: streamhouse.node.v1.SampleResult
+	(*SampleSeries)(nil),               // 70: streamhouse.node.v1.SampleSeries
+	(*SampleColumn)(nil),               // 71: streamhouse.node.v1.SampleColumn
+	(*GetTopicRatesRequest)(nil),       // 72: streamhouse.node.v1.GetTopicRatesRequest
+	(*GetTopicRatesResponse)(nil),      // 73: streamhouse.node.v1.GetTopicRatesResponse
+	nil,                                // 74: streamhouse.node.v1.JoinRequest.ListenersEntry
+	nil,                                // 75: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	(*v1.NodeReport)(nil),              // 76: streamhouse.v1.NodeReport
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	61, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	74, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,  // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
 	10, // 2: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	15, // 3: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
@@ -4149,68 +5033,83 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	36, // 9: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
 	39, // 10: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
 	40, // 11: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	63, // 12: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	76, // 12: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
 	43, // 13: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
 	54, // 14: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	62, // 15: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	75, // 15: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
 	50, // 16: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
 	51, // 17: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
 	43, // 18: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
 	43, // 19: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
 	0,  // 20: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
 	43, // 21: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	45, // 22: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
-	1,  // 23: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,  // 24: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,  // 25: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,  // 26: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	11, // 27: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	13, // 28: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	16, // 29: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	18, // 30: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	20, // 31: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	23, // 32: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	25, // 33: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	27, // 34: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	29, // 35: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	33, // 36: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	37, // 37: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	59, // 38: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	41, // 39: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	44, // 40: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	46, // 41: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	48, // 42: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	52, // 43: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	55, // 44: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	57, // 45: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	2,  // 46: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,  // 47: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,  // 48: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	9,  // 49: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	12, // 50: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	14, // 51: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	17, // 52: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	19, // 53: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	22, // 54: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	24, // 55: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	26, // 56: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	28, // 57: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	31, // 58: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	34, // 59: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	38, // 60: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	60, // 61: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	42, // 62: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	45, // 63: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	47, // 64: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	49, // 65: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	53, // 66: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	56, // 67: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	58, // 68: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	46, // [46:69] is the sub-list for method output_type
-	23, // [23:46] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	64, // 22: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
+	65, // 23: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
+	61, // 24: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	67, // 25: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
+	61, // 26: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
+	69, // 27: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
+	70, // 28: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
+	61, // 29: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	71, // 30: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
+	45, // 31: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,  // 32: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,  // 33: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,  // 34: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,  // 35: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	11, // 36: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	13, // 37: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	16, // 38: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	18, // 39: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	20, // 40: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	23, // 41: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	25, // 42: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	27, // 43: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	29, // 44: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	33, // 45: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	37, // 46: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	59, // 47: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	41, // 48: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	44, // 49: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	46, // 50: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	48, // 51: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	52, // 52: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	55, // 53: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	57, // 54: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	62, // 55: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	66, // 56: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	72, // 57: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,  // 58: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,  // 59: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,  // 60: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	9,  // 61: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	12, // 62: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	14, // 63: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	17, // 64: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	19, // 65: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	22, // 66: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	24, // 67: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	26, // 68: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	28, // 69: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	31, // 70: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	34, // 71: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	38, // 72: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	60, // 73: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	42, // 74: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	45, // 75: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	47, // 76: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	49, // 77: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	53, // 78: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	56, // 79: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	58, // 80: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	63, // 81: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	68, // 82: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	73, // 83: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	58, // [58:84] is the sub-list for method output_type
+	32, // [32:58] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -4225,7 +5124,7 @@ func file_streamhouse_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   62,
+			NumMessages:   75,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

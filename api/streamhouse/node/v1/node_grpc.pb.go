@@ -45,6 +45,9 @@ const (
 	NodeService_DigestLog_FullMethodName          = "/streamhouse.node.v1.NodeService/DigestLog"
 	NodeService_ChangeMembership_FullMethodName   = "/streamhouse.node.v1.NodeService/ChangeMembership"
 	NodeService_TransferLeadership_FullMethodName = "/streamhouse.node.v1.NodeService/TransferLeadership"
+	NodeService_RankSamples_FullMethodName        = "/streamhouse.node.v1.NodeService/RankSamples"
+	NodeService_ReadSamples_FullMethodName        = "/streamhouse.node.v1.NodeService/ReadSamples"
+	NodeService_GetTopicRates_FullMethodName      = "/streamhouse.node.v1.NodeService/GetTopicRates"
 )
 
 // NodeServiceClient is the client API for NodeService service.
@@ -104,6 +107,13 @@ type NodeServiceClient interface {
 	ChangeMembership(ctx context.Context, in *ChangeMembershipRequest, opts ...grpc.CallOption) (*ChangeMembershipResponse, error)
 	// TransferLeadership transfers the leadership of a Raft group to a replica. It must be sent to the group's leader.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
+	// RankSamples describes the node's samples for the charts: their time span, and their busiest series. Nodes of older
+	// releases implement neither this RPC nor the next two.
+	RankSamples(ctx context.Context, in *RankSamplesRequest, opts ...grpc.CallOption) (*RankSamplesResponse, error)
+	// ReadSamples returns the node's part of some charts.
+	ReadSamples(ctx context.Context, in *ReadSamplesRequest, opts ...grpc.CallOption) (*ReadSamplesResponse, error)
+	// GetTopicRates returns the traffic of each topic on the node in the last half minute.
+	GetTopicRates(ctx context.Context, in *GetTopicRatesRequest, opts ...grpc.CallOption) (*GetTopicRatesResponse, error)
 }
 
 type nodeServiceClient struct {
@@ -344,6 +354,36 @@ func (c *nodeServiceClient) TransferLeadership(ctx context.Context, in *Transfer
 	return out, nil
 }
 
+func (c *nodeServiceClient) RankSamples(ctx context.Context, in *RankSamplesRequest, opts ...grpc.CallOption) (*RankSamplesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RankSamplesResponse)
+	err := c.cc.Invoke(ctx, NodeService_RankSamples_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) ReadSamples(ctx context.Context, in *ReadSamplesRequest, opts ...grpc.CallOption) (*ReadSamplesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadSamplesResponse)
+	err := c.cc.Invoke(ctx, NodeService_ReadSamples_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetTopicRates(ctx context.Context, in *GetTopicRatesRequest, opts ...grpc.CallOption) (*GetTopicRatesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetTopicRatesResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetTopicRates_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NodeServiceServer is the server API for NodeService service.
 // All implementations must embed UnimplementedNodeServiceServer
 // for forward compatibility.
@@ -401,6 +441,13 @@ type NodeServiceServer interface {
 	ChangeMembership(context.Context, *ChangeMembershipRequest) (*ChangeMembershipResponse, error)
 	// TransferLeadership transfers the leadership of a Raft group to a replica. It must be sent to the group's leader.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
+	// RankSamples describes the node's samples for the charts: their time span, and their busiest series. Nodes of older
+	// releases implement neither this RPC nor the next two.
+	RankSamples(context.Context, *RankSamplesRequest) (*RankSamplesResponse, error)
+	// ReadSamples returns the node's part of some charts.
+	ReadSamples(context.Context, *ReadSamplesRequest) (*ReadSamplesResponse, error)
+	// GetTopicRates returns the traffic of each topic on the node in the last half minute.
+	GetTopicRates(context.Context, *GetTopicRatesRequest) (*GetTopicRatesResponse, error)
 	mustEmbedUnimplementedNodeServiceServer()
 }
 
@@ -479,6 +526,15 @@ func (UnimplementedNodeServiceServer) ChangeMembership(context.Context, *ChangeM
 }
 func (UnimplementedNodeServiceServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeadership not implemented")
+}
+func (UnimplementedNodeServiceServer) RankSamples(context.Context, *RankSamplesRequest) (*RankSamplesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RankSamples not implemented")
+}
+func (UnimplementedNodeServiceServer) ReadSamples(context.Context, *ReadSamplesRequest) (*ReadSamplesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadSamples not implemented")
+}
+func (UnimplementedNodeServiceServer) GetTopicRates(context.Context, *GetTopicRatesRequest) (*GetTopicRatesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTopicRates not implemented")
 }
 func (UnimplementedNodeServiceServer) mustEmbedUnimplementedNodeServiceServer() {}
 func (UnimplementedNodeServiceServer) testEmbeddedByValue()                     {}
@@ -915,6 +971,60 @@ func _NodeService_TransferLeadership_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_RankSamples_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RankSamplesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).RankSamples(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_RankSamples_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).RankSamples(ctx, req.(*RankSamplesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_ReadSamples_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadSamplesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).ReadSamples(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_ReadSamples_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).ReadSamples(ctx, req.(*ReadSamplesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetTopicRates_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTopicRatesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetTopicRates(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetTopicRates_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetTopicRates(ctx, req.(*GetTopicRatesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // NodeService_ServiceDesc is the grpc.ServiceDesc for NodeService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1013,6 +1123,18 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeadership",
 			Handler:    _NodeService_TransferLeadership_Handler,
+		},
+		{
+			MethodName: "RankSamples",
+			Handler:    _NodeService_RankSamples_Handler,
+		},
+		{
+			MethodName: "ReadSamples",
+			Handler:    _NodeService_ReadSamples_Handler,
+		},
+		{
+			MethodName: "GetTopicRates",
+			Handler:    _NodeService_GetTopicRates_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

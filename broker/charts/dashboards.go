@@ -1,0 +1,212 @@
+package charts
+
+import "strings"
+
+// Unit is the unit of a panel's values.
+type Unit string
+
+// The units.
+const (
+	Count            Unit = "count"
+	RecordsPerSecond Unit = "records_per_second"
+	BytesPerSecond   Unit = "bytes_per_second"
+	PerSecond        Unit = "per_second"
+	PerMinute        Unit = "per_minute"
+	Bytes            Unit = "bytes"
+	Seconds          Unit = "seconds"
+	Ratio            Unit = "ratio"
+)
+
+// Panel is a graph or a number.
+type Panel struct {
+	// ID is the title in lower case, with hyphens.
+	ID, Title, Description string
+	Unit                   Unit
+	// Graph is false if only the last value of each series is of interest.
+	Graph bool
+	// EmptyText explains a panel without values.
+	EmptyText string
+	// Filtered means that the request's topic or group restricts at least one series.
+	Filtered bool
+	// Incomplete means that some points are unknown, because the nodes have not kept the samples of that topic or group.
+	Incomplete bool
+	Series     []Series
+}
+
+// Series is a line of a panel. A value is NaN if it is unknown.
+type Series struct {
+	Name   string
+	Values []float32
+}
+
+// panel defines a Panel.
+type panel struct {
+	Panel
+
+	queries []*query
+}
+
+func graph(title string, unit Unit, emptyText, description string, queries ...*query) panel {
+	id := strings.ReplaceAll(strings.ToLower(title), " ", "-")
+	return panel{Panel{ID: id, Title: title, Description: description, Unit: unit, Graph: true, EmptyText: emptyText}, queries}
+}
+
+func value(title string, unit Unit, emptyText, description string, queries ...*query) panel {
+	p := graph(title, unit, emptyText, description, queries...)
+	p.Graph = false
+	return p
+}
+
+const (
+	noSamples = "No samples yet"
+	noWrites  = "No records were written in this period"
+	noUploads = "Nothing was uploaded in this period"
+	noErrors  = "No errors in this period"
+	noOffsets = "No group has committed offsets"
+	noLeader  = "No shard has reported its objects yet"
+)
+
+// Dashboards returns the names of the dashboards.
+func Dashboards() []string { return []string{"overview", "producer", "consumer", "storage", "cache"} }
+
+// dashboards has the same panels as the Grafana dashboards of the same names. Tests in the grafana module compare their
+// definitions and their values.
+var dashboards = map[string][]panel{
+	"overview": {
+		graph("Producer throughput", RecordsPerSecond, noSamples,
+			"Records committed per second. A drop to 0 while producers are running means that writes are not being committed.",
+			total("records", ProducedRecords)),
+		graph("Consumer throughput", RecordsPerSecond, noSamples,
+			"Records served to consumers per second. It exceeds the producer throughput when several groups read a topic or a group is catching up. For a Kafka group, it is how fast the committed offsets advance.",
+			totalThroughput("records")),
+		graph("Consumer lag", Count, noOffsets,
+			"Records that each group has not yet consumed, summed over the partitions of a topic. Growing lag means that the group is slower than the producers, or is down.",
+			byName(groupLag)),
+		graph("Producer latency", Seconds, noSamples,
+			"Time from the arrival of a request at the leader to its acknowledgement. It is 0 when there are no writes.",
+			quantiles(ProducerLatency)),
+		graph("Partition leaders per node", Count, noSamples,
+			"Number of partitions that each node leads, in all topics. A large difference between nodes means that the load is uneven. A drained node leads none.",
+			byNode(ledPartitions)),
+		graph("Error rates", PerSecond, noSamples,
+			"Failed produce, consume and object store requests per second. Retried object store requests and requests that a client canceled are excluded. The other dashboards show the error types.",
+			failures("produce", ProducerErrors), failures("consume", ConsumerErrors), detail("object store", storeErrors, "failed")),
+		graph("Average batch size", Count, noSamples,
+			"Records per committed batch, or 0 when there are no writes. Small batches reduce throughput; increase the producers' linger time to make them larger.",
+			ratio("records per batch", ProducedRecords, BatchSizes)),
+	},
+	"producer": {
+		graph("Throughput by topic", RecordsPerSecond, noWrites,
+			"Records committed per second. If a topic drops to 0 while its producers are running, it has no leader or is rejecting their writes.",
+			byName(ProducedRecords)),
+		graph("Bytes by topic", BytesPerSecond, noWrites,
+			"Bytes of keys, values and headers committed per second, before compression and replication.",
+			byName(ProducedBytes)),
+		graph("Latency percentiles", Seconds, noSamples,
+			"Time from the arrival of a request at the leader to its acknowledgement, or 0 when there are no writes. It includes the fsync on a majority of the replicas, and the upload for acks=durable.",
+			quantiles(ProducerLatency)),
+		graph("Batch sizes", Count, noSamples,
+			"Records per committed batch, or 0 when there are no writes. Small batches reduce throughput; increase the producers' linger time to make them larger.",
+			quantiles(BatchSizes), ratio("average", ProducedRecords, BatchSizes)),
+		graph("Error rates", PerSecond, noErrors,
+			"Rejected and failed produce requests per second, by error type. throttled means that producers must slow down, unavailable that there is no leader, outcome_unknown that the write may have succeeded, and not_found that the topic does not exist.",
+			byDetail(ProducerErrors)),
+	},
+	"consumer": {
+		graph("Throughput by topic and group", RecordsPerSecond, "No records were read in this period",
+			"Records read per second. Kafka fetch requests do not name a group, so a Kafka group shows how fast its committed offsets advance. A series without a group shows the remaining reads of a topic.",
+			throughputByGroup()),
+		graph("Lag by partition", Count, noOffsets,
+			"High watermark minus committed offset, even while all consumers are down. Growing lag on one partition indicates a stuck consumer or a hot key, and on all partitions too few consumers. (other) is the highest of the remaining partitions.",
+			byName(partitionLag)),
+		graph("Lag in seconds", Seconds, noOffsets,
+			"Age of the oldest record that each group has not yet consumed, even while all consumers are down. (other) is the highest of the remaining groups.",
+			byName(lagSeconds)),
+		value("Max lag", Count, noOffsets,
+			"The highest lag of any group on any partition, in records.",
+			total("records", partitionLag)),
+		graph("Rebalances", PerMinute, "No rebalances in this period",
+			"Completed rebalances per minute. A few occur whenever a consumer starts or stops. A steady rate means that members are losing their sessions.",
+			perMinute(byName(rebalances))),
+		graph("Error rates", PerSecond, noErrors,
+			"Failed consume and commit requests per second, by error type. out_of_range usually means that retention has deleted the requested records. membership means that a member has lost its partitions. data_loss always needs investigation.",
+			byDetail(ConsumerErrors)),
+	},
+	"storage": {
+		graph("Segment writes", PerSecond, noUploads,
+			"Object segments per second whose upload has started.",
+			byName(SegmentWrites)),
+		graph("Uploads", PerSecond, noUploads,
+			"Object segments per second that were uploaded and added to the manifest. If this stays below the segment writes, uploads are failing.",
+			byName(SegmentFlushes)),
+		value("Upload success rate", Ratio, noSamples,
+			"Fraction of completed PUT operations that succeeded, with or without retries. It is 100% when there are no uploads. A failed upload is started again later.",
+			formula("uploads", func(in []*result) []float32 {
+				return apply(in[0].withDetail("failed"), apply(in[1].total(), in[0].withDetail("retry"), minus), successRatio)
+			}, putErrors, putLatency)),
+		graph("PUT latency", Seconds, noSamples,
+			"Duration of each upload attempt, including failed attempts. It is 0 when there are no uploads.",
+			quantiles(putLatency)),
+		graph("Requests", PerSecond, noSamples,
+			"Object store requests per second, including retries. PUT requests are uploads, and GET requests read records that are not cached. Providers charge for both.",
+			detail("GET", storeRequests, "GET"), detail("PUT", storeRequests, "PUT")),
+		graph("Errors", PerSecond, noErrors,
+			"Failed object store requests per second. retry counts attempts that are retried, and failed counts operations that failed without a further retry.",
+			byDetail(storeErrors)),
+		graph("Stored bytes", Bytes, noLeader,
+			"Size of the objects that hold live records. Dead bytes were deleted or copied, and await a purge. Objects that only await their deletion are not included.",
+			byDetail(objectBytes)),
+		graph("Segments", Count, noLeader,
+			"Object segments in the manifest of each shard. Merges keep their number from growing with time. (other) is the highest of the remaining shards.",
+			byName(shardSegments)),
+		graph("Rewritten bytes", BytesPerSecond, "Nothing was rewritten in this period",
+			"Bytes per second that merges, purges and compaction read and write. --merge-bytes-per-second limits their sum on each node.",
+			byDetail(mergeBytes)),
+		graph("Rewrite errors", PerMinute, noErrors,
+			"Failed merges, purges and compaction passes per minute. The work is retried, and streamhouse cluster storage shows the last error.",
+			perMinute(byDetail(mergeErrors))),
+		graph("Due work", Seconds, noLeader,
+			"How long the oldest pending merge, purge or compaction has been due. deadline is the time by which dead bytes have exceeded --purge-within.",
+			byDetail(mergeDue)),
+		graph("Age of deleted data", Seconds, noSamples,
+			"Age of the oldest dead bytes, which is normally below --purge-within, and how long the deletion of an unused object is overdue, which is normally 0.",
+			total("oldest dead bytes", deadOldest), total("overdue deletion", deletionOverdue)),
+		graph("Dirty ratio", Ratio, "No compacted topic",
+			"The highest share of uncompacted bytes among the partitions of each compacted topic. A pass starts above min.cleanable.dirty.ratio.",
+			byName(dirtyRatio)),
+		value("Held topics", Count, noSamples,
+			"Topics that are not compacted since an upgrade, until you run streamhouse topic alter with --enable-compaction.",
+			total("topics", heldTopics)),
+	},
+	"cache": {
+		value("Hit rate", Ratio, noSamples,
+			"Fraction of reads that did not have to wait for the object store. It is 100% when there are no reads.",
+			formula("hit rate", func(in []*result) []float32 {
+				return apply(in[1].total(), apply(in[0].total(), in[1].total(), plus), successRatio)
+			}, cacheHits, cacheMisses)),
+		graph("Size", Bytes, noSamples,
+			"Memory used by blocks that are cached or in flight on each node. It grows to --cache-bytes, and blocks expire within an hour.",
+			byNode(cacheSize)),
+		graph("Hits and misses", PerSecond, noSamples,
+			"Reads of indexes and batches per second. A read is a hit if its blocks were cached or prefetched in time.",
+			total("hits", cacheHits), total("misses", cacheMisses)),
+		graph("Operations per hour", Count, noSamples,
+			"Reads in the preceding hour.",
+			total("hits", hourlyHits), total("misses", hourlyMisses)),
+		value("Utilization", Ratio, noSamples,
+			"Cached bytes as a fraction of --cache-bytes. A full cache is normal, but a full cache with a low hit rate is too small.",
+			ratio("used", cacheSize, cacheCapacity)),
+		value("S3 GETs avoided", Count, noSamples,
+			"GET requests that the cache saved in the selected time range, computed as reads minus GET requests. Requests for merging, scrubbing or restoring a replica reduce the result.",
+			cumulative(formula("avoided", func(in []*result) []float32 {
+				return apply(apply(in[0].total(), in[1].total(), plus), in[2].withDetail("GET"), minus)
+			}, cacheHits, cacheMisses, storeRequests)),
+			cumulative(detail("made", storeRequests, "GET"))),
+		graph("Prefetching", BytesPerSecond, noSamples,
+			"Bytes per second that were fetched ahead of their readers, and those among them that were evicted unread. Waste comes from consumers that stop or seek, or from a cache that is too small.",
+			total("prefetched", prefetched), total("wasted", prefetchWasted)),
+		graph("Hedged requests", PerSecond, noSamples,
+			"GET requests per second that were sent a second time because they were late, and those in which the second attempt finished first.",
+			total("hedged", hedges), total("won", hedgesWon)),
+	},
+}

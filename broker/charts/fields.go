@@ -1,0 +1,146 @@
+package charts
+
+import "github.com/prometheus/client_golang/prometheus"
+
+// Key identifies a series of a Field. Labels that the field does not have are left empty.
+type Key struct {
+	// Topic, Group and Number form the name of the series. Number is a partition or a shard.
+	Topic, Group string
+	Number       int32
+	// Detail holds the labels that have few values, such as the error type. It survives when the series is folded.
+	Detail string
+}
+
+// labelSet is a set of the labels that form the name of a series.
+type labelSet uint8
+
+const (
+	byTopic labelSet = 1 << iota
+	byGroup
+	byPartition
+	byShard
+)
+
+// kind determines how a table samples and combines values.
+type kind uint8
+
+const (
+	counter  kind = iota // increases are stored, and added up
+	sumGauge             // values are added up
+	maxGauge             // the highest value represents several series
+)
+
+// schema describes a table. The fields of a table share their keys, and are kept or folded together.
+type schema struct {
+	kind   kind
+	labels labelSet
+	// maxSeries limits the series that are told apart, and maxColumns the histories of those series. Together they
+	// determine the memory limit, which TestMemoryLimit checks. A table without labels has few series and keeps them all.
+	maxSeries, maxColumns int
+	// selected means that only the topics selected by --metrics-topics have their own series.
+	selected bool
+
+	width int // number of values in a series; set by addField
+}
+
+// Field is a metric that is sampled.
+type Field struct {
+	// id identifies the field in requests between nodes, and must not change.
+	id     string
+	schema *schema
+	// metric is the name of the Prometheus metric that the field is read from. It is empty if a Source reports the field.
+	metric string
+	// details lists the labels that form Key.Detail.
+	details []string
+	// operation restricts the field to the series with this value of the operation label.
+	operation string
+	// bounds holds the upper bounds of a histogram's buckets, without +Inf.
+	bounds []float64
+
+	offset, width int // position among the values of a series; set by addField
+}
+
+// The catalog of fields. It is read-only after package initialization.
+var (
+	fieldsByID     = make(map[string]*Field)
+	fieldsByMetric = make(map[string][]*Field)
+)
+
+func addField(s *schema, f Field) *Field {
+	f.schema, f.offset, f.width = s, s.width, len(f.bounds)+1
+	s.width += f.width
+	fieldsByID[f.id] = &f
+	if f.metric != "" {
+		fieldsByMetric[f.metric] = append(fieldsByMetric[f.metric], &f)
+	}
+	return &f
+}
+
+// metricField declares a field that is read from a Prometheus metric.
+func metricField(s *schema, metric string, details ...string) *Field {
+	return addField(s, Field{id: metric, metric: "streamhouse_" + metric, details: details})
+}
+
+var (
+	produced = &schema{labels: byTopic, maxSeries: 6000, maxColumns: 400, selected: true}
+	batches  = &schema{labels: byTopic, maxSeries: 5000, maxColumns: 400, selected: true}
+	segments = &schema{labels: byTopic, maxSeries: 5000, maxColumns: 100, selected: true}
+)
+
+// The fields that a Source reports. A histogram has one value for each bucket, including +Inf, and the values are not
+// cumulative.
+var (
+	ProducedRecords = addField(produced, Field{id: "producer_records"})
+	ProducedBytes   = addField(produced, Field{id: "producer_bytes"})
+	ProducerLatency = addField(batches, Field{id: "producer_latency", bounds: prometheus.ExponentialBuckets(0.0005, 2, 16)})
+	BatchSizes      = addField(batches, Field{id: "producer_batch_size", bounds: prometheus.ExponentialBuckets(1, 4, 9)})
+	SegmentWrites   = addField(segments, Field{id: "segment_writes"})
+	SegmentFlushes  = addField(segments, Field{id: "segment_flushes"})
+	ProducerErrors  = addField(&schema{labels: byTopic, maxSeries: 500, maxColumns: 30, selected: true}, Field{id: "producer_errors"})
+	ConsumerErrors  = addField(&schema{labels: byTopic | byGroup, maxSeries: 500, maxColumns: 30, selected: true}, Field{id: "consumer_errors"})
+)
+
+// The fields that are read from Prometheus collectors.
+var (
+	servedRecords    = metricField(&schema{labels: byTopic | byGroup, maxSeries: 7500, maxColumns: 200, selected: true}, "consumer_records_total")
+	committedRecords = metricField(&schema{labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100}, "consumer_committed_records_total")
+	rebalances       = metricField(&schema{labels: byGroup, maxSeries: 1500, maxColumns: 30}, "consumer_rebalances_total")
+	partitionLag     = metricField(&schema{kind: maxGauge, labels: byTopic | byGroup | byPartition, maxSeries: 3000, maxColumns: 100}, "consumer_lag")
+	groupLag         = addField(&schema{kind: sumGauge, labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100},
+		Field{id: "consumer_group_lag", metric: "streamhouse_consumer_lag"})
+	lagSeconds = metricField(&schema{kind: maxGauge, labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100}, "consumer_lag_seconds")
+
+	storeRequests = metricField(&schema{}, "s3_requests_total", "operation")
+	storeErrors   = metricField(&schema{}, "s3_errors_total", "error_type")
+	putErrors     = addField(&schema{}, Field{id: "s3_put_errors", metric: "streamhouse_s3_errors_total", details: []string{"error_type"}, operation: "PUT"})
+	putLatency    = addField(&schema{}, Field{
+		id: "s3_put_latency", metric: "streamhouse_s3_latency_seconds", operation: "PUT", bounds: prometheus.ExponentialBuckets(0.001, 2, 16),
+	})
+	objectBytes     = metricField(&schema{kind: sumGauge}, "object_bytes", "state")
+	shardSegments   = metricField(&schema{kind: maxGauge, labels: byShard, maxSeries: 200, maxColumns: 16}, "metadata_segments")
+	mergeBytes      = metricField(&schema{}, "merge_bytes_total", "reason", "direction")
+	mergeErrors     = metricField(&schema{}, "merge_errors_total", "reason")
+	mergeDue        = metricField(&schema{kind: maxGauge}, "merge_due_seconds", "reason")
+	deadOldest      = metricField(&schema{kind: maxGauge}, "dead_oldest_seconds")
+	deletionOverdue = metricField(&schema{kind: maxGauge}, "janitor_deletion_overdue_seconds")
+	dirtyRatio      = metricField(&schema{kind: maxGauge, labels: byTopic, maxSeries: 500, maxColumns: 20, selected: true}, "compaction_dirty_ratio")
+	heldTopics      = metricField(&schema{kind: maxGauge}, "compaction_held_topics")
+
+	cacheHits      = metricField(&schema{}, "cache_hits_total")
+	cacheMisses    = metricField(&schema{}, "cache_misses_total")
+	cacheSize      = metricField(&schema{kind: sumGauge}, "cache_size_bytes")
+	cacheCapacity  = metricField(&schema{kind: sumGauge}, "cache_capacity_bytes")
+	prefetched     = metricField(&schema{}, "cache_prefetch_bytes_total")
+	prefetchWasted = metricField(&schema{}, "cache_prefetch_wasted_bytes_total")
+	hedges         = metricField(&schema{}, "cache_hedges_total")
+	hedgesWon      = metricField(&schema{}, "cache_hedges_won_total")
+)
+
+var ledPartitions = addField(&schema{kind: sumGauge}, Field{id: "led_partitions"})
+
+// The increase of a counter in the preceding hour is sampled as a gauge. Computing it for the oldest point of a chart
+// would otherwise take two hours of samples.
+var (
+	hourlyHits   = addField(&schema{kind: sumGauge}, Field{id: "cache_hits_hourly"})
+	hourlyMisses = addField(&schema{kind: sumGauge}, Field{id: "cache_misses_hourly"})
+)

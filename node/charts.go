@@ -1,0 +1,38 @@
+package node
+
+import (
+	"context"
+
+	"github.com/streamhouse/streamhouse/broker/charts"
+)
+
+// startSampler starts sampling the metrics for the charts. A node without --http-api samples too, because the console of
+// another node includes it.
+func (n *Node) startSampler(ctx context.Context, st *stack) error {
+	n.sampler = charts.NewSampler(charts.SamplerConfig{
+		Registry: n.reg, Topics: n.cfg.MetricsTopics, Leads: n.leads, LedPartitions: n.ledPartitions,
+	})
+	st.push("sampler", serve(ctx, "sampler", n.fatal, n.sampler.Run).stop)
+	return nil
+}
+
+func (n *Node) leads(shard uint32) bool {
+	sh, ok := n.shards.Get(shard)
+	return ok && sh.Replica().IsLeader()
+}
+
+func (n *Node) ledPartitions() (count int) {
+	view := n.group.View()
+	led := make([]bool, view.NumShards())
+	for shard := range view.NumShards() {
+		led[shard] = n.leads(shard)
+	}
+	for t := range view.Topics() {
+		for _, id := range t.PartitionIDs {
+			if p, ok := view.Partition(id); ok && led[p.Shard] {
+				count++
+			}
+		}
+	}
+	return count
+}
