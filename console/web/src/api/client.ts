@@ -1,0 +1,57 @@
+import createClient from "openapi-fetch";
+import type { paths } from "./schema";
+
+const prefix = "/api/v1";
+
+/** A node that is frozen or cut off never closes the connection, so every request other than a stream has a timeout. */
+const timeoutMs = 20_000;
+
+export const api = createClient<paths>({ baseUrl: prefix });
+
+/** ApiError is a failed request. Its reason is one of the API's reasons, or UNREACHABLE if there was no response. */
+export class ApiError extends Error {
+  constructor(
+    readonly reason: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+/** The window receives this event when the session may have changed or ended. The application then reloads it. */
+export const sessionChanged = "session-changed";
+
+export function toApiError(cause: unknown): ApiError {
+  if (cause instanceof ApiError) return cause;
+  return new ApiError("UNREACHABLE", `the node at ${location.host} is not responding`);
+}
+
+/** errorOf converts the body of an error response or event. A proxy may have sent something other than our JSON. */
+export function errorOf(body: unknown, status: number): ApiError {
+  const detail = (body as { error?: { reason?: string; message?: string } } | undefined)?.error;
+  if (!detail?.reason) return new ApiError("UNREACHABLE", `${location.host} responded with HTTP status ${status}`);
+  if (detail.reason === "UNAUTHENTICATED") dispatchEvent(new Event(sessionChanged));
+  return new ApiError(detail.reason, detail.message ?? detail.reason);
+}
+
+export interface Result<T> {
+  data?: T;
+  error?: unknown;
+  response: Response;
+}
+
+/** Call starts a request, and passes the signal on to it. */
+export type Call<T> = (signal: AbortSignal) => Promise<Result<T>>;
+
+/** request returns the body of a successful response, and throws an ApiError otherwise. */
+export async function request<T>(call: Call<T>, signal?: AbortSignal): Promise<T> {
+  const timeout = AbortSignal.timeout(timeoutMs);
+  let result: Result<T>;
+  try {
+    result = await call(signal ? AbortSignal.any([signal, timeout]) : timeout);
+  } catch (cause) {
+    throw toApiError(cause);
+  }
+  if (!result.response.ok) throw errorOf(result.error, result.response.status);
+  return result.data as T;
+}

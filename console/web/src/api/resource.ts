@@ -1,0 +1,62 @@
+import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { request, toApiError, type ApiError, type Call } from "./client";
+
+/** Resource is the latest result of a request. After a failure, it keeps the last good data next to the error. */
+export interface Resource<T> {
+  data?: T;
+  error?: ApiError;
+  /** When the data arrived. */
+  loadedMs?: number;
+  reload: () => void;
+}
+
+/** How often a visible page refreshes. The nodes sample their metrics at the same interval. */
+export const pollMs = 5000;
+
+/** These errors mean that the viewer must no longer see the old data. */
+const finalReasons = /_NOT_FOUND$|^PERMISSION_DENIED$/;
+
+/**
+ * useResource runs a request whenever key changes, and again intervalMs after each response, unless that is 0. A hidden
+ * tab does not poll, so that a forgotten page costs the nodes nothing.
+ */
+export function useResource<T>(key: unknown[], call: Call<T>, intervalMs = pollMs): Resource<T> {
+  const id = JSON.stringify(key);
+  const [state, setState] = useState<Omit<Resource<T>, "reload"> & { id: string }>({ id });
+  const [reloads, setReloads] = useState(0);
+  const latestCall = useLatest(call);
+
+  useEffect(() => {
+    const abort = new AbortController();
+    let timer: number | undefined;
+    const poll = (): void => {
+      if (!document.hidden) void load();
+      else document.addEventListener("visibilitychange", poll, { once: true, signal: abort.signal });
+    };
+    const load = async (): Promise<void> => {
+      const result = await request(latestCall.current, abort.signal).then(
+        (data) => ({ data, loadedMs: Date.now(), error: undefined }),
+        (cause: unknown) => ({ error: toApiError(cause) }),
+      );
+      if (abort.signal.aborted) return;
+      const keepOld = !finalReasons.test(result.error?.reason ?? "");
+      setState((old) => ({ ...(keepOld && old.id === id ? old : {}), ...result, id }));
+      if (intervalMs > 0) timer = window.setTimeout(poll, intervalMs);
+    };
+    void load();
+    return () => {
+      abort.abort();
+      clearTimeout(timer);
+    };
+  }, [id, reloads, intervalMs, latestCall]);
+
+  const reload = useCallback(() => setReloads((n) => n + 1), []);
+  return state.id === id ? { ...state, reload } : { reload };
+}
+
+/** useLatest lets an effect use the newest value without restarting when the value changes. */
+export function useLatest<T>(value: T): { readonly current: T } {
+  const ref = useRef(value);
+  ref.current = value;
+  return ref;
+}

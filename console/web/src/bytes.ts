@@ -1,0 +1,34 @@
+/** Field is a key, a value or a header value as the API sends it: as text, as base64, or neither for null. */
+export interface Field {
+  text?: string;
+  base64?: string;
+}
+
+export function isNull(field: Field): boolean {
+  return field.text === undefined && field.base64 === undefined;
+}
+
+export function bytesOf(field: Field): Uint8Array<ArrayBuffer> {
+  if (field.base64 === undefined) return new TextEncoder().encode(field.text);
+  return Uint8Array.from(atob(field.base64), (c) => c.charCodeAt(0));
+}
+
+/** isBinary also holds for valid UTF-8 with a zero byte, which is common in binary formats and rare in text. */
+export function isBinary(field: Field): boolean {
+  return field.base64 !== undefined || (field.text?.includes("\0") ?? false);
+}
+
+export function hex(data: Uint8Array): string {
+  return Array.from(data, (b) => b.toString(16).padStart(2, "0")).join(" ");
+}
+
+/** hexDump formats bytes in lines of 16, with the position on the left and the printable characters on the right. */
+export function hexDump(data: Uint8Array): string {
+  const lines: string[] = [];
+  for (let at = 0; at < data.length; at += 16) {
+    const line = data.subarray(at, at + 16);
+    const printable = Array.from(line, (b) => (b >= 0x20 && b < 0x7f ? String.fromCharCode(b) : ".")).join("");
+    lines.push(`${at.toString(16).padStart(6, "0")}  ${hex(line).padEnd(47)}  ${printable}`);
+  }
+  return lines.join("\n");
+}

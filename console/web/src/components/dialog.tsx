@@ -1,0 +1,147 @@
+import type { ComponentChildren, VNode } from "preact";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { Field, Form, type Values } from "./form";
+import { CopyButton, Text } from "./text";
+
+/** Dialog is modal. The browser traps the focus in it, and closes it on Escape. */
+export function Dialog(props: { title: string; onClose: () => void; children: ComponentChildren }): VNode {
+  const ref = useRef<HTMLDialogElement>(null);
+  const titleId = useId();
+  useLayoutEffect(() => {
+    const opener = document.activeElement;
+    const dialog = ref.current;
+    dialog?.showModal();
+    return () => {
+      dialog?.close();
+      if (opener instanceof HTMLElement) opener.focus();
+    };
+  }, []);
+  return (
+    <dialog ref={ref} aria-labelledby={titleId} onClose={props.onClose}>
+      <h2 id={titleId}>
+        <Text>{props.title}</Text>
+      </h2>
+      {props.children}
+    </dialog>
+  );
+}
+
+interface ActionFormProps {
+  submitLabel: string;
+  /** Marks the action as destructive. The viewer must type this name before submitting. */
+  confirmName?: string;
+  onSubmit: (values: Values) => Promise<void>;
+  onCancel: () => void;
+  children: ComponentChildren;
+}
+
+export function ActionForm({ submitLabel, confirmName, onSubmit, onCancel, children }: ActionFormProps): VNode {
+  const [typed, setTyped] = useState("");
+  const destructive = confirmName !== undefined;
+  // A group's name may contain characters that nobody can type, so they are left out of the comparison.
+  const typeable = (name: string): string => name.replace(/\p{C}/gu, "").trim();
+  const confirmed = !destructive || typeable(typed) === typeable(confirmName);
+  return (
+    <Form
+      onSubmit={onSubmit}
+      footer={(busy) => (
+        <>
+          <button type="button" onClick={onCancel}>
+            Cancel
+          </button>
+          <button type="submit" class={destructive ? "danger" : "primary"} disabled={busy || !confirmed}>
+            {submitLabel}
+          </button>
+        </>
+      )}
+    >
+      {children}
+      {destructive && (
+        <Field
+          label={
+            <>
+              Type <code>{typeable(confirmName)}</code> to confirm
+            </>
+          }
+        >
+          {(link) => (
+            <input {...link} type="text" autocomplete="off" value={typed} onInput={(e) => setTyped(e.currentTarget.value)} />
+          )}
+        </Field>
+      )}
+    </Form>
+  );
+}
+
+interface OpenerProps {
+  label: string;
+  /** The dialog's title. It is also the button's accessible name, so it must start with the label. */
+  title?: string;
+  look?: "primary" | "quiet";
+}
+
+/** DialogButton is a button that opens a dialog. */
+export function DialogButton(props: OpenerProps & { children: (close: () => void) => ComponentChildren }): VNode {
+  const [open, setOpen] = useState(false);
+  const close = (): void => setOpen(false);
+  return (
+    <>
+      <button class={props.look} aria-label={props.title} aria-haspopup="dialog" onClick={() => setOpen(true)}>
+        {props.label}
+      </button>
+      {open && (
+        <Dialog title={props.title ?? props.label} onClose={close}>
+          {props.children(close)}
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+interface ActionProps extends OpenerProps {
+  submitLabel?: string;
+  confirmName?: string;
+  run: (values: Values) => Promise<unknown>;
+  onDone?: () => void;
+  children: ComponentChildren;
+}
+
+/** Action is a button that opens a form, and closes it once its request has succeeded. */
+export function Action({ submitLabel, confirmName, run, onDone, children, ...opener }: ActionProps): VNode {
+  return (
+    <DialogButton {...opener}>
+      {(close) => (
+        <ActionForm
+          submitLabel={submitLabel ?? opener.label}
+          confirmName={confirmName}
+          onCancel={close}
+          onSubmit={async (values) => {
+            await run(values);
+            close();
+            onDone?.();
+          }}
+        >
+          {children}
+        </ActionForm>
+      )}
+    </DialogButton>
+  );
+}
+
+/** Secret shows a generated credential, which cannot be retrieved again. */
+export function Secret({ secret, onClose }: { secret: string; onClose: () => void }): VNode {
+  return (
+    <div class="form">
+      <p role="status">Copy it now. The cluster stores only a hash, and cannot show it again.</p>
+      <div class="command">
+        <code>{secret}</code>
+        <CopyButton text={secret} />
+      </div>
+      <div class="actions">
+        <button class="primary" ref={(button) => button?.focus()} onClick={onClose}>
+          Done
+        </button>
+      </div>
+    </div>
+  );
+}

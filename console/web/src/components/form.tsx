@@ -1,0 +1,168 @@
+import type { ComponentChildren, VNode } from "preact";
+import { useId, useState } from "preact/hooks";
+import { ApiError } from "../api/client";
+import { sentence } from "../format";
+import { Text } from "./text";
+
+/** Values reads the fields of a submitted form. */
+export class Values {
+  constructor(private readonly data: FormData) {}
+
+  /** raw returns a field exactly as it was typed. */
+  raw(name: string): string {
+    const value = this.data.get(name);
+    return typeof value === "string" ? value : "";
+  }
+
+  /** text returns a field without the whitespace that pasting often adds. */
+  text(name: string): string {
+    return this.raw(name).trim();
+  }
+
+  /** number returns the value of a number field, or undefined if it is empty. */
+  number(name: string): number | undefined {
+    return this.text(name) === "" ? undefined : Number(this.text(name));
+  }
+
+  checked(name: string): boolean {
+    return this.data.has(name);
+  }
+
+  /** pairs parses lines of the form name=value. */
+  pairs(name: string): [string, string][] {
+    const lines = this.raw(name).split(/\r?\n/);
+    return lines
+      .filter((line) => line.trim() !== "")
+      .map((line) => {
+        const at = line.indexOf("=");
+        if (at < 0) throw new ApiError("INVALID_FIELD", `the line "${line}" does not have the form name=value`);
+        return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
+      });
+  }
+}
+
+interface FormProps {
+  onSubmit: (values: Values) => Promise<void>;
+  /** Renders the buttons. */
+  footer: (busy: boolean) => ComponentChildren;
+  children: ComponentChildren;
+}
+
+/** Form runs onSubmit once at a time, and shows its error next to the input that caused it. */
+export function Form({ onSubmit, footer, children }: FormProps): VNode {
+  const [busy, setBusy] = useState(false);
+  const [error, setError] = useState("");
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    if (busy) return;
+    setBusy(true);
+    setError("");
+    onSubmit(new Values(new FormData(event.currentTarget as HTMLFormElement)))
+      .catch((cause: unknown) => setError(cause instanceof Error ? cause.message : String(cause)))
+      .finally(() => setBusy(false));
+  };
+  return (
+    <form class="form" method="post" onSubmit={submit}>
+      {children}
+      {error && (
+        <p class="notice bad" role="alert">
+          <Text>{sentence(error)}</Text>
+        </p>
+      )}
+      <div class="actions">{footer(busy)}</div>
+    </form>
+  );
+}
+
+interface FieldProps {
+  label: ComponentChildren;
+  hint?: string;
+  /** Renders the control with the attributes that link it to its label and hint. */
+  children: (attributes: { id: string; "aria-describedby"?: string }) => VNode;
+}
+
+export function Field({ label, hint, children }: FieldProps): VNode {
+  const id = useId();
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {children({ id, "aria-describedby": hint ? `${id}-hint` : undefined })}
+      {hint && (
+        <span id={`${id}-hint`} class="muted small">
+          {hint}
+        </span>
+      )}
+    </div>
+  );
+}
+
+interface InputProps {
+  label: string;
+  name: string;
+  hint?: string;
+  initial?: string | number;
+  placeholder?: string;
+  required?: boolean;
+}
+
+export function Input({ label, hint, initial, ...rest }: InputProps): VNode {
+  return (
+    <Field label={label} hint={hint}>
+      {(link) => <input type="text" autocomplete="off" spellcheck={false} defaultValue={initial} {...link} {...rest} />}
+    </Field>
+  );
+}
+
+export function NumberInput({ label, hint, initial, ...rest }: InputProps & { min: number; step?: "any" }): VNode {
+  return (
+    <Field label={label} hint={hint}>
+      {(link) => <input type="number" defaultValue={initial} {...link} {...rest} />}
+    </Field>
+  );
+}
+
+export function TextArea({ label, hint, initial, ...rest }: InputProps & { rows: number }): VNode {
+  return (
+    <Field label={label} hint={hint}>
+      {(link) => <textarea spellcheck={false} defaultValue={initial} {...link} {...rest} />}
+    </Field>
+  );
+}
+
+interface SelectProps<T extends string> {
+  label: string;
+  hint?: string;
+  /** Maps each value to its label. */
+  options: Record<T, string>;
+  value: T;
+  onChange: (value: T) => void;
+}
+
+export function Select<T extends string>({ label, hint, options, value, onChange }: SelectProps<T>): VNode {
+  return (
+    <Field label={label} hint={hint}>
+      {(link) => (
+        <select {...link} value={value} onChange={(e) => onChange(e.currentTarget.value as T)}>
+          {Object.entries<string>(options).map(([option, text]) => (
+            <option key={option} value={option}>
+              {text}
+            </option>
+          ))}
+        </select>
+      )}
+    </Field>
+  );
+}
+
+export function Checkbox({ label, name, initial }: { label: string; name: string; initial?: boolean }): VNode {
+  return (
+    <label class="checkbox">
+      <input type="checkbox" name={name} defaultChecked={initial} /> {label}
+    </label>
+  );
+}
+
+/** oneOf returns value if it is a key of options, and fallback otherwise. It validates query parameters. */
+export function oneOf<T extends string>(options: Record<T, unknown>, value: string | null | undefined, fallback: T): T {
+  return value && Object.hasOwn(options, value) ? (value as T) : fallback;
+}

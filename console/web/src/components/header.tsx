@@ -1,0 +1,74 @@
+import type { VNode } from "preact";
+import { api, request } from "../api/client";
+import type { Session } from "../api/schema";
+import { href } from "../router";
+import { setTheme, useTheme } from "../theme";
+import { Text } from "./text";
+
+const sections: { path?: string; label: string; needsCluster?: boolean }[] = [
+  { label: "Overview" },
+  { path: "topics", label: "Topics" },
+  { path: "groups", label: "Groups" },
+  { path: "charts", label: "Charts", needsCluster: true },
+  { path: "access", label: "Access", needsCluster: true },
+];
+
+interface Props {
+  section?: string;
+  session?: Session;
+  onSignOut: () => void;
+}
+
+export function Header({ section, session, onSignOut }: Props): VNode {
+  const signOut = (): void => {
+    request((signal) => api.DELETE("/session", { signal })).then(onSignOut, onSignOut);
+  };
+  const admitted = session && !session.login_required;
+  return (
+    <header class="top">
+      <a class="brand" href={href([])}>
+        <img src="/ui/assets/icon.svg" alt="" width={22} height={22} />
+        StreamHouse
+      </a>
+      {admitted && (
+        <nav aria-label="Main">
+          {sections
+            .filter((s) => !s.needsCluster || session.actions.includes("describe_cluster"))
+            .map((s) => (
+              <a key={s.label} href={href(s.path ? [s.path] : [])} aria-current={s.path === section ? "page" : undefined}>
+                {s.label}
+              </a>
+            ))}
+        </nav>
+      )}
+      <div class="viewer">
+        {admitted && (
+          <span class="muted served-by">
+            Served by <Text>{session.node_id}</Text>
+          </span>
+        )}
+        {admitted && session.user !== "ANONYMOUS" && <Text>{session.user}</Text>}
+        {session?.signed_in && (
+          <button class="quiet" onClick={signOut}>
+            Sign out
+          </button>
+        )}
+        {admitted && !session.signed_in && session.security_mode !== "off" && <a href={href(["login"])}>Sign in</a>}
+        <ThemeButton />
+      </div>
+    </header>
+  );
+}
+
+function ThemeButton(): VNode {
+  const other = useTheme() === "dark" ? "light" : "dark";
+  const label = `Switch to the ${other} theme`;
+  return (
+    <button class="quiet icon" aria-label={label} title={label} onClick={() => setTheme(other)}>
+      <svg viewBox="0 0 16 16" width="16" height="16" aria-hidden="true">
+        <circle cx="8" cy="8" r="6.25" fill="none" stroke="currentColor" stroke-width="1.5" />
+        <path d="M8 2a6 6 0 0 1 0 12z" fill="currentColor" />
+      </svg>
+    </button>
+  );
+}

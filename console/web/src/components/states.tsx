@@ -1,0 +1,70 @@
+import type { ComponentChildren, VNode } from "preact";
+import type { ApiError } from "../api/client";
+import type { Resource } from "../api/resource";
+import { clock, list, sentence } from "../format";
+import { Text } from "./text";
+
+/** Loaded shows a resource's data, or its loading or error state. Old data stays visible while refreshes fail. */
+export function Loaded<T>(props: { resource: Resource<T>; children: (data: T) => ComponentChildren }): VNode {
+  const { data, error, loadedMs, reload } = props.resource;
+  if (data === undefined) return error ? <Failure error={error} onRetry={reload} /> : <Loading />;
+  return (
+    <>
+      {/* The application shows one banner for an unreachable node, instead of one for each resource. */}
+      {error && error.reason !== "UNREACHABLE" && (
+        <p class="notice warning" role="status">
+          Not updated since {clock(loadedMs ?? 0)}. <Text>{sentence(error.message)}</Text>
+        </p>
+      )}
+      {props.children(data)}
+    </>
+  );
+}
+
+export function Loading(): VNode {
+  return (
+    <div class="loading" role="status" aria-label="Loading">
+      <span />
+      <span />
+      <span />
+    </div>
+  );
+}
+
+function failureTitle(reason: string): string {
+  if (reason.endsWith("_NOT_FOUND") || reason === "OFFSET_OUT_OF_RANGE") return "Not found";
+  if (reason === "PERMISSION_DENIED") return "You do not have permission to see this";
+  if (reason === "NO_LEADER") return "No leader is available";
+  return "The request failed";
+}
+
+export function Failure({ error, onRetry }: { error: ApiError; onRetry: () => void }): VNode {
+  return (
+    <div class="empty" role="alert">
+      <p class="empty-title">{failureTitle(error.reason)}</p>
+      <p>
+        <Text>{sentence(error.message)}</Text>
+      </p>
+      <button onClick={onRetry}>Retry</button>
+    </div>
+  );
+}
+
+export function Empty({ title, children }: { title: string; children?: ComponentChildren }): VNode {
+  return (
+    <div class="empty">
+      <p class="empty-title">{title}</p>
+      {children}
+    </div>
+  );
+}
+
+/** MissingNodes says that a sum over the cluster is incomplete. */
+export function MissingNodes({ nodes }: { nodes: string[] }): VNode | null {
+  if (nodes.length === 0) return null;
+  return (
+    <p class="notice warning">
+      These figures do not include <Text>{list(nodes)}</Text>, which did not respond.
+    </p>
+  );
+}

@@ -1,0 +1,97 @@
+import type { VNode } from "preact";
+import { api } from "../../api/client";
+import { useResource } from "../../api/resource";
+import type { GroupSummary } from "../../api/schema";
+import { oneOf } from "../../components/form";
+import { Page } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { Filter, Pager, Table, type Column } from "../../components/table";
+import { Command, Text } from "../../components/text";
+import { count, list as join } from "../../format";
+import { href } from "../../router";
+import { useSession } from "../../session";
+import { LagTime, StateBadge } from "./badges";
+
+const shownTopics = 3;
+
+const columns: Column<GroupSummary>[] = [
+  {
+    title: "Group",
+    sort: "name",
+    cell: (g) => (
+      <a class="name" href={href(["groups", g.name])}>
+        <Text>{g.name}</Text>
+      </a>
+    ),
+  },
+  { title: "State", secondary: true, cell: (g) => <StateBadge state={g.state} /> },
+  {
+    title: "Topics",
+    secondary: true,
+    cell: (g) => (
+      <>
+        <Text>{g.topics.slice(0, shownTopics).join(", ")}</Text>
+        {g.topics.length > shownTopics && <span class="muted"> and {count(g.topics.length - shownTopics)} more</span>}
+      </>
+    ),
+  },
+  { title: "Members", kind: "number", secondary: true, cell: (g) => count(g.members) },
+  { title: "Lag in records", kind: "number", cell: (g) => count(g.lag) },
+  { title: "Lag in time", kind: "number", sort: "lag", cell: (g) => <LagTime seconds={g.lag_seconds} /> },
+];
+
+interface GroupList {
+  groups: GroupSummary[];
+  unavailable_shards: number[];
+}
+
+export function GroupTable({ list, sort }: { list: GroupList; sort?: string }): VNode {
+  const missing = list.unavailable_shards;
+  return (
+    <>
+      {missing.length > 0 && (
+        <p class="notice warning">
+          Groups may be missing, because no leader responded for {missing.length === 1 ? "shard" : "shards"} {join(missing)}.
+        </p>
+      )}
+      {list.groups.length > 0 && <Table label="Groups" columns={columns} rows={list.groups} rowKey={(g) => g.name} sort={sort} />}
+      {list.groups.length === 0 && missing.length === 0 && <NoGroups />}
+    </>
+  );
+}
+
+function NoGroups(): VNode {
+  const session = useSession();
+  return (
+    <Empty title="There are no consumer groups yet">
+      <p>A group appears when a consumer joins it or commits an offset:</p>
+      <Command>{`streamhouse consume TOPIC --group readers --follow --addr ${session.grpc_addr}`}</Command>
+    </Empty>
+  );
+}
+
+export function GroupsPage({ query }: { query: URLSearchParams }): VNode {
+  const search = query.get("search") ?? "";
+  const cursor = query.get("cursor") ?? undefined;
+  const sort = oneOf({ name: 0, lag: 0 }, query.get("sort"), "name");
+  const params = { query: { search: search.trim() || undefined, sort, cursor, limit: 50 } };
+  const groups = useResource([params], (signal) => api.GET("/groups", { params, signal }));
+  return (
+    <Page title="Consumer groups" actions={<Filter label="Filter groups" name="search" value={search} />}>
+      <div class="card">
+        <Loaded resource={groups}>
+          {(list) =>
+            list.total === 0 && search !== "" && list.unavailable_shards.length === 0 ? (
+              <Empty title="No group matches the filter" />
+            ) : (
+              <>
+                <GroupTable list={list} sort={sort} />
+                <Pager page={list} shown={list.groups.length} cursor={cursor} />
+              </>
+            )
+          }
+        </Loaded>
+      </div>
+    </Page>
+  );
+}

@@ -1,0 +1,43 @@
+import type { VNode } from "preact";
+import type { Resource } from "../../api/resource";
+import type { Event } from "../../api/schema";
+import { Card } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { Text, Time } from "../../components/text";
+import { list } from "../../format";
+import { href } from "../../router";
+
+export function Events({ resource }: { resource: Resource<{ events: Event[]; missing_nodes: string[] }> }): VNode {
+  return (
+    <Card title="Recent events">
+      <Loaded resource={resource}>
+        {({ events, missing_nodes: missing }) => (
+          <>
+            {events.length === 0 ? (
+              <Empty title="Nothing has happened yet" />
+            ) : (
+              <ol class="events" tabIndex={0} aria-label="Events, newest first">
+                {events.map((event) => (
+                  <li key={`${event.time_ms} ${event.message}`} class={event.severity}>
+                    <span class="muted small">
+                      <Time ms={event.time_ms} /> · {event.kind}
+                      {event.severity !== "info" && ` · ${event.severity}`}
+                    </span>
+                    <p>
+                      <Text>{event.message}</Text> {event.group && <a href={href(["groups", event.group])}>Open group</a>}
+                    </p>
+                  </li>
+                ))}
+              </ol>
+            )}
+            {missing.length > 0 && (
+              <p class="card-foot muted small">
+                <Text>{`Events recorded only by ${list(missing)} are missing.`}</Text>
+              </p>
+            )}
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,141 @@
+import type { VNode } from "preact";
+import { api, request } from "../../api/client";
+import type { Cluster, Node, Shard } from "../../api/schema";
+import { Action } from "../../components/dialog";
+import { Card, Meter } from "../../components/layout";
+import { Badge, Text } from "../../components/text";
+import { bytes, list, plural, recent } from "../../format";
+import { useCan } from "../../session";
+
+/** Nodes draws each node with a cell for every shard. A shard has the same position on all nodes. */
+export function Nodes({ cluster, onChange }: { cluster: Cluster; onChange: () => void }): VNode {
+  return (
+    <Card
+      title="Nodes and their shards"
+      aside={
+        <ul class="legend">
+          {(["leader", "follower", "lagging", "down"] as const).map((role) => (
+            <li key={role}>
+              <span class={`shard key ${role}`} /> {role}
+            </li>
+          ))}
+        </ul>
+      }
+    >
+      <div class="nodes">
+        {cluster.nodes.map((node) => (
+          <NodeBox key={node.id} node={node} cluster={cluster} onChange={onChange} />
+        ))}
+      </div>
+    </Card>
+  );
+}
+
+type Role = "leader" | "follower" | "lagging" | "down" | "absent";
+
+function roleOf(shard: Shard, node: Node): Role {
+  const replica = shard.replicas.find((r) => r.node === node.id);
+  if (!replica) return "absent";
+  if (!node.alive) return "down";
+  if (shard.leader === node.id) return "leader";
+  return replica.lagging ? "lagging" : "follower";
+}
+
+function describeShard(shard: Shard): string {
+  const leader = shard.leader ? `led by ${shard.leader}` : "no leader";
+  const backlog = `${bytes(shard.upload_backlog_bytes)} to upload`;
+  return `Shard ${shard.shard}: ${leader}, ${plural(shard.partitions, "partition")}, ${backlog}`;
+}
+
+function describeRoles(node: Node, shards: Shard[]): string {
+  const of = (role: Role): number[] => shards.filter((s) => roleOf(s, node) === role).map((s) => s.shard);
+  const roles = (["leader", "follower", "lagging", "down"] as const).filter((role) => of(role).length > 0);
+  return roles.map((role) => `${role}: shards ${list(of(role))}`).join("; ") || "no shards";
+}
+
+function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; onChange: () => void }): VNode {
+  const canAlter = useCan("alter_cluster");
+  const facts = [
+    node.zone && `zone ${node.zone}`,
+    node.alive ? `leads ${node.leaders} of ${plural(node.replicas, "shard")}` : `holds ${plural(node.replicas, "shard")}`,
+    cluster.metadata.leader === node.id && "metadata leader",
+  ];
+  return (
+    <section class={`node ${node.alive ? "" : "down"}`} aria-label={`Node ${node.id}`}>
+      <div class="node-head">
+        <h3 title={node.version && `Version ${node.version}`}>
+          <Text>{node.id}</Text>
+        </h3>
+        {node.alive ? <Badge tone="good">Up</Badge> : <Badge tone="bad">Down</Badge>}
+        {node.state !== "active" && <Badge tone="warning">{node.state}</Badge>}
+        {canAlter && <NodeActions node={node} onChange={onChange} />}
+      </div>
+      <p class="muted small">
+        <Text>{facts.filter(Boolean).join(" · ")}</Text>
+      </p>
+      <div class={`shards ${cluster.shards.length > 48 ? "many" : ""}`} role="img" aria-label={describeRoles(node, cluster.shards)}>
+        {cluster.shards.map((shard) => (
+          <span key={shard.shard} class={`shard ${roleOf(shard, node)}`} title={describeShard(shard)}>
+            {shard.shard}
+          </span>
+        ))}
+      </div>
+      {node.disk && <Disk disk={node.disk} />}
+      <Impact node={node} state={cluster.state} />
+    </section>
+  );
+}
+
+function Disk({ disk }: { disk: NonNullable<Node["disk"]> }): VNode {
+  const used = 1 - disk.free_bytes / Math.max(disk.total_bytes, 1);
+  return (
+    <div class="small" title={`The disk has ${bytes(disk.total_bytes)}.`}>
+      <Meter fraction={used} tone={used > 0.9 ? "bad" : "neutral"} />
+      <span class="muted">
+        Disk: {bytes(disk.free_bytes)} free, {bytes(disk.log_bytes)} of logs
+      </span>
+    </div>
+  );
+}
+
+function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode | null {
+  if (!node.alive) {
+    return <p class="impact bad">{node.down_since_ms ? `Down since ${recent(node.down_since_ms)}.` : "Not responding."}</p>;
+  }
+  const { metadata, shards } = node.stop_impact;
+  if (!metadata && shards.length === 0) {
+    return state === "unavailable" ? null : <p class="impact muted">Can stop without an outage.</p>;
+  }
+  const named = shards.length <= 3 ? `${shards.length === 1 ? "shard" : "shards"} ${list(shards)}` : `${shards.length} shards`;
+  const lost = [...(shards.length > 0 ? [named] : []), ...(metadata ? ["the metadata"] : [])];
+  return <p class="impact warning">If it stops, {lost.join(" and ")} will be unavailable.</p>;
+}
+
+function NodeActions({ node, onChange }: { node: Node; onChange: () => void }): VNode {
+  const params = { path: { node: node.id } };
+  if (node.state === "active") {
+    return (
+      <Action
+        label="Drain"
+        title={`Drain ${node.id}`}
+        look="quiet"
+        confirmName={node.id}
+        run={() => request((signal) => api.POST("/cluster/nodes/{node}/drain", { params, signal }))}
+        onDone={onChange}
+      >
+        <p>The node's replicas and leaderships move to other nodes, and it receives no new ones until you undrain it.</p>
+      </Action>
+    );
+  }
+  return (
+    <Action
+      label="Undrain"
+      title={`Undrain ${node.id}`}
+      look="quiet"
+      run={() => request((signal) => api.POST("/cluster/nodes/{node}/undrain", { params, signal }))}
+      onDone={onChange}
+    >
+      <p>The node becomes active again, and receives replicas and leaderships.</p>
+    </Action>
+  );
+}

@@ -1,0 +1,118 @@
+import type { VNode } from "preact";
+import { api } from "../../api/client";
+import { useResource } from "../../api/resource";
+import type { Cluster } from "../../api/schema";
+import { FirstSteps } from "../../components/first-steps";
+import { Card, Page, Stat, Stats } from "../../components/layout";
+import { Panels, useDashboard } from "../../components/panel";
+import { Empty, Loaded } from "../../components/states";
+import { Text } from "../../components/text";
+import { bytes, count, duration, recent, sentence } from "../../format";
+import { href } from "../../router";
+import { useCan } from "../../session";
+import { GroupTable } from "../groups/list";
+import { Events } from "./events";
+import { Nodes } from "./nodes";
+
+export function OverviewPage(): VNode {
+  return (
+    <Page title="Overview">
+      {useCan("describe_cluster") ? (
+        <Overview />
+      ) : (
+        <Empty title="You do not have permission to describe the cluster">
+          <p>
+            You can open the <a href={href(["topics"])}>topics</a> and <a href={href(["groups"])}>groups</a> that you have
+            permissions for.
+          </p>
+        </Empty>
+      )}
+    </Page>
+  );
+}
+
+function Overview(): VNode {
+  const cluster = useResource([], (signal) => api.GET("/cluster", { signal }));
+  const events = useResource([], (signal) => api.GET("/cluster/events", { params: { query: { limit: 30 } }, signal }));
+  const groups = useResource([], (signal) => api.GET("/groups", { params: { query: { sort: "lag", limit: 5 } }, signal }));
+  const charts = useDashboard("overview", { panel: "producer-throughput,consumer-throughput,producer-latency" });
+  const stale = cluster.error?.reason === "UNREACHABLE";
+  return (
+    <Loaded resource={cluster}>
+      {(c) => (
+        <>
+          <Verdict cluster={c} stale={stale} />
+          {c.nodes.length > 0 && (
+            <div class="columns">
+              <div class="stack">
+                <Nodes cluster={c} onChange={cluster.reload} />
+                {c.topics === 0 ? (
+                  <Card title="There are no topics yet">
+                    <FirstSteps />
+                  </Card>
+                ) : (
+                  <Panels resource={charts} compact />
+                )}
+                {c.topics > 0 && (
+                  <Card title="Groups with the most lag" aside={<a href={href(["groups"])}>All groups</a>}>
+                    <Loaded resource={groups}>{(list) => <GroupTable list={list} />}</Loaded>
+                  </Card>
+                )}
+              </div>
+              <Events resource={events} />
+            </div>
+          )}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+const verdicts = {
+  ok: { tone: "good", title: "Healthy", summary: "Every shard accepts writes, and all nodes and replicas are up." },
+  degraded: { tone: "warning", title: "Degraded", summary: "Every shard still accepts writes, but there is a problem." },
+  unavailable: { tone: "bad", title: "Unavailable", summary: "Some or all writes are failing." },
+};
+
+function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): VNode {
+  const last = verdicts[c.state];
+  const verdict = stale
+    ? { tone: "neutral", title: "Unknown", summary: `The cluster was ${last.title.toLowerCase()} at ${recent(c.time_ms)}.` }
+    : last;
+  const since = c.outdated_since_ms;
+  return (
+    <section class={`card verdict ${verdict.tone}`} aria-label="Cluster status">
+      <div>
+        <div role="status">
+          <h2>{verdict.title}</h2>
+          <p class="muted">{verdict.summary}</p>
+        </div>
+        {c.problems.length > 0 && (
+          <ul class="problems">
+            {c.problems.map((problem) => (
+              <li key={problem}>
+                <Text>{sentence(problem)}</Text>
+              </li>
+            ))}
+          </ul>
+        )}
+        {c.outdated && (
+          <p class="notice warning">
+            Node <Text>{c.node_id}</Text> cannot reach a metadata leader. This is what it knows
+            {since ? ` as of ${recent(since)}, ${duration(Math.round((c.time_ms - since) / 1000))} ago` : " from its own disk"}.
+          </p>
+        )}
+      </div>
+      <Stats>
+        <Stat label="Nodes up">
+          {c.nodes.filter((n) => n.alive).length} of {c.nodes.length}
+        </Stat>
+        <Stat label="Topics">
+          <a href={href(["topics"])}>{count(c.topics)}</a>
+        </Stat>
+        <Stat label="Partitions">{count(c.partitions)}</Stat>
+        <Stat label="Upload backlog">{bytes(c.upload_backlog_bytes)}</Stat>
+      </Stats>
+    </section>
+  );
+}

@@ -1,0 +1,96 @@
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { api } from "../../api/client";
+import { useResource } from "../../api/resource";
+import type { Topic } from "../../api/schema";
+import { FirstSteps } from "../../components/first-steps";
+import { Card } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { clock, plural } from "../../format";
+import { withQuery } from "../../router";
+import { RecordList } from "./list";
+import { Search } from "./search";
+import { commonParams, parseSelection, positionParams, type Selection } from "./selection";
+import { Tail } from "./tail";
+import { Toolbar } from "./toolbar";
+import { WriteRecord } from "./write";
+
+export function Records({ topic, query, onWrite }: { topic: Topic; query: URLSearchParams; onWrite: () => void }): VNode {
+  const selection = parseSelection(query);
+  const selectionKey = JSON.stringify(selection);
+  // Submitting an unchanged selection runs it again.
+  const [runs, setRuns] = useState(0);
+  const rerun = (): void => setRuns((n) => n + 1);
+  const key = `${selectionKey} ${runs}`;
+  const written = (): void => {
+    if (!selection.live) rerun();
+    onWrite();
+  };
+  return (
+    <>
+      <div class="toolbar-row">
+        <Toolbar key={selectionKey} topic={topic} selection={selection} onSubmit={rerun} />
+        {topic.actions.includes("write") && <WriteRecord topic={topic} onDone={written} />}
+      </div>
+      {selection.live ? (
+        <Tail key={key} topic={topic.name} selection={selection} />
+      ) : selection.search ? (
+        <Search key={key} topic={topic.name} selection={selection} />
+      ) : (
+        <Pages key={key} topic={topic} selection={selection} cursor={query.get("cursor") ?? undefined} />
+      )}
+    </>
+  );
+}
+
+const pageRecords = 50;
+
+/** Pages does not poll, so that records stay in place while the viewer reads them. */
+function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selection; cursor?: string }): VNode {
+  const query = { ...commonParams(selection), ...(cursor ? { cursor } : positionParams(selection)), limit: pageRecords };
+  const params = { path: { topic: topic.name }, query };
+  const page = useResource([params], (signal) => api.GET("/topics/{topic}/records", { params, signal }), 0);
+  const refresh = (
+    <button class="quiet" onClick={page.reload}>
+      Refresh
+    </button>
+  );
+  if (page.data?.records.length === 0 && topic.records === 0 && topic.actions.includes("write")) {
+    return (
+      <Card title="This topic has no records" aside={refresh}>
+        <FirstSteps topic={topic.name} />
+      </Card>
+    );
+  }
+  return (
+    <div class="card">
+      <Loaded resource={page}>
+        {({ records, more, next_cursor: next }) => (
+          <>
+            <div class="card-head">
+              <span class="muted">
+                {plural(records.length, "record")}, read at {clock(page.loadedMs ?? 0)}
+              </span>
+              {refresh}
+            </div>
+            {records.length > 0 ? <RecordList topic={topic.name} records={records} /> : <Empty title="There are no records here" />}
+            {(more || cursor) && (
+              <div class="card-foot">
+                {cursor && (
+                  <a class="button" href={withQuery({ cursor: undefined })}>
+                    First page
+                  </a>
+                )}
+                {more && (
+                  <a class="button" href={withQuery({ cursor: next })} onClick={() => scrollTo(0, 0)}>
+                    {selection.from === "end" ? "Older records" : "Newer records"}
+                  </a>
+                )}
+              </div>
+            )}
+          </>
+        )}
+      </Loaded>
+    </div>
+  );
+}

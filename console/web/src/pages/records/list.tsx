@@ -1,0 +1,90 @@
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import type { Record as LogRecord } from "../../api/schema";
+import { bytesOf, hex, isBinary, isNull, type Field } from "../../bytes";
+import { Text } from "../../components/text";
+import { dateTime } from "../../format";
+import { keyOf, RecordDetail, recordHref, valueOf } from "./detail";
+
+const previewChars = 240;
+const previewBytes = 32;
+
+function Preview({ field }: { field: Field }): VNode {
+  if (isNull(field)) return <i class="muted">null</i>;
+  if (isBinary(field)) return <span class="hex">{hex(bytesOf(field).subarray(0, previewBytes))}</span>;
+  return field.text ? <Text>{field.text.slice(0, previewChars)}</Text> : <i class="muted">empty</i>;
+}
+
+interface Props {
+  topic: string;
+  records: LogRecord[];
+  /** Called when the viewer expands a record. */
+  onExpand?: () => void;
+}
+
+export function RecordList({ topic, records, onExpand }: Props): VNode {
+  return (
+    <table class="records" aria-label="Records">
+      <thead>
+        <tr>
+          <th scope="col" class="record-toggle">
+            <span class="for-readers">Details</span>
+          </th>
+          <th scope="col" class="record-time secondary">
+            Time
+          </th>
+          <th scope="col" class="record-position secondary">
+            Partition / offset
+          </th>
+          <th scope="col" class="record-key">
+            Key
+          </th>
+          <th scope="col">Value</th>
+        </tr>
+      </thead>
+      <tbody>
+        {records.map((record) => (
+          <Row key={`${record.partition}/${record.offset}`} topic={topic} record={record} onExpand={onExpand} />
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+function Row({ topic, record, onExpand }: { topic: string; record: LogRecord; onExpand?: () => void }): VNode {
+  const [open, setOpen] = useState(false);
+  // The whole row is a target for the pointer. Its button serves the keyboard, and its click bubbles up to here.
+  const toggle = (event: MouseEvent): void => {
+    if ((event.target as Element).closest("a") || (event.detail > 0 && getSelection()?.type === "Range")) return;
+    setOpen(!open);
+    if (!open) onExpand?.();
+  };
+  return (
+    <>
+      <tr class="record" onClick={toggle}>
+        <td>
+          <button class="chevron" aria-expanded={open} aria-label={`Details of partition ${record.partition}, offset ${record.offset}`} />
+        </td>
+        <td class="secondary muted">{dateTime(record.timestamp_ms, "ms")}</td>
+        <td class="secondary">
+          <a href={recordHref(topic, record)}>
+            {record.partition} / {record.offset}
+          </a>
+        </td>
+        <td class="data">
+          <Preview field={keyOf(record)} />
+        </td>
+        <td class="data">
+          <Preview field={valueOf(record)} />
+        </td>
+      </tr>
+      {open && (
+        <tr class="record-open">
+          <td colSpan={matchMedia("(width < 720px)").matches ? 3 : 5}>
+            <RecordDetail topic={topic} record={record} />
+          </td>
+        </tr>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,103 @@
+import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { api, toApiError } from "../../api/client";
+import { useLatest } from "../../api/resource";
+import type { Record as LogRecord } from "../../api/schema";
+import { readEvents } from "../../api/stream";
+import { Empty } from "../../components/states";
+import { Badge, Text } from "../../components/text";
+import { count, plural, sentence } from "../../format";
+import { RecordList } from "./list";
+import { commonParams, filterParams, type Selection } from "./selection";
+
+/** Nobody can read faster than this, so the node skips the other records and sends only their number. */
+const maxPerSecond = 50;
+const keptRecords = 100;
+const reconnectMs = 2000;
+
+/** Tail shows records as they are written, newest first. It holds no connection while it is paused or hidden. */
+export function Tail({ topic, selection }: { topic: string; selection: Selection }): VNode {
+  const [seen, setSeen] = useState({ records: [] as LogRecord[], total: 0, skipped: 0 });
+  const [paused, setPaused] = useState(false);
+  const [connected, setConnected] = useState(false);
+  const [error, setError] = useState("");
+  const hidden = useHidden();
+  const query = { ...commonParams(selection), ...filterParams(selection), max_per_second: maxPerSecond };
+  const params = useLatest({ path: { topic }, query });
+
+  useEffect(() => {
+    if (paused || hidden) return undefined;
+    const abort = new AbortController();
+    let timer: number | undefined;
+    const onEvent = (name: string, data: unknown): void => {
+      setConnected(true);
+      setError("");
+      if (name !== "records") return;
+      const { records, skipped = 0 } = data as { records: LogRecord[]; skipped?: number };
+      setSeen((old) => ({
+        records: [...records.toReversed(), ...old.records].slice(0, keptRecords),
+        total: old.total + records.length + skipped,
+        skipped: old.skipped + skipped,
+      }));
+    };
+    const retry = (message: string): void => {
+      setConnected(false);
+      if (abort.signal.aborted) return;
+      setError(message);
+      timer = window.setTimeout(connect, reconnectMs);
+    };
+    const connect = (): void => {
+      readEvents(
+        (signal) => api.GET("/topics/{topic}/tail", { params: params.current, parseAs: "stream", signal }),
+        abort.signal,
+        onEvent,
+      ).then(
+        () => retry("the node closed the connection"),
+        (cause: unknown) => retry(toApiError(cause).message),
+      );
+    };
+    connect();
+    return () => {
+      abort.abort();
+      clearTimeout(timer);
+    };
+  }, [paused, hidden, params]);
+
+  return (
+    <div class="card">
+      <div class="card-head">
+        <span>
+          <span role="status">
+            {paused ? <Badge tone="neutral">Paused</Badge> : connected ? <Badge tone="good">Live</Badge> : <Badge tone="warning">Connecting</Badge>}
+          </span>{" "}
+          <span class="muted">
+            {plural(seen.total, "new record")}
+            {seen.skipped > 0 && `, of which ${count(seen.skipped)} were skipped to keep up`}
+            {paused && ". Records that are written during the pause will not appear."}
+          </span>
+        </span>
+        <button onClick={() => setPaused(!paused)}>{paused ? "Resume" : "Pause"}</button>
+      </div>
+      {error && !paused && (
+        <p class="notice warning" role="alert">
+          <Text>{sentence(error)}</Text> Retrying. Records that are written until then will not appear.
+        </p>
+      )}
+      {seen.records.length > 0 ? (
+        <RecordList topic={topic} records={seen.records} onExpand={() => setPaused(true)} />
+      ) : (
+        <Empty title={selection.search ? "Waiting for matching records" : "Waiting for new records"} />
+      )}
+    </div>
+  );
+}
+
+function useHidden(): boolean {
+  const [hidden, setHidden] = useState(document.hidden);
+  useEffect(() => {
+    const update = (): void => setHidden(document.hidden);
+    document.addEventListener("visibilitychange", update);
+    return () => document.removeEventListener("visibilitychange", update);
+  }, []);
+  return hidden;
+}

@@ -1,0 +1,78 @@
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import type { Topic } from "../../api/schema";
+import { Field, NumberInput, Select, Values } from "../../components/form";
+import { dateTime } from "../../format";
+import { href, navigate } from "../../router";
+import { scopes, starts, type Selection } from "./selection";
+
+const placeholders = { text: "Text in the key, value or headers", key: "The whole key", header: "name or name=value" };
+
+/** TimeInput edits a local time. Its value parses with new Date. */
+export function TimeInput({ initialMs }: { initialMs?: number }): VNode {
+  const [initial] = useState(() => dateTime(initialMs ?? Date.now() - 5 * 60_000).replace(" ", "T"));
+  return (
+    <Field label="Local time">
+      {(link) => <input {...link} type="datetime-local" name="time" step={1} defaultValue={initial} required />}
+    </Field>
+  );
+}
+
+export function OffsetInput({ initial }: { initial?: string }): VNode {
+  return (
+    <Field label="Offset">
+      {(link) => (
+        <input {...link} type="text" name="offset" inputMode="numeric" pattern="\s*\d+\s*" size={12} defaultValue={initial} required />
+      )}
+    </Field>
+  );
+}
+
+export function Toolbar({ topic, selection, onSubmit }: { topic: Topic; selection: Selection; onSubmit: () => void }): VNode {
+  const [scope, setScope] = useState(selection.scope);
+  const [from, setFrom] = useState(selection.from);
+  const submit = (event: SubmitEvent): void => {
+    event.preventDefault();
+    const values = new Values(new FormData(event.currentTarget as HTMLFormElement, event.submitter));
+    const live = values.checked("live");
+    const url = href(["topics", topic.name, "records"], {
+      q: values.text("q"),
+      in: scope === "text" ? undefined : scope,
+      from: from === "end" || live ? undefined : from,
+      partition: values.number("partition"),
+      offset: live ? undefined : values.text("offset"),
+      time: from === "time" && !live ? new Date(values.text("time")).getTime() : undefined,
+      live: live ? 1 : undefined,
+    });
+    if (url === location.pathname + location.search) onSubmit();
+    else navigate(url);
+  };
+  return (
+    <form class="toolbar" role="search" aria-label="Records" onSubmit={submit}>
+      <div class="grow">
+        <Field label="Search">
+          {(link) => <input {...link} type="search" name="q" placeholder={placeholders[scope]} defaultValue={selection.search} />}
+        </Field>
+      </div>
+      <Select label="Match" options={scopes} value={scope} onChange={setScope} />
+      <Select label="Order" options={starts} value={from} onChange={setFrom} />
+      {from === "offset" && <OffsetInput initial={selection.offset} />}
+      {from === "time" && <TimeInput initialMs={selection.timeMs} />}
+      <NumberInput
+        key={from === "offset"}
+        label="Partition"
+        name="partition"
+        placeholder="All"
+        initial={selection.partition ?? (from === "offset" ? 0 : undefined)}
+        min={0}
+        required={from === "offset"}
+      />
+      <button type="submit" class="primary">
+        Show
+      </button>
+      <button type="submit" name="live" value="1">
+        Live tail
+      </button>
+    </form>
+  );
+}

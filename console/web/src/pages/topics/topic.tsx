@@ -1,0 +1,107 @@
+import type { VNode } from "preact";
+import { api, request } from "../../api/client";
+import { useResource } from "../../api/resource";
+import type { Topic } from "../../api/schema";
+import { Action } from "../../components/dialog";
+import { oneOf } from "../../components/form";
+import { Page, Stat, Stats, Tabs } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { Pager } from "../../components/table";
+import { Badge } from "../../components/text";
+import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
+import { href, navigate } from "../../router";
+import { GroupTable } from "../groups/list";
+import { Records } from "../records/browser";
+import { Configs } from "./configs";
+import { Partitions } from "./partitions";
+import { Usage } from "./usage";
+
+const tabs = { records: "Records", usage: "Traffic and storage", partitions: "Partitions", groups: "Groups", configs: "Configs" };
+
+interface Props {
+  name: string;
+  tab?: string;
+  query: URLSearchParams;
+}
+
+export function TopicPage({ name, tab, query }: Props): VNode {
+  const params = { path: { topic: name } };
+  const topic = useResource([name], (signal) => api.GET("/topics/{topic}", { params, signal }));
+  return (
+    <Page
+      title={name}
+      parents={[{ label: "Topics", href: href(["topics"]) }]}
+      badge={topic.data?.cleanup_policy.includes("compact") && <Badge tone="neutral">compacted</Badge>}
+      actions={
+        topic.data?.actions.includes("delete") && (
+          <Action
+            label="Delete topic"
+            confirmName={name}
+            run={() => request((signal) => api.DELETE("/topics/{topic}", { params, signal }))}
+            onDone={() => navigate(href(["topics"]), "replace")}
+          >
+            <p>This permanently deletes the topic, all of its records, and the offsets that groups have committed for it.</p>
+          </Action>
+        )
+      }
+    >
+      <Loaded resource={topic}>{(t) => <Content topic={t} tab={tab} query={query} onChange={topic.reload} />}</Loaded>
+    </Page>
+  );
+}
+
+function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; onChange: () => void }): VNode {
+  const { topic: t, query, onChange } = props;
+  const tab = oneOf(tabs, props.tab, t.actions.includes("read") ? "records" : "usage");
+  const cursor = query.get("cursor") ?? undefined;
+  return (
+    <>
+      <div class="card">
+        <Stats>
+          <Stat label="Records in" note={bytesPerSecond(t.bytes_in_per_second)}>
+            {perSecond(t.records_in_per_second)}
+          </Stat>
+          <Stat label="Records out">{perSecond(t.records_out_per_second)}</Stat>
+          {/* Compaction leaves gaps, so the span of the offsets only limits the number of records. */}
+          <Stat label={t.cleanup_policy.includes("compact") ? "Records, at most" : "Records"}>{count(t.records)}</Stat>
+          <Stat label="Size">{bytes(t.size_bytes)}</Stat>
+          <Stat label="Partitions">{count(t.partitions)}</Stat>
+          <Stat label="Cost per month" note="Bucket storage, estimated">
+            {money(t.monthly_cost)}
+          </Stat>
+        </Stats>
+      </div>
+      <Tabs
+        label="Topic"
+        current={tabs[tab]}
+        tabs={Object.entries(tabs).map(([id, label]) => ({ label, href: href(["topics", t.name, id]) }))}
+      />
+      {tab === "records" && <Records topic={t} query={query} onWrite={onChange} />}
+      {tab === "usage" && <Usage topic={t} />}
+      {tab === "partitions" && <Partitions topic={t} cursor={cursor} onChange={onChange} />}
+      {tab === "groups" && <Groups topic={t.name} cursor={cursor} />}
+      {tab === "configs" && <Configs topic={t} onChange={onChange} />}
+    </>
+  );
+}
+
+function Groups({ topic, cursor }: { topic: string; cursor?: string }): VNode {
+  const params = { query: { topic, cursor, sort: "lag" as const } };
+  const groups = useResource([params], (signal) => api.GET("/groups", { params, signal }));
+  return (
+    <div class="card">
+      <Loaded resource={groups}>
+        {(list) =>
+          list.total === 0 && list.unavailable_shards.length === 0 ? (
+            <Empty title="No consumer group reads this topic" />
+          ) : (
+            <>
+              <GroupTable list={list} />
+              <Pager page={list} shown={list.groups.length} cursor={cursor} />
+            </>
+          )
+        }
+      </Loaded>
+    </div>
+  );
+}
