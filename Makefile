@@ -107,24 +107,26 @@ simulate: ## Run simulated clusters with faults; set SEED=n, SEEDS=n or BUDGET (
 
 lint: $(BIN)/golangci-lint $(BIN)/buf $(BIN)/linters/.installed ## Run all linters, and check the protobufs for breaking changes since each release
 	tools/lint/run.sh $(BIN)/linters
+	$(MAKE) console-lint
 	$(BIN)/buf lint
 	@for r in $(RELEASES); do echo "buf breaking (against $$r)"; \
 	git archive -o $(BIN)/released-$$r.tar $$r -- api buf.yaml && $(BIN)/buf breaking --against $(BIN)/released-$$r.tar || exit; done
 	$(BIN)/golangci-lint run ./...
 	@for m in $(SUBMODULES); do echo "golangci-lint run ./... (in $$m)"; (cd $$m && $(BIN)/golangci-lint run ./...); done
 
-generate: $(BIN)/buf $(BIN)/protoc-gen-go $(BIN)/protoc-gen-go-grpc ## Generate the protobuf code, documentation tables, CLI reference and dashboards
+generate: $(BIN)/buf $(BIN)/protoc-gen-go $(BIN)/protoc-gen-go-grpc ## Generate the protobuf code, documentation tables, CLI reference, dashboards and console
 	$(BIN)/buf generate
 	$(GO) test -count=1 ./broker/httpapi -run TestOpenAPI -update
 	$(GO) test -count=1 ./node/config -run TestDocumentation -update-docs
 	$(GO) test -count=1 ./cmd/streamhouse -run 'TestDocumentation|TestHelp' -update
 	cd integration && $(GO) test -count=1 ./kafka/matrix -run TestDocumentation -update-docs
 	cd grafana && $(GO) test -count=1 -run TestDashboardsAreGenerated -update .
+	$(MAKE) console
 
 verify: generate ## Check that generated files and go.mod files are up to date
 	$(GO) mod tidy -diff
 	@for m in $(SUBMODULES); do (cd $$m && $(GO) mod tidy -diff); done
-	@git diff --exit-code -- api docs cmd/streamhouse/testdata grafana/dashboards || { echo "run make generate and commit"; exit 1; }
+	@git diff --exit-code -- api console/dist docs cmd/streamhouse/testdata grafana/dashboards || { echo "run make generate and commit"; exit 1; }
 
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 	@tools/fuzz.sh $(FUZZTIME)
@@ -261,4 +263,5 @@ $(eval $(call tool,protoc-gen-go-grpc,google.golang.org/grpc/cmd/protoc-gen-go-g
 $(eval $(call tool,nats-server,github.com/nats-io/nats-server/v2,$(NATS_SERVER_VERSION)))
 $(eval $(call tool,versitygw,github.com/versity/versitygw/cmd/versitygw,$(VERSITYGW_VERSION)))
 
+include tools/console.mk
 include tools/release.mk

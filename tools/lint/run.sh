@@ -10,6 +10,7 @@ shell=() python=() javascript=()
 while IFS= read -r -d '' file; do
   [ -f "$file" ] || continue # deleted in the work tree
   case $file in
+  console/*) continue ;; # dist is generated, and make console-lint checks the sources
   *.sh | *.bash) kind=shell ;;
   *.py) kind=python ;;
   *.js | *.cjs | *.mjs) kind=javascript ;;

@@ -48,7 +48,9 @@ export function App(): VNode {
       <main id="main" ref={main} tabIndex={-1}>
         {session.data && <UnreachableBanner session={session} />}
         <Loaded resource={session}>
-          {(s) => (s.login_required ? <LoginPage onSignIn={reload} /> : <View key={s.user} route={route} onSignIn={reload} />)}
+          {(s) =>
+            s.login_required ? <LoginPage onSignIn={reload} /> : <View key={s.user} route={route} onSignIn={reload} />
+          }
         </Loaded>
       </main>
     </SessionContext.Provider>
@@ -62,7 +64,8 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
       return <OverviewPage />;
     case "topics":
       if (name === undefined) return <TopicsPage query={query} />;
-      if (tab === "records" && partition && offset) return <RecordPage topic={name} partition={partition} offset={offset} />;
+      if (tab === "records" && partition && offset)
+        return <RecordPage topic={name} partition={partition} offset={offset} />;
       return <TopicPage key={name} name={name} tab={tab} query={query} />;
     case "groups":
       return name === undefined ? <GroupsPage query={query} /> : <GroupPage key={name} name={name} />;

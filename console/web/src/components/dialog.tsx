@@ -65,7 +65,13 @@ export function ActionForm({ submitLabel, confirmName, onSubmit, onCancel, child
           }
         >
           {(link) => (
-            <input {...link} type="text" autocomplete="off" value={typed} onInput={(e) => setTyped(e.currentTarget.value)} />
+            <input
+              {...link}
+              type="text"
+              autocomplete="off"
+              value={typed}
+              onInput={(e) => setTyped(e.currentTarget.value)}
+            />
           )}
         </Field>
       )}

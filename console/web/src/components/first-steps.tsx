@@ -7,7 +7,8 @@ export function FirstSteps({ topic }: { topic?: string }): VNode {
   const session = useSession();
   const name = topic ?? "greetings";
   const token = session.security_mode === "enforce" ? ' -H "Authorization: Bearer $STREAMHOUSE_TOKEN"' : "";
-  const post = (path: string, body: string): string => `curl${token} ${location.origin}/api/v1/${path} --json '${body}'`;
+  const post = (path: string, body: string): string =>
+    `curl${token} ${location.origin}/api/v1/${path} --json '${body}'`;
   const plain = session.security_mode !== "enforce" && location.protocol === "http:";
   return (
     <div class="steps">

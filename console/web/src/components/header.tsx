@@ -35,7 +35,11 @@ export function Header({ section, session, onSignOut }: Props): VNode {
           {sections
             .filter((s) => !s.needsCluster || session.actions.includes("describe_cluster"))
             .map((s) => (
-              <a key={s.label} href={href(s.path ? [s.path] : [])} aria-current={s.path === section ? "page" : undefined}>
+              <a
+                key={s.label}
+                href={href(s.path ? [s.path] : [])}
+                aria-current={s.path === section ? "page" : undefined}
+              >
                 {s.label}
               </a>
             ))}

@@ -121,7 +121,9 @@ function PanelCard({ dashboard, panel, compact }: { dashboard: Dashboard; panel:
         <ul class="legend">
           {panel.series.map((s, i) => (
             <li key={s.name}>
-              {panel.kind === "graph" && <span class="swatch" style={{ background: `var(--series-${i % seriesColors})` }} />}
+              {panel.kind === "graph" && (
+                <span class="swatch" style={{ background: `var(--series-${i % seriesColors})` }} />
+              )}
               <Text>{s.name}</Text> <strong>{valueOf(i)}</strong>
             </li>
           ))}

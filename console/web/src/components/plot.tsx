@@ -53,7 +53,8 @@ export function Plot({ data, format, increments, height, label, onHover }: Props
             size: 24,
             space: 72,
             grid: { show: false },
-            values: (_plot, ticks, _axis, _space, step) => ticks.map((t) => clock(t * 1000).slice(0, step < 60 ? 8 : 5)),
+            values: (_plot, ticks, _axis, _space, step) =>
+              ticks.map((t) => clock(t * 1000).slice(0, step < 60 ? 8 : 5)),
           },
           {
             ...axis,

@@ -59,6 +59,16 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
+/** MissingShards says that a list or a sum is incomplete. what is the start of the sentence. */
+export function MissingShards({ what, shards }: { what: string; shards: number[] }): VNode | null {
+  if (shards.length === 0) return null;
+  return (
+    <p class="notice warning">
+      {what}, because no leader responded for {shards.length === 1 ? "shard" : "shards"} {list(shards)}.
+    </p>
+  );
+}
+
 /** MissingNodes says that a sum over the cluster is incomplete. */
 export function MissingNodes({ nodes }: { nodes: string[] }): VNode | null {
   if (nodes.length === 0) return null;

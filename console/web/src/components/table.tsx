@@ -37,7 +37,12 @@ export function Table<T>({ label, columns, rows, rowKey, sort, initialRows = mor
           <thead>
             <tr>
               {columns.map((c) => (
-                <th key={c.title} scope="col" class={classOf(c)} aria-sort={sort && c.sort === sort ? order : undefined}>
+                <th
+                  key={c.title}
+                  scope="col"
+                  class={classOf(c)}
+                  aria-sort={sort && c.sort === sort ? order : undefined}
+                >
                   {sort && c.sort ? (
                     <a href={withQuery({ sort: c.sort, cursor: undefined })}>{c.title}</a>
                   ) : (

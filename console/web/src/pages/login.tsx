@@ -40,7 +40,9 @@ export function LoginPage({ onSignIn, next }: { onSignIn: () => void; next?: str
       >
         {withPassword ? (
           <>
-            <Field label="User">{(link) => <input {...link} type="text" name="user" autocomplete="username" required />}</Field>
+            <Field label="User">
+              {(link) => <input {...link} type="text" name="user" autocomplete="username" required />}
+            </Field>
             <Field label="Password">
               {(link) => <input {...link} type="password" name="password" autocomplete="current-password" required />}
             </Field>

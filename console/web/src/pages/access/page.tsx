@@ -28,7 +28,11 @@ export function AccessPage({ tab: name, query }: { tab?: string; query: URLSearc
       <p class="notice">
         <strong>The security mode is “{mode}”.</strong> {modes[mode]}
       </p>
-      <Tabs label="Access" current={tabs[tab]} tabs={Object.entries(tabs).map(([id, label]) => ({ label, href: href(["access", id]) }))} />
+      <Tabs
+        label="Access"
+        current={tabs[tab]}
+        tabs={Object.entries(tabs).map(([id, label]) => ({ label, href: href(["access", id]) }))}
+      />
       {tab === "users" && <Users cursor={cursor} />}
       {tab === "tokens" && <Tokens cursor={cursor} />}
       {tab === "acls" && <ACLs cursor={cursor} />}
@@ -47,7 +51,13 @@ function ChangeMode({ current }: { current: keyof typeof modes }): VNode {
       run={() => request((signal) => api.PUT("/security-mode", { body: { mode }, signal }))}
       onDone={() => dispatchEvent(new Event(sessionChanged))}
     >
-      <Select label="Mode" options={{ off: "off", observe: "observe", enforce: "enforce" }} value={mode} onChange={setMode} hint={modes[mode]} />
+      <Select
+        label="Mode"
+        options={{ off: "off", observe: "observe", enforce: "enforce" }}
+        value={mode}
+        onChange={setMode}
+        hint={modes[mode]}
+      />
     </Action>
   );
 }

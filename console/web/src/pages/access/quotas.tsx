@@ -19,7 +19,8 @@ const kinds: Record<Quota["kind"], string> = {
   partitions: "Partition changes",
 };
 
-const save = (quota: Quota): Promise<unknown> => request((signal) => api.PATCH("/quotas", { body: { quotas: [quota] }, signal }));
+const save = (quota: Quota): Promise<unknown> =>
+  request((signal) => api.PATCH("/quotas", { body: { quotas: [quota] }, signal }));
 
 /** A quota without a user is the default for all users. */
 const userOf = (q: Quota): string => (q.user === undefined || q.user === "" ? "default" : q.user);
@@ -30,7 +31,11 @@ export function Quotas({ cursor }: { cursor?: string }): VNode {
   const columns: Column<Quota>[] = [
     { title: "User", cell: (q) => (q.user ? <Text>{q.user}</Text> : <i>default</i>) },
     { title: "Kind", cell: (q) => kinds[q.kind] },
-    { title: "Limit on each node", kind: "number", cell: (q) => (q.kind.endsWith("bytes") ? bytesPerSecond : perSecond)(q.per_second) },
+    {
+      title: "Limit on each node",
+      kind: "number",
+      cell: (q) => (q.kind.endsWith("bytes") ? bytesPerSecond : perSecond)(q.per_second),
+    },
   ];
   if (canAlter) {
     columns.push({
@@ -74,10 +79,18 @@ function SetQuota({ onDone }: { onDone: () => void }): VNode {
   const [kind, setKind] = useState<Quota["kind"]>("produce-bytes");
   const inBytes = kind.endsWith("bytes");
   const set = (values: Values): Promise<unknown> =>
-    save({ user: values.text("user") || undefined, kind, per_second: (values.number("rate") ?? 0) * (inBytes ? 2 ** 20 : 1) });
+    save({
+      user: values.text("user") || undefined,
+      kind,
+      per_second: (values.number("rate") ?? 0) * (inBytes ? 2 ** 20 : 1),
+    });
   return (
     <Action label="Set quota" submitLabel="Save" look="primary" run={set} onDone={onDone}>
-      <Input label="User" name="user" hint="Leave it empty to set the default, which does not apply to administrators." />
+      <Input
+        label="User"
+        name="user"
+        hint="Leave it empty to set the default, which does not apply to administrators."
+      />
       <Select label="Kind" options={kinds} value={kind} onChange={setKind} />
       <NumberInput label={inBytes ? "MiB per second" : "Per second"} name="rate" min={0.001} step="any" required />
     </Action>

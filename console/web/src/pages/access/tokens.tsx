@@ -93,7 +93,13 @@ function NewToken({ onClose, onDone }: { onClose: () => void; onDone: () => void
     <ActionForm submitLabel="Create" onSubmit={create} onCancel={onClose}>
       <Input label="User" name="user" required />
       <Input label="Label" name="label" hint="Optional. Say where the token is used." />
-      <NumberInput label="Valid for days" name="days" min={1} initial={90} hint="Leave it empty for a token that never expires." />
+      <NumberInput
+        label="Valid for days"
+        name="days"
+        min={1}
+        initial={90}
+        hint="Leave it empty for a token that never expires."
+      />
     </ActionForm>
   );
 }

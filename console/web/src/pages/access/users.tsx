@@ -32,9 +32,12 @@ export function Users({ cursor }: { cursor?: string }): VNode {
     { title: "Password", secondary: true, cell: (u) => (u.has_password ? "Set" : "None") },
     { title: "Tokens", kind: "number", secondary: true, cell: (u) => count(u.tokens.length) },
   ];
-  if (canAlter) columns.push({ title: "Actions", kind: "actions", cell: (u) => <UserActions user={u} onDone={users.reload} /> });
+  if (canAlter)
+    columns.push({ title: "Actions", kind: "actions", cell: (u) => <UserActions user={u} onDone={users.reload} /> });
   const create = (values: Values): Promise<unknown> =>
-    request((signal) => api.POST("/users", { body: { name: values.text("name"), admin: values.checked("admin") }, signal }));
+    request((signal) =>
+      api.POST("/users", { body: { name: values.text("name"), admin: values.checked("admin") }, signal }),
+    );
   return (
     <Card
       title="Users"
@@ -103,8 +106,15 @@ function NewPassword({ user, onClose, onDone }: { user: User; onClose: () => voi
     onDone();
   };
   return (
-    <ActionForm submitLabel="Generate" confirmName={user.has_password ? user.name : undefined} onSubmit={generate} onCancel={onClose}>
-      <p>The node generates a password for Kafka clients. {user.has_password && "The current password stops working."}</p>
+    <ActionForm
+      submitLabel="Generate"
+      confirmName={user.has_password ? user.name : undefined}
+      onSubmit={generate}
+      onCancel={onClose}
+    >
+      <p>
+        The node generates a password for Kafka clients. {user.has_password && "The current password stops working."}
+      </p>
     </ActionForm>
   );
 }

@@ -1,13 +1,13 @@
 import type { VNode } from "preact";
 import { api } from "../../api/client";
 import { useResource } from "../../api/resource";
-import type { GroupSummary } from "../../api/schema";
+import type { GroupList, GroupSummary } from "../../api/schema";
 import { oneOf } from "../../components/form";
 import { Page } from "../../components/layout";
-import { Empty, Loaded } from "../../components/states";
+import { Empty, Loaded, MissingShards } from "../../components/states";
 import { Filter, Pager, Table, type Column } from "../../components/table";
 import { Command, Text } from "../../components/text";
-import { count, list as join } from "../../format";
+import { count } from "../../format";
 import { href } from "../../router";
 import { useSession } from "../../session";
 import { LagTime, StateBadge } from "./badges";
@@ -40,21 +40,14 @@ const columns: Column<GroupSummary>[] = [
   { title: "Lag in time", kind: "number", sort: "lag", cell: (g) => <LagTime seconds={g.lag_seconds} /> },
 ];
 
-interface GroupList {
-  groups: GroupSummary[];
-  unavailable_shards: number[];
-}
-
 export function GroupTable({ list, sort }: { list: GroupList; sort?: string }): VNode {
   const missing = list.unavailable_shards;
   return (
     <>
-      {missing.length > 0 && (
-        <p class="notice warning">
-          Groups may be missing, because no leader responded for {missing.length === 1 ? "shard" : "shards"} {join(missing)}.
-        </p>
+      <MissingShards what="Groups may be missing" shards={missing} />
+      {list.groups.length > 0 && (
+        <Table label="Groups" columns={columns} rows={list.groups} rowKey={(g) => g.name} sort={sort} />
       )}
-      {list.groups.length > 0 && <Table label="Groups" columns={columns} rows={list.groups} rowKey={(g) => g.name} sort={sort} />}
       {list.groups.length === 0 && missing.length === 0 && <NoGroups />}
     </>
   );

@@ -1,14 +1,21 @@
 import type { VNode } from "preact";
-import type { Group, Member, Rebalance } from "../../api/schema";
+import type { Assignment, Group, Member, Rebalance } from "../../api/schema";
 import { Card } from "../../components/layout";
 import { Empty } from "../../components/states";
 import { Table, type Column } from "../../components/table";
 import { Badge, Text, Time } from "../../components/text";
 import { count, duration, sentence } from "../../format";
 
+const protocols: Record<Group["protocol"], string> = {
+  none: "",
+  grpc: "gRPC clients. ",
+  classic: "Kafka clients with the classic protocol. ",
+  consumer: "Kafka clients with the consumer protocol. ",
+};
+
 const shownPartitions = 24;
 
-function describe({ topic, partitions }: Member["assigned"][number]): string {
+function describe({ topic, partitions }: Assignment): string {
   const more = partitions.length - shownPartitions;
   return `${topic}: ${partitions.slice(0, shownPartitions).join(", ")}${more > 0 ? ` and ${count(more)} more` : ""}`;
 }
@@ -52,7 +59,7 @@ export function Members({ group }: { group: Group }): VNode {
       title="Members"
       aside={
         <span class="muted small">
-          <Text>{`Protocol: ${group.protocol || "none"} · coordinator: ${group.coordinator}`}</Text>
+          <Text>{`${protocols[group.protocol]}Coordinated by ${group.coordinator}.`}</Text>
         </span>
       }
     >
@@ -72,7 +79,8 @@ const rebalanceColumns: Column<Rebalance>[] = [
   {
     title: "Duration",
     kind: "number",
-    cell: (r) => (r.duration_ms === undefined ? <Badge tone="warning">In progress</Badge> : duration(r.duration_ms / 1000)),
+    cell: (r) =>
+      r.duration_ms === undefined ? <Badge tone="warning">In progress</Badge> : duration(r.duration_ms / 1000),
   },
 ];
 
@@ -82,7 +90,12 @@ export function Rebalances({ group }: { group: Group }): VNode {
       {group.rebalances.length === 0 ? (
         <Empty title="None since the current coordinator took over" />
       ) : (
-        <Table label="Last rebalances" columns={rebalanceColumns} rows={group.rebalances} rowKey={(r) => `${r.time_ms} ${r.epoch}`} />
+        <Table
+          label="Last rebalances"
+          columns={rebalanceColumns}
+          rows={group.rebalances}
+          rowKey={(r) => `${r.time_ms} ${r.epoch}`}
+        />
       )}
     </Card>
   );

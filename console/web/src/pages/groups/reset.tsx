@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
-import type { Group, ResetPlan } from "../../api/schema";
+import type { Group, Move, ResetPlan } from "../../api/schema";
 import { ActionForm, DialogButton } from "../../components/dialog";
 import { NumberInput, Select, type Values } from "../../components/form";
 import { Table, type Column } from "../../components/table";
@@ -9,8 +9,6 @@ import { plural } from "../../format";
 import { OffsetInput, TimeInput } from "../records/toolbar";
 
 const targets = { start: "The oldest record", end: "The end", timestamp: "A time", offset: "An offset" };
-
-type Move = ResetPlan["moves"][number];
 
 function effect({ from, to }: Move): string {
   if (from === undefined) return "First commit";
@@ -27,7 +25,11 @@ const columns: Column<Move>[] = [
 ];
 
 export function ResetOffsets({ group, onDone }: { group: Group; onDone: () => void }): VNode {
-  return <DialogButton label="Reset offsets">{(close) => <Steps group={group} onClose={close} onDone={onDone} />}</DialogButton>;
+  return (
+    <DialogButton label="Reset offsets">
+      {(close) => <Steps group={group} onClose={close} onDone={onDone} />}
+    </DialogButton>
+  );
 }
 
 /** Steps first requests a plan, and then commits exactly the offsets that the viewer has seen. */

@@ -24,7 +24,8 @@ export function Events({ resource }: { resource: Resource<{ events: Event[]; mis
                       {event.severity !== "info" && ` · ${event.severity}`}
                     </span>
                     <p>
-                      <Text>{event.message}</Text> {event.group && <a href={href(["groups", event.group])}>Open group</a>}
+                      <Text>{event.message}</Text>{" "}
+                      {event.group && <a href={href(["groups", event.group])}>Open group</a>}
                     </p>
                   </li>
                 ))}

@@ -57,7 +57,9 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
   const canAlter = useCan("alter_cluster");
   const facts = [
     node.zone && `zone ${node.zone}`,
-    node.alive ? `leads ${node.leaders} of ${plural(node.replicas, "shard")}` : `holds ${plural(node.replicas, "shard")}`,
+    node.alive
+      ? `leads ${node.leaders} of ${plural(node.replicas, "shard")}`
+      : `holds ${plural(node.replicas, "shard")}`,
     cluster.metadata.leader === node.id && "metadata leader",
   ];
   return (
@@ -73,7 +75,11 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
       <p class="muted small">
         <Text>{facts.filter(Boolean).join(" · ")}</Text>
       </p>
-      <div class={`shards ${cluster.shards.length > 48 ? "many" : ""}`} role="img" aria-label={describeRoles(node, cluster.shards)}>
+      <div
+        class={`shards ${cluster.shards.length > 48 ? "many" : ""}`}
+        role="img"
+        aria-label={describeRoles(node, cluster.shards)}
+      >
         {cluster.shards.map((shard) => (
           <span key={shard.shard} class={`shard ${roleOf(shard, node)}`} title={describeShard(shard)}>
             {shard.shard}
@@ -100,13 +106,16 @@ function Disk({ disk }: { disk: NonNullable<Node["disk"]> }): VNode {
 
 function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode | null {
   if (!node.alive) {
-    return <p class="impact bad">{node.down_since_ms ? `Down since ${recent(node.down_since_ms)}.` : "Not responding."}</p>;
+    return (
+      <p class="impact bad">{node.down_since_ms ? `Down since ${recent(node.down_since_ms)}.` : "Not responding."}</p>
+    );
   }
   const { metadata, shards } = node.stop_impact;
   if (!metadata && shards.length === 0) {
     return state === "unavailable" ? null : <p class="impact muted">Can stop without an outage.</p>;
   }
-  const named = shards.length <= 3 ? `${shards.length === 1 ? "shard" : "shards"} ${list(shards)}` : `${shards.length} shards`;
+  const named =
+    shards.length <= 3 ? `${shards.length === 1 ? "shard" : "shards"} ${list(shards)}` : `${shards.length} shards`;
   const lost = [...(shards.length > 0 ? [named] : []), ...(metadata ? ["the metadata"] : [])];
   return <p class="impact warning">If it stops, {lost.join(" and ")} will be unavailable.</p>;
 }
@@ -123,7 +132,9 @@ function NodeActions({ node, onChange }: { node: Node; onChange: () => void }): 
         run={() => request((signal) => api.POST("/cluster/nodes/{node}/drain", { params, signal }))}
         onDone={onChange}
       >
-        <p>The node's replicas and leaderships move to other nodes, and it receives no new ones until you undrain it.</p>
+        <p>
+          The node's replicas and leaderships move to other nodes, and it receives no new ones until you undrain it.
+        </p>
       </Action>
     );
   }

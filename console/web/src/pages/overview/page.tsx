@@ -22,8 +22,8 @@ export function OverviewPage(): VNode {
       ) : (
         <Empty title="You do not have permission to describe the cluster">
           <p>
-            You can open the <a href={href(["topics"])}>topics</a> and <a href={href(["groups"])}>groups</a> that you have
-            permissions for.
+            You can open the <a href={href(["topics"])}>topics</a> and <a href={href(["groups"])}>groups</a> that you
+            have permissions for.
           </p>
         </Empty>
       )}
@@ -34,7 +34,9 @@ export function OverviewPage(): VNode {
 function Overview(): VNode {
   const cluster = useResource([], (signal) => api.GET("/cluster", { signal }));
   const events = useResource([], (signal) => api.GET("/cluster/events", { params: { query: { limit: 30 } }, signal }));
-  const groups = useResource([], (signal) => api.GET("/groups", { params: { query: { sort: "lag", limit: 5 } }, signal }));
+  const groups = useResource([], (signal) =>
+    api.GET("/groups", { params: { query: { sort: "lag", limit: 5 } }, signal }),
+  );
   const charts = useDashboard("overview", { panel: "producer-throughput,consumer-throughput,producer-latency" });
   const stale = cluster.error?.reason === "UNREACHABLE";
   return (
@@ -70,14 +72,22 @@ function Overview(): VNode {
 
 const verdicts = {
   ok: { tone: "good", title: "Healthy", summary: "Every shard accepts writes, and all nodes and replicas are up." },
-  degraded: { tone: "warning", title: "Degraded", summary: "Every shard still accepts writes, but there is a problem." },
+  degraded: {
+    tone: "warning",
+    title: "Degraded",
+    summary: "Every shard still accepts writes, but there is a problem.",
+  },
   unavailable: { tone: "bad", title: "Unavailable", summary: "Some or all writes are failing." },
 };
 
 function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): VNode {
   const last = verdicts[c.state];
   const verdict = stale
-    ? { tone: "neutral", title: "Unknown", summary: `The cluster was ${last.title.toLowerCase()} at ${recent(c.time_ms)}.` }
+    ? {
+        tone: "neutral",
+        title: "Unknown",
+        summary: `The cluster was ${last.title.toLowerCase()} at ${recent(c.time_ms)}.`,
+      }
     : last;
   const since = c.outdated_since_ms;
   return (
@@ -99,7 +109,10 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
         {c.outdated && (
           <p class="notice warning">
             Node <Text>{c.node_id}</Text> cannot reach a metadata leader. This is what it knows
-            {since ? ` as of ${recent(since)}, ${duration(Math.round((c.time_ms - since) / 1000))} ago` : " from its own disk"}.
+            {since
+              ? ` as of ${recent(since)}, ${duration(Math.round((c.time_ms - since) / 1000))} ago`
+              : " from its own disk"}
+            .
           </p>
         )}
       </div>

@@ -8,14 +8,22 @@ import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { clock, plural } from "../../format";
 import { withQuery } from "../../router";
-import { RecordList } from "./list";
+import { MissingPartitions, RecordList } from "./list";
 import { Search } from "./search";
 import { commonParams, parseSelection, positionParams, type Selection } from "./selection";
 import { Tail } from "./tail";
 import { Toolbar } from "./toolbar";
 import { WriteRecord } from "./write";
 
-export function Records({ topic, query, onWrite }: { topic: Topic; query: URLSearchParams; onWrite: () => void }): VNode {
+export function Records({
+  topic,
+  query,
+  onWrite,
+}: {
+  topic: Topic;
+  query: URLSearchParams;
+  onWrite: () => void;
+}): VNode {
   const selection = parseSelection(query);
   const selectionKey = JSON.stringify(selection);
   // Submitting an unchanged selection runs it again.
@@ -47,7 +55,11 @@ const pageRecords = 50;
 
 /** Pages does not poll, so that records stay in place while the viewer reads them. */
 function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selection; cursor?: string }): VNode {
-  const query = { ...commonParams(selection), ...(cursor ? { cursor } : positionParams(selection)), limit: pageRecords };
+  const query = {
+    ...commonParams(selection),
+    ...(cursor ? { cursor } : positionParams(selection)),
+    limit: pageRecords,
+  };
   const params = { path: { topic: topic.name }, query };
   const page = useResource([params], (signal) => api.GET("/topics/{topic}/records", { params, signal }), 0);
   const refresh = (
@@ -65,7 +77,7 @@ function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selectio
   return (
     <div class="card">
       <Loaded resource={page}>
-        {({ records, more, next_cursor: next }) => (
+        {({ records, more, next_cursor: next, unavailable_partitions: missing }) => (
           <>
             <div class="card-head">
               <span class="muted">
@@ -73,7 +85,12 @@ function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selectio
               </span>
               {refresh}
             </div>
-            {records.length > 0 ? <RecordList topic={topic.name} records={records} /> : <Empty title="There are no records here" />}
+            <MissingPartitions partitions={missing} />
+            {records.length > 0 ? (
+              <RecordList topic={topic.name} records={records} />
+            ) : (
+              <Empty title="There are no records here" />
+            )}
             {(more || cursor) && (
               <div class="card-foot">
                 {cursor && (

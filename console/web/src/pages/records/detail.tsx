@@ -9,7 +9,10 @@ import { href } from "../../router";
 
 export const keyOf = (r: LogRecord): Field => ({ text: r.key, base64: r.key_base64 });
 
-export const valueOf = (r: { value?: string; value_base64?: string }): Field => ({ text: r.value, base64: r.value_base64 });
+export const valueOf = (r: { value?: string; value_base64?: string }): Field => ({
+  text: r.value,
+  base64: r.value_base64,
+});
 
 export const recordHref = (topic: string, r: { partition: number; offset: string }): string =>
   href(["topics", topic, "records", r.partition, r.offset]);
@@ -26,7 +29,8 @@ export function RecordDetail({ topic, record }: { topic: string; record: LogReco
     <div class="record-detail">
       <div class="detail-head">
         <span class="muted">
-          Partition {record.partition} · offset {record.offset} · {dateTime(record.timestamp_ms, "ms")} · {bytes(record.size_bytes)}
+          Partition {record.partition} · offset {record.offset} · {dateTime(record.timestamp_ms, "ms")} ·{" "}
+          {bytes(record.size_bytes)}
         </span>
         <CopyButton text={location.origin + link} label="Copy link" />
       </div>
@@ -52,7 +56,9 @@ export function RecordDetail({ topic, record }: { topic: string; record: LogReco
               </div>
             ))}
           </dl>
-          {record.headers.length > shownHeaders && <p class="muted small">Only the first {shownHeaders} headers are shown.</p>}
+          {record.headers.length > shownHeaders && (
+            <p class="muted small">Only the first {shownHeaders} headers are shown.</p>
+          )}
         </div>
       )}
     </div>
@@ -76,7 +82,10 @@ function download(data: Uint8Array<ArrayBuffer>, fileName: string): void {
 function FieldView({ label, field, fileName }: { label: string; field: Field; fileName?: string }): VNode {
   const { text, base64 } = field;
   const data = useMemo(() => bytesOf({ text, base64 }), [text, base64]);
-  const json = useMemo(() => (text !== undefined && data.length <= shownBytes ? formatJSON(text) : undefined), [text, data]);
+  const json = useMemo(
+    () => (text !== undefined && data.length <= shownBytes ? formatJSON(text) : undefined),
+    [text, data],
+  );
   const views = [...(json ? ["JSON"] : []), ...(text === undefined ? [] : ["Text"]), "Hex"];
   const [view, setView] = useState(isBinary(field) ? "Hex" : views[0]);
   if (data.length === 0) {

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import type { Record as LogRecord } from "../../api/schema";
 import { bytesOf, hex, isBinary, isNull, type Field } from "../../bytes";
 import { Text } from "../../components/text";
-import { dateTime } from "../../format";
+import { dateTime, list } from "../../format";
 import { keyOf, RecordDetail, recordHref, valueOf } from "./detail";
 
 const previewChars = 240;
@@ -13,6 +13,13 @@ function Preview({ field }: { field: Field }): VNode {
   if (isNull(field)) return <i class="muted">null</i>;
   if (isBinary(field)) return <span class="hex">{hex(bytesOf(field).subarray(0, previewBytes))}</span>;
   return field.text ? <Text>{field.text.slice(0, previewChars)}</Text> : <i class="muted">empty</i>;
+}
+
+/** MissingPartitions says that a page or a search may lack records. */
+export function MissingPartitions({ partitions = [] }: { partitions?: number[] }): VNode | null {
+  if (partitions.length === 0) return null;
+  const named = partitions.length > 8 ? `${partitions.length} partitions` : `partition ${list(partitions)}`;
+  return <p class="notice warning">The newest records may be missing, because there is no leader for {named}.</p>;
 }
 
 interface Props {
@@ -63,7 +70,11 @@ function Row({ topic, record, onExpand }: { topic: string; record: LogRecord; on
     <>
       <tr class="record" onClick={toggle}>
         <td>
-          <button class="chevron" aria-expanded={open} aria-label={`Details of partition ${record.partition}, offset ${record.offset}`} />
+          <button
+            class="chevron"
+            aria-expanded={open}
+            aria-label={`Details of partition ${record.partition}, offset ${record.offset}`}
+          />
         </td>
         <td class="secondary muted">{dateTime(record.timestamp_ms, "ms")}</td>
         <td class="secondary">

@@ -2,17 +2,22 @@ import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { api, ApiError, toApiError } from "../../api/client";
 import { useLatest } from "../../api/resource";
-import type { Record as LogRecord, SearchProgress } from "../../api/schema";
+import type { Record as LogRecord, RecordsEvent, SearchDone, SearchProgress } from "../../api/schema";
 import { readEvents } from "../../api/stream";
 import { Empty } from "../../components/states";
 import { Text } from "../../components/text";
 import { bytes, count, plural, sentence } from "../../format";
-import { RecordList } from "./list";
+import { MissingPartitions, RecordList } from "./list";
 import { commonParams, filterParams, positionParams, type Selection } from "./selection";
 
 const maxMatches = 200;
 
-type Outcome = "end" | "limit" | "stopped" | ApiError;
+type Outcome = SearchDone["reason"] | "stopped" | ApiError;
+
+/** inOrder sorts matches by time. The node orders them only within each partition. */
+function inOrder(matches: LogRecord[], { from }: Selection): LogRecord[] {
+  return matches.toSorted((a, b) => (a.timestamp_ms - b.timestamp_ms) * (from === "end" ? -1 : 1));
+}
 
 /** Search runs one search on the node. Closing its stream, with the button or by leaving the page, stops the scan. */
 export function Search({ topic, selection }: { topic: string; selection: Selection }): VNode {
@@ -20,7 +25,12 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
   const [progress, setProgress] = useState<SearchProgress>();
   const [outcome, setOutcome] = useState<Outcome>();
   const running = outcome === undefined;
-  const query = { ...commonParams(selection), ...positionParams(selection), ...filterParams(selection), limit: maxMatches };
+  const query = {
+    ...commonParams(selection),
+    ...positionParams(selection),
+    ...filterParams(selection),
+    limit: maxMatches,
+  };
   const params = useLatest({ path: { topic }, query });
 
   useEffect(() => {
@@ -31,9 +41,9 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
       (signal) => api.GET("/topics/{topic}/search", { params: params.current, parseAs: "stream", signal }),
       abort.signal,
       (name, data) => {
-        if (name === "records") setMatches((old) => [...old, ...(data as { records: LogRecord[] }).records]);
+        if (name === "records") setMatches((old) => [...old, ...(data as RecordsEvent).records]);
         if (name === "progress" || name === "done") setProgress(data as SearchProgress);
-        if (name === "done") finish((data as { reason: "end" | "limit" }).reason);
+        if (name === "done") finish((data as SearchDone).reason);
       },
     ).then(
       () => finish(new ApiError("UNREACHABLE", "the connection closed before the search had finished")),
@@ -49,10 +59,15 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
     <div class="card">
       <div class="card-head">
         <span>
-          <strong role="status">{typeof outcome === "string" ? summaries[outcome] : running ? "Searching…" : "Incomplete"}</strong>{" "}
+          <strong role="status">
+            {typeof outcome === "string" ? summaries[outcome] : running ? "Searching…" : "Incomplete"}
+          </strong>{" "}
           <span class="muted">
-            in {outcome === "end" ? plural(scanned, "record") : `${count(scanned)} of ${count(progress?.total_records)} records`} (
-            {bytes(progress?.scanned_bytes ?? 0)})
+            in{" "}
+            {outcome === "end"
+              ? plural(scanned, "record")
+              : `${count(scanned)} of ${count(progress?.total_records)} records`}{" "}
+            ({bytes(progress?.scanned_bytes ?? 0)})
           </span>
         </span>
         {running && (
@@ -67,7 +82,8 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
           <Text>{sentence(outcome.message)}</Text>
         </p>
       )}
-      {matches.length > 0 && <RecordList topic={topic} records={matches} />}
+      <MissingPartitions partitions={progress?.unavailable_partitions} />
+      {matches.length > 0 && <RecordList topic={topic} records={inOrder(matches, selection)} />}
       {matches.length === 0 && outcome === "end" && (
         <Empty title="No record matches">
           {selection.scope !== "text" && <p>Keys and headers must match exactly. Choose “Anywhere” to match a part.</p>}

@@ -2,7 +2,7 @@ import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { api, toApiError } from "../../api/client";
 import { useLatest } from "../../api/resource";
-import type { Record as LogRecord } from "../../api/schema";
+import type { Record as LogRecord, RecordsEvent } from "../../api/schema";
 import { readEvents } from "../../api/stream";
 import { Empty } from "../../components/states";
 import { Badge, Text } from "../../components/text";
@@ -33,7 +33,7 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
       setConnected(true);
       setError("");
       if (name !== "records") return;
-      const { records, skipped = 0 } = data as { records: LogRecord[]; skipped?: number };
+      const { records, skipped = 0 } = data as RecordsEvent;
       setSeen((old) => ({
         records: [...records.toReversed(), ...old.records].slice(0, keptRecords),
         total: old.total + records.length + skipped,
@@ -68,7 +68,13 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
       <div class="card-head">
         <span>
           <span role="status">
-            {paused ? <Badge tone="neutral">Paused</Badge> : connected ? <Badge tone="good">Live</Badge> : <Badge tone="warning">Connecting</Badge>}
+            {paused ? (
+              <Badge tone="neutral">Paused</Badge>
+            ) : connected ? (
+              <Badge tone="good">Live</Badge>
+            ) : (
+              <Badge tone="warning">Connecting</Badge>
+            )}
           </span>{" "}
           <span class="muted">
             {plural(seen.total, "new record")}

@@ -22,13 +22,30 @@ export function OffsetInput({ initial }: { initial?: string }): VNode {
   return (
     <Field label="Offset">
       {(link) => (
-        <input {...link} type="text" name="offset" inputMode="numeric" pattern="\s*\d+\s*" size={12} defaultValue={initial} required />
+        <input
+          {...link}
+          type="text"
+          name="offset"
+          inputMode="numeric"
+          pattern="\s*\d+\s*"
+          size={12}
+          defaultValue={initial}
+          required
+        />
       )}
     </Field>
   );
 }
 
-export function Toolbar({ topic, selection, onSubmit }: { topic: Topic; selection: Selection; onSubmit: () => void }): VNode {
+export function Toolbar({
+  topic,
+  selection,
+  onSubmit,
+}: {
+  topic: Topic;
+  selection: Selection;
+  onSubmit: () => void;
+}): VNode {
   const [scope, setScope] = useState(selection.scope);
   const [from, setFrom] = useState(selection.from);
   const submit = (event: SubmitEvent): void => {
@@ -51,7 +68,9 @@ export function Toolbar({ topic, selection, onSubmit }: { topic: Topic; selectio
     <form class="toolbar" role="search" aria-label="Records" onSubmit={submit}>
       <div class="grow">
         <Field label="Search">
-          {(link) => <input {...link} type="search" name="q" placeholder={placeholders[scope]} defaultValue={selection.search} />}
+          {(link) => (
+            <input {...link} type="search" name="q" placeholder={placeholders[scope]} defaultValue={selection.search} />
+          )}
         </Field>
       </div>
       <Select label="Match" options={scopes} value={scope} onChange={setScope} />

@@ -16,7 +16,9 @@ export function WriteRecord({ topic, onDone }: { topic: Topic; onDone: () => voi
       partition: values.number("partition"),
     };
     const params = { path: { topic: topic.name } };
-    const result = await request((signal) => api.POST("/topics/{topic}/records", { params, body: { records: [record] }, signal }));
+    const result = await request((signal) =>
+      api.POST("/topics/{topic}/records", { params, body: { records: [record] }, signal }),
+    );
     setWritten(result.records[0]);
   };
   return (
@@ -26,7 +28,12 @@ export function WriteRecord({ topic, onDone }: { topic: Topic; onDone: () => voi
         <Input label="Key" name="key" hint="Leave it empty for a record without a key." />
         <TextArea label="Value" name="value" rows={5} />
         <TextArea label="Headers" name="headers" rows={2} hint="Optional. One name=value on each line." />
-        <NumberInput label="Partition" name="partition" min={0} hint="Leave it empty to choose the partition by the key." />
+        <NumberInput
+          label="Partition"
+          name="partition"
+          min={0}
+          hint="Leave it empty to choose the partition by the key."
+        />
       </Action>
       <div class="full-row" role="status">
         {written && (

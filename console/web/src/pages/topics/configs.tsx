@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import { api, request } from "../../api/client";
 import { useResource } from "../../api/resource";
-import type { Config, Topic } from "../../api/schema";
+import type { Topic, TopicConfig } from "../../api/schema";
 import { Action } from "../../components/dialog";
 import { Input, type Values } from "../../components/form";
 import { Loaded } from "../../components/states";
@@ -13,11 +13,17 @@ import { bytes, duration } from "../../format";
 const deletesRecords = /retention\.|cleanup\.policy|compaction\.lag/;
 
 /** inWords translates a number of milliseconds or bytes, and returns "" for other values. */
-function inWords({ name, value }: Config): string {
+function inWords({ name, value }: TopicConfig): string {
   const n = Number(value);
   if (!/\.(ms|bytes)$/.test(name) || value === "" || Number.isNaN(n) || n === 0) return "";
   if (n < 0 || n > Number.MAX_SAFE_INTEGER) return "no limit";
   return name.endsWith(".ms") ? duration(n / 1000) : bytes(n);
+}
+
+/** Configs that are set come first. Those that are only stored for Kafka's tools come last, and are hidden at first. */
+function rank(c: TopicConfig): number {
+  if (c.explicit) return 0;
+  return c.has_effect ? 1 : 2;
 }
 
 export function Configs({ topic, onChange }: { topic: Topic; onChange: () => void }): VNode {
@@ -27,7 +33,7 @@ export function Configs({ topic, onChange }: { topic: Topic; onChange: () => voi
     const body = values.text("value") === "" ? { unset: [name] } : { set: { [name]: values.text("value") } };
     return request((signal) => api.PATCH("/topics/{topic}/configs", { params, body, signal }));
   };
-  const columns: Column<Config>[] = [
+  const columns: Column<TopicConfig>[] = [
     {
       title: "Config",
       cell: (c) => (
@@ -65,7 +71,8 @@ export function Configs({ topic, onChange }: { topic: Topic; onChange: () => voi
           }}
         >
           <p>
-            {c.description} {deletesRecords.test(c.name) && <strong>Changing it can delete records permanently.</strong>}
+            {c.description}{" "}
+            {deletesRecords.test(c.name) && <strong>Changing it can delete records permanently.</strong>}
           </p>
           <Input
             label="Value"
@@ -84,8 +91,9 @@ export function Configs({ topic, onChange }: { topic: Topic; onChange: () => voi
           <Table
             label="Configs"
             columns={columns}
-            rows={list.configs.toSorted((a, b) => Number(b.explicit) - Number(a.explicit))}
+            rows={list.configs.toSorted((a, b) => rank(a) - rank(b))}
             rowKey={(c) => c.name}
+            initialRows={list.configs.filter((c) => c.explicit || c.has_effect).length}
           />
         )}
       </Loaded>

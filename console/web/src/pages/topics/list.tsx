@@ -6,7 +6,7 @@ import { Action } from "../../components/dialog";
 import { FirstSteps } from "../../components/first-steps";
 import { Input, NumberInput, oneOf, TextArea, type Values } from "../../components/form";
 import { Card, Page } from "../../components/layout";
-import { Empty, Loaded } from "../../components/states";
+import { Empty, Loaded, MissingNodes, MissingShards } from "../../components/states";
 import { Filter, Pager, Table, type Column } from "../../components/table";
 import { Badge, Text } from "../../components/text";
 import { approximate, bytes, bytesPerSecond, count, money } from "../../format";
@@ -64,6 +64,8 @@ export function TopicsPage({ query }: { query: URLSearchParams }): VNode {
                 <Empty title={none ? "There are no topics that you may see" : "No topic matches the filter"} />
               ) : (
                 <>
+                  <MissingShards what="Some sizes are unknown" shards={page.unavailable_shards} />
+                  <MissingNodes nodes={page.missing_nodes} />
                   <Table label="Topics" columns={columns} rows={page.topics} rowKey={(t) => t.name} sort={sort} />
                   <Pager page={page} shown={page.topics.length} cursor={cursor} />
                 </>
@@ -90,7 +92,12 @@ function CreateTopic(): VNode {
     <Action label="Create topic" submitLabel="Create" look="primary" run={create}>
       <Input label="Name" name="name" hint="Letters, digits, dots, underscores and hyphens." required />
       <NumberInput label="Partitions" name="partitions" initial={3} min={1} required />
-      <TextArea label="Configs" name="configs" rows={2} hint="Optional. One on each line, such as retention.ms=86400000." />
+      <TextArea
+        label="Configs"
+        name="configs"
+        rows={2}
+        hint="Optional. One on each line, such as retention.ms=86400000."
+      />
     </Action>
   );
 }

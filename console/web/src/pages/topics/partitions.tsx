@@ -11,7 +11,15 @@ import { Badge, Text } from "../../components/text";
 import { bytes, count, plural, unknown } from "../../format";
 import { href } from "../../router";
 
-export function Partitions({ topic, cursor, onChange }: { topic: Topic; cursor?: string; onChange: () => void }): VNode {
+export function Partitions({
+  topic,
+  cursor,
+  onChange,
+}: {
+  topic: Topic;
+  cursor?: string;
+  onChange: () => void;
+}): VNode {
   const path = { topic: topic.name };
   const partitions = useResource([path, cursor, topic.partitions], (signal) =>
     api.GET("/topics/{topic}/partitions", { params: { path, query: { cursor } }, signal }),
@@ -44,13 +52,26 @@ export function Partitions({ topic, cursor, onChange }: { topic: Topic; cursor?:
             confirmName={topic.name}
             run={(values) =>
               request((signal) =>
-                api.PATCH("/topics/{topic}", { params: { path }, body: { partitions: values.number("count") }, signal }),
+                api.PATCH("/topics/{topic}", {
+                  params: { path },
+                  body: { partitions: values.number("count") },
+                  signal,
+                }),
               )
             }
             onDone={onChange}
           >
-            <p>Partitions cannot be removed. Keys will map to other partitions, so their order is not kept across the change.</p>
-            <NumberInput label="New total" name="count" initial={topic.partitions + 1} min={topic.partitions + 1} required />
+            <p>
+              Partitions cannot be removed. Keys will map to other partitions, so their order is not kept across the
+              change.
+            </p>
+            <NumberInput
+              label="New total"
+              name="count"
+              initial={topic.partitions + 1}
+              min={topic.partitions + 1}
+              required
+            />
           </Action>
         )
       }

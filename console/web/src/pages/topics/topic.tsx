@@ -5,7 +5,7 @@ import type { Topic } from "../../api/schema";
 import { Action } from "../../components/dialog";
 import { oneOf } from "../../components/form";
 import { Page, Stat, Stats, Tabs } from "../../components/layout";
-import { Empty, Loaded } from "../../components/states";
+import { Empty, Loaded, MissingNodes, MissingShards } from "../../components/states";
 import { Pager } from "../../components/table";
 import { Badge } from "../../components/text";
 import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
@@ -16,7 +16,13 @@ import { Configs } from "./configs";
 import { Partitions } from "./partitions";
 import { Usage } from "./usage";
 
-const tabs = { records: "Records", usage: "Traffic and storage", partitions: "Partitions", groups: "Groups", configs: "Configs" };
+const tabs = {
+  records: "Records",
+  usage: "Traffic and storage",
+  partitions: "Partitions",
+  groups: "Groups",
+  configs: "Configs",
+};
 
 interface Props {
   name: string;
@@ -40,7 +46,9 @@ export function TopicPage({ name, tab, query }: Props): VNode {
             run={() => request((signal) => api.DELETE("/topics/{topic}", { params, signal }))}
             onDone={() => navigate(href(["topics"]), "replace")}
           >
-            <p>This permanently deletes the topic, all of its records, and the offsets that groups have committed for it.</p>
+            <p>
+              This permanently deletes the topic, all of its records, and the offsets that groups have committed for it.
+            </p>
           </Action>
         )
       }
@@ -70,6 +78,8 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
             {money(t.monthly_cost)}
           </Stat>
         </Stats>
+        <MissingShards what="Some figures are unknown" shards={t.unavailable_shards} />
+        <MissingNodes nodes={t.missing_nodes} />
       </div>
       <Tabs
         label="Topic"

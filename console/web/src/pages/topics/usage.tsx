@@ -2,7 +2,6 @@ import type { VNode } from "preact";
 import type { Topic } from "../../api/schema";
 import { Card, Meter } from "../../components/layout";
 import { Panels, useDashboard } from "../../components/panel";
-import { MissingNodes } from "../../components/states";
 import { bytes, money, plural } from "../../format";
 import { href } from "../../router";
 
@@ -14,15 +13,21 @@ export function Usage({ topic }: { topic: Topic }): VNode {
   const s = topic.storage;
   const places = [
     { name: "Memory", size: s.memory_bytes, note: "The newest records, which consumers read without touching a disk." },
-    { name: "Disk", size: s.disk_bytes, note: `The local log of each replica. ${bytes(s.pending_upload_bytes)} not uploaded yet.` },
+    {
+      name: "Disk",
+      size: s.disk_bytes,
+      note: `In the local log of each replica. Of these, ${bytes(s.pending_upload_bytes)} await their upload.`,
+    },
     { name: "Bucket", size: s.bucket_bytes, note: `The history, in ${plural(s.segments, "segment")}.` },
   ];
   const largest = Math.max(1, ...places.map((p) => p.size ?? 0));
   return (
     <>
       <Panels resource={charts} compact />
-      <Card title="Where the bytes are" aside={<a href={href(["charts", "producer"], { topic: topic.name })}>More charts</a>}>
-        <MissingNodes nodes={topic.missing_nodes} />
+      <Card
+        title="Where the bytes are"
+        aside={<a href={href(["charts", "producer"], { topic: topic.name })}>More charts</a>}
+      >
         <dl class="places">
           {places.map((place) => (
             <div key={place.name}>
@@ -36,8 +41,8 @@ export function Usage({ topic }: { topic: Topic }): VNode {
           ))}
         </dl>
         <p class="card-foot muted small">
-          A record can be in all three places at once. At ${s.price_per_gb_month} per GB, the bucket costs{" "}
-          {money(topic.monthly_cost)} per month for this topic, without requests and traffic.
+          Each figure counts one copy, and a record can be in all three places at once. At ${s.price_per_gb_month} per
+          GB, the bucket costs {money(topic.monthly_cost)} per month for this topic, without requests and traffic.
         </p>
       </Card>
     </>
