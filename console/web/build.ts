@@ -13,7 +13,7 @@ buildSync({
   bundle: true,
   minify: true,
   lineLimit: 500,
-  target: ["chrome123", "firefox120", "safari17.5"],
+  target: ["chrome123", "firefox124", "safari17.5"],
   legalComments: "none",
   banner: { js: "/* Generated from console/web. DO NOT EDIT. See licenses.txt for the bundled libraries. */" },
 });
