@@ -6,7 +6,10 @@ const prefix = "/api/v1";
 /** A node that is frozen or cut off never closes the connection, so every request other than a stream has a timeout. */
 const timeoutMs = 20_000;
 
-export const api = createClient<paths>({ baseUrl: prefix });
+export const api = createClient<paths>({
+  baseUrl: prefix,
+  querySerializer: { array: { style: "form", explode: false } },
+});
 
 /** ApiError is a failed request. Its reason is one of the API's reasons, or UNREACHABLE if there was no response. */
 export class ApiError extends Error {

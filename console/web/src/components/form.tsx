@@ -163,6 +163,10 @@ export function Checkbox({ label, name, initial }: { label: string; name: string
 }
 
 /** oneOf returns value if it is a key of options, and fallback otherwise. It validates query parameters. */
-export function oneOf<T extends string>(options: Record<T, unknown>, value: string | null | undefined, fallback: NoInfer<T>): T {
+export function oneOf<T extends string>(
+  options: Record<T, unknown>,
+  value: string | null | undefined,
+  fallback: NoInfer<T>,
+): T {
   return value && Object.hasOwn(options, value) ? (value as T) : fallback;
 }

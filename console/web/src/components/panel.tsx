@@ -23,8 +23,8 @@ interface Selection {
   range_ms?: number;
   topic?: string;
   group?: string;
-  /** A comma-separated list of panel ids. */
-  panel?: string;
+  /** The ids of the panels, if not all are wanted. */
+  panel?: string[];
 }
 
 export function useDashboard(dashboard: keyof typeof dashboards, selection: Selection): Resource<Dashboard> {
@@ -67,6 +67,7 @@ export function Panels({ resource, compact }: { resource: Resource<Dashboard>; c
       {(dashboard) => (
         <>
           <MissingNodes nodes={dashboard.missing_nodes} />
+          {!compact && <LateNodes dashboard={dashboard} />}
           {(["value", "graph"] as const).map((kind) => (
             <div key={kind} class={`panels ${kind === "value" || compact ? "compact" : ""}`}>
               {dashboard.panels
@@ -79,6 +80,16 @@ export function Panels({ resource, compact }: { resource: Resource<Dashboard>; c
         </>
       )}
     </Loaded>
+  );
+}
+
+function LateNodes({ dashboard }: { dashboard: Dashboard }): VNode | null {
+  if (dashboard.late_nodes.length === 0) return null;
+  const nodes = dashboard.late_nodes.map((n) => `${n.node} at ${format.recent(n.since_ms)}`);
+  return (
+    <p class="notice">
+      <Text>{`Earlier points lack the nodes that started later: ${format.list(nodes)}.`}</Text>
+    </p>
   );
 }
 
@@ -103,7 +114,12 @@ function PanelCard({ dashboard, panel, compact }: { dashboard: Dashboard; panel:
   return (
     <section class={`card panel ${panel.kind}`}>
       <div class="card-head">
-        <h2 title={compact ? panel.description : undefined}>{panel.title}</h2>
+        <h2 title={compact ? panel.description : undefined}>
+          {panel.title}
+          {!panel.filtered && dashboard.panels.some((p) => p.filtered) && (
+            <span class="muted small"> (not filtered)</span>
+          )}
+        </h2>
         {hoverTime !== undefined && <span class="muted small">{format.clock(hoverTime * 1000)}</span>}
       </div>
       {!hasData && <p class="panel-empty muted">{panel.empty_text || "Waiting for the first samples"}</p>}
@@ -128,6 +144,11 @@ function PanelCard({ dashboard, panel, compact }: { dashboard: Dashboard; panel:
             </li>
           ))}
         </ul>
+      )}
+      {panel.note && (
+        <p class="notice small">
+          <Text>{panel.note}</Text>
+        </p>
       )}
       {!compact && (
         <details>

@@ -16,7 +16,7 @@ import { ResetOffsets } from "./reset";
 export function GroupPage({ name }: { name: string }): VNode {
   const params = { path: { group: name } };
   const group = useResource([name], (signal) => api.GET("/groups/{group}", { params, signal }));
-  const charts = useDashboard("consumer", { group: name, panel: "lag-in-seconds,lag-by-partition" });
+  const charts = useDashboard("consumer", { group: name, panel: ["lag-in-seconds", "lag-by-partition"] });
   const g = group.data;
   return (
     <Page

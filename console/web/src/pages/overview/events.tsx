@@ -1,13 +1,13 @@
 import type { VNode } from "preact";
 import type { Resource } from "../../api/resource";
-import type { Event } from "../../api/schema";
+import type { EventList } from "../../api/schema";
 import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { Text, Time } from "../../components/text";
 import { list } from "../../format";
 import { href } from "../../router";
 
-export function Events({ resource }: { resource: Resource<{ events: Event[]; missing_nodes: string[] }> }): VNode {
+export function Events({ resource }: { resource: Resource<EventList> }): VNode {
   return (
     <Card title="Recent events">
       <Loaded resource={resource}>

@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import { api, request } from "../../api/client";
-import type { Cluster, Node, Shard } from "../../api/schema";
+import type { Cluster, Disk as DiskUsage, Node, Shard } from "../../api/schema";
 import { Action } from "../../components/dialog";
 import { Card, Meter } from "../../components/layout";
 import { Badge, Text } from "../../components/text";
@@ -31,12 +31,15 @@ export function Nodes({ cluster, onChange }: { cluster: Cluster; onChange: () =>
   );
 }
 
+/** Gossip needs several seconds to declare a node dead, but a failed request shows it immediately. */
+export const isUp = (node: Node): boolean => node.alive && node.responsive;
+
 type Role = "leader" | "follower" | "lagging" | "down" | "absent";
 
 function roleOf(shard: Shard, node: Node): Role {
   const replica = shard.replicas.find((r) => r.node === node.id);
   if (!replica) return "absent";
-  if (!node.alive) return "down";
+  if (!isUp(node)) return "down";
   if (shard.leader === node.id) return "leader";
   return replica.lagging ? "lagging" : "follower";
 }
@@ -57,18 +60,22 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
   const canAlter = useCan("alter_cluster");
   const facts = [
     node.zone && `zone ${node.zone}`,
-    node.alive
+    isUp(node)
       ? `leads ${node.leaders} of ${plural(node.replicas, "shard")}`
       : `holds ${plural(node.replicas, "shard")}`,
     cluster.metadata.leader === node.id && "metadata leader",
   ];
   return (
-    <section class={`node ${node.alive ? "" : "down"}`} aria-label={`Node ${node.id}`}>
+    <section class={`node ${isUp(node) ? "" : "down"}`} aria-label={`Node ${node.id}`}>
       <div class="node-head">
         <h3 title={node.version && `Version ${node.version}`}>
           <Text>{node.id}</Text>
         </h3>
-        {node.alive ? <Badge tone="good">Up</Badge> : <Badge tone="bad">Down</Badge>}
+        {isUp(node) ? (
+          <Badge tone="good">Up</Badge>
+        ) : (
+          <Badge tone="bad">{node.alive ? "Not responding" : "Down"}</Badge>
+        )}
         {node.state !== "active" && <Badge tone="warning">{node.state}</Badge>}
         {canAlter && <NodeActions node={node} onChange={onChange} />}
       </div>
@@ -92,7 +99,7 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
   );
 }
 
-function Disk({ disk }: { disk: NonNullable<Node["disk"]> }): VNode {
+function Disk({ disk }: { disk: DiskUsage }): VNode {
   const used = 1 - disk.free_bytes / Math.max(disk.total_bytes, 1);
   return (
     <div class="small" title={`The disk has ${bytes(disk.total_bytes)}.`}>
@@ -105,9 +112,11 @@ function Disk({ disk }: { disk: NonNullable<Node["disk"]> }): VNode {
 }
 
 function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode | null {
-  if (!node.alive) {
+  if (!isUp(node)) {
     return (
-      <p class="impact bad">{node.down_since_ms ? `Down since ${recent(node.down_since_ms)}.` : "Not responding."}</p>
+      <p class="impact bad">
+        {node.down_since_ms ? `Down since ${recent(node.down_since_ms)}.` : "It may have stopped."}
+      </p>
     );
   }
   const { metadata, shards } = node.stop_impact;

@@ -12,7 +12,7 @@ import { href } from "../../router";
 import { useCan } from "../../session";
 import { GroupTable } from "../groups/list";
 import { Events } from "./events";
-import { Nodes } from "./nodes";
+import { isUp, Nodes } from "./nodes";
 
 export function OverviewPage(): VNode {
   return (
@@ -37,7 +37,9 @@ function Overview(): VNode {
   const groups = useResource([], (signal) =>
     api.GET("/groups", { params: { query: { sort: "lag", limit: 5 } }, signal }),
   );
-  const charts = useDashboard("overview", { panel: "producer-throughput,consumer-throughput,producer-latency" });
+  const charts = useDashboard("overview", {
+    panel: ["producer-throughput", "consumer-throughput", "producer-latency"],
+  });
   const stale = cluster.error?.reason === "UNREACHABLE";
   return (
     <Loaded resource={cluster}>
@@ -118,7 +120,7 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
       </div>
       <Stats>
         <Stat label="Nodes up">
-          {c.nodes.filter((n) => n.alive).length} of {c.nodes.length}
+          {c.nodes.filter(isUp).length} of {c.nodes.length}
         </Stat>
         <Stat label="Topics">
           <a href={href(["topics"])}>{count(c.topics)}</a>

@@ -8,7 +8,7 @@ import { href } from "../../router";
 export function Usage({ topic }: { topic: Topic }): VNode {
   const charts = useDashboard("overview", {
     topic: topic.name,
-    panel: "producer-throughput,consumer-throughput,producer-latency",
+    panel: ["producer-throughput", "consumer-throughput", "producer-latency"],
   });
   const s = topic.storage;
   const places = [
