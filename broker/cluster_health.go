@@ -109,7 +109,9 @@ func (s *ClusterStatus) forAssessment() client.Cluster {
 	for _, n := range s.Nodes {
 		node := client.Node{ID: n.ID, State: NodeStates[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders)}
 		if r := n.Report; r != nil {
-			node.Report = client.NodeReport{RefusalMessage: r.RejectMessage, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError}
+			node.Report = client.NodeReport{
+				Version: r.Version, RefusalMessage: r.RejectMessage, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError,
+			}
 		}
 		c.Nodes = append(c.Nodes, node)
 	}

@@ -81,6 +81,8 @@ func (list *problemList) checkNodes(c client.Cluster) {
 	for _, n := range c.Nodes {
 		if !n.Alive {
 			list.add(Degraded, "%s is down", n.ID)
+		} else if isSilent(c, n) {
+			list.add(Degraded, "%s does not respond", n.ID)
 		}
 		if n.Report.ObjectStoreError != "" {
 			list.add(Degraded, "%s cannot use the object store: %s", n.ID, n.Report.ObjectStoreError)
@@ -95,6 +97,21 @@ func (list *problemList) checkNodes(c client.Cluster) {
 	if c.Outdated {
 		list.add(Degraded, "%s has lost contact with the metadata group, so this status may be stale", c.AskedNode)
 	}
+}
+
+// isSilent reports whether a node with voters has reported neither on itself nor on any replica. A crashed node looks
+// like this for several seconds, until gossip declares it down.
+func isSilent(c client.Cluster, n client.Node) bool {
+	hasVoter := false
+	for _, s := range c.Shards {
+		for _, r := range s.Replicas {
+			if r.Node == n.ID && r.AppliedIndex > 0 {
+				return false
+			}
+			hasVoter = hasVoter || r.Node == n.ID && r.Role == client.RoleVoter
+		}
+	}
+	return hasVoter && n.Report.Version == ""
 }
 
 // checkReplicas adds problems for missing and lagging replicas, and for nodes that cannot be stopped safely.

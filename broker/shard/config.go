@@ -57,7 +57,7 @@ type Config struct {
 	// Metrics are shared by the shards of the node.
 	Metrics *Metrics
 	Settings
-	// Events receives repairs and the rebalances of consumer groups. It may be nil.
+	// Events receives the rebalances of consumer groups. It may be nil.
 	Events *events.Log
 	// Logger may be nil.
 	Logger *slog.Logger

@@ -75,15 +75,15 @@ func (l *Liveness) update(members []gossip.Member, view *fsm.View) {
 		case up == since.IsZero():
 			continue
 		case up:
-			e.Key, e.Message = "up/"+id, fmt.Sprintf("Node %s is reachable again after %s.", id, events.FormatDuration(time.Since(since)))
+			e.Key, e.Message = "up/"+id, fmt.Sprintf("Node %s is reachable again.", id)
 			l.downSince[id] = time.Time{}
 		case isPresent:
 			e.Message = fmt.Sprintf("Node %s announced a graceful shutdown.", id)
 			l.downSince[id] = time.Now()
 		default:
 			e.Severity = events.Error
-			e.Message = fmt.Sprintf("Node %s became unreachable from %s. It did not announce a shutdown, so it has probably crashed, "+
-				"been killed or lost its network.", id, events.Witnesses)
+			e.Message = fmt.Sprintf("Node %s was declared unreachable by %s after several seconds of silence. "+
+				"It did not announce a shutdown, so it has probably crashed, been killed or lost its network.", id, events.Witnesses)
 			l.downSince[id] = time.Now()
 		}
 		l.events.Record(e)

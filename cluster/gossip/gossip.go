@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"sync"
@@ -34,7 +35,8 @@ type Gossip struct {
 	list  *memberlist.Memberlist
 	addr  string // this node's address according to memberlist
 
-	closeOnce sync.Once
+	announcing sync.WaitGroup // see SetLeaving
+	closeOnce  sync.Once
 }
 
 // New binds the gossip address and starts listening, but contacts no other node. The context applies only to DNS
@@ -179,8 +181,19 @@ func (g *Gossip) SetRegistered() error {
 }
 
 // SetLeaving broadcasts that this node is shutting down and must not become a leader.
+//
+// A fast shutdown can end before the next round of gossip, and the other nodes could then not tell it from a crash.
+// SetLeaving therefore pings them at once, because memberlist attaches its pending broadcasts to every ping.
 func (g *Gossip) SetLeaving() error {
-	return g.updateSelf(func(m *Member) { m.Leaving = true })
+	if err := g.updateSelf(func(m *Member) { m.Leaving = true }); err != nil {
+		return err
+	}
+	for _, e := range g.table.entries() {
+		if addr, err := netip.ParseAddrPort(e.addr); err == nil {
+			g.announcing.Go(func() { _, _ = g.list.Ping(e.name(), net.UDPAddrFromAddrPort(addr)) }) // gossip repeats a lost message
+		}
+	}
+	return nil
 }
 
 func (g *Gossip) updateSelf(f func(*Member)) error {
@@ -201,6 +214,7 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 		if e := g.list.Leave(timeout); e != nil {
 			g.cfg.Logger.Debug("failed to broadcast that this node is leaving", "error", e)
 		}
+		g.announcing.Wait()
 		err = g.list.Shutdown()
 	})
 	return err
@@ -209,6 +223,9 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 // Close closes gossip without notifying the other nodes, which will declare this node dead. It is idempotent.
 func (g *Gossip) Close() error {
 	var err error
-	g.closeOnce.Do(func() { err = g.list.Shutdown() })
+	g.closeOnce.Do(func() {
+		g.announcing.Wait()
+		err = g.list.Shutdown()
+	})
 	return err
 }

@@ -28,7 +28,7 @@ const (
 
 // sighting is an event and the node that recorded it.
 type sighting struct {
-	Event
+	*Event
 	witness string
 }
 
@@ -37,8 +37,8 @@ type sighting struct {
 func Timeline(logs map[string][]Event) []Event {
 	var all, elections []sighting
 	for _, node := range slices.Sorted(maps.Keys(logs)) {
-		for _, e := range logs[node] {
-			if e.Election != nil {
+		for i := range logs[node] {
+			if e := &logs[node][i]; e.Election != nil {
 				elections = append(elections, sighting{e, node})
 			} else {
 				all = append(all, sighting{e, node})
@@ -67,7 +67,7 @@ func (f fact) includes(s sighting) bool {
 
 // event returns the earliest record, extended to the nodes and shards of all records.
 func (f fact) event() Event {
-	e := f[0].Event
+	e := *f[0].Event
 	if e.Key == "" {
 		return e
 	}
@@ -80,7 +80,8 @@ func (f fact) event() Event {
 		}
 	}
 	e.Shards = sortedSet(e.Shards)
-	e.Message = capitalize(strings.NewReplacer(Witnesses, formatNodes(witnesses), ShardList, formatShards(e.Shards)).Replace(e.Message))
+	e.Message = strings.Replace(e.Message, Witnesses, formatNodes(witnesses), 1)
+	e.Message = capitalize(strings.Replace(e.Message, ShardList, formatShards(e.Shards), 1))
 	return e
 }
 
