@@ -50,10 +50,25 @@ func (b *Broker) readSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segme
 	err := inflight.Reserve(ctx, maxBytes)
 	var data []byte
 	if err == nil {
-		data, err = b.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: maxBytes, End: b.endOfHistory(p)})
+		data, err = b.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: maxBytes, End: b.endOfPrefetch(ctx, p)})
 	}
 	tracing.End(span, err)
 	return data, err
+}
+
+type prefetchEndKey struct{}
+
+// withPrefetchEnd returns a context for reads whose caller will stop at an offset. It is only a hint to the prefetcher.
+func withPrefetchEnd(ctx context.Context, end int64) context.Context {
+	return context.WithValue(ctx, prefetchEndKey{}, end)
+}
+
+// endOfPrefetch returns the offset from which a reader needs nothing from the object store.
+func (b *Broker) endOfPrefetch(ctx context.Context, p *fsm.Partition) int64 {
+	if end, ok := ctx.Value(prefetchEndKey{}).(int64); ok {
+		return min(end, b.endOfHistory(p))
+	}
+	return b.endOfHistory(p)
 }
 
 // endOfHistory returns the offset from which this node reads a partition without the object store.

@@ -183,7 +183,8 @@ func (r *TopicReader) FindTime(ctx context.Context, numbers []int32, timestampMs
 
 // Read reads a partition at an offset below its high watermark, and charges the bytes to the caller's quota. If the
 // record at offset has been deleted or was lost, the result has no batches, and its Offset is where the log continues.
-func (r *TopicReader) Read(ctx context.Context, number int32, offset int64, maxBytes int) (ReadResult, error) {
+// The caller will stop at end, so the segments after it are not prefetched.
+func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64, maxBytes int) (ReadResult, error) {
 	if r.b.polls.Ended() {
 		return ReadResult{}, errShuttingDown
 	}
@@ -196,7 +197,7 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset int64, maxB
 	}
 	ctx, cancel := context.WithTimeout(inflight.WithoutResponse(ctx), routing.DefaultDeadline) // a stream has no deadline
 	defer cancel()
-	f, err := r.b.read(ctx, ref, offset, maxBytes, 0)
+	f, err := r.b.read(withPrefetchEnd(ctx, end), ref, offset, maxBytes, 0)
 	if next, ok := endOfGap(err); ok {
 		return ReadResult{Offset: next, LogStart: ref.partition.LogStart}, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -32,22 +34,39 @@ type fixture struct {
 	*Browser
 	*brokertest.Cluster
 
-	t *testing.T
+	t       *testing.T
+	history *recordingHistory
 	// stored holds the records that exist, by partition.
 	stored map[int32][]record.Record
+}
+
+// recordingHistory notes up to which offset each read allows prefetching.
+type recordingHistory struct {
+	broker.History
+
+	mu   sync.Mutex
+	ends []int64
+}
+
+func (h *recordingHistory) Read(ctx context.Context, req prefetch.Request) ([]byte, error) {
+	h.mu.Lock()
+	h.ends = append(h.ends, req.End)
+	h.mu.Unlock()
+	return h.History.Read(ctx, req)
 }
 
 // newFixture returns a fixture. Unless replicas is set, n1 has to read from other nodes.
 func newFixture(t *testing.T, partitions uint32, replicas bool) *fixture {
 	t.Helper()
 	c := brokertest.NewCluster(t, replicas)
+	history := &recordingHistory{History: c.History}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: c.History, Status: c.Status,
+		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: history, Status: c.Status,
 		Auth: auth.New(auth.Config{Metadata: c.Meta}),
 	})
 	require.NoError(t, err)
 	c.Meta.CreateTopic(t, "t", partitions, nil)
-	f := &fixture{Browser: New(b, inflight.NewLimiter(256<<20)), Cluster: c, t: t, stored: make(map[int32][]record.Record)}
+	f := &fixture{Browser: New(b, inflight.NewLimiter(256<<20)), Cluster: c, t: t, history: history, stored: make(map[int32][]record.Record)}
 	t.Cleanup(func() { require.Zero(t, f.memory.Bytes(), "memory is still reserved") })
 	return f
 }

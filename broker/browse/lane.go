@@ -134,7 +134,7 @@ type readResult struct {
 // false, the next read starts at that record.
 func (l *lane) read(ctx context.Context, offset int64, s step, visit func(*record.Record) bool) (readResult, error) {
 	const minRecordBytes = 8
-	f, err := l.reader.Read(ctx, l.partition, offset, s.readBytes)
+	f, err := l.reader.Read(ctx, l.partition, offset, l.to, s.readBytes)
 	if err == nil && s.onRead != nil {
 		err = s.onRead(ctx, len(f.Batches))
 	}

@@ -65,6 +65,18 @@ func TestSearchStopsAtLimit(t *testing.T) {
 	require.Equal(t, "a3 A2", values(found))
 }
 
+// Otherwise, each window would download the records after it a second time.
+func TestBackwardSearchDoesNotPrefetchWhatItHasScanned(t *testing.T) {
+	f := newFixture(t, 1, true)
+	for range 100 {
+		f.write(0, "a")
+	}
+	f.Upload(t, f.partition(0).ID, 100)
+	_, _, err := f.search(t.Context(), SearchRequest{Position: Position{Backward: true}, Filter: Filter{Text: "b"}, Limit: 1})
+	require.NoError(t, err)
+	require.Equal(t, []int64{100, 99, 90, 17}, f.history.ends)
+}
+
 func TestSearchIsThrottledAndReportsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 1, true)

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
@@ -56,7 +57,7 @@ func (x *exchange) serve(ctx context.Context, handler func(context.Context) erro
 	ctx, span := x.startSpan(ctx)
 	err := x.run(ctx, handler)
 	if err != nil {
-		x.countRejection(err)
+		x.countFailure(err)
 		x.writeError(x.s.auth.Redact(ctx, err))
 	}
 	x.observe(ctx, span, time.Since(started), err)
@@ -137,17 +138,21 @@ func (s *Server) errStarting() error {
 	return reason.New(reason.NoLeader, "node %s is starting", s.cfg.NodeID)
 }
 
-// countRejection counts a produce or consume request that failed before it reached its handler. Like the gRPC listener,
-// it omits the topic, because the caller may be unauthorized.
-func (x *exchange) countRejection(err error) {
-	if x.handled || !x.s.started.Load() {
+// countFailure counts a failed produce or consume request. Like the gRPC listener, it omits the topic of a request that
+// did not reach its handler, because the caller may be unauthorized. A client that closes its stream is not a failure.
+func (x *exchange) countFailure(err error) {
+	if !x.s.started.Load() || x.route.streams && (x.r.Context().Err() != nil || errors.Is(err, errClientGone)) {
 		return
+	}
+	topic := ""
+	if x.handled {
+		topic = x.r.PathValue("topic")
 	}
 	switch auth.Methods[x.route.method()].Quota {
 	case access.ProduceBytes:
-		x.s.broker.CountProduceError("", err)
+		x.s.broker.CountProduceError(topic, err)
 	case access.ConsumeBytes:
-		x.s.broker.CountConsumeError("", "", err)
+		x.s.broker.CountConsumeError(topic, "", err)
 	default:
 	}
 }

@@ -77,11 +77,14 @@ func (s *Server) registerProduce() {
 
 func (s *Server) produce(ctx context.Context, in *produceInput) (*WrittenRecords, error) {
 	body, contentType := rawBody(ctx)
-	decodedBytes := recordjson.MemoryBytes(body)
-	if !s.backend.Requests.Admit(ctx, decodedBytes) {
-		return nil, grpcserver.ErrRequestLimit
+	// Tiny records take far more memory than their text. The body is counted already, and both together must stay below
+	// the limit, or a large request could never be admitted.
+	if n := min(recordjson.MemoryBytes(body), int(s.backend.Requests.MaxBytes())-2*cap(body)); n > 0 {
+		if !s.backend.Requests.Admit(ctx, n) {
+			return nil, grpcserver.ErrRequestLimit
+		}
+		defer s.backend.Requests.Release(n)
 	}
-	defer s.backend.Requests.Release(decodedBytes)
 
 	decode := recordjson.Decode
 	if mediaType, _, _ := mime.ParseMediaType(contentType); mediaType == mediaJSONLines || mediaType == mediaNDJSON {

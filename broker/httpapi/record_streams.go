@@ -85,12 +85,12 @@ type searchInput struct {
 
 func (s *Server) registerRecordStreams() {
 	handleStream(s, route{
-		ID: "TailRecords", Method: http.MethodGet, Path: "/topics/{topic}/tail", Tag: "Records", Summary: "Follow new records",
+		ID: "TailRecords", Method: http.MethodGet, Path: "/topics/{topic}/tail", Tag: "Records", Summary: "Follow new records", ReturnsRecords: true,
 		Description: "Without max_per_second, every event has an id. A client that reconnects with the last id, to any node, misses " +
 			"and repeats nothing.",
 	}, map[string]any{"open": TailOpen{}, "records": RecordsEvent{}}, s.tailRecords)
 	handleStream(s, route{
-		ID: "SearchRecords", Method: http.MethodGet, Path: "/topics/{topic}/search", Tag: "Records", Summary: "Search records",
+		ID: "SearchRecords", Method: http.MethodGet, Path: "/topics/{topic}/search", Tag: "Records", Summary: "Search records", ReturnsRecords: true,
 		Description: "The node scans the records that exist when the search starts. Partitions take turns, so matches are in order " +
 			"only within a partition. Closing the connection stops the search.",
 	}, map[string]any{"records": RecordsEvent{}, "progress": SearchProgress{}, "done": SearchDone{}}, s.searchRecords)

@@ -85,12 +85,12 @@ type getRecordInput struct {
 func (s *Server) registerRecords() {
 	s.registerProduce()
 	handle(s, route{
-		ID: "ListRecords", Method: http.MethodGet, Path: "/topics/{topic}/records", Tag: "Records", Summary: "Read a page of records",
+		ID: "ListRecords", Method: http.MethodGet, Path: "/topics/{topic}/records", Tag: "Records", Summary: "Read a page of records", ReturnsRecords: true,
 		Description: "Without a partition, up to 2,000 partitions are merged by time. Across pages, the records of a partition appear " +
 			"exactly once and in order.",
 	}, s.listRecords)
 	handle(s, route{
-		ID: "GetRecord", Method: http.MethodGet, Path: "/topics/{topic}/partitions/{partition}/records/{offset}", Tag: "Records",
+		ID: "GetRecord", Method: http.MethodGet, Path: "/topics/{topic}/partitions/{partition}/records/{offset}", Tag: "Records", ReturnsRecords: true,
 		Summary: "Read one record", Description: "If there is no record at that offset, the status is 404 and the reason is OFFSET_OUT_OF_RANGE.",
 	}, s.getRecord)
 	s.registerRecordStreams()

@@ -148,9 +148,9 @@ func TestOffsetsStayExact(t *testing.T) {
 	f := newEchoFixture(t, Config{})
 	f.start()
 	const want = `{"text":"","offset":"9007199254740993"}` + "\n"
-	require.Equal(t, want, f.do(http.MethodPost, "/echo", want).body) //nolint:testifylint // JSONEq would round numbers
+	require.Equal(t, want, f.do(http.MethodPost, "/echo", want).body)                                    //nolint:testifylint // JSONEq would round numbers
 	require.Equal(t, want, f.do(http.MethodPost, "/echo", `{"text":"","offset":9007199254740993}`).body) //nolint:testifylint // as above
-	require.Equal(t, want, f.do(http.MethodPost, "/echo?offset=9007199254740993", `{"text":""}`).body) //nolint:testifylint // as above
+	require.Equal(t, want, f.do(http.MethodPost, "/echo?offset=9007199254740993", `{"text":""}`).body)   //nolint:testifylint // as above
 }
 
 func TestFormContentTypeAndByteOrderMarkAreAccepted(t *testing.T) {

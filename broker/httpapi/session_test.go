@@ -63,15 +63,19 @@ func TestSignInAndOut(t *testing.T) {
 
 func TestSessionEndsWithItsCredentials(t *testing.T) {
 	type revoke func(ctx context.Context, admin auth.Admin, token string) error
-	disable := func(ctx context.Context, a auth.Admin, _ string) error { return a.AlterUser(ctx, "alice", nil, new(true)) }
+	disable := func(ctx context.Context, a auth.Admin, _ string) error {
+		return a.AlterUser(ctx, "alice", nil, new(true))
+	}
 	for name, c := range map[string]struct {
 		password bool
 		revoke   revoke
 	}{
-		"deleted token":    {false, func(ctx context.Context, a auth.Admin, token string) error { return a.DeleteToken(ctx, token) }},
-		"disabled user":    {false, disable},
-		"changed password": {true, func(ctx context.Context, a auth.Admin, _ string) error { return a.SetPassword(ctx, "alice", "another one") }},
-		"deleted user":     {true, func(ctx context.Context, a auth.Admin, _ string) error { return a.DeleteUser(ctx, "alice") }},
+		"deleted token": {false, func(ctx context.Context, a auth.Admin, token string) error { return a.DeleteToken(ctx, token) }},
+		"disabled user": {false, disable},
+		"changed password": {true, func(ctx context.Context, a auth.Admin, _ string) error {
+			return a.SetPassword(ctx, "alice", "another one")
+		}},
+		"deleted user": {true, func(ctx context.Context, a auth.Admin, _ string) error { return a.DeleteUser(ctx, "alice") }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
