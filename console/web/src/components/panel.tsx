@@ -58,7 +58,7 @@ const increments: Partial<Record<Panel["unit"], number[]>> = {
 };
 
 /** A young cluster's charts start at its first sample, but span at least this many points. */
-const minPoints = 24;
+const minPoints = 12;
 
 /** Panels shows the panels of a dashboard in a grid. Compact panels are lower, and omit their descriptions. */
 export function Panels({ resource, compact }: { resource: Resource<Dashboard>; compact?: boolean }): VNode {
@@ -128,7 +128,7 @@ function PanelCard({ dashboard, panel, compact }: { dashboard: Dashboard; panel:
           data={data}
           format={show}
           increments={increments[panel.unit]}
-          height={compact ? 110 : 170}
+          height={compact ? 124 : 170}
           label={`Chart of ${panel.title}. The list that follows has the current values.`}
           onHover={setHover}
         />

@@ -42,7 +42,7 @@ export function Plot({ data, format, increments, height, label, onHover }: Props
       {
         width: element.clientWidth,
         height,
-        padding: [8, 16, 0, 0],
+        padding: [8, 24, 0, 0],
         legend: { show: false },
         cursor: { y: false, drag: { x: false, y: false }, sync: { key: "page" } },
         scales: { y: { range: (_plot, _min, max) => [0, max > 0 ? max * 1.15 : 1] } },
@@ -58,8 +58,8 @@ export function Plot({ data, format, increments, height, label, onHover }: Props
           },
           {
             ...axis,
-            size: 68,
-            space: 28,
+            size: (_plot, labels: string[] | null) => 24 + 6.5 * Math.max(4, ...(labels ?? []).map((l) => l.length)),
+            space: 26,
             incrs: latest.current.increments,
             grid: { stroke: color("--border"), width: 1 },
             values: (_plot, ticks) => ticks.map((t) => latest.current.format(t)),

@@ -9,7 +9,7 @@ const ranges = { "5m": "5 min", "15m": "15 min", "60m": "1 hour" };
 
 export function ChartsPage({ name, query }: { name?: string; query: URLSearchParams }): VNode {
   const dashboard = oneOf(dashboards, name, "overview");
-  const range = oneOf(ranges, query.get("range"), "60m");
+  const range = oneOf(ranges, query.get("range"), "15m");
   const filters = { topic: query.get("topic") ?? undefined, group: query.get("group") ?? undefined };
   const resource = useDashboard(dashboard, { range_ms: parseInt(range) * 60_000, ...filters });
   const tabs = Object.entries(dashboards).map(([id, label]) => ({

@@ -97,7 +97,7 @@ export function PartitionLags({ group }: { group: Group }): VNode {
     { title: "Consumer", secondary: true, cell: (p) => <Text>{ownerOf(group, p) ?? "none"}</Text> },
   ];
   return (
-    <Card title="Lag by partition">
+    <Card title="Partitions">
       {group.partitions.length === 0 ? (
         <Empty title="The group has no assigned partitions and no committed offsets" />
       ) : (

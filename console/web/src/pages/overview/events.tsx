@@ -19,13 +19,13 @@ export function Events({ resource }: { resource: Resource<EventList> }): VNode {
               <ol class="events" tabIndex={0} aria-label="Events, newest first">
                 {events.map((event) => (
                   <li key={`${event.time_ms} ${event.message}`} class={event.severity}>
-                    <span class="muted small">
-                      <Time ms={event.time_ms} /> · {event.kind}
+                    <p class="muted small">
+                      <Time ms={event.time_ms} /> ·{" "}
+                      {event.group ? <a href={href(["groups", event.group])}>{event.kind}</a> : event.kind}
                       {event.severity !== "info" && ` · ${event.severity}`}
-                    </span>
+                    </p>
                     <p>
-                      <Text>{event.message}</Text>{" "}
-                      {event.group && <a href={href(["groups", event.group])}>Open group</a>}
+                      <Text>{event.message}</Text>
                     </p>
                   </li>
                 ))}

@@ -35,7 +35,10 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
       if (name !== "records") return;
       const { records, skipped = 0 } = data as RecordsEvent;
       setSeen((old) => ({
-        records: [...records.toReversed(), ...old.records].slice(0, keptRecords),
+        records: [...records.toReversed().sort((a, b) => b.timestamp_ms - a.timestamp_ms), ...old.records].slice(
+          0,
+          keptRecords,
+        ),
         total: old.total + records.length + skipped,
         skipped: old.skipped + skipped,
       }));

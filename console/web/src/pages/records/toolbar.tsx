@@ -86,10 +86,10 @@ export function Toolbar({
         min={0}
         required={from === "offset"}
       />
-      <button type="submit" class="primary">
+      <button type="submit" class={selection.live ? undefined : "primary"}>
         Show
       </button>
-      <button type="submit" name="live" value="1">
+      <button type="submit" name="live" value="1" class={selection.live ? "primary" : undefined}>
         Live tail
       </button>
     </form>

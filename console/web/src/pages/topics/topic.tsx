@@ -18,7 +18,7 @@ import { Usage } from "./usage";
 
 const tabs = {
   records: "Records",
-  usage: "Traffic and storage",
+  usage: "Usage",
   partitions: "Partitions",
   groups: "Groups",
   configs: "Configs",
