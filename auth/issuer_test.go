@@ -47,11 +47,16 @@ func newTestIssuer(t *testing.T) *testIssuer {
 	return i
 }
 
-func (i *testIssuer) login(key ed25519.PrivateKey, audience string) reason.Reason {
+// token returns a JWT for alice that is valid for an hour.
+func (i *testIssuer) token(key ed25519.PrivateKey, audience string) string {
 	encode := base64.RawURLEncoding.EncodeToString
 	signed := encode([]byte(`{"alg":"EdDSA"}`)) + "." +
 		encode(fmt.Appendf(nil, `{"iss":%q,"aud":%q,"sub":"alice","exp":%d,"jti":%q}`, i.URL, audience, time.Now().Add(time.Hour).Unix(), rand.Text()))
-	if _, err := i.f.login(Caller{}, mechanismBearer, "n,,|auth=Bearer "+signed+"."+encode(ed25519.Sign(key, []byte(signed)))+"||"); err != nil {
+	return signed + "." + encode(ed25519.Sign(key, []byte(signed)))
+}
+
+func (i *testIssuer) login(key ed25519.PrivateKey, audience string) reason.Reason {
+	if _, err := i.f.login(Caller{}, mechanismBearer, "n,,|auth=Bearer "+i.token(key, audience)+"||"); err != nil {
 		return reason.Of(err).Reason
 	}
 	return reason.None
@@ -100,4 +105,21 @@ func TestIssuerWithIncompleteDiscovery(t *testing.T) {
 	i.outage.Store(nil)
 	require.Equal(t, reason.None, i.login(i.key, "house"), "the incomplete document must not be cached")
 	require.Equal(t, reason.Unauthenticated, i.login(newSigningKey(), "house"))
+}
+
+func TestCredentialsFromJWT(t *testing.T) {
+	t.Parallel()
+	i := newTestIssuer(t)
+	_, err := i.f.CheckToken(t.Context(), i.token(i.key, "another audience"))
+	require.Equal(t, reason.Unauthenticated, reason.Of(err).Reason)
+
+	credentials, err := i.f.CheckToken(t.Context(), i.token(i.key, "house"))
+	require.NoError(t, err)
+	require.Empty(t, credentials.token.jwt)
+	p, err := i.f.Verify(i.f.as(Caller{}.WithCredentials(credentials)))
+	require.NoError(t, err)
+	require.Equal(t, "alice", p.User)
+	require.True(t, i.f.StillValid(credentials))
+	credentials.token.claims.Load().expires = time.Now()
+	require.False(t, i.f.StillValid(credentials))
 }

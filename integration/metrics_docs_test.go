@@ -42,12 +42,13 @@ func readMetricDocs(t *testing.T, root string) map[string]string {
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
 	docs := readMetricDocs(t, "..")
-	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{"upload-interval": "300ms"})})
+	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{"upload-interval": "300ms", "http-api": "true"})})
 	c.CreateTopic("orders", 2, nil)
 	c.CreateTopic("prices", 1, map[string]string{"cleanup.policy": "compact"})
 	_, err := produce(callContext(t), c.Nodes[0], "orders", 0, "x", streamhousev1.Acks_ACKS_DURABLE)
 	require.NoError(t, err)
 	require.NoError(t, commit("billing", "orders", &streamhousev1.CommittedOffset{Offset: 1})(callContext(t), c.Nodes[1]))
+	httpGet(t, c.Nodes[0].URL("/api/v1/topics"), harness.ClientTLS(), "")
 	harness.Eventually(t, time.Minute, "all documented metrics are exported", func(ctx context.Context) error {
 		missing := make(map[string]bool)
 		for name := range docs {

@@ -149,7 +149,7 @@ func requireExpectations(t *testing.T, p *harness.Prometheus, rows []expectation
 // decreases within a process. Finally, every log line of every node must be JSON.
 func TestMetricsAreExact(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, harness.Options{Nodes: 4, Env: jsonLogs, Flags: stableLeaderFlags(map[string]string{"shards": "1", "upload-interval": "1h"})})
+	c := harness.StartCluster(t, harness.Options{Nodes: 4, Env: jsonLogs, Flags: stableLeaderFlags(map[string]string{"shards": "1", "upload-interval": "1h", "http-api": "true"})})
 	start := time.Now()
 	p := harness.StartPrometheus(t, c, harness.PrometheusOptions{ScrapeInterval: 500 * time.Millisecond})
 	for name, partitions := range map[string]int32{"orders": 2, "archive": 1, "short-lived": 3} {
@@ -198,10 +198,26 @@ func (w *workload) runScript(p *harness.Prometheus) {
 	for _, m := range []map[string]float64{w.writes, w.flushes} {
 		delete(m, `topic="short-lived",partition="2"`)
 	}
-	rows := w.expectations()
+	rows := append(w.expectations(), w.callHTTPAPI()...)
 	requireExpectations(w.t, p, rows)
 	w.requireS3(p)
 	w.requireContractCovered(rows)
+}
+
+// callHTTPAPI sends requests that affect no other metric, and returns the expectations for them.
+func (w *workload) callHTTPAPI() []expectation {
+	for _, n := range w.c.Nodes {
+		for _, path := range []string{"/session", "/session", "/session?unknown=1", "/unknown"} {
+			httpGet(w.t, n.URL("/api/v1"+path), harness.ClientTLS(), "")
+		}
+	}
+	nodes := float64(len(w.c.Nodes))
+	return slices.Concat(
+		expectSums("streamhouse_http_requests_total", map[string]float64{
+			`operation="GetSession",code="200"`: 2 * nodes, `operation="GetSession",code="400"`: nodes, `operation="unknown",code="404"`: nodes,
+		}),
+		expectSums("streamhouse_http_request_duration_seconds_count", map[string]float64{`operation="GetSession"`: 3 * nodes}),
+	)
 }
 
 // requireS3 compares the S3 metrics with the requests that the proxy in front of the S3 server recorded.

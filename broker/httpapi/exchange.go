@@ -33,8 +33,8 @@ type exchange struct {
 	request  *inflight.Transfer // nil unless the body counts toward the in-flight limit
 	response *inflight.Response // nil before the server has started
 	events   *eventStream       // nil unless the route streams
-	handled  bool               // the route's handler was called
-	status   int                // 0 until the response header is written
+	admitted bool
+	status   int // 0 until the response header is written
 }
 
 type exchangeKey struct{}
@@ -88,6 +88,7 @@ func (x *exchange) run(ctx context.Context, handler func(context.Context) error)
 	if err := x.admit(ctx); err != nil {
 		return err
 	}
+	x.admitted = true
 	defer x.releaseBody()
 	if err := x.readBody(); err != nil {
 		return err
@@ -139,13 +140,13 @@ func (s *Server) errStarting() error {
 }
 
 // countFailure counts a failed produce or consume request. Like the gRPC listener, it omits the topic of a request that
-// did not reach its handler, because the caller may be unauthorized. A client that closes its stream is not a failure.
+// was not admitted, because the caller may be unauthorized. A client that closes its stream is not a failure.
 func (x *exchange) countFailure(err error) {
 	if !x.s.started.Load() || x.route.streams && (x.r.Context().Err() != nil || errors.Is(err, errClientGone)) {
 		return
 	}
 	topic := ""
-	if x.handled {
+	if x.admitted {
 		topic = x.r.PathValue("topic")
 	}
 	switch auth.Methods[x.route.method()].Quota {

@@ -132,7 +132,7 @@ func (r reply) requireError(status int, reason string) ErrorInfo {
 func (f *fixture) enforce(user string, acls ...access.ACL) string {
 	f.t.Helper()
 	f.Meta.FinishUpgrade(f.t)
-	ctx, admin := auth.WithCall(f.t.Context(), auth.SocketCaller(), ""), f.auth.Admin()
+	ctx, admin := f.asSocket(), f.auth.Admin()
 	if f.auth.Mode() != access.Enforce {
 		require.NoError(f.t, admin.CreateUser(ctx, "root", true))
 		require.NoError(f.t, admin.SetMode(ctx, access.Enforce))

@@ -15,10 +15,13 @@ import (
 const (
 	mediaJSON   = "application/json"
 	mediaEvents = "text/event-stream"
+	// mediaProblem is the type of huma's own errors. They are never sent, but huma prints to stderr if it cannot encode one.
+	mediaProblem = "application/problem+json"
 )
 
 // newAPI returns an empty OpenAPI document, and the decoder for the routes that are added to it.
 func newAPI() huma.API {
+	format := huma.Format{Unmarshal: decodeJSON, Marshal: func(io.Writer, any) error { return nil }}
 	return huma.NewAPI(huma.Config{
 		OpenAPI: &huma.OpenAPI{
 			Info: &huma.Info{
@@ -32,7 +35,7 @@ func newAPI() huma.API {
 				"token": {Type: "http", Scheme: "bearer", Description: "A StreamHouse token or an OIDC token."},
 			}},
 		},
-		Formats:      map[string]huma.Format{mediaJSON: {Marshal: func(io.Writer, any) error { return nil }, Unmarshal: decodeJSON}},
+		Formats:      map[string]huma.Format{mediaJSON: format, mediaProblem: format},
 		Transformers: []huma.Transformer{captureProblems},
 	}, &lastHandler{})
 }

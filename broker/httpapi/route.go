@@ -93,7 +93,6 @@ func register[I any](s *Server, r route, success *huma.Response, handler func(co
 			if err != nil {
 				return err
 			}
-			x.handled = true
 			return handler(ctx, x, in)
 		})
 	})

@@ -15,11 +15,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/common/expfmt"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
+	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -264,8 +266,10 @@ func TestReadTimeoutBreaksNeitherUploadsNorStreams(t *testing.T) {
 	<-time.After(3 * readTimeout) // the pause is the scenario
 	c.send("ow")
 	require.JSONEq(t, `{"text":"slow"}`, c.receive().body)
+	require.InDelta(t, 1, testutil.ToFloat64(f.server.metrics.streams), 0)
 	f.server.Stop(t.Context())
 	requireLastEvent(t, stream, "SHUTTING_DOWN")
+	require.Zero(t, testutil.ToFloat64(f.server.metrics.streams))
 	f.do(http.MethodGet, "/users", "").requireError(http.StatusServiceUnavailable, "SHUTTING_DOWN")
 }
 
@@ -347,6 +351,18 @@ func TestPanicIsLoggedAndRedacted(t *testing.T) {
 	require.Equal(t, "the node failed to handle the request", e.Message)
 	f.http.Close() // waits for the handler
 	require.Regexp(t, `level=ERROR msg="request failed".*negative Repeat count`, log.String())
+}
+
+func TestFailuresCountAsProducerAndConsumerErrors(t *testing.T) {
+	reg := prometheus.NewRegistry()
+	f := newFixture(t, func(c *broker.Config) { c.Metrics = broker.NewMetrics(reg) })
+	f.Meta.CreateTopic(t, "t", 1, nil)
+	f.do(http.MethodPost, "/topics/t/records", "{").requireError(http.StatusBadRequest, "INVALID_FIELD")
+	f.do(http.MethodGet, "/topics/t/records?limit=x", "").requireError(http.StatusBadRequest, "INVALID_FIELD")
+	text, err := testutil.CollectAndFormat(reg, expfmt.TypeTextPlain, "streamhouse_producer_errors_total", "streamhouse_consumer_errors_total")
+	require.NoError(t, err)
+	require.Contains(t, string(text), `streamhouse_producer_errors_total{error_type="invalid",topic="t"} 1`)
+	require.Contains(t, string(text), `streamhouse_consumer_errors_total{consumer_group="",error_type="invalid",topic="t"} 1`)
 }
 
 func TestRequestsAreCountedAndTraced(t *testing.T) {

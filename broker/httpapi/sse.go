@@ -128,7 +128,9 @@ func (e *eventStream) write(name string, data []byte) error {
 }
 
 func (e *eventStream) keepAlive() error {
-	e.mu.Lock()
+	if !e.mu.TryLock() { // an event is being written, so the stream is not idle
+		return nil
+	}
 	defer e.mu.Unlock()
 	if e.x.status == 0 {
 		return nil

@@ -58,6 +58,10 @@ kafka:
   # Listen for Kafka clients on port 9092.
   enabled: false
 
+httpAPI:
+  # Serve the JSON API and the console on port 8080, and open that port to networkPolicy.clients.
+  enabled: false
+
 # Additional node settings from docs/reference/configuration.md, such as {shards: 12, cache-bytes: 1GiB}.
 settings:
   log-format: json

@@ -44,6 +44,7 @@ func TestValuesConfigureNode(t *testing.T) {
 	require.EqualValues(t, 1<<30, cfg.CacheBytes)
 	require.Zero(t, cfg.KafkaPartitions)
 	require.Len(t, cfg.KafkaAddr, 1)
+	require.True(t, cfg.HTTPAPI)
 	require.Equal(t, "a", cfg.Zone)
 	require.Equal(t, "streamhouse-0.streamhouse-nodes.logs.svc.example.test", cfg.AdvertiseAddr)
 	require.Subset(t, environ(t, &r.statefulSet(t).Spec.Template.Spec.Containers[0], ""), []string{"GOMEMLIMIT=9216MiB", "GOGC=200"})
@@ -148,9 +149,9 @@ func TestNetworkPolicy(t *testing.T) {
 		}
 		return ports
 	}
-	require.Equal(t, []int32{7000, 7946, 7946, 8080, 50051, 9092}, allowedPorts(r.statefulSet(t).Spec.Template.Labels, nil))
-	require.Equal(t, []int32{50051, 9092}, allowedPorts(r.hook(t).Spec.Template.Labels, nil))
-	require.Equal(t, []int32{50051, 9092}, allowedPorts(nil, map[string]string{"team": "shop"}))
+	require.Equal(t, []int32{7000, 7946, 7946, 8080, 50051, 9092, 8080}, allowedPorts(r.statefulSet(t).Spec.Template.Labels, nil))
+	require.Equal(t, []int32{50051, 9092, 8080}, allowedPorts(r.hook(t).Spec.Template.Labels, nil))
+	require.Equal(t, []int32{50051, 9092, 8080}, allowedPorts(nil, map[string]string{"team": "shop"}))
 	require.Equal(t, []int32{8080}, allowedPorts(nil, map[string]string{corev1.LabelMetadataName: "monitoring"}))
 	require.Empty(t, allowedPorts(nil, nil))
 }

@@ -93,6 +93,7 @@ object-store: {{ required "set objectStore.url" .Values.objectStore.url | quote 
 advertise-addr: $(POD_NAME).{{ include "streamhouse.domain" . }}
 grpc-addr: ":50051"
 http-addr: ":8080"
+http-api: {{ .Values.httpAPI.enabled }}
 raft-addr: ":7000"
 gossip-addr: ":7946"
 kafka-addr: {{ ternary ":9092" "" .Values.kafka.enabled | quote }}

@@ -16,7 +16,7 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "streamhouse.nodes" . | nindent 14 }}
-    - ports: [{port: 50051}{{ if .Values.kafka.enabled }}, {port: 9092}{{ end }}]
+    - ports: [{port: 50051}{{ if .Values.kafka.enabled }}, {port: 9092}{{ end }}{{ if .Values.httpAPI.enabled }}, {port: 8080}{{ end }}]
       from:
         # The scale-down hook, and commands that run in the node pods.
         - podSelector:

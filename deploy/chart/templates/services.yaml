@@ -12,6 +12,10 @@ spec:
     {{- if .Values.kafka.enabled }}
     - {name: kafka, port: 9092, targetPort: kafka, appProtocol: tls}
     {{- end }}
+    {{- if .Values.httpAPI.enabled }}
+    # The port is not named http, so that the ServiceMonitor does not scrape it.
+    - {name: api, port: 8080, targetPort: http, appProtocol: https}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

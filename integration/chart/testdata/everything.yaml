@@ -10,6 +10,7 @@ tls:
   certManager: {issuerRef: {name: ca, kind: Issuer}, dnsNames: ["*.example.test"]}
 admin: {name: operator}
 kafka: {enabled: true}
+httpAPI: {enabled: true}
 settings: {shards: 12, cache-bytes: 1073741824, kafka-partitions: 0}
 extraEnv: [{name: GOGC, value: "200"}]
 resources: {limits: {memory: 10Gi}}
