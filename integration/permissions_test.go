@@ -47,22 +47,30 @@ var (
 )
 
 // Every method that a node serves has an entry in auth.Methods, and requires exactly the permissions in that entry.
+// TestEveryHTTPRouteRequiresItsPermissions covers the routes of the HTTP API.
 func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Enforce: true, Flags: fastUploadFlags(nil)})
 	kafka, n := c.ListenKafka()[0], c.Nodes[0]
 	c.Start()
 	c.WaitInSync(syncTimeout)
-	admin := client.NewAdmin(c.Client(client.Config{}))
-	require.NoError(t, admin.AddACLs(callContext(t), denyACL("test", "all", "topic", "*"), denyACL("test", "all", "group", "*"), denyACL("test", "all", "cluster", "")))
 
 	probes := grpcProbes(t, n)
 	maps.Copy(probes, kafkaProbes(t, kafka))
 	probes[auth.HTTPMetrics], probes[auth.HTTPDebug] = []probe{httpProbe(n.URL("/metrics"))}, []probe{httpProbe(n.URL("/debug/pprof/cmdline"))}
-	require.ElementsMatch(t, slices.Collect(maps.Keys(auth.Methods)), slices.Collect(maps.Keys(probes)))
+	checkProbes(t, c, probes, func(method string) bool { return !isHTTPRoute(method) })
+}
+
+// checkProbes requires a probe for exactly the selected entries of auth.Methods, and checks each probe against its entry.
+func checkProbes(t *testing.T, c *harness.Cluster, probes map[string][]probe, selected func(method string) bool) {
+	t.Helper()
+	admin := client.NewAdmin(c.Client(client.Config{}))
+	require.NoError(t, admin.AddACLs(callContext(t), denyACL("test", "all", "topic", "*"), denyACL("test", "all", "group", "*"), denyACL("test", "all", "cluster", "")))
+	methods := slices.DeleteFunc(slices.Sorted(maps.Keys(auth.Methods)), func(method string) bool { return !selected(method) })
+	require.ElementsMatch(t, methods, slices.Collect(maps.Keys(probes)))
 
 	// The probes modify a shared consumer group, so they run in a fixed order to keep the test reproducible.
-	for _, method := range slices.Sorted(maps.Keys(auth.Methods)) {
+	for _, method := range methods {
 		rule := auth.Methods[method]
 		for _, send := range probes[method] {
 			sendAs := func(tlsConfig *tls.Config, acls ...client.ACL) string {

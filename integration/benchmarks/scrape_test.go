@@ -74,12 +74,17 @@ func fillTopic(ctx context.Context, n *harness.Node, topic, group string) error 
 
 // get requests url with the given content encoding. It copies the body without decoding it and returns its size.
 func get(ctx context.Context, url, encoding string, to io.Writer) (int64, error) {
+	return getWith(ctx, http.DefaultClient, url, encoding, to)
+}
+
+// getWith is like get, but uses the given client.
+func getWith(ctx context.Context, client *http.Client, url, encoding string, to io.Writer) (int64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {
 		return 0, err
 	}
 	req.Header.Set("Accept-Encoding", encoding)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return 0, err
 	}

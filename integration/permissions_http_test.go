@@ -1,0 +1,254 @@
+package integration_test
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/integration/harness"
+)
+
+// routeProbe is a request that a route serves. In its strings, {topic} and the other path parameters are replaced.
+type routeProbe struct {
+	query, body string
+	// otherQuery is the query of a second request, for a route whose permissions depend on its parameters.
+	otherQuery string
+	// before lists the requests that an administrator sends first, as "METHOD PATH BODY". They may fail.
+	before []string
+	// failure is the error reason that even a permitted caller gets. If it is empty, the request must succeed.
+	failure string
+	// unaudited marks a request that is not a GET and yet writes no change to the audit log, because it changes nothing,
+	// fails, or writes records or offsets.
+	unaudited bool
+}
+
+const (
+	createProbeUser  = `POST /users {"name":"{user}"}`
+	writeProbeRecord = `POST /topics/{topic}/records {"records":[{"value":"v","partition":0}]}`
+)
+
+// routeProbes has a probe for each route of the OpenAPI document.
+var routeProbes = map[string]routeProbe{
+	"GET /openapi.json": {},
+	"GET /session":      {},
+	"POST /session":     {body: `{"token":"{secret}"}`, unaudited: true},
+	"DELETE /session":   {unaudited: true},
+
+	// Only an administrator can set the mode to enforce. The last request of a probe is denied, so the mode stays enforce.
+	"PUT /security-mode": {body: `{"mode":"observe"}`, before: []string{`PUT /security-mode {"mode":"enforce"}`}},
+
+	"GET /users":                 {},
+	"POST /users":                {body: `{"name":"{user}"}`, before: []string{"DELETE /users/{user}"}},
+	"PATCH /users/{user}":        {body: `{"disabled":false}`, before: []string{createProbeUser}},
+	"DELETE /users/{user}":       {before: []string{createProbeUser}},
+	"PUT /users/{user}/password": {body: `{}`, before: []string{createProbeUser}},
+	"POST /users/{user}/tokens":  {body: `{}`, before: []string{createProbeUser}},
+	"DELETE /tokens/{id}":        {},
+	"GET /acls":                  {},
+	"PATCH /acls":                {body: `{"add":[{"user":"nobody","resource_type":"topic","name":"other","operation":"read"}]}`},
+	"GET /quotas":                {},
+	"PATCH /quotas":              {body: `{"quotas":[{"user":"nobody","kind":"requests","per_second":1}]}`},
+
+	"GET /topics":                    {},
+	"POST /topics":                   {body: `{"name":"{topic}"}`, before: []string{"DELETE /topics/{topic}"}},
+	"GET /topics/{topic}":            {},
+	"PATCH /topics/{topic}":          {body: `{"partitions":1,"enable_compaction":true}`, before: []string{`PATCH /topics/{topic}/configs {"set":{"cleanup.policy":"compact"}}`}},
+	"DELETE /topics/{topic}":         {},
+	"GET /topics/{topic}/partitions": {},
+	"GET /topics/{topic}/configs":    {},
+	"PATCH /topics/{topic}/configs":  {body: `{"set":{"cleanup.policy":"delete"}}`},
+
+	"POST /topics/{topic}/records": {body: `{"records":[{"key":"k"}]}`, unaudited: true},
+	"GET /topics/{topic}/records":  {},
+	"GET /topics/{topic}/tail":     {},
+	"GET /topics/{topic}/search":   {query: "text=v"},
+
+	"GET /topics/{topic}/partitions/{partition}/records/{offset}": {before: []string{writeProbeRecord}},
+
+	"GET /groups":                         {},
+	"GET /groups/{group}":                 {},
+	"DELETE /groups/{group}":              {},
+	"POST /groups/{group}/reset-plan":     {body: `{"topic":"{topic}","to":"end"}`, unaudited: true},
+	"GET /groups/{group}/offsets/{topic}": {},
+	"PUT /groups/{group}/offsets/{topic}": {body: `{"offsets":[{"partition":0,"offset":"0"}]}`, unaudited: true},
+
+	"GET /cluster":                            {},
+	"GET /cluster/events":                     {},
+	"GET /cluster/storage":                    {},
+	"POST /cluster/nodes/{node}/drain":        {failure: "CANNOT_PLACE_REPLICAS", unaudited: true},
+	"POST /cluster/nodes/{node}/undrain":      {},
+	"POST /cluster/nodes/{node}/decommission": {failure: "CANNOT_PLACE_REPLICAS", unaudited: true},
+	"PUT /cluster/shards/{shard}/leader":      {body: `{"node":"{node}"}`},
+
+	"GET /charts/{dashboard}": {otherQuery: "topic={topic}&group={group}"},
+}
+
+func isHTTPRoute(method string) bool { return strings.HasPrefix(method, auth.HTTPAPI) }
+
+// Every route in the OpenAPI document that a node serves requires exactly the permissions of its entry in auth.Methods.
+// The audit log records every denial and every change.
+func TestEveryHTTPRouteRequiresItsPermissions(t *testing.T) {
+	t.Parallel()
+	auditFile := filepath.Join(t.TempDir(), "audit.json")
+	c, admin := startEnforcingCluster(t, 1, fastUploadFlags(map[string]string{"http-api": "true", "audit-file": auditFile}))
+	routes := servedRoutes(t, c.Nodes[0])
+	probes := make(map[string][]probe)
+	for route, method := range routes {
+		require.Contains(t, routeProbes, route, "add a probe for the new route")
+		probes[method] = []probe{newRouteProbe(c.Nodes[0], admin, route)}
+	}
+	require.Len(t, routeProbes, len(routes), "remove the probes of the routes that no longer exist")
+	checkProbes(t, c, probes, isHTTPRoute)
+
+	audit, err := os.ReadFile(auditFile)
+	require.NoError(t, err)
+	logged := make(map[string]bool)
+	for text := range bytes.Lines(audit) {
+		var l struct{ Msg, Method, User string }
+		require.NoError(t, json.Unmarshal(text, &l))
+		logged[l.Msg+" "+l.Method+" "+l.User] = true
+	}
+	for route, method := range routes {
+		rule := auth.Methods[method]
+		assert.Equal(t, !rule.AllowAnonymous, logged["access "+method+" "+access.Anonymous], "%s: denial of an unauthenticated client", route)
+		if len(rule.Permissions) > 0 && !rule.AnyUser {
+			assert.True(t, logged["access "+method+" alice"], "%s: denial of a user", route)
+		}
+		changes := !strings.HasPrefix(route, http.MethodGet) && !routeProbes[route].unaudited
+		assert.Equal(t, changes, logged["change "+method+" alice"], "%s: change", route)
+	}
+}
+
+// servedRoutes returns the key in auth.Methods for each "METHOD PATH" of a node's OpenAPI document.
+func servedRoutes(t *testing.T, n *harness.Node) map[string]string {
+	t.Helper()
+	var document struct {
+		Paths map[string]map[string]struct{ OperationID string }
+	}
+	text, _ := strings.CutPrefix(sendRoute(t, n, harness.ClientTLS(), "GET /openapi.json"), "200 ")
+	require.NoError(t, json.Unmarshal([]byte(text), &document))
+	routes := make(map[string]string)
+	for path, operations := range document.Paths {
+		for method, op := range operations {
+			routes[strings.ToUpper(method)+" "+path] = auth.HTTPAPI + op.OperationID
+		}
+	}
+	return routes
+}
+
+// newRouteProbe returns the probe of a route. Besides the checks of checkRule, it requires that a denial has the right
+// status, and that a permitted request is carried out.
+func newRouteProbe(n *harness.Node, admin *client.Admin, route string) probe {
+	p := routeProbes[route]
+	return func(t *testing.T, tlsConfig *tls.Config, _ [16]byte) string {
+		t.Helper()
+		parameters := []string{
+			"{topic}", probeResource, "{group}", probeResource, "{user}", "probe", "{node}", n.ID,
+			"{partition}", "0", "{offset}", "0", "{shard}", "0", "{dashboard}", "overview",
+		}
+		if strings.Contains(route, "{id}") || strings.Contains(p.body, "{secret}") {
+			secret := createAppToken(t, admin)
+			parameters = append(parameters, "{secret}", secret, "{id}", strings.Split(secret, "_")[1])
+		}
+		fill := strings.NewReplacer(parameters...).Replace
+		for _, request := range p.before {
+			sendRoute(t, n, harness.ClientTLS(), fill(request))
+		}
+		response := sendRoute(t, n, tlsConfig, fill(route+"?"+p.query+" "+p.body))
+		if p.otherQuery != "" && strings.HasPrefix(response, "200 ") {
+			response = sendRoute(t, n, tlsConfig, fill(route+"?"+p.otherQuery))
+		}
+		want := `^20\d `
+		switch {
+		case deniedText.MatchString(response):
+			want = `^403 .*"PERMISSION_DENIED"`
+		case unauthenticatedText.MatchString(response):
+			want = `^401 .*"UNAUTHENTICATED"`
+		case p.failure != "":
+			want = `^4\d\d .*"` + p.failure + `"`
+		}
+		assert.Regexp(t, want, response, route)
+		return response
+	}
+}
+
+// sendRoute sends "METHOD PATH BODY" to the HTTP API. It returns the status code and the body, separated by a space. Of a
+// stream, it reads only the first line.
+func sendRoute(t *testing.T, n *harness.Node, tlsConfig *tls.Config, request string) string {
+	t.Helper()
+	method, rest, _ := strings.Cut(request, " ")
+	path, body, _ := strings.Cut(rest, " ")
+	req, err := http.NewRequestWithContext(callContext(t), method, n.URL("/api/v1"+path), strings.NewReader(body))
+	require.NoError(t, err)
+	req.Header.Set("Content-Type", "application/json")
+	res, err := (&http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}).RoundTrip(req)
+	require.NoError(t, err)
+	defer func() { _ = res.Body.Close() }()
+	var text []byte
+	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/event-stream") {
+		text, err = bufio.NewReader(res.Body).ReadBytes('\n')
+	} else {
+		text, err = io.ReadAll(res.Body)
+	}
+	require.NoError(t, err)
+	return fmt.Sprintf("%d %s", res.StatusCode, text)
+}
+
+// No route reveals the name of a topic or a consumer group to a user that may not describe it.
+func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
+	t.Parallel()
+	c, admin := startEnforcingCluster(t, 1, fastUploadFlags(map[string]string{"http-api": "true"}))
+	n := c.Nodes[0]
+	c.CreateTopic("hidden-topic", 1, nil)
+	for _, topic := range []string{"logs", "hidden-topic"} {
+		_, err := produce(callContext(t), n, topic, 0, "v", streamhousev1.Acks_ACKS_DURABLE)
+		require.NoError(t, err)
+		for _, group := range []string{"readers", "hidden-group"} {
+			_, err = n.CommitOffset(callContext(t), &streamhousev1.CommitOffsetRequest{Group: group, Topic: topic, Offsets: []*streamhousev1.CommittedOffset{{}}})
+			require.NoError(t, err)
+		}
+	}
+	for _, group := range []string{"readers", "hidden-group"} {
+		_, err := n.GroupHeartbeat(callContext(t), &streamhousev1.GroupHeartbeatRequest{
+			Group: group, MemberId: "m", Topics: []string{"logs", "hidden-topic"}, Sequence: 1,
+		})
+		require.NoError(t, err)
+	}
+	require.NoError(t, admin.AddACLs(callContext(t),
+		allowACL("alice", "describe", "cluster", ""), allowACL("alice", "all", "topic", "logs"), allowACL("alice", "all", "group", "readers")))
+
+	fill := strings.NewReplacer("{topic}", "logs", "{group}", "readers", "{partition}", "0", "{offset}", "0", "{dashboard}", "consumer").Replace
+	hidden := regexp.MustCompile(`hidden-(topic|group)`)
+	harness.Eventually(t, syncTimeout, "an administrator sees the hidden names", func(context.Context) error {
+		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/cluster/events", "/charts/consumer"} {
+			if !hidden.MatchString(sendRoute(t, n, harness.ClientTLS(), "GET "+path)) {
+				return fmt.Errorf("%s does not show them", path)
+			}
+		}
+		return nil
+	})
+	for route := range servedRoutes(t, n) {
+		if strings.HasPrefix(route, http.MethodGet) {
+			response := sendRoute(t, n, harness.TLSOfUser("alice"), fill(route+"?"+routeProbes[route].query))
+			assert.Regexp(t, `^200 `, response, route)
+			assert.NotRegexp(t, hidden, response, route)
+		}
+	}
+}
