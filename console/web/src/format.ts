@@ -71,6 +71,19 @@ export function list(items: (string | number)[]): string {
   return items.length < 2 ? items.join("") : `${items.slice(0, -1).join(", ")} and ${items.at(-1) ?? ""}`;
 }
 
+/** numbered names things by number and joins consecutive ones, as in "shards 0 to 3 and 5". */
+export function numbered(noun: string, numbers: number[]): string {
+  const runs: [first: number, last: number][] = [];
+  for (const n of numbers.toSorted((a, b) => a - b)) {
+    const run = runs.at(-1);
+    if (run?.[1] === n - 1) run[1] = n;
+    else runs.push([n, n]);
+  }
+  if (runs.length > 6) return plural(numbers.length, noun);
+  const parts = runs.flatMap(([a, b]): (string | number)[] => (b - a > 1 ? [`${a} to ${b}`] : [...new Set([a, b])]));
+  return `${noun}${numbers.length === 1 ? "" : "s"} ${list(parts)}`;
+}
+
 const pad = (n: number, digits = 2): string => String(n).padStart(digits, "0");
 
 /** clock formats the local time of day. */

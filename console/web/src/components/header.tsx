@@ -5,12 +5,12 @@ import { href } from "../router";
 import { setTheme, useTheme } from "../theme";
 import { Text } from "./text";
 
-const sections: { path?: string; label: string; needsCluster?: boolean }[] = [
+const sections: { path?: string; label: string; needs?: Session["actions"][number] }[] = [
   { label: "Overview" },
   { path: "topics", label: "Topics" },
   { path: "groups", label: "Groups" },
-  { path: "charts", label: "Charts", needsCluster: true },
-  { path: "access", label: "Access", needsCluster: true },
+  { path: "charts", label: "Charts", needs: "describe_cluster" },
+  { path: "access", label: "Access", needs: "describe_access" },
 ];
 
 interface Props {
@@ -33,7 +33,7 @@ export function Header({ section, session, onSignOut }: Props): VNode {
       {admitted && (
         <nav aria-label="Main">
           {sections
-            .filter((s) => !s.needsCluster || session.actions.includes("describe_cluster"))
+            .filter((s) => !s.needs || session.actions.includes(s.needs))
             .map((s) => (
               <a
                 key={s.label}
@@ -57,11 +57,16 @@ export function Header({ section, session, onSignOut }: Props): VNode {
             Sign out
           </button>
         )}
-        {admitted && !session.signed_in && session.security_mode !== "off" && <a href={href(["login"])}>Sign in</a>}
+        {admitted && !session.signed_in && loginHelps(session) && <a href={href(["login"])}>Sign in</a>}
         <ThemeButton />
       </div>
     </header>
   );
+}
+
+/** Even with the security mode off, only an administrator may change the access rules once there is one. */
+function loginHelps(session: Session): boolean {
+  return session.security_mode !== "off" || !session.actions.includes("alter_access");
 }
 
 function ThemeButton(): VNode {

@@ -6,7 +6,7 @@ import { useResource, type Resource } from "../api/resource";
 import type { Dashboard, Panel } from "../api/schema";
 import * as format from "../format";
 import { Plot, seriesColors } from "./plot";
-import { Loaded, MissingNodes } from "./states";
+import { Incomplete, Loaded } from "./states";
 import { Text } from "./text";
 
 export const dashboards = {
@@ -66,8 +66,7 @@ export function Panels({ resource, compact }: { resource: Resource<Dashboard>; c
     <Loaded resource={resource}>
       {(dashboard) => (
         <>
-          <MissingNodes nodes={dashboard.missing_nodes} />
-          {!compact && <LateNodes dashboard={dashboard} />}
+          <Incomplete nodes={dashboard.missing_nodes} />
           {(["value", "graph"] as const).map((kind) => (
             <div key={kind} class={`panels ${kind === "value" || compact ? "compact" : ""}`}>
               {dashboard.panels
@@ -77,6 +76,7 @@ export function Panels({ resource, compact }: { resource: Resource<Dashboard>; c
                 ))}
             </div>
           ))}
+          <LateNodes dashboard={dashboard} />
         </>
       )}
     </Loaded>
@@ -87,8 +87,8 @@ function LateNodes({ dashboard }: { dashboard: Dashboard }): VNode | null {
   if (dashboard.late_nodes.length === 0) return null;
   const nodes = dashboard.late_nodes.map((n) => `${n.node} at ${format.recent(n.since_ms)}`);
   return (
-    <p class="notice">
-      <Text>{`Earlier points lack the nodes that started later: ${format.list(nodes)}.`}</Text>
+    <p class="muted small">
+      <Text>{`The charts include a node only since it started: ${format.list(nodes)}.`}</Text>
     </p>
   );
 }

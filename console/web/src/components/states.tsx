@@ -1,7 +1,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import type { ApiError } from "../api/client";
 import type { Resource } from "../api/resource";
-import { clock, list, sentence } from "../format";
+import { clock, list, numbered, sentence } from "../format";
 import { Text } from "./text";
 
 /** Loaded shows a resource's data, or its loading or error state. Old data stays visible while refreshes fail. */
@@ -59,22 +59,16 @@ export function Empty({ title, children }: { title: string; children?: Component
   );
 }
 
-/** MissingShards says that a list or a sum is incomplete. what is the start of the sentence. */
-export function MissingShards({ what, shards }: { what: string; shards: number[] }): VNode | null {
-  if (shards.length === 0) return null;
+/** Incomplete says which shards or nodes a list or a sum lacks. Shards without a leader are the graver cause. */
+export function Incomplete({ shards = [], nodes = [] }: { shards?: number[]; nodes?: string[] }): VNode | null {
+  if (shards.length === 0 && nodes.length === 0) return null;
   return (
     <p class="notice warning">
-      {what}, because no leader responded for {shards.length === 1 ? "shard" : "shards"} {list(shards)}.
-    </p>
-  );
-}
-
-/** MissingNodes says that a sum over the cluster is incomplete. */
-export function MissingNodes({ nodes }: { nodes: string[] }): VNode | null {
-  if (nodes.length === 0) return null;
-  return (
-    <p class="notice warning">
-      These figures do not include <Text>{list(nodes)}</Text>, which did not respond.
+      <Text>
+        {shards.length > 0
+          ? `This is incomplete, because no leader responded for ${numbered("shard", shards)}.`
+          : `These figures do not include ${list(nodes)}, which did not respond.`}
+      </Text>
     </p>
   );
 }

@@ -34,7 +34,7 @@ function WithOtherNodes({ self, down, sinceMs }: { self: string; down: boolean; 
 
 function Message({ self, sinceMs, others }: { self: string; sinceMs?: number; others: Node[] }): VNode {
   return (
-    <div class="notice bad">
+    <div class="notice bad unreachable">
       <strong>
         Node <Text>{self}</Text>, which serves this page, is not responding.
       </strong>{" "}

@@ -33,7 +33,7 @@ function resourceOf(acl: ACL): string {
 
 export function ACLs({ cursor }: { cursor?: string }): VNode {
   const acls = useResource([cursor], (signal) => api.GET("/acls", { params: { query: { cursor } }, signal }));
-  const canAlter = useCan("alter_cluster");
+  const canAlter = useCan("alter_access");
   const columns: Column<ACL>[] = [
     { title: "User", cell: (a) => <Text>{a.user}</Text> },
     {

@@ -24,7 +24,7 @@ export function AccessPage({ tab: name, query }: { tab?: string; query: URLSearc
   const mode = oneOf(modes, useSession().security_mode, "off");
   const cursor = query.get("cursor") ?? undefined;
   return (
-    <Page title="Access" actions={useCan("alter_cluster") && <ChangeMode key={mode} current={mode} />}>
+    <Page title="Access" actions={useCan("alter_access") && <ChangeMode key={mode} current={mode} />}>
       <p class="notice">
         <strong>The security mode is “{mode}”.</strong> {modes[mode]}
       </p>

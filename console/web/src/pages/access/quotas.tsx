@@ -27,7 +27,7 @@ const userOf = (q: Quota): string => (q.user === undefined || q.user === "" ? "d
 
 export function Quotas({ cursor }: { cursor?: string }): VNode {
   const quotas = useResource([cursor], (signal) => api.GET("/quotas", { params: { query: { cursor } }, signal }));
-  const canAlter = useCan("alter_cluster");
+  const canAlter = useCan("alter_access");
   const columns: Column<Quota>[] = [
     { title: "User", cell: (q) => (q.user ? <Text>{q.user}</Text> : <i>default</i>) },
     { title: "Kind", cell: (q) => kinds[q.kind] },

@@ -21,7 +21,7 @@ function Expiry({ ms }: { ms?: number }): VNode {
 
 export function Tokens({ cursor }: { cursor?: string }): VNode {
   const users = useUsers(cursor);
-  const canAlter = useCan("alter_cluster");
+  const canAlter = useCan("alter_access");
   const columns: Column<Token & { user: string }>[] = [
     { title: "User", cell: (t) => <Text>{t.user}</Text> },
     { title: "Token id", secondary: true, cell: (t) => <code>{t.id}</code> },

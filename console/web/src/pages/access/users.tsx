@@ -18,7 +18,7 @@ export function useUsers(cursor?: string): Resource<{ users: User[]; total: numb
 
 export function Users({ cursor }: { cursor?: string }): VNode {
   const users = useUsers(cursor);
-  const canAlter = useCan("alter_cluster");
+  const canAlter = useCan("alter_access");
   const columns: Column<User>[] = [
     {
       title: "User",

@@ -4,7 +4,7 @@ import { useResource } from "../../api/resource";
 import type { GroupList, GroupSummary } from "../../api/schema";
 import { oneOf } from "../../components/form";
 import { Page } from "../../components/layout";
-import { Empty, Loaded, MissingShards } from "../../components/states";
+import { Empty, Incomplete, Loaded } from "../../components/states";
 import { Filter, Pager, Table, type Column } from "../../components/table";
 import { Command, Text } from "../../components/text";
 import { count } from "../../format";
@@ -44,7 +44,7 @@ export function GroupTable({ list, sort }: { list: GroupList; sort?: string }): 
   const missing = list.unavailable_shards;
   return (
     <>
-      <MissingShards what="Groups may be missing" shards={missing} />
+      <Incomplete shards={missing} />
       {list.groups.length > 0 && (
         <Table label="Groups" columns={columns} rows={list.groups} rowKey={(g) => g.name} sort={sort} />
       )}

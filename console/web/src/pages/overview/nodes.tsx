@@ -4,7 +4,7 @@ import type { Cluster, Disk as DiskUsage, Node, Shard } from "../../api/schema";
 import { Action } from "../../components/dialog";
 import { Card, Meter } from "../../components/layout";
 import { Badge, Text } from "../../components/text";
-import { bytes, list, plural, recent } from "../../format";
+import { bytes, numbered, plural, recent } from "../../format";
 import { useCan } from "../../session";
 
 /** Nodes draws each node with a cell for every shard. A shard has the same position on all nodes. */
@@ -53,7 +53,7 @@ function describeShard(shard: Shard): string {
 function describeRoles(node: Node, shards: Shard[]): string {
   const of = (role: Role): number[] => shards.filter((s) => roleOf(s, node) === role).map((s) => s.shard);
   const roles = (["leader", "follower", "lagging", "down"] as const).filter((role) => of(role).length > 0);
-  return roles.map((role) => `${role}: shards ${list(of(role))}`).join("; ") || "no shards";
+  return roles.map((role) => `${role}: ${numbered("shard", of(role))}`).join("; ") || "no shards";
 }
 
 function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; onChange: () => void }): VNode {
@@ -123,10 +123,8 @@ function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode
   if (!metadata && shards.length === 0) {
     return state === "unavailable" ? null : <p class="impact muted">Can stop without an outage.</p>;
   }
-  const named =
-    shards.length <= 3 ? `${shards.length === 1 ? "shard" : "shards"} ${list(shards)}` : `${shards.length} shards`;
-  const lost = [...(shards.length > 0 ? [named] : []), ...(metadata ? ["the metadata"] : [])];
-  return <p class="impact warning">If it stops, {lost.join(" and ")} will be unavailable.</p>;
+  const lost = [...(shards.length > 0 ? [numbered("shard", shards)] : []), ...(metadata ? ["the metadata"] : [])];
+  return <p class="impact warning">If it stops, {lost.join(" as well as ")} will be unavailable.</p>;
 }
 
 function NodeActions({ node, onChange }: { node: Node; onChange: () => void }): VNode {

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import type { Record as LogRecord } from "../../api/schema";
 import { bytesOf, hex, isBinary, isNull, type Field } from "../../bytes";
 import { Text } from "../../components/text";
-import { dateTime, list } from "../../format";
+import { dateTime, numbered } from "../../format";
 import { keyOf, RecordDetail, recordHref, valueOf } from "./detail";
 
 const previewChars = 240;
@@ -18,7 +18,7 @@ function Preview({ field }: { field: Field }): VNode {
 /** MissingPartitions says that a page or a search may lack records. */
 export function MissingPartitions({ partitions = [] }: { partitions?: number[] }): VNode | null {
   if (partitions.length === 0) return null;
-  const named = partitions.length > 8 ? `${partitions.length} partitions` : `partition ${list(partitions)}`;
+  const named = numbered("partition", partitions);
   return <p class="notice warning">The newest records may be missing, because there is no leader for {named}.</p>;
 }
 

@@ -6,7 +6,7 @@ import { Action } from "../../components/dialog";
 import { FirstSteps } from "../../components/first-steps";
 import { Input, NumberInput, oneOf, TextArea, type Values } from "../../components/form";
 import { Card, Page } from "../../components/layout";
-import { Empty, Loaded, MissingNodes, MissingShards } from "../../components/states";
+import { Empty, Incomplete, Loaded } from "../../components/states";
 import { Filter, Pager, Table, type Column } from "../../components/table";
 import { Badge, Text } from "../../components/text";
 import { approximate, bytes, bytesPerSecond, count, money } from "../../format";
@@ -64,8 +64,7 @@ export function TopicsPage({ query }: { query: URLSearchParams }): VNode {
                 <Empty title={none ? "There are no topics that you may see" : "No topic matches the filter"} />
               ) : (
                 <>
-                  <MissingShards what="Some sizes are unknown" shards={page.unavailable_shards} />
-                  <MissingNodes nodes={page.missing_nodes} />
+                  <Incomplete shards={page.unavailable_shards} nodes={page.missing_nodes} />
                   <Table label="Topics" columns={columns} rows={page.topics} rowKey={(t) => t.name} sort={sort} />
                   <Pager page={page} shown={page.topics.length} cursor={cursor} />
                 </>

@@ -5,7 +5,7 @@ import type { Topic } from "../../api/schema";
 import { Action } from "../../components/dialog";
 import { oneOf } from "../../components/form";
 import { Page, Stat, Stats, Tabs } from "../../components/layout";
-import { Empty, Loaded, MissingNodes, MissingShards } from "../../components/states";
+import { Empty, Incomplete, Loaded } from "../../components/states";
 import { Pager } from "../../components/table";
 import { Badge } from "../../components/text";
 import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
@@ -61,6 +61,7 @@ export function TopicPage({ name, tab, query }: Props): VNode {
 function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; onChange: () => void }): VNode {
   const { topic: t, query, onChange } = props;
   const tab = oneOf(tabs, props.tab, t.actions.includes("read") ? "records" : "usage");
+  const hidden = [!t.actions.includes("read") && "records", !t.actions.includes("describe_configs") && "configs"];
   const cursor = query.get("cursor") ?? undefined;
   return (
     <>
@@ -78,13 +79,14 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
             {money(t.monthly_cost)}
           </Stat>
         </Stats>
-        <MissingShards what="Some figures are unknown" shards={t.unavailable_shards} />
-        <MissingNodes nodes={t.missing_nodes} />
+        <Incomplete shards={t.unavailable_shards} nodes={t.missing_nodes} />
       </div>
       <Tabs
         label="Topic"
         current={tabs[tab]}
-        tabs={Object.entries(tabs).map(([id, label]) => ({ label, href: href(["topics", t.name, id]) }))}
+        tabs={Object.entries(tabs)
+          .filter(([id]) => !hidden.includes(id))
+          .map(([id, label]) => ({ label, href: href(["topics", t.name, id]) }))}
       />
       {tab === "records" && <Records topic={t} query={query} onWrite={onChange} />}
       {tab === "usage" && <Usage topic={t} />}
