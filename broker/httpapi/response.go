@@ -25,7 +25,7 @@ const (
 	// minCountedBytes is the size from which a response counts toward the in-flight limit until it is written.
 	minCountedBytes = 32 << 10
 	// Only responses within this range of sizes are compressed. Smaller ones gain little, and larger ones are bulk reads,
-	// which compression would slow down.
+	// which compression would slow down. For the same reason, the response to a write is never compressed.
 	minGzipBytes, maxGzipBytes = 4 << 10, 1 << 20
 )
 
@@ -127,7 +127,7 @@ var gzipWriters = sync.Pool{New: func() any {
 func (x *exchange) writeJSON(status int, text []byte) {
 	h := x.w.Header()
 	h.Set("Content-Type", mediaJSON)
-	if len(text) >= minGzipBytes && len(text) <= maxGzipBytes && acceptsGzip(x.r) {
+	if len(text) >= minGzipBytes && len(text) <= maxGzipBytes && x.r.Method == http.MethodGet && acceptsGzip(x.r) {
 		h.Set("Content-Encoding", "gzip")
 		text = compress(text)
 	}
