@@ -17,8 +17,7 @@ func TestDescribeGroupWithoutMembers(t *testing.T) {
 	topic := f.Meta.CreateTopic(t, "t", 3, nil)
 	offsets := []group.Offset{{PartitionID: topic.PartitionIDs[1]}}
 	for epoch, want := range []int{1, 3} {
-		partitions, err := f.groupPartitions(t.Context(), &group.NamedState{Name: "g", State: group.State{Epoch: int32(epoch)}}, offsets)
-		require.NoError(t, err)
+		partitions := f.groupPartitions(t.Context(), &group.NamedState{Name: "g", State: group.State{Epoch: int32(epoch)}}, offsets)
 		require.Len(t, partitions, want, "in epoch %d", epoch)
 	}
 }

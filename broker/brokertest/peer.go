@@ -46,7 +46,7 @@ type Peer struct {
 	Node   string
 	Shards map[uint32]*Replica
 	Down   bool
-	// Stalled makes GetHighWatermark, GetUsage, GetReplica and GetReplicas hang.
+	// Stalled makes GetHighWatermark, ProbePartitions, GetUsage, GetReplica and GetReplicas hang.
 	Stalled bool
 	// ExtraServers lists the servers that each Raft group has in addition to n1 and n2.
 	ExtraServers []replica.Server
@@ -54,6 +54,8 @@ type Peer struct {
 	Replaying bool
 	// OldRelease simulates a release that does not report in-sync replicas, and lacks GetReplicas and GetEvents.
 	OldRelease bool
+	// Unimplemented lists the methods that fail as they do on an older release.
+	Unimplemented []string
 	// BeforeResponse holds hooks by method name. Each hook runs once, after the next call of its method is served and
 	// before the response is returned.
 	BeforeResponse map[string]func()
@@ -126,8 +128,11 @@ func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...
 	if p.OldRelease && (name == "GetReplicas" || name == "GetEvents") {
 		return status.Error(codes.Unimplemented, "unknown method")
 	}
-	if p.Stalled && (name == "GetReplica" || name == "GetReplicas" || name == "GetHighWatermark" || name == "GetUsage") {
+	if p.Stalled && (name == "GetReplica" || name == "GetReplicas" || name == "GetHighWatermark" || name == "ProbePartitions" || name == "GetUsage") {
 		<-ctx.Done()
+	}
+	if slices.Contains(p.Unimplemented, name) {
+		return status.Error(codes.Unimplemented, "unknown method "+name)
 	}
 	if err := ctx.Err(); err != nil {
 		return grpcserver.ToStatus(err)

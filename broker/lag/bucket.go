@@ -101,6 +101,9 @@ func (m *Monitor) readTime(ctx context.Context, at place) (recordMs, gapEnd int6
 			if ms, found := firstTimestamp(data, offset); found {
 				return recordTime(p, offset, ms, time.Now().UnixMilli()), 0
 			}
+			if len(data) > 0 {
+				return 0, 0 // batches that cannot be decoded are not a gap
+			}
 		}
 		offset = s.EndOffset
 	}

@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"math"
 	"slices"
 )
 
@@ -27,6 +28,8 @@ const (
 	// windowMs is the period over which rates are measured, and minSpanMs is the shortest period that gives a rate.
 	windowMs  = 60_000
 	minSpanMs = 4_000
+	// steadySpanMs is the shortest period in which a difference of 5% between the rates stands out from batching.
+	steadySpanMs = 20_000
 	// A group is caught up if a commit covers every record that existed caughtUpMs earlier. It stays caught up until a
 	// commit is twice as far behind, so that a group near the threshold does not alternate between two outlooks.
 	caughtUpMs = 5_000
@@ -171,13 +174,13 @@ func (h *history) patienceMs() int64 {
 }
 
 // usualLag returns the most lag that the time between two commits can explain.
-func (h *history) usualLag(s sample) int64 {
+func (h *history) usualLag() int64 {
 	usual := int64(minBurst)
 	for i := 1; i < len(h.commits); i++ {
 		usual = max(usual, 3*(h.commits[i].offset-h.commits[i-1].offset))
 	}
-	if n := len(h.commits); n < 2 {
-		return max(usual, s.lag*int64(n)) // nothing to compare with, so one commit that was caught up is trusted
+	if len(h.commits) == 1 {
+		return math.MaxInt64 // there is nothing to compare with, so the commit is trusted
 	}
 	return usual
 }
@@ -189,7 +192,7 @@ func (h *history) trend(s sample) Trend {
 	case s.lag > 0 && (h.isAbandoned(s) || s.nowMs-h.waitingMs > h.patienceMs()):
 		t.Outlook, t.ConsumeRate = Stalled, new(0.0)
 	case h.caughtUp:
-		if s.lag <= h.usualLag(s) { // otherwise a burst has arrived, and only the next commit can tell
+		if s.lag <= h.usualLag() { // otherwise a burst has arrived, and only the next commit can tell
 			t.Outlook, t.ConsumeRate = CaughtUp, t.ProduceRate
 		}
 	case len(h.commits) > 0 && h.commits[len(h.commits)-1].ms-h.commits[0].ms >= minSpanMs:
@@ -211,6 +214,8 @@ func compare(first, last commit, nowMs int64) Trend {
 		t.CatchUpSeconds = new(max(float64(last.end-last.offset)/perSecond(gained, spanMs)-float64(nowMs-last.ms)/1000, 0))
 	case float64(-gained) > noise:
 		t.Outlook = FallingBehind
+	case spanMs < steadySpanMs:
+		t.Outlook = Unknown
 	}
 	return t
 }
