@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
@@ -89,6 +90,9 @@ type GroupPartition struct {
 	// Lag is the number of records between the committed offset and the high watermark. It is counted from the log
 	// start offset instead if no offset is committed or the committed offset is below the log start offset.
 	Lag int64
+	// LagTime is the age of the oldest unread record, or 0 if there is none. It is nil if the cluster does not know the
+	// age, or if its release does not report it.
+	LagTime *time.Duration
 	// MemberID identifies the member that owns the partition, and is empty if there is no owner.
 	MemberID string
 }
@@ -100,6 +104,19 @@ func (g Group) Lag() int64 {
 		sum += p.Lag
 	}
 	return sum
+}
+
+// LagTime returns the age of the group's oldest unread record, or 0 if there is none. It returns false if the age is
+// unknown for any partition.
+func (g Group) LagTime() (time.Duration, bool) {
+	var oldest time.Duration
+	for _, p := range g.Partitions {
+		if p.LagTime == nil {
+			return 0, false
+		}
+		oldest = max(oldest, *p.LagTime)
+	}
+	return oldest, true
 }
 
 // ListGroups returns all consumer groups, sorted by name.
@@ -132,6 +149,9 @@ func (a *Admin) DescribeGroup(ctx context.Context, name string) (Group, error) {
 		gp := GroupPartition{
 			TopicPartition: TopicPartition{p.GetTopic(), p.GetPartition()}, LogStartOffset: p.GetLogStartOffset(),
 			HighWatermark: p.GetHighWatermark(), Lag: p.GetLag(), MemberID: p.GetMemberId(),
+		}
+		if p.LagSeconds != nil {
+			gp.LagTime = new(time.Duration(p.GetLagSeconds() * float64(time.Second)).Round(time.Millisecond))
 		}
 		if p.GetCommittedOffset() >= 0 {
 			gp.Committed = &Committed{p.GetCommittedOffset(), p.GetMetadata()}

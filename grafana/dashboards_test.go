@@ -43,6 +43,7 @@ var requiredPanels = map[string][]struct{ title, metrics string }{
 	"streamhouse-consumer": {
 		{"Throughput by topic and group", "streamhouse_consumer_records_total"},
 		{"Lag by partition", "streamhouse_consumer_lag"},
+		{"Lag in seconds", "streamhouse_consumer_lag_seconds"},
 		{"Max lag", "streamhouse_consumer_lag"},
 		{"Rebalances", "streamhouse_consumer_rebalances_total"},
 		{"Error rates", "streamhouse_consumer_errors_total"},

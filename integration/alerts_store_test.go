@@ -62,7 +62,9 @@ func deadConsumer(t *testing.T, env *alertEnv) func() {
 		require.NoError(t, commit("billing", "lagging", &streamhousev1.CommittedOffset{Offset: offset})(callContext(t), env.c.Nodes[0]))
 	}
 	commitAt(0)
-	require.NoError(t, produceBatch(batchOf("lagging", 0, records))(callContext(t), env.c.Nodes[0]))
+	batch := batchOf("lagging", 0, records)
+	batch.Records[0].TimestampMs = new(time.Now().Add(-time.Hour).UnixMilli()) // alertSpeedup does not scale thresholds
+	require.NoError(t, produceBatch(batch)(callContext(t), env.c.Nodes[0]))
 	return func() { commitAt(records) }
 }
 

@@ -50,7 +50,7 @@ type alertCluster struct {
 var alertClusters = []alertCluster{
 	{"store", startStoreCluster, requireNoAlertsUnderLoad, [][]alertScenario{{
 		{[]string{"MetadataCheckpointLate"}, droppedMetadataBackups}, // first, because it takes a minute to fire
-		{[]string{"ConsumerLagHigh"}, deadConsumer},
+		{[]string{"ConsumerLagHigh", "ConsumerLagSecondsHigh"}, deadConsumer},
 		{[]string{"ConsumerRebalancesHigh"}, flappingMember},
 		{[]string{"S3ErrorRatioHigh", "UploadBacklogHigh", "LogFilling"}, droppedShardUploads},
 		{[]string{"S3LatencyHigh", "ProduceLatencyHigh"}, slowStore},

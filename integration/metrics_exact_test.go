@@ -97,6 +97,11 @@ func (w *workload) expectations() []expectation {
 		}),
 		[]expectation{{"streamhouse_producer_records_total", `count(streamhouse_producer_records_total{topic="orders"} > 0)`, 1}}, // on the leader only
 		[]expectation{{"streamhouse_consumer_lag", "count(count by (node) (streamhouse_consumer_lag))", 1}},                       // on the coordinator only
+		// The same four partitions have records that were written since the start. TestLagInSeconds checks the exact ages.
+		[]expectation{{
+			"streamhouse_consumer_lag_seconds",
+			"count((streamhouse_consumer_lag_seconds > 0) < on (node) group_left () streamhouse_uptime_seconds)", 4,
+		}},
 		expectSums("streamhouse_consumer_rebalances_total", map[string]float64{
 			`consumer_group="workers"`: 3, `consumer_group="billing"`: 0, `consumer_group="auditors"`: 0,
 		}),

@@ -27,6 +27,7 @@ var (
 		`\d{4}-\d\d-\d\dT[\d:.]+Z`, // a timestamp
 		`[\d.]+ (?:s\b|\w+/s\b)`,   // a duration or a rate
 		`\b(?:shard|epoch) \d+`,    // the shard or epoch of a consumer group
+		` - (?:\d+|-)$`,            // the lag in seconds of a partition without an owner
 	}, "|"))
 )
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"google.golang.org/grpc/codes"
 
@@ -371,10 +372,21 @@ func (c *Cluster) groupPartitionsLocked(name string, owners map[topicPartition]s
 			if o != nil {
 				gp.CommittedOffset, gp.Metadata, gp.Lag = o.GetOffset(), o.GetMetadata(), end-max(o.GetOffset(), p.start)
 			}
+			gp.LagSeconds = new(lagSeconds(p.records[len(p.records)-int(max(gp.GetLag(), 0)):]))
 			out = append(out, gp)
 		}
 	}
 	return out
+}
+
+// lagSeconds returns the age of the first unread record that compaction has not removed.
+func lagSeconds(unread []*streamhousev1.ConsumedRecord) float64 {
+	for _, r := range unread {
+		if r != nil {
+			return max(time.Since(time.UnixMilli(r.GetTimestampMs())).Seconds(), 0)
+		}
+	}
+	return 0
 }
 
 // DeleteGroup deletes a group without members.

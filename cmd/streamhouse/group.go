@@ -32,6 +32,7 @@ type (
 		Shard       uint32               `json:"shard"`
 		Coordinator string               `json:"coordinator"`
 		Lag         int64                `json:"lag"`
+		LagSeconds  *float64             `json:"lag_seconds"`
 		Members     []groupMemberJSON    `json:"members"`
 		Partitions  []groupPartitionJSON `json:"partitions"`
 	}
@@ -47,14 +48,15 @@ type (
 		Revoking   map[string][]int32 `json:"revoking,omitempty"`
 	}
 	groupPartitionJSON struct {
-		Topic         string `json:"topic"`
-		Partition     int32  `json:"partition"`
-		Committed     *int64 `json:"committed_offset"`
-		LogStart      int64  `json:"log_start_offset"`
-		HighWatermark int64  `json:"high_watermark"`
-		Lag           int64  `json:"lag"`
-		MemberID      string `json:"member_id"`
-		Metadata      string `json:"metadata,omitempty"`
+		Topic         string   `json:"topic"`
+		Partition     int32    `json:"partition"`
+		Committed     *int64   `json:"committed_offset"`
+		LogStart      int64    `json:"log_start_offset"`
+		HighWatermark int64    `json:"high_watermark"`
+		Lag           int64    `json:"lag"`
+		LagSeconds    *float64 `json:"lag_seconds"`
+		MemberID      string   `json:"member_id"`
+		Metadata      string   `json:"metadata,omitempty"`
 	}
 )
 
@@ -99,7 +101,8 @@ func (a *app) groupDescribe() *cobra.Command {
 		Use:   "describe GROUP",
 		Short: "Show a group's members, assignments, offsets and lag",
 		Long: `Show the members of a group and their assigned partitions. For each partition of the group's
-topics, show the committed offset, the high watermark and the lag.`,
+topics, show the committed offset, the high watermark and the lag. LAG is the number of
+unread records. LAG SECONDS is the age of the oldest one, or "-" if it is unknown.`,
 		Example: `  streamhouse group describe billing
   streamhouse group describe billing -o json | jq .lag`,
 		Args: exactArgs("GROUP"),
@@ -122,6 +125,9 @@ func newGroupJSON(g client.Group) groupJSON {
 		Group: g.Name, State: string(g.State), Epoch: g.Epoch, Shard: g.Shard, Coordinator: g.Coordinator, Lag: g.Lag(),
 		Members: make([]groupMemberJSON, 0, len(g.Members)), Partitions: make([]groupPartitionJSON, 0, len(g.Partitions)),
 	}
+	if d, known := g.LagTime(); known {
+		j.LagSeconds = new(d.Seconds())
+	}
 	for _, m := range g.Members {
 		j.Members = append(j.Members, groupMemberJSON{
 			MemberID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host, Epoch: m.Epoch, Away: m.Away, Topics: m.Topics,
@@ -131,6 +137,9 @@ func newGroupJSON(g client.Group) groupJSON {
 	for _, p := range g.Partitions {
 		pj := groupPartitionJSON{
 			Topic: p.Topic, Partition: p.Partition, LogStart: p.LogStartOffset, HighWatermark: p.HighWatermark, Lag: p.Lag, MemberID: p.MemberID,
+		}
+		if p.LagTime != nil {
+			pj.LagSeconds = new(p.LagTime.Seconds())
 		}
 		if p.Committed != nil {
 			pj.Committed, pj.Metadata = &p.Committed.Offset, p.Committed.Metadata
@@ -185,6 +194,13 @@ func offsetText(o *int64) string {
 	return fmt.Sprint(*o)
 }
 
+func lagSecondsText(seconds *float64) string {
+	if seconds == nil {
+		return "-"
+	}
+	return strconv.FormatFloat(*seconds, 'f', 0, 64)
+}
+
 func (a *app) writeGroup(g groupJSON) error {
 	members := a.newTable("MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOCH", "ASSIGNED", "REVOKING")
 	for _, m := range g.Members {
@@ -194,9 +210,10 @@ func (a *app) writeGroup(g groupJSON) error {
 		}
 		members.Add(m.MemberID, instance, lines.Cell([]byte(m.ClientID)), m.Host, m.Epoch, partitionsText(m.Assigned), partitionsText(m.Revoking))
 	}
-	partitions := a.newTable("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
+	// LAG SECONDS is not next to LAG, because scripts select MEMBER by its position.
+	partitions := a.newTable("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "LAG SECONDS")
 	for _, p := range g.Partitions {
-		partitions.Add(p.Topic, p.Partition, offsetText(p.Committed), p.HighWatermark, p.Lag, p.MemberID)
+		partitions.Add(p.Topic, p.Partition, offsetText(p.Committed), p.HighWatermark, p.Lag, p.MemberID, lagSecondsText(p.LagSeconds))
 	}
 	_, err := fmt.Fprintf(a.stdout, "Group %s is %s in epoch %d, lag %d, coordinated by %s (shard %d)\n\n",
 		groupNameText(g.Group), a.groupStateText(g.State), g.Epoch, g.Lag, a.leaderText(g.Coordinator), g.Shard)

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/client/clienttest"
 )
 
@@ -177,7 +178,7 @@ func TestGroupCommands(t *testing.T) {
 	require.Contains(t, s.ok("", "group", "list"), "g      empty  0        2\n")
 	text := s.ok("", "group", "describe", "g")
 	require.Contains(t, text, "Group g is empty in epoch ")
-	require.Contains(t, text, "t      1          1          3    2    -\n")
+	require.Regexp(t, `(?m)^t      1          1          3    2    -       \d+$`, text)
 
 	var g groupJSON
 	require.NoError(t, json.Unmarshal([]byte(s.ok("", "group", "describe", "g", "-o", "json")), &g))
@@ -203,6 +204,18 @@ func TestGroupCommands(t *testing.T) {
 		"group reset g --topic u --to end":  `topic "u" does not exist (TOPIC_NOT_FOUND)`,
 		"group reset g --topic t --to then": `usage: --to "then" must be beginning, end, an offset, -10 for the last ten records, a time such as 2026-01-31 or 2026-01-31T12:00:00Z, or a duration such as 1h for an hour ago`,
 	})
+}
+
+func TestGroupDescribeShowsLagInSeconds(t *testing.T) {
+	known := client.GroupPartition{Lag: 7, LagTime: new(90400 * time.Millisecond)}
+	g := newGroupJSON(client.Group{Partitions: []client.GroupPartition{known, {LagTime: new(time.Duration(0))}}})
+	require.InDelta(t, 90.4, *g.LagSeconds, 0.001)
+	require.Equal(t, "90", lagSecondsText(g.Partitions[0].LagSeconds))
+	require.Equal(t, "0", lagSecondsText(g.Partitions[1].LagSeconds))
+
+	g = newGroupJSON(client.Group{Partitions: []client.GroupPartition{known, {Lag: 3}}})
+	require.Nil(t, g.LagSeconds, "an older release does not report the age")
+	require.Equal(t, "-", lagSecondsText(g.Partitions[1].LagSeconds))
 }
 
 // While a group has members, only they can commit.

@@ -13,6 +13,16 @@ groups:
           summary: "Consumer group {{ $labels.consumer_group }} is lagging on topic {{ $labels.topic }}"
           description: "Group {{ $labels.consumer_group }} has a lag of {{ $value | humanize }} records on partition {{ $labels.partition }} of topic {{ $labels.topic }}. The lag has been above 1000 for 5 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagHigh.md
+      # Unlike ConsumerLagHigh, this alert also detects a consumer that has stopped on a quiet topic.
+      - alert: ConsumerLagSecondsHigh
+        expr: max by (job, topic, consumer_group) (last_over_time(streamhouse_consumer_lag_seconds[1m])) > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumer group {{ $labels.consumer_group }} is late on topic {{ $labels.topic }}"
+          description: "The oldest record of topic {{ $labels.topic }} that group {{ $labels.consumer_group }} has not read is {{ $value | humanizeDuration }} old. The age has been above 5 minutes for 5 minutes."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagSecondsHigh.md
       # This is a rate rather than a ratio, because no metric counts successful requests.
       - alert: ConsumeErrorsHigh
         expr: job:streamhouse_consumer_failures:rate2m > 0.5

@@ -60,6 +60,33 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
         exp_samples: []
 
+  - name: a consumer stops on a quiet topic, and the coordinator moves
+    interval: 15s
+    input_series:
+      - series: 'streamhouse_consumer_lag_seconds{job="streamhouse",instance="n1:8080",node="n1",topic="orders",partition="0",consumer_group="billing"}'
+        values: '0+15x27 stale'
+      - series: 'streamhouse_consumer_lag_seconds{job="streamhouse",instance="n2:8080",node="n2",topic="orders",partition="0",consumer_group="billing"}'
+        values: '_x30 450+15x20 0x20'
+      - series: 'streamhouse_consumer_lag_seconds{job="streamhouse",instance="n2:8080",node="n2",topic="orders",partition="1",consumer_group="billing"}'
+        values: '_x30 0x40'
+      - series: 'streamhouse_consumer_lag_seconds{job="streamhouse",instance="n1:8080",node="n1",topic="orders",partition="0",consumer_group="hourly"}'
+        values: '300x20 3600x16 0x40'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ConsumerLagSecondsHigh
+        exp_alerts: []
+      - eval_time: 10m30s
+        alertname: ConsumerLagSecondsHigh
+        exp_alerts:
+          - exp_labels: {severity: warning, job: streamhouse, topic: orders, consumer_group: billing}
+            exp_annotations:
+              summary: "Consumer group billing is late on topic orders"
+              description: "The oldest record of topic orders that group billing has not read is 10m 30s old. The age has been above 5 minutes for 5 minutes."
+              runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagSecondsHigh.md
+      - eval_time: 14m
+        alertname: ConsumerLagSecondsHigh
+        exp_alerts: []
+
   - name: reads fail
     interval: 15s
     input_series:
