@@ -153,7 +153,7 @@ bench-smoke: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Run each benchma
 	cd integration && $(TEST) -bench . -benchtime 1x -short -timeout $(TEST_TIMEOUT) ./benchmarks
 
 integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration tests, with real nodes and a real S3 server
-	@tools/kafkaclients.sh kcat
+	@tools/kafkaclients.sh kcat curl jq
 	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$$tag" -parallel $(PARALLEL) -timeout 40m . ./harness/... ./simulation/...
 
 kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare responses with Apache Kafka

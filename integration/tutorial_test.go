@@ -48,26 +48,42 @@ func (s *manualSession) follow(t *testing.T, page string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(s.clone, page))
 	require.NoError(t, err)
-	blocks := consoleBlock.FindAllStringSubmatch(string(text), -1)
-	require.NotEmpty(t, blocks, "%s has no console blocks", page)
-	for _, block := range blocks {
-		for _, step := range strings.Split("\n"+block[1], "\n$ ")[1:] {
-			command, shown, _ := strings.Cut(step, "\n")
-			check := func(context.Context) error {
-				if printed := s.execute(t, command, shown); !matchesShownOutput(shown, printed) { //nolint:contextcheck // each command has its own timeout
-					return fmt.Errorf("%s: $ %s\nThe page shows:\n%s\nThe command printed:\n%s", page, command, shown, printed)
-				}
-				return nil
+	steps := consoleSteps(string(text))
+	require.NotEmpty(t, steps, "%s has no console blocks", page)
+	for _, step := range steps {
+		check := func(context.Context) error {
+			if printed := s.execute(t, step.command, step.shown); !matchesShownOutput(step.shown, printed) { //nolint:contextcheck // each command has its own timeout
+				return fmt.Errorf("%s: $ %s\nThe page shows:\n%s\nThe command printed:\n%s", page, step.command, step.shown, printed)
 			}
-			// The test runs commands faster than a reader types them, so an election may still be in progress at this
-			// point.
-			if strings.Contains(command, "cluster status") {
-				harness.Eventually(t, 30*time.Second, "the status matches the page", check)
-			} else {
-				require.NoError(t, check(t.Context()))
-			}
+			return nil
+		}
+		// The test runs commands faster than a reader types them, so an election may still be in progress at this point.
+		if strings.Contains(step.command, "cluster status") {
+			harness.Eventually(t, 30*time.Second, "the status matches the page", check)
+		} else {
+			require.NoError(t, check(t.Context()))
 		}
 	}
+}
+
+// consoleStep is a command on a page of the manual, and the output that the page shows below it.
+type consoleStep struct{ command, shown string }
+
+// consoleSteps returns the commands in the "console" blocks of a page. A command continues on the next line if it ends
+// with a pipe or within single quotes.
+func consoleSteps(page string) (steps []consoleStep) {
+	for _, block := range consoleBlock.FindAllStringSubmatch(page, -1) {
+		for _, text := range strings.Split("\n"+block[1], "\n$ ")[1:] {
+			command, shown, _ := strings.Cut(text, "\n")
+			for shown != "" && (strings.HasSuffix(command, "|") || strings.Count(command, "'")%2 == 1) {
+				var line string
+				line, shown, _ = strings.Cut(shown, "\n")
+				command += "\n" + line
+			}
+			steps = append(steps, consoleStep{command, shown})
+		}
+	}
+	return steps
 }
 
 // execute runs one command and returns its stdout and stderr. The first `make dev` refers to the cluster that is already
@@ -106,10 +122,18 @@ func pidOfFirstNode(t *testing.T, devOutput string) string {
 }
 
 // matchesShownOutput reports whether a command printed what the page shows. A line "..." on the page matches any number
-// of lines. The comparison ignores spacing, blank lines, make's own messages, and text that matches variableOutput.
+// of lines, and "..." within a line matches any part of that line. The comparison ignores spacing, blank lines, make's
+// own messages, and text that matches variableOutput.
 func matchesShownOutput(shown, printed string) bool {
-	pattern := strings.ReplaceAll(regexp.QuoteMeta(normalizeOutput(shown)), regexp.QuoteMeta("...\n"), `(?:.*\n)*`)
-	return regexp.MustCompile(`\A` + pattern + `\z`).MatchString(normalizeOutput(printed))
+	var pattern strings.Builder
+	for line := range strings.Lines(normalizeOutput(shown)) {
+		if line == "...\n" {
+			pattern.WriteString(`(?:.*\n)*`)
+		} else {
+			pattern.WriteString(strings.ReplaceAll(regexp.QuoteMeta(line), regexp.QuoteMeta("..."), `.*`))
+		}
+	}
+	return regexp.MustCompile(`\A` + pattern.String() + `\z`).MatchString(normalizeOutput(printed))
 }
 
 func normalizeOutput(output string) string {
@@ -129,4 +153,7 @@ func TestShownOutputIsComparedStrictly(t *testing.T) {
 	require.False(t, matchesShownOutput(shown, "lag 199, coordinated by n2 (shard 4)\ndone in 0.17 s\n"))
 	require.False(t, matchesShownOutput(shown, "lag 200, coordinated by n2 (shard 4)\ndone in 0.17 s\nerror\n"))
 	require.False(t, matchesShownOutput("", "error\n"))
+	require.True(t, matchesShownOutput(`{"id":...,"lag":2}`, `{"id":17,"lag":2}`))
+	require.False(t, matchesShownOutput(`{"id":...,"lag":2}`, `{"id":17,"lag":3}`))
+	require.False(t, matchesShownOutput("id: ...", "id: 17\nerror"))
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the Debian packages of the programs that the tests of Kafka clients need, or of those that are named, if they are missing.
 set -euo pipefail
-declare -A packages=([java]=default-jdk-headless [mvn]=maven [kcat]=kcat [node]=nodejs [npm]=npm [g++]=g++ [python3]=python3-venv)
+declare -A packages=([java]=default-jdk-headless [mvn]=maven [kcat]=kcat [curl]=curl [jq]=jq [node]=nodejs [npm]=npm [g++]=g++ [python3]=python3-venv)
 missing=()
 [ $# -gt 0 ] || set -- "${!packages[@]}"
 for program; do
