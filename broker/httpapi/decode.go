@@ -16,16 +16,17 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/streamhouse/streamhouse/broker/httpapi/internal/jsonhint"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // decodeJSON decodes one JSON value. It rejects unknown fields, duplicate fields and invalid UTF-8.
 func decodeJSON(data []byte, v any) error {
-	return describeJSONError(json.Unmarshal(data, v, json.RejectUnknownMembers(true)))
+	return describeJSONError(json.Unmarshal(data, v, json.RejectUnknownMembers(true)), data)
 }
 
 // describeJSONError rewrites an error of the JSON decoder so that it does not mention Go types.
-func describeJSONError(err error) error {
+func describeJSONError(err error, data []byte) error {
 	if e, ok := errors.AsType[*json.SemanticError](err); ok {
 		if e.Err != nil {
 			return fmt.Errorf("invalid field %.200s: %w", e.JSONPointer, e.Err)
@@ -33,7 +34,7 @@ func describeJSONError(err error) error {
 		return fmt.Errorf("field %.200s has the wrong type", e.JSONPointer)
 	}
 	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
-		return fmt.Errorf("invalid JSON at byte %d: %w", e.ByteOffset, e.Err)
+		return jsonhint.Explain(fmt.Errorf("invalid JSON at byte %d: %w", e.ByteOffset+1, e.Err), data, int(e.ByteOffset))
 	}
 	return err
 }

@@ -122,6 +122,9 @@ func (x *exchange) admit(ctx context.Context) error {
 		return inflight.ErrResponseLimit
 	}
 	if err := s.auth.Admit(ctx); err != nil {
+		if x.hasIgnoredAuthorization() && reason.Of(err).Reason == reason.Unauthenticated {
+			return errNotBearer
+		}
 		return err
 	}
 	delay, err := s.auth.Throttle(ctx)
@@ -129,6 +132,14 @@ func (x *exchange) admit(ctx context.Context) error {
 		return err
 	}
 	return s.auth.Wait(ctx, delay)
+}
+
+var errNotBearer = reason.Sentinel(reason.Unauthenticated, `the Authorization header must have the form "Bearer TOKEN"; basic authentication is not supported`)
+
+// hasIgnoredAuthorization reports whether the request has an Authorization header that did not identify the caller. That
+// alone is no error, because the header may be meant for a proxy.
+func (x *exchange) hasIgnoredAuthorization() bool {
+	return x.caller == x.peer && x.r.Header.Get("Authorization") != ""
 }
 
 // errStarting returns the error for a request that arrives before Start.

@@ -172,6 +172,9 @@ func (s *Server) serveUnknown(w http.ResponseWriter, r *http.Request) {
 }
 
 func errUnknownPath(r *http.Request) error {
+	if strings.HasSuffix(r.URL.Path, "/") || strings.Contains(r.URL.Path, "//") {
+		return withStatus(http.StatusNotFound, reason.Invalid("path", "%.200q has an extra slash or an empty name; %s/openapi.json lists the routes", r.URL.Path, basePath))
+	}
 	return withStatus(http.StatusNotFound, reason.Invalid("path", "%.200q does not exist; %s/openapi.json lists the routes", r.URL.Path, basePath))
 }
 

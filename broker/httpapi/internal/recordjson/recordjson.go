@@ -34,6 +34,8 @@ var (
 	headerFields  = []string{"key", "value", "value_base64"}
 
 	byteOrderMark = []byte("\ufeff")
+
+	errJoinedLines = errors.New("another record follows on the same line; curl -d removes newlines, so use --data-binary")
 )
 
 // Request holds decoded records, and the partition of each.
@@ -88,8 +90,13 @@ func DecodeLines(body []byte, nowMs int64) (Request, error) {
 			continue
 		}
 		err := d.record()
-		if err == nil {
+		switch {
+		case err == nil && d.peek() == '{':
+			err = errJoinedLines
+		case err == nil:
 			err = d.end()
+		case errors.Is(err, errEndsEarly):
+			err = fmt.Errorf("%w; each record must be on one line (jq -c)", errEndsEarly)
 		}
 		if err != nil {
 			e := toReason(err)

@@ -11,6 +11,8 @@ import (
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/streamhouse/streamhouse/broker/httpapi/internal/jsonhint"
 )
 
 // scanner reads JSON (RFC 8259) of a known shape. It never skips a value, so the input cannot make it recurse.
@@ -18,6 +20,8 @@ type scanner struct {
 	data []byte
 	pos  int
 }
+
+var errEndsEarly = errors.New("the JSON ends early")
 
 // pathError is an error in the value at a path, such as records[3].value.
 type pathError struct {
@@ -74,9 +78,9 @@ func (s *scanner) accept(c byte) bool {
 
 func (s *scanner) unexpected(want string) error {
 	if s.atEnd() {
-		return fmt.Errorf("the JSON ends early; expected %s", want)
+		return fmt.Errorf("%w; expected %s", errEndsEarly, want)
 	}
-	return fmt.Errorf("got %.16q at byte %d; expected %s", s.data[s.pos:], s.pos+1, want)
+	return jsonhint.Explain(fmt.Errorf("got %.16q at byte %d; expected %s", s.data[s.pos:], s.pos+1, want), s.data, s.pos)
 }
 
 func kindOf(c byte) string {
