@@ -39,7 +39,7 @@ STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka openapi applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -161,6 +161,9 @@ kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare resp
 	cd integration && $(TEST) -parallel 1 -timeout 30m ./kafka
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./kafka/matrix
 
+openapi: $(BIN)/versitygw $(BIN)/schemathesis ## Test the HTTP API with requests that Schemathesis generates from its OpenAPI document
+	cd integration && $(TEST) -count=1 -timeout 1h ./openapi
+
 applications: $(BIN)/versitygw ## Run Spring Kafka, Flink, Debezium and MirrorMaker 2 with node kills (needs Linux and PostgreSQL)
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(TEST) -v -tags nightly -count=1 -timeout 1h ./kafka/applications
@@ -189,7 +192,7 @@ mutants: ## Plant one bug at a time, and check that a test fails
 	$(GO) run ./tools/mutate
 
 # The applications run separately, because Apache Kafka uses fixed ports and other packages also start it.
-nightly: $(MONITORING) $(RELEASED) $(BIN)/helm $(STORES) $(BIN)/weed ## Run the slow tests: hours of faults, servers with the race detector, mutants, fuzzing, benchmarks
+nightly: $(MONITORING) $(RELEASED) $(BIN)/helm $(STORES) $(BIN)/weed $(BIN)/schemathesis ## Run the slow tests: hours of faults, servers with the race detector, mutants, fuzzing, benchmarks
 	@tools/kafkaclients.sh
 	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 STREAMHOUSE_RACE=1 $(GO) test -tags "nightly $$tag" -race -count=1 -timeout 4h \
 	$$($(GO) list -tags nightly ./... | grep -v /kafka/applications)
@@ -240,6 +243,12 @@ $(BIN)/azurite-blob: $(BIN)/.azurite-$(AZURITE_VERSION)
 $(BIN)/.azurite-$(AZURITE_VERSION): tools/azurite.sh
 	@rm -f $(BIN)/.azurite-*
 	tools/azurite.sh $(BIN)
+	@touch $@
+
+$(BIN)/schemathesis: $(BIN)/.schemathesis-$(SCHEMATHESIS_VERSION)-$(HYPOTHESIS_VERSION)
+$(BIN)/.schemathesis-$(SCHEMATHESIS_VERSION)-$(HYPOTHESIS_VERSION): tools/schemathesis.sh
+	@rm -f $(BIN)/.schemathesis-*
+	tools/schemathesis.sh $(BIN)
 	@touch $@
 
 $(BIN)/weed: $(BIN)/.seaweedfs-$(SEAWEEDFS_VERSION)

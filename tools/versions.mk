@@ -19,6 +19,9 @@ PROMETHEUS_VERSION         := v0.316.0
 # The chart's tests install this Kubernetes control plane from conda-forge.
 KUBERNETES_VERSION         := v1.34.3
 ETCD_VERSION               := v3.4.16
+# Schemathesis tests the HTTP API. Hypothesis generates its requests, so a seed selects the same ones only in one version.
+SCHEMATHESIS_VERSION       := v4.32.5
+HYPOTHESIS_VERSION         := v6.178.0
 # The linters for Python, JavaScript and shell; tools/lint/install.sh installs them.
 RUFF_VERSION               := v0.17.5
 ESLINT_VERSION             := v10.16.0

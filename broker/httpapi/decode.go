@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -28,6 +30,9 @@ func decodeJSON(data []byte, v any) error {
 // describeJSONError rewrites an error of the JSON decoder so that it does not mention Go types.
 func describeJSONError(err error, data []byte) error {
 	if e, ok := errors.AsType[*json.SemanticError](err); ok {
+		if errors.Is(e.Err, strconv.ErrSyntax) {
+			return fmt.Errorf("invalid field %.200s: got %.40s; expected an integer without a decimal point or an exponent", e.JSONPointer, e.JSONValue)
+		}
 		if e.Err != nil {
 			return fmt.Errorf("invalid field %.200s: %w", e.JSONPointer, e.Err)
 		}
@@ -93,6 +98,10 @@ func newDecoder[I any](api huma.API, op huma.Operation) func(context.Context, *h
 	}
 }
 
+// mayBeEmpty lists the query parameters for which an empty value means the same as no value. In any other parameter it
+// usually comes from an unset variable, and ignoring it would drop a filter or a position.
+var mayBeEmpty = []string{"cursor", "search", "text"}
+
 // checkURL rejects the mistakes in a URL that huma would ignore.
 func checkURL(u *url.URL) error {
 	if !utf8.ValidString(u.Path) {
@@ -105,6 +114,9 @@ func checkURL(u *url.URL) error {
 	for name, values := range query {
 		if len(values) > 1 {
 			return reason.Invalid("query", "parameter %.200q is given %d times; expected one value", name, len(values))
+		}
+		if values[0] == "" && !slices.Contains(mayBeEmpty, name) {
+			return reason.Invalid("query", "parameter %.200q is empty; give it a value or omit it", name)
 		}
 	}
 	return nil

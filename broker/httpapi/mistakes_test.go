@@ -73,3 +73,21 @@ func TestWrongAuthorizationSchemeIsNamed(t *testing.T) {
 		assert.Contains(t, f.do(http.MethodGet, "/topics", "").requireError(http.StatusUnauthorized, "UNAUTHENTICATED").Message, "Bearer TOKEN")
 	}
 }
+
+func TestEmptyParameterDoesNotDropAFilter(t *testing.T) {
+	f := newFixture(t)
+	for _, path := range []string{"/topics/orders/search?key=", "/topics/orders/records?partition=0&offset"} {
+		assert.Contains(t, f.do(http.MethodGet, path, "").requireError(http.StatusBadRequest, "INVALID_FIELD").Message, "is empty")
+	}
+	call[TopicList](f, http.MethodGet, "/topics?search=&cursor=", "")
+}
+
+func TestWrongEncodingOfAValueIsNamed(t *testing.T) {
+	f := newFixture(t)
+	for _, c := range []struct{ path, body, want string }{
+		{"/topics", `{"name":"a","partitions":3.0}`, "got 3.0; expected an integer"},
+		{"/topics/orders/records", `{"records":[{"value_base64":"_-8"}]}`, "standard alphabet"},
+	} {
+		assert.Contains(t, f.do(http.MethodPost, c.path, c.body).requireError(http.StatusBadRequest, "INVALID_FIELD").Message, c.want)
+	}
+}

@@ -40,7 +40,11 @@ func handleStream[I any](s *Server, r route, events map[string]any, handler func
 			Type: huma.TypeObject, Required: []string{"event", "data"},
 			Properties: map[string]*huma.Schema{
 				"event": {Type: huma.TypeString, Enum: []any{name}},
-				"data":  s.schemaOf(reflect.TypeOf(types[name])),
+				"id":    {Type: huma.TypeString},
+				// The data of an event is text. OpenAPI tools expect these keywords to describe the JSON in it.
+				"data": {Type: huma.TypeString, Extensions: map[string]any{
+					"contentMediaType": mediaJSON, "contentSchema": s.schemaOf(reflect.TypeOf(types[name])),
+				}},
 			},
 		})
 	}

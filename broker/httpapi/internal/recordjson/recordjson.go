@@ -183,6 +183,8 @@ func (d *decoder) content(dst *[]byte, name, field string) error {
 		*dst = text
 		return err
 	}
-	*dst, err = base64.StdEncoding.AppendDecode([]byte{}, text)
-	return err
+	if *dst, err = base64.StdEncoding.AppendDecode([]byte{}, text); err != nil {
+		return fmt.Errorf("%w; expected the standard alphabet (+ and /) with padding (=)", err)
+	}
+	return nil
 }

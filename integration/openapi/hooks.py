@@ -1,0 +1,59 @@
+"""Steers the requests of Schemathesis to the resources that the test has created, so that they reach the handlers."""
+
+import os
+import zlib
+
+import schemathesis
+
+TOKEN = os.environ["ADMIN_TOKEN"]
+ADMIN = os.environ["ADMIN_USER"]
+
+EXISTING = {
+    "topic": "orders",
+    "partition": 0,
+    "offset": "0",
+    "group": "billing",
+    "user": "billing",
+    "id": os.environ["DISPOSABLE_TOKEN_ID"],
+    "node": "n1",
+    "shard": 0,
+}
+
+# These operations would take away what the others need, so they get resources of their own.
+DISPOSABLE = {
+    "AlterTopic": {"topic": "altered"},
+    "AlterTopicConfigs": {"topic": "altered"},
+    "DeleteTopic": {"topic": "disposable"},
+    "DeleteGroup": {"group": "disposable"},
+    "DeleteUser": {"user": "disposable"},
+}
+
+# Schemathesis also takes values from examples and responses. These names are always replaced, so that it cannot delete
+# the shared resources or revoke its own credentials.
+RESERVED = ("orders", "billing", ADMIN, TOKEN.split("_")[1])
+
+
+def cap(values, name, limit, maximum):
+    """Lowers a valid but expensive number to the limit. An invalid number stays, so that the node must reject it."""
+    if isinstance(values, dict) and str(values.get(name)).isdecimal() and limit < int(values[name]) <= maximum:
+        values[name] = limit
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    operation = case.operation.definition.raw["operationId"]
+    existing = EXISTING | DISPOSABLE.get(operation, {})
+    # One request in four keeps its generated names. The choice depends only on the request, so that it can be replayed.
+    steer = zlib.crc32(ascii((case.path_parameters, case.query, case.body)).encode()) % 4 != 0
+
+    for name, value in case.path_parameters.items():
+        if name in existing and (steer or value in RESERVED):
+            case.path_parameters[name] = existing[name]
+    if steer and isinstance(case.body, dict):
+        case.body = case.body | {name: existing[name] for name in ("topic", "node") if name in case.body}
+    if operation == "CreateSession" and steer and case.body == {}:
+        case.body = {"token": TOKEN}
+    if operation == "SetQuotas" and ADMIN in ascii(case.body):
+        case.body = {"quotas": []}
+    cap(case.query, "wait_ms", 10, 25_000)
+    cap(case.body, "partitions", 16, 100_000)
