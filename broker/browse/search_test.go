@@ -122,14 +122,25 @@ func TestSearchesAreLimitedAndStopWhenCanceled(t *testing.T) {
 func TestFilter(t *testing.T) {
 	r := &record.Record{Key: []byte("Order-7"), Value: []byte("Größe: XL"), Headers: []record.Header{{Key: "null"}, {Key: "Via", Value: []byte("a=Proxy")}}}
 	for _, f := range []Filter{
-		{}, {Key: []byte("Order-7")}, {HeaderKey: "null"}, {HeaderKey: "Via", HeaderValue: []byte("a=Proxy")},
-		{Text: "oRDER"}, {Text: "größe: xl"}, {Text: "via"}, {Text: "PROXY"},
+		{},
+		{Key: []byte("Order-7")},
+		{HeaderKey: "null"},
+		{HeaderKey: "Via", HeaderValue: []byte("a=Proxy")},
+		{Text: "oRDER"},
+		{Text: "größe: xl"},
+		{Text: "via"},
+		{Text: "PROXY"},
 	} {
 		require.True(t, newMatcher(f).matches(r), "%+v", f)
 	}
 	for _, f := range []Filter{
-		{Key: []byte("order-7")}, {Key: []byte{}}, {HeaderKey: "via"}, {HeaderKey: "null", HeaderValue: []byte{}},
-		{Text: "GRÖ"}, {Text: "7Gr"}, {Key: []byte("Order-7"), Text: "other"},
+		{Key: []byte("order-7")},
+		{Key: []byte{}},
+		{HeaderKey: "via"},
+		{HeaderKey: "null", HeaderValue: []byte{}},
+		{Text: "GRÖ"},
+		{Text: "7Gr"},
+		{Key: []byte("Order-7"), Text: "other"},
 	} {
 		require.False(t, newMatcher(f).matches(r), "%+v", f)
 	}
