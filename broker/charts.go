@@ -34,9 +34,6 @@ func (b *Broker) Charts(ctx context.Context, req charts.Request) (*charts.Dashbo
 		needed = append(needed, access.Topic(req.Topic))
 	}
 	if req.Group != "" {
-		if err := checkGroupName(req.Group); err != nil {
-			return nil, err
-		}
 		needed = append(needed, access.Group(req.Group))
 	}
 	if len(needed) == 0 {

@@ -34,6 +34,7 @@ func TestLive(t *testing.T) {
 	c := harness.StartCluster(t, harness.Options{Flags: map[string]string{
 		"shards": "3", "upload-interval": "300ms", "checkpoint-bytes": "1KiB", "log-retain-bytes": "0", "tail-bytes": "0",
 		"cache-bytes": "32MiB", "disk-min-free": "0",
+		"http-api":   "true",
 		"kafka-addr": "127.0.0.1:0", // Some metrics exist only with a Kafka listener.
 		// Long timeouts keep the leaders stable on a busy machine, so that every node leads a shard and its counters
 		// keep increasing.
@@ -51,6 +52,8 @@ func TestLive(t *testing.T) {
 
 	lag := w.stop(t)
 	t.Run("idle", func(t *testing.T) { l.testIdle(t, lag) })
+
+	t.Run("console", func(t *testing.T) { l.testConsole(t, c.Nodes[1]) })
 
 	c.KillAll()
 	t.Run("dead", l.testDead)

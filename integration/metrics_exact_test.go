@@ -125,6 +125,7 @@ func (w *workload) expectations() []expectation {
 			onAllNodes("streamhouse_partitions_total", `{topic="archive"} == 1`),
 			{"streamhouse_partitions_total", "count(streamhouse_partitions_total)", 2 * nodes},
 			onAllNodes("streamhouse_agents_active", "== 4"),
+			onAllNodes("streamhouse_chart_samples_bytes", "> 0 < 1024 * 1024"),
 			{
 				"streamhouse_uptime_seconds",
 				"count(abs(timestamp(streamhouse_uptime_seconds) - streamhouse_uptime_seconds - process_start_time_seconds) < 15)", nodes,

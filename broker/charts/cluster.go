@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/grpc"
 
@@ -136,6 +137,9 @@ type source struct {
 func (c *Cluster) Dashboard(ctx context.Context, req Request) (*Dashboard, error) {
 	if req.Range < Interval || req.Range > MaxRange {
 		return nil, reason.Invalid("range_ms", "the range is %s; expected %s to %s", req.Range, Interval, MaxRange)
+	}
+	if len(req.Group) > maxGroupBytes || !utf8.ValidString(req.Group) {
+		return nil, reason.Invalid("group", "group %.64q has no charts; expected at most %d bytes of UTF-8", req.Group, maxGroupBytes)
 	}
 	p, err := newPlan(req)
 	if err != nil {

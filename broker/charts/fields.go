@@ -37,6 +37,8 @@ type schema struct {
 	// maxSeries limits the series that are told apart, and maxColumns the histories of those series. Together they
 	// determine the memory limit, which TestMemoryLimit checks. A table without labels has few series and keeps them all.
 	maxSeries, maxColumns int
+	// detailed means that a name can have several series, which differ in Key.Detail.
+	detailed bool
 	// selected means that only the topics selected by --metrics-topics have their own series.
 	selected bool
 
@@ -96,8 +98,8 @@ var (
 	BatchSizes      = addField(batches, Field{id: "producer_batch_size", bounds: prometheus.ExponentialBuckets(1, 4, 9)})
 	SegmentWrites   = addField(segments, Field{id: "segment_writes"})
 	SegmentFlushes  = addField(segments, Field{id: "segment_flushes"})
-	ProducerErrors  = addField(&schema{labels: byTopic, maxSeries: 500, maxColumns: 30, selected: true}, Field{id: "producer_errors"})
-	ConsumerErrors  = addField(&schema{labels: byTopic | byGroup, maxSeries: 500, maxColumns: 30, selected: true}, Field{id: "consumer_errors"})
+	ProducerErrors  = addField(&schema{labels: byTopic, maxSeries: 500, maxColumns: 30, detailed: true, selected: true}, Field{id: "producer_errors"})
+	ConsumerErrors  = addField(&schema{labels: byTopic | byGroup, maxSeries: 500, maxColumns: 30, detailed: true, selected: true}, Field{id: "consumer_errors"})
 )
 
 // The fields that are read from Prometheus collectors.
@@ -142,5 +144,5 @@ var ledPartitions = addField(&schema{kind: sumGauge}, Field{id: "led_partitions"
 // would otherwise take two hours of samples.
 var (
 	hourlyHits   = addField(&schema{kind: sumGauge}, Field{id: "cache_hits_hourly"})
-	hourlyMisses = addField(&schema{kind: sumGauge}, Field{id: "cache_misses_hourly"})
+	hourlyMisses = addField(hourlyHits.schema, Field{id: "cache_misses_hourly"})
 )

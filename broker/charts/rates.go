@@ -2,9 +2,11 @@ package charts
 
 import (
 	"context"
-	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
+
+	"golang.org/x/sync/singleflight"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -84,7 +86,8 @@ type TopicRates struct {
 	// MissingNodes lists the nodes whose traffic is not included.
 	MissingNodes []string
 
-	active map[string]TopicRate
+	fetched time.Time
+	active  map[string]TopicRate
 	// idle reports whether a topic that is not in active is known to have no traffic. It is nil if that is unknown.
 	idle func(topic string) bool
 }
@@ -103,10 +106,8 @@ func (r *TopicRates) Of(topic string) (TopicRate, bool) {
 type rateCache struct {
 	wanted chan struct{} // capacity 1; signals that a caller has used the rates
 
-	mu      sync.Mutex
-	rates   *TopicRates   // guarded by mu
-	fetched time.Time     // guarded by mu
-	pending chan struct{} // guarded by mu; closed when the fetch in progress ends, and nil without one
+	fetching singleflight.Group
+	last     atomic.Pointer[TopicRates]
 }
 
 // rateDelay is how long after a tick the nodes are expected to have their samples.
@@ -118,7 +119,10 @@ func (c *Cluster) TopicRates(ctx context.Context) *TopicRates {
 	case c.rates.wanted <- struct{}{}:
 	default:
 	}
-	return c.ratesWithin(ctx, 2*Interval)
+	if last := c.rates.last.Load(); last != nil && time.Since(last.fetched) < 2*Interval {
+		return last
+	}
+	return c.refreshRates(ctx)
 }
 
 // Run keeps the rates of the topics current while they are in use. It returns when ctx is done.
@@ -129,33 +133,21 @@ func (c *Cluster) Run(ctx context.Context) {
 			return
 		case <-c.rates.wanted:
 		}
-		if pause.For(ctx, time.Until(time.Now().Add(-rateDelay).Truncate(Interval).Add(Interval+rateDelay))) == nil {
-			c.ratesWithin(ctx, 0)
+		for range 2 { // a caller that polls once in each interval can miss one
+			if pause.For(ctx, time.Until(time.Now().Add(-rateDelay).Truncate(Interval).Add(Interval+rateDelay))) == nil {
+				c.refreshRates(ctx)
+			}
 		}
 	}
 }
 
-// ratesWithin returns rates that are younger than maxAge. Concurrent callers share one fetch.
-func (c *Cluster) ratesWithin(ctx context.Context, maxAge time.Duration) *TopicRates {
-	cache := &c.rates
-	cache.mu.Lock()
-	defer cache.mu.Unlock()
-	if cache.rates != nil && time.Since(cache.fetched) < maxAge {
-		return cache.rates
-	}
-	if pending := cache.pending; pending != nil {
-		cache.mu.Unlock()
-		<-pending // the fetch ends within nodeTimeout
-		cache.mu.Lock()
-		return cache.rates
-	}
-	cache.pending = make(chan struct{})
-	cache.mu.Unlock()
-	rates := c.fetchRates(context.WithoutCancel(ctx)) // other callers use the result
-	cache.mu.Lock()
-	close(cache.pending)
-	cache.rates, cache.fetched, cache.pending = rates, time.Now(), nil
-	return rates
+// refreshRates fetches the rates within nodeTimeout. Concurrent callers share one fetch, so none of them can cancel it.
+func (c *Cluster) refreshRates(ctx context.Context) *TopicRates {
+	_, _, _ = c.rates.fetching.Do("", func() (any, error) {
+		c.rates.last.Store(c.fetchRates(context.WithoutCancel(ctx)))
+		return nil, nil
+	})
+	return c.rates.last.Load()
 }
 
 func (c *Cluster) fetchRates(ctx context.Context) *TopicRates {
@@ -163,7 +155,7 @@ func (c *Cluster) fetchRates(ctx context.Context) *TopicRates {
 	responses := callNodes(ctx, c, nodes, func(ctx context.Context, _ int, p Peer) (*nodev1.GetTopicRatesResponse, error) {
 		return p.GetTopicRates(ctx, &nodev1.GetTopicRatesRequest{})
 	})
-	rates := &TopicRates{active: make(map[string]TopicRate)}
+	rates := &TopicRates{fetched: time.Now(), active: make(map[string]TopicRate)}
 	complete := true
 	for i, res := range responses {
 		seconds, n := float64(res.GetSeconds()), len(res.GetTopics())

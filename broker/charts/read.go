@@ -213,7 +213,7 @@ func (r *reader) rest(t *table, f *Field, by filter, named []*series) (rest map[
 		merge(oldestFolded.key.Detail, t.zeroHistory(oldestFolded, r.seq))
 	}
 	// Keys without a series may match as well, unless the filter names exactly one series.
-	if matches == 0 || t.labels != byTopic && t.labels != byGroup || f == ProducerErrors {
+	if matches == 0 || t.labels != byTopic && t.labels != byGroup || t.detailed {
 		unknownUntil = max(unknownUntil, t.overflowed)
 	}
 	return rest, unknownUntil

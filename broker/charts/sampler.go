@@ -18,6 +18,8 @@ const (
 	// metricsPerTick limits the CPU time of sampling. A node whose sampled collectors return more metrics skips ticks, but
 	// still samples once in each window.
 	metricsPerTick = 25_000
+	// maxGroupBytes limits the names that are kept. A Kafka group's name can take 32 KiB, and a history outlives its group.
+	maxGroupBytes = 255
 	// minGap is the shortest time between two samples. A rate over a shorter time would be erratic.
 	minGap = time.Second
 )
@@ -101,6 +103,9 @@ func (s *Sampler) Run(ctx context.Context) error {
 func (s *Sampler) sample(tick int64, covers time.Duration) (collected int) {
 	seq := s.seq + max(int32((covers+Interval/2)/Interval), 1) // only this goroutine writes s.seq
 	add := func(f *Field, key Key, values ...float64) {
+		if len(key.Group) > maxGroupBytes {
+			key.Group = other
+		}
 		if len(values) == f.width {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -134,21 +139,26 @@ func (s *Sampler) commitLocked() {
 		})
 		bytes += t.bytes()
 	}
-	hourly := map[*schema]*Field{hourlyHits.schema: cacheHits, hourlyMisses.schema: cacheMisses}
+	hourly := s.tables[hourlyHits.schema]
 	for _, t := range s.tables {
-		if hourly[t.schema] == nil {
+		if t != hourly {
 			commit(t)
 		}
 	}
-	for _, f := range []*Field{hourlyHits, hourlyMisses} {
-		sum := 0.0
-		if counted := s.tables[hourly[f.schema].schema].find(Key{}); counted != nil && counted.history != nil && counted.history[0] != nil {
-			sum, _ = s.sumLocked(counted.history[0], s.seq-ticksPerHour, s.seq)
-		}
-		s.tables[f.schema].add(s.seq, f, Key{}, []float64{sum})
-		commit(s.tables[f.schema])
-	}
+	hourly.add(s.seq, hourlyHits, Key{}, []float64{s.lastHourLocked(cacheHits)})
+	hourly.add(s.seq, hourlyMisses, Key{}, []float64{s.lastHourLocked(cacheMisses)})
+	commit(hourly)
 	s.memory.Set(float64(bytes + s.rates.bytes()))
+}
+
+// lastHourLocked returns the increase of a counter without labels in the last hour.
+func (s *Sampler) lastHourLocked(f *Field) float64 {
+	counted := s.tables[f.schema].find(Key{})
+	if counted == nil {
+		return 0
+	}
+	sum, _ := s.sumLocked(counted.history[0], s.seq-ticksPerHour, s.seq)
+	return sum
 }
 
 // coversLocked returns the seconds that sample seq covers, or 0 if there is no such sample.

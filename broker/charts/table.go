@@ -15,6 +15,8 @@ const other = topiclabel.Other
 const (
 	// scoreDecay halves the score of an idle series in about six minutes.
 	scoreDecay = 0.99
+	// minScore is the lowest score other than 0.
+	minScore = 1e-6
 	// keepBonus is the factor by which a series must outscore another to take its history. Without it, series with
 	// similar loads would keep replacing each other, and none would have a history.
 	keepBonus = 2
@@ -51,7 +53,8 @@ type table struct {
 	overflowed int32   // the last sample in which a value other than 0 belonged to no series, because of maxSeries
 	floor      float32 // the value that a gauge must exceed to get a series in a table that is nearly full
 
-	current []float64 // the values of the sample in progress
+	current  []float64 // the values of the sample in progress
+	rejected float32   // the highest value in that sample for which there was no room
 }
 
 func newTable(s *schema) *table {
@@ -80,7 +83,7 @@ func (t *table) add(seq int32, f *Field, key Key, values []float64) {
 		}
 		if !t.hasRoom(float32(peak)) {
 			if key = overflowKey(key.Detail); peak != 0 {
-				t.overflowed = seq
+				t.overflowed, t.rejected = seq, max(t.rejected, float32(peak))
 			}
 			s = t.find(key)
 		}
@@ -139,7 +142,9 @@ func (t *table) commit(seq int32, observe func(s *series, increases []float64)) 
 
 // update turns the current counters of a series into increases, and updates its score.
 func (t *table) update(seq int32, s *series) {
-	s.score *= scoreDecay
+	if s.score *= scoreDecay; s.score < minScore {
+		s.score = 0
+	}
 	values := t.valuesOf(s)
 	if values == nil {
 		s.last = nil // if the series returns, it has started again from 0
@@ -207,7 +212,7 @@ func (t *table) assignHistories(seq int32, candidates []*series) {
 // claim returns the priority of a series for a history. A series that has one wins a tie, even at a score of 0.
 func (s *series) claim() float32 {
 	if s.history != nil {
-		return s.score*keepBonus + 1e-9
+		return s.score*keepBonus + minScore/2
 	}
 	return s.score
 }
@@ -278,14 +283,15 @@ func (t *table) store(seq int32) {
 }
 
 // prune removes the series that no longer exist and have no history. If a table of gauges is full, it also removes the
-// lowest quarter to make room for higher values. Counters must stay, because their last values are needed.
+// lowest quarter, and reserves that room for the highest values that were rejected. Counters must stay, because their last
+// values are needed.
 func (t *table) prune(seq int32) {
-	t.floor *= scoreDecay
+	t.floor, t.rejected = t.rejected/2, 0
 	limit := len(t.all)
 	if t.kind != counter && t.labels != 0 && len(t.all) >= t.maxSeries {
 		slices.SortFunc(t.all, func(a, b *series) int { return cmp.Compare(b.score, a.score) })
 		limit = t.maxSeries * 3 / 4
-		t.floor = t.all[limit].score
+		t.floor = max(t.floor, t.all[limit].score)
 	}
 	remaining := t.all[:0]
 	for i, s := range t.all {

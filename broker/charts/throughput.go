@@ -20,18 +20,15 @@ func totalThroughput(name string) *query {
 	q := throughputByGroup()
 	q.draw = func(in []*result) []Series {
 		served := in[0]
-		var lines []Series
+		sum, named := served.total(), served.named // the reads without a group include those of Kafka groups
 		if served.byGroup {
-			lines = readers(served, in[1])
-		} else { // the reads without a group include those of Kafka groups
-			lines = []Series{{Values: served.total()}}
+			sum, named = readRate(sum, in[1].total()), make(map[Key][]float32)
 			for _, key := range served.keys {
-				lines = append(lines, Series{Values: served.named[key]})
+				named[key] = readRate(served.named[key], in[1].named[key])
 			}
 		}
-		sum := slices.Clone(served.blank)
-		for _, line := range lines {
-			for i, v := range line.Values {
+		for _, key := range served.keys {
+			for i, v := range named[key] {
 				if !isAbsent(v) { // the unknown points of a named series are included in the rest
 					sum[i] += v
 				}

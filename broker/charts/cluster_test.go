@@ -1,0 +1,288 @@
+package charts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/topiclabel"
+)
+
+type last = map[string]float32
+
+var orders = Key{Topic: "orders"}
+
+func inCluster(t *testing.T, test func(t *testing.T, c *testCluster)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { test(t, newTestCluster(t)) })
+}
+
+// writeOrders counts 10 records per second on each node.
+func (c *testCluster) writeOrders() {
+	for _, n := range c.nodes() {
+		n.count(ProducedRecords, orders, 10)
+	}
+}
+
+func TestPointsAreNullBeforeTheFirstSample(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		d, p := c.query("overview", "producer-throughput", Request{Range: 4 * Interval})
+		require.Empty(t, d.MissingNodes)
+		require.Equal(t, []float32{null, null, null, null}, p.lines()["records"])
+
+		c.run(2, c.writeOrders)
+		d, p = c.query("overview", "producer-throughput", Request{Range: 4 * Interval})
+		require.Equal(t, []float32{null, null, 30, 30}, p.lines()["records"])
+		require.WithinDuration(t, time.Now(), d.Start.Add(3*d.Step), 0)
+	})
+}
+
+func TestHistoryCoversAnHour(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		work := func() { c.n1.count(cacheHits, Key{}, 2) }
+		c.run(slots+50, work, c.n1)
+		d, p := c.query("cache", "hits-and-misses", Request{Range: MaxRange})
+		require.Equal(t, maxPoints, d.Points)
+		require.Equal(t, 3*Interval, d.Step)
+		for _, v := range p.lines()["hits"] {
+			require.InDelta(t, 2, v, 0)
+		}
+		require.Equal(t, last{"hits": 7200, "misses": 0}, c.latest("cache", "operations-per-hour", Request{}))
+		require.Equal(t, last{"avoided": 120, "made": 0}, c.latest("cache", "s3-gets-avoided", Request{}))
+	})
+}
+
+func TestCountersThatAppearOrResetCountFromZero(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.run(4, func() {})
+		for _, value := range []float64{100, 20, -1, 40} {
+			c.run(1, func() {
+				if c.n2.set(ProducedRecords, orders, value); value < 0 {
+					clear(c.n2.values) // the topic is deleted
+				}
+			})
+		}
+		require.Equal(t, last{"orders": 160 / 20}, c.latest("producer", "throughput-by-topic", Request{}))
+	})
+}
+
+func TestNewestPointWaitsForAllNodes(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.run(6, c.writeOrders)
+		c.run(1, c.writeOrders, c.n1, c.n2)
+		d, p := c.query("overview", "producer-throughput", Request{Range: Interval})
+		require.Equal(t, []float32{30}, p.lines()["records"])
+		require.WithinDuration(t, time.Now().Add(-Interval), d.Start, 0)
+
+		c.run(staleTicks, c.writeOrders, c.n1, c.n2)
+		d, p = c.query("overview", "producer-throughput", Request{Range: Interval})
+		require.Equal(t, []string{"n3"}, d.MissingNodes, "a node that has stopped sampling must not freeze the charts")
+		require.Equal(t, []float32{20}, p.lines()["records"])
+	})
+}
+
+func TestClockStepsMoveNoSamples(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.run(6, c.writeOrders)
+		c.n2.skew, c.n3.skew = 3*time.Hour, -time.Minute
+		c.run(6, c.writeOrders)
+		d, p := c.query("overview", "producer-throughput", Request{})
+		require.Empty(t, d.MissingNodes)
+		require.Equal(t, []float32{30, 30, 30, 30, 30, 30, 30, 30, 30, 30, 30, 30}, p.lines()["records"])
+	})
+}
+
+func TestFailedAndRestartedNodesAreNamed(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.run(8, c.writeOrders)
+		c.n2.failure = func(context.Context) error { return errors.New("unimplemented") }
+		c.n3.failure = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+		start := time.Now()
+		d, p := c.query("overview", "producer-throughput", Request{Range: Interval})
+		require.Equal(t, nodeTimeout, time.Since(start), "a frozen node must be waited for only once")
+		require.Equal(t, []string{"n2", "n3"}, d.MissingNodes)
+		require.Equal(t, []float32{10}, p.lines()["records"])
+
+		c.n2.failure, c.n3 = nil, newTestNode()
+		c.n3.sample(tickOf(time.Now()), 0)
+		c.run(2, c.writeOrders)
+		d, p = c.query("overview", "producer-throughput", Request{Range: 4 * Interval})
+		require.Empty(t, d.MissingNodes)
+		require.Equal(t, []LateNode{{"n3", d.Start.Add(2 * Interval)}}, d.LateNodes)
+		require.Equal(t, []float32{20, 20, 30, 30}, p.lines()["records"])
+	})
+}
+
+func TestSeriesIsCompleteWhereItIsNotAmongTheBusiest(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.run(2, func() {
+			c.n1.count(ProducedRecords, orders, 1000)
+			c.n2.count(ProducedRecords, orders, 1)
+			for i := range 2 * maxCandidates {
+				c.n2.count(ProducedRecords, Key{Topic: fmt.Sprint("t", i)}, 10)
+			}
+		})
+		got := c.latest("producer", "throughput-by-topic", Request{})
+		require.Len(t, got, maxLines+1)
+		require.InDelta(t, 1001, got["orders"], 0)
+		require.InDelta(t, 10*(2*maxCandidates-maxLines+1), got[other], 0)
+	})
+}
+
+func TestHiddenNamesCountAsOther(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.run(1, func() {
+			c.n1.set(groupLag, Key{Topic: "orders", Group: "billing"}, 1)
+			c.n1.set(groupLag, Key{Topic: "orders", Group: "secret"}, 2)
+			c.n2.set(groupLag, Key{Topic: "secret", Group: "billing"}, 4)
+		})
+		visible := func(topic, group string) bool { return topic != "secret" && group != "secret" }
+		require.Equal(t, last{"orders / billing": 1, other: 6}, c.latest("overview", "consumer-lag", Request{Visible: visible}))
+	})
+}
+
+func TestKafkaGroupsAreCountedOnce(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.run(2, func() {
+			c.n1.count(servedRecords, Key{Topic: "orders", Group: "grpc"}, 10)
+			c.n2.count(committedRecords, Key{Topic: "orders", Group: "grpc"}, 9)
+			c.n1.count(servedRecords, orders, 25)
+			c.n3.count(committedRecords, Key{Topic: "orders", Group: "kafka"}, 20)
+		})
+		const byGroup, total = "throughput-by-topic-and-group", "consumer-throughput"
+		require.Equal(t, last{"orders / grpc": 10, "orders / kafka": 20, "orders": 5}, c.latest("consumer", byGroup, Request{}))
+		require.Equal(t, last{"orders / kafka": 20}, c.latest("consumer", byGroup, Request{Group: "kafka"}))
+		require.Equal(t, last{"records": 35}, c.latest("overview", total, Request{}))
+		require.Equal(t, last{"records": 35}, c.latest("overview", total, Request{Topic: "orders"}))
+		require.Equal(t, last{"records": 20}, c.latest("overview", total, Request{Group: "kafka"}))
+		require.Equal(t, last{"records": 10}, c.latest("overview", total, Request{Group: "grpc"}))
+	})
+}
+
+func TestGaugesOfALeaderAreCountedOnce(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		for i, n := range c.nodes() {
+			n.cfg.Leads = func(shard uint32) bool { return int(shard) == i }
+			f := promauto.With(n.cfg.Registry)
+			stored := f.NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_object_bytes"}, []string{"shard", "state"})
+			stored.WithLabelValues("0", "live").Set(100)
+			stored.WithLabelValues("1", "live").Set(20)
+			lag := f.NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_consumer_lag"}, []string{"topic", "partition", "consumer_group"})
+			lag.WithLabelValues("orders", "0", "billing").Set(3)
+			lag.WithLabelValues("orders", "1", "billing").Set(4)
+		}
+		c.run(1, func() {})
+		require.Equal(t, last{"live": 120}, c.latest("storage", "stored-bytes", Request{}))
+		require.Equal(t, last{"orders / billing": 7}, c.latest("overview", "consumer-lag", Request{}))
+		require.Equal(t, last{"orders-0 / billing": 3, "orders-1 / billing": 4}, c.latest("consumer", "lag-by-partition", Request{}))
+		require.Equal(t, last{"records": 4}, c.latest("consumer", "max-lag", Request{}))
+	})
+}
+
+func TestQuantilesComeFromSummedBuckets(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.run(1, func() {
+			c.n1.set(BatchSizes, orders, 20, 0, 0, 0, 0, 0, 0, 0, 0, 0)
+			c.n2.set(BatchSizes, orders, 0, 0, 60, 0, 0, 0, 0, 0, 0, 0) // from 4 to 16 records
+			c.n3.set(BatchSizes, orders, 0, 0, 0, 0, 0, 0, 0, 0, 0, 20)
+			c.n3.set(ProducedRecords, orders, 700)
+		})
+		require.Equal(t, last{"p50": 10, "p95": 65536, "p99": 65536, "average": 7}, c.latest("producer", "batch-sizes", Request{}))
+		c.run(windowTicks, func() {})
+		require.Equal(t, last{"p50": 0, "p95": 0, "p99": 0, "average": 0}, c.latest("producer", "batch-sizes", Request{}))
+	})
+}
+
+func TestTopicWithoutOwnMetricsIsUnknown(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		selected, err := topiclabel.Parse("orders")
+		require.NoError(t, err)
+		c.n1.cfg.Topics = selected
+		c.run(1, func() { c.n1.count(ProducedRecords, Key{Topic: other}, 5) })
+		_, p := c.query("overview", "producer-throughput", Request{Topic: "clicks", Range: Interval})
+		require.True(t, p.Incomplete)
+		require.Equal(t, []float32{null}, p.lines()["records"])
+		require.Equal(t, last{other: 5}, c.latest("producer", "throughput-by-topic", Request{}))
+		_, known := c.TopicRates(t.Context()).Of("clicks")
+		require.False(t, known)
+	})
+}
+
+func TestInvalidRequestsAreRejected(t *testing.T) {
+	c := newTestCluster(t)
+	for _, req := range []Request{
+		{Dashboard: "internals", Range: time.Minute},
+		{Dashboard: "cache", Range: time.Minute, Panels: []string{"max-lag"}},
+		{Dashboard: "cache", Range: MaxRange + 1},
+		{Dashboard: "cache"},
+	} {
+		_, err := c.Dashboard(t.Context(), req)
+		require.Equal(t, reason.InvalidField, reason.Of(err).Reason, "%+v", req)
+	}
+}
+
+func TestTopicRatesCoverHalfAMinute(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		_, known := c.TopicRates(t.Context()).Of("orders")
+		require.False(t, known)
+
+		c.run(2*rateTicks, func() {
+			c.writeOrders()
+			c.n2.count(ProducedBytes, orders, 500)
+			c.n2.count(servedRecords, orders, 1)
+			c.n2.count(servedRecords, Key{Topic: "orders", Group: "billing"}, 2)
+		})
+		rate, _ := c.TopicRates(t.Context()).Of("orders")
+		require.Equal(t, TopicRate{RecordsIn: 30, BytesIn: 500, RecordsOut: 3}, rate)
+
+		c.run(rateTicks, func() {})
+		c.n3.failure = func(context.Context) error { return errors.New("down") }
+		rates := c.TopicRates(t.Context())
+		rate, known = rates.Of("orders")
+		require.True(t, known)
+		require.Zero(t, rate)
+		require.Equal(t, []string{"n3"}, rates.MissingNodes)
+	})
+}
+
+func TestRatesAreFetchedAheadOnlyWhileInUse(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testCluster) {
+		c.n3.failure = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+		go c.Run(t.Context())
+		c.TopicRates(t.Context())
+		for range 10 {
+			c.run(1, c.writeOrders)
+			start := time.Now()
+			c.TopicRates(t.Context())
+			require.Zero(t, time.Since(start))
+		}
+		c.run(6, c.writeOrders)
+		idle := c.rates.last.Load()
+		c.run(4, c.writeOrders)
+		require.Same(t, idle, c.rates.last.Load())
+	})
+}
+
+func TestRunSamplesOnTicks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		<-time.After(2 * time.Second)
+		c := newTestCluster(t)
+		hits := promauto.With(c.n1.cfg.Registry).NewCounter(prometheus.CounterOpts{Name: "streamhouse_cache_hits_total"})
+		hits.Add(1000) // before the sampler starts
+		go func() { _ = c.n1.Run(t.Context()) }()
+		synctest.Wait()
+		hits.Add(30)
+		<-time.After(3 * time.Second)
+		synctest.Wait()
+		require.Equal(t, []string{"hits", "misses"}, names(c.latest("cache", "hits-and-misses", Request{})))
+		require.InDelta(t, 10, c.latest("cache", "hits-and-misses", Request{})["hits"], 0)
+	})
+}
