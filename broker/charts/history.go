@@ -63,14 +63,21 @@ func (k kind) combine(a, b float32) float32 {
 // combineInto combines each value of src into dst, which must be at least as long.
 func (k kind) combineInto(dst, src []float32) {
 	dst = dst[:len(src)]
-	if k == counter { // the common case, without branches
+	switch k { // these loops take most of the time of a query, so each kind has its own
+	case counter:
 		for i, v := range src {
 			dst[i] += v
 		}
-		return
-	}
-	for i, v := range src {
-		dst[i] = k.combine(dst[i], v)
+	case maxGauge:
+		for i, v := range src {
+			if v > dst[i] || isAbsent(dst[i]) {
+				dst[i] = v
+			}
+		}
+	case sumGauge:
+		for i, v := range src {
+			dst[i] = k.combine(dst[i], v)
+		}
 	}
 }
 
@@ -107,6 +114,20 @@ func (h history) merge(k kind, other history) {
 	for i, c := range other {
 		if c != nil {
 			k.combineInto(h.column(k, i)[:], c[:])
+		}
+	}
+}
+
+// subtract removes a part from the columns that h has.
+func (h history) subtract(part history) {
+	for i, c := range h {
+		if c == nil || part == nil || part[i] == nil {
+			continue
+		}
+		for slot, v := range part[i] {
+			if v > 0 {
+				c[slot] = max(c[slot]-v, 0)
+			}
 		}
 	}
 }

@@ -164,35 +164,52 @@ func (r *reader) read(sel *nodev1.SampleSelection) *nodev1.SampleResult {
 	for detail, h := range rest {
 		emit(Key{Topic: other, Detail: detail}, h, 0)
 	}
-	res.UnknownPoints = r.pointsUntil(unknownUntil)
+	res.UnknownPoints = r.pointsUntil(t.kind, unknownUntil)
 	if t.selected && filter.topic != "" && r.cfg.Topics.Label(filter.topic) == other {
 		res.UnknownPoints = r.points
 	}
 	return res
 }
 
+// mergeField combines the columns of a field in h into rest.
+func (t *table) mergeField(rest map[string]history, f *Field, detail string, h history) {
+	t.shared(rest, detail)[f.offset:].merge(t.kind, h[f.offset:][:f.width])
+}
+
+// allExcept combines the series that are not named, by detail. The caller must not modify the result.
+func (t *table) allExcept(f *Field, named []*series) map[string]history {
+	if t.labels != 0 && len(named) == 0 {
+		return t.totals
+	}
+	rest := make(map[string]history)
+	// Subtracting a few series is faster than adding many, but would turn an empty rest into rounding errors.
+	if t.labels != 0 && t.kind != maxGauge && len(t.kept) > maxCandidates {
+		for detail, h := range t.totals {
+			t.mergeField(rest, f, detail, h)
+		}
+		for _, s := range named {
+			rest[s.key.Detail].subtract(s.history)
+		}
+		return rest
+	}
+	for detail, h := range t.rest {
+		t.mergeField(rest, f, detail, h)
+	}
+	for _, s := range t.kept {
+		if !slices.Contains(named, s) {
+			t.mergeField(rest, f, s.key.Detail, s.history)
+		}
+	}
+	return rest
+}
+
 // rest combines the series that match the filter and are not named. It also returns the last sample for which the
 // result is unknown, because it lacks a folded series.
 func (r *reader) rest(t *table, f *Field, by filter, named []*series) (rest map[string]history, unknownUntil int32) {
-	if by == (filter{}) && t.labels != 0 && len(named) == 0 {
-		return t.totals, 0
+	if by == (filter{}) {
+		return t.allExcept(f, named), 0
 	}
 	rest = make(map[string]history)
-	merge := func(detail string, h history) {
-		t.shared(rest, detail)[f.offset:].merge(t.kind, h[f.offset:][:f.width])
-	}
-	if by == (filter{}) {
-		for detail, h := range t.rest {
-			merge(detail, h)
-		}
-		for _, s := range t.kept {
-			if !slices.Contains(named, s) {
-				merge(s.key.Detail, s.history)
-			}
-		}
-		return rest, 0
-	}
-
 	var oldestFolded *series
 	matches := 0
 	for _, s := range t.all {
@@ -204,13 +221,13 @@ func (r *reader) rest(t *table, f *Field, by filter, named []*series) (rest map[
 		switch {
 		case slices.Contains(named, s):
 		case s.history != nil:
-			merge(s.key.Detail, s.history)
+			t.mergeField(rest, f, s.key.Detail, s.history)
 		case oldestFolded == nil || s.created < oldestFolded.created:
 			oldestFolded = s
 		}
 	}
 	if oldestFolded != nil {
-		merge(oldestFolded.key.Detail, t.zeroHistory(oldestFolded, r.seq))
+		t.mergeField(rest, f, oldestFolded.key.Detail, t.zeroHistory(oldestFolded, r.seq))
 	}
 	// Keys without a series may match as well, unless the filter names exactly one series.
 	if matches == 0 || t.labels != byTopic && t.labels != byGroup || t.detailed {
@@ -219,8 +236,15 @@ func (r *reader) rest(t *table, f *Field, by filter, named []*series) (rest map[
 	return rest, unknownUntil
 }
 
-// pointsUntil returns the number of points whose windows start at or before sample seq.
-func (r *reader) pointsUntil(seq int32) int32 {
+// pointsUntil returns the number of points that depend on sample seq or an earlier one.
+func (r *reader) pointsUntil(k kind, seq int32) int32 {
+	if k != counter {
+		n := r.points
+		for n > 0 && (r.newest[n-1] == 0 || r.newest[n-1] > seq) {
+			n--
+		}
+		return n
+	}
 	if first := r.start - windowTicks + 1; seq >= max(first, r.first) {
 		return min((seq-first)/r.step+1, r.points)
 	}
@@ -228,7 +252,7 @@ func (r *reader) pointsUntil(seq int32) int32 {
 }
 
 func (r *reader) series(f *Field, key Key, h history, unknownUntil int32, cumulative bool) *nodev1.SampleSeries {
-	out := &nodev1.SampleSeries{Key: keyToProto(key), UnknownPoints: r.pointsUntil(unknownUntil)}
+	out := &nodev1.SampleSeries{Key: keyToProto(key), UnknownPoints: r.pointsUntil(f.schema.kind, unknownUntil)}
 	for i := range f.width {
 		if h != nil && h[f.offset+i] != nil {
 			out.Columns = append(out.Columns, &nodev1.SampleColumn{Index: int32(i), Values: r.values(f.schema.kind, h[f.offset+i], cumulative)})

@@ -157,6 +157,7 @@ func BenchmarkCharts(b *testing.B) {
 				for _, n := range c.nodes() {
 					n.sample(tickOf(time.Now()), Interval)
 				}
+				runtime.GC() // the garbage of the samples
 				cputime.Bench(b, 1, f)
 				b.ReportMetric(heap, "MiB/node")
 			})

@@ -86,7 +86,7 @@ func TestHighLagFindsRoomInAFullTable(t *testing.T) {
 			c.n1.set(groupLag, Key{Topic: "orders", Group: fmt.Sprint("g", i)}, 1)
 		}
 		c.run(3, func() {})
-		c.run(3, func() { c.n1.set(groupLag, Key{Topic: "orders", Group: "stuck"}, 5000) })
+		c.run(5, func() { c.n1.set(groupLag, Key{Topic: "orders", Group: "stuck"}, 5000) })
 		got := c.latest("overview", "consumer-lag", Request{})
 		require.InDelta(t, 5000, got["orders / stuck"], 0)
 		require.InDelta(t, 97, got[other], 0)
