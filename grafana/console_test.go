@@ -88,8 +88,7 @@ func getCharts(ctx context.Context, n *harness.Node, path string) (*consoleChart
 	if err != nil {
 		return nil, err
 	}
-	req.Close = true
-	res, err := http.DefaultClient.Do(req)
+	res, err := harness.HTTP().Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -103,17 +102,24 @@ func getCharts(ctx context.Context, n *harness.Node, path string) (*consoleChart
 
 // testConsole compares every series of the console's charts with the result of the Grafana panel over the whole test.
 func (l *liveTest) testConsole(t *testing.T, n *harness.Node) {
+	var pending []func(context.Context) error
 	for name, d := range consoleDashboards() {
 		filters := []map[string]string{nil}
 		if name == "overview" || name == "consumer" {
 			filters = append(filters, map[string]string{"topic": "orders"}, map[string]string{"group": "billing"})
 		}
 		for _, filter := range filters {
-			harness.Eventually(t, 2*time.Minute, fmt.Sprintf("the console's %s charts for %v agree with Prometheus", name, filter), func(ctx context.Context) error {
-				return l.compareCharts(ctx, n, name, &d, filter)
-			})
+			pending = append(pending, func(ctx context.Context) error { return l.compareCharts(ctx, n, name, &d, filter) })
 		}
 	}
+	harness.Eventually(t, time.Minute, "the console agrees with Prometheus", func(ctx context.Context) (problems error) {
+		pending = slices.DeleteFunc(pending, func(compare func(context.Context) error) bool {
+			err := compare(ctx)
+			problems = errors.Join(problems, err)
+			return err == nil
+		})
+		return problems
+	})
 }
 
 func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, name string, d *grafana.Dashboard, filter map[string]string) error {
@@ -152,13 +158,13 @@ func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, name stri
 			for legend, values := range want {
 				// The console omits a series that is always 0.
 				if err := compareSeries(&p, q.Expr, values[from:], append(got[legend], make([]float64, console.Points)...)[from:console.Points]); err != nil {
-					problems = append(problems, fmt.Errorf("%s: %s: %w", p.Title, legend, err))
+					problems = append(problems, fmt.Errorf("%s: %s: %s: %w", path, p.Title, legend, err))
 				}
 				delete(got, legend)
 			}
 		}
 		for legend := range got {
-			problems = append(problems, fmt.Errorf("%s: Prometheus has no series %s", p.Title, legend))
+			problems = append(problems, fmt.Errorf("%s: %s: Prometheus has no series %s", path, p.Title, legend))
 		}
 	}
 	return errors.Join(problems...)
