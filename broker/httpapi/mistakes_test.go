@@ -29,6 +29,7 @@ func TestSyntaxErrorsNameTheirCause(t *testing.T) {
 			"\x1f\x8b\x08\x00":                   "gzip",
 			name.Replace(`F=a&partitions=2`):     "is a form",
 			"--boundary\r\nContent-Disposition:": "is a form",
+			"```json\n" + valid:                  "code fence",
 			"orders.json":                        "@FILE",
 			name.Replace(`{“F”:null}`):           "typographic quotes",
 			name.Replace(`{'F':null}`):           "single quotes",

@@ -1,5 +1,6 @@
 """Steers the requests of Schemathesis to the resources that the test has created, so that they reach the handlers."""
 
+import json
 import os
 import zlib
 
@@ -31,6 +32,12 @@ DISPOSABLE = {
 # Schemathesis also takes values from examples and responses. These names are always replaced, so that it cannot delete
 # the shared resources or revoke its own credentials.
 RESERVED = ("orders", "billing", ADMIN, TOKEN.split("_")[1])
+
+
+@schemathesis.serializer("application/jsonl", "application/x-ndjson")
+def json_lines(context, value):
+    """The schema of JSON Lines describes one line."""
+    return value if isinstance(value, bytes) else json.dumps(value, default=ascii).encode() + b"\n"
 
 
 def cap(values, name, limit, maximum):

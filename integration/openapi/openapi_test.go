@@ -32,7 +32,7 @@ var alwaysRejected = []string{"DrainNode", "DecommissionNode"}
 
 func TestGeneratedRequestsGetValidResponses(t *testing.T) {
 	c := harness.StartCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{
-		"http-api": "true", "shards": "2", "upload-interval": "200ms", "disk-min-free": "0",
+		"http-api": "true", "metrics-public": "true", "shards": "2", "upload-interval": "200ms", "disk-min-free": "0",
 	}})
 	node := c.Nodes[0]
 	api := &client{t: t, url: node.URL("/api/v1")}
@@ -43,7 +43,10 @@ func TestGeneratedRequestsGetValidResponses(t *testing.T) {
 	output := runSchemathesis(t, api.url+"/openapi.json", env)
 	// Schemathesis omits the operation from which it has loaded the document.
 	assert.Contains(t, output, "Tested: "+strconv.Itoa(len(operations)-1)+"\n")
-	assert.NotContains(t, node.Logs(), "panic")
+	for line := range strings.Lines(node.Logs()) {
+		require.NotContains(t, line, "panic")
+		require.True(t, strings.HasPrefix(line, "time="), "a library has bypassed the logger: %s", line)
+	}
 
 	after := node.MustScrape(t)
 	assert.Zero(t, after.Sum(requestsMetric, harness.Labels{"code": "500"}))
@@ -64,7 +67,7 @@ func TestGeneratedRequestsGetValidResponses(t *testing.T) {
 // runSchemathesis tests the API with the settings in this directory, and returns the report.
 func runSchemathesis(t *testing.T, documentURL string, env []string) string {
 	t.Helper()
-	seed, examples, phases := "1", "10", "examples,coverage,fuzzing"
+	seed, examples, phases := "1", "25", "examples,coverage,fuzzing"
 	if harness.Nightly() {
 		seed, examples, phases = strconv.FormatUint(rand.Uint64(), 10), "300", phases+",stateful"
 	}

@@ -22,6 +22,7 @@ var otherFormats = []mistake{
 	{regexp.MustCompile(`^(\x{FFFD}{2})?(\x00\s|\s\x00|\x00[{\[]|[{\[]\x00)`), "the text is UTF-16, so convert it to UTF-8"},
 	{regexp.MustCompile(`^\x1f\x{FFFD}`), "the body is compressed with gzip, so decompress it"},
 	{regexp.MustCompile(`^(--\S+\r\n|[\w.%+-]+=)`), "the body is a form, so send JSON instead, as with json= in Python's requests"},
+	{regexp.MustCompile("^```"), "remove the Markdown code fence"},
 	{regexp.MustCompile(`^[^\s{"]+\.(json|jsonl|ndjson)$`), "the body is a file name; curl sends a file with --data-binary @FILE"},
 }
 

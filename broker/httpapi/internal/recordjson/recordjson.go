@@ -35,7 +35,7 @@ var (
 
 	byteOrderMark = []byte("\ufeff")
 
-	errJoinedLines = errors.New("another record follows on the same line; curl -d removes newlines, so use --data-binary")
+	errJoinedLines = errors.New("another record follows without a newline (LF); curl -d removes newlines, so use --data-binary")
 )
 
 // Request holds decoded records, and the partition of each.
