@@ -148,7 +148,9 @@ func (c *consoleCluster) load(b *testing.B, page consolePage) float64 {
 	var wg sync.WaitGroup
 	errs, startedAt := make([]error, len(page.paths)), time.Now()
 	for i, path := range page.paths {
-		wg.Go(func() { _, errs[i] = getWith(b.Context(), c.browser, c.Nodes[0].URL("/api/v1"+path), "gzip", io.Discard) })
+		wg.Go(func() {
+			_, errs[i] = getWith(b.Context(), c.browser, c.Nodes[0].URL("/api/v1"+path), "gzip", io.Discard)
+		})
 	}
 	wg.Wait()
 	took := time.Since(startedAt)
