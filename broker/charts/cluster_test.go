@@ -20,11 +20,6 @@ type last = map[string]float32
 
 var orders = Key{Topic: "orders"}
 
-func inCluster(t *testing.T, test func(t *testing.T, c *testCluster)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, newTestCluster(t)) })
-}
-
 // writeOrders counts 10 records per second on each node.
 func (c *testCluster) writeOrders() {
 	for _, n := range c.nodes() {
@@ -33,7 +28,8 @@ func (c *testCluster) writeOrders() {
 }
 
 func TestPointsAreNullBeforeTheFirstSample(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		d, p := c.query("overview", "producer-throughput", Request{Range: 4 * Interval})
 		require.Empty(t, d.MissingNodes)
 		require.Equal(t, []float32{null, null, null, null}, p.lines()["records"])
@@ -46,7 +42,8 @@ func TestPointsAreNullBeforeTheFirstSample(t *testing.T) {
 }
 
 func TestHistoryCoversAnHour(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		work := func() { c.n1.count(cacheHits, Key{}, 2) }
 		c.run(slots+50, work, c.n1)
 		d, p := c.query("cache", "hits-and-misses", Request{Range: MaxRange})
@@ -61,7 +58,8 @@ func TestHistoryCoversAnHour(t *testing.T) {
 }
 
 func TestCountersThatAppearOrResetCountFromZero(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.run(4, func() {})
 		for _, value := range []float64{100, 20, -1, 40} {
 			c.run(1, func() {
@@ -75,7 +73,8 @@ func TestCountersThatAppearOrResetCountFromZero(t *testing.T) {
 }
 
 func TestNewestPointWaitsForAllNodes(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.run(6, c.writeOrders)
 		c.run(1, c.writeOrders, c.n1, c.n2)
 		d, p := c.query("overview", "producer-throughput", Request{Range: Interval})
@@ -90,7 +89,8 @@ func TestNewestPointWaitsForAllNodes(t *testing.T) {
 }
 
 func TestClockStepsMoveNoSamples(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.run(6, c.writeOrders)
 		c.n2.skew, c.n3.skew = 3*time.Hour, -time.Minute
 		c.run(6, c.writeOrders)
@@ -101,7 +101,8 @@ func TestClockStepsMoveNoSamples(t *testing.T) {
 }
 
 func TestFailedAndRestartedNodesAreNamed(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.run(8, c.writeOrders)
 		c.n2.failure = func(context.Context) error { return errors.New("unimplemented") }
 		c.n3.failure = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
@@ -122,7 +123,8 @@ func TestFailedAndRestartedNodesAreNamed(t *testing.T) {
 }
 
 func TestSeriesIsCompleteWhereItIsNotAmongTheBusiest(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.run(2, func() {
 			c.n1.count(ProducedRecords, orders, 1000)
 			c.n2.count(ProducedRecords, orders, 1)
@@ -138,7 +140,8 @@ func TestSeriesIsCompleteWhereItIsNotAmongTheBusiest(t *testing.T) {
 }
 
 func TestHiddenNamesCountAsOther(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.run(1, func() {
 			c.n1.set(groupLag, Key{Topic: "orders", Group: "billing"}, 1)
 			c.n1.set(groupLag, Key{Topic: "orders", Group: "secret"}, 2)
@@ -150,7 +153,8 @@ func TestHiddenNamesCountAsOther(t *testing.T) {
 }
 
 func TestKafkaGroupsAreCountedOnce(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.run(2, func() {
 			c.n1.count(servedRecords, Key{Topic: "orders", Group: "grpc"}, 10)
 			c.n2.count(committedRecords, Key{Topic: "orders", Group: "grpc"}, 9)
@@ -168,14 +172,15 @@ func TestKafkaGroupsAreCountedOnce(t *testing.T) {
 }
 
 func TestGaugesOfALeaderAreCountedOnce(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		for i, n := range c.nodes() {
 			n.cfg.Leads = func(shard uint32) bool { return int(shard) == i }
 			f := promauto.With(n.cfg.Registry)
-			stored := f.NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_object_bytes"}, []string{"shard", "state"})
+			stored := f.NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_object_bytes", Help: "A test metric."}, []string{"shard", "state"})
 			stored.WithLabelValues("0", "live").Set(100)
 			stored.WithLabelValues("1", "live").Set(20)
-			lag := f.NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_consumer_lag"}, []string{"topic", "partition", "consumer_group"})
+			lag := f.NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_consumer_lag", Help: "A test metric."}, []string{"topic", "partition", "consumer_group"})
 			lag.WithLabelValues("orders", "0", "billing").Set(3)
 			lag.WithLabelValues("orders", "1", "billing").Set(4)
 		}
@@ -188,7 +193,8 @@ func TestGaugesOfALeaderAreCountedOnce(t *testing.T) {
 }
 
 func TestQuantilesComeFromSummedBuckets(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.run(1, func() {
 			c.n1.set(BatchSizes, orders, 20, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 			c.n2.set(BatchSizes, orders, 0, 0, 60, 0, 0, 0, 0, 0, 0, 0) // from 4 to 16 records
@@ -202,7 +208,8 @@ func TestQuantilesComeFromSummedBuckets(t *testing.T) {
 }
 
 func TestTopicWithoutOwnMetricsIsUnknown(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		selected, err := topiclabel.Parse("orders")
 		require.NoError(t, err)
 		c.n1.cfg.Topics = selected
@@ -230,7 +237,8 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 }
 
 func TestTopicRatesCoverHalfAMinute(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		_, known := c.TopicRates(t.Context()).Of("orders")
 		require.False(t, known)
 
@@ -254,7 +262,8 @@ func TestTopicRatesCoverHalfAMinute(t *testing.T) {
 }
 
 func TestRatesAreFetchedAheadOnlyWhileInUse(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.n3.failure = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 		go c.Run(t.Context())
 		c.TopicRates(t.Context())
@@ -275,7 +284,7 @@ func TestRunSamplesOnTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		<-time.After(2 * time.Second)
 		c := newTestCluster(t)
-		hits := promauto.With(c.n1.cfg.Registry).NewCounter(prometheus.CounterOpts{Name: "streamhouse_cache_hits_total"})
+		hits := promauto.With(c.n1.cfg.Registry).NewCounter(prometheus.CounterOpts{Name: "streamhouse_cache_hits_total", Help: "A test metric."})
 		hits.Add(1000) // before the sampler starts
 		go func() { _ = c.n1.Run(t.Context()) }()
 		synctest.Wait()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -22,7 +23,8 @@ func (c *testCluster) shrink(f *Field, maxSeries, maxColumns int) {
 func TestFoldingKeepsTotalsAndNeverInventsValues(t *testing.T) {
 	const topics, ticks = 30, 60
 	for seed := range uint64(4) {
-		inCluster(t, func(t *testing.T, c *testCluster) {
+		synctest.Test(t, func(t *testing.T) {
+			c := newTestCluster(t)
 			random := rand.New(rand.NewPCG(seed, 0))
 			c.shrink(ProducedRecords, []int{topics, 20}[seed%2], 6)
 			rates := make(map[string][]float64) // by topic and tick; the empty topic is the total
@@ -80,7 +82,8 @@ func TestFoldingKeepsTotalsAndNeverInventsValues(t *testing.T) {
 }
 
 func TestHighLagFindsRoomInAFullTable(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.shrink(groupLag, 20, 4)
 		for i := range 100 {
 			c.n1.set(groupLag, Key{Topic: "orders", Group: fmt.Sprint("g", i)}, 1)
@@ -94,7 +97,8 @@ func TestHighLagFindsRoomInAFullTable(t *testing.T) {
 }
 
 func TestGroupWithoutLagNeedsNoHistory(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.shrink(groupLag, 20, 1)
 		c.run(2, func() {
 			for group, lag := range map[string]float64{"busy": 100, "folded": 1, "idle": 0} {
@@ -112,7 +116,8 @@ func TestGroupWithoutLagNeedsNoHistory(t *testing.T) {
 
 // The group's records are committed but not served under its name, so a folded commit rate must not appear as 0.
 func TestFoldedKafkaGroupIsUnknown(t *testing.T) {
-	inCluster(t, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
 		c.shrink(committedRecords, 20, 1)
 		c.run(2, func() {
 			c.n1.count(committedRecords, Key{Topic: "orders", Group: "busy"}, 100)
