@@ -39,7 +39,7 @@ STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka openapi applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests bench-smoke-timed kafka-timed browser-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka openapi applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -72,11 +72,11 @@ test-unit:
 main-job:
 	cd integration && $(TEST) -timeout $(TEST_TIMEOUT) ./mainjob
 
-test-long: ## Run the rest of CI: race detector, integration, Kafka clients, packages, chart, simulation
+test-long: ## Run the rest of CI: race detector, integration, Kafka clients, browser, packages, chart, simulation
 	@$(TIMED) "tools" $(MAKE) $(BIN)/versitygw $(BIN)/helm $(MONITORING)
 	@$(TIMED) "earlier releases" $(MAKE) $(RELEASED)
 	@$(MAKE) -j3 server-tests remaining-tests bench-smoke-timed
-	@$(TIMED) "Kafka clients" $(MAKE) kafka
+	@$(MAKE) -j2 kafka-timed browser-timed
 
 # The race detector is CPU-bound. With more parallelism, the tests would starve each other's Raft elections.
 # The packages in SEQUENTIAL start no goroutines, so the detector could find nothing in them.
@@ -101,6 +101,13 @@ remaining-tests: test-race-timed
 
 bench-smoke-timed: test-race-timed
 	@$(TIMED) "benchmarks" nice -n 10 $(MAKE) bench-smoke
+
+# The Kafka clients leave most of the CPU idle, so test-long runs the browser tests alongside them.
+kafka-timed:
+	@$(TIMED) "Kafka clients" $(MAKE) kafka
+
+browser-timed:
+	@$(TIMED) "browser tests" $(MAKE) browser
 
 simulate: ## Run simulated clusters with faults; set SEED=n, SEEDS=n or BUDGET (default 3m)
 	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET)

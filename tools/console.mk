@@ -2,7 +2,12 @@
 WEB         := console/web
 WEB_MODULES := $(WEB)/node_modules/.package-lock.json
 
-.PHONY: console console-lint
+# Arguments for Playwright, such as the name of a test file.
+BROWSER_ARGS       ?=
+# How long the demo runs before make screenshot captures its charts.
+SCREENSHOT_SECONDS ?= 240
+
+.PHONY: console console-lint chromium browser screenshot
 
 console: $(WEB_MODULES) ## Rebuild the web console into console/dist
 	cd $(WEB) && npm run --silent build
@@ -12,6 +17,16 @@ console-lint: $(WEB_MODULES)
 	cd $(WEB) && npm run --silent types >/dev/null && npm run --silent lint
 	@built=$$(mktemp -d) && trap 'rm -rf "$$built"' EXIT && cd $(WEB) && npm run --silent build -- "$$built" && \
 	diff -rq ../dist "$$built" || { echo "console/dist is out of date; run make console and commit"; exit 1; }
+
+chromium:
+	@$(if $(CHROMIUM),,tools/kafkaclients.sh chromium-headless-shell)
+
+browser: chromium $(WEB_MODULES) $(BIN)/versitygw $(BIN)/prometheus ## Test the web console in Chromium against a real cluster
+	@tools/kafkaclients.sh curl kcat
+	cd integration && $(TEST) -v -count=1 -timeout $(TEST_TIMEOUT) ./console -args -- $(BROWSER_ARGS)
+
+screenshot: build chromium $(WEB_MODULES) ## Run the demo for a few minutes, and write docs/images/console.png
+	cd $(WEB) && npx tsx screenshot.ts $(BIN)/streamhouse $(CURDIR)/docs/images/console.png $(SCREENSHOT_SECONDS)
 
 # make lint and the browser tests can run concurrently, and npm ci starts by deleting the directory. Whichever gets the
 # lock second finds the modules installed.

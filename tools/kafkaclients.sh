@@ -5,9 +5,14 @@ declare -A packages=([java]=default-jdk-headless [mvn]=maven [kcat]=kcat [curl]=
 missing=()
 [ $# -gt 0 ] || set -- "${!packages[@]}"
 for program; do
-  command -v "$program" >/dev/null || missing+=("${packages[$program]}")
+  command -v "$program" >/dev/null || missing+=("${packages[$program]:-$program}")
 done
 if [ ${#missing[@]} -gt 0 ]; then
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+  # Several steps of CI install packages concurrently. Unlike install, update cannot wait for its lock.
+  for attempt in {1..12}; do
+    apt-get update -qq && break
+    [ "$attempt" -lt 12 ] || exit 1
+    sleep 5
+  done
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends -o DPkg::Lock::Timeout=600 "${missing[@]}" >/dev/null
 fi

@@ -8,7 +8,7 @@ export default defineConfig(
   js.configs.recommended,
   ts.configs.strict,
   {
-    files: ["src/**", "build.ts"],
+    files: ["src/**", "tests/**", "*.ts"],
     extends: [ts.configs.strictTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
     plugins: { hooks },
@@ -20,4 +20,6 @@ export default defineConfig(
       "@typescript-eslint/restrict-template-expressions": ["error", { allowNumber: true }],
     },
   },
+  // Playwright's fixtures call a function named use, which is not a hook.
+  { files: ["tests/**"], rules: { "hooks/rules-of-hooks": "off" } },
 );
