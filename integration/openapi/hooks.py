@@ -58,7 +58,7 @@ def before_call(context, case, kwargs):
             case.path_parameters[name] = existing[name]
     if steer and isinstance(case.body, dict):
         case.body = case.body | {name: existing[name] for name in ("topic", "node") if name in case.body}
-    if operation == "CreateSession" and steer and case.body == {}:
+    if operation == "CreateSession" and case.body == {}:
         case.body = {"token": TOKEN}
     if operation == "SetQuotas" and ADMIN in ascii(case.body):
         case.body = {"quotas": []}
