@@ -102,12 +102,13 @@ remaining-tests: test-race-timed
 bench-smoke-timed: test-race-timed
 	@$(TIMED) "benchmarks" nice -n 10 $(MAKE) bench-smoke
 
-# The Kafka clients leave most of the CPU idle, so test-long runs the browser tests alongside them.
+# The Kafka clients leave most of the CPU idle, so test-long runs the browser tests and Schemathesis alongside them.
 kafka-timed:
 	@$(TIMED) "Kafka clients" $(MAKE) kafka
 
 browser-timed:
 	@$(TIMED) "browser tests" $(MAKE) browser
+	@$(TIMED) "Schemathesis" nice -n 10 $(MAKE) openapi
 
 simulate: ## Run simulated clusters with faults; set SEED=n, SEEDS=n or BUDGET (default 3m)
 	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET)
