@@ -43,7 +43,8 @@ async function printedAddress(stdout: Readable): Promise<string> {
 }
 
 async function capture(url: string): Promise<Buffer> {
-  const browser = await chromium.launch(launchOptions);
+  // Subpixel text has colored fringes when the image is scaled, and compresses worse.
+  const browser = await chromium.launch({ ...launchOptions, args: ["--disable-lcd-text"] });
   try {
     const page = await browser.newPage({ viewport: { width: 1440, height: 900 }, colorScheme: "light" });
     const eventually = expect.configure({ timeout: 60_000 });
