@@ -1,5 +1,5 @@
-import type { VNode } from "preact";
-import { useEffect, useRef } from "preact/hooks";
+import type { ComponentChildren, VNode } from "preact";
+import { useEffect, useErrorBoundary, useRef } from "preact/hooks";
 import { api, sessionChanged } from "./api/client";
 import { useResource } from "./api/resource";
 import { Header } from "./components/header";
@@ -18,26 +18,31 @@ import { TopicPage } from "./pages/topics/topic";
 import { href, useRoute, type Route } from "./router";
 import { SessionContext } from "./session";
 
+/** This is shorter than the timeout of other requests, so that a frozen node is noticed early. */
+const sessionTimeoutMs = 8000;
+
 export function App(): VNode {
   const route = useRoute();
   // The session is polled for two reasons: permissions change, and its failure shows that the node is gone.
-  const session = useResource([], (signal) => api.GET("/session", { signal }));
+  const session = useResource([], (signal) =>
+    api.GET("/session", { signal: AbortSignal.any([signal, AbortSignal.timeout(sessionTimeoutMs)]) }),
+  );
   const { reload } = session;
   useEffect(() => {
     addEventListener(sessionChanged, reload);
     return () => removeEventListener(sessionChanged, reload);
   }, [reload]);
 
-  // Screen readers and keyboard users start at the top of a new page, as they would after a page load.
+  // After a navigation, screen readers and keyboard users continue in the new content, unless they are already in it.
   const main = useRef<HTMLElement>(null);
   const pageKey = JSON.stringify(route.path.length > 3 ? route.path : route.path.slice(0, 2));
-  const shownKey = useRef(pageKey);
+  const shown = useRef({ route, pageKey });
   useEffect(() => {
-    if (shownKey.current === pageKey) return;
-    shownKey.current = pageKey;
-    scrollTo(0, 0);
+    if (shown.current.route === route) return;
+    if (shown.current.pageKey !== pageKey) scrollTo(0, 0);
+    shown.current = { route, pageKey };
     if (!main.current?.contains(document.activeElement)) main.current?.focus({ preventScroll: true });
-  }, [pageKey]);
+  }, [route, pageKey]);
 
   return (
     <SessionContext.Provider value={session.data}>
@@ -49,11 +54,28 @@ export function App(): VNode {
         {session.data && <UnreachableBanner session={session} />}
         <Loaded resource={session}>
           {(s) =>
-            s.login_required ? <LoginPage onSignIn={reload} /> : <View key={s.user} route={route} onSignIn={reload} />
+            s.login_required ? (
+              <LoginPage onSignIn={reload} />
+            ) : (
+              <Boundary key={pageKey + s.user}>
+                <View route={route} onSignIn={reload} />
+              </Boundary>
+            )
           }
         </Loaded>
       </main>
     </SessionContext.Provider>
+  );
+}
+
+/** Boundary catches errors in rendering. They can occur if the page is older than the node's release. */
+function Boundary({ children }: { children: ComponentChildren }): VNode {
+  const [error] = useErrorBoundary((cause) => reportError(cause)) as [unknown, unknown];
+  if (!error) return <>{children}</>;
+  return (
+    <Empty title="The console failed to show this page">
+      <button onClick={() => location.reload()}>Reload</button>
+    </Empty>
   );
 }
 

@@ -16,8 +16,12 @@ export function Dialog(props: { title: string; onClose: () => void; children: Co
       if (opener instanceof HTMLElement) opener.focus();
     };
   }, []);
+  // Closing the dialog would not undo a request in flight, but would hide its result.
+  const keepWhileBusy = (event: Event): void => {
+    if (ref.current?.querySelector("[aria-busy=true]")) event.preventDefault();
+  };
   return (
-    <dialog ref={ref} aria-labelledby={titleId} onClose={props.onClose}>
+    <dialog ref={ref} aria-labelledby={titleId} onCancel={keepWhileBusy} onClose={props.onClose}>
       <h2 id={titleId}>
         <Text>{props.title}</Text>
       </h2>
@@ -44,9 +48,10 @@ export function ActionForm({ submitLabel, confirmName, onSubmit, onCancel, child
   return (
     <Form
       onSubmit={onSubmit}
+      blocked={!confirmed}
       footer={(busy) => (
         <>
-          <button type="button" onClick={onCancel}>
+          <button type="button" disabled={busy} onClick={onCancel}>
             Cancel
           </button>
           <button type="submit" class={destructive ? "danger" : "primary"} disabled={busy || !confirmed}>
@@ -134,6 +139,11 @@ export function Action({ submitLabel, confirmName, run, onDone, children, ...ope
   );
 }
 
+/** focusOnMount is a ref. An inline function would be called again, and take the focus, after every poll. */
+export function focusOnMount(element: HTMLElement | null): void {
+  element?.focus();
+}
+
 /** Secret shows a generated credential, which cannot be retrieved again. */
 export function Secret({ secret, onClose }: { secret: string; onClose: () => void }): VNode {
   return (
@@ -144,7 +154,7 @@ export function Secret({ secret, onClose }: { secret: string; onClose: () => voi
         <CopyButton text={secret} />
       </div>
       <div class="actions">
-        <button class="primary" ref={(button) => button?.focus()} onClick={onClose}>
+        <button class="primary" ref={focusOnMount} onClick={onClose}>
           Done
         </button>
       </div>

@@ -43,26 +43,40 @@ export class Values {
 
 interface FormProps {
   onSubmit: (values: Values) => Promise<void>;
+  /** Prevents every way of submitting the form. */
+  blocked?: boolean;
   /** Renders the buttons. */
   footer: (busy: boolean) => ComponentChildren;
   children: ComponentChildren;
 }
 
+function describeFailure(cause: unknown): string {
+  if (cause instanceof ApiError && cause.reason === "UNREACHABLE") {
+    return `${cause.message}, so the request may or may not have taken effect`;
+  }
+  return cause instanceof Error ? cause.message : String(cause);
+}
+
+/** useFirst returns the value from the first render, so that polling cannot change a field in an open form. */
+function useFirst<T>(value: T): T {
+  return useState(value)[0];
+}
+
 /** Form runs onSubmit once at a time, and shows its error next to the input that caused it. */
-export function Form({ onSubmit, footer, children }: FormProps): VNode {
+export function Form({ onSubmit, blocked, footer, children }: FormProps): VNode {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
   const submit = (event: Event): void => {
     event.preventDefault();
-    if (busy) return;
+    if (busy || blocked) return;
     setBusy(true);
     setError("");
     onSubmit(new Values(new FormData(event.currentTarget as HTMLFormElement)))
-      .catch((cause: unknown) => setError(cause instanceof Error ? cause.message : String(cause)))
+      .catch((cause: unknown) => setError(describeFailure(cause)))
       .finally(() => setBusy(false));
   };
   return (
-    <form class="form" method="post" onSubmit={submit}>
+    <form class="form" method="post" aria-busy={busy} onSubmit={submit}>
       {children}
       {error && (
         <p class="notice bad" role="alert">
@@ -106,25 +120,28 @@ interface InputProps {
 }
 
 export function Input({ label, hint, initial, ...rest }: InputProps): VNode {
+  const first = useFirst(initial);
   return (
     <Field label={label} hint={hint}>
-      {(link) => <input type="text" autocomplete="off" spellcheck={false} defaultValue={initial} {...link} {...rest} />}
+      {(link) => <input type="text" autocomplete="off" spellcheck={false} defaultValue={first} {...link} {...rest} />}
     </Field>
   );
 }
 
 export function NumberInput({ label, hint, initial, ...rest }: InputProps & { min: number; step?: "any" }): VNode {
+  const first = useFirst(initial);
   return (
     <Field label={label} hint={hint}>
-      {(link) => <input type="number" defaultValue={initial} {...link} {...rest} />}
+      {(link) => <input type="number" defaultValue={first} {...link} {...rest} />}
     </Field>
   );
 }
 
 export function TextArea({ label, hint, initial, ...rest }: InputProps & { rows: number }): VNode {
+  const first = useFirst(initial);
   return (
     <Field label={label} hint={hint}>
-      {(link) => <textarea spellcheck={false} defaultValue={initial} {...link} {...rest} />}
+      {(link) => <textarea spellcheck={false} defaultValue={first} {...link} {...rest} />}
     </Field>
   );
 }
@@ -157,7 +174,7 @@ export function Select<T extends string>({ label, hint, options, value, onChange
 export function Checkbox({ label, name, initial }: { label: string; name: string; initial?: boolean }): VNode {
   return (
     <label class="checkbox">
-      <input type="checkbox" name={name} defaultChecked={initial} /> {label}
+      <input type="checkbox" name={name} defaultChecked={useFirst(initial)} /> {label}
     </label>
   );
 }

@@ -10,9 +10,8 @@ export function Loaded<T>(props: { resource: Resource<T>; children: (data: T) =>
   if (data === undefined) return error ? <Failure error={error} onRetry={reload} /> : <Loading />;
   return (
     <>
-      {/* The application shows one banner for an unreachable node, instead of one for each resource. */}
-      {error && error.reason !== "UNREACHABLE" && (
-        <p class="notice warning" role="status">
+      {error && (
+        <p class="notice warning stale" role="status">
           Not updated since {clock(loadedMs ?? 0)}. <Text>{sentence(error.message)}</Text>
         </p>
       )}

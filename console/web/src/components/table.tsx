@@ -70,7 +70,9 @@ export function Table<T>({ label, columns, rows, rowKey, sort, initialRows = mor
           <span class="muted">
             {count(shown)} of {count(rows.length)}
           </span>
-          <button onClick={() => setShown(shown + moreRows)}>Show more</button>
+          <button type="button" onClick={() => setShown(shown + moreRows)}>
+            Show more
+          </button>
         </div>
       )}
     </>

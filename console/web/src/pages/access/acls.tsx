@@ -88,6 +88,7 @@ export function ACLs({ cursor }: { cursor?: string }): VNode {
 function AddACL({ onDone }: { onDone: () => void }): VNode {
   const [type, setType] = useState<keyof typeof resourceTypes>("topic");
   const [operation, setOperation] = useState<keyof typeof operations>("read");
+  const [deny, setDeny] = useState(false);
   const add = (values: Values): Promise<unknown> => {
     const acl: ACL = {
       user: values.text("user"),
@@ -96,12 +97,19 @@ function AddACL({ onDone }: { onDone: () => void }): VNode {
       name: values.text("name") || undefined,
       prefix: values.checked("prefix"),
       operation,
-      deny: values.checked("deny"),
+      deny,
     };
     return request((signal) => api.PATCH("/acls", { body: { add: [acl] }, signal }));
   };
   return (
-    <Action label="Add ACL" submitLabel="Add" look="primary" run={add} onDone={onDone}>
+    <Action
+      label="Add ACL"
+      submitLabel="Add"
+      look="primary"
+      confirmName={deny ? "deny" : undefined}
+      run={add}
+      onDone={onDone}
+    >
       <Input label="User" name="user" hint="A user's name, * for all users, or ANONYMOUS." required />
       <Select label="Operation" options={operations} value={operation} onChange={setOperation} />
       <Select label="Resource type" options={resourceTypes} value={type} onChange={setType} />
@@ -112,7 +120,10 @@ function AddACL({ onDone }: { onDone: () => void }): VNode {
         </>
       )}
       <Input label="Host" name="host" hint="Optional. The client's IP address." />
-      <Checkbox label="Deny the operation, even if another ACL allows it" name="deny" />
+      <label class="checkbox">
+        <input type="checkbox" checked={deny} onChange={(e) => setDeny(e.currentTarget.checked)} /> Deny the operation,
+        even if another ACL allows it
+      </label>
     </Action>
   );
 }

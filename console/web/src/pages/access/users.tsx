@@ -76,7 +76,15 @@ function UserActions({ user, onDone }: { user: User; onDone: () => void }): VNod
   };
   return (
     <>
-      <Action label="Edit" title={`Edit ${user.name}`} submitLabel="Save" look="quiet" run={alter} onDone={onDone}>
+      <Action
+        label="Edit"
+        title={`Edit ${user.name}`}
+        submitLabel="Save"
+        confirmName={user.name}
+        look="quiet"
+        run={alter}
+        onDone={onDone}
+      >
         <Checkbox label="Administrator, with every permission" name="admin" initial={user.admin} />
         <Checkbox label="Disabled, so that no credential works" name="disabled" initial={user.disabled} />
       </Action>

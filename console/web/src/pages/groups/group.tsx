@@ -6,7 +6,7 @@ import { Action } from "../../components/dialog";
 import { Page, Stat, Stats } from "../../components/layout";
 import { Panels, useDashboard } from "../../components/panel";
 import { Loaded } from "../../components/states";
-import { count, duration, perSecond, unknown } from "../../format";
+import { count, duration, perSecond, plural, unknown } from "../../format";
 import { href, navigate } from "../../router";
 import { lagTime, outlooks, StateBadge } from "./badges";
 import { Members, Rebalances } from "./members";
@@ -47,7 +47,7 @@ export function GroupPage({ name }: { name: string }): VNode {
                 <Stat label="Lag in time" note="Age of the oldest unread record">
                   {lagTime(g.lag_seconds)}
                 </Stat>
-                <Stat label="Lag in records">{count(g.lag)}</Stat>
+                <Stat label="Lag in records">{leaderless(g) > 0 ? unknown : count(g.lag)}</Stat>
                 <Stat label="Written">{perSecond(g.produce_rate)}</Stat>
                 <Stat label="Read" note="By committed offsets">
                   {perSecond(g.consume_rate)}
@@ -56,6 +56,11 @@ export function GroupPage({ name }: { name: string }): VNode {
                   {catchUp(g)}
                 </Stat>
               </Stats>
+              {leaderless(g) > 0 && (
+                <p class="notice warning">
+                  The lag of {plural(leaderless(g), "partition")} is unknown, because no leader responded.
+                </p>
+              )}
               <Diagnosis group={g} />
             </div>
             <PartitionLags group={g} />
@@ -68,6 +73,8 @@ export function GroupPage({ name }: { name: string }): VNode {
     </Page>
   );
 }
+
+const leaderless = (g: Group): number => g.partitions.filter((p) => p.lag === undefined).length;
 
 function catchUp(g: Group): string {
   if (g.outlook === "caught_up") return "Caught up";

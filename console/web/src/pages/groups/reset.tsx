@@ -2,7 +2,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import type { Group, Move, ResetPlan } from "../../api/schema";
-import { ActionForm, DialogButton } from "../../components/dialog";
+import { ActionForm, DialogButton, focusOnMount } from "../../components/dialog";
 import { NumberInput, Select, type Values } from "../../components/form";
 import { Table, type Column } from "../../components/table";
 import { plural } from "../../format";
@@ -86,8 +86,4 @@ function Steps({ group, onClose, onDone }: { group: Group; onClose: () => void; 
       </div>
     </ActionForm>
   );
-}
-
-function focusOnMount(element: HTMLElement | null): void {
-  element?.focus();
 }

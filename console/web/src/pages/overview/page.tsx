@@ -40,7 +40,7 @@ function Overview(): VNode {
   const charts = useDashboard("overview", {
     panel: ["producer-throughput", "consumer-throughput", "producer-latency"],
   });
-  const stale = cluster.error?.reason === "UNREACHABLE";
+  const stale = cluster.error !== undefined;
   return (
     <Loaded resource={cluster}>
       {(c) => (

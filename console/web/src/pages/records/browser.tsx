@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useResource } from "../../api/resource";
 import type { Topic } from "../../api/schema";
@@ -30,14 +30,28 @@ export function Records({
   const [runs, setRuns] = useState(0);
   const rerun = (): void => setRuns((n) => n + 1);
   const key = `${selectionKey} ${runs}`;
+  // A new selection recreates the toolbar. A viewer who pressed Enter in the search field stays in that field.
+  const row = useRef<HTMLDivElement>(null);
+  const wasTyping = useRef(false);
+  const submitted = (): void => {
+    wasTyping.current = document.activeElement?.matches("[type=search]") ?? false;
+    rerun();
+  };
+  useLayoutEffect(() => {
+    const search = row.current?.querySelector<HTMLInputElement>("[type=search]");
+    if (!wasTyping.current || !search) return;
+    wasTyping.current = false;
+    search.focus();
+    search.setSelectionRange(search.value.length, search.value.length);
+  }, [key]);
   const written = (): void => {
     if (!selection.live) rerun();
     onWrite();
   };
   return (
     <>
-      <div class="toolbar-row">
-        <Toolbar key={selectionKey} topic={topic} selection={selection} onSubmit={rerun} />
+      <div class="toolbar-row" ref={row}>
+        <Toolbar key={selectionKey} topic={topic} selection={selection} onSubmit={submitted} />
         {topic.actions.includes("write") && <WriteRecord topic={topic} onDone={written} />}
       </div>
       {selection.live ? (
@@ -77,7 +91,7 @@ function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selectio
   return (
     <div class="card">
       <Loaded resource={page}>
-        {({ records, more, next_cursor: next, unavailable_partitions: missing }) => (
+        {({ records, more, skipped, next_cursor: next, unavailable_partitions: missing }) => (
           <>
             <div class="card-head">
               <span class="muted">
@@ -85,6 +99,11 @@ function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selectio
               </span>
               {refresh}
             </div>
+            {skipped ? (
+              <p class="notice warning">
+                {plural(skipped, "record was", "records were")} deleted before this page could be read.
+              </p>
+            ) : null}
             <MissingPartitions partitions={missing} />
             {records.length > 0 ? (
               <RecordList topic={topic.name} records={records} />

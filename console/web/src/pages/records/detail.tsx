@@ -20,6 +20,7 @@ export const recordHref = (topic: string, r: { partition: number; offset: string
 /** A page with more than this many bytes of one field, or this many headers, would make the browser unresponsive. */
 const shownBytes = 128 << 10;
 const shownHeaders = 200;
+const shownHeaderLength = 1024;
 
 export function RecordDetail({ topic, record }: { topic: string; record: LogRecord }): VNode {
   const link = recordHref(topic, record);
@@ -28,10 +29,12 @@ export function RecordDetail({ topic, record }: { topic: string; record: LogReco
   return (
     <div class="record-detail">
       <div class="detail-head">
-        <span class="muted">
-          Partition {record.partition} · offset {record.offset} · {dateTime(record.timestamp_ms, "ms")} ·{" "}
-          {bytes(record.size_bytes)}
-        </span>
+        <p class="muted">
+          <a href={link}>
+            Partition {record.partition}, offset {record.offset}
+          </a>{" "}
+          · {dateTime(record.timestamp_ms, "ms")} · {bytes(record.size_bytes)}
+        </p>
         <CopyButton text={location.origin + link} label="Copy link" />
       </div>
       {!complete && (
@@ -48,7 +51,7 @@ export function RecordDetail({ topic, record }: { topic: string; record: LogReco
             {record.headers.slice(0, shownHeaders).map((header, i) => (
               <div key={i}>
                 <dt>
-                  <Text>{header.key}</Text>
+                  <Inline field={{ text: header.key }} />
                 </dt>
                 <dd>
                   <Inline field={valueOf(header)} />
@@ -67,7 +70,14 @@ export function RecordDetail({ topic, record }: { topic: string; record: LogReco
 
 function Inline({ field }: { field: Field }): VNode {
   if (isNull(field)) return <i class="muted">null</i>;
-  return isBinary(field) ? <span class="hex">{hex(bytesOf(field))}</span> : <Text>{field.text ?? ""}</Text>;
+  const content = isBinary(field) ? bytesOf(field) : (field.text ?? "");
+  const start = content.slice(0, shownHeaderLength);
+  return (
+    <>
+      {typeof start === "string" ? <Text>{start}</Text> : <span class="hex">{hex(start)}</span>}
+      {content.length > start.length && <i class="muted"> (truncated)</i>}
+    </>
+  );
 }
 
 function download(data: Uint8Array<ArrayBuffer>, fileName: string): void {

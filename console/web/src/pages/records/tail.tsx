@@ -1,12 +1,12 @@
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { api, toApiError } from "../../api/client";
 import { useLatest } from "../../api/resource";
 import type { Record as LogRecord, RecordsEvent } from "../../api/schema";
 import { readEvents } from "../../api/stream";
 import { Empty } from "../../components/states";
 import { Badge, Text } from "../../components/text";
-import { count, plural, sentence } from "../../format";
+import { clock, count, plural, sentence } from "../../format";
 import { RecordList } from "./list";
 import { commonParams, filterParams, type Selection } from "./selection";
 
@@ -21,6 +21,9 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
   const [paused, setPaused] = useState(false);
   const [connected, setConnected] = useState(false);
   const [error, setError] = useState("");
+  // A new connection starts at the end of the topic, so the viewer is told which time was not covered.
+  const [gap, setGap] = useState("");
+  const disconnectedMs = useRef(0);
   const hidden = useHidden();
   const query = { ...commonParams(selection), ...filterParams(selection), max_per_second: maxPerSecond };
   const params = useLatest({ path: { topic }, query });
@@ -29,7 +32,10 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
     if (paused || hidden) return undefined;
     const abort = new AbortController();
     let timer: number | undefined;
+    let open = false;
     const onEvent = (name: string, data: unknown): void => {
+      if (!open && disconnectedMs.current > 0) setGap(`${clock(disconnectedMs.current)} and ${clock(Date.now())}`);
+      open = true;
       setConnected(true);
       setError("");
       if (name !== "records") return;
@@ -43,9 +49,14 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
         skipped: old.skipped + skipped,
       }));
     };
-    const retry = (message: string): void => {
+    const disconnected = (): void => {
+      if (open) disconnectedMs.current = Date.now();
+      open = false;
       setConnected(false);
+    };
+    const retry = (message: string): void => {
       if (abort.signal.aborted) return;
+      disconnected();
       setError(message);
       timer = window.setTimeout(connect, reconnectMs);
     };
@@ -62,6 +73,7 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
     connect();
     return () => {
       abort.abort();
+      disconnected();
       clearTimeout(timer);
     };
   }, [paused, hidden, params]);
@@ -91,6 +103,9 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
         <p class="notice warning" role="alert">
           <Text>{sentence(error)}</Text> Retrying. Records that are written until then will not appear.
         </p>
+      )}
+      {gap && (
+        <p class="notice neutral">The tail was not running between {gap}, and lacks the records from that time.</p>
       )}
       {seen.records.length > 0 ? (
         <RecordList topic={topic} records={seen.records} onExpand={() => setPaused(true)} />

@@ -53,7 +53,7 @@ export function Toolbar({
     const values = new Values(new FormData(event.currentTarget as HTMLFormElement, event.submitter));
     const live = values.checked("live");
     const url = href(["topics", topic.name, "records"], {
-      q: values.text("q"),
+      q: scope === "text" ? values.text("q") : values.raw("q"),
       in: scope === "text" ? undefined : scope,
       from: from === "end" || live ? undefined : from,
       partition: values.number("partition"),
@@ -61,8 +61,8 @@ export function Toolbar({
       time: from === "time" && !live ? new Date(values.text("time")).getTime() : undefined,
       live: live ? 1 : undefined,
     });
-    if (url === location.pathname + location.search) onSubmit();
-    else navigate(url);
+    if (url !== location.pathname + location.search) navigate(url);
+    onSubmit();
   };
   return (
     <form class="toolbar" role="search" aria-label="Records" onSubmit={submit}>
