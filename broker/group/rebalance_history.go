@@ -34,10 +34,11 @@ type Rebalance struct {
 }
 
 // newRebalance returns a rebalance that starts now. cause is a clause from the log, such as "the member left". Clients
-// choose the ids, so they are truncated and made valid UTF-8.
+// choose the ids, so they are truncated and made valid UTF-8. The client's reason is removed, because it can name a
+// topic that a reader of the history may not describe.
 func newRebalance(epoch int32, members int, by Spec, cause string) Rebalance {
 	clip := func(s string, n int) string { return strings.Clone(strings.ToValidUTF8(s[:min(len(s), n)], "")) }
-	cause = strings.Replace(cause, "the leader", "the group leader", 1)
+	cause = strings.Replace(classic.WithoutReason(cause), "the leader", "the group leader", 1)
 	cause = strings.Replace(cause, "the member", "member "+clip(cmp.Or(by.InstanceID, by.ClientID, by.MemberID), 64), 1)
 	return Rebalance{
 		Started: time.Now(), Epoch: epoch, Members: members, Cause: strings.ToUpper(cause[:1]) + clip(cause[1:], 400) + ".",

@@ -110,3 +110,13 @@ func TestHistoryIsBounded(t *testing.T) {
 	require.Less(t, len(last.Cause+last.MemberID), 256)
 	require.True(t, utf8.ValidString(last.Cause) && utf8.ValidString(last.MemberID))
 }
+
+func TestHistoryOmitsClientReason(t *testing.T) {
+	f, log := newKafkaFixture(t, fsm.FeatureLevel), &events.Log{}
+	f.RecordEvents(log)
+	f.createTopic("t", 1)
+	f.send(ConsumerHeartbeat{MemberID: "a", ClientID: "app", Names: []string{"t"}})
+	require.NoError(t, f.LeaveConsumer(t.Context(), "g", classic.MemberRef{MemberID: "a", Reason: "added topic payroll"}, false))
+	require.Contains(t, f.output.String(), "payroll")
+	require.NotContains(t, fmt.Sprint(f.Rebalances("g"), log.Events()), "payroll")
+}

@@ -95,23 +95,24 @@ func (c *Coordinator) Positions(names ...string) ([]Positions, error) {
 	if err := c.log.Ready(); err != nil {
 		return nil, err
 	}
-	var all []Positions
-	var topics [][]string
-	var generations []*classic.State // immutable, so they are decoded without the lock
-	c.log.Read(func(r *Registry) {
-		if len(names) == 0 {
-			names = slices.Collect(maps.Keys(r.groups))
-		}
-		for _, name := range names {
+	if len(names) == 0 {
+		c.log.Read(func(r *Registry) { names = slices.Collect(maps.Keys(r.groups)) })
+	}
+	all, view := make([]Positions, 0, len(names)), c.view()
+	for _, name := range names {
+		var p Positions
+		var topics []string
+		var generation *classic.State // immutable, so it is decoded without the lock
+		// The shard applies no entries during a Read, so each Read copies only one group.
+		c.log.Read(func(r *Registry) {
 			if g := r.groups[name]; g != nil {
-				all, topics, generations = append(all, g.positions(name)), append(topics, g.membership.Topics()), append(generations, g.classic)
+				p, topics, generation = g.positions(name), g.membership.Topics(), g.classic
 			}
+		})
+		if p.Partitions != nil {
+			p.addUnstarted(view, slices.AppendSeq(topics, maps.Keys((&State{Classic: generation}).Subscribed())))
+			all = append(all, p)
 		}
-	})
-	view := c.view()
-	for i := range all {
-		classicTopics := (&State{Classic: generations[i]}).Subscribed()
-		all[i].addUnstarted(view, slices.AppendSeq(topics[i], maps.Keys(classicTopics)))
 	}
 	return all, nil
 }

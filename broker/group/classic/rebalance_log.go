@@ -1,6 +1,9 @@
 package classic
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 const (
 	// RebalanceMessage is logged once for each rebalance, in groups of either protocol.
@@ -8,6 +11,7 @@ const (
 	// removalMessage is logged when a member is removed during a rebalance. Such a removal does not start another
 	// rebalance.
 	removalMessage = "removed a member from a rebalancing consumer group"
+	reasonPrefix   = " (client reason: "
 )
 
 // RebalanceStart describes the start of a rebalance.
@@ -39,7 +43,13 @@ func WithReason(cause, reason string) string {
 	if reason == "" {
 		return cause
 	}
-	return fmt.Sprintf("%s (client reason: %.255s)", cause, reason)
+	return fmt.Sprintf("%s%s%.255s)", cause, reasonPrefix, reason)
+}
+
+// WithoutReason reverses WithReason.
+func WithoutReason(cause string) string {
+	cause, _, _ = strings.Cut(cause, reasonPrefix)
+	return cause
 }
 
 // LeaveCause returns the rebalance cause for a LeaveGroup request. A request without a member id comes from an
