@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"slices"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -32,6 +33,18 @@ func (a *Authorizer) Scope(ctx context.Context) Scope {
 	default:
 		return Scope{state: s, user: p.User, host: c.host}
 	}
+}
+
+// AllowsAll reports whether the caller is certain to be allowed op on every resource of a type. It returns false if the
+// caller has any deny ACL for that type.
+func (s Scope) AllowsAll(op access.Operation, t access.ResourceType) bool {
+	if s.state == nil {
+		return s.all
+	}
+	denies := func(a access.ACL) bool {
+		return a.Deny && a.Type == t && (a.User == s.user || a.User == access.Wildcard)
+	}
+	return s.Allows(op, access.Resource{Type: t, Name: access.Wildcard}) && !slices.ContainsFunc(s.state.ACLs(), denies)
 }
 
 // Allows reports whether the caller may perform op on r.

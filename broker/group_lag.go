@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/lag"
@@ -14,9 +13,6 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
-
-// groupReportTimeout limits the wait for a coordinator's report, which itself waits for up to lag.ProbeTimeout.
-const groupReportTimeout = lag.ProbeTimeout + 400*time.Millisecond
 
 func newLagMonitor(cfg *Config) *lag.Monitor {
 	return lag.New(lag.Config{
@@ -40,7 +36,7 @@ func (b *Broker) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map
 	var report lag.Report
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		ctx, cancel := context.WithTimeout(ctx, groupReportTimeout)
+		ctx, cancel := lag.WithReportTimeout(ctx)
 		defer cancel()
 		report, _ = b.router.GroupReport(ctx, b.lagMonitor, g.Shard, g.Name) // without a report, its values are unknown
 	})
@@ -93,7 +89,7 @@ func (b *Broker) addHighWatermarks(ctx context.Context, partitions []GroupPartit
 
 // GroupTotals sums up the partitions of a group.
 type GroupTotals struct {
-	// Lag omits the partitions whose lag is unknown.
+	// Lag is -1 if the lag of a partition is unknown.
 	Lag int64
 	// LagSeconds is the highest value of any partition, or nil if the value of a partition is unknown.
 	LagSeconds *float64
@@ -106,7 +102,11 @@ func (g *GroupInfo) Totals() GroupTotals {
 	trends := make([]lag.Trend, len(g.Partitions))
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
-		total.Lag += max(p.Lag, 0)
+		if total.Lag < 0 || p.Lag < 0 {
+			total.Lag = -1
+		} else {
+			total.Lag += p.Lag
+		}
 		total.LagSeconds, trends[i] = lag.Max(total.LagSeconds, p.LagSeconds), p.Trend
 	}
 	total.Trend = lag.Total(trends)
@@ -120,22 +120,18 @@ type GroupQuery struct {
 	Search, Topic string
 	// ByLag sorts by the lag in seconds, in descending order, instead of by name.
 	ByLag bool
+	// Limit, if it is positive, allows the result to omit the groups after the first Limit.
+	Limit int
 }
 
 // GroupList is the result of a GroupQuery.
 type GroupList struct {
-	Groups []*ListedLag
+	// Groups covers only the topics that the caller may describe.
+	Groups []*lag.Summary
+	// Omitted is the number of matching groups that are missing because of GroupQuery.Limit.
+	Omitted int
 	// UnavailableShards lists the shards whose groups are missing, because their leaders did not respond.
 	UnavailableShards []uint32
-}
-
-// ListedLag is a group in a GroupList. It covers only the topics that the caller may describe.
-type ListedLag struct {
-	*lag.Summary
-
-	// Lag is in records. Both values are -1 if they are unknown.
-	Lag        int64
-	LagSeconds float64
 }
 
 // FindGroups returns the matching consumer groups that the caller may describe. Their lag comes from the last sample of
@@ -148,49 +144,44 @@ func (b *Broker) FindGroups(ctx context.Context, q GroupQuery) (*GroupList, erro
 		return nil, err
 	}
 	shards := min(view.NumShards(), fsm.GroupSlots)
-	found, errs := make([][]lag.Summary, shards), make([]error, shards)
+	// The coordinators can rank their groups only if nothing is filtered out afterward.
+	scope, top := b.auth.Scope(ctx), 0
+	if q.ByLag && q.Search == "" && q.Topic == "" &&
+		scope.AllowsAll(access.Describe, access.Groups) && scope.AllowsAll(access.Describe, access.Topics) {
+		top = q.Limit
+	}
+	found, errs := make([]lag.List, shards), make([]error, shards)
 	var wg sync.WaitGroup
 	for number := range shards {
-		wg.Go(func() { found[number], errs[number] = b.router.GroupSummaries(queryCtx, b.lagMonitor, number) })
+		wg.Go(func() { found[number], errs[number] = b.router.GroupSummaries(queryCtx, b.lagMonitor, number, top) })
 	}
 	wg.Wait()
 
 	list, search := &GroupList{}, strings.ToLower(q.Search)
-	hidden := func(t lag.TopicLag) bool { return b.isHidden(ctx, access.Topic(t.Topic)) }
+	hidden := func(t lag.TopicLag) bool { return !scope.Allows(access.Describe, access.Topic(t.Topic)) }
 	for number := range shards {
 		if errs[number] != nil {
 			list.UnavailableShards = append(list.UnavailableShards, number)
 			continue
 		}
-		for i := range found[number] {
-			g := &found[number][i]
-			if search != "" && !strings.Contains(strings.ToLower(g.Name), search) || b.isHidden(ctx, access.Group(g.Name)) {
+		list.Omitted += found[number].Omitted
+		for i := range found[number].Groups {
+			g := &found[number].Groups[i]
+			if search != "" && !strings.Contains(strings.ToLower(g.Name), search) || !scope.Allows(access.Describe, access.Group(g.Name)) {
 				continue
 			}
 			if slices.ContainsFunc(g.Topics, hidden) {
 				g.Topics = slices.DeleteFunc(slices.Clone(g.Topics), hidden)
 			}
 			if q.Topic == "" || slices.ContainsFunc(g.Topics, func(t lag.TopicLag) bool { return t.Topic == q.Topic }) {
-				list.Groups = append(list.Groups, newListedLag(g))
+				list.Groups = append(list.Groups, g)
 			}
 		}
 	}
-	slices.SortFunc(list.Groups, func(x, y *ListedLag) int {
-		if q.ByLag && x.LagSeconds != y.LagSeconds {
-			return cmp.Compare(y.LagSeconds, x.LagSeconds)
-		}
-		return strings.Compare(x.Name, y.Name)
-	})
+	if q.ByLag {
+		slices.SortFunc(list.Groups, lag.CompareByLag)
+	} else {
+		slices.SortFunc(list.Groups, func(x, y *lag.Summary) int { return strings.Compare(x.Name, y.Name) })
+	}
 	return list, nil
-}
-
-func newListedLag(g *lag.Summary) *ListedLag {
-	if !g.Sampled {
-		return &ListedLag{g, -1, -1}
-	}
-	var total lag.TopicLag
-	for _, t := range g.Topics {
-		total.Add(t)
-	}
-	return &ListedLag{g, total.Records, total.Seconds}
 }

@@ -51,7 +51,7 @@ type Group struct {
 	Epoch       int32            `json:"epoch" doc:"The group's epoch or generation, which increases with every rebalance."`
 	Coordinator string           `json:"coordinator" example:"n1" doc:"The node that coordinates the group."`
 	Shard       uint32           `json:"shard" doc:"The shard that stores the group."`
-	Lag         int64            `json:"lag" doc:"The number of unread records in the partitions whose lag is known."`
+	Lag         *int64           `json:"lag,omitzero" doc:"The number of unread records. It is absent if the lag of a partition is unknown."`
 	LagSeconds  *float64         `json:"lag_seconds,omitzero" doc:"The age of the oldest unread record. It is absent if the age is unknown for a partition."`
 	Members     []Member         `json:"members" doc:"The members."`
 	Partitions  []GroupPartition `json:"partitions" doc:"The partitions that the group consumes or has consumed, sorted by topic and number."`
@@ -129,22 +129,27 @@ func (s *Server) registerGroups() {
 }
 
 func (s *Server) listGroups(ctx context.Context, in *listGroupsInput) (*GroupList, error) {
-	found, err := s.broker.FindGroups(ctx, broker.GroupQuery{Search: in.Search, Topic: in.Topic, ByLag: in.Sort == "lag"})
+	query := broker.GroupQuery{Search: in.Search, Topic: in.Topic, ByLag: in.Sort == "lag"}
+	if in.Cursor == "" {
+		query.Limit = in.Limit + 1 // the extra group shows that there is another page
+	}
+	found, err := s.broker.FindGroups(ctx, query)
 	if err != nil {
 		return nil, err
 	}
-	var groups []*broker.ListedLag
+	var groups []*lag.Summary
 	out := &GroupList{UnavailableShards: found.UnavailableShards}
 	if in.Sort == "lag" {
 		groups, out.Page, err = pageByIndex(in.Paging, found.Groups)
 	} else {
-		groups, out.Page, err = pageByKey(in.Paging, found.Groups, func(g *broker.ListedLag) string { return g.Name })
+		groups, out.Page, err = pageByKey(in.Paging, found.Groups, func(g *lag.Summary) string { return g.Name })
 	}
+	out.Total += found.Omitted
 	out.Groups = make([]GroupSummary, len(groups))
 	for i, g := range groups {
-		summary := &out.Groups[i]
-		summary.GroupMembership, summary.Members = newGroupMembership(g.Summary.Summary), g.Members
-		summary.Lag, summary.LagSeconds = unlessNegative(g.Lag), unlessNegative(g.LagSeconds)
+		summary, total := &out.Groups[i], g.Total()
+		summary.GroupMembership, summary.Members = newGroupMembership(g.Summary), g.Members
+		summary.Lag, summary.LagSeconds = unlessNegative(total.Records), unlessNegative(total.Seconds)
 		for _, t := range g.Topics {
 			summary.Topics = append(summary.Topics, t.Topic)
 		}
@@ -178,7 +183,7 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 	total := g.Totals()
 	out := &Group{
 		GroupMembership: newGroupMembership(g.Summary()), Trend: newTrend(total.Trend),
-		Epoch: g.Epoch, Coordinator: g.Coordinator, Shard: g.Shard, Lag: total.Lag, LagSeconds: total.LagSeconds,
+		Epoch: g.Epoch, Coordinator: g.Coordinator, Shard: g.Shard, Lag: unlessNegative(total.Lag), LagSeconds: total.LagSeconds,
 	}
 	for _, m := range g.Members {
 		out.Members = append(out.Members, Member{

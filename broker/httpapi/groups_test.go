@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/lag"
@@ -93,7 +95,7 @@ func TestGroupIsDescribed(t *testing.T) {
 		g := call[Group](f, http.MethodGet, path, "")
 		require.Equal(t, GroupMembership{name, "stable", "grpc"}, g.GroupMembership)
 		require.Equal(t, coordinator, g.Coordinator)
-		require.EqualValues(t, 2, g.Lag)
+		require.Equal(t, new(int64(2)), g.Lag)
 		require.InDelta(t, time.Now().Unix(), *g.LagSeconds, 600)
 		require.Equal(t, []Assignment{{"t", []int32{0, 1}}}, g.Members[0].Assigned)
 		require.Equal(t, []GroupPartition{
@@ -142,6 +144,42 @@ func TestGroupsAreFilteredSortedAndPaged(t *testing.T) {
 	}
 }
 
+// addGroups creates n sampled groups. Every seventh has lag.
+func (f *fixture) addGroups(n int) {
+	for i := range n {
+		path := fmt.Sprint("/groups/g", i)
+		call[noContent](f, http.MethodPut, path+"/offsets/t", fmt.Sprintf(`{"offsets":[{"partition":0,"offset":%d}]}`, min(3*(i%7), 3)))
+		call[Group](f, http.MethodGet, path, "")
+	}
+}
+
+func TestCoordinatorsRankTheirGroups(t *testing.T) {
+	f := newGroupFixture(t)
+	f.addGroups(30)
+	found, err := f.broker.FindGroups(f.asSocket(), broker.GroupQuery{ByLag: true, Limit: 2})
+	require.NoError(t, err)
+	require.Len(t, found.Groups, 2*2, "each shard returns only its first groups")
+
+	all := call[GroupList](f, http.MethodGet, "/groups?sort=lag", "").Groups
+	for _, limit := range []int{1, 3, 8, 29, 30} {
+		page := call[GroupList](f, http.MethodGet, fmt.Sprint("/groups?sort=lag&limit=", limit), "")
+		require.Equal(t, all[:limit], page.Groups)
+		require.Equal(t, 30, page.Total)
+		require.Equal(t, limit < 30, page.NextCursor != "")
+	}
+	call[noContent](f, http.MethodDelete, "/groups/g0", "")
+	all = slices.DeleteFunc(all, func(g GroupSummary) bool { return g.Name == "g0" })
+	page := call[GroupList](f, http.MethodGet, "/groups?sort=lag&limit=3", "")
+	require.Equal(t, all[:3], page.Groups)
+	require.Equal(t, 29, page.Total)
+
+	f.enforce("viewer",
+		access.ACL{User: "viewer", Host: "*", Type: access.Topics, Name: "*", Operation: access.Describe},
+		access.ACL{User: "viewer", Host: "*", Type: access.Groups, Name: "*", Operation: access.Describe},
+		access.ACL{User: "viewer", Host: "*", Type: access.Groups, Name: "g2", Prefix: true, Operation: access.Describe, Deny: true})
+	require.Equal(t, 29-11, call[GroupList](f, http.MethodGet, "/groups?sort=lag&limit=1", "").Total, "denied groups are not counted")
+}
+
 func TestGroupsWithDeadNode(t *testing.T) {
 	f := newGroupFixture(t)
 	local, localPath := f.groupOn(0)
@@ -154,7 +192,8 @@ func TestGroupsWithDeadNode(t *testing.T) {
 	require.Equal(t, []uint32{1}, list.UnavailableShards)
 	require.Equal(t, 1, list.Total)
 	g := call[Group](f, http.MethodGet, localPath, "")
-	require.EqualValues(t, 3, g.Lag)
+	require.Nil(t, g.Lag, "a partial sum would understate the lag")
+	require.Equal(t, new(int64(3)), g.Partitions[0].Lag)
 	require.Nil(t, g.LagSeconds)
 	require.Equal(t, GroupPartition{Trend: Trend{Outlook: "unknown"}, Topic: "t", Partition: 1, MemberID: "m1"}, g.Partitions[1])
 	f.do(http.MethodGet, remotePath, "").requireError(http.StatusServiceUnavailable, "NO_LEADER")
@@ -166,7 +205,7 @@ func TestGroupsOfOlderRelease(t *testing.T) {
 	name, path := f.groupOn(1)
 	f.joinGroup(name, "t")
 	g := call[Group](f, http.MethodGet, path, "")
-	require.EqualValues(t, 5, g.Lag)
+	require.Equal(t, new(int64(5)), g.Lag)
 	require.Nil(t, g.LagSeconds)
 	require.Equal(t, "unknown", g.Outlook)
 	require.Equal(t, []GroupSummary{{GroupMembership: g.GroupMembership, Members: 1, Topics: []string{}}}, call[GroupList](f, http.MethodGet, "/groups", "").Groups)
@@ -183,12 +222,16 @@ func TestGroupsHideWhatCallerMayNotDescribe(t *testing.T) {
 
 	require.NotContains(t, f.do(http.MethodGet, "/groups/mine", "").body, `"t"`)
 	g := call[Group](f, http.MethodGet, "/groups/mine", "")
-	require.Zero(t, g.Lag)
+	require.Equal(t, new(int64(0)), g.Lag)
 	require.Equal(t, new(0.0), g.LagSeconds)
 	require.Empty(t, g.Actions)
 	list := call[GroupList](f, http.MethodGet, "/groups", "")
 	require.Equal(t, 1, list.Total)
 	require.Equal(t, []GroupSummary{{g.GroupMembership, 1, []string{"visible"}, new(int64(0)), new(0.0)}}, list.Groups)
+	for i := range 20 {
+		f.joinGroup(fmt.Sprint("hidden-", i), "t")
+	}
+	require.Equal(t, list, call[GroupList](f, http.MethodGet, "/groups?sort=lag&limit=1", ""))
 	require.Zero(t, call[GroupList](f, http.MethodGet, "/groups?topic=t", "").Total)
 	f.do(http.MethodGet, "/groups/theirs", "").requireError(http.StatusForbidden, "PERMISSION_DENIED")
 }

@@ -13,10 +13,12 @@ type place struct {
 	partitionID uint64
 	offset      int64
 	compactedMs int64
+	// trimmed is set if the group is behind the start of the log, so that its place changes with each trim.
+	trimmed bool
 }
 
 func placeOf(p *fsm.Partition, committed int64) place {
-	at := place{partitionID: p.ID, offset: max(committed, p.LogStart)}
+	at := place{partitionID: p.ID, offset: max(committed, p.LogStart), trimmed: max(committed, 0) < p.LogStart}
 	if at.offset < p.CompactedEnd {
 		at.compactedMs = p.CompactedMs
 	}

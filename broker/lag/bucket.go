@@ -35,12 +35,13 @@ type bucketRead struct {
 	queuedMs int64
 }
 
-// startReadLocked makes a track wait for the timestamp at a place. It returns a channel that is closed when the read
-// has ended, or nil if the track must not read now.
-func (m *Monitor) startReadLocked(t *track, at place, nowMs int64) <-chan struct{} {
+// startReadLocked makes a track wait for the timestamp at a place. If it starts a read, it returns a channel that is
+// closed when the read has ended. It returns nil if the track must not read now, or if the read was already pending:
+// such a read may be stuck on an unavailable store, so no request should wait for it.
+func (m *Monitor) startReadLocked(t *track, at place, nowMs int64) (done <-chan struct{}) {
 	r := m.reading[at]
 	if r != nil && t.awaited == r {
-		return r.done
+		return nil
 	}
 	if m.cfg.Segments == nil || t.readsPaidMs-nowMs > (readBurst-1)*readIntervalMs {
 		return nil
@@ -49,14 +50,14 @@ func (m *Monitor) startReadLocked(t *track, at place, nowMs int64) <-chan struct
 		r = &bucketRead{at: at, queuedMs: nowMs, done: make(chan struct{})}
 		select {
 		case m.reads <- r:
-			m.reading[at] = r
+			m.reading[at], done = r, r.done
 		default:
 			return nil
 		}
 	}
 	t.awaited, t.readsPaidMs = r, max(t.readsPaidMs, nowMs)+readIntervalMs
 	r.tracks = append(r.tracks, t)
-	return r.done
+	return done
 }
 
 // runReads serves queued reads until ctx is done.

@@ -54,6 +54,8 @@ type Monitor struct {
 	tracks  int                   // total across all groups
 	ends    map[uint64]watermarks // by partition id
 	reading map[place]*bucketRead // the reads that are queued or running
+	// refreshes counts the refreshes that have started.
+	refreshes uint64
 }
 
 // groupTracks holds what a Monitor knows about one group.
@@ -93,7 +95,9 @@ func (m *Monitor) Run(ctx context.Context) {
 // sample refreshes all groups and extends their histories. It drops what it knew about other groups and partitions.
 func (m *Monitor) sample(ctx context.Context) {
 	groups := m.positions()
-	items, _ := m.refresh(ctx, groups, sampleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	items, _ := m.refresh(ctx, groups, true)
 	nowMs := time.Now().UnixMilli()
 
 	m.mu.Lock()
@@ -153,11 +157,14 @@ func (it *item) sample(nowMs int64, ends watermarks) sample {
 }
 
 // refresh updates the high watermarks and the ages in the tracks of the given groups, with one request to each shard.
-// It does not wait for reads from the bucket, and returns a channel for each of them instead.
-func (m *Monitor) refresh(ctx context.Context, groups []group.Positions, timeout time.Duration) (items []*item, reads []<-chan struct{}) {
+// It does not wait for the reads from the bucket that it starts, and returns a channel for each of them instead.
+//
+// All callers share the tracks. Only a periodic refresh therefore records that a leader did not respond, because a
+// request may have been canceled or may have a short deadline. Of concurrent refreshes, the one that started last wins.
+func (m *Monitor) refresh(ctx context.Context, groups []group.Positions, periodic bool) (items []*item, reads []<-chan struct{}) {
 	view := m.cfg.View()
-	items = m.plan(view, groups)
-	results := m.probe(ctx, items, timeout)
+	items, number := m.plan(view, groups)
+	results := m.probe(ctx, items)
 	nowMs := time.Now().UnixMilli()
 
 	m.mu.Lock()
@@ -168,6 +175,10 @@ func (m *Monitor) refresh(ctx context.Context, groups []group.Positions, timeout
 			result.HighWatermark = -1
 		}
 		it.end = result.HighWatermark
+		if !ok && !periodic || it.track.refresh > number {
+			continue
+		}
+		it.track.refresh = number
 		if it.track.update(it.partition, it.at, result, nowMs) {
 			if done := m.startReadLocked(it.track, it.at, nowMs); done != nil {
 				reads = append(reads, done)
@@ -180,9 +191,10 @@ func (m *Monitor) refresh(ctx context.Context, groups []group.Positions, timeout
 	return items, reads
 }
 
-// plan adds and removes the tracks of the given groups, and returns an item for each track. A leader reads only a limited
-// number of records for one request, so the tracks that have waited longest come first.
-func (m *Monitor) plan(view *fsm.View, groups []group.Positions) (items []*item) {
+// plan adds and removes the tracks of the given groups, and returns an item for each track and the number of the
+// refresh. A leader reads only a limited number of records for one request, so the tracks that have waited longest come
+// first.
+func (m *Monitor) plan(view *fsm.View, groups []group.Positions) (items []*item, number uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range groups {
@@ -211,13 +223,12 @@ func (m *Monitor) plan(view *fsm.View, groups []group.Positions) (items []*item)
 		}
 	}
 	slices.SortFunc(items, func(a, b *item) int { return cmp.Compare(a.track.age.currentMs, b.track.age.currentMs) })
-	return items
+	m.refreshes++
+	return items, m.refreshes
 }
 
 // probe sends the distinct probes of the items to all shards concurrently. The results omit the shards that failed.
-func (m *Monitor) probe(ctx context.Context, items []*item, timeout time.Duration) map[Probe]ProbeResult {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+func (m *Monitor) probe(ctx context.Context, items []*item) map[Probe]ProbeResult {
 	byShard, seen := make(map[uint32][]Probe), make(map[Probe]bool)
 	for _, it := range items {
 		if !seen[it.probe] {

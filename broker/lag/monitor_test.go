@@ -39,6 +39,8 @@ type fixture struct {
 	storeDown atomic.Bool
 	// leaderDown makes probes hang.
 	leaderDown atomic.Bool
+	// slow delays the response to the next probe by one second.
+	slow atomic.Bool
 }
 
 // run runs a test on a virtual clock.
@@ -56,7 +58,11 @@ func run(t *testing.T, test func(f *fixture)) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}
-				return f.Router.Probe(ctx, number, probes)
+				results, err := f.Router.Probe(ctx, number, probes)
+				if f.slow.Swap(false) {
+					err = errors.Join(err, pause.For(ctx, time.Second))
+				}
+				return results, err
 			},
 		})
 		var wg sync.WaitGroup
@@ -170,14 +176,18 @@ func TestManyGroupsShareRequests(t *testing.T) {
 func TestEveryGroupGetsItsTurn(t *testing.T) {
 	run(t, func(f *fixture) {
 		const groups = 1500
-		for i := range groups {
+		for range groups {
 			f.write(ago(100))
+		}
+		f.upload(groups)
+		clear(f.Shards[1].LocalLogStart) // the leader still has the uploaded records
+		for i := range groups {
 			f.commit(fmt.Sprint(i), int64(i))
 		}
 		known := func() (n int) {
-			summaries, err := f.monitor.Summaries(0)
+			summaries, err := f.monitor.Summaries(0, 0)
 			require.NoError(f.t, err)
-			for _, s := range summaries {
+			for _, s := range summaries.Groups {
 				if s.Topics[0].Seconds > 0 {
 					n++
 				}
@@ -188,6 +198,7 @@ func TestEveryGroupGetsItsTurn(t *testing.T) {
 		require.Equal(f.t, 1024, known())
 		f.wait(5)
 		require.Equal(f.t, groups, known())
+		require.Zero(f.t, f.reads.Load())
 	})
 }
 
@@ -219,6 +230,7 @@ func TestOffsetBelowLogStart(t *testing.T) {
 		f.Meta.MustApply(f.t, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: &metav1.TrimPartition{PartitionId: f.id, LogStartOffset: 2}}})
 		f.wait(5)
 		f.requireAge(110)
+		require.EqualValues(f.t, 1, f.reads.Load(), "a trim causes no read")
 	})
 }
 
@@ -300,9 +312,9 @@ func TestPartitionWithoutLeader(t *testing.T) {
 		f.commit("g", 1)
 		f.wait(70)
 		f.requireAge(unknown)
-		summaries, err := f.monitor.Summaries(0)
+		summaries, err := f.monitor.Summaries(0, 0)
 		require.NoError(f.t, err)
-		require.Equal(f.t, []lag.TopicLag{{Topic: "t", Records: -1, Seconds: -1}}, summaries[0].Topics)
+		require.Equal(f.t, []lag.TopicLag{{Topic: "t", Records: -1, Seconds: -1}}, summaries.Groups[0].Topics)
 	})
 }
 
@@ -319,5 +331,53 @@ func TestLeaderWithOlderRelease(t *testing.T) {
 		f.upload(1)
 		f.wait(5)
 		f.requireAge(115)
+	})
+}
+
+func (f *fixture) report(ctx context.Context) lag.PartitionReport {
+	report, err := f.monitor.Report(ctx, 0, "g")
+	require.NoError(f.t, err)
+	return report.Partitions[f.id]
+}
+
+func TestFailedReportKeepsSample(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.write(ago(100))
+		f.commit("g", 1)
+		f.wait(5)
+		f.slow.Store(true)
+		require.Nil(f.t, f.report(f.t.Context()).Seconds)
+		f.requireAge(0)
+	})
+}
+
+func TestSlowSampleKeepsNewerReport(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.write(ago(100))
+		f.commit("g", 1)
+		f.slow.Store(true)
+		f.wait(5)
+		f.write(ago(50))
+		f.report(f.t.Context())
+		f.wait(2)
+		f.requireAge(52)
+	})
+}
+
+func TestReportDoesNotSpendCallersTime(t *testing.T) {
+	run(t, func(f *fixture) {
+		f.write(ago(100))
+		f.upload(1)
+		f.commit("g", 0)
+		f.storeDown.Store(true)
+		started := time.Now()
+		caller, cancelCaller := context.WithTimeout(f.t.Context(), 600*time.Millisecond)
+		defer cancelCaller()
+		ctx, cancel := lag.WithReportTimeout(caller)
+		defer cancel()
+		f.report(ctx)
+		require.Equal(f.t, 200*time.Millisecond, time.Since(started))
+		f.report(f.t.Context())
+		require.Equal(f.t, 200*time.Millisecond, time.Since(started), "the read was already pending")
 	})
 }

@@ -25,12 +25,16 @@ type ProbeResult struct {
 	// Found is set if the leader has read the record. TimestampMs is then the timestamp that is stored in the record.
 	Found       bool
 	TimestampMs int64
+	// Skipped is set if the leader has the record, but has already read probeBytes for this request.
+	Skipped bool
 }
 
 // Replica is the part of a shard's replica that serves probes. *shard.Shard implements it.
 type Replica interface {
 	// LeaderHighWatermark returns a partition's high watermark, or an error if the replica is not the leader.
 	LeaderHighWatermark(partitionID uint64) (int64, error)
+	// LocalStart returns the first offset that Read can return.
+	LocalStart(partitionID uint64) int64
 	// Read returns whole batches from memory or the local log, starting with the batch that contains offset.
 	Read(ctx context.Context, partitionID uint64, offset int64, maxBytes int) ([]byte, error)
 }
@@ -45,7 +49,11 @@ func ServeProbes(ctx context.Context, r Replica, probes []Probe) ([]ProbeResult,
 			return nil, err
 		}
 		results[i].HighWatermark = end
-		if p.Offset < 0 || p.Offset >= end || budget <= 0 {
+		if p.Offset < 0 || p.Offset >= end {
+			continue
+		}
+		if budget <= 0 {
+			results[i].Skipped = p.Offset >= r.LocalStart(p.PartitionID)
 			continue
 		}
 		// If the replica cannot read the record, usually because it has truncated it, the caller uses the bucket.

@@ -19,6 +19,32 @@ type Summary struct {
 	Topics  []TopicLag
 }
 
+// Total returns the lag in all topics of the summary.
+func (s *Summary) Total() (total TopicLag) {
+	if !s.Sampled {
+		return TopicLag{Records: -1, Seconds: -1}
+	}
+	for _, t := range s.Topics {
+		total.Add(t)
+	}
+	return total
+}
+
+// CompareByLag orders groups by their lag in seconds, in descending order, and then by name.
+func CompareByLag(a, b *Summary) int {
+	if c := cmp.Compare(b.Total().Seconds, a.Total().Seconds); c != 0 {
+		return c
+	}
+	return cmp.Compare(a.Name, b.Name)
+}
+
+// List holds groups of one shard, in no particular order.
+type List struct {
+	Groups []Summary
+	// Omitted is the number of the shard's other groups.
+	Omitted int
+}
+
 // TopicLag is the lag of a group in all partitions of a topic. A value is -1 if it is unknown for any partition.
 type TopicLag struct {
 	Topic string
@@ -72,27 +98,36 @@ func (m *Monitor) summarizeLocked(view *fsm.View, positions *group.Positions, no
 	g.topics = topics
 }
 
-// Summaries lists the groups of a shard that this node leads, in no particular order. The members are current, and the
-// lag is that of the last sample. Summaries does not block.
-func (m *Monitor) Summaries(shard uint32) ([]Summary, error) {
+// Summaries lists the groups of a shard that this node leads. If top is positive, it lists only the first top groups in
+// the order of CompareByLag. The members are current, and the lag is that of the last sample. Summaries does not block.
+func (m *Monitor) Summaries(shard uint32, top int) (List, error) {
 	c, err := m.cfg.Coordinator(shard)
 	if err != nil {
-		return nil, err
+		return List{}, err
 	}
 	groups, err := c.Summaries()
 	if err != nil {
-		return nil, err
+		return List{}, err
 	}
-	all := make([]Summary, len(groups))
+	if top <= 0 || top > len(groups) {
+		top = len(groups)
+	}
+	kept := make([]Summary, 0, top)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for i, s := range groups {
-		all[i].Summary = s
+	for i := range groups {
+		s := Summary{Summary: groups[i]}
 		if g := m.groups[s.Name]; g != nil && g.topics != nil {
-			all[i].Sampled, all[i].Topics = true, g.topics
+			s.Sampled, s.Topics = true, g.topics
+		}
+		if top == len(groups) {
+			kept = append(kept, s)
+		} else if len(kept) < top || CompareByLag(&s, &kept[top-1]) < 0 {
+			at, _ := slices.BinarySearchFunc(kept, s, func(a, b Summary) int { return CompareByLag(&a, &b) })
+			kept = slices.Insert(kept[:min(len(kept), top-1)], at, s)
 		}
 	}
-	return all, nil
+	return List{Groups: kept, Omitted: len(groups) - top}, nil
 }
 
 // Report is what only the coordinator knows about a group.
@@ -110,8 +145,19 @@ type PartitionReport struct {
 	Trend
 }
 
+// WithReportTimeout limits the wait for a coordinator's report. The description of a group is useful without the report,
+// so the report gets at most half of the caller's remaining time.
+func WithReportTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	timeout := ProbeTimeout * 3 / 2
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
 // Report refreshes a group that this node coordinates and describes it. It waits for other nodes and for the bucket for
-// at most ProbeTimeout in total. The report of a group that does not exist is empty.
+// at most ProbeTimeout in total, and leaves a third of the caller's time for the response. The report of a group that
+// does not exist is empty.
 func (m *Monitor) Report(ctx context.Context, shard uint32, name string) (Report, error) {
 	c, err := m.cfg.Coordinator(shard)
 	if err != nil {
@@ -121,9 +167,13 @@ func (m *Monitor) Report(ctx context.Context, shard uint32, name string) (Report
 	if err != nil || len(groups) == 0 {
 		return Report{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
+	timeout := ProbeTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)*2/3)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	items, reads := m.refresh(ctx, groups, ProbeTimeout)
+	items, reads := m.refresh(ctx, groups, false)
 	for _, done := range reads {
 		select {
 		case <-done:
@@ -137,7 +187,11 @@ func (m *Monitor) Report(ctx context.Context, shard uint32, name string) (Report
 	defer m.mu.Unlock()
 	for _, it := range items {
 		p := PartitionReport{Trend: Trend{Outlook: Unknown}}
-		if seconds, ok := it.track.seconds(it.at, nowMs); ok {
+		seconds, ok := it.track.seconds(it.at, nowMs)
+		if it.end < 0 { // an earlier high watermark does not show that the group is still caught up
+			seconds, ok = it.track.age.seconds(it.at.offset, nowMs)
+		}
+		if ok {
 			p.Seconds = &seconds
 		}
 		if it.end >= 0 {

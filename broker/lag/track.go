@@ -11,6 +11,8 @@ type track struct {
 	at  place
 	end int64
 	age age
+	// refresh is the number of the last refresh that was applied.
+	refresh uint64
 	// gap is a place from which there are no records up to gapEnd.
 	gap    place
 	gapEnd int64
@@ -52,15 +54,34 @@ func (t *track) update(p *fsm.Partition, at place, result ProbeResult, nowMs int
 		t.age = age{at: at, recordMs: recordTime(p, offset, result.TimestampMs, nowMs), exact: true, currentMs: nowMs}
 	case t.end >= 0 && offset >= t.end:
 		t.age = age{}
+	case result.Skipped:
+		// The track keeps its age, which moves it forward in the order of the next sample. An estimate replaces the age
+		// only if it would expire before then.
+		if _, ok := t.age.seconds(at.offset, nowMs+sampleInterval.Milliseconds()); !ok && t.age.recordMs != 0 {
+			t.estimate(p, nowMs)
+		}
 	case offset < p.UploadedEnd:
+		// Reads for a group that retention has overtaken would repeat after every trim, for as long as the group exists.
+		if at.trimmed && t.estimate(p, nowMs) {
+			return false
+		}
 		// The first read gets one sample interval to complete, so that a series does not start with an estimate.
-		if ms, ok := estimateTime(p, offset, t.lastRead, nowMs); ok && (t.neededBucket || t.age.recordMs != 0) {
-			t.age = age{at: at, recordMs: ms, currentMs: nowMs}
+		if t.neededBucket || t.age.recordMs != 0 {
+			t.estimate(p, nowMs)
 		}
 		t.neededBucket = true
 		return true
 	}
 	return false
+}
+
+// estimate sets the age from the manifest, and reports whether that was possible.
+func (t *track) estimate(p *fsm.Partition, nowMs int64) bool {
+	ms, ok := estimateTime(p, t.firstUnread(t.at), t.lastRead, nowMs)
+	if ok {
+		t.age = age{at: t.at, recordMs: ms, currentMs: nowMs}
+	}
+	return ok
 }
 
 // finishRead applies the results of Monitor.readTime.

@@ -22,7 +22,7 @@ var errProbeCount = errors.New("the leader's result count does not match the pro
 // LagMonitor describes the consumer groups that a node coordinates. *lag.Monitor implements it.
 type LagMonitor interface {
 	// Summaries lists the groups of a shard. It does not block.
-	Summaries(shard uint32) ([]lag.Summary, error)
+	Summaries(shard uint32, top int) (lag.List, error)
 	// Report describes one group. It blocks for at most lag.ProbeTimeout.
 	Report(ctx context.Context, shard uint32, name string) (lag.Report, error)
 }
@@ -58,7 +58,7 @@ func (r *remote) Probe(ctx context.Context, probes []lag.Probe) ([]lag.ProbeResu
 	}
 	results := make([]lag.ProbeResult, len(probes))
 	for i, p := range res.GetResults() {
-		results[i] = lag.ProbeResult{HighWatermark: p.GetHighWatermark(), Found: p.GetFound(), TimestampMs: p.GetTimestampMs()}
+		results[i] = lag.ProbeResult{HighWatermark: p.GetHighWatermark(), Found: p.GetFound(), TimestampMs: p.GetTimestampMs(), Skipped: p.GetSkipped()}
 	}
 	return results, nil
 }
@@ -97,34 +97,34 @@ func (s *service) ProbePartitions(ctx context.Context, req *nodev1.ProbePartitio
 	results, err := local.Probe(ctx, probes)
 	res := &nodev1.ProbePartitionsResponse{Results: make([]*nodev1.PartitionProbeResult, len(results))}
 	for i, r := range results {
-		res.Results[i] = &nodev1.PartitionProbeResult{HighWatermark: r.HighWatermark, Found: r.Found, TimestampMs: r.TimestampMs}
+		res.Results[i] = &nodev1.PartitionProbeResult{HighWatermark: r.HighWatermark, Found: r.Found, TimestampMs: r.TimestampMs, Skipped: r.Skipped}
 	}
 	return res, err
 }
 
-// GroupSummaries lists the groups of a shard. It uses monitor if this node leads the shard. The groups of a leader with
-// an older release have no lag.
-func (r *Router) GroupSummaries(ctx context.Context, monitor LagMonitor, shard uint32) (all []lag.Summary, err error) {
+// GroupSummaries lists the groups of a shard, as lag.Monitor.Summaries does. It uses monitor if this node leads the
+// shard. A leader with an older release returns all of its groups, without their lag.
+func (r *Router) GroupSummaries(ctx context.Context, monitor LagMonitor, shard uint32, top int) (all lag.List, err error) {
 	err = r.OnLeader(ctx, Call{Shard: shard, Idempotent: true, Read: true}, func(ctx context.Context, t Target) (err error) {
 		if peer, ok := t.Leader.(*remote); ok {
-			all, err = peer.groupSummaries(ctx)
+			all, err = peer.groupSummaries(ctx, top)
 		} else {
-			all, err = monitor.Summaries(shard)
+			all, err = monitor.Summaries(shard, top)
 		}
 		return err
 	})
 	return all, err
 }
 
-func (r *remote) groupSummaries(ctx context.Context) ([]lag.Summary, error) {
-	res, err := call(ctx, &nodev1.GetGroupSummariesRequest{Shard: r.shard}, r.client.GetGroupSummaries)
+func (r *remote) groupSummaries(ctx context.Context, top int) (lag.List, error) {
+	res, err := call(ctx, &nodev1.GetGroupSummariesRequest{Shard: r.shard, Top: int32(top)}, r.client.GetGroupSummaries)
 	if status.Code(err) == codes.Unimplemented {
 		groups, err := r.Groups(ctx, nil)
 		all := make([]lag.Summary, len(groups))
 		for i := range groups {
 			all[i].Summary = groups[i].Summary()
 		}
-		return all, err
+		return lag.List{Groups: all}, err
 	}
 	all := make([]lag.Summary, len(res.GetGroups()))
 	for i, g := range res.GetGroups() {
@@ -136,7 +136,7 @@ func (r *remote) groupSummaries(ctx context.Context) ([]lag.Summary, error) {
 			all[i].Topics[j] = lag.TopicLag{Topic: t.GetTopic(), Records: t.GetRecords(), Seconds: t.GetSeconds()}
 		}
 	}
-	return all, err
+	return lag.List{Groups: all, Omitted: int(res.GetOmitted())}, err
 }
 
 // GetGroupSummaries implements nodev1.NodeServiceServer.
@@ -144,9 +144,9 @@ func (s *service) GetGroupSummaries(ctx context.Context, req *nodev1.GetGroupSum
 	if s.cfg.Lag == nil {
 		return s.UnimplementedNodeServiceServer.GetGroupSummaries(ctx, req)
 	}
-	all, err := s.cfg.Lag.Summaries(req.GetShard())
-	res := &nodev1.GetGroupSummariesResponse{Groups: make([]*nodev1.GroupSummary, len(all))}
-	for i, g := range all {
+	all, err := s.cfg.Lag.Summaries(req.GetShard(), int(req.GetTop()))
+	res := &nodev1.GetGroupSummariesResponse{Groups: make([]*nodev1.GroupSummary, len(all.Groups)), Omitted: int32(all.Omitted)}
+	for i, g := range all.Groups {
 		topics := make([]*nodev1.TopicLag, len(g.Topics))
 		for j, t := range g.Topics {
 			topics[j] = &nodev1.TopicLag{Topic: t.Topic, Records: t.Records, Seconds: t.Seconds}

@@ -1916,8 +1916,10 @@ type PartitionProbeResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	HighWatermark int64                  `protobuf:"varint,1,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// True if the leader has read the record from its memory or its local log.
-	Found         bool  `protobuf:"varint,2,opt,name=found,proto3" json:"found,omitempty"`
-	TimestampMs   int64 `protobuf:"varint,3,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
+	Found       bool  `protobuf:"varint,2,opt,name=found,proto3" json:"found,omitempty"`
+	TimestampMs int64 `protobuf:"varint,3,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
+	// True if the leader has the record, but has reached its limit of reads for this request.
+	Skipped       bool `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1973,9 +1975,18 @@ func (x *PartitionProbeResult) GetTimestampMs() int64 {
 	return 0
 }
 
+func (x *PartitionProbeResult) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
+}
+
 type GetGroupSummariesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// If positive, the response has only this many groups: those with the highest lag in seconds.
+	Top           int32 `protobuf:"varint,2,opt,name=top,proto3" json:"top,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2017,9 +2028,18 @@ func (x *GetGroupSummariesRequest) GetShard() uint32 {
 	return 0
 }
 
+func (x *GetGroupSummariesRequest) GetTop() int32 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
+}
+
 type GetGroupSummariesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Groups        []*GroupSummary        `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Groups []*GroupSummary        `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// The number of groups that were omitted because of top.
+	Omitted       int32 `protobuf:"varint,2,opt,name=omitted,proto3" json:"omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2059,6 +2079,13 @@ func (x *GetGroupSummariesResponse) GetGroups() []*GroupSummary {
 		return x.Groups
 	}
 	return nil
+}
+
+func (x *GetGroupSummariesResponse) GetOmitted() int32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
 }
 
 // GroupSummary is a consumer group in a list. See lag.Summary.
@@ -4683,15 +4710,18 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\"^\n" +
 	"\x17ProbePartitionsResponse\x12C\n" +
-	"\aresults\x18\x01 \x03(\v2).streamhouse.node.v1.PartitionProbeResultR\aresults\"v\n" +
+	"\aresults\x18\x01 \x03(\v2).streamhouse.node.v1.PartitionProbeResultR\aresults\"\x90\x01\n" +
 	"\x14PartitionProbeResult\x12%\n" +
 	"\x0ehigh_watermark\x18\x01 \x01(\x03R\rhighWatermark\x12\x14\n" +
 	"\x05found\x18\x02 \x01(\bR\x05found\x12!\n" +
-	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMs\"0\n" +
+	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMs\x12\x18\n" +
+	"\askipped\x18\x04 \x01(\bR\askipped\"B\n" +
 	"\x18GetGroupSummariesRequest\x12\x14\n" +
-	"\x05shard\x18\x01 \x01(\rR\x05shard\"V\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x10\n" +
+	"\x03top\x18\x02 \x01(\x05R\x03top\"p\n" +
 	"\x19GetGroupSummariesResponse\x129\n" +
-	"\x06groups\x18\x01 \x03(\v2!.streamhouse.node.v1.GroupSummaryR\x06groups\"\xcb\x01\n" +
+	"\x06groups\x18\x01 \x03(\v2!.streamhouse.node.v1.GroupSummaryR\x06groups\x12\x18\n" +
+	"\aomitted\x18\x02 \x01(\x05R\aomitted\"\xcb\x01\n" +
 	"\fGroupSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
