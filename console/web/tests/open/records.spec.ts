@@ -109,10 +109,10 @@ test("a long search shows its progress, and can be stopped", async ({ page }) =>
   await createTopic("large");
   const filler = Array.from({ length: 500 }, () => ({ value: "x".repeat(4000) }));
   for (let i = 0; i < 10; i++) await produce("large", [...filler, { value: "needle" }]);
-  // With this quota, the scan of 20 MB would take minutes on any machine.
+  // With this quota, the scan of 20 MB takes about 40 seconds, however fast the machine is.
   const setQuota = (per_second: number): Promise<void> =>
     api("PATCH", "/quotas", { quotas: [{ kind: "consume-bytes", per_second }] });
-  await setQuota(100_000);
+  await setQuota(500_000);
   try {
     await page.goto("topics/large/records?q=needle");
     await expect(page.getByText(/Searching… in [1-9][\d,]* of 5,010 records/)).toBeVisible();
