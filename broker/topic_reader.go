@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 const (
@@ -181,37 +182,70 @@ func (r *TopicReader) FindTime(ctx context.Context, numbers []int32, timestampMs
 	return offsets, eg.Wait()
 }
 
+// TopicRead is the result of TopicReader.Read.
+type TopicRead struct {
+	Batches []byte
+	// Offset is where the log continues. It is after the requested offset if the records there no longer exist.
+	Offset, LogStart int64
+	// Lost is the CORRUPT_DATA error for the offsets in [LostFrom, Offset), if they were lost before a recovery.
+	Lost     error
+	LostFrom int64
+}
+
 // Read reads a partition at an offset below its high watermark, and charges the bytes to the caller's quota. If the
-// record at offset has been deleted or was lost, the result has no batches, and its Offset is where the log continues.
-// The caller will stop at end, so the segments after it are not prefetched.
-func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64, maxBytes int) (ReadResult, error) {
+// record at offset has been deleted or was lost, the result has no batches. The caller will stop at end, so the batches
+// after it are neither prefetched, returned nor charged.
+func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64, maxBytes int) (TopicRead, error) {
 	if r.b.polls.Ended() {
-		return ReadResult{}, errShuttingDown
+		return TopicRead{}, errShuttingDown
 	}
 	ref, err := r.partition(ctx, number)
 	if err != nil {
-		return ReadResult{}, err
+		return TopicRead{}, err
 	}
 	if start := ref.partition.LogStart; offset < start {
-		return ReadResult{Offset: start, LogStart: start}, nil
+		return TopicRead{Offset: start, LogStart: start}, nil
 	}
 	ctx, cancel := context.WithTimeout(inflight.WithoutResponse(ctx), routing.DefaultDeadline) // a stream has no deadline
 	defer cancel()
 	f, err := r.b.read(withPrefetchEnd(ctx, end), ref, offset, maxBytes, 0)
 	if next, ok := endOfGap(err); ok {
-		return ReadResult{Offset: next, LogStart: ref.partition.LogStart}, nil
+		gap := TopicRead{Offset: next, LogStart: ref.partition.LogStart, Lost: err, LostFrom: offset}
+		if s, ok := ref.partition.FindSegment(next - 1); ok { // the read may have skipped segments that compaction has emptied
+			gap.LostFrom = max(offset, s.BaseOffset)
+		}
+		return gap, nil
 	}
 	if err != nil {
 		if start, parseErr := strconv.ParseInt(reason.Of(err).Metadata["log_start_offset"], 10, 64); parseErr == nil && offset < start {
-			return ReadResult{Offset: start, LogStart: start}, nil // the records were deleted during the read
+			return TopicRead{Offset: start, LogStart: start}, nil // the records were deleted during the read
 		}
-		return ReadResult{}, err
+		return TopicRead{}, err
 	}
 	if err := r.b.stillMayRead(ctx, r.topic.Name, ""); err != nil {
-		return ReadResult{}, err
+		return TopicRead{}, err
 	}
-	r.b.auth.Charge(ctx, access.ConsumeBytes, len(f.Batches))
-	return f, nil
+	out := TopicRead{Batches: batchesBefore(f.Batches, end), Offset: f.Offset, LogStart: f.LogStart}
+	if len(out.Batches) == 0 && len(f.Batches) > 0 {
+		out.Offset = max(out.Offset, end)
+	}
+	r.b.auth.Charge(ctx, access.ConsumeBytes, len(out.Batches))
+	return out, nil
+}
+
+// batchesBefore returns the batches that start before an offset. It leaves malformed data for the caller to report.
+func batchesBefore(batches []byte, end int64) []byte {
+	for rest := batches; len(rest) > 0; {
+		batch, next, err := record.ParseVerified(rest)
+		if err != nil {
+			break
+		}
+		if batch.BaseOffset() >= end {
+			return batches[:len(batches)-len(rest)]
+		}
+		rest = next
+	}
+	return batches
 }
 
 var errShuttingDown = reason.Sentinel(reason.ShuttingDown, "the node is shutting down")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/internal/connlimit"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -26,18 +27,26 @@ const (
 	MaxPageBytes = 2 << 20
 	// MaxSearches limits the concurrent searches on a node.
 	MaxSearches = 8
+	// MaxSearchesPerUser limits those of one user, or of one host without credentials.
+	MaxSearchesPerUser = 3
 )
 
 // Browser serves pages, tails and searches. It is safe for concurrent use.
 type Browser struct {
 	broker   *broker.Broker
 	memory   *inflight.Limiter
-	searches chan struct{} // holds one element for each running search
+	searches connlimit.Limiter
+	// decoders is held while a read is decoded, and oversized for a read that does not fit into memory.
+	decoders, oversized slots
 }
 
-// New returns a Browser that counts the memory of its reads against a limiter.
-func New(b *broker.Broker, memory *inflight.Limiter) *Browser {
-	return &Browser{broker: b, memory: memory, searches: make(chan struct{}, MaxSearches)}
+// New returns a Browser that uses a share of the node's limiter for responses.
+func New(b *broker.Broker, responses *inflight.Limiter) *Browser {
+	return &Browser{
+		broker: b, memory: responses.Share(max(responses.MaxBytes()/memoryDivisor, 1)),
+		searches: connlimit.Limiter{Total: MaxSearches, PerHost: MaxSearchesPerUser},
+		decoders: make(slots, maxDecoders), oversized: make(slots, 1),
+	}
 }
 
 // Source says what a request reads.
@@ -60,7 +69,8 @@ type Position struct {
 // scope is the set of partitions that a request reads.
 type scope struct {
 	Source
-	reader *broker.TopicReader
+	browser *Browser
+	reader  *broker.TopicReader
 }
 
 func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
@@ -68,7 +78,7 @@ func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
 	if err == nil && src.Partition != AllPartitions {
 		err = reader.Require(ctx, src.Partition)
 	}
-	return &scope{Source: src, reader: reader}, err
+	return &scope{Source: src, browser: b, reader: reader}, err
 }
 
 // partitions returns the numbers of the partitions in ascending order.
@@ -145,15 +155,6 @@ func (s *scope) unconfirmed(bounds []broker.Bounds) (numbers []int32) {
 		}
 	}
 	return numbers
-}
-
-// reserve waits for the memory of a request's reads and results. A request reserves everything at once, because
-// requests that hold some memory while they wait for more could block each other.
-func (b *Browser) reserve(ctx context.Context, bytes int) (release func(), err error) {
-	if b.memory.Acquire(ctx, bytes) != nil {
-		return nil, inflight.ErrResponseLimit
-	}
-	return func() { b.memory.Release(bytes) }, nil
 }
 
 func checkLimit(limit int) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -26,6 +27,15 @@ type lane struct {
 	span int64
 	// expired counts the offsets that were deleted before a forward lane reached them.
 	expired int64
+	// gaps holds the lost offsets that reads have met, by the end of their segment. A read may go further than the lane
+	// finally moves, and meet a gap again, so a counter would not be exact.
+	gaps map[int64]gap
+}
+
+// gap is a range of offsets, [from, to), whose records were lost before a recovery.
+type gap struct {
+	from, to int64
+	err      error
 }
 
 // step describes how much of a lane to read at once, and which records to return.
@@ -35,9 +45,11 @@ type step struct {
 	maxRecords, maxBytes int
 	// readBytes is the size of a read. A backward step aims at a window of windowBytes.
 	readBytes, windowBytes int
+	// reserves makes each read reserve its own memory, because the request has reserved none.
+	reserves bool
 	// accept may end a forward step before a matching record, which saves copying it.
 	accept func(*record.Record) bool
-	// onRead is called after each read with its size. An error ends the step.
+	// onRead is called after each read with its size, once its memory is released. An error ends the step.
 	onRead func(ctx context.Context, bytes int) error
 }
 
@@ -50,6 +62,34 @@ func (l *lane) position() int64 {
 		return l.to
 	}
 	return l.from
+}
+
+// skipped returns how many of the offsets that have left the lane were lost, or deleted before they could be read.
+func (l *lane) skipped() int64 {
+	n := l.expired
+	for _, g := range l.gaps {
+		if l.backward {
+			n += max(g.to-max(g.from, l.to), 0)
+		} else {
+			n += max(min(g.to, l.from)-g.from, 0)
+		}
+	}
+	return n
+}
+
+// noteGap records the lost offsets of a read that lie within the lane.
+func (l *lane) noteGap(f broker.TopicRead) {
+	if f.Lost == nil || f.LostFrom >= l.to {
+		return
+	}
+	g := gap{f.LostFrom, min(f.Offset, l.to), f.Lost}
+	if known, ok := l.gaps[f.Offset]; ok {
+		g.from, g.to = min(g.from, known.from), max(g.to, known.to)
+	}
+	if l.gaps == nil {
+		l.gaps = make(map[int64]gap)
+	}
+	l.gaps[f.Offset] = g
 }
 
 // next removes some offsets from the lane, and returns the matching records among them in the lane's direction.
@@ -133,17 +173,34 @@ type readResult struct {
 // read reads once at offset, and calls visit with each matching record before the end of the lane. If visit returns
 // false, the next read starts at that record.
 func (l *lane) read(ctx context.Context, offset int64, s step, visit func(*record.Record) bool) (readResult, error) {
-	const minRecordBytes = 8
-	f, err := l.reader.Read(ctx, l.partition, offset, l.to, s.readBytes)
-	if err == nil && s.onRead != nil {
-		err = s.onRead(ctx, len(f.Batches))
-	}
+	f, release, err := l.fetch(ctx, offset, s)
 	if err != nil {
 		return readResult{}, err
 	}
-	if len(f.Batches) == 0 && f.Offset == offset {
+	size := len(f.Batches)
+	if size == 0 && f.Offset == offset {
+		release()
 		return readResult{}, reason.New(reason.NoLeader, "no replica of topic %q, partition %d has offset %d", l.Topic, l.partition, offset)
 	}
+	l.noteGap(f)
+	got, err := func() (readResult, error) {
+		defer release()
+		return l.decode(ctx, f, s, visit)
+	}()
+	if err == nil && s.onRead != nil {
+		err = s.onRead(ctx, size)
+	}
+	return got, err
+}
+
+// decode is the part of read that examines the records.
+func (l *lane) decode(ctx context.Context, f broker.TopicRead, s step, visit func(*record.Record) bool) (readResult, error) {
+	const minRecordBytes = 8
+	err := l.browser.decoders.acquire(ctx)
+	if err != nil {
+		return readResult{}, err
+	}
+	defer l.browser.decoders.release()
 	got := readResult{next: min(f.Offset, l.to), logStart: f.LogStart}
 	var current record.Record // declared once, because it escapes
 	for rest := f.Batches; len(rest) > 0 && got.next < l.to; {

@@ -33,8 +33,8 @@ const (
 type merge struct {
 	filter Filter
 	limit  int
-	// maxLaneBytes ends a lane's turn after reads of this size. 0 means no limit.
-	maxLaneBytes int
+	// maxScanBytes is divided among the lanes. A lane's turn ends once it has read its part. 0 means no limit.
+	maxScanBytes int
 
 	mu     sync.Mutex
 	best   candidates // guarded by mu
@@ -120,7 +120,7 @@ func (m *merge) drain(ctx context.Context, l *lane, lanes int) error {
 	s.onRead = func(_ context.Context, bytes int) error { laneBytes += bytes; return ctx.Err() }
 	l.span = int64(2*m.limit/lanes + 1)
 	for offered := 0; offered < m.limit && l.remaining() > 0 && !rejected; readBytes = 2 * s.readBytes {
-		if m.maxLaneBytes > 0 && laneBytes >= m.maxLaneBytes {
+		if m.maxScanBytes > 0 && laneBytes >= max(m.maxScanBytes/lanes, minReadBytes) {
 			break
 		}
 		s.readBytes, s.maxRecords = min(max(readBytes, minReadBytes), share), m.limit-offered

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -28,8 +29,9 @@ type Page struct {
 	Cursor string
 	// More means that the read has not reached the end of the log, or its start if the read goes backward.
 	More bool
-	// Expired counts the offsets that were deleted after the previous page and before this one could return them.
-	Expired int64
+	// Skipped counts the offsets that this page has passed over because their records were lost before a recovery, or
+	// deleted after the previous page.
+	Skipped int64
 	// Unconfirmed lists the partitions whose leaders did not respond. Their newest records may be missing.
 	Unconfirmed []int32
 }
@@ -66,7 +68,7 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 		for i, l := range lanes {
 			at.offsets[i] = l.position()
 			page.More = page.More || l.remaining() > 0
-			page.Expired += l.expired
+			page.Skipped += l.skipped()
 		}
 		if len(page.Records) > 0 || at.backward || time.Until(until) <= 0 {
 			break
@@ -87,17 +89,19 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 	return page, nil
 }
 
-// merge runs m within the node's memory limit.
+// merge runs m within the browser's memory. If it returns records, the reservation remains for the response.
 func (b *Browser) merge(ctx context.Context, m *merge, lanes []*lane) ([]Record, error) {
 	if remaining(lanes) == 0 {
 		return nil, nil
 	}
-	release, err := b.reserve(ctx, mergeMemoryBytes)
-	if err != nil {
+	if err := inflight.Reserve(ctx, b.capped(mergeMemoryBytes)); err != nil {
 		return nil, err
 	}
-	defer release()
-	return m.run(ctx, lanes)
+	records, err := m.run(ctx, lanes)
+	if len(records) == 0 {
+		inflight.ReleaseReservation(ctx)
+	}
+	return records, err
 }
 
 // remaining returns the number of offsets in the lanes.
@@ -128,9 +132,13 @@ func (b *Browser) Record(ctx context.Context, src Source, offset int64) (Record,
 	case offset >= bounds[0].End:
 		return Record{}, missing("it has not been written yet")
 	}
-	records, err := b.merge(ctx, &merge{limit: 1}, []*lane{{scope: s, partition: s.partitions()[0], from: offset, to: offset + 1}})
+	l := &lane{scope: s, partition: s.partitions()[0], from: offset, to: offset + 1}
+	records, err := b.merge(ctx, &merge{limit: 1}, []*lane{l})
 	if err != nil {
 		return Record{}, err
+	}
+	for _, g := range l.gaps {
+		return Record{}, g.err
 	}
 	if len(records) == 0 {
 		return Record{}, missing("it was removed, for example by compaction")

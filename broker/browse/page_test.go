@@ -163,7 +163,7 @@ func TestCursorFollowsChangesOfTopic(t *testing.T) {
 	f.store(1, batchShape{}, record.Record{TimestampMs: 9, Value: []byte("e")})
 	page = f.page(PageRequest{Cursor: page.Cursor})
 	require.Equal(t, "d e", values(page.Records))
-	require.EqualValues(t, 2, page.Expired)
+	require.EqualValues(t, 2, page.Skipped)
 
 	require.NoError(t, f.broker.DeleteTopic(t.Context(), "t"))
 	_, err = f.broker.CreateTopic(t.Context(), "t", 2, nil)

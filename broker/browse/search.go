@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -17,8 +18,6 @@ const (
 	// searchWindowBytes is the size to which the windows of a backward search grow. Within a window, the search is a
 	// sequential reader, so the node prefetches for it and the cache evicts its blocks first.
 	searchWindowBytes = 32 << 20
-	// searchMemoryBytes is what a search reserves: a read and the matches of a step for each partition being scanned.
-	searchMemoryBytes = searchConcurrency * 2 * maxReadBytes
 	// progressInterval is how often a search reports its progress.
 	progressInterval = 200 * time.Millisecond
 )
@@ -36,6 +35,8 @@ type SearchRequest struct {
 type Progress struct {
 	// Scanned and Total count offsets, which include the records that compaction has removed.
 	Scanned, Total int64
+	// Skipped counts the scanned offsets whose records were lost before a recovery, or deleted during the search.
+	Skipped int64
 	// Bytes is the stored size of the batches that were read.
 	Bytes   int64
 	Matches int
@@ -56,7 +57,7 @@ type Search struct {
 	matches int
 	release func()
 
-	scanned, bytes atomic.Int64
+	scanned, skipped, bytes atomic.Int64
 }
 
 // Search prepares a search. The caller must call Close.
@@ -68,35 +69,44 @@ func (b *Browser) Search(ctx context.Context, req SearchRequest) (*Search, error
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case b.searches <- struct{}{}:
-	default:
-		return nil, reason.New(reason.TooManyInflightBytes, "this node is running %d searches, which is its limit; retry later or on another node", MaxSearches)
+	release, err := b.admitSearch(ctx)
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline) // a stream has no deadline
 	defer cancel()
-	var releaseMemory func()
 	offsets, bounds, err := s.locate(ctx, req.Position)
-	if err == nil {
-		releaseMemory, err = b.reserve(ctx, searchMemoryBytes)
-	}
 	if err != nil {
-		<-b.searches
+		release()
 		return nil, err
 	}
 	lanes := s.lanes(offsets, bounds, req.Backward)
 	return &Search{
 		Unconfirmed: s.unconfirmed(bounds), req: req, scope: s, lanes: lanes, total: remaining(lanes),
-		release: func() { releaseMemory(); <-b.searches },
+		release: release,
 	}, nil
 }
 
-// Close releases the memory and the slot of the search. It must be called once.
+// admitSearch takes one of the caller's slots for a search.
+func (b *Browser) admitSearch(ctx context.Context) (release func(), err error) {
+	user, host := b.broker.Auth().Identify(ctx)
+	owner := "user " + user
+	if user == "" {
+		owner = "host " + host
+	}
+	if release, err = b.searches.AdmitHost(owner); err != nil {
+		return nil, reason.New(reason.TooManyInflightBytes,
+			"too many searches are running; a node allows %d for each user and %d in total; retry later or on another node", MaxSearchesPerUser, MaxSearches)
+	}
+	return release, nil
+}
+
+// Close releases the slot of the search. It must be called once.
 func (s *Search) Close() { s.release() }
 
 // Progress returns the current progress.
 func (s *Search) Progress() Progress {
-	return Progress{Scanned: s.scanned.Load(), Total: s.total, Bytes: s.bytes.Load(), Matches: s.matches}
+	return Progress{Scanned: s.scanned.Load(), Total: s.total, Skipped: s.skipped.Load(), Bytes: s.bytes.Load(), Matches: s.matches}
 }
 
 // Run scans until it reaches the limit or the end. It calls onMatches and onProgress from the calling goroutine, and
@@ -120,7 +130,7 @@ func (s *Search) Run(ctx context.Context, onMatches func([]Record) error, onProg
 			records = records[:min(len(records), s.req.Limit-s.matches)]
 			s.matches += len(records)
 			s.scope.reader.Count(len(records))
-			err = onMatches(records)
+			err = s.deliver(ctx, records, onMatches)
 		case <-ticker.C:
 			err = onProgress(s.Progress())
 		case <-done:
@@ -128,6 +138,18 @@ func (s *Search) Run(ctx context.Context, onMatches func([]Record) error, onProg
 		}
 	}
 	return err
+}
+
+// deliver waits for the memory of a response with the given matches, and passes them on.
+func (s *Search) deliver(ctx context.Context, records []Record, onMatches func([]Record) error) error {
+	bytes := 0
+	for i := range records {
+		bytes += records[i].cost()
+	}
+	if err := inflight.Reserve(ctx, s.scope.browser.capped(2*bytes)); err != nil { // encoding expands the records
+		return err
+	}
+	return onMatches(records)
 }
 
 // scan gives each lane one step in turn until all lanes are empty.
@@ -145,7 +167,7 @@ func (s *Search) scan(ctx context.Context, found chan<- []Record) error {
 			// A step returns only a lane's share of the limit, so that common matches come from all partitions.
 			st := step{
 				matcher: newMatcher(s.req.Filter), maxRecords: (s.req.Limit + lanes - 1) / lanes, maxBytes: maxReadBytes,
-				readBytes: maxReadBytes, windowBytes: searchWindowBytes, onRead: s.onRead,
+				readBytes: maxReadBytes, windowBytes: searchWindowBytes, reserves: true, onRead: s.onRead,
 			}
 			for {
 				select {
@@ -172,12 +194,13 @@ func (s *Search) onRead(ctx context.Context, bytes int) error {
 
 // advance takes one step in a lane.
 func (s *Search) advance(ctx context.Context, l *lane, st step, found chan<- []Record) error {
-	before := l.remaining()
+	before, skipped := l.remaining(), l.skipped()
 	records, err := l.next(ctx, st)
 	if err != nil {
 		return err
 	}
 	s.scanned.Add(before - l.remaining())
+	s.skipped.Add(l.skipped() - skipped)
 	if len(records) > 0 {
 		select {
 		case found <- records:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -94,6 +96,26 @@ func TestSearchIsThrottledAndReportsProgress(t *testing.T) {
 	})
 }
 
+// fromHost returns the context of a caller without credentials.
+func fromHost(ctx context.Context, host byte) context.Context {
+	return auth.WithCall(ctx, auth.NewCaller(&net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}, false, nil), auth.HTTPAPI+"SearchRecords")
+}
+
+func TestOneUserCannotTakeAllSearches(t *testing.T) {
+	f := newFixture(t, 1, true)
+	ann, _ := f.asReader()
+	req := SearchRequest{Source: all, Limit: 1}
+	for range MaxSearchesPerUser {
+		s, err := f.Search(ann, req)
+		require.NoError(t, err)
+		t.Cleanup(s.Close)
+	}
+	_, _, err := f.search(ann, req)
+	brokertest.RequireReason(t, reason.TooManyInflightBytes, err)
+	_, _, err = f.search(auth.WithCall(t.Context(), auth.SocketCaller(), ""), req)
+	require.NoError(t, err)
+}
+
 func TestSearchesAreLimitedAndStopWhenCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 1, true)
@@ -102,9 +124,9 @@ func TestSearchesAreLimitedAndStopWhenCanceled(t *testing.T) {
 		f.History.Hangs = true
 		ctx, cancel := context.WithCancel(t.Context())
 		errs := make(chan error)
-		for range MaxSearches + 1 {
+		for host := range byte(MaxSearches + 1) {
 			go func() {
-				_, _, err := f.search(ctx, SearchRequest{Limit: 1})
+				_, _, err := f.search(fromHost(ctx, host), SearchRequest{Limit: 1})
 				errs <- err
 			}()
 		}

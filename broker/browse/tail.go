@@ -17,9 +17,11 @@ const (
 	// The pause between two rounds of a tail lets records accumulate into larger events.
 	losslessPause = 20 * time.Millisecond
 	sampledPause  = 200 * time.Millisecond
-	// tailLaneBytes limits what a round reads of one partition, so that a filter that rarely matches cannot keep a
-	// round from ending and the caller's quota from being applied.
-	tailLaneBytes = 16 << 20
+	// tailRoundBytes limits what a round reads, so that a filter that rarely matches cannot keep a round from ending and
+	// the caller's quota from being applied. A round still reads at least one batch of each partition that is behind.
+	tailRoundBytes = 16 << 20
+	// checkpointInterval is how often a lossless tail reports that it has advanced without a match.
+	checkpointInterval = 5 * time.Second
 )
 
 // TailRequest is a request to follow the end of a topic.
@@ -36,14 +38,13 @@ type TailRequest struct {
 // TailEvent is what one round of a tail has found.
 type TailEvent struct {
 	Records []Record
-	// Skipped counts the offsets that were passed over because of MaxPerSecond, or deleted before they were read.
+	// Skipped counts the offsets that were passed over because of MaxPerSecond, or whose records were deleted or lost.
 	// They may include records that do not match the filter.
 	Skipped int64
 }
 
 // Tail follows the end of a topic. It is not safe for concurrent use.
 type Tail struct {
-	browser *Browser
 	scope   *scope
 	req     TailRequest
 	offsets []int64
@@ -77,15 +78,17 @@ func (b *Browser) Tail(ctx context.Context, req TailRequest) (*Tail, error) {
 		return nil, reason.Invalid("cursor", "belongs to a backward read")
 	}
 	now := time.Now()
-	return &Tail{browser: b, scope: s, req: req, offsets: at.offsets, behind: true, confirmed: now, allowance: float64(req.MaxPerSecond), refilled: now}, nil
+	return &Tail{scope: s, req: req, offsets: at.offsets, behind: true, confirmed: now, allowance: float64(req.MaxPerSecond), refilled: now}, nil
 }
 
 // Cursor returns the cursor that resumes the tail after the last event.
 func (t *Tail) Cursor() string { return t.scope.cursorAt(t.offsets, false) }
 
-// Next waits until there are new records or skipped ones. The tail reads nothing between two calls, so a slow client
-// costs no memory.
+// Next waits until there are new records or skipped ones. If a lossless tail advances for a while without finding any,
+// Next returns an empty event, so that the client gets a newer cursor. The tail reads nothing between two calls, so a
+// slow client costs no memory.
 func (t *Tail) Next(ctx context.Context) (TailEvent, error) {
+	started, from := time.Now(), slices.Clone(t.offsets)
 	for {
 		if err := t.wait(ctx); err != nil {
 			return TailEvent{}, err
@@ -94,7 +97,8 @@ func (t *Tail) Next(ctx context.Context) (TailEvent, error) {
 		if err != nil {
 			return TailEvent{}, err
 		}
-		if len(event.Records) > 0 || event.Skipped > 0 {
+		checkpoint := t.req.MaxPerSecond == 0 && time.Since(started) >= checkpointInterval && !slices.Equal(from, t.offsets)
+		if len(event.Records) > 0 || event.Skipped > 0 || checkpoint {
 			t.scope.reader.Count(len(event.Records))
 			return event, nil
 		}
@@ -134,12 +138,12 @@ func (t *Tail) round(ctx context.Context) (event TailEvent, err error) {
 		return t.sample(ctx, bounds)
 	}
 	lanes := t.scope.lanes(t.offsets, bounds, false)
-	if event.Records, err = t.browser.merge(ctx, &merge{filter: t.req.Filter, limit: MaxRecords, maxLaneBytes: tailLaneBytes}, lanes); err != nil {
+	if event.Records, err = t.scope.browser.merge(ctx, &merge{filter: t.req.Filter, limit: MaxRecords, maxScanBytes: tailRoundBytes}, lanes); err != nil {
 		return event, err
 	}
 	for i, l := range lanes {
 		t.offsets[i] = l.position()
-		event.Skipped += l.expired
+		event.Skipped += l.skipped()
 	}
 	t.behind = remaining(lanes) > 0
 	return event, nil
@@ -156,12 +160,14 @@ func (t *Tail) sample(ctx context.Context, bounds []broker.Bounds) (event TailEv
 		event.Skipped += max(bounds[i].Start-l.from, 0)
 		l.from = max(l.from, bounds[i].Start)
 	}
-	m := &merge{filter: t.req.Filter, limit: int(min(max(t.allowance, 1), MaxRecords)), maxLaneBytes: tailLaneBytes}
-	if event.Records, err = t.browser.merge(ctx, m, lanes); err != nil {
+	m := &merge{filter: t.req.Filter, limit: int(min(max(t.allowance, 1), MaxRecords)), maxScanBytes: tailRoundBytes}
+	if event.Records, err = t.scope.browser.merge(ctx, m, lanes); err != nil {
 		return event, err
 	}
 	slices.Reverse(event.Records)
-	event.Skipped += remaining(lanes)
+	for _, l := range lanes {
+		event.Skipped += l.remaining() + l.skipped()
+	}
 	t.allowance -= float64(len(event.Records))
 	t.behind = false
 	return event, nil

@@ -114,3 +114,26 @@ func TestIdleTailEnds(t *testing.T) {
 		})
 	}
 }
+
+func TestTailAdvancesItsCursorWithoutMatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1, true)
+		tail := f.tail(TailRequest{Filter: Filter{Text: "match"}})
+		f.write(0, "other")
+		require.Zero(t, f.next(tail))
+		require.Equal(t, f.tail(TailRequest{}).Cursor(), tail.Cursor())
+	})
+}
+
+func TestRoundOfTailDividesItsBytesAmongPartitions(t *testing.T) {
+	const partitions, batchBytes = 4, 1 << 20
+	f := newFixture(t, partitions, true)
+	tail := f.tail(TailRequest{Filter: Filter{Key: []byte("none")}})
+	for i := range int32(tailRoundBytes/batchBytes + partitions) {
+		f.store(i%partitions, batchShape{}, record.Record{Value: make([]byte, batchBytes)})
+	}
+	_, err := tail.round(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []int64{4, 4, 4, 4}, tail.offsets)
+	require.True(t, tail.behind)
+}

@@ -62,7 +62,11 @@ func (x *exchange) readBody() error {
 	if encoding := x.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
 		return withStatus(http.StatusUnsupportedMediaType, reason.Invalid("Content-Encoding", "got %.40q; send the body uncompressed", encoding))
 	}
-	body, err := x.receive(limit, weight)
+	// The weight applies only once the body has arrived. Otherwise, a few idle uploads could use up the limit.
+	body, err := x.receive(limit, min(weight, 1))
+	if err == nil && weight > 1 {
+		err = x.countBody(len(body) * weight)
+	}
 	if err != nil {
 		return err
 	}
@@ -118,6 +122,7 @@ func (x *exchange) countBody(n int) error {
 }
 
 func (x *exchange) releaseBody() {
+	x.body = nil
 	if x.request != nil {
 		x.request.End()
 	}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net"
 	"net/http"
 	"net/netip"
@@ -25,13 +26,14 @@ func (x *exchange) checkBrowser() error {
 
 // isSameOrigin reports whether a request comes from the node's own pages, from the address bar, or from a client that is
 // not a browser. Unlike http.CrossOriginProtection, it also checks GET requests, because a search or a tail uses the
-// node's resources even if the page cannot read the response.
+// node's resources even if the page cannot read the response. One gap remains: on plain HTTP beyond loopback, a page
+// that suppresses its referrer can send a GET request that looks like one from curl.
 func isSameOrigin(r *http.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
 		return site == "same-origin" || site == "none"
 	}
-	// Browsers send Sec-Fetch-Site only to HTTPS and loopback addresses.
-	origin := r.Header.Get("Origin")
+	// Browsers send Sec-Fetch-Site only to HTTPS and loopback addresses, and no Origin for an image or a no-cors fetch.
+	origin := cmp.Or(r.Header.Get("Origin"), r.Referer())
 	if origin == "" {
 		return true
 	}

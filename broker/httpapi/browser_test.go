@@ -26,6 +26,8 @@ func TestOtherOriginsAndHostsAreRejected(t *testing.T) {
 		{"own origin", http.Header{"Origin": {f.http.URL}}, true},
 		{"another origin", http.Header{"Origin": {"http://other.example"}}, false},
 		{"another origin's port", http.Header{"Host": {"localhost:1"}, "Origin": {"http://localhost:2"}}, false},
+		{"own referrer", http.Header{"Referer": {f.http.URL + "/topics"}}, true},
+		{"an image on another site", http.Header{"Referer": {"http://other.example/"}}, false},
 		{"a sandboxed page", http.Header{"Origin": {"null"}}, false},
 		{"an HTTPS proxy", http.Header{"Sec-Fetch-Site": {"same-origin"}, "Origin": {"https://proxy.example"}}, true},
 		{"an HTTP proxy", http.Header{"Origin": {"http://proxy.example"}, "X-Forwarded-Host": {"proxy.example"}}, true},

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -109,5 +110,64 @@ func TestIdleStreamStaysOpen(t *testing.T) {
 		_, err = io.ReadFull(res.Body, got)
 		require.NoError(t, err)
 		require.Equal(t, want, string(got))
+	})
+}
+
+func TestUnreadResponseToWriteIsCountedAndEvicted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, send := servePipes(t, minCountedBytes)
+		send(fmt.Sprintf("POST /api/v1/raw HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", minCountedBytes/2, strings.Repeat(`"`, minCountedBytes/2)))
+		require.Greater(t, f.backend.Requests.Bytes(), int64(minCountedBytes), "escaping doubles the text")
+		<-time.After(progressTimeout / 2)
+		require.True(t, f.backend.Requests.Full())
+		synctest.Wait()
+		require.Zero(t, f.backend.Requests.Bytes())
+	})
+}
+
+func TestIdleUploadCountsOnlyItsLength(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, send := servePipes(t, 1000)
+		const body = `{"text":"a"}`
+		c := send(fmt.Sprintf("POST /api/v1/echo HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", len(body)))
+		require.EqualValues(t, len(body), f.backend.Requests.Bytes())
+		require.NoError(t, f.backend.Requests.Acquire(t.Context(), 900))
+		c.send(body)
+		c.receive().requireError(http.StatusTooManyRequests, "TOO_MANY_INFLIGHT_BYTES")
+	})
+}
+
+func TestConcurrentLoginsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, send := servePipes(t, 1000)
+		const login = "POST /api/v1/session HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n"
+		var last *rawClient
+		for range maxUnadmitted / 2 {
+			last = send(login)
+		}
+		send(login).receive().requireError(http.StatusServiceUnavailable, "NO_LEADER")
+		last.send("{}")
+		last.receive().requireError(http.StatusBadRequest, "INVALID_FIELD")
+		send(login+"{}").receive().requireError(http.StatusBadRequest, "INVALID_FIELD")
+	})
+}
+
+func TestUnreadPagesDoNotFillTheLimiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 1 << 20
+		f, send := servePipes(t, limit)
+		f.Meta.CreateTopic(t, "t", 1, nil)
+		body := `{"records":[{"value":"` + strings.Repeat("x", limit/8) + `"}]}`
+		written := send(fmt.Sprintf("POST /api/v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", len(body), body)).receive()
+		require.Equal(t, http.StatusOK, written.status, written.body)
+		var clients []*rawClient
+		for range 10 {
+			clients = append(clients, send("GET /api/v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+		}
+		require.Positive(t, f.backend.Responses.Bytes())
+		require.False(t, f.backend.Responses.UnderPressure())
+		for _, c := range clients {
+			require.Equal(t, http.StatusOK, c.receive().status)
+		}
 	})
 }

@@ -88,6 +88,11 @@ func (x *exchange) run(ctx context.Context, handler func(context.Context) error)
 	if err := x.admit(ctx); err != nil {
 		return err
 	}
+	release, err := x.limitUnauthenticated()
+	if err != nil {
+		return err
+	}
+	defer release()
 	x.admitted = true
 	defer x.releaseBody()
 	if err := x.readBody(); err != nil {
@@ -99,8 +104,12 @@ func (x *exchange) run(ctx context.Context, handler func(context.Context) error)
 		defer cancel()
 	}
 	if !x.route.WhileStarting {
+		memory := x.s.backend.Responses
+		if x.route.ReturnsRecords {
+			memory = x.s.browser.Memory()
+		}
 		var reserving context.Context
-		reserving, x.response = x.s.backend.Responses.WithResponse(ctx)
+		reserving, x.response = memory.WithResponse(ctx)
 		defer x.response.End()
 		if x.route.ReturnsRecords {
 			ctx = reserving
@@ -121,7 +130,7 @@ func (x *exchange) admit(ctx context.Context) error {
 	case x.route.ReturnsRecords && s.backend.Responses.Full():
 		return inflight.ErrResponseLimit
 	}
-	if err := s.auth.Admit(ctx); err != nil {
+	if err := x.authenticate(ctx); err != nil {
 		if x.hasIgnoredAuthorization() && reason.Of(err).Reason == reason.Unauthenticated {
 			return errNotBearer
 		}

@@ -38,7 +38,7 @@ func (x *exchange) observe(ctx context.Context, span trace.Span, took time.Durat
 	}
 
 	e, level := reason.Of(err), slog.LevelDebug
-	if e != nil {
+	if e != nil && (!x.route.streams || e.Reason != reason.ShuttingDown) { // a shutdown is a normal end of a stream
 		level = grpcserver.LevelOf(grpcserver.CodeOf(e.Reason))
 	}
 	if !x.s.log.Enabled(ctx, level) {

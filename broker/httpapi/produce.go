@@ -70,7 +70,8 @@ func (s *Server) registerProduce() {
 		ID: "ProduceRecords", Method: http.MethodPost, Path: "/topics/{topic}/records", Tag: "Records", Summary: "Write records",
 		Description: "The body is a JSON object, or one record per line. If any record is invalid, none is written. A request that " +
 			"spans partitions can fail in part, with the reason OUTCOME_UNKNOWN. The error's metadata then lists records by their " +
-			"index, such as 0-3,7: written_records were stored, unknown_records may have been stored, and the others were not.",
+			"index, such as 0-3,7: written_records were stored, unknown_records may have been stored, and the others were not. " +
+			"Its status is 503, so a client that retries automatically, such as curl --retry, stores those records twice.",
 		RawBody: map[string]any{mediaJSON: NewRecords{}, mediaJSONLines: NewRecord{}, mediaNDJSON: NewRecord{}},
 	}, s.produce)
 }

@@ -17,7 +17,7 @@ type TailOpen struct{}
 // RecordsEvent holds records that a tail or a search has found.
 type RecordsEvent struct {
 	Records []Record `json:"records" doc:"The records. Those of one partition are in order."`
-	Skipped int64    `json:"skipped,omitzero" doc:"How many records a tail has passed over because of max_per_second, or because they were deleted first. They may not match the filter."`
+	Skipped int64    `json:"skipped,omitzero" doc:"How many records a tail has passed over because of max_per_second, or because they were deleted first or lost. They may not match the filter."`
 }
 
 // SearchProgress describes how far a search has come.
@@ -26,6 +26,7 @@ type SearchProgress struct {
 	ScannedBytes          int64   `json:"scanned_bytes" doc:"How many stored bytes have been read. They count against the caller's consume quota."`
 	TotalRecords          int64   `json:"total_records" doc:"How many offsets the search covers."`
 	Matches               int     `json:"matches" doc:"How many records have been sent."`
+	Skipped               int64   `json:"skipped,omitzero" doc:"How many of the scanned offsets could not be searched, because their records were deleted first, or lost before a recovery of the cluster."`
 	UnavailablePartitions []int32 `json:"unavailable_partitions,omitzero" doc:"The partitions whose leaders did not respond. Their newest records may not be scanned."`
 }
 
@@ -87,7 +88,7 @@ func (s *Server) registerRecordStreams() {
 	handleStream(s, route{
 		ID: "TailRecords", Method: http.MethodGet, Path: "/topics/{topic}/tail", Tag: "Records", Summary: "Follow new records", ReturnsRecords: true,
 		Description: "Without max_per_second, every event has an id. A client that reconnects with the last id, to any node, misses " +
-			"and repeats nothing.",
+			"and repeats nothing. While a filter matches nothing, an event without records advances the id every few seconds.",
 	}, map[string]any{"open": TailOpen{}, "records": RecordsEvent{}}, s.tailRecords)
 	handleStream(s, route{
 		ID: "SearchRecords", Method: http.MethodGet, Path: "/topics/{topic}/search", Tag: "Records", Summary: "Search records", ReturnsRecords: true,
@@ -133,7 +134,10 @@ func (s *Server) searchRecords(ctx context.Context, in *searchInput, events *eve
 	}
 	defer search.Close()
 	progressOf := func(p browse.Progress) SearchProgress {
-		return SearchProgress{ScannedRecords: p.Scanned, ScannedBytes: p.Bytes, TotalRecords: p.Total, Matches: p.Matches, UnavailablePartitions: search.Unconfirmed}
+		return SearchProgress{
+			ScannedRecords: p.Scanned, ScannedBytes: p.Bytes, TotalRecords: p.Total, Matches: p.Matches, Skipped: p.Skipped,
+			UnavailablePartitions: search.Unconfirmed,
+		}
 	}
 	err = search.Run(ctx,
 		func(records []browse.Record) error {

@@ -36,7 +36,7 @@ type RecordPage struct {
 	Records               []Record `json:"records" doc:"The records. A page holds at most 2 MiB, so it can have fewer records than the limit."`
 	NextCursor            string   `json:"next_cursor" doc:"The cursor of the next page. At the end of the log, it remains valid for polling."`
 	More                  bool     `json:"more" doc:"Whether the end of the log has not been reached yet, or its start when reading backward."`
-	Skipped               int64    `json:"skipped,omitzero" doc:"How many offsets after the cursor were deleted before this page could return them."`
+	Skipped               int64    `json:"skipped,omitzero" doc:"How many offsets this page has passed over because their records were deleted first, or lost before a recovery of the cluster."`
 	UnavailablePartitions []int32  `json:"unavailable_partitions,omitzero" doc:"The partitions whose leaders did not respond. Their newest records may be missing."`
 }
 
@@ -91,7 +91,8 @@ func (s *Server) registerRecords() {
 	}, s.listRecords)
 	handle(s, route{
 		ID: "GetRecord", Method: http.MethodGet, Path: "/topics/{topic}/partitions/{partition}/records/{offset}", Tag: "Records", ReturnsRecords: true,
-		Summary: "Read one record", Description: "If there is no record at that offset, the status is 404 and the reason is OFFSET_OUT_OF_RANGE.",
+		Summary: "Read one record", Description: "If there is no record at that offset, the status is 404 and the reason is OFFSET_OUT_OF_RANGE. " +
+			"If the record was lost before a recovery of the cluster, the reason is CORRUPT_DATA.",
 	}, s.getRecord)
 	s.registerRecordStreams()
 }
@@ -104,7 +105,7 @@ func (s *Server) listRecords(ctx context.Context, in *listRecordsInput) (*Record
 		return nil, err
 	}
 	return &RecordPage{
-		Records: recordsOf(page.Records), NextCursor: page.Cursor, More: page.More, Skipped: page.Expired, UnavailablePartitions: page.Unconfirmed,
+		Records: recordsOf(page.Records), NextCursor: page.Cursor, More: page.More, Skipped: page.Skipped, UnavailablePartitions: page.Unconfirmed,
 	}, nil
 }
 

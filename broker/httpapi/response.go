@@ -72,17 +72,22 @@ func (x *exchange) writeResult(v any) error {
 // countResponse replaces the handler's reservation with the actual size of a response, until release is called. If the
 // client does not read while other requests wait for memory, the write fails.
 //
-// The response to a request that changes something is not counted. Its size follows from the request, which is still
-// counted, and an error would wrongly tell the client that nothing has changed.
+// The response to a request that changes something is never rejected, because an error would wrongly tell the client
+// that nothing has changed. It takes the place of the request in the limit for requests.
 func (x *exchange) countResponse(size int) (release func(), err error) {
 	if x.response == nil {
 		return func() {}, nil
 	}
-	if size < minCountedBytes || x.r.Method != http.MethodGet {
+	x.releaseBody()
+	if size < minCountedBytes {
 		x.response.End()
 		return func() {}, nil
 	}
-	x.response.OnStall = func() { x.writeDeadline.cutOff(0) }
+	onStall := func() { x.writeDeadline.cutOff(0) }
+	if x.r.Method != http.MethodGet {
+		return x.s.backend.Requests.Track(size, onStall).End, nil
+	}
+	x.response.OnStall = onStall
 	t, err := x.response.Send(size)
 	if err != nil {
 		return nil, err

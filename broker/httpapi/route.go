@@ -25,8 +25,8 @@ type route struct {
 	// RawBody lists the media types of a body that the handler decodes itself, each with a value whose type documents
 	// it. The handler gets the body from rawBody. Such a body may be as large as Config.MaxRequestBytes.
 	RawBody map[string]any
-	// ReturnsRecords gives the handler's context an inflight.Response, in which the broker reserves memory before it
-	// reads records. Only one goroutine at a time may use that reservation.
+	// ReturnsRecords gives the handler's context an inflight.Response of the browser's memory, in which the browser
+	// reserves before it reads records. Only one goroutine at a time may use that reservation.
 	ReturnsRecords bool
 	// WhileStarting also serves the route before Start.
 	WhileStarting bool

@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/browse"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/internal/connlimit"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
@@ -67,6 +68,9 @@ type Server struct {
 	api    huma.API
 	routes []route
 
+	// undecided and unauthenticated limit the requests of callers whose credentials have not been accepted.
+	undecided, unauthenticated *connlimit.Limiter
+
 	sessions sessionTable
 	metrics  metrics
 	tracer   tracing.Tracer
@@ -89,6 +93,7 @@ func New(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, auth: cfg.Auth, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "api"),
 		mux: http.NewServeMux(), api: newAPI(), metrics: newMetrics(cfg.Registerer), tracer: tracing.New(cfg.TracerProvider),
+		undecided: newUnadmittedSlots(), unauthenticated: newUnadmittedSlots(),
 		sessions: sessionTable{valid: cfg.Auth.StillValid, all: make(map[sessionKey]*session)},
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())

@@ -386,3 +386,13 @@ streamhouse_http_requests_total{code="404",operation="unknown"} 1
 	require.Equal(t, "GET /api/v1/repeat", spans.Ended()[0].Name())
 	require.Equal(t, traceID, spans.Ended()[0].SpanContext().TraceID().String())
 }
+
+func TestStreamThatEndsAtShutdownIsNoWarning(t *testing.T) {
+	var log lockedText
+	f := newEchoFixture(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	f.start()
+	stream := f.open(http.MethodGet, "/idle", "") //nolint:bodyclose // open closes it
+	f.server.Stop(t.Context())
+	requireLastEvent(t, stream, "SHUTTING_DOWN")
+	require.Empty(t, log.String())
+}

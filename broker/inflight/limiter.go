@@ -28,6 +28,11 @@ type Limiter struct {
 	mu        sync.Mutex
 	released  chan struct{} // closed and replaced when bytes are released while a message is waiting
 	transfers map[*Transfer]struct{}
+	shares    []*Limiter
+
+	// These are nil unless the Limiter is a share.
+	parent *Limiter
+	turn   chan struct{} // held by the caller that is next to acquire
 }
 
 // NewLimiter returns a Limiter with nothing in flight.
@@ -65,7 +70,7 @@ func (l *Limiter) Admit(ctx context.Context, n int) bool {
 
 // Acquire blocks until it has acquired n bytes, or returns ctx's error. The caller must Release the bytes.
 func (l *Limiter) Acquire(ctx context.Context, n int) error {
-	if l.tryAcquire(int64(n)) || l.wait(int64(n), ctx.Done(), nil) {
+	if l.acquire(int64(n), ctx.Done(), nil) {
 		return nil
 	}
 	return ctx.Err()
@@ -82,19 +87,48 @@ func (l *Limiter) acquireOrCheckStalled(n int64) bool {
 	return false
 }
 
-func (l *Limiter) tryAcquire(n int64) bool {
-	for {
-		used := l.bytes.Load()
-		if used > 0 && used+n > l.maxBytes {
+// acquire blocks until it has acquired n bytes. It returns false if one of the channels is closed first.
+func (l *Limiter) acquire(n int64, ended, closed <-chan struct{}) bool {
+	if l.turn != nil {
+		select {
+		case l.turn <- struct{}{}:
+			defer func() { <-l.turn }()
+		case <-ended:
+			return false
+		case <-closed:
 			return false
 		}
-		if l.bytes.CompareAndSwap(used, used+n) {
-			return true
+	}
+	return l.tryAcquire(n) || l.wait(n, ended, closed)
+}
+
+func (l *Limiter) tryAcquire(n int64) bool {
+	return (l.parent == nil || !l.parent.Full()) && l.tryAcquireUpTo(n, l.maxBytes, 0)
+}
+
+// tryAcquireUpTo acquires n bytes if the total stays within limit, or if at most idle bytes are in flight.
+func (l *Limiter) tryAcquireUpTo(n, limit, idle int64) bool {
+	for {
+		used := l.bytes.Load()
+		if used > idle && used+n > limit {
+			return false
 		}
+		if !l.bytes.CompareAndSwap(used, used+n) {
+			continue
+		}
+		if l.parent != nil && !l.parent.tryAcquireUpTo(n, l.parent.maxBytes, min(used, idle)) {
+			l.bytes.Add(-n)
+			l.parent.checkStalled()
+			return false
+		}
+		return true
 	}
 }
 
 func (l *Limiter) release(n int64) {
+	if l.parent != nil {
+		l.parent.release(n)
+	}
 	l.bytes.Add(-n)
 	if n == 0 || l.waiting.Load() == 0 {
 		return
@@ -148,6 +182,9 @@ func (l *Limiter) checkStalled() {
 		case t.counted && !t.arrived && age > stallTimeout+time.Duration(t.bytes)*time.Second/minBytesPerSecond && t.onStall != nil:
 			stalled = append(stalled, t.onStall)
 		}
+	}
+	for _, share := range l.shares {
+		stalled = append(stalled, share.checkStalled)
 	}
 	l.mu.Unlock()
 	for _, t := range unclaimed {

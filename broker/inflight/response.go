@@ -51,7 +51,7 @@ func Reserve(ctx context.Context, n int) error {
 	if r.conn != nil {
 		closed = r.conn.closed
 	}
-	if !r.limiter.tryAcquire(more) && !r.limiter.wait(more, ctx.Done(), closed) {
+	if !r.limiter.acquire(more, ctx.Done(), closed) {
 		return ErrResponseLimit
 	}
 	r.reserved = int64(n)
@@ -85,7 +85,7 @@ func ReleaseReservation(ctx context.Context) {
 // frees that buffer.
 func (r *Response) Send(bytes int) (*Transfer, error) {
 	n := int64(bytes)
-	if n > r.reserved && !r.limiter.acquireOrCheckStalled(n-r.reserved) {
+	if n > r.reserved && !r.limiter.growResponse(n-r.reserved) {
 		r.End()
 		return nil, ErrResponseLimit
 	}

@@ -56,6 +56,15 @@ func (l *Limiter) Begin(n int, onStall func()) *Transfer {
 	return l.register(&Transfer{onStall: onStall, bytes: int64(n)}).markCounted()
 }
 
+// Track is like Begin, but exceeds the limit if it has to. It is for a message that must be sent, and that takes the
+// place of a request that was counted.
+func (l *Limiter) Track(n int, onStall func()) *Transfer {
+	for counted := l; counted != nil; counted = counted.parent {
+		counted.bytes.Add(int64(n))
+	}
+	return l.register(&Transfer{onStall: onStall, bytes: int64(n)}).markCounted()
+}
+
 // register starts tracking a transfer. If its connection is already closed, the transfer ends immediately.
 func (l *Limiter) register(t *Transfer) *Transfer {
 	t.limiter, t.ended = l, make(chan struct{})

@@ -22,6 +22,11 @@ type Limiter struct {
 // an error that names it.
 func (l *Limiter) Admit(from net.Addr) (release func(), err error) {
 	host, _, _ := net.SplitHostPort(from.String()) // addresses without a host all count as one host
+	return l.AdmitHost(host)
+}
+
+// AdmitHost is like Admit, but takes the host, or another name by which the caller groups its clients.
+func (l *Limiter) AdmitHost(host string) (release func(), err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
