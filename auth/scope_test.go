@@ -13,7 +13,8 @@ func TestScopeAgreesWithAllows(t *testing.T) {
 	_, err := f.Admin().ChangeACLs(f.root(), nil, []access.ACL{{User: access.Anonymous, Type: access.Topics, Name: "public", Operation: access.Read}})
 	require.NoError(t, err)
 	callers := []Caller{
-		{}, SocketCaller(), f.bearer(0), Caller{}.WithHeader("Bearer wrong"),
+		{},
+		SocketCaller(), f.bearer(0), Caller{}.WithHeader("Bearer wrong"),
 		certificateCaller("root"), certificateCaller("alice"), certificateCaller("bob"), certificateCaller("Billing Service"),
 	}
 	for _, mode := range []access.Mode{access.Off, access.Observe, access.Enforce} {

@@ -78,10 +78,10 @@ func (w *plannedWrite) withRecordOutcomes(e *reason.Error) *reason.Error {
 			indexes[key] = append(indexes[key], int32(i))
 		}
 	}
-	out := *e
+	out := new(*e)
 	out.Metadata = maps.Clone(e.Metadata)
 	for key, list := range indexes {
-		out.With(key, ranges.Format(list, ","))
+		out = out.With(key, ranges.Format(list, ","))
 	}
-	return &out
+	return out
 }

@@ -108,7 +108,7 @@ func (n *Node) startHTTP(ctx context.Context, st *stack) error {
 	}
 	cfg := httpConfig{Gatherer: n.reg, Ready: n.Ready, Access: httpAccess{n.auth}, MetricsPublic: n.cfg.MetricsPublic, Logger: n.log}
 	if n.cfg.HTTPAPI {
-		n.api = n.newAPI() //nolint:contextcheck // the server ends its requests in Stop
+		n.api = n.newAPI()
 		cfg.API = n.api
 	}
 	srv := newHTTPServer(n.forClients(l, n.ports.http), cfg)

@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// MaxRecords and MaxHeaders limit a request. A record can be as short as "{}", so the size of the body alone would
+	// MaxRecords limits the records of a request. A record can be as short as "{}", so the size of the body alone would
 	// allow millions of them.
 	MaxRecords = 100_000
+	// MaxHeaders limits the headers of all records of a request, for the same reason.
 	MaxHeaders = 400_000
 	// objectBytes estimates the memory for a record until its response is written, apart from its content.
 	objectBytes = 320

@@ -45,8 +45,18 @@ var products = []struct {
 	sku   string
 	cents int
 }{
-	{"desk-lamp", 3900}, {"notebook", 650}, {"fountain-pen", 2400}, {"backpack", 7900}, {"kettle", 4500}, {"mug", 1200},
-	{"headphones", 12900}, {"usb-cable", 900}, {"water-bottle", 1800}, {"umbrella", 2700}, {"keyboard", 8900}, {"plant-pot", 1500},
+	{"desk-lamp", 3900},
+	{"notebook", 650},
+	{"fountain-pen", 2400},
+	{"backpack", 7900},
+	{"kettle", 4500},
+	{"mug", 1200},
+	{"headphones", 12900},
+	{"usb-cable", 900},
+	{"water-bottle", 1800},
+	{"umbrella", 2700},
+	{"keyboard", 8900},
+	{"plant-pot", 1500},
 }
 
 // generator makes up records.
