@@ -142,7 +142,7 @@ test("offsets above 2^53 stay exact", async ({ page }) => {
   await field(page, "Offset").fill(offset);
   await button(page, "Show").click();
   await link(page, `0 / ${offset}`).click();
-  await expect(page.getByText(`Partition 0 · offset ${offset}`)).toBeVisible();
+  await expect(link(page, `Partition 0, offset ${offset}`)).toBeVisible();
   await link(page, "Read on from here").click();
   await expect(field(page, "Offset")).toHaveValue(offset);
 });
