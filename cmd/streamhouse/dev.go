@@ -75,7 +75,8 @@ func (a *app) runDev(ctx context.Context, cfg dev.Config, withDemo bool) error {
 	cfg.Restart, cfg.RestartHint = restart, fmt.Sprintf("run kill -USR1 %d", os.Getpid())
 	if output.IsTerminal(a.stdin) {
 		cfg.RestartHint = "press Enter here or " + cfg.RestartHint
-		go signalOnEnter(a.stdin, restart) // a read from a terminal cannot be canceled, so this ends with the process
+		signal.Ignore(syscall.SIGTTIN)          // otherwise the read would suspend a command that runs in the background
+		go signalOnEnter(ctx, a.stdin, restart) // a read from a terminal cannot be canceled, so this ends with the process
 	}
 	c, err := dev.New(cfg)
 	if err != nil {
@@ -100,11 +101,17 @@ func (a *app) runDev(ctx context.Context, cfg dev.Config, withDemo bool) error {
 	})
 }
 
-// signalOnEnter sends a signal for each line that the user enters.
-func signalOnEnter(terminal io.Reader, signals chan<- os.Signal) {
-	signal.Ignore(syscall.SIGTTIN) // otherwise the read would suspend a command that runs in the background
-	for lines := bufio.NewScanner(terminal); lines.Scan(); {
-		signals <- syscall.SIGUSR1
+// signalOnEnter sends a signal for each line that the user enters. While the command runs in the background, reads fail
+// with EIO. They are retried, because the user can bring the command back to the foreground.
+func signalOnEnter(ctx context.Context, terminal io.Reader, signals chan<- os.Signal) {
+	for {
+		lines := bufio.NewScanner(terminal)
+		for lines.Scan() {
+			signals <- syscall.SIGUSR1
+		}
+		if !errors.Is(lines.Err(), syscall.EIO) || pause.For(ctx, time.Second) != nil {
+			return
+		}
 	}
 }
 
@@ -143,7 +150,8 @@ func (a *app) showCluster(cfg dev.Config, c *dev.Cluster, nodes []*dev.Node, wit
 		a.logf("  fail     kill -9 %d (node %s); to start it again, %s", last.PID, last.ID, cfg.RestartHint)
 	}
 	a.logf("  stop     Ctrl-C; logs and data are in %s\n", cfg.Dir)
-	_, err := fmt.Fprintf(a.stdout, "Open the console at %s\n\ncluster ready\n", a.style.Bold(c.ConsoleURL(nodes[0])))
+	a.logf("Open the console at %s\n", c.ConsoleURL(nodes[0]))
+	_, err := fmt.Fprintln(a.stdout, "cluster ready")
 	return err
 }
 

@@ -34,10 +34,11 @@ async function freePorts(n: number): Promise<number> {
   throw new Error(`there are no ${n} consecutive free ports`);
 }
 
-async function printedAddress(stdout: Readable): Promise<string> {
-  for await (const line of createInterface(stdout)) {
+async function printedAddress(stderr: Readable): Promise<string> {
+  for await (const line of createInterface(stderr)) {
     const url = /Open the console at (\S+)/.exec(line)?.[1];
     if (url) return url;
+    console.error(line);
   }
   throw new Error("streamhouse dev exited without printing the console's address");
 }
@@ -63,10 +64,11 @@ if (!binary || !output || !seconds) throw new Error("usage: screenshot.ts BINARY
 const first = await freePorts(portFlags.length * portsPerFlag);
 const ports = portFlags.map((flag, i) => `--${flag}-port=${first + i * portsPerFlag}`);
 const dir = mkdtempSync(join(tmpdir(), "streamhouse-screenshot-"));
-const dev = spawn(binary, ["dev", "--demo", `--data-dir=${dir}`, ...ports], { stdio: ["ignore", "pipe", "inherit"] });
+const dev = spawn(binary, ["dev", "--demo", `--data-dir=${dir}`, ...ports], { stdio: ["ignore", "inherit", "pipe"] });
 const exited = once(dev, "exit");
 try {
-  const url = await printedAddress(dev.stdout);
+  const url = await printedAddress(dev.stderr);
+  dev.stderr.pipe(process.stderr);
   console.log(`running the demo at ${url} for ${seconds} s`);
   await setTimeout(Number(seconds) * 1000);
   const image = await capture(url);

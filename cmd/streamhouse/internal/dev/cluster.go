@@ -109,13 +109,16 @@ func (c *Cluster) supervise(ctx context.Context) error {
 			}
 			c.cfg.Logf("  see what happened at %s\n  to start %s again, %s", c.ConsoleURL(c.nodes[up]), e.node.ID, c.cfg.RestartHint)
 		case <-c.cfg.Restart:
+			var failed []*Node
 			for _, n := range down {
 				if err := c.start(context.WithoutCancel(ctx), n); err != nil {
-					return err
+					c.cfg.Logf("%v\n  to try again, %s", err, c.cfg.RestartHint)
+					failed = append(failed, n)
+					continue
 				}
 				c.cfg.Logf("node %s restarted (pid %d)", n.ID, n.PID)
 			}
-			down = nil
+			down = failed
 		}
 	}
 }

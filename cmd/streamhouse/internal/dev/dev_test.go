@@ -192,6 +192,13 @@ func TestKilledNodeRestartsOnRequest(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return w.contains("http://" + loopback(cfg.HTTPPort+1) + "/ui/\n  to start n1 again, press Enter")
 	}, time.Minute, 10*time.Millisecond, "the message names the console of a node that still runs")
+
+	logPath := filepath.Join(cfg.Dir, "n1.log")
+	require.NoError(t, errors.Join(os.Remove(logPath), os.Mkdir(logPath, 0o755)))
+	restart <- syscall.SIGUSR1
+	require.Eventually(t, func() bool { return w.contains("to try again, press Enter") }, time.Minute, 10*time.Millisecond,
+		"a failed restart does not stop the cluster")
+	require.NoError(t, os.Remove(logPath))
 	restart <- syscall.SIGUSR1
 	require.Eventually(t, func() bool { return c.probeReady(ctx, c.nodes[0]) == "" }, time.Minute, 10*time.Millisecond)
 	cancel()
