@@ -2,6 +2,8 @@ package simulation
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -67,18 +69,7 @@ func TestCorruptObjectsAreRepaired(t *testing.T) {
 			func(r roles) { s.kill(r.shardLeader) },
 		} {
 			r := s.assignRoles(ctx)
-			// Skip the existing objects. Some may be replaced objects or failed uploads, which the scrubber ignores.
-			oldNames, err := s.c.Bucket.Names(ctx, ".seg")
-			s.must(err)
-			s.fill(ctx, r.third)
-			names, err := s.c.Bucket.Names(ctx, ".seg")
-			s.must(err)
-			names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(oldNames, name) })
-			corruptionLogged := s.trace.WatchLog("", "object is corrupt or missing")
-			for i, name := range names[:2] {
-				s.must(s.nemesis.corruptNamedObject(ctx, name, uint64(round*7919<<1+i)))
-			}
-			s.awaitLog(recoveryTimeout, corruptionLogged)
+			s.corruptNewObjects(ctx, r.third, uint64(round*7919<<1))
 			fault(r)
 			s.must(pause.For(ctx, 10*time.Second))
 			s.must(s.heal(ctx))
@@ -86,6 +77,32 @@ func TestCorruptObjectsAreRepaired(t *testing.T) {
 		s.must(s.forceObjectReads(ctx))
 		s.fill(ctx, 0)
 	})
+}
+
+// corruptNewObjects writes through a node, corrupts up to two of the new objects, and waits until the scrubber reports a
+// corrupt object. The scrubber ignores objects that a merge has replaced, although they stay in the bucket for a while,
+// so the objects are chosen from the manifest. If a merge that has already read them replaces them, others are chosen.
+func (s *scenario) corruptNewObjects(ctx context.Context, via int, random uint64) {
+	deadline := time.Now().Add(recoveryTimeout)
+	isListed := func(name string) bool { return listedObjects(s.c.Metadata())[name] }
+	for time.Now().Before(deadline) {
+		old := listedObjects(s.c.Metadata())
+		s.fill(ctx, via)
+		names := slices.DeleteFunc(slices.Sorted(maps.Keys(listedObjects(s.c.Metadata()))), func(name string) bool { return old[name] })
+		names = names[:min(len(names), 2)]
+		logged := s.trace.WatchLog("", "object is corrupt or missing")
+		for i, name := range names {
+			s.must(s.nemesis.corruptNamedObject(ctx, name, random+uint64(i)))
+		}
+		for slices.ContainsFunc(names, isListed) && time.Now().Before(deadline) {
+			select {
+			case <-logged:
+				return
+			case <-time.After(time.Second):
+			}
+		}
+	}
+	s.must(fmt.Errorf("the scrubber reported no corrupt object within %s", recoveryTimeout))
 }
 
 // One of three replicas restarts with an empty disk. Another lacks the newest records, because its disk stalled and
