@@ -74,3 +74,22 @@ func TestEventsExplainANodeFailure(t *testing.T) {
 		`(?s)is reachable again.*Node `+leader.ID+` announced a graceful shutdown`,
 		`(?s)is reachable again.*planned transfer: [^\n]* from [^\n]*`+leader.ID)
 }
+
+// A node reports the quick restart of another node, and the outage after it has lost both of the others.
+func TestEventsExplainALostQuorum(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, harness.Options{})
+	c.WaitInSync(syncTimeout)
+	survivor := c.ShardLeader(0)
+	others := c.Others(survivor)
+	others[0].Kill()
+	others[0].Start()
+	waitEvents(t, survivor, `Node `+others[0].ID+` (restarted, and|is reachable again)`) // gossip may win on a slow machine
+
+	others[0].Kill()
+	others[1].Kill()
+	waitEvents(t, survivor,
+		`Node `+survivor.ID+` found no leader for the metadata group`,
+		`Node `+survivor.ID+` found no leader for shards? 0`,
+		`Node `+survivor.ID+` lost contact with node n\d and could not reach a leader`)
+}

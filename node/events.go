@@ -10,7 +10,7 @@ import (
 func (n *Node) startEvents(ctx context.Context, st *stack) error {
 	n.liveness = changes.NewLiveness(n.cfg.NodeID, &n.events)
 	st.push("liveness events", serve(ctx, "liveness events", n.fatal, func(ctx context.Context) error {
-		return n.liveness.Run(ctx, n.gossip, n.group.View)
+		return n.liveness.Run(ctx, n.gossip, n.group)
 	}).stop)
 	st.push("metadata events", serve(ctx, "metadata events", n.fatal, func(ctx context.Context) error {
 		changes.RecordMetadata(ctx, n.group, &n.events)

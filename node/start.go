@@ -227,7 +227,7 @@ func (n *Node) startNetwork(ctx context.Context, st *stack) error {
 	id := n.identity.Get()
 	self := gossip.Member{
 		NodeID: n.cfg.NodeID, Incarnation: id.Incarnation, Zone: n.cfg.Zone, BootstrapExpect: n.cfg.BootstrapExpect,
-		RaftAddr: n.cfg.Advertised(n.transport.Addr().String()),
+		RaftAddr: n.cfg.Advertised(n.transport.Addr().String()), StartedMs: uint64(time.Now().UnixMilli()),
 	}
 	if id.MetadataReplicaID != "" {
 		self.ClusterID = id.ClusterID

@@ -170,10 +170,11 @@ func (n *Node) serveGRPC(ctx context.Context, st *stack, name string, s *grpc.Se
 	})
 }
 
-// handOver transfers this node's leaderships to other nodes where possible.
+// handOver transfers this node's leaderships to other nodes where possible. After a fatal error, it only announces the
+// failure.
 func (n *Node) handOver() error {
 	if n.failed.Load() {
-		return nil
+		return n.gossip.SetFailed()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()

@@ -18,6 +18,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
@@ -54,7 +55,7 @@ func TestCorruptObjectIsRepaired(t *testing.T) {
 		replica := &fakeReplica{id: "n1/A", leader: true}
 		s := newScrubber(t, m, b, LocalReplica{Replica: replica})
 		r := &fakeRewriter{t: t, m: m}
-		s.cfg.Rewrite = r.rewrite
+		s.cfg.Rewrite, s.cfg.Events = r.rewrite, new(events.Log)
 		s.round(t.Context())
 		require.Zero(t, r.calls, "a single finding must not trigger a repair")
 		s.recheck(t.Context())
@@ -83,6 +84,11 @@ func TestCorruptObjectIsRepaired(t *testing.T) {
 		r.err = nil
 		s.recheckObjects(t.Context())
 		require.Equal(t, 2, r.calls)
+		recorded := s.cfg.Events.Events()
+		require.Len(t, recorded, 4)
+		for i, want := range []string{"is corrupt or missing", "is corrupt or missing", "cannot be fully repaired", "were written to a new object"} {
+			require.Regexp(t, objectName+".* "+want, recorded[i].Message)
+		}
 		require.InDelta(t, 0, testutil.ToFloat64(s.metrics.objects), 0)
 		require.InDelta(t, 1, testutil.ToFloat64(s.metrics.rewritten), 0)
 		s.recheckObjects(t.Context())

@@ -18,6 +18,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -277,7 +278,10 @@ func TestCorruptReplica(t *testing.T) {
 	s := newScrubber(t, m, b)
 	s.cfg.Repair = func(context.Context, LocalReplica, error) error { repairs++; return errRejected }
 	s.cfg.Replicas = func() []LocalReplica { return local }
+	s.cfg.Events = new(events.Log)
 	s.round(t.Context())
+	require.Len(t, s.cfg.Events.Events(), 1)
+	require.Contains(t, s.cfg.Events.Events()[0].Message, "Node n1 found that its replica of shard 0 is corrupt")
 	s.round(t.Context())
 	require.Equal(t, 2, repairs)
 	require.InDelta(t, 2, testutil.ToFloat64(s.metrics.corrupt.WithLabelValues("log")), 0)

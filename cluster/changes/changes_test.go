@@ -1,7 +1,12 @@
 package changes
 
 import (
+	"context"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,10 +29,10 @@ func TestLivenessTellsAShutdownFromAFailure(t *testing.T) {
 	var log events.Log
 	l, view := NewLiveness("n1", &log), brokertest.NewMetadata(t).View()
 	see := func(members ...gossip.Member) []string {
-		l.update(members, view)
+		l.update(members, view, true)
 		return drain(&log)
 	}
-	n2, unregistered := gossip.Member{NodeID: "n2"}, gossip.Member{NodeID: "n9"}
+	n2, unregistered := gossip.Member{NodeID: "n2", StartedMs: 1}, gossip.Member{NodeID: "n9"}
 	require.Empty(t, see(n2, unregistered))
 	require.Empty(t, see(n2), "a node that is not a member may disappear")
 
@@ -40,6 +45,100 @@ func TestLivenessTellsAShutdownFromAFailure(t *testing.T) {
 	failure := see()
 	require.Len(t, failure, 1)
 	require.Contains(t, failure[0], "Node n2 was declared unreachable by node n1")
+}
+
+func TestLivenessSaysOnlyWhatItKnows(t *testing.T) {
+	n2 := func(startedMs uint64) []gossip.Member { return []gossip.Member{{NodeID: "n2", StartedMs: startedMs}} }
+	for name, tc := range map[string]struct {
+		steps    [][]gossip.Member
+		noLeader bool
+		want     []string // a prefix of each message
+	}{
+		"this node is cut off": {
+			steps: [][]gossip.Member{n2(1), nil, n2(1)}, noLeader: true,
+			want: []string{"Node n1 lost contact with node n2 and could not reach a leader", "Node n2 is reachable again from node n1."},
+		},
+		"quick restart": {
+			steps: [][]gossip.Member{n2(1), n2(2), n2(2)},
+			want:  []string{"Node n2 restarted, and node n1 received no announcement"},
+		},
+		"slow restart": {
+			steps: [][]gossip.Member{n2(1), nil, n2(2), n2(2)},
+			want:  []string{"Node n2 was declared unreachable", "Node n2 is reachable again."},
+		},
+		"older version stops": {
+			steps: [][]gossip.Member{n2(0), nil},
+			want:  []string{"Node n1 lost contact with node n2. It runs an older version"},
+		},
+		"quick upgrade": {steps: [][]gossip.Member{n2(0), n2(1)}},
+		"fatal error": {
+			steps: [][]gossip.Member{n2(1), {{NodeID: "n2", StartedMs: 1, Failed: true}}, nil},
+			want:  []string{"Node n2 is stopping because of a fatal error."},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var log events.Log
+			l, view := NewLiveness("n1", &log), brokertest.NewMetadata(t).View()
+			var got []string
+			for _, members := range tc.steps {
+				l.update(members, view, !tc.noLeader)
+				got = append(got, drain(&log)...)
+			}
+			require.Len(t, got, len(tc.want))
+			for i, want := range tc.want {
+				require.Regexp(t, "^"+want, got[i])
+			}
+		})
+	}
+}
+
+// partitionedMetadata is the metadata group on a node that can be cut off from the leader.
+type partitionedMetadata struct {
+	*brokertest.Metadata
+	cutAt  atomic.Pointer[time.Time] // nil while the node is connected
+	healed chan struct{}
+}
+
+func (m *partitionedMetadata) CurrentAt() time.Time {
+	if at := m.cutAt.Load(); at != nil {
+		return *at
+	}
+	return time.Now()
+}
+
+func (m *partitionedMetadata) Barrier(ctx context.Context) error {
+	if m.cutAt.Load() != nil {
+		select {
+		case <-m.healed:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+func TestChangesMissedDuringAPartitionAreNotRecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log events.Log
+		meta := &partitionedMetadata{Metadata: brokertest.NewMetadata(t), healed: make(chan struct{})}
+		setState := func(state metav1.NodeState) {
+			meta.MustApply(t, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{NodeId: "n3", State: state}}})
+		}
+		var wg sync.WaitGroup
+		t.Cleanup(wg.Wait)
+		wg.Go(func() { RecordMetadata(t.Context(), meta, &log) })
+		synctest.Wait()
+
+		cutAt := time.Now()
+		meta.cutAt.Store(&cutAt)
+		<-time.After(5 * time.Minute)
+		setState(metav1.NodeState_NODE_STATE_DRAINING)
+		meta.cutAt.Store(nil)
+		close(meta.healed)
+		<-time.After(time.Hour) // a long time without changes is not a partition
+		setState(metav1.NodeState_NODE_STATE_ACTIVE)
+		synctest.Wait()
+		require.Equal(t, []string{"Node n3 is active again and can hold replicas."}, drain(&log))
+	})
 }
 
 func TestMetadataChanges(t *testing.T) {

@@ -3,9 +3,18 @@ package changes
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
+)
+
+const (
+	// maxDelay is how late a node may record a change. It is short enough for events.Timeline to merge the record with
+	// those of the other nodes.
+	maxDelay = 10 * time.Second
+	// contactCheckInterval is the interval at which a node checks its contact with the leader while nothing changes.
+	contactCheckInterval = maxDelay / 4
 )
 
 // Metadata is the metadata group. *metadata.Group implements it.
@@ -16,24 +25,39 @@ type Metadata interface {
 	Watch() <-chan struct{}
 	// Barrier blocks until View reflects everything that was committed before the call, or until ctx is done.
 	Barrier(ctx context.Context) error
+	// Leader returns the node that this node believes to be the leader.
+	Leader() (nodeID string, ok bool)
+	// CurrentAt returns when this node last led the group or heard from its leader.
+	CurrentAt() time.Time
 }
 
-// RecordMetadata records the changes of nodes, replicas and the feature level until ctx is done. It first waits until the
-// node has caught up, because the log that a node replays at startup is old news.
+// RecordMetadata records the changes of nodes, replicas and the feature level until ctx is done. It skips the changes that
+// the node applies while it catches up, at startup or after it was cut off or frozen. They would get the wrong time, and
+// the other nodes have recorded them.
 func RecordMetadata(ctx context.Context, meta Metadata, log *events.Log) {
-	if meta.Barrier(ctx) != nil {
-		return // ctx is done, or the group is closed
-	}
-	before := meta.View()
+	tick := time.NewTicker(contactCheckInterval)
+	defer tick.Stop()
+	var before *fsm.View
+	var currentAt time.Time // as of the previous iteration, because the contact resumes before the missed changes arrive
 	for {
 		changed := meta.Watch()
+		if before == nil || time.Since(currentAt) > maxDelay {
+			if meta.Barrier(ctx) != nil {
+				return // ctx is done, or the group is closed
+			}
+			before, currentAt = meta.View(), time.Now()
+		}
 		after := meta.View()
 		recordChanges(log, before, after)
 		before = after
+		if at := meta.CurrentAt(); at.After(currentAt) {
+			currentAt = at
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-tick.C:
 		}
 	}
 }

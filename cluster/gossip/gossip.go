@@ -35,7 +35,7 @@ type Gossip struct {
 	list  *memberlist.Memberlist
 	addr  string // this node's address according to memberlist
 
-	announcing sync.WaitGroup // see SetLeaving
+	announcing sync.WaitGroup // see announce
 	closeOnce  sync.Once
 }
 
@@ -181,11 +181,16 @@ func (g *Gossip) SetRegistered() error {
 }
 
 // SetLeaving broadcasts that this node is shutting down and must not become a leader.
-//
-// A fast shutdown can end before the next round of gossip, and the other nodes could then not tell it from a crash.
-// SetLeaving therefore pings them at once, because memberlist attaches its pending broadcasts to every ping.
-func (g *Gossip) SetLeaving() error {
-	if err := g.updateSelf(func(m *Member) { m.Leaving = true }); err != nil {
+func (g *Gossip) SetLeaving() error { return g.announce(func(m *Member) { m.Leaving = true }) }
+
+// SetFailed broadcasts that this node is stopping because of a fatal error.
+func (g *Gossip) SetFailed() error { return g.announce(func(m *Member) { m.Failed = true }) }
+
+// announce broadcasts why this node stops. A fast shutdown can end before the next round of gossip, and the other nodes
+// could then not tell it from a crash. announce therefore pings them at once, because memberlist attaches its pending
+// broadcasts to every ping.
+func (g *Gossip) announce(change func(*Member)) error {
+	if err := g.updateSelf(change); err != nil {
 		return err
 	}
 	for _, e := range g.table.entries() {

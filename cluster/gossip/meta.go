@@ -19,19 +19,20 @@ import (
 //	| version | flags | bootstrap expect | cluster id | zone | host |
 //	| 1 byte  | 1     | uvarint          | string     | str. | str. |
 //	+---------+-------+------------------+------------+------+------+
-//	| raft addr | unused    | unused    | gossip addr |
-//	+-----------+-----------+-----------+-------------+
+//	| raft addr | unused    | unused    | gossip addr | start time |
+//	+-----------+-----------+-----------+-------------+------------+
 //
 // A string is a uvarint length followed by its bytes. An address is a string; if it starts with ":", the host field is
-// prepended. The unused addresses are empty, because client listeners are stored in the cluster's metadata. Any bytes
-// after the last address belong to later versions and are ignored. The node's name in memberlist is "<node
-// id>/<incarnation>".
+// prepended. The unused addresses are empty, because client listeners are stored in the cluster's metadata. The start
+// time is an optional uvarint. Any bytes after it belong to later versions and are ignored. The node's name in
+// memberlist is "<node id>/<incarnation>".
 const (
 	metaVersion = 1
 
 	flagFresh      = 1 << 0
 	flagRegistered = 1 << 1
 	flagLeaving    = 1 << 2
+	flagFailed     = 1 << 3
 
 	maxMetaStringBytes = 300
 	maxBootstrapExpect = 1 << 16
@@ -55,6 +56,10 @@ type Member struct {
 	Registered bool
 	// Leaving is set while the node shuts down. A leaving node must not become a leader.
 	Leaving bool
+	// Failed is set while the node stops because of a fatal error.
+	Failed bool
+	// StartedMs is the Unix time in milliseconds at which the process started. It is zero for older versions.
+	StartedMs uint64
 	// BootstrapExpect is the number of fresh nodes that this node waits for before it bootstraps a cluster.
 	BootstrapExpect int
 }
@@ -84,6 +89,9 @@ func encodeMeta(m *Member) ([]byte, error) {
 	if m.Leaving {
 		flags |= flagLeaving
 	}
+	if m.Failed {
+		flags |= flagFailed
+	}
 	b := []byte{metaVersion, flags}
 	b = binary.AppendUvarint(b, uint64(max(m.BootstrapExpect, 0)))
 	b = appendString(b, m.ClusterID)
@@ -98,6 +106,10 @@ func encodeMeta(m *Member) ([]byte, error) {
 	}
 	if len(b) > memberlist.MetaMaxSize {
 		return nil, fmt.Errorf("%w: got %d bytes; the limit is %d", ErrMetaTooLong, len(b), memberlist.MetaMaxSize)
+	}
+	// Addresses that fit in older versions must still fit, so the start time is omitted if there is no room for it.
+	if longer := binary.AppendUvarint(b, m.StartedMs); m.StartedMs != 0 && len(longer) <= memberlist.MetaMaxSize {
+		return longer, nil
 	}
 	return b, nil
 }
@@ -124,6 +136,7 @@ func decodeMember(name string, meta []byte) (Member, error) {
 	m.Fresh = meta[1]&flagFresh != 0
 	m.Registered = meta[1]&flagRegistered != 0
 	m.Leaving = meta[1]&flagLeaving != 0
+	m.Failed = meta[1]&flagFailed != 0
 	d := metaDecoder{b: meta[2:]}
 	expect := d.uvarint()
 	m.ClusterID = d.string()
@@ -135,6 +148,9 @@ func decodeMember(name string, meta []byte) (Member, error) {
 		if _, port, err := net.SplitHostPort(*a); err == nil && host != "" && (*a)[0] == ':' {
 			*a = net.JoinHostPort(host, port)
 		}
+	}
+	if len(d.b) > 0 {
+		m.StartedMs = d.uvarint()
 	}
 	if d.failed || expect > maxBootstrapExpect {
 		return Member{}, fmt.Errorf("%w: a field is truncated or out of range", errBadMeta)

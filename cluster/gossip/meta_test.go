@@ -14,7 +14,7 @@ func TestMetaRoundTrip(t *testing.T) {
 		"minimal": {NodeID: "a", Incarnation: incarnation(1)},
 		"one host": {
 			NodeID: "a", Incarnation: incarnation(1), ClusterID: "c", Zone: "z", Fresh: true, Registered: true, Leaving: true, BootstrapExpect: 3,
-			RaftAddr: long + ":1", GossipAddr: long + ":4",
+			RaftAddr: long + ":1", GossipAddr: long + ":4", Failed: true, StartedMs: 1_700_000_000_000,
 		},
 		"hosts differ": {
 			NodeID: "a", Incarnation: incarnation(1),
@@ -36,7 +36,7 @@ func TestMetaRoundTrip(t *testing.T) {
 
 // A later version may append fields.
 func TestMetaFromLaterVersion(t *testing.T) {
-	m := Member{NodeID: "a", Incarnation: incarnation(1), ClusterID: "c"}
+	m := Member{NodeID: "a", Incarnation: incarnation(1), ClusterID: "c", StartedMs: 1}
 	b, err := encodeMeta(&m)
 	require.NoError(t, err)
 	b[0]++

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -9,6 +10,9 @@ import (
 
 	"github.com/streamhouse/streamhouse/internal/events"
 )
+
+// leaderlessTimeouts is the number of election timeouts after which a missing leader is an outage, not a slow election.
+const leaderlessTimeouts = 5
 
 // electionRecorder records the changes of leader that a replica sees. Followers record them too, so that an election
 // is still known after its winner has crashed.
@@ -20,6 +24,7 @@ type electionRecorder struct {
 	term         uint64        // the term of that leader
 	lostAt       time.Time     // the last contact with that leader; zero while it still leads
 	transferTerm uint64        // the term of the latest election that a leader asked for
+	outage       *time.Timer   // records an outage unless a leader is found first; nil while there is a leader
 }
 
 // watchElections starts recording. An observer without a channel runs only its filter, on Raft's own goroutine, so it
@@ -67,8 +72,10 @@ func (e *electionRecorder) leaderChanged(leader raft.ServerID, term uint64, last
 		e.lostAt = lastContact
 	}
 	if leader == "" {
+		e.awaitLeaderLocked()
 		return
 	}
+	e.stopLocked()
 	// A replica that has just started cannot tell whether another leader is new.
 	if term != e.term && (e.leader != "" || leader == self) {
 		event := events.Event{Kind: events.KindElection, Election: &events.Election{
@@ -80,6 +87,37 @@ func (e *electionRecorder) leaderChanged(leader raft.ServerID, term uint64, last
 		e.cfg.Events.Record(event)
 	}
 	e.leader, e.term, e.lostAt = leader, term, time.Time{}
+}
+
+// awaitLeaderLocked records an outage if no leader appears in time. A group without a quorum holds no election, so it
+// would otherwise leave no event. The message names the witness, because an isolated replica sees the same.
+func (e *electionRecorder) awaitLeaderLocked() {
+	if e.outage != nil {
+		return
+	}
+	event := events.Event{Time: e.lostAt, Kind: events.KindElection, Severity: events.Error, Key: "leaderless/metadata"}
+	group := "the metadata group"
+	if number, ok := e.cfg.Group.Shard(); ok {
+		group, event.Key, event.Shards = events.ShardList, "leaderless/shards", []uint32{number}
+	}
+	wait := leaderlessTimeouts * e.cfg.Timeouts.Election
+	event.Message = fmt.Sprintf("%s found no leader for %s for more than %s. An election needs a majority of the replicas to be reachable.",
+		events.Witnesses, group, events.FormatDuration(wait))
+	e.outage = time.AfterFunc(wait, func() { e.cfg.Events.Record(event) })
+}
+
+// stop must be called after Raft has shut down, because Raft reports its shutdown as the loss of the leader.
+func (e *electionRecorder) stop() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.stopLocked()
+}
+
+func (e *electionRecorder) stopLocked() {
+	if e.outage != nil {
+		e.outage.Stop()
+		e.outage = nil
+	}
 }
 
 func nodeOf(id raft.ServerID) string {

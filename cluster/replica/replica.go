@@ -316,6 +316,7 @@ func (r *Replica) Close() error {
 		if shutdownFuture != nil {
 			r.closeErr = errors.Join(r.closeErr, shutdownFuture.Error())
 		}
+		r.elections.stop()
 		r.calls.Wait()
 		if r.store != nil {
 			r.closeErr = errors.Join(r.closeErr, r.store.Close())

@@ -31,14 +31,20 @@ type election struct {
 	Election
 	time  time.Time
 	group int64
+	// steppedDown means that the previous leader recorded the election itself, so it has not crashed.
+	steppedDown bool
 }
 
 // cause returns a value that is equal for elections that one sentence can describe.
 func (e election) cause() string {
-	if e.Planned {
+	switch {
+	case e.Planned:
 		return "transfer"
+	case e.steppedDown:
+		return "resignation of " + e.Previous
+	default:
+		return "loss of " + e.Previous
 	}
-	return "loss of " + e.Previous
 }
 
 // describeElections returns one event for each burst of elections with a common cause. sightings is sorted by time.
@@ -71,7 +77,7 @@ func distinctElections(sightings []sighting) []election {
 	var out []election
 	seen := make(map[id]int)
 	for _, s := range sightings {
-		e := election{*s.Election, s.Time, metadataGroup}
+		e := election{*s.Election, s.Time, metadataGroup, s.witness == s.Election.Previous}
 		if len(s.Shards) > 0 {
 			e.group = int64(s.Shards[0])
 		}
@@ -86,6 +92,7 @@ func distinctElections(sightings []sighting) []election {
 		if first.Previous == "" {
 			first.Previous, first.Leaderless = e.Previous, e.Leaderless
 		}
+		first.steppedDown = first.steppedDown || e.steppedDown && e.Previous == first.Previous
 	}
 	return out
 }
@@ -101,26 +108,34 @@ func (b burst) event() Event {
 	first := b[0]
 	e := Event{Time: first.time, Kind: KindElection, Severity: Info, Shards: b.shards()}
 	nowLeads := func(part burst) string { return "node " + part[0].Leader + " now leads " + part.groups() }
+	longest := slices.MaxFunc(b, func(x, y election) int { return cmp.Compare(x.Leaderless, y.Leaderless) }).Leaderless
+	outcome := fmt.Sprintf("After %s without a leader, %s.", FormatDuration(longest), b.list(nowLeads))
 	switch {
 	case first.Planned:
 		e.Message = "Leadership moved in a planned transfer: " + b.list(func(part burst) string {
+			text := fmt.Sprintf("node %s took over %s", part[0].Leader, part.groups())
 			var from []string
 			for _, e := range part {
-				from = append(from, cmp.Or(e.Previous, "unknown"))
+				if e.Previous == "" {
+					return text
+				}
+				from = append(from, e.Previous)
 			}
-			return fmt.Sprintf("node %s took over %s from %s", part[0].Leader, part.groups(), formatNodes(from))
+			return text + " from " + formatNodes(from)
 		}) + "."
 	case first.Previous == "":
 		e.Message = "Leaders were elected at startup: " + b.list(nowLeads) + "."
+	case first.steppedDown: // Node stays empty, because either the leader or its followers may have failed
+		e.Severity = Warning
+		e.Message = fmt.Sprintf("Node %s stepped down as the leader of %s, because it lost contact with a majority of the replicas. %s",
+			first.Previous, b.groups(), outcome)
 	default:
 		their := "their"
 		if len(b) == 1 {
 			their = "its"
 		}
-		longest := slices.MaxFunc(b, func(x, y election) int { return cmp.Compare(x.Leaderless, y.Leaderless) }).Leaderless
 		e.Severity, e.Node = Warning, first.Previous
-		e.Message = fmt.Sprintf("%s lost contact with %s leader, node %s. After %s without a leader, %s.",
-			capitalize(b.groups()), their, first.Previous, FormatDuration(longest), b.list(nowLeads))
+		e.Message = fmt.Sprintf("%s lost contact with %s leader, node %s. %s", capitalize(b.groups()), their, first.Previous, outcome)
 	}
 	return e
 }

@@ -88,6 +88,7 @@ func (l *Log) Record(e Event) {
 	if e.Time.IsZero() {
 		e.Time = time.Now()
 	}
+	e.Time = e.Time.Round(0) // events from other nodes have no monotonic reading, and all must be ordered by one clock
 	if e.Severity == "" {
 		e.Severity = Info
 	}

@@ -96,6 +96,28 @@ func TestTimelineDescribesElections(t *testing.T) {
 	require.Equal(t, []Severity{Info, Warning}, []Severity{got[0].Severity, got[1].Severity})
 }
 
+// The followers of n1 were killed and restarted, so they do not know who led before.
+func TestLeaderThatLostItsQuorumIsNotBlamed(t *testing.T) {
+	got := Timeline(map[string][]Event{
+		"n1": {elected(40.1, 0, Election{Term: 2, Leader: "n2", Previous: "n1", Leaderless: 40 * time.Second})},
+		"n2": {elected(40, 0, Election{Term: 2, Leader: "n2"})},
+	})
+	require.Equal(t, []string{"Node n1 stepped down as the leader of shard 0, because it lost contact with a majority of the replicas. " +
+		"After 40s without a leader, node n2 now leads shard 0."}, messages(got))
+	require.Empty(t, got[0].Node)
+}
+
+func TestTransferFromAnUnknownLeader(t *testing.T) {
+	got := Timeline(map[string][]Event{"n1": {elected(0, 1, Election{Term: 2, Leader: "n1", Planned: true})}})
+	require.Equal(t, []string{"Leadership moved in a planned transfer: node n1 took over shard 1."}, messages(got))
+}
+
+func TestEventsHaveNoMonotonicReading(t *testing.T) {
+	var l Log
+	l.Record(Event{})
+	require.NotContains(t, l.Events()[0].Time.String(), "m=")
+}
+
 func TestElectionsOfManyShardsFitInOneLine(t *testing.T) {
 	var log []Event
 	for i := range 200 {

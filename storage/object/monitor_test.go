@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/events"
 )
 
 // throttlingBucket throttles a number of HEAD requests, and then recovers.
@@ -40,5 +42,21 @@ func TestThrottlingIsVisibleThroughRetries(t *testing.T) {
 		_, err = b.Head(t.Context(), "o")
 		require.ErrorIs(t, err, ErrThrottled)
 		require.True(t, MayRetry(err))
+	})
+}
+
+func TestOutageIsRecordedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log events.Log
+		b := WithMonitor(&throttlingBucket{left: 20}, NewMonitor(slog.New(slog.DiscardHandler), &log))
+		for range 25 {
+			_, _ = b.Head(t.Context(), "o") // the first 20 fail
+			<-time.After(time.Second)
+		}
+		got := events.Timeline(map[string][]events.Event{"n1": log.Events()})
+		require.Len(t, got, 2)
+		require.Equal(t, "The object store is available to node n1 again after 20s.", got[0].Message)
+		require.Contains(t, got[1].Message, "The object store became unavailable to node n1.")
+		require.Equal(t, events.Error, got[1].Severity)
 	})
 }

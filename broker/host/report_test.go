@@ -1,0 +1,34 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/events"
+)
+
+func TestFullDiskIsRecordedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		r := Reporter{NodeID: "n1", Events: new(events.Log), Logger: slog.New(slog.DiscardHandler), CheckWritable: func() error {
+			if age := time.Since(start); age <= 20*time.Second && age != 10*time.Second { // a moment with free space is no recovery
+				return errors.New("the disk is full")
+			}
+			return nil
+		}}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.NoError(t, r.Run(ctx))
+		got := r.Events.Events()
+		require.Len(t, got, 2)
+		require.Equal(t, "Node n1 started to reject writes: the disk is full.", got[0].Message)
+		require.Equal(t, events.Error, got[0].Severity)
+		require.Equal(t, "Node n1 accepts writes again after 20s.", got[1].Message)
+	})
+}
