@@ -92,7 +92,7 @@ func getCharts(ctx context.Context, n *harness.Node, path string) (*consoleChart
 	if err != nil {
 		return nil, err
 	}
-	defer res.Body.Close()
+	defer func() { _ = res.Body.Close() }()
 	var c consoleCharts
 	if err := json.NewDecoder(res.Body).Decode(&c); err != nil || res.StatusCode != http.StatusOK || len(c.MissingNodes) > 0 {
 		return nil, errors.Join(fmt.Errorf("%s: %s, missing nodes %v", path, res.Status, c.MissingNodes), err)
@@ -102,6 +102,7 @@ func getCharts(ctx context.Context, n *harness.Node, path string) (*consoleChart
 
 // testConsole compares every series of the console's charts with the result of the Grafana panel over the whole test.
 func (l *liveTest) testConsole(t *testing.T, n *harness.Node) {
+	t.Helper()
 	var pending []func(context.Context) error
 	for name, d := range consoleDashboards() {
 		filters := []map[string]string{nil}

@@ -33,7 +33,7 @@ func waitEvents(t *testing.T, n *harness.Node, patterns ...string) {
 func waitSameVerdict(t *testing.T, n *harness.Node, state string) (got httpapi.Cluster) {
 	t.Helper()
 	harness.Eventually(t, syncTimeout, "the API and the CLI report that the cluster is "+state, func(ctx context.Context) error {
-		code, body, _ := strings.Cut(httpGet(t, n.URL("/api/v1/cluster"), harness.ClientTLS(), ""), " ")
+		code, body, _ := strings.Cut(httpGet(t, n.URL("/api/v1/cluster"), harness.ClientTLS(), ""), " ") //nolint:contextcheck // the request has its own timeout
 		require.Equal(t, "200", code, body)
 		got = httpapi.Cluster{}
 		require.NoError(t, json.Unmarshal([]byte(body), &got))

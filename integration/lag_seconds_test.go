@@ -147,7 +147,7 @@ func requireStalledGroup(t *testing.T, c *harness.Cluster, name, cause string) {
 			if err != nil {
 				return err
 			}
-			defer res.Body.Close()
+			defer func() { _ = res.Body.Close() }()
 			if err := json.NewDecoder(res.Body).Decode(&g); err != nil || g.State != "empty" || g.Outlook != "stalled" {
 				return fmt.Errorf("%s responds %s with %+v, error: %w", n.ID, res.Status, g, err)
 			}

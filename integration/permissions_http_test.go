@@ -238,7 +238,7 @@ func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 	hidden := regexp.MustCompile(`hidden-(topic|group)`)
 	harness.Eventually(t, syncTimeout, "an administrator sees the hidden names", func(context.Context) error {
 		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/cluster/events", "/charts/consumer"} {
-			if !hidden.MatchString(sendRoute(t, n, harness.ClientTLS(), "GET "+path)) {
+			if !hidden.MatchString(sendRoute(t, n, harness.ClientTLS(), "GET "+path)) { //nolint:contextcheck // the request has its own timeout
 				return fmt.Errorf("%s does not show them", path)
 			}
 		}

@@ -83,7 +83,7 @@ func httpBatchWriter(b *testing.B, cl *http.Client, lines []string) batchWriter 
 		if err != nil {
 			return err
 		}
-		defer res.Body.Close()
+		defer func() { _ = res.Body.Close() }()
 		text, err := io.ReadAll(res.Body)
 		if err == nil && bytes.Count(text, []byte(`"offset"`)) != len(lines) {
 			err = fmt.Errorf("got %s: %.200s", res.Status, text)
@@ -122,7 +122,7 @@ func searchRate(b *testing.B, cl *http.Client, n *harness.Node, from string, rec
 	start := time.Now()
 	res, err := cl.Get(n.URL("/api/v1/topics/" + topicName + "/search?text=Timeout+Exceeded&from=" + from))
 	require.NoError(b, err)
-	defer res.Body.Close()
+	defer func() { _ = res.Body.Close() }()
 	var last string
 	for lines := bufio.NewScanner(res.Body); lines.Scan(); {
 		if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {

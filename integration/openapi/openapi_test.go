@@ -88,7 +88,7 @@ func runSchemathesis(t *testing.T, documentURL string, env []string) string {
 	})
 	err = p.Wait(time.Hour)
 	t.Log(p.Log())
-	assert.NoError(t, err)
+	require.NoError(t, err)
 	return p.Log()
 }
 

@@ -8,7 +8,7 @@ import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { clock, plural } from "../../format";
 import { withQuery } from "../../router";
-import { MissingPartitions, RecordList } from "./list";
+import { MissingPartitions, RecordList, SkippedRecords } from "./list";
 import { Search } from "./search";
 import { commonParams, parseSelection, positionParams, type Selection } from "./selection";
 import { Tail } from "./tail";
@@ -99,11 +99,7 @@ function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selectio
               </span>
               {refresh}
             </div>
-            {skipped ? (
-              <p class="notice warning">
-                {plural(skipped, "record was", "records were")} deleted before this page could be read.
-              </p>
-            ) : null}
+            <SkippedRecords count={skipped} />
             <MissingPartitions partitions={missing} />
             {records.length > 0 ? (
               <RecordList topic={topic.name} records={records} />

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import type { Record as LogRecord } from "../../api/schema";
 import { bytesOf, hex, isBinary, isNull, type Field } from "../../bytes";
 import { Text } from "../../components/text";
-import { dateTime, numbered } from "../../format";
+import { dateTime, numbered, plural } from "../../format";
 import { keyOf, RecordDetail, recordHref, valueOf } from "./detail";
 
 const previewChars = 240;
@@ -20,6 +20,13 @@ export function MissingPartitions({ partitions = [] }: { partitions?: number[] }
   if (partitions.length === 0) return null;
   const named = numbered("partition", partitions);
   return <p class="notice warning">The newest records may be missing, because there is no leader for {named}.</p>;
+}
+
+export function SkippedRecords({ count = 0 }: { count?: number }): VNode | null {
+  if (count === 0) return null;
+  return (
+    <p class="notice warning">{plural(count, "record was", "records were")} deleted or lost, and could not be read.</p>
+  );
 }
 
 interface Props {

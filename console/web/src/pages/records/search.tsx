@@ -7,7 +7,7 @@ import { readEvents } from "../../api/stream";
 import { Empty } from "../../components/states";
 import { Text } from "../../components/text";
 import { bytes, count, plural, sentence } from "../../format";
-import { MissingPartitions, RecordList } from "./list";
+import { MissingPartitions, RecordList, SkippedRecords } from "./list";
 import { commonParams, filterParams, positionParams, type Selection } from "./selection";
 
 const maxMatches = 200;
@@ -82,6 +82,7 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
           <Text>{sentence(outcome.message)}</Text>
         </p>
       )}
+      <SkippedRecords count={progress?.skipped} />
       <MissingPartitions partitions={progress?.unavailable_partitions} />
       {matches.length > 0 && <RecordList topic={topic} records={inOrder(matches, selection)} />}
       {matches.length === 0 && outcome === "end" && (

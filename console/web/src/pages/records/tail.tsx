@@ -93,7 +93,7 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
           </span>{" "}
           <span class="muted">
             {plural(seen.total, "new record")}
-            {seen.skipped > 0 && `, of which ${count(seen.skipped)} were skipped to keep up`}
+            {seen.skipped > 0 && `, of which ${count(seen.skipped)} are not shown`}
             {paused && ". Records that are written during the pause will not appear."}
           </span>
         </span>
