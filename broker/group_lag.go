@@ -30,8 +30,8 @@ func newLagMonitor(cfg *Config) *lag.Monitor {
 // LagMonitor returns the monitor of the groups that this node coordinates. It does not check permissions.
 func (b *Broker) LagMonitor() *lag.Monitor { return b.lagMonitor }
 
-// addLag fills in the lag and the trend of a group's partitions, and its rebalances. It waits for the partitions' leaders
-// until probeCtx is done, and returns the errors of the shards that did not respond.
+// addLag fills in the lag and the trend of a group's partitions, and its rebalances. It waits for the partitions'
+// leaders until probeCtx is done, and returns the errors of the shards that did not respond.
 func (b *Broker) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map[uint32]error) {
 	var report lag.Report
 	var wg sync.WaitGroup

@@ -16,8 +16,8 @@ type TopicConfig struct {
 	Explicit       bool
 }
 
-// TopicConfigs returns all configs of a topic, sorted by name. It returns nil if the caller may not describe them, which
-// is possible for a caller that has just changed them.
+// TopicConfigs returns all configs of a topic, sorted by name. It returns nil if the caller may not describe them,
+// which is possible for a caller that has just changed them.
 func (b *Broker) TopicConfigs(ctx context.Context, t *fsm.Topic) (configs []TopicConfig) {
 	if !b.auth.Allows(ctx, access.DescribeConfigs, access.Topic(t.Name)) {
 		return nil

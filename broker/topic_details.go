@@ -48,9 +48,9 @@ func (b *Broker) summarizeTopic(t *fsm.Topic, bucketBytes int64, rates *TopicRat
 	return s
 }
 
-// TopicDetails returns the figures of a topic within about a second, with one request to each of its shards. t must come
-// from a method that authorizes the caller. A caller that has changed the topic, but may not describe it, gets only the
-// figures from the metadata, as in the responses of the gRPC API.
+// TopicDetails returns the figures of a topic within about a second, with one request to each of its shards. t must
+// come from a method that authorizes the caller. A caller that has changed the topic, but may not describe it, gets
+// only the figures from the metadata, as in the responses of the gRPC API.
 func (b *Broker) TopicDetails(ctx context.Context, t *fsm.Topic) *TopicDetails {
 	usage, rates := usageByShard{}, &TopicRates{}
 	hidden := b.isHidden(ctx, access.Topic(t.Name))

@@ -12,11 +12,11 @@ import (
 // maxIndexedScopes limits the callers for which a topicTable remembers the visible topics.
 const maxIndexedScopes = 32
 
-// topicIndex keeps the topics in a flat table, so that ListTopics can filter and rank thousands of them in microseconds.
-// A walk over the topics, partitions and ACLs in the metadata would take milliseconds.
+// topicIndex keeps the topics in a flat table, so that ListTopics can filter and rank thousands of them in
+// microseconds. A walk over the topics, partitions and ACLs in the metadata would take milliseconds.
 //
-// The table is never stale. Each use first applies the changes in the metadata's journal: an upload updates one row, and
-// only a change to the set of topics or partitions rebuilds the table. A node that never lists topics has no table.
+// The table is never stale. Each use first applies the changes in the metadata's journal: an upload updates one row,
+// and only a change to the set of topics or partitions rebuilds the table. A node that never lists topics has no table.
 type topicIndex struct {
 	mu    sync.Mutex
 	table *topicTable // guarded by mu

@@ -17,7 +17,7 @@ const (
 	// shards follow.
 	pageBarrierTimeout = 250 * time.Millisecond
 	// maxNamedPartitions is the largest number of partitions that ListTopics names in its queries. For a page with more,
-	// it is cheaper to ask the shards for all partitions that have pending records.
+	// it is cheaper to query the shards for all partitions that have pending records.
 	maxNamedPartitions = 2000
 )
 
@@ -62,8 +62,8 @@ type TopicPage struct {
 	Gaps Gaps
 }
 
-// ListTopics returns a page of the topics that the caller may describe, within about a second. If the metadata leader does
-// not respond, the list may be stale.
+// ListTopics returns a page of the topics that the caller may describe, within about a second. If the metadata leader
+// does not respond, the list may be stale.
 func (b *Broker) ListTopics(ctx context.Context, q TopicQuery) (*TopicPage, error) {
 	if _, ok := b.meta.Leader(); ok {
 		if err := b.tryBarrier(ctx, pageBarrierTimeout); err != nil {

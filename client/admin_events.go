@@ -32,9 +32,9 @@ type Event struct {
 	Shards []uint32
 }
 
-// ClusterEvents returns the newest events of the cluster, at most 1,000. A limit of 0 means 100. Nodes keep their events
-// in memory, so a restart of all nodes clears the history. It returns [ErrFeatureLevelTooLow] if the node runs a version
-// that records no events.
+// ClusterEvents returns the newest events of the cluster, at most 1,000. A limit of 0 means 100. Nodes keep their
+// events in memory, so a restart of all nodes clears the history. It returns [ErrFeatureLevelTooLow] if the node runs a
+// version that records no events.
 func (a *Admin) ClusterEvents(ctx context.Context, limit int32) (Events, error) {
 	res, err := request(ctx, a.c, idempotent, api.ListClusterEvents, &streamhousev1.ListClusterEventsRequest{Limit: limit})
 	if status.Code(err) == codes.Unimplemented {

@@ -173,7 +173,8 @@ func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, name stri
 
 var legendLabel = regexp.MustCompile(`{{(\w+)}}`)
 
-// seriesAt evaluates a query at the points of the console's charts, and returns the series by legend. Missing points are 0.
+// seriesAt evaluates a query at the points of the console's charts, and returns the series by legend. Missing points
+// are 0.
 func (l *liveTest) seriesAt(ctx context.Context, c *consoleCharts, q grafana.Target, vars map[string]string) (map[string][]float64, error) {
 	ctx, cancel := queryContext(ctx)
 	defer cancel()
@@ -195,8 +196,8 @@ func (l *liveTest) seriesAt(ctx context.Context, c *consoleCharts, q grafana.Tar
 	return all, nil
 }
 
-// compareSeries compares the values of an idle cluster's past. The two sides take their samples up to 2 seconds apart, and
-// Prometheus extrapolates rates, so only the gauges that have stopped changing can be equal.
+// compareSeries compares the values of an idle cluster's past. The two sides take their samples up to 2 seconds apart,
+// and Prometheus extrapolates rates, so only the gauges that have stopped changing can be equal.
 func compareSeries(p *grafana.Panel, expr string, want, got []float64) error {
 	w, g := want[len(want)-1], got[len(got)-1]
 	relative, absolute := 1e-6, 0.0
@@ -229,8 +230,8 @@ func mean(values []float64) (m float64) {
 	return m
 }
 
-// typicalPoint returns the values at the point with the median relative difference, among the points that are above 0 on
-// either side.
+// typicalPoint returns the values at the point with the median relative difference, among the points that are above 0
+// on either side.
 func typicalPoint(a, b []float64) (float64, float64) {
 	var active []int
 	for i := range a {

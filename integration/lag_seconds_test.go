@@ -17,8 +17,9 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
-// Groups of all three protocols stop in the middle of a batch. Their lag in seconds is the age of their next record, also
-// after the cluster has restarted and the record is only in the bucket. Repeated scrapes and descriptions cause no GETs.
+// Groups of all three protocols stop in the middle of a batch. Their lag in seconds is the age of their next record,
+// also after the cluster has restarted and the record is only in the bucket. Repeated scrapes and descriptions cause no
+// GETs.
 func TestLagInSeconds(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: fastUploadFlags(map[string]string{"http-api": "true", "log-retain-age": "2s"})})

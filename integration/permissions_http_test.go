@@ -189,8 +189,8 @@ func newRouteProbe(n *harness.Node, admin *client.Admin, route string) probe {
 	}
 }
 
-// sendRoute sends "METHOD PATH BODY" to the HTTP API. It returns the status code and the body, separated by a space. Of a
-// stream, it reads only the first line.
+// sendRoute sends "METHOD PATH BODY" to the HTTP API. It returns the status code and the body, separated by a space. Of
+// a stream, it reads only the first line.
 func sendRoute(t *testing.T, n *harness.Node, tlsConfig *tls.Config, request string) string {
 	t.Helper()
 	method, rest, _ := strings.Cut(request, " ")

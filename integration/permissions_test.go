@@ -61,7 +61,8 @@ func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	checkProbes(t, c, probes, func(method string) bool { return !isHTTPRoute(method) })
 }
 
-// checkProbes requires a probe for exactly the selected entries of auth.Methods, and checks each probe against its entry.
+// checkProbes requires a probe for exactly the selected entries of auth.Methods, and checks each probe against its
+// entry.
 func checkProbes(t *testing.T, c *harness.Cluster, probes map[string][]probe, selected func(method string) bool) {
 	t.Helper()
 	admin := client.NewAdmin(c.Client(client.Config{}))

@@ -6,8 +6,8 @@ import (
 	"github.com/streamhouse/streamhouse/broker/charts"
 )
 
-// startSampler starts sampling the metrics for the charts. A node without --http-api samples too, because the console of
-// another node includes it.
+// startSampler starts sampling the metrics for the charts. A node without --http-api samples too, because the console
+// of another node includes it.
 func (n *Node) startSampler(ctx context.Context, st *stack) error {
 	n.sampler = charts.NewSampler(charts.SamplerConfig{
 		Registry: n.reg, Topics: n.cfg.MetricsTopics, Leads: n.leads, LedPartitions: n.ledPartitions,

@@ -27,7 +27,7 @@ const (
 	MaxPageBytes = 2 << 20
 	// MaxSearches limits the concurrent searches on a node.
 	MaxSearches = 8
-	// MaxSearchesPerUser limits those of one user, or of one host without credentials.
+	// MaxSearchesPerUser limits the searches of one user, or of one host without credentials.
 	MaxSearchesPerUser = 3
 )
 

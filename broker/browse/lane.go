@@ -38,7 +38,7 @@ type gap struct {
 	err      error
 }
 
-// step describes how much of a lane to read at once, and which records to return.
+// step describes how much of a lane to read at a time, and which records to return.
 type step struct {
 	matcher *matcher
 	// The result has at most maxRecords records and maxBytes, but the first record may exceed maxBytes.

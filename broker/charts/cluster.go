@@ -112,7 +112,7 @@ type Dashboard struct {
 	Points int
 	// MissingNodes lists the nodes whose samples are not included.
 	MissingNodes []string
-	// LateNodes lists the nodes whose samples begin after those of the others, because they have restarted or joined.
+	// LateNodes lists the nodes whose samples start later than the others', because they have restarted or joined.
 	LateNodes []LateNode
 	Panels    []Panel
 }

@@ -20,7 +20,7 @@ type recentRates map[string]*[rateTicks]increases
 
 type increases struct{ recordsIn, bytesIn, recordsOut float32 }
 
-// expire makes room for the samples in (after, seq], and removes the topics that have no increases left.
+// expire clears the slots for the samples in (after, seq], and removes the topics that have no increases left.
 func (r recentRates) expire(after, seq int32) {
 	for topic, ring := range r {
 		for n := max(after, seq-rateTicks) + 1; n <= seq; n++ {

@@ -87,7 +87,8 @@ func receive[T any](send func(chan<- T)) <-chan T {
 }
 
 // sample reports all sampled metrics, and returns how many prometheus.Metric values that took. It omits the series of
-// shards for which leads returns false: a former leader exports them until its next survey, which would count them twice.
+// shards for which leads returns false: a former leader exports them until its next survey, which would count them
+// twice.
 func (r *Registry) sample(add AddFunc, leads func(shard uint32) bool) (collected int) {
 	r.mu.Lock()
 	sources, collectors := slices.Clone(r.sources), slices.Clone(r.collectors)

@@ -18,7 +18,8 @@ const (
 	// metricsPerTick limits the CPU time of sampling. A node whose sampled collectors return more metrics skips ticks, but
 	// still samples once in each window.
 	metricsPerTick = 25_000
-	// maxGroupBytes limits the names that are kept. A Kafka group's name can take 32 KiB, and a history outlives its group.
+	// maxGroupBytes limits the names that are kept. A Kafka group's name can take 32 KiB, and a history outlives its
+	// group.
 	maxGroupBytes = 255
 	// minGap is the shortest time between two samples. A rate over a shorter time would be erratic.
 	minGap = time.Second
@@ -98,8 +99,8 @@ func (s *Sampler) Run(ctx context.Context) error {
 	}
 }
 
-// sample takes a sample that covers the given time, and returns the number of collected metrics. The first sample covers
-// no time, and only provides the counters for the second.
+// sample takes a sample that covers the given time, and returns the number of collected metrics. The first sample
+// covers no time, and only provides the counters for the second.
 func (s *Sampler) sample(tick int64, covers time.Duration) (collected int) {
 	seq := s.seq + max(int32((covers+Interval/2)/Interval), 1) // only this goroutine writes s.seq
 	add := func(f *Field, key Key, values ...float64) {

@@ -54,7 +54,7 @@ type table struct {
 	floor      float32 // the value that a gauge must exceed to get a series in a table that is nearly full
 
 	current  []float64 // the values of the sample in progress
-	rejected float32   // the highest value in that sample for which there was no room
+	rejected float32   // the highest value in that sample that did not fit in the table
 }
 
 func newTable(s *schema) *table {
@@ -66,7 +66,7 @@ func newTable(s *schema) *table {
 
 func (t *table) find(key Key) *series { return t.index[maphash.Comparable(t.seed, key)] }
 
-// overflowKey returns the key under which a table counts the keys for which it has no room.
+// overflowKey returns the key under which a table counts the keys that exceed its capacity.
 func overflowKey(detail string) Key {
 	return Key{Topic: other, Group: other, Number: -1, Detail: detail}
 }
@@ -283,8 +283,8 @@ func (t *table) store(seq int32) {
 }
 
 // prune removes the series that no longer exist and have no history. If a table of gauges is full, it also removes the
-// lowest quarter, and reserves that room for the highest values that were rejected. Counters must stay, because their last
-// values are needed.
+// lowest quarter, and reserves that capacity for the highest values that were rejected. Counters must stay, because
+// their last values are needed.
 func (t *table) prune(seq int32) {
 	t.floor, t.rejected = t.rejected/2, 0
 	limit := len(t.all)

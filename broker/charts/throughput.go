@@ -3,8 +3,8 @@ package charts
 import "slices"
 
 // A Kafka fetch request names no group, so its records are served under an empty group name. As in the Grafana
-// dashboards, a group under whose name nothing is served is therefore shown with the rate at which its committed offsets
-// advance, and that rate is subtracted from the series in which its reads were counted.
+// dashboards, a group under whose name nothing is served is therefore shown with the rate at which its committed
+// offsets advance, and that rate is subtracted from the series in which its reads were counted.
 
 // throughputByGroup returns a query with a series for each topic and group, and one per topic for the remaining reads.
 func throughputByGroup() *query {

@@ -101,7 +101,8 @@ func (s *Server) Listener(l net.Listener) net.Listener {
 	}
 }
 
-// Limiters returns the limits on the bytes of requests and responses in flight, so that another listener can share them.
+// Limiters returns the limits on the bytes of requests and responses in flight, so that another listener can share
+// them.
 func (s *Server) Limiters() (requests, responses *inflight.Limiter) {
 	return s.guard.Requests, s.guard.Responses
 }

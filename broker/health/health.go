@@ -21,8 +21,8 @@ const (
 	Unavailable State = "unavailable"
 )
 
-// CatchUpTime is how long a replica may take to apply committed entries before it counts as lagging. The controller uses
-// the same limit.
+// CatchUpTime is how long a replica may take to apply committed entries before it counts as lagging. The controller
+// uses the same limit.
 const CatchUpTime = 500 * time.Millisecond
 
 // Commits maps shard numbers to commit indexes.

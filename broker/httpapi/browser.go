@@ -24,8 +24,8 @@ func (x *exchange) checkBrowser() error {
 	return nil
 }
 
-// isSameOrigin reports whether a request comes from the node's own pages, from the address bar, or from a client that is
-// not a browser. Unlike http.CrossOriginProtection, it also checks GET requests, because a search or a tail uses the
+// isSameOrigin reports whether a request comes from the node's own pages, from the address bar, or from a client that
+// is not a browser. Unlike http.CrossOriginProtection, it also checks GET requests, because a search or a tail uses the
 // node's resources even if the page cannot read the response. One gap remains: on plain HTTP beyond loopback, a page
 // that suppresses its referrer can send a GET request that looks like one from curl.
 func isSameOrigin(r *http.Request) bool {

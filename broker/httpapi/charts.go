@@ -22,7 +22,7 @@ type Dashboard struct {
 	Panels       []Panel    `json:"panels" doc:"The panels, in the order in which to show them."`
 }
 
-// LateNode is a node whose samples begin within a chart.
+// LateNode is a node whose samples start within a chart.
 type LateNode struct {
 	Node    string `json:"node" example:"n2" doc:"The node's id."`
 	SinceMs int64  `json:"since_ms" doc:"The time of the node's first sample."`

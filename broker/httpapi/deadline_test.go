@@ -34,7 +34,8 @@ func (l pipeListener) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// servePipes starts a server whose limiters hold limit bytes. It returns a function that sends text on a new connection.
+// servePipes starts a server whose limiters hold limit bytes. It returns a function that sends text on a new
+// connection.
 func servePipes(t *testing.T, limit int64) (*fixture, func(text string) *rawClient) {
 	t.Helper()
 	f := newEchoFixture(t, Config{})

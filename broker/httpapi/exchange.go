@@ -64,7 +64,7 @@ func (x *exchange) serve(ctx context.Context, handler func(context.Context) erro
 }
 
 // identify determines the caller. A token takes precedence over a session, and a session over a certificate. A cookie
-// without a valid session is ignored, so that it locks nobody out.
+// without a valid session is ignored, so that it cannot lock a user out.
 func (x *exchange) identify() {
 	x.peer = x.s.cfg.CallerOf(x.r)
 	if x.caller = x.peer.WithHeader(x.r.Header.Get("Authorization")); x.caller != x.peer {
@@ -145,8 +145,8 @@ func (x *exchange) admit(ctx context.Context) error {
 
 var errNotBearer = reason.Sentinel(reason.Unauthenticated, `the Authorization header must have the form "Bearer TOKEN"; basic authentication is not supported`)
 
-// hasIgnoredAuthorization reports whether the request has an Authorization header that did not identify the caller. That
-// alone is no error, because the header may be meant for a proxy.
+// hasIgnoredAuthorization reports whether the request has an Authorization header that did not identify the caller.
+// That alone is no error, because the header may be meant for a proxy.
 func (x *exchange) hasIgnoredAuthorization() bool {
 	return x.caller == x.peer && x.r.Header.Get("Authorization") != ""
 }

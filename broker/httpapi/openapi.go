@@ -15,7 +15,8 @@ import (
 const (
 	mediaJSON   = "application/json"
 	mediaEvents = "text/event-stream"
-	// mediaProblem is the type of huma's own errors. They are never sent, but huma prints to stderr if it cannot encode one.
+	// mediaProblem is the type of huma's own errors. They are never sent, but huma prints to stderr if it cannot encode
+	// one.
 	mediaProblem = "application/problem+json"
 )
 

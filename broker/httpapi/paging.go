@@ -45,8 +45,8 @@ func pageByKey[T any](p Paging, items []T, key func(T) string) ([]T, Page, error
 	return items[start:end], page, nil
 }
 
-// pageByIndex returns one page of items in any order. The cursor holds a position, which suits a list that only grows at
-// its end, or whose order changes anyway.
+// pageByIndex returns one page of items in any order. The cursor holds a position, which suits a list that only grows
+// at its end, or whose order changes anyway.
 func pageByIndex[T any](p Paging, items []T) ([]T, Page, error) {
 	start := 0
 	if p.Cursor != "" {

@@ -61,8 +61,8 @@ func (v *ConfigValue) UnmarshalJSON(text []byte) error {
 	}
 }
 
-// Schema implements huma.SchemaProvider. Like those of Offset, the keywords are extensions, so that the error for a wrong
-// type comes from UnmarshalJSON.
+// Schema implements huma.SchemaProvider. Like those of Offset, the keywords are extensions, so that the error for a
+// wrong type comes from UnmarshalJSON.
 func (ConfigValue) Schema(huma.Registry) *huma.Schema {
 	return &huma.Schema{
 		Description: "Durations and sizes may have a unit, as in 30d or 10GB.",

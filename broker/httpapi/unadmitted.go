@@ -38,8 +38,8 @@ func (x *exchange) authenticate(ctx context.Context) error {
 	return x.s.auth.Admit(ctx)
 }
 
-// limitUnauthenticated takes a slot for a request that lacks credentials or presents them in its body. A flood of logins
-// would otherwise queue for the password check, which Kafka's logins share.
+// limitUnauthenticated takes a slot for a request that lacks credentials or presents them in its body. A flood of
+// logins would otherwise queue for the password check, which Kafka's logins share.
 func (x *exchange) limitUnauthenticated() (release func(), err error) {
 	if auth.Methods[x.route.method()].AllowAnonymous && (x.route.hasBody || x.s.auth.MustAuthenticate(x.caller)) {
 		return x.takeSlot(x.s.unauthenticated)

@@ -12,7 +12,7 @@ const (
 	minProbeBytes = 4 << 10
 )
 
-// Probe asks the leader of a partition for its high watermark and for the timestamp of the record at Offset.
+// Probe queries the leader of a partition for its high watermark and for the timestamp of the record at Offset.
 type Probe struct {
 	PartitionID uint64
 	// Offset is -1 if only the high watermark is needed.

@@ -99,7 +99,7 @@ func (m *Monitor) summarizeLocked(view *fsm.View, positions *group.Positions, no
 }
 
 // Summaries lists the groups of a shard that this node leads. If top is positive, it lists only the first top groups in
-// the order of CompareByLag. The members are current, and the lag is that of the last sample. Summaries does not block.
+// the order of CompareByLag. The members are current, and the lag is from the last sample. Summaries does not block.
 func (m *Monitor) Summaries(shard uint32, top int) (List, error) {
 	c, err := m.cfg.Coordinator(shard)
 	if err != nil {
@@ -145,8 +145,8 @@ type PartitionReport struct {
 	Trend
 }
 
-// WithReportTimeout limits the wait for a coordinator's report. The description of a group is useful without the report,
-// so the report gets at most half of the caller's remaining time.
+// WithReportTimeout limits the wait for a coordinator's report. The description of a group is useful without the
+// report, so the report gets at most half of the caller's remaining time.
 func WithReportTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	timeout := ProbeTimeout * 3 / 2
 	if deadline, ok := ctx.Deadline(); ok {

@@ -34,7 +34,7 @@ func (t *track) firstUnread(at place) int64 {
 	return at.offset
 }
 
-// probe returns what to ask the partition's leader for a group at the given place.
+// probe returns the query to send to the partition's leader for a group at the given position.
 func (t *track) probe(at place) Probe {
 	if t.age.isExact(at) {
 		return Probe{at.partitionID, -1}

@@ -201,8 +201,9 @@ func (h *history) trend(s sample) Trend {
 	return t
 }
 
-// compare returns the trend between two commits of a group that is behind. A change of the lag counts only if it exceeds
-// both one second of production and 5% of the production between the commits. Smaller changes come from batching.
+// compare returns the trend between two commits of a group that is behind. A change of the lag counts only if it
+// exceeds both one second of production and 5% of the production between the commits. Smaller changes come from
+// batching.
 func compare(first, last commit, nowMs int64) Trend {
 	spanMs := last.ms - first.ms
 	produced, consumed := max(last.end-first.end, 0), last.offset-first.offset

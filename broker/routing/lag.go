@@ -158,8 +158,8 @@ func (s *service) GetGroupSummaries(ctx context.Context, req *nodev1.GetGroupSum
 	return res, err
 }
 
-// GroupReport returns the coordinator's report of a group. It uses monitor if this node leads the shard. The report of a
-// coordinator with an older release is empty.
+// GroupReport returns the coordinator's report of a group. It uses monitor if this node leads the shard. The report of
+// a coordinator with an older release is empty.
 func (r *Router) GroupReport(ctx context.Context, monitor LagMonitor, shard uint32, name string) (report lag.Report, err error) {
 	err = r.OnLeader(ctx, Call{Shard: shard, Idempotent: true, Read: true}, func(ctx context.Context, t Target) (err error) {
 		if peer, ok := t.Leader.(*remote); ok {

@@ -31,9 +31,9 @@ type Metadata interface {
 	CurrentAt() time.Time
 }
 
-// RecordMetadata records the changes of nodes, replicas and the feature level until ctx is done. It skips the changes that
-// the node applies while it catches up, at startup or after it was cut off or frozen. They would get the wrong time, and
-// the other nodes have recorded them.
+// RecordMetadata records the changes of nodes, replicas and the feature level until ctx is done. It skips the changes
+// that the node applies while it catches up, at startup or after it was cut off or frozen. They would get the wrong
+// time, and the other nodes have recorded them.
 func RecordMetadata(ctx context.Context, meta Metadata, log *events.Log) {
 	tick := time.NewTicker(contactCheckInterval)
 	defer tick.Stop()
@@ -117,7 +117,8 @@ func recordNodes(log *events.Log, before, after *fsm.View) {
 	}
 }
 
-// recordReplicas records an event for each replica that is in one view and not in the other. format takes the node's id.
+// recordReplicas records an event for each replica that is in one view and not in the other. format takes the node's
+// id.
 func recordReplicas(log *events.Log, without, with *fsm.View, format string) {
 	for _, sh := range with.Shards() {
 		other, ok := without.Shard(sh.Number)

@@ -187,8 +187,8 @@ func (g *Gossip) SetLeaving() error { return g.announce(func(m *Member) { m.Leav
 func (g *Gossip) SetFailed() error { return g.announce(func(m *Member) { m.Failed = true }) }
 
 // announce broadcasts why this node stops. A fast shutdown can end before the next round of gossip, and the other nodes
-// could then not tell it from a crash. announce therefore pings them at once, because memberlist attaches its pending
-// broadcasts to every ping.
+// could then not tell it from a crash. announce therefore pings them immediately, because memberlist attaches its
+// pending broadcasts to every ping.
 func (g *Gossip) announce(change func(*Member)) error {
 	if err := g.updateSelf(change); err != nil {
 		return err

@@ -107,7 +107,7 @@ func encodeMeta(m *Member) ([]byte, error) {
 	if len(b) > memberlist.MetaMaxSize {
 		return nil, fmt.Errorf("%w: got %d bytes; the limit is %d", ErrMetaTooLong, len(b), memberlist.MetaMaxSize)
 	}
-	// Addresses that fit in older versions must still fit, so the start time is omitted if there is no room for it.
+	// Addresses that fit in older versions must still fit, so the start time is omitted if it does not fit.
 	if longer := binary.AppendUvarint(b, m.StartedMs); m.StartedMs != 0 && len(longer) <= memberlist.MetaMaxSize {
 		return longer, nil
 	}

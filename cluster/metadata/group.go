@@ -133,8 +133,8 @@ func (g *Group) Ready() error {
 // CaughtUp reports whether this node has applied everything that was committed before it started.
 func (g *Group) CaughtUp() bool { return g.caughtUp.Load() }
 
-// CurrentAt returns when this node last led the group or heard from its leader. It returns the zero time if the node has
-// not caught up since it started.
+// CurrentAt returns when this node last led the group or heard from its leader. It returns the zero time if the node
+// has not caught up since it started.
 func (g *Group) CurrentAt() time.Time {
 	switch {
 	case !g.CaughtUp():

@@ -23,7 +23,7 @@ type electionRecorder struct {
 	leader       raft.ServerID // the last known leader
 	term         uint64        // the term of that leader
 	lostAt       time.Time     // the last contact with that leader; zero while it still leads
-	transferTerm uint64        // the term of the latest election that a leader asked for
+	transferTerm uint64        // the term of the latest election that a leader requested
 	outage       *time.Timer   // records an outage unless a leader is found first; nil while there is a leader
 }
 

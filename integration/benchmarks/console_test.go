@@ -37,11 +37,12 @@ var consolePages = []consolePage{
 	{"topic search", []string{"/topics?limit=50&search=ic-7"}},
 }
 
-// BenchmarkConsolePages compares the load times of the console's pages in a cluster with 5,000 topics and 1,000 consumer
-// groups with those in a cluster with 10 of each. It also measures the CPU time that an open page costs the large cluster.
+// BenchmarkConsolePages compares the load times of the console's pages in a cluster with 5,000 topics and 1,000
+// consumer groups with those in a cluster with 10 of each. It also measures the CPU time that an open page costs the
+// large cluster.
 //
-// A page is loaded only every five seconds, as in the console. Faster polling would be served from the nodes' caches, and
-// would understate both figures. Both clusters receive ten records per second, spread over all of their topics.
+// A page is loaded only every five seconds, as in the console. Faster polling would be served from the nodes' caches,
+// and would understate both figures. Both clusters receive ten records per second, spread over all of their topics.
 func BenchmarkConsolePages(b *testing.B) {
 	refresh, refreshes := fullOrShort(5*time.Second, 10*time.Millisecond), fullOrShort(4, 1)
 	small, large := startConsoleCluster(b, 10, 10), startConsoleCluster(b, fullOrShort(5000, 60), fullOrShort(1000, 20))

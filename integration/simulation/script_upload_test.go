@@ -79,9 +79,10 @@ func TestCorruptObjectsAreRepaired(t *testing.T) {
 	})
 }
 
-// corruptNewObjects writes through a node, corrupts up to two of the new objects, and waits until the scrubber reports a
-// corrupt object. The scrubber ignores objects that a merge has replaced, although they stay in the bucket for a while,
-// so the objects are chosen from the manifest. If a merge that has already read them replaces them, others are chosen.
+// corruptNewObjects writes through a node, corrupts up to two of the new objects, and waits until the scrubber reports
+// a corrupt object. The scrubber ignores objects that a merge has replaced, although they stay in the bucket for a
+// while, so the objects are chosen from the manifest. If a merge that has already read them replaces them, others are
+// chosen.
 func (s *scenario) corruptNewObjects(ctx context.Context, via int, random uint64) {
 	deadline := time.Now().Add(recoveryTimeout)
 	isListed := func(name string) bool { return listedObjects(s.c.Metadata())[name] }

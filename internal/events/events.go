@@ -79,8 +79,8 @@ type Log struct {
 	byKind map[Kind][]Event // oldest first
 }
 
-// Record adds an event, and evicts an older one if a limit is reached. Time defaults to now, and Severity to Info. Record
-// does no I/O, so it may be called with locks held.
+// Record adds an event, and evicts an older one if a limit is reached. Time defaults to now, and Severity to Info.
+// Record does no I/O, so it may be called with locks held.
 func (l *Log) Record(e Event) {
 	if l == nil {
 		return

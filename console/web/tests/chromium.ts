@@ -1,8 +1,8 @@
 import type { LaunchOptions } from "@playwright/test";
 
 /**
- * The tests use the headless shell of Debian's Chromium, unless CHROMIUM names another browser. Unlike the whole browser,
- * the shell does not render a window's own controls for each test.
+ * The tests use the headless shell of Debian's Chromium, unless CHROMIUM names another browser. Unlike the whole
+ * browser, the shell does not render a window's own controls for each test.
  */
 export const launchOptions: LaunchOptions = {
   executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium-headless-shell",

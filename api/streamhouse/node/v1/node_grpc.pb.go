@@ -67,7 +67,7 @@ type NodeServiceClient interface {
 	Append(ctx context.Context, in *AppendRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 	// GetHighWatermark returns a partition's high watermark. It must be sent to the shard's leader.
 	GetHighWatermark(ctx context.Context, in *GetHighWatermarkRequest, opts ...grpc.CallOption) (*GetHighWatermarkResponse, error)
-	// GetUsage returns the sizes of partitions. It must be sent to the shard's leader. Older releases do not implement it.
+	// GetUsage returns the sizes of partitions. It must be sent to the shard's leader. Older releases lack it.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
 	// Fetch reads records from a replica's memory or local log.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
@@ -401,7 +401,7 @@ type NodeServiceServer interface {
 	Append(context.Context, *AppendRequest) (*AppendResponse, error)
 	// GetHighWatermark returns a partition's high watermark. It must be sent to the shard's leader.
 	GetHighWatermark(context.Context, *GetHighWatermarkRequest) (*GetHighWatermarkResponse, error)
-	// GetUsage returns the sizes of partitions. It must be sent to the shard's leader. Older releases do not implement it.
+	// GetUsage returns the sizes of partitions. It must be sent to the shard's leader. Older releases lack it.
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
 	// Fetch reads records from a replica's memory or local log.
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)

@@ -1,4 +1,5 @@
-// Every view loads from its URL, passes axe in both themes, and fits a phone. access.spec.ts covers the remaining views.
+// Every view loads from its URL, passes axe in both themes, and fits a phone. access.spec.ts covers the remaining
+// views.
 import { workload } from "../cluster";
 import {
   audit,
