@@ -35,6 +35,16 @@ func TestLagInSeconds(t *testing.T) {
 	}
 	require.NoError(t, produceBatch(batch)(callContext(t), c.Nodes[0]))
 
+	admin := client.NewAdmin(c.Client(client.Config{}))
+	terms := func() (sum uint64) {
+		status, err := admin.ClusterStatus(callContext(t))
+		require.NoError(t, err)
+		for _, s := range status.Shards {
+			sum += s.Term
+		}
+		return sum
+	}
+	firstTerms := terms()
 	offsets := map[string]int64{"grpc": 10, "team a/classic": 20, "consumer": 30, "finished": records}
 	for _, name := range []string{"grpc", "finished"} {
 		require.NoError(t, commit(name, "aging", &streamhousev1.CommittedOffset{Offset: offsets[name]})(callContext(t), c.Nodes[0]))
@@ -56,10 +66,9 @@ func TestLagInSeconds(t *testing.T) {
 	for name, cause := range map[string]string{
 		"grpc": "Member app sent no heartbeat within its session timeout of 1s.", "team a/classic": "Member app left", "consumer": "Member app left",
 	} {
-		requireStalledGroup(t, c, name, cause)
+		requireStalledGroup(t, c, name, cause, func() bool { return terms() != firstTerms })
 	}
 
-	admin := client.NewAdmin(c.Client(client.Config{}))
 	checkAges := func(ctx context.Context) error {
 		for name, offset := range offsets {
 			from := time.Since(timeOf(offset)).Seconds()
@@ -130,8 +139,8 @@ func reportedAges(ctx context.Context, c *harness.Cluster, admin *client.Admin, 
 }
 
 // requireStalledGroup waits until the HTTP API of every node reports that a group's only member has joined and then
-// stopped for the given cause.
-func requireStalledGroup(t *testing.T, c *harness.Cluster, name, cause string) {
+// stopped for the given cause. A new coordinator starts a new history, so the causes may be missing if leadersMoved.
+func requireStalledGroup(t *testing.T, c *harness.Cluster, name, cause string, leadersMoved func() bool) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		var g struct {
@@ -154,9 +163,10 @@ func requireStalledGroup(t *testing.T, c *harness.Cluster, name, cause string) {
 			}
 			return nil
 		})
-		if len(g.Rebalances) < 2 {
-			continue // the coordinator has moved, and its history has started again
+		if len(g.Rebalances) < 2 && leadersMoved() {
+			continue
 		}
+		require.GreaterOrEqual(t, len(g.Rebalances), 2)
 		require.Contains(t, g.Rebalances[0].Cause, cause)
 		require.NotNil(t, g.Rebalances[0].DurationMs)
 		require.Contains(t, g.Rebalances[1].Cause, "Member app joined")

@@ -19,7 +19,8 @@ import (
 // reports what the metadata says.
 func TestTopicSizesAgreeWithDescribe(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{"http-api": "true", "upload-interval": "1h"})})
+	// A new leader would upload the pending records. With one shard, the controller has no leaders to balance.
+	c := harness.StartCluster(t, harness.Options{Flags: stableLeaderFlags(map[string]string{"http-api": "true", "upload-interval": "1h", "shards": "1"})})
 	c.CreateTopic("orders", 3, nil)
 	n := c.Nodes[0]
 	for _, acks := range []streamhousev1.Acks{streamhousev1.Acks_ACKS_DURABLE, streamhousev1.Acks_ACKS_QUORUM} {
@@ -77,7 +78,7 @@ func TestTopicSizesAgreeWithDescribe(t *testing.T) {
 	harness.Eventually(t, syncTimeout, "the last node reports a partial result", func(context.Context) error {
 		var topic httpapi.Topic
 		get(n, "/topics/orders", &topic)
-		if topic.BucketBytes != bucketBytes || topic.SizeBytes != nil || len(topic.UnavailableShards) != 3 || len(topic.MissingNodes) != 2 {
+		if topic.BucketBytes != bucketBytes || topic.SizeBytes != nil || len(topic.UnavailableShards) != 1 || len(topic.MissingNodes) != 2 {
 			return fmt.Errorf("got %+v", topic)
 		}
 		return nil

@@ -72,7 +72,7 @@ func (x *exchange) readBody() error {
 	}
 	x.body, x.bodyRead = bytes.TrimPrefix(body, byteOrderMark), true
 	if rest := bytes.TrimSpace(x.body); !x.route.hasBody && len(rest) > 0 && string(rest) != "{}" {
-		return reason.Invalid("body", "this route takes no body")
+		return reason.Invalid("body", "this route does not accept a body")
 	}
 	return nil
 }

@@ -34,10 +34,10 @@ const (
 	// commit is twice as far behind, so that a group near the threshold does not alternate between two outlooks.
 	caughtUpMs = 5_000
 	// A group with lag is stalled if it does not advance for 2.5 times as long as its recent commits took, within these
-	// limits. Until one of its commits has been timed, firstPatienceMs allows for a commit interval of one minute.
-	minPatienceMs   = 30_000
-	maxPatienceMs   = 300_000
-	firstPatienceMs = 75_000
+	// limits. Until one of its commits has been timed, firstStallTimeoutMs allows for a commit interval of one minute.
+	minStallTimeoutMs   = 30_000
+	maxStallTimeoutMs   = 300_000
+	firstStallTimeoutMs = 75_000
 	// minBurst is the number of unread records that never casts doubt on a group that was caught up at its last commit.
 	minBurst = 100
 )
@@ -165,12 +165,12 @@ func (h *history) advance(s sample) {
 	h.commits = append(h.commits, commit{ms: ms, offset: s.committed, end: max(s.ends.at(ms), s.committed)})
 }
 
-func (h *history) patienceMs() int64 {
-	patience := min(max(max(h.waits[0], h.waits[1])*5/2, minPatienceMs), maxPatienceMs)
+func (h *history) stallTimeoutMs() int64 {
+	timeout := min(max(max(h.waits[0], h.waits[1])*5/2, minStallTimeoutMs), maxStallTimeoutMs)
 	if h.waits[1] == 0 { // the first wait began at an arbitrary point of the commit interval
-		return max(patience, firstPatienceMs)
+		return max(timeout, firstStallTimeoutMs)
 	}
-	return patience
+	return timeout
 }
 
 // usualLag returns the most lag that the time between two commits can explain.
@@ -189,7 +189,7 @@ func (h *history) usualLag() int64 {
 func (h *history) trend(s sample) Trend {
 	t := Trend{Outlook: Unknown, ProduceRate: s.ends.rate()}
 	switch {
-	case s.lag > 0 && (h.isAbandoned(s) || s.nowMs-h.waitingMs > h.patienceMs()):
+	case s.lag > 0 && (h.isAbandoned(s) || s.nowMs-h.waitingMs > h.stallTimeoutMs()):
 		t.Outlook, t.ConsumeRate = Stalled, new(0.0)
 	case h.caughtUp:
 		if s.lag <= h.usualLag() { // otherwise a burst has arrived, and only the next commit can tell

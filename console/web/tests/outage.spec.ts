@@ -29,7 +29,8 @@ test("kill nodes and read what happened", async ({ page }) => {
     await expect(stat(page, "Nodes up")).toHaveText("2 of 3");
     await eventually(page.getByRole("region", { name: "Node n3" })).toContainText(/Down since \d/);
     await eventually(page.getByRole("region", { name: "Node n2" })).toContainText("the metadata will be unavailable");
-    await eventually(events).toContainText(/Node n3 .*unreachable.*probably crashed/);
+    // A node does not blame n3 if gossip drops it before the metadata group has elected its next leader.
+    await eventually(events).toContainText(/Node n3 .*unreachable.*probably crashed|lost contact with node n3/);
     await expect(page.getByText("These figures do not include n3")).toBeVisible();
     await expect(async () => {
       const { health } = await cli<{ health: { state: string; problems: string[] } }>("cluster", "status");

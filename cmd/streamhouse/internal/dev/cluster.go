@@ -112,7 +112,7 @@ func (c *Cluster) supervise(ctx context.Context) error {
 			var failed []*Node
 			for _, n := range down {
 				if err := c.start(context.WithoutCancel(ctx), n); err != nil {
-					c.cfg.Logf("%v\n  to try again, %s", err, c.cfg.RestartHint)
+					c.cfg.Logf("%v\n  to retry, %s", err, c.cfg.RestartHint)
 					failed = append(failed, n)
 					continue
 				}

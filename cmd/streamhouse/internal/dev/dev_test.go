@@ -196,7 +196,7 @@ func TestKilledNodeRestartsOnRequest(t *testing.T) {
 	logPath := filepath.Join(cfg.Dir, "n1.log")
 	require.NoError(t, errors.Join(os.Remove(logPath), os.Mkdir(logPath, 0o755)))
 	restart <- syscall.SIGUSR1
-	require.Eventually(t, func() bool { return w.contains("to try again, press Enter") }, time.Minute, 10*time.Millisecond,
+	require.Eventually(t, func() bool { return w.contains("to retry, press Enter") }, time.Minute, 10*time.Millisecond,
 		"a failed restart does not stop the cluster")
 	require.NoError(t, os.Remove(logPath))
 	restart <- syscall.SIGUSR1
