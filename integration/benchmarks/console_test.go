@@ -3,7 +3,6 @@ package benchmarks
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,8 +16,6 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
-
-var consoleRounds = flag.Int("console-rounds", 3, "rounds of BenchmarkConsolePages, of two minutes each")
 
 // consolePage lists the requests that a page of the console sends in parallel, when it is opened and at every refresh.
 type consolePage struct {
@@ -44,29 +41,30 @@ var consolePages = []consolePage{
 // A page is loaded only every five seconds, as in the console. Faster polling would be served from the nodes' caches,
 // and would understate both figures. Both clusters receive ten records per second, spread over all of their topics.
 func BenchmarkConsolePages(b *testing.B) {
-	refresh, refreshes := fullOrShort(5*time.Second, 10*time.Millisecond), fullOrShort(4, 1)
+	refresh, loads := fullOrShort(5*time.Second, 10*time.Millisecond), fullOrShort(9, 1)
 	small, large := startConsoleCluster(b, 10, 10), startConsoleCluster(b, fullOrShort(5000, 60), fullOrShort(1000, 20))
 	sleep(b.Context(), 6*refresh) // Let the background work of the setup finish.
 
-	// keepOpen polls a page in both clusters, and returns the CPU usage of the large one in percent of a core.
-	smallMs, largeMs := make(map[string][]float64), make(map[string][]float64)
-	keepOpen := func(page consolePage) float64 {
+	// The CPU usage of a cluster varies by more than a page costs. It is therefore measured only in a short window that
+	// starts with a load, and compared with an equal window between two loads.
+	window := refresh / 20
+	cpuMs := func(during func()) float64 {
 		startedAt, before := time.Now(), cpuSeconds(b, large.Cluster)
-		for range refreshes {
-			largeMs[page.name] = append(largeMs[page.name], large.load(b, page))
-			sleep(b.Context(), refresh/2)
-			smallMs[page.name] = append(smallMs[page.name], small.load(b, page))
-			sleep(b.Context(), refresh/2)
-		}
-		return 100 * (cpuSeconds(b, large.Cluster) - before) / time.Since(startedAt).Seconds()
+		during()
+		sleep(b.Context(), window-time.Since(startedAt))
+		return 1000 * (cpuSeconds(b, large.Cluster) - before)
 	}
-	var closedCPU []float64
-	openCPU := make(map[string][]float64)
+	smallMs, largeMs, loadCPU := make(map[string][]float64), make(map[string][]float64), make(map[string][]float64)
+	var idleCPU []float64
 	for b.Loop() {
-		for range fullOrShort(*consoleRounds, 1) {
-			closedCPU = append(closedCPU, keepOpen(consolePage{}))
-			for _, page := range consolePages {
-				openCPU[page.name] = append(openCPU[page.name], keepOpen(page))
+		for _, page := range consolePages {
+			for range loads {
+				used := cpuMs(func() { largeMs[page.name] = append(largeMs[page.name], large.load(b, page)) })
+				loadCPU[page.name] = append(loadCPU[page.name], used)
+				sleep(b.Context(), refresh/2-2*window)
+				idleCPU = append(idleCPU, cpuMs(func() {}))
+				smallMs[page.name] = append(smallMs[page.name], small.load(b, page))
+				sleep(b.Context(), refresh/2)
 			}
 		}
 	}
@@ -76,10 +74,10 @@ func BenchmarkConsolePages(b *testing.B) {
 			label: page.name + ", 5,000 topics vs. 10: load time", value: many / few, target: atMost(2),
 			medians: fmt.Sprintf("%s : %s ms", formatValue(many), formatValue(few)),
 		})
-		open, closed := median(openCPU[page.name]), median(closedCPU)
+		open, closed := median(loadCPU[page.name]), median(idleCPU)
 		addResult(result{
-			label: page.name + ", 5,000 topics: CPU of all nodes for an open page", value: open - closed, unit: "% of a core", target: atMost(1),
-			medians: fmt.Sprintf("%.2f - %.2f %%", open, closed),
+			label: page.name + ", 5,000 topics: CPU of all nodes for an open page", value: 100 * (open - closed) / float64(refresh.Milliseconds()),
+			unit: "% of a core", target: atMost(1), medians: fmt.Sprintf("%.1f - %.1f ms", open, closed),
 		})
 	}
 }

@@ -51,7 +51,8 @@ export function Plot({ data, format, increments, height, label, onHover }: Props
           {
             ...axis,
             size: 24,
-            space: 72,
+            // Labels without seconds need less space, and a narrow chart would otherwise have only one.
+            space: (_plot, _axis, from, to, width) => (width < 320 && to - from > 180 ? 44 : 72),
             grid: { show: false },
             values: (_plot, ticks, _axis, _space, step) =>
               ticks.map((t) => clock(t * 1000).slice(0, step < 60 ? 8 : 5)),
