@@ -39,7 +39,7 @@ STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests bench-smoke-timed kafka-timed browser-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka openapi applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka openapi applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -76,7 +76,6 @@ test-long: ## Run the rest of CI: race detector, integration, Kafka clients, bro
 	@$(TIMED) "tools" $(MAKE) $(BIN)/versitygw $(BIN)/helm $(MONITORING)
 	@$(TIMED) "earlier releases" $(MAKE) $(RELEASED)
 	@$(MAKE) -j3 server-tests remaining-tests bench-smoke-timed
-	@$(MAKE) -j2 kafka-timed browser-timed
 
 # The race detector is CPU-bound. With more parallelism, the tests would starve each other's Raft elections.
 # The packages in SEQUENTIAL start no goroutines, so the detector could find nothing in them.
@@ -88,7 +87,7 @@ test-race:
 # detector. The last two targets start when the race detector has finished.
 server-tests:
 	@$(TIMED) "integration tests" $(MAKE) integration
-	@$(TIMED) "Helm chart" $(MAKE) chart
+	@$(TIMED) "Kafka clients" $(MAKE) kafka
 
 test-race-timed:
 	@$(TIMED) "race detector" $(MAKE) test-race
@@ -98,17 +97,12 @@ remaining-tests: test-race-timed
 	@$(TIMED) "simulated clusters" nice -n 15 $(MAKE) simulate BUDGET=2m
 	@$(TIMED) "object stores" $(MAKE) stores-suite
 	@$(TIMED) "packages" $(MAKE) packages
+	@$(TIMED) "Helm chart" $(MAKE) chart
+	@$(TIMED) "Schemathesis" nice -n 10 $(MAKE) openapi
+	@$(TIMED) "browser tests" $(MAKE) browser
 
 bench-smoke-timed: test-race-timed
 	@$(TIMED) "benchmarks" nice -n 10 $(MAKE) bench-smoke
-
-# The Kafka clients leave most of the CPU idle, so test-long runs the browser tests and Schemathesis alongside them.
-kafka-timed:
-	@$(TIMED) "Kafka clients" $(MAKE) kafka
-
-browser-timed:
-	@$(TIMED) "browser tests" $(MAKE) browser
-	@$(TIMED) "Schemathesis" nice -n 10 $(MAKE) openapi
 
 simulate: ## Run simulated clusters with faults; set SEED=n, SEEDS=n or BUDGET (default 3m)
 	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET)
