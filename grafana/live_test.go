@@ -43,6 +43,10 @@ func TestLive(t *testing.T) {
 	l := &liveTest{started: time.Now(), dashboards: grafana.All(), values: make(map[string]map[string][]string)}
 	l.Prometheus = harness.StartPrometheus(t, c, harness.PrometheusOptions{ScrapeInterval: 2 * time.Second, RuleFiles: ruleFiles(t)})
 	w := startWorkload(t, c, l.Prometheus)
+	harness.Eventually(t, time.Minute, "a request has created the series of the HTTP API", func(ctx context.Context) error {
+		_, err := getCharts(ctx, c.Nodes[1], "overview")
+		return err
+	})
 	harness.Eventually(t, 5*time.Minute, "every required panel has been above 0", l.allPanelsNonZero)
 	l.findValues(t)
 	t.Run("names are exported", l.testNames)

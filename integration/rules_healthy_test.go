@@ -119,6 +119,9 @@ func consumerLag(s scrape) float64 {
 	return 80
 }
 
+// consumerLagSeconds models the age of that lag in a partition that receives ten records per second.
+func consumerLagSeconds(s scrape) float64 { return consumerLag(s) / 10 }
+
 // rebalances counts the rebalances of a ten-minute deployment of ten consumers, plus one for each restart.
 func rebalances(s scrape) float64 {
 	deployed := min(max(s.minutes(s.sinceTestStart)-60, 0), 10)
@@ -156,6 +159,7 @@ var healthySeries = []struct {
 	{"streamhouse_consumer_errors_total", `consumer_group="billing",error_type="unavailable",topic="orders"`, onceAfterRestart(6)},
 	{"streamhouse_consumer_errors_total", `consumer_group="billing",error_type="data_loss",topic="orders"`, constant(0)},
 	{"streamhouse_consumer_lag", `consumer_group="billing",partition="0",topic="orders"`, consumerLag},
+	{"streamhouse_consumer_lag_seconds", `consumer_group="billing",partition="0",topic="orders"`, consumerLagSeconds},
 	{"streamhouse_consumer_rebalances_total", `consumer_group="billing"`, rebalances},
 	{"streamhouse_cache_hits_total", "", perMinute(90)},
 	{"streamhouse_cache_misses_total", "", perMinute(10)},
