@@ -8,7 +8,7 @@ import (
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 9
+const FeatureLevel = 10
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -44,6 +44,9 @@ const FeatureLevelKafkaRules = 8
 
 // FeatureLevelMerges is the first level at which uploaded segments are merged, purged of deleted records and compacted.
 const FeatureLevelMerges = 9
+
+// FeatureLevelTransactions is the first level with transactions and conditional appends.
+const FeatureLevelTransactions = 10
 
 // checkFeatureLevel rejects metadata of an unsupported level. This binary would silently drop the fields that it does
 // not know.

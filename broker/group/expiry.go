@@ -154,7 +154,7 @@ func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
 	var names []string
 	c.log.Read(func(r *Registry) {
 		for name, g := range r.groups {
-			if g.kafkaExpiry || g.empty() {
+			if (g.kafkaExpiry || g.empty()) && len(r.pending[name]) == 0 {
 				names = append(names, name)
 			}
 		}

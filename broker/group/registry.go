@@ -37,6 +37,9 @@ type Registry struct {
 	groups  map[string]*groupEntry
 	offsets int  // total across all groups
 	size    Size // total across all groups
+	// pending holds the offsets of undecided transactions by group, oldest first. The group need not exist.
+	pending        map[string][]PendingCommit
+	pendingOffsets int // total across all groups
 }
 
 // groupEntry is the state of one group. All its members use the same protocol: either the coordinator assigns their
@@ -68,7 +71,9 @@ func (c committedOffset) export(id uint64) Offset {
 }
 
 // NewRegistry returns a registry without groups.
-func NewRegistry() *Registry { return &Registry{groups: make(map[string]*groupEntry)} }
+func NewRegistry() *Registry {
+	return &Registry{groups: make(map[string]*groupEntry), pending: make(map[string][]PendingCommit)}
+}
 
 // empty reports whether the group has no members.
 func (g *groupEntry) empty() bool { return g.membership.Empty() && !g.isClassic() }
@@ -281,7 +286,17 @@ func (r *Registry) Commit(timeMs int64, c *Commit, dropped func(partitionID uint
 	case g == nil && len(r.groups) >= maxGroups:
 		return ErrTooManyGroups
 	}
-	g = r.getOrCreate(c.Group, timeMs)
+	r.store(timeMs, c, r.pending[c.Group])
+	return nil
+}
+
+// store stores the offsets of a valid commit. They replace the offsets in the older pending commits, so that the marker
+// of an earlier transaction cannot undo a later commit.
+func (r *Registry) store(timeMs int64, c *Commit, older []PendingCommit) {
+	if len(older) > 0 {
+		r.removePending(older, partitionsOf(c.Offsets))
+	}
+	g := r.getOrCreate(c.Group, timeMs)
 	g.setKafkaExpiry(c.Kafka && g.acceptsKafkaExpiry(), g.changedMs)
 	g.changedMs = timeMs
 	before := len(g.offsets)
@@ -292,7 +307,6 @@ func (r *Registry) Commit(timeMs int64, c *Commit, dropped func(partitionID uint
 	}
 	r.offsets += len(g.offsets) - before
 	g.membership.RecordCommit(c.Committer.MemberID, c.Committer.Sequence)
-	return nil
 }
 
 // checkCommit validates the committer, and reports whether the commit is a duplicate. If a group has members, only they
@@ -324,6 +338,9 @@ func (g *groupEntry) checkCommit(c *Commit) (duplicate bool, err error) {
 
 // Drop deletes the offsets of partitions whose topic was deleted.
 func (r *Registry) Drop(deleted map[uint64]bool) {
+	for _, commits := range r.pending {
+		r.removePending(commits, deleted)
+	}
 	for name, g := range r.groups {
 		for id := range g.offsets {
 			if deleted[id] {

@@ -20,6 +20,9 @@ func (r *Registry) Items() []*metav1.ShardSnapshotItem {
 		}
 		items = append(items, offsetItems(name, g, false)...)
 	}
+	for _, p := range r.Pending() {
+		items = append(items, &metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_PendingCommit{PendingCommit: p.Proto()}})
+	}
 	return items
 }
 
@@ -109,6 +112,9 @@ func (rs *Restorer) Add(item *metav1.ShardSnapshotItem) (ok bool, err error) {
 		return true, rs.startGroup(it.Group)
 	case *metav1.ShardSnapshotItem_GroupOffset:
 		rs.addOffset(it.GroupOffset)
+		return true, nil
+	case *metav1.ShardSnapshotItem_PendingCommit:
+		rs.registry.appendPending(PendingCommitFromProto(it.PendingCommit))
 		return true, nil
 	default:
 		return false, nil

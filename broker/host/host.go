@@ -82,6 +82,8 @@ type Host struct {
 	log     *slog.Logger
 	budget  *shard.Budget
 	metrics *shard.Metrics
+	// leaders carries the requests that shards send to each other for transactions. Run sets it.
+	leaders shard.Leaders
 
 	mu      sync.RWMutex
 	running map[uint32]*runningReplica
@@ -172,6 +174,11 @@ func (h *Host) All() []*shard.Shard {
 
 // Run starts and stops replicas as the metadata changes. When ctx is done, it stops all replicas and returns.
 func (h *Host) Run(ctx context.Context) error {
+	leaders, err := routing.New(routing.Config{NodeID: h.cfg.NodeID, View: h.cfg.Metadata.View, Replicas: h, Peers: h.cfg.Peers})
+	if err != nil {
+		return err
+	}
+	h.leaders = leaders
 	if err := os.MkdirAll(h.cfg.Dir, 0o750); err != nil {
 		return fmt.Errorf("create shard directory: %w", err)
 	}
@@ -233,6 +240,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 		ClusterID: view.ClusterID(),
 		NodeID:    h.cfg.NodeID,
 		Groups:    h.cfg.Groups,
+		Leaders:   h.leaders,
 		Replica: replica.Config{
 			Dir: h.dir(number, replicaID), Group: transport.Shard(number), ID: replicaID, Addr: h.cfg.RaftAddr,
 			Store: replica.WAL, Transport: h.cfg.Transport, Timeouts: h.cfg.Timeouts, Logger: h.cfg.Logger,

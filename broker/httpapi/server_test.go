@@ -179,7 +179,7 @@ func TestUnknownRoutesGetJSONErrors(t *testing.T) {
 }
 
 func TestOnlyInternalFailuresHaveStatus500(t *testing.T) {
-	for r := reason.InvalidField; r <= reason.NoAdministrator; r++ {
+	for r := reason.InvalidField; r <= reason.OffsetConflict; r++ {
 		internal := r == reason.Internal || r == reason.CorruptData
 		assert.Equal(t, internal, statusOf(reason.New(r, "")) == http.StatusInternalServerError, r.String())
 	}

@@ -42,10 +42,7 @@ func call[Req, Res any](ctx context.Context, req Req, method func(context.Contex
 
 // Append implements Leader.
 func (r *remote) Append(ctx context.Context, batches []shard.AppendBatch, durable bool) ([]shard.AppendResult, error) {
-	req := &nodev1.AppendRequest{Shard: r.shard, Durable: durable, Batches: make([]*nodev1.PartitionBatch, len(batches))}
-	for i, b := range batches {
-		req.Batches[i] = &nodev1.PartitionBatch{PartitionId: b.PartitionID, RecordBatch: b.Data, PayloadBytes: b.PayloadBytes, Topic: b.Topic}
-	}
+	req := &nodev1.AppendRequest{Shard: r.shard, Durable: durable, Batches: batchesToProto(batches)}
 	ctx, span := r.tracer.Child(ctx, "forward")
 	if span.IsRecording() {
 		span.SetAttributes(attribute.Int64("streamhouse.shard", int64(r.shard)), attribute.String("streamhouse.to_node", r.nodeID),

@@ -10,7 +10,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/internal/reason"
-	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // service implements NodeService. It uses only this node's replicas and never forwards a request. Handlers may return a
@@ -50,25 +49,15 @@ func (s *service) ReadMetadataIndex(ctx context.Context, _ *nodev1.ReadMetadataI
 	return &nodev1.ReadMetadataIndexResponse{Index: index}, err
 }
 
-// Append implements nodev1.NodeServiceServer. It verifies each batch's CRC again, because the batch has crossed the
-// network.
+// Append implements nodev1.NodeServiceServer.
 func (s *service) Append(ctx context.Context, req *nodev1.AppendRequest) (*nodev1.AppendResponse, error) {
 	local, err := s.local(req.GetShard())
 	if err != nil {
 		return nil, err
 	}
-	batches := make([]shard.AppendBatch, len(req.GetBatches()))
-	for i, b := range req.GetBatches() {
-		data, rest, err := record.Parse(b.GetRecordBatch())
-		if err != nil {
-			return nil, err
-		}
-		if len(rest) > 0 {
-			return nil, reason.Invalid("record_batch", "got %d trailing bytes after the batch; expected none", len(rest))
-		}
-		batches[i] = shard.AppendBatch{
-			PartitionID: b.GetPartitionId(), Topic: b.GetTopic(), Data: data, PayloadBytes: b.GetPayloadBytes(),
-		}
+	batches, err := batchesFromProto(req.GetBatches())
+	if err != nil {
+		return nil, err
 	}
 	results, err := local.Append(ctx, batches, req.GetDurable())
 	if err != nil {

@@ -55,6 +55,7 @@ type Replica interface {
 	Writer
 	Reader
 	GroupLeader
+	TransactionReplica
 	// AppliedIndex returns the last Raft index that this replica has applied.
 	AppliedIndex() uint64
 	// InSync returns the ids of the in-sync replicas, including this one. It returns nil on a follower.
@@ -103,6 +104,7 @@ type Leader interface {
 	// TransferLeadership transfers the shard's leadership to another replica.
 	TransferLeadership(ctx context.Context, replicaID string) error
 	GroupLeader
+	TransactionLeader
 }
 
 // GroupLeader coordinates the consumer groups of a shard.

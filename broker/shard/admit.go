@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -20,14 +21,27 @@ import (
 // producer resent its first batch. The second check therefore permanently rejects gRPC producer ids from before the
 // recovery, and InitProducer assigns those producers a new id. Kafka producers are exempt, because they would keep
 // their id after the rejection and could never write again. They are treated as new producers instead.
-func rejectReason(view *fsm.View, b *AppendBatch) reason.Reason {
+func (s *Shard) rejectReason(view *fsm.View, b *AppendBatch) reason.Reason {
 	if view.PartitionDeleted(b.PartitionID) {
 		return reason.PartitionNotFound
 	}
 	if id := b.Data.ProducerID(); b.Rules == NativeRules && id >= 0 && id < view.FirstProducerID() {
 		return reason.UnknownProducer
 	}
-	return reason.None
+	switch ref := b.Transaction; {
+	case b.hasTerms() && view.FeatureLevel() < fsm.FeatureLevelTransactions:
+		return reason.FeatureLevelTooLow
+	case b.Data.Control() || b.Data.Transactional() != (ref != nil):
+		return reason.InvalidTransactionState
+	case ref == nil:
+		return reason.None
+	case ref.Producer.ID < 0 || ref.Producer != txn.Producer{ID: b.Data.ProducerID(), Epoch: b.Data.ProducerEpoch()} || txn.ValidateID(ref.ID) != nil:
+		return reason.InvalidTransactionState
+	case !s.mayOpenPart(b):
+		return reason.TooManyTransactions
+	default:
+		return reason.None
+	}
 }
 
 // downgradeRules downgrades the batches to NativeRules if the feature level does not guarantee that every replica
@@ -47,14 +61,14 @@ func downgradeRules(level uint32, batches []AppendBatch) []AppendBatch {
 // rejection reason.
 func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches []AppendBatch, durable bool) (wait func(context.Context) ([]AppendResult, error), err error) {
 	view := s.cfg.Metadata.View()
-	if !slices.ContainsFunc(batches, func(b AppendBatch) bool { return rejectReason(view, &b) != reason.None }) {
+	if !slices.ContainsFunc(batches, func(b AppendBatch) bool { return s.rejectReason(view, &b) != reason.None }) {
 		return s.appendChecked(ctx, start, downgradeRules(view.FeatureLevel(), batches), durable)
 	}
 	results := make([]AppendResult, len(batches))
 	var admitted []AppendBatch
 	var resultIndexes []int // the index in results of each admitted batch
 	for i := range batches {
-		if results[i].Reason = rejectReason(view, &batches[i]); results[i].Reason == reason.None {
+		if results[i].Reason = s.rejectReason(view, &batches[i]); results[i].Reason == reason.None {
 			admitted, resultIndexes = append(admitted, batches[i]), append(resultIndexes, i)
 		}
 	}

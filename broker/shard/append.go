@@ -20,6 +20,9 @@ import (
 // Any error other than ErrUnknownOutcome means that nothing was written. Examples are *NotLeaderError, ErrLogFull,
 // ErrDiskFull, ErrClosed and the context's error.
 func (s *Shard) Append(ctx context.Context, batches []AppendBatch, durable bool) ([]AppendResult, error) {
+	if err := s.awaitPreviousParts(ctx, batches); err != nil {
+		return nil, err
+	}
 	wait, err := s.BeginAppend(ctx, batches, durable)
 	if err != nil {
 		return nil, err

@@ -52,6 +52,8 @@ type Config struct {
 	Uploads Uploader
 	// Groups backs up committed offsets to the object store. If it is nil, they are not backed up.
 	Groups GroupBackups
+	// Leaders reaches the other shards that take part in a transaction. It may be nil if there are no other shards.
+	Leaders Leaders
 	// Budget limits the disk usage of the node's logs.
 	Budget *Budget
 	// Metrics are shared by the shards of the node.

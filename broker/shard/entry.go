@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -57,17 +58,8 @@ const (
 	kindMemberCommit             = entryKind(group.KindMemberCommit)
 	kindSeed           entryKind = 7
 	kindNumberedCommit           = entryKind(group.KindNumberedCommit)
+	kindSteps          entryKind = 9
 )
-
-// changesGroups reports whether an entry of this kind may change consumer groups or their offsets.
-func (k entryKind) changesGroups() bool {
-	switch k {
-	case kindOffsetCommit, kindMemberCommit, kindNumberedCommit, kindGroup, kindDrop:
-		return true
-	default:
-		return false
-	}
-}
 
 var (
 	// errEntryCorrupt is wrapped by every failure to decode an entry.
@@ -94,13 +86,18 @@ type AppendBatch struct {
 	// Rules select the sequence check. They are not forwarded between nodes, because Kafka clients write directly to
 	// the leader.
 	Rules Rules
+	// Transaction is the transaction to which the batch belongs. It must be set exactly if the batch is transactional.
+	Transaction *txn.Ref
+	// ExpectedOffset makes the append conditional: the batch is stored only if it gets this base offset.
+	ExpectedOffset *int64
 }
 
 // AppendResult is the outcome of one batch.
 type AppendResult struct {
 	// Reason is why the batch was rejected, or reason.None if it is stored.
 	Reason reason.Reason
-	// BaseOffset is the offset of the batch's first record.
+	// BaseOffset is the offset of the batch's first record. If Reason is OFFSET_CONFLICT, it is the partition's high
+	// watermark instead.
 	BaseOffset int64
 	// Duplicate is set if an earlier attempt already stored the batch.
 	Duplicate bool
@@ -120,13 +117,20 @@ func entrySize(batches []AppendBatch) int {
 	n := 0
 	for i := range batches {
 		n += appendItemBytes + len(batches[i].Data)
+		if ref := batches[i].Transaction; ref != nil {
+			n += len(ref.ID)
+		}
 	}
 	return n
 }
 
 // encodeAppend returns an entry with a copy of the batches.
 func encodeAppend(timeMs int64, batches ...AppendBatch) []byte {
-	heads := appendHeader(make([]byte, 0, entryHeaderBytes+appendItemBytes*len(batches)), kindAppend, timeMs)
+	return joinBatches(appendHeader(make([]byte, 0, entryHeaderBytes+appendItemBytes*len(batches)), kindAppend, timeMs), batches)
+}
+
+// joinBatches returns an entry that consists of heads followed by a copy of the batches.
+func joinBatches(heads []byte, batches []AppendBatch) []byte {
 	parts := append(make([][]byte, 0, 1+2*len(batches)), heads)
 	for _, b := range batches {
 		heads = binary.BigEndian.AppendUint64(heads, b.PartitionID)
@@ -162,7 +166,7 @@ func entryHeader(data []byte) (kind entryKind, timeMs int64, body []byte, err er
 		return 0, 0, nil, fmt.Errorf("%w: version %d", errEntryVersion, data[0])
 	}
 	kind = entryKind(data[1])
-	if kind < kindAppend || kind > kindNumberedCommit {
+	if kind < kindAppend || kind > kindSteps {
 		return 0, 0, nil, fmt.Errorf("%w: kind %d", errEntryVersion, data[1])
 	}
 	return kind, int64(binary.BigEndian.Uint64(data[2:])), data[entryHeaderBytes:], nil

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -20,7 +21,9 @@ var _ raft.FSM = (*replicaFSM)(nil)
 // applyResult is the result of applying one entry.
 type applyResult struct {
 	results []AppendResult
-	group   group.Result
+	// steps has one element for each step of an entry of kindSteps.
+	steps []txn.Outcome
+	group group.Result
 	// rejection is the reason why a consumer group command was rejected, or nil.
 	rejection error
 	err       error
@@ -107,6 +110,8 @@ func (f *replicaFSM) applyLocked(l *raft.Log) applyResult {
 		return applyResult{err: entryError(f.shard, l.Index, err)}
 	}
 	f.state.tick(timeMs)
+	f.state.entryMs = timeMs
+	defer func() { f.state.entryMs = 0 }()
 	var res applyResult
 	switch kind {
 	case kindAppend:
@@ -115,24 +120,15 @@ func (f *replicaFSM) applyLocked(l *raft.Log) applyResult {
 		err = f.applyUploadedLocked(body)
 	case kindDrop:
 		err = f.applyDropLocked(body)
-	case kindOffsetCommit, kindMemberCommit, kindNumberedCommit:
-		var c group.Commit
-		if c, err = group.DecodeCommit(group.Kind(kind), body); err == nil {
-			res.rejection = f.applyCommitLocked(l.Term, &c)
-		}
-	case kindGroup:
-		var cmd group.Command
-		if cmd, err = group.DecodeCommand(body); err == nil && cmd.Commit != nil {
-			res.rejection = f.applyCommitLocked(l.Term, cmd.Commit)
-		} else if err == nil {
-			res.group, res.rejection = f.state.groups.Apply(f.state.timeMs, cmd)
-			f.countRebalanceLocked(l.Term, cmd.Group, res.group)
-		}
+		f.state.groupsIndex = l.Index
 	case kindSeed:
 		err = f.applySeedLocked(body)
-	}
-	if kind.changesGroups() {
-		f.state.groupsIndex = l.Index
+	default:
+		for _, m := range machines {
+			if m.owns(kind) {
+				res, err = m.applyLocked(f, l, kind, body)
+			}
+		}
 	}
 	if err != nil {
 		return applyResult{err: entryError(f.shard, l.Index, err)}
@@ -146,19 +142,24 @@ func (f *replicaFSM) applyAppendLocked(index uint64, body []byte) ([]AppendResul
 	end := entryHeaderBytes // position in the entry after the current batch
 	err := eachAppendWithRules(body, func(i int, id uint64, b record.Batch, rules Rules) error {
 		end += appendItemBytes + len(b)
-		res := f.state.append(id, b, rules)
+		res := f.state.append(&AppendBatch{PartitionID: id, Data: b, Rules: rules})
 		results = append(results, res)
-		if res.Reason != reason.None || res.Duplicate {
-			f.local.rejected = append(f.local.rejected, batchPosition{index, i})
-			return nil
-		}
-		m := memBatch{base: res.BaseOffset, data: b}
-		f.local.addBatch(id, index, m)
-		f.local.extents.add(id, index, end-len(b), m)
-		f.notifyLocked(id)
+		f.indexBatchLocked(batchPosition{index, i}, end-len(b), id, b, res)
 		return nil
 	})
 	return results, err
+}
+
+// indexBatchLocked adds an applied batch to the local index. at is the index of the batch's first byte in its entry.
+func (f *replicaFSM) indexBatchLocked(position batchPosition, at int, partitionID uint64, b record.Batch, res AppendResult) {
+	if res.Reason != reason.None || res.Duplicate {
+		f.local.rejected = append(f.local.rejected, position)
+		return
+	}
+	m := memBatch{base: res.BaseOffset, data: b}
+	f.local.addBatch(partitionID, position.index, m)
+	f.local.extents.add(partitionID, position.index, at, m)
+	f.notifyLocked(partitionID)
 }
 
 func (f *replicaFSM) applyUploadedLocked(body []byte) error {

@@ -3,6 +3,7 @@ package shard
 import (
 	"bytes"
 	"context"
+	"fmt"
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -19,7 +20,7 @@ func (s *Shard) runGroupBackups(ctx context.Context) {
 		if s.groupsIndex() == backupIndex {
 			continue
 		}
-		index, err := s.backUpGroups(ctx, s.cfg.Metadata.View().RecoveryID())
+		index, err := s.backUpGroups(ctx, s.cfg.Metadata.View().RecoveryID(), backupIndex)
 		if err != nil {
 			if ctx.Err() == nil {
 				s.log.Warn("failed to back up consumer group offsets to the object store; retrying", "error", err)
@@ -39,11 +40,20 @@ func (s *Shard) groupsIndex() uint64 {
 
 // backUpGroups writes the committed offsets to the object store and returns the Raft index that the backup reflects.
 // The backup is a shard snapshot that contains only the offsets.
-func (s *Shard) backUpGroups(ctx context.Context, recoveryID string) (index uint64, err error) {
+//
+// If a transaction has committed offsets since the backup at previousIndex, the new backup waits until the records of
+// that transaction are in the object store. A recovery could otherwise restore the offsets but lose the records, and
+// the group would skip the input from which they were computed.
+func (s *Shard) backUpGroups(ctx context.Context, recoveryID string, previousIndex uint64) (index uint64, err error) {
 	s.fsm.mu.RLock()
 	st := s.fsm.state
-	sn := &snapshot{header: st.header(s.cfg.Shard), groups: st.groups.OffsetItems()}
+	sn := &snapshot{header: st.header(s.cfg.Shard), hosted: st.groups.OffsetItems()}
 	s.fsm.mu.RUnlock()
+	if sn.header.GetTransactionalOffsetsIndex() > previousIndex {
+		if err := s.awaitOutputs(ctx); err != nil {
+			return 0, fmt.Errorf("wait for the upload of committed transactions: %w", err)
+		}
+	}
 	var data bytes.Buffer
 	if err := sn.write(&data); err != nil {
 		return 0, err

@@ -7,37 +7,45 @@ import (
 	"github.com/streamhouse/streamhouse/broker/group"
 )
 
-// applyCommitLocked applies an offset commit. On the leader that proposed the commit, it also counts how far the
-// offsets advanced. This is the only measure of a Kafka consumer group's throughput, because a Fetch request does not
-// name the group.
-//
-// The first commit for a partition is not counted, because the offset at which the consumer started is unknown. A
-// commit that moves the offset backwards is not counted either.
+// applyCommitLocked applies an offset commit and counts it.
 func (f *replicaFSM) applyCommitLocked(term uint64, c *group.Commit) error {
-	if f.leaderTerm() != term {
-		return f.state.groups.Commit(f.state.timeMs, c, f.state.isDropped)
-	}
-	ids := make([]uint64, len(c.Offsets))
-	for i, o := range c.Offsets {
-		ids[i] = o.PartitionID
-	}
-	slices.Sort(ids)
-	before := f.state.groups.Offsets(c.Group, slices.Compact(ids))
+	counted := f.countCommitLocked(term, c.Group, c.Offsets)
 	if err := f.state.groups.Commit(f.state.timeMs, c, f.state.isDropped); err != nil {
 		return err
 	}
-	for _, old := range before {
-		for _, now := range f.state.groups.Offsets(c.Group, []uint64{old.PartitionID}) {
-			if old.Offset < 0 || now.Offset <= old.Offset {
-				continue
+	counted()
+	return nil
+}
+
+// countCommitLocked returns a function to call once the offsets are stored. On the leader that proposed them, it counts
+// how far they advanced. This is the only measure of a Kafka consumer group's throughput, because a Fetch request does
+// not name the group.
+//
+// The first commit for a partition is not counted, because the offset at which the consumer started is unknown. A
+// commit that moves the offset backwards is not counted either.
+func (f *replicaFSM) countCommitLocked(term uint64, name string, offsets []group.Offset) (counted func()) {
+	if f.leaderTerm() != term || len(offsets) == 0 {
+		return func() {}
+	}
+	ids := make([]uint64, len(offsets))
+	for i, o := range offsets {
+		ids[i] = o.PartitionID
+	}
+	slices.Sort(ids)
+	before := f.state.groups.Offsets(name, slices.Compact(ids))
+	return func() {
+		for _, old := range before {
+			for _, now := range f.state.groups.Offsets(name, []uint64{old.PartitionID}) {
+				if old.Offset < 0 || now.Offset <= old.Offset {
+					continue
+				}
+				if f.committedRecords[name] == nil {
+					f.committedRecords[name] = make(map[uint64]uint64)
+				}
+				f.committedRecords[name][old.PartitionID] += uint64(now.Offset - old.Offset)
 			}
-			if f.committedRecords[c.Group] == nil {
-				f.committedRecords[c.Group] = make(map[uint64]uint64)
-			}
-			f.committedRecords[c.Group][old.PartitionID] += uint64(now.Offset - old.Offset)
 		}
 	}
-	return nil
 }
 
 // pruneGroupCountersLocked removes the counters of deleted consumer groups and partitions.

@@ -3,8 +3,51 @@ package shard
 import (
 	"context"
 
+	"github.com/hashicorp/raft"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/group"
 )
+
+// groupMachine hosts the consumer groups that the shard coordinates.
+type groupMachine struct{}
+
+func (groupMachine) owns(kind entryKind) bool {
+	return kind == kindGroup || kind == kindOffsetCommit || kind == kindMemberCommit || kind == kindNumberedCommit
+}
+
+func (groupMachine) applyLocked(f *replicaFSM, l *raft.Log, kind entryKind, body []byte) (res applyResult, err error) {
+	f.state.groupsIndex = l.Index
+	var cmd group.Command
+	if kind == kindGroup {
+		cmd, err = group.DecodeCommand(body)
+	} else {
+		cmd.Commit = &group.Commit{}
+		*cmd.Commit, err = group.DecodeCommit(group.Kind(kind), body)
+	}
+	switch {
+	case err != nil:
+	case cmd.Commit != nil:
+		res.rejection = f.applyCommitLocked(l.Term, cmd.Commit)
+	default:
+		res.group, res.rejection = f.state.groups.Apply(f.state.timeMs, cmd)
+		f.countRebalanceLocked(l.Term, cmd.Group, res.group)
+	}
+	return res, err
+}
+
+func (groupMachine) items(s *state) []*metav1.ShardSnapshotItem { return s.groups.Items() }
+
+func (groupMachine) restorer(s *state) func(*metav1.ShardSnapshotItem) (bool, error) {
+	rs := group.NewRestorer()
+	s.groups = rs.Registry()
+	return rs.Add
+}
+
+func (groupMachine) lead(ctx context.Context, s *Shard) []func() {
+	s.ResetSessions()
+	return []func(){func() { s.RunSessions(ctx) }, func() { s.runGroupBackups(ctx) }}
+}
 
 // groupLog exposes the shard's log to the consumer group coordinator.
 type groupLog struct{ *Shard }

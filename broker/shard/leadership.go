@@ -56,15 +56,18 @@ func (s *Shard) lead(ctx context.Context) {
 		s.log.Info("lost leadership before restoring the shard after recovery", "error", err)
 		return
 	}
-	s.ResetSessions()
+	tasks := []func(){func() { s.runSweeps(ctx) }}
+	for _, m := range machines {
+		tasks = append(tasks, m.lead(ctx, s)...)
+	}
 	s.readyTerm.Store(term)
 	defer s.readyTerm.Store(0)
 	s.log.Info("became shard leader", "term", term)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { s.runSweeps(ctx) })
-	wg.Go(func() { s.RunSessions(ctx) })
-	wg.Go(func() { s.runGroupBackups(ctx) })
+	for _, task := range tasks {
+		wg.Go(task)
+	}
 	for ctx.Err() == nil {
 		if err := s.runUploader(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("uploader failed; restarting it", "error", err)

@@ -107,9 +107,6 @@ func (ps *producers) record(key producerKey, timeMs int64, b producerBatch) {
 	if el == nil {
 		el = ps.order.PushBack(&producerState{key: key, epoch: b.epoch, firstSequence: b.baseSequence})
 		ps.byKey[key] = el
-		if ps.order.Len() > maxProducers {
-			ps.remove(ps.order.Front())
-		}
 	} else {
 		ps.order.MoveToBack(el)
 	}
@@ -125,14 +122,30 @@ func (ps *producers) record(key producerKey, timeMs int64, b producerBatch) {
 	p.timeMs = timeMs
 }
 
-// expire removes the producers that have been idle for longer than producerRetentionMs.
-func (ps *producers) expire(nowMs int64) {
-	for el := ps.order.Front(); el != nil; el = ps.order.Front() {
-		if nowMs-el.Value.(*producerState).timeMs <= producerRetentionMs {
-			return
-		}
-		ps.remove(el)
+// evict removes the least recently active producer if there are more than maxProducers.
+func (ps *producers) evict(nowMs int64, inTransaction func(producerKey) bool) {
+	for tries := ps.order.Len(); ps.order.Len() > maxProducers && tries > 0; tries-- {
+		ps.removeOldest(nowMs, inTransaction)
 	}
+}
+
+// expire removes the producers that have been idle for longer than producerRetentionMs.
+func (ps *producers) expire(nowMs int64, inTransaction func(producerKey) bool) {
+	for ps.order.Len() > 0 && nowMs-ps.order.Front().Value.(*producerState).timeMs > producerRetentionMs {
+		ps.removeOldest(nowMs, inTransaction)
+	}
+}
+
+// removeOldest removes the least recently active producer. A producer with an open transaction counts as active
+// instead, because a retry of its batch would otherwise be stored twice.
+func (ps *producers) removeOldest(nowMs int64, inTransaction func(producerKey) bool) {
+	el := ps.order.Front()
+	if p := el.Value.(*producerState); inTransaction(p.key) {
+		p.timeMs = nowMs
+		ps.order.MoveToBack(el)
+		return
+	}
+	ps.remove(el)
 }
 
 // drop removes the producers of the given partitions.

@@ -11,7 +11,10 @@ import (
 	"github.com/hashicorp/raft"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/protobuf/proto"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
@@ -28,8 +31,10 @@ const (
 	enqueueTimeout = 10 * time.Second
 )
 
-// request is one Append call in the proposer.
+// request is one Append call or one step of a transaction in the proposer.
 type request struct {
+	step       *metav1.ShardStep // nil for an Append call
+	outcome    txn.Outcome       // the result of the step
 	batches    []AppendBatch
 	counts     []batchCounts  // copied for the metrics, because the caller may reuse batches before the entry commits
 	single     [1]batchCounts // backing array of counts, which saves an allocation for a single batch
@@ -86,6 +91,19 @@ func (p *proposer) begin(batches []AppendBatch, span trace.Span) (*request, erro
 	return r, p.enqueue(r)
 }
 
+// beginStep queues a step. batches holds its writes, followed by its control batches.
+func (p *proposer) beginStep(st *step, batches []AppendBatch) (*request, error) {
+	r := &request{span: trace.SpanFromContext(context.Background()), step: st.proto(), batches: batches, done: make(chan struct{})}
+	// Encoding fails if a string is not UTF-8. That must be detected before the step shares an entry with other requests.
+	encoded, err := proto.Marshal(r.step)
+	if err != nil {
+		return nil, reason.Invalid("command", "failed to encode: %s", err)
+	}
+	r.bytes = len(encoded) + entrySize(batches)
+	r.counts = p.metrics.countBatches(r.single[:0], batches[:st.writes])
+	return r, p.enqueue(r)
+}
+
 // wait returns the results of a request. If ctx is done while the request is still queued, wait withdraws it and
 // nothing is written. If the request has already been proposed, wait returns ErrUnknownOutcome.
 func (p *proposer) wait(ctx context.Context, r *request) ([]AppendResult, error) {
@@ -132,7 +150,7 @@ func (p *proposer) withdraw(r *request) bool {
 
 // take removes the requests for the next entry from the queue and encodes them. It copies the batches while holding the
 // lock, so that it never reads the buffer of a caller whose wait has returned.
-func (p *proposer) take() (data []byte, reqs []*request) {
+func (p *proposer) take() (data []byte, reqs []*request, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n, bytes := 0, 0
@@ -141,15 +159,21 @@ func (p *proposer) take() (data []byte, reqs []*request) {
 		n++
 	}
 	if n == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	reqs = p.queue[:n:n]
 	p.queue = p.queue[n:]
 	var batches []AppendBatch
+	var steps []*metav1.ShardStep
 	for _, r := range reqs {
+		if r.step != nil {
+			r.step.Position = uint32(len(batches)) //nolint:gosec // below maxEntryItems
+			steps = append(steps, r.step)
+		}
 		batches = append(batches, r.batches...)
 	}
-	return encodeAppend(p.nowMs(), batches...), reqs
+	data, err = encodeEntry(p.nowMs(), steps, batches)
+	return data, reqs, err
 }
 
 // inflightEntry is an entry that was passed to Raft and is waiting to commit.
@@ -178,7 +202,13 @@ func (p *proposer) run(ctx context.Context) {
 			return
 		case <-p.wake:
 		}
-		for data, reqs := p.take(); reqs != nil; data, reqs = p.take() {
+		for data, reqs, err := p.take(); reqs != nil; data, reqs, err = p.take() {
+			if err != nil {
+				for _, r := range reqs {
+					r.finish(nil, err)
+				}
+				continue
+			}
 			p.markProposed(reqs)
 			inflight <- inflightEntry{p.apply(data, enqueueTimeout), reqs}
 		}
@@ -240,9 +270,12 @@ func (e inflightEntry) complete() {
 	res, _ := e.future.Response().(applyResult)
 	at := 0
 	for _, r := range e.reqs {
-		if res.err != nil || at+len(r.batches) > len(res.results) {
+		if res.err != nil || at+len(r.batches) > len(res.results) || r.step != nil && len(res.steps) == 0 {
 			r.finish(nil, errors.Join(ErrUnknownOutcome, res.err))
 			continue
+		}
+		if r.step != nil {
+			r.outcome, res.steps = res.steps[0], res.steps[1:]
 		}
 		results := res.results[at : at+len(r.batches)]
 		for i, c := range r.counts {

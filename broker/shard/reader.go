@@ -289,8 +289,13 @@ func (s *Shard) scan(ctx context.Context, r logRange, cursors map[uint64]*cursor
 
 func (s *Shard) scanEntry(local *local, l *raft.Log, cursors map[uint64]*cursor, fn func(uint64, memBatch) error) error {
 	kind, _, body, err := entryHeader(l.Data)
-	if err != nil || kind != kindAppend {
+	if err != nil || kind != kindAppend && kind != kindSteps {
 		return err
+	}
+	if kind == kindSteps {
+		if _, body, err = splitSteps(body); err != nil {
+			return err
+		}
 	}
 	s.fsm.mu.RLock()
 	known := s.fsm.local == local && l.Index >= local.firstIndex

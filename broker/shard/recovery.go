@@ -199,7 +199,7 @@ func (s *Shard) backUpRestoredGroups(ctx context.Context, recoveryID string) err
 	if s.cfg.Groups == nil {
 		return nil
 	}
-	_, err := s.backUpGroups(ctx, recoveryID)
+	_, err := s.backUpGroups(ctx, recoveryID, 0)
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
@@ -28,6 +29,11 @@ type Shard struct {
 	replica  *replica.Replica
 	proposer *proposer
 	expiry   expirySchedule
+	// transactions coordinates transactional ids while this replica is the leader.
+	transactions *txn.Coordinator
+	leaders      Leaders
+	// waitingRanges is TransactionLoad.WaitingRanges as the leader last counted it.
+	waitingRanges atomic.Int64
 
 	// readyTerm is the current term if this replica is the leader and has applied all entries of previous terms.
 	// Otherwise it is 0.
@@ -59,6 +65,10 @@ func Open(cfg Config) (*Shard, error) {
 	}
 	s.Coordinator = group.NewCoordinator(groupLog{s}, cfg.Metadata.View, cfg.GroupOffsetsRetention, s.log)
 	s.RecordEvents(cfg.Events)
+	s.transactions = txn.NewCoordinator(transactionLog{s}, s.log)
+	if s.leaders = cfg.Leaders; s.leaders == nil {
+		s.leaders = onlyShard{s}
+	}
 	s.fsm = newReplicaFSM(cfg.Shard, cfg.TailBytes, cfg.Replica.Fatal)
 	s.fsm.leaderTerm = s.readyTerm.Load
 	s.fsm.replicaID = cfg.Replica.ID

@@ -49,7 +49,7 @@ type snapshot struct {
 	header     *metav1.ShardSnapshotHeader
 	partitions []*metav1.ShardPartition
 	producers  []producerState
-	groups     []*metav1.ShardSnapshotItem
+	hosted     []*metav1.ShardSnapshotItem // the items of the hosted state machines
 	dropped    map[uint64]int64
 	pinned     map[uint64]memRun
 	log        *savedIndex // nil if the replica has no id
@@ -63,6 +63,7 @@ var _ raft.FSMSnapshot = (*snapshot)(nil)
 func (s *state) header(shard uint32) *metav1.ShardSnapshotHeader {
 	return &metav1.ShardSnapshotHeader{
 		Version: snapshotVersion, Shard: shard, TimeMs: s.timeMs, RecoveryId: s.recoveryID, GroupsIndex: s.groupsIndex,
+		TransactionalOffsetsIndex: s.transactionalOffsetsIndex,
 	}
 }
 
@@ -70,14 +71,16 @@ func newSnapshot(shard uint32, index uint64, s *state) *snapshot {
 	sn := &snapshot{
 		index:   index,
 		header:  s.header(shard),
-		groups:  s.groups.Items(),
 		dropped: maps.Clone(s.dropped),
 		pinned:  make(map[uint64]memRun),
+	}
+	for _, m := range machines {
+		sn.hosted = append(sn.hosted, m.items(s)...)
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.partitions)) {
 		p := s.partitions[id]
 		sn.partitions = append(sn.partitions, &metav1.ShardPartition{
-			PartitionId: id, NextOffset: p.next, UploadedEndOffset: p.uploaded,
+			PartitionId: id, NextOffset: p.next, UploadedEndOffset: p.uploaded, Transactions: p.txns.proto(),
 		})
 	}
 	for el := s.producers.order.Front(); el != nil; el = el.Next() {
@@ -159,7 +162,7 @@ func (sn *snapshot) write(w io.Writer) error {
 	for i := range sn.producers {
 		fw.put(&metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_Producer{Producer: producerItem(&sn.producers[i])}})
 	}
-	for _, item := range sn.groups {
+	for _, item := range sn.hosted {
 		fw.put(item)
 	}
 	for _, id := range slices.Sorted(maps.Keys(sn.dropped)) {

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -105,14 +104,18 @@ type restorer struct {
 	decodedSnapshot
 
 	shard     uint32
-	groups    *group.Restorer
+	hosted    []func(*metav1.ShardSnapshotItem) (bool, error) // one for each hosted state machine
 	items     uint64
 	hasHeader bool
 	ended     bool
 }
 
 func newRestorer(shard uint32) *restorer {
-	return &restorer{shard: shard, groups: group.NewRestorer(), decodedSnapshot: decodedSnapshot{state: newState(), pinned: make(map[uint64]memRun)}}
+	rs := &restorer{shard: shard, decodedSnapshot: decodedSnapshot{state: newState(), pinned: make(map[uint64]memRun)}}
+	for _, m := range machines {
+		rs.hosted = append(rs.hosted, m.restorer(rs.state))
+	}
+	return rs
 }
 
 func (rs *restorer) add(item *metav1.ShardSnapshotItem) error {
@@ -130,21 +133,24 @@ func (rs *restorer) add(item *metav1.ShardSnapshotItem) error {
 		rs.state.timeMs = h.GetTimeMs()
 		rs.state.recoveryID = h.GetRecoveryId()
 		rs.state.groupsIndex = h.GetGroupsIndex()
+		rs.state.transactionalOffsetsIndex = h.GetTransactionalOffsetsIndex()
 		return nil
 	}
 	if !rs.hasHeader {
 		return errors.New("missing header")
 	}
-	if added, err := rs.groups.Add(item); added || err != nil {
-		return err
+	for _, add := range rs.hosted {
+		if added, err := add(item); added || err != nil {
+			return err
+		}
 	}
 	switch it := item.GetItem().(type) {
 	case *metav1.ShardSnapshotItem_Partition:
-		p := it.Partition
-		if p.GetNextOffset() < 0 || p.GetUploadedEndOffset() < 0 || p.GetUploadedEndOffset() > p.GetNextOffset() {
-			return fmt.Errorf("partition id %d has invalid offsets: uploaded end %d, next %d", p.GetPartitionId(), p.GetUploadedEndOffset(), p.GetNextOffset())
+		p, err := partitionFromProto(it.Partition)
+		if err != nil {
+			return err
 		}
-		rs.state.partitions[p.GetPartitionId()] = &partition{next: p.GetNextOffset(), uploaded: p.GetUploadedEndOffset()}
+		rs.state.addPartition(it.Partition.GetPartitionId(), p)
 	case *metav1.ShardSnapshotItem_Producer:
 		return rs.addProducer(it.Producer)
 	case *metav1.ShardSnapshotItem_DroppedPartition:
@@ -213,7 +219,6 @@ func (rs *restorer) addBatch(item *metav1.ShardBatch) error {
 
 // finish verifies that the snapshot includes all pending batches of every partition.
 func (rs *restorer) finish() error {
-	rs.state.groups = rs.groups.Registry()
 	for id, p := range rs.state.partitions {
 		if end := rs.pinned[id].end(p.uploaded); end != p.next {
 			return fmt.Errorf("partition id %d ends at offset %d, but its batches end at %d", id, p.next, end)

@@ -2,6 +2,7 @@ package shard
 
 import (
 	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -12,17 +13,25 @@ const droppedRetentionMs = 24 * 60 * 60 * 1000
 // state is the shard's replicated state machine. It depends only on the applied entries. It is not safe for concurrent
 // use and is guarded by replicaFSM.mu.
 type state struct {
-	timeMs     int64
-	partitions map[uint64]*partition
-	producers  *producers
-	groups     *group.Registry
-	dropped    map[uint64]int64
+	// timeMs never goes backwards, so one leader with a wrong clock can move it ahead permanently. entryMs is the time
+	// of the entry that is being applied, and is used where a time is later compared with a node's clock.
+	timeMs, entryMs int64
+	partitions      map[uint64]*partition
+	producers       *producers
+	groups          *group.Registry
+	transactions    *txn.Registry
+	fences          *fences
+	dropped         map[uint64]int64
+	// openParts is the number of open parts in all partitions.
+	openParts int
 	// pendingBytes is the size of the batches that are not uploaded yet.
 	pendingBytes int64
 	// recoveryID is the latest recovery for which the shard has been restored, or empty if there is none.
 	recoveryID string
 	// groupsIndex is the index of the last entry that may have changed committed offsets.
 	groupsIndex uint64
+	// transactionalOffsetsIndex is the index of the last entry that committed offsets within a transaction.
+	transactionalOffsetsIndex uint64
 }
 
 // partition is the replicated part of one partition's log.
@@ -32,6 +41,8 @@ type partition struct {
 	// pending summarizes the batches between uploaded and next. It is used to compute how many bytes an upload removes
 	// from the backlog, and how long the oldest batch has waited.
 	pending []pendingRun
+	// txns is nil if the partition has never had a transactional record.
+	txns *partitionTransactions
 }
 
 // pendingRun is the size and age of the batches in the offset range [base, end).
@@ -52,10 +63,12 @@ const pendingRunBytes = 256 << 10
 
 func newState() *state {
 	return &state{
-		partitions: make(map[uint64]*partition),
-		producers:  newProducers(),
-		groups:     group.NewRegistry(),
-		dropped:    make(map[uint64]int64),
+		partitions:   make(map[uint64]*partition),
+		producers:    newProducers(),
+		groups:       group.NewRegistry(),
+		transactions: txn.NewRegistry(),
+		fences:       newFences(),
+		dropped:      make(map[uint64]int64),
 	}
 }
 
@@ -67,7 +80,8 @@ func (s *state) tick(timeMs int64) {
 	}
 	newMinute := timeMs/60_000 != s.timeMs/60_000
 	s.timeMs = timeMs
-	s.producers.expire(timeMs)
+	s.producers.expire(timeMs, s.inTransaction)
+	s.fences.expire(timeMs)
 	if !newMinute {
 		return
 	}
@@ -78,37 +92,60 @@ func (s *state) tick(timeMs int64) {
 	}
 }
 
-// append applies one batch: it checks the producer's sequence and gives the batch its offset.
-func (s *state) append(partitionID uint64, b record.Batch, rules Rules) AppendResult {
-	if s.isDropped(partitionID) {
+// append applies one batch: it checks the batch's transaction, sequence and expected offset, and gives the batch its
+// offset. A duplicate is recognized before the expected offset is checked, so the retry of a conditional append
+// succeeds.
+func (s *state) append(batch *AppendBatch) AppendResult {
+	if s.isDropped(batch.PartitionID) {
 		return AppendResult{Reason: reason.PartitionNotFound}
 	}
-	p := s.partitions[partitionID]
+	p := s.partitions[batch.PartitionID]
 	if p == nil {
 		p = &partition{}
 	}
-	n := b.NumRecords()
-	if id := b.ProducerID(); id >= 0 {
-		key := producerKey{partitionID, id}
-		res := s.producers.check(key, b.ProducerEpoch(), b.BaseSequence(), n)
-		if res.Reason == reason.UnknownProducer && rules == KafkaRules {
+	b := batch.Data
+	key := producerKey{batch.PartitionID, b.ProducerID()}
+	if key.producerID >= 0 {
+		if why := s.checkTransaction(p, key.producerID, batch.Transaction); why != reason.None {
+			return AppendResult{Reason: why}
+		}
+		res := s.producers.check(key, b.ProducerEpoch(), b.BaseSequence(), b.NumRecords())
+		if res.Reason == reason.UnknownProducer && batch.Rules == KafkaRules {
 			res = AppendResult{}
 		}
 		if res.Reason != reason.None || res.Duplicate {
 			return res
 		}
-		stored := producerBatch{epoch: b.ProducerEpoch(), baseSequence: b.BaseSequence(), records: n, baseOffset: p.next}
-		if rules != NativeRules { // older versions also apply NativeRules batches and must reach the same state
+	}
+	if batch.ExpectedOffset != nil && *batch.ExpectedOffset != p.next {
+		return AppendResult{Reason: reason.OffsetConflict, BaseOffset: p.next}
+	}
+	s.partitions[batch.PartitionID] = p
+	base := s.assignOffsets(p, b)
+	s.addToTransaction(p, base, batch.Transaction)
+	if key.producerID >= 0 {
+		stored := producerBatch{epoch: b.ProducerEpoch(), baseSequence: b.BaseSequence(), records: b.NumRecords(), baseOffset: base}
+		if batch.Rules != NativeRules { // older versions also apply NativeRules batches and must reach the same state
 			stored.maxTimestampMs = b.MaxTimestamp()
 		}
 		s.producers.record(key, s.timeMs, stored)
+		s.producers.evict(s.timeMs, s.inTransaction)
 	}
-	s.partitions[partitionID] = p
+	return AppendResult{BaseOffset: base}
+}
+
+// assignOffsets adds a batch to the end of a partition and returns its base offset.
+func (s *state) assignOffsets(p *partition, b record.Batch) int64 {
 	base := p.next
-	p.next += int64(n)
+	p.next += int64(b.NumRecords())
 	p.addPending(pendingRun{base: base, end: p.next, bytes: int64(len(b)), sinceMs: s.timeMs})
 	s.pendingBytes += int64(len(b))
-	return AppendResult{BaseOffset: base}
+	return base
+}
+
+// inTransaction reports whether a producer has an open part in a partition.
+func (s *state) inTransaction(key producerKey) bool {
+	return s.partitions[key.partitionID].openPart(key.producerID) != nil
 }
 
 // addPending adds a batch to the last pending run, or starts a new run with it.
@@ -136,6 +173,9 @@ func (s *state) pendingSinceMs() (sinceMs int64, ok bool) {
 func (s *state) markUploaded(ends []uploadedEnd) {
 	for _, e := range ends {
 		p := s.partitions[e.partitionID]
+		if p != nil && p.txns != nil {
+			p.txns.trim(e.end) // even if a snapshot has advanced the uploaded end, so that all replicas keep the same ranges
+		}
 		if p == nil || e.end <= p.uploaded {
 			continue
 		}
@@ -165,6 +205,9 @@ func (s *state) drop(ids []uint64) {
 		if p := s.partitions[id]; p != nil {
 			p.uploaded = p.next // removes the partition from the upload backlog
 			s.pendingBytes -= p.takePending()
+			if p.txns != nil {
+				s.openParts -= len(p.txns.open)
+			}
 			delete(s.partitions, id)
 		}
 	}

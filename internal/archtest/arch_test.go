@@ -53,7 +53,8 @@ var areas = []area{
 	{"cluster/", 20},
 	{"broker/health", 25},      // uses only the client
 	{"broker/offsetreset", 25}, // uses only the client
-	{"broker/group", 28},       // a pure state machine that shards apply
+	{"broker/txn", 27},
+	{"broker/group", 28}, // a pure state machine that shards apply
 	{"broker/charts", 28},
 	{"broker/inflight", 28},
 	{"broker/prefetch", 28},

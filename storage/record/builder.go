@@ -19,6 +19,8 @@ type BuilderConfig struct {
 	ProducerEpoch int16
 	// BaseSequence is the sequence number of the first record. It must not be negative.
 	BaseSequence int32
+	// Transactional marks the batch as part of a transaction. It requires a producer.
+	Transactional bool
 }
 
 // Builder builds one batch at a time and reuses its buffers. It is not safe for concurrent use.
@@ -160,7 +162,11 @@ func (bl *Builder) writeHeader(b Batch) {
 	be.PutUint32(b[atLength:], uint32(len(b)-lengthOverhead))
 	be.PutUint32(b[atLeaderEpoch:], math.MaxUint32) // -1: no leader yet
 	b[atMagic] = magic
-	be.PutUint16(b[atAttributes:], uint16(c.Compression))
+	attributes := uint16(c.Compression)
+	if c.Transactional {
+		attributes |= attrTransactional
+	}
+	be.PutUint16(b[atAttributes:], attributes)
 	be.PutUint32(b[atLastOffsetDelta:], uint32(bl.records-1))
 	be.PutUint64(b[atBaseTimestamp:], uint64(bl.baseTimestamp))
 	be.PutUint64(b[atMaxTimestamp:], uint64(bl.maxTimestamp))

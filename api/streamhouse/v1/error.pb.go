@@ -126,6 +126,18 @@ const (
 	ErrorReason_ERROR_REASON_USER_EXISTS ErrorReason = 46
 	// FAILED_PRECONDITION: the change would leave the cluster without an administrator.
 	ErrorReason_ERROR_REASON_NO_ADMINISTRATOR ErrorReason = 47
+	// The request does not fit the state of the transaction.
+	ErrorReason_ERROR_REASON_INVALID_TRANSACTION_STATE ErrorReason = 48
+	// The markers of the previous transaction have not been delivered yet.
+	ErrorReason_ERROR_REASON_CONCURRENT_TRANSACTIONS ErrorReason = 49
+	// The transaction was aborted, and none of its records or offsets will become visible.
+	ErrorReason_ERROR_REASON_TRANSACTION_ABORTED ErrorReason = 50
+	// The transactional id does not exist or has expired.
+	ErrorReason_ERROR_REASON_TRANSACTION_NOT_FOUND ErrorReason = 51
+	// The shard has reached a limit on transactional ids, open transactions or aborted ranges.
+	ErrorReason_ERROR_REASON_TOO_MANY_TRANSACTIONS ErrorReason = 52
+	// The partition does not end at the offset that a conditional write expects. Nothing was written.
+	ErrorReason_ERROR_REASON_OFFSET_CONFLICT ErrorReason = 53
 )
 
 // Enum value maps for ErrorReason.
@@ -179,56 +191,68 @@ var (
 		45: "ERROR_REASON_TOKEN_NOT_FOUND",
 		46: "ERROR_REASON_USER_EXISTS",
 		47: "ERROR_REASON_NO_ADMINISTRATOR",
+		48: "ERROR_REASON_INVALID_TRANSACTION_STATE",
+		49: "ERROR_REASON_CONCURRENT_TRANSACTIONS",
+		50: "ERROR_REASON_TRANSACTION_ABORTED",
+		51: "ERROR_REASON_TRANSACTION_NOT_FOUND",
+		52: "ERROR_REASON_TOO_MANY_TRANSACTIONS",
+		53: "ERROR_REASON_OFFSET_CONFLICT",
 	}
 	ErrorReason_value = map[string]int32{
-		"ERROR_REASON_UNSPECIFIED":              0,
-		"ERROR_REASON_INVALID_FIELD":            1,
-		"ERROR_REASON_TOPIC_NOT_FOUND":          2,
-		"ERROR_REASON_PARTITION_NOT_FOUND":      3,
-		"ERROR_REASON_NODE_NOT_FOUND":           4,
-		"ERROR_REASON_SHARD_NOT_FOUND":          5,
-		"ERROR_REASON_TOPIC_EXISTS":             6,
-		"ERROR_REASON_CORRUPT_BATCH":            7,
-		"ERROR_REASON_RECORD_TOO_LARGE":         8,
-		"ERROR_REASON_REQUEST_TOO_LARGE":        9,
-		"ERROR_REASON_OFFSET_OUT_OF_RANGE":      10,
-		"ERROR_REASON_OUT_OF_ORDER_SEQUENCE":    11,
-		"ERROR_REASON_PRODUCER_FENCED":          12,
-		"ERROR_REASON_UNKNOWN_PRODUCER":         13,
-		"ERROR_REASON_DUPLICATE_SEQUENCE":       14,
-		"ERROR_REASON_NO_LEADER":                15,
-		"ERROR_REASON_NOT_LEADER":               16,
-		"ERROR_REASON_SHUTTING_DOWN":            17,
-		"ERROR_REASON_OUTCOME_UNKNOWN":          18,
-		"ERROR_REASON_LOG_FULL":                 19,
-		"ERROR_REASON_DISK_FULL":                20,
-		"ERROR_REASON_TOO_MANY_INFLIGHT_BYTES":  21,
-		"ERROR_REASON_OBJECT_STORE_UNAVAILABLE": 22,
-		"ERROR_REASON_CORRUPT_DATA":             23,
-		"ERROR_REASON_DEADLINE_EXCEEDED":        24,
-		"ERROR_REASON_CANNOT_PLACE_REPLICAS":    25,
-		"ERROR_REASON_REPLICA_NOT_READY":        26,
-		"ERROR_REASON_NODE_ID_IN_USE":           27,
-		"ERROR_REASON_WRONG_CLUSTER":            28,
-		"ERROR_REASON_INTERNAL":                 29,
-		"ERROR_REASON_CANCELED":                 30,
-		"ERROR_REASON_WRONG_NODE_STATE":         31,
-		"ERROR_REASON_UNKNOWN_MEMBER":           32,
-		"ERROR_REASON_FENCED_MEMBER_EPOCH":      33,
-		"ERROR_REASON_INSTANCE_ID_IN_USE":       34,
-		"ERROR_REASON_PARTITION_NOT_OWNED":      35,
-		"ERROR_REASON_GROUP_NOT_FOUND":          36,
-		"ERROR_REASON_GROUP_NOT_EMPTY":          37,
-		"ERROR_REASON_GROUP_FULL":               38,
-		"ERROR_REASON_COORDINATOR_FULL":         39,
-		"ERROR_REASON_FEATURE_LEVEL_TOO_LOW":    40,
-		"ERROR_REASON_STALE_COMMIT":             41,
-		"ERROR_REASON_UNAUTHENTICATED":          42,
-		"ERROR_REASON_PERMISSION_DENIED":        43,
-		"ERROR_REASON_USER_NOT_FOUND":           44,
-		"ERROR_REASON_TOKEN_NOT_FOUND":          45,
-		"ERROR_REASON_USER_EXISTS":              46,
-		"ERROR_REASON_NO_ADMINISTRATOR":         47,
+		"ERROR_REASON_UNSPECIFIED":               0,
+		"ERROR_REASON_INVALID_FIELD":             1,
+		"ERROR_REASON_TOPIC_NOT_FOUND":           2,
+		"ERROR_REASON_PARTITION_NOT_FOUND":       3,
+		"ERROR_REASON_NODE_NOT_FOUND":            4,
+		"ERROR_REASON_SHARD_NOT_FOUND":           5,
+		"ERROR_REASON_TOPIC_EXISTS":              6,
+		"ERROR_REASON_CORRUPT_BATCH":             7,
+		"ERROR_REASON_RECORD_TOO_LARGE":          8,
+		"ERROR_REASON_REQUEST_TOO_LARGE":         9,
+		"ERROR_REASON_OFFSET_OUT_OF_RANGE":       10,
+		"ERROR_REASON_OUT_OF_ORDER_SEQUENCE":     11,
+		"ERROR_REASON_PRODUCER_FENCED":           12,
+		"ERROR_REASON_UNKNOWN_PRODUCER":          13,
+		"ERROR_REASON_DUPLICATE_SEQUENCE":        14,
+		"ERROR_REASON_NO_LEADER":                 15,
+		"ERROR_REASON_NOT_LEADER":                16,
+		"ERROR_REASON_SHUTTING_DOWN":             17,
+		"ERROR_REASON_OUTCOME_UNKNOWN":           18,
+		"ERROR_REASON_LOG_FULL":                  19,
+		"ERROR_REASON_DISK_FULL":                 20,
+		"ERROR_REASON_TOO_MANY_INFLIGHT_BYTES":   21,
+		"ERROR_REASON_OBJECT_STORE_UNAVAILABLE":  22,
+		"ERROR_REASON_CORRUPT_DATA":              23,
+		"ERROR_REASON_DEADLINE_EXCEEDED":         24,
+		"ERROR_REASON_CANNOT_PLACE_REPLICAS":     25,
+		"ERROR_REASON_REPLICA_NOT_READY":         26,
+		"ERROR_REASON_NODE_ID_IN_USE":            27,
+		"ERROR_REASON_WRONG_CLUSTER":             28,
+		"ERROR_REASON_INTERNAL":                  29,
+		"ERROR_REASON_CANCELED":                  30,
+		"ERROR_REASON_WRONG_NODE_STATE":          31,
+		"ERROR_REASON_UNKNOWN_MEMBER":            32,
+		"ERROR_REASON_FENCED_MEMBER_EPOCH":       33,
+		"ERROR_REASON_INSTANCE_ID_IN_USE":        34,
+		"ERROR_REASON_PARTITION_NOT_OWNED":       35,
+		"ERROR_REASON_GROUP_NOT_FOUND":           36,
+		"ERROR_REASON_GROUP_NOT_EMPTY":           37,
+		"ERROR_REASON_GROUP_FULL":                38,
+		"ERROR_REASON_COORDINATOR_FULL":          39,
+		"ERROR_REASON_FEATURE_LEVEL_TOO_LOW":     40,
+		"ERROR_REASON_STALE_COMMIT":              41,
+		"ERROR_REASON_UNAUTHENTICATED":           42,
+		"ERROR_REASON_PERMISSION_DENIED":         43,
+		"ERROR_REASON_USER_NOT_FOUND":            44,
+		"ERROR_REASON_TOKEN_NOT_FOUND":           45,
+		"ERROR_REASON_USER_EXISTS":               46,
+		"ERROR_REASON_NO_ADMINISTRATOR":          47,
+		"ERROR_REASON_INVALID_TRANSACTION_STATE": 48,
+		"ERROR_REASON_CONCURRENT_TRANSACTIONS":   49,
+		"ERROR_REASON_TRANSACTION_ABORTED":       50,
+		"ERROR_REASON_TRANSACTION_NOT_FOUND":     51,
+		"ERROR_REASON_TOO_MANY_TRANSACTIONS":     52,
+		"ERROR_REASON_OFFSET_CONFLICT":           53,
 	}
 )
 
@@ -343,7 +367,7 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\bmetadata\x18\x04 \x03(\v2#.streamhouse.v1.Error.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xeb\f\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xd9\x0e\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x12 \n" +
@@ -393,7 +417,13 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\x1bERROR_REASON_USER_NOT_FOUND\x10,\x12 \n" +
 	"\x1cERROR_REASON_TOKEN_NOT_FOUND\x10-\x12\x1c\n" +
 	"\x18ERROR_REASON_USER_EXISTS\x10.\x12!\n" +
-	"\x1dERROR_REASON_NO_ADMINISTRATOR\x10/BEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\x1dERROR_REASON_NO_ADMINISTRATOR\x10/\x12*\n" +
+	"&ERROR_REASON_INVALID_TRANSACTION_STATE\x100\x12(\n" +
+	"$ERROR_REASON_CONCURRENT_TRANSACTIONS\x101\x12$\n" +
+	" ERROR_REASON_TRANSACTION_ABORTED\x102\x12&\n" +
+	"\"ERROR_REASON_TRANSACTION_NOT_FOUND\x103\x12&\n" +
+	"\"ERROR_REASON_TOO_MANY_TRANSACTIONS\x104\x12 \n" +
+	"\x1cERROR_REASON_OFFSET_CONFLICT\x105BEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_error_proto_rawDescOnce sync.Once

@@ -40,6 +40,9 @@ type ShardSnapshotItem struct {
 	//	*ShardSnapshotItem_Log
 	//	*ShardSnapshotItem_LogPoints
 	//	*ShardSnapshotItem_LogRefusals
+	//	*ShardSnapshotItem_PendingCommit
+	//	*ShardSnapshotItem_TransactionalId
+	//	*ShardSnapshotItem_Fence
 	Item          isShardSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -199,6 +202,33 @@ func (x *ShardSnapshotItem) GetLogRefusals() *ShardLogRefusals {
 	return nil
 }
 
+func (x *ShardSnapshotItem) GetPendingCommit() *GroupPendingCommit {
+	if x != nil {
+		if x, ok := x.Item.(*ShardSnapshotItem_PendingCommit); ok {
+			return x.PendingCommit
+		}
+	}
+	return nil
+}
+
+func (x *ShardSnapshotItem) GetTransactionalId() *ShardTransactionalId {
+	if x != nil {
+		if x, ok := x.Item.(*ShardSnapshotItem_TransactionalId); ok {
+			return x.TransactionalId
+		}
+	}
+	return nil
+}
+
+func (x *ShardSnapshotItem) GetFence() *ShardFence {
+	if x != nil {
+		if x, ok := x.Item.(*ShardSnapshotItem_Fence); ok {
+			return x.Fence
+		}
+	}
+	return nil
+}
+
 type isShardSnapshotItem_Item interface {
 	isShardSnapshotItem_Item()
 }
@@ -261,6 +291,19 @@ type ShardSnapshotItem_LogRefusals struct {
 	LogRefusals *ShardLogRefusals `protobuf:"bytes,13,opt,name=log_refusals,json=logRefusals,proto3,oneof"`
 }
 
+type ShardSnapshotItem_PendingCommit struct {
+	// The next three items exist from feature level 10.
+	PendingCommit *GroupPendingCommit `protobuf:"bytes,14,opt,name=pending_commit,json=pendingCommit,proto3,oneof"`
+}
+
+type ShardSnapshotItem_TransactionalId struct {
+	TransactionalId *ShardTransactionalId `protobuf:"bytes,15,opt,name=transactional_id,json=transactionalId,proto3,oneof"`
+}
+
+type ShardSnapshotItem_Fence struct {
+	Fence *ShardFence `protobuf:"bytes,16,opt,name=fence,proto3,oneof"`
+}
+
 func (*ShardSnapshotItem_Header) isShardSnapshotItem_Item() {}
 
 func (*ShardSnapshotItem_Partition) isShardSnapshotItem_Item() {}
@@ -286,6 +329,12 @@ func (*ShardSnapshotItem_Log) isShardSnapshotItem_Item() {}
 func (*ShardSnapshotItem_LogPoints) isShardSnapshotItem_Item() {}
 
 func (*ShardSnapshotItem_LogRefusals) isShardSnapshotItem_Item() {}
+
+func (*ShardSnapshotItem_PendingCommit) isShardSnapshotItem_Item() {}
+
+func (*ShardSnapshotItem_TransactionalId) isShardSnapshotItem_Item() {}
+
+func (*ShardSnapshotItem_Fence) isShardSnapshotItem_Item() {}
 
 // ShardLog starts a replica's index of its own Raft log. Other replicas cannot use the index, because their logs cover
 // different ranges and may have held different uncommitted entries.
@@ -481,9 +530,11 @@ type ShardSnapshotHeader struct {
 	// The ID of the recovery from which the shard restored its offsets, or empty if there was none.
 	RecoveryId string `protobuf:"bytes,4,opt,name=recovery_id,json=recoveryId,proto3" json:"recovery_id,omitempty"`
 	// The log index of the last entry that may have changed the committed offsets of a consumer group.
-	GroupsIndex   uint64 `protobuf:"varint,5,opt,name=groups_index,json=groupsIndex,proto3" json:"groups_index,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	GroupsIndex uint64 `protobuf:"varint,5,opt,name=groups_index,json=groupsIndex,proto3" json:"groups_index,omitempty"`
+	// The log index of the last entry that committed offsets within a transaction.
+	TransactionalOffsetsIndex uint64 `protobuf:"varint,6,opt,name=transactional_offsets_index,json=transactionalOffsetsIndex,proto3" json:"transactional_offsets_index,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *ShardSnapshotHeader) Reset() {
@@ -551,6 +602,13 @@ func (x *ShardSnapshotHeader) GetGroupsIndex() uint64 {
 	return 0
 }
 
+func (x *ShardSnapshotHeader) GetTransactionalOffsetsIndex() uint64 {
+	if x != nil {
+		return x.TransactionalOffsetsIndex
+	}
+	return 0
+}
+
 // ShardPartition is the replicated state of one partition.
 type ShardPartition struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -559,8 +617,10 @@ type ShardPartition struct {
 	NextOffset int64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	// The offset after the last record in the object store.
 	UploadedEndOffset int64 `protobuf:"varint,3,opt,name=uploaded_end_offset,json=uploadedEndOffset,proto3" json:"uploaded_end_offset,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set if the partition has had transactional records.
+	Transactions  *ShardPartitionTransactions `protobuf:"bytes,4,opt,name=transactions,proto3" json:"transactions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardPartition) Reset() {
@@ -612,6 +672,13 @@ func (x *ShardPartition) GetUploadedEndOffset() int64 {
 		return x.UploadedEndOffset
 	}
 	return 0
+}
+
+func (x *ShardPartition) GetTransactions() *ShardPartitionTransactions {
+	if x != nil {
+		return x.Transactions
+	}
+	return nil
 }
 
 // ShardProducer is the state of one producer in one partition. A snapshot lists producers oldest first.
@@ -1112,7 +1179,7 @@ var File_streamhouse_meta_v1_shard_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/shard.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\"\x8f\a\n" +
+	"\x1fstreamhouse/meta/v1/shard.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a%streamhouse/meta/v1/transaction.proto\"\xf2\b\n" +
 	"\x11ShardSnapshotItem\x12B\n" +
 	"\x06header\x18\x01 \x01(\v2(.streamhouse.meta.v1.ShardSnapshotHeaderH\x00R\x06header\x12C\n" +
 	"\tpartition\x18\x02 \x01(\v2#.streamhouse.meta.v1.ShardPartitionH\x00R\tpartition\x12@\n" +
@@ -1129,7 +1196,10 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\x03log\x18\v \x01(\v2\x1d.streamhouse.meta.v1.ShardLogH\x00R\x03log\x12D\n" +
 	"\n" +
 	"log_points\x18\f \x01(\v2#.streamhouse.meta.v1.ShardLogPointsH\x00R\tlogPoints\x12J\n" +
-	"\flog_refusals\x18\r \x01(\v2%.streamhouse.meta.v1.ShardLogRefusalsH\x00R\vlogRefusalsB\x06\n" +
+	"\flog_refusals\x18\r \x01(\v2%.streamhouse.meta.v1.ShardLogRefusalsH\x00R\vlogRefusals\x12P\n" +
+	"\x0epending_commit\x18\x0e \x01(\v2'.streamhouse.meta.v1.GroupPendingCommitH\x00R\rpendingCommit\x12V\n" +
+	"\x10transactional_id\x18\x0f \x01(\v2).streamhouse.meta.v1.ShardTransactionalIdH\x00R\x0ftransactionalId\x127\n" +
+	"\x05fence\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.ShardFenceH\x00R\x05fenceB\x06\n" +
 	"\x04item\"i\n" +
 	"\bShardLog\x12\x1d\n" +
 	"\n" +
@@ -1144,19 +1214,21 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\aindexes\x18\x03 \x03(\x04R\aindexes\"D\n" +
 	"\x10ShardLogRefusals\x12\x18\n" +
 	"\aindexes\x18\x01 \x03(\x04R\aindexes\x12\x16\n" +
-	"\x06places\x18\x02 \x03(\rR\x06places\"\xa2\x01\n" +
+	"\x06places\x18\x02 \x03(\rR\x06places\"\xe2\x01\n" +
 	"\x13ShardSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1f\n" +
 	"\vrecovery_id\x18\x04 \x01(\tR\n" +
 	"recoveryId\x12!\n" +
-	"\fgroups_index\x18\x05 \x01(\x04R\vgroupsIndex\"\x84\x01\n" +
+	"\fgroups_index\x18\x05 \x01(\x04R\vgroupsIndex\x12>\n" +
+	"\x1btransactional_offsets_index\x18\x06 \x01(\x04R\x19transactionalOffsetsIndex\"\xd9\x01\n" +
 	"\x0eShardPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
 	"nextOffset\x12.\n" +
-	"\x13uploaded_end_offset\x18\x03 \x01(\x03R\x11uploadedEndOffset\"\xec\x01\n" +
+	"\x13uploaded_end_offset\x18\x03 \x01(\x03R\x11uploadedEndOffset\x12S\n" +
+	"\ftransactions\x18\x04 \x01(\v2/.streamhouse.meta.v1.ShardPartitionTransactionsR\ftransactions\"\xec\x01\n" +
 	"\rShardProducer\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x03R\n" +
@@ -1216,22 +1288,26 @@ func file_streamhouse_meta_v1_shard_proto_rawDescGZIP() []byte {
 
 var file_streamhouse_meta_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_streamhouse_meta_v1_shard_proto_goTypes = []any{
-	(*ShardSnapshotItem)(nil),     // 0: streamhouse.meta.v1.ShardSnapshotItem
-	(*ShardLog)(nil),              // 1: streamhouse.meta.v1.ShardLog
-	(*ShardLogPoints)(nil),        // 2: streamhouse.meta.v1.ShardLogPoints
-	(*ShardLogRefusals)(nil),      // 3: streamhouse.meta.v1.ShardLogRefusals
-	(*ShardSnapshotHeader)(nil),   // 4: streamhouse.meta.v1.ShardSnapshotHeader
-	(*ShardPartition)(nil),        // 5: streamhouse.meta.v1.ShardPartition
-	(*ShardProducer)(nil),         // 6: streamhouse.meta.v1.ShardProducer
-	(*ShardProducerBatch)(nil),    // 7: streamhouse.meta.v1.ShardProducerBatch
-	(*ShardGroupOffset)(nil),      // 8: streamhouse.meta.v1.ShardGroupOffset
-	(*ShardDroppedPartition)(nil), // 9: streamhouse.meta.v1.ShardDroppedPartition
-	(*ShardBatch)(nil),            // 10: streamhouse.meta.v1.ShardBatch
-	(*ShardSnapshotEnd)(nil),      // 11: streamhouse.meta.v1.ShardSnapshotEnd
-	(*ShardSeed)(nil),             // 12: streamhouse.meta.v1.ShardSeed
-	(*ShardGroup)(nil),            // 13: streamhouse.meta.v1.ShardGroup
-	(*GroupTopic)(nil),            // 14: streamhouse.meta.v1.GroupTopic
-	(*ShardGroupMember)(nil),      // 15: streamhouse.meta.v1.ShardGroupMember
+	(*ShardSnapshotItem)(nil),          // 0: streamhouse.meta.v1.ShardSnapshotItem
+	(*ShardLog)(nil),                   // 1: streamhouse.meta.v1.ShardLog
+	(*ShardLogPoints)(nil),             // 2: streamhouse.meta.v1.ShardLogPoints
+	(*ShardLogRefusals)(nil),           // 3: streamhouse.meta.v1.ShardLogRefusals
+	(*ShardSnapshotHeader)(nil),        // 4: streamhouse.meta.v1.ShardSnapshotHeader
+	(*ShardPartition)(nil),             // 5: streamhouse.meta.v1.ShardPartition
+	(*ShardProducer)(nil),              // 6: streamhouse.meta.v1.ShardProducer
+	(*ShardProducerBatch)(nil),         // 7: streamhouse.meta.v1.ShardProducerBatch
+	(*ShardGroupOffset)(nil),           // 8: streamhouse.meta.v1.ShardGroupOffset
+	(*ShardDroppedPartition)(nil),      // 9: streamhouse.meta.v1.ShardDroppedPartition
+	(*ShardBatch)(nil),                 // 10: streamhouse.meta.v1.ShardBatch
+	(*ShardSnapshotEnd)(nil),           // 11: streamhouse.meta.v1.ShardSnapshotEnd
+	(*ShardSeed)(nil),                  // 12: streamhouse.meta.v1.ShardSeed
+	(*ShardGroup)(nil),                 // 13: streamhouse.meta.v1.ShardGroup
+	(*GroupTopic)(nil),                 // 14: streamhouse.meta.v1.GroupTopic
+	(*ShardGroupMember)(nil),           // 15: streamhouse.meta.v1.ShardGroupMember
+	(*GroupPendingCommit)(nil),         // 16: streamhouse.meta.v1.GroupPendingCommit
+	(*ShardTransactionalId)(nil),       // 17: streamhouse.meta.v1.ShardTransactionalId
+	(*ShardFence)(nil),                 // 18: streamhouse.meta.v1.ShardFence
+	(*ShardPartitionTransactions)(nil), // 19: streamhouse.meta.v1.ShardPartitionTransactions
 }
 var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.meta.v1.ShardSnapshotItem.header:type_name -> streamhouse.meta.v1.ShardSnapshotHeader
@@ -1247,13 +1323,17 @@ var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	1,  // 10: streamhouse.meta.v1.ShardSnapshotItem.log:type_name -> streamhouse.meta.v1.ShardLog
 	2,  // 11: streamhouse.meta.v1.ShardSnapshotItem.log_points:type_name -> streamhouse.meta.v1.ShardLogPoints
 	3,  // 12: streamhouse.meta.v1.ShardSnapshotItem.log_refusals:type_name -> streamhouse.meta.v1.ShardLogRefusals
-	7,  // 13: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
-	5,  // 14: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	16, // 13: streamhouse.meta.v1.ShardSnapshotItem.pending_commit:type_name -> streamhouse.meta.v1.GroupPendingCommit
+	17, // 14: streamhouse.meta.v1.ShardSnapshotItem.transactional_id:type_name -> streamhouse.meta.v1.ShardTransactionalId
+	18, // 15: streamhouse.meta.v1.ShardSnapshotItem.fence:type_name -> streamhouse.meta.v1.ShardFence
+	19, // 16: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
+	7,  // 17: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
+	5,  // 18: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_shard_proto_init() }
@@ -1262,6 +1342,7 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_group_proto_init()
+	file_streamhouse_meta_v1_transaction_proto_init()
 	file_streamhouse_meta_v1_shard_proto_msgTypes[0].OneofWrappers = []any{
 		(*ShardSnapshotItem_Header)(nil),
 		(*ShardSnapshotItem_Partition)(nil),
@@ -1276,6 +1357,9 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 		(*ShardSnapshotItem_Log)(nil),
 		(*ShardSnapshotItem_LogPoints)(nil),
 		(*ShardSnapshotItem_LogRefusals)(nil),
+		(*ShardSnapshotItem_PendingCommit)(nil),
+		(*ShardSnapshotItem_TransactionalId)(nil),
+		(*ShardSnapshotItem_Fence)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -10,7 +10,8 @@
 package nodev1
 
 import (
-	v1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	v1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	v11 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -534,9 +535,13 @@ type PartitionBatch struct {
 	// The uncompressed size of the keys, values and headers.
 	PayloadBytes int64 `protobuf:"varint,3,opt,name=payload_bytes,json=payloadBytes,proto3" json:"payload_bytes,omitempty"`
 	// The topic name, used for the leader's metrics.
-	Topic         string `protobuf:"bytes,4,opt,name=topic,proto3" json:"topic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Topic string `protobuf:"bytes,4,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The transaction to which the batch belongs, if any. This field and the next exist from feature level 10.
+	Transaction *v1.TransactionRef `protobuf:"bytes,5,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	// The offset that the batch must get, if any.
+	ExpectedOffset *int64 `protobuf:"varint,6,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PartitionBatch) Reset() {
@@ -597,6 +602,337 @@ func (x *PartitionBatch) GetTopic() string {
 	return ""
 }
 
+func (x *PartitionBatch) GetTransaction() *v1.TransactionRef {
+	if x != nil {
+		return x.Transaction
+	}
+	return nil
+}
+
+func (x *PartitionBatch) GetExpectedOffset() int64 {
+	if x != nil && x.ExpectedOffset != nil {
+		return *x.ExpectedOffset
+	}
+	return 0
+}
+
+type RunTransactionRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Shard   uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Command *v1.TransactionCommand `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"`
+	// The batches and offsets that are stored in the entry that decides a native transaction.
+	Writes []*PartitionBatch `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"`
+	// The kind and body of an offset commit entry. The kind is 0 if there are no offsets.
+	CommitKind    uint32 `protobuf:"varint,4,opt,name=commit_kind,json=commitKind,proto3" json:"commit_kind,omitempty"`
+	Commit        []byte `protobuf:"bytes,5,opt,name=commit,proto3" json:"commit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunTransactionRequest) Reset() {
+	*x = RunTransactionRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunTransactionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunTransactionRequest) ProtoMessage() {}
+
+func (x *RunTransactionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunTransactionRequest.ProtoReflect.Descriptor instead.
+func (*RunTransactionRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RunTransactionRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *RunTransactionRequest) GetCommand() *v1.TransactionCommand {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *RunTransactionRequest) GetWrites() []*PartitionBatch {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+func (x *RunTransactionRequest) GetCommitKind() uint32 {
+	if x != nil {
+		return x.CommitKind
+	}
+	return 0
+}
+
+func (x *RunTransactionRequest) GetCommit() []byte {
+	if x != nil {
+		return x.Commit
+	}
+	return nil
+}
+
+// RunTransactionResponse is a txn.Result.
+type RunTransactionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its transactional id is empty.
+	Transaction   *v1.TransactionRef `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	Orphan        bool               `protobuf:"varint,2,opt,name=orphan,proto3" json:"orphan,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunTransactionResponse) Reset() {
+	*x = RunTransactionResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunTransactionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunTransactionResponse) ProtoMessage() {}
+
+func (x *RunTransactionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunTransactionResponse.ProtoReflect.Descriptor instead.
+func (*RunTransactionResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RunTransactionResponse) GetTransaction() *v1.TransactionRef {
+	if x != nil {
+		return x.Transaction
+	}
+	return nil
+}
+
+func (x *RunTransactionResponse) GetOrphan() bool {
+	if x != nil {
+		return x.Orphan
+	}
+	return false
+}
+
+type WriteMarkerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Marker        *v1.TransactionMarker  `protobuf:"bytes,2,opt,name=marker,proto3" json:"marker,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteMarkerRequest) Reset() {
+	*x = WriteMarkerRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteMarkerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteMarkerRequest) ProtoMessage() {}
+
+func (x *WriteMarkerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteMarkerRequest.ProtoReflect.Descriptor instead.
+func (*WriteMarkerRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *WriteMarkerRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *WriteMarkerRequest) GetMarker() *v1.TransactionMarker {
+	if x != nil {
+		return x.Marker
+	}
+	return nil
+}
+
+type WriteMarkerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteMarkerResponse) Reset() {
+	*x = WriteMarkerResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteMarkerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteMarkerResponse) ProtoMessage() {}
+
+func (x *WriteMarkerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteMarkerResponse.ProtoReflect.Descriptor instead.
+func (*WriteMarkerResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{11}
+}
+
+type AwaitTransactionsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// A shard.Stage.
+	Stage           int32  `protobuf:"varint,2,opt,name=stage,proto3" json:"stage,omitempty"`
+	TransactionalId string `protobuf:"bytes,3,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *AwaitTransactionsRequest) Reset() {
+	*x = AwaitTransactionsRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitTransactionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitTransactionsRequest) ProtoMessage() {}
+
+func (x *AwaitTransactionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitTransactionsRequest.ProtoReflect.Descriptor instead.
+func (*AwaitTransactionsRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *AwaitTransactionsRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *AwaitTransactionsRequest) GetStage() int32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *AwaitTransactionsRequest) GetTransactionalId() string {
+	if x != nil {
+		return x.TransactionalId
+	}
+	return ""
+}
+
+type AwaitTransactionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitTransactionsResponse) Reset() {
+	*x = AwaitTransactionsResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitTransactionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitTransactionsResponse) ProtoMessage() {}
+
+func (x *AwaitTransactionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitTransactionsResponse.ProtoReflect.Descriptor instead.
+func (*AwaitTransactionsResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{13}
+}
+
 type AppendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []*AppendResult        `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
@@ -606,7 +942,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[8]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +954,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[8]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +967,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -656,7 +992,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[9]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +1004,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[9]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +1017,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AppendResult) GetReason() int32 {
@@ -722,7 +1058,7 @@ type GetHighWatermarkRequest struct {
 
 func (x *GetHighWatermarkRequest) Reset() {
 	*x = GetHighWatermarkRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[10]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -734,7 +1070,7 @@ func (x *GetHighWatermarkRequest) String() string {
 func (*GetHighWatermarkRequest) ProtoMessage() {}
 
 func (x *GetHighWatermarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[10]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -747,7 +1083,7 @@ func (x *GetHighWatermarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHighWatermarkRequest.ProtoReflect.Descriptor instead.
 func (*GetHighWatermarkRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetHighWatermarkRequest) GetShard() uint32 {
@@ -773,7 +1109,7 @@ type GetHighWatermarkResponse struct {
 
 func (x *GetHighWatermarkResponse) Reset() {
 	*x = GetHighWatermarkResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[11]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +1121,7 @@ func (x *GetHighWatermarkResponse) String() string {
 func (*GetHighWatermarkResponse) ProtoMessage() {}
 
 func (x *GetHighWatermarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[11]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +1134,7 @@ func (x *GetHighWatermarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHighWatermarkResponse.ProtoReflect.Descriptor instead.
 func (*GetHighWatermarkResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetHighWatermarkResponse) GetHighWatermark() int64 {
@@ -821,7 +1157,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[12]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +1169,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[12]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +1182,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetUsageRequest) GetShard() uint32 {
@@ -880,7 +1216,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[13]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -892,7 +1228,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[13]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -905,7 +1241,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetUsageResponse) GetPartitions() []*PartitionUsage {
@@ -930,7 +1266,7 @@ type PartitionUsage struct {
 
 func (x *PartitionUsage) Reset() {
 	*x = PartitionUsage{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[14]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -942,7 +1278,7 @@ func (x *PartitionUsage) String() string {
 func (*PartitionUsage) ProtoMessage() {}
 
 func (x *PartitionUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[14]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -955,7 +1291,7 @@ func (x *PartitionUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionUsage.ProtoReflect.Descriptor instead.
 func (*PartitionUsage) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PartitionUsage) GetPartitionId() uint64 {
@@ -1014,7 +1350,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[15]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1362,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[15]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1375,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FetchRequest) GetShard() uint32 {
@@ -1090,7 +1426,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[16]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1438,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[16]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1451,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FetchResponse) GetRecordBatches() []byte {
@@ -1150,7 +1486,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[17]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1498,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[17]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1511,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FindOffsetRequest) GetShard() uint32 {
@@ -1211,7 +1547,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[18]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1559,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[18]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1572,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FindOffsetResponse) GetOffset() int64 {
@@ -1275,7 +1611,7 @@ type CommitOffsetsRequest struct {
 
 func (x *CommitOffsetsRequest) Reset() {
 	*x = CommitOffsetsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[19]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1623,7 @@ func (x *CommitOffsetsRequest) String() string {
 func (*CommitOffsetsRequest) ProtoMessage() {}
 
 func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[19]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1636,7 @@ func (x *CommitOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CommitOffsetsRequest) GetShard() uint32 {
@@ -1356,7 +1692,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[20]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1704,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[20]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1717,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GroupOffset) GetPartitionId() uint64 {
@@ -1413,7 +1749,7 @@ type CommitOffsetsResponse struct {
 
 func (x *CommitOffsetsResponse) Reset() {
 	*x = CommitOffsetsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[21]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1761,7 @@ func (x *CommitOffsetsResponse) String() string {
 func (*CommitOffsetsResponse) ProtoMessage() {}
 
 func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[21]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1774,7 @@ func (x *CommitOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*CommitOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 type FetchOffsetsRequest struct {
@@ -1453,7 +1789,7 @@ type FetchOffsetsRequest struct {
 
 func (x *FetchOffsetsRequest) Reset() {
 	*x = FetchOffsetsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[22]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1801,7 @@ func (x *FetchOffsetsRequest) String() string {
 func (*FetchOffsetsRequest) ProtoMessage() {}
 
 func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[22]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1814,7 @@ func (x *FetchOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FetchOffsetsRequest) GetShard() uint32 {
@@ -1511,7 +1847,7 @@ type FetchOffsetsResponse struct {
 
 func (x *FetchOffsetsResponse) Reset() {
 	*x = FetchOffsetsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[23]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1523,7 +1859,7 @@ func (x *FetchOffsetsResponse) String() string {
 func (*FetchOffsetsResponse) ProtoMessage() {}
 
 func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[23]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1536,7 +1872,7 @@ func (x *FetchOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*FetchOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FetchOffsetsResponse) GetOffsets() []*GroupOffset {
@@ -1557,7 +1893,7 @@ type RunGroupRequest struct {
 
 func (x *RunGroupRequest) Reset() {
 	*x = RunGroupRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[24]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1905,7 @@ func (x *RunGroupRequest) String() string {
 func (*RunGroupRequest) ProtoMessage() {}
 
 func (x *RunGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[24]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1918,7 @@ func (x *RunGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunGroupRequest.ProtoReflect.Descriptor instead.
 func (*RunGroupRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RunGroupRequest) GetShard() uint32 {
@@ -1612,7 +1948,7 @@ type RunGroupResponse struct {
 
 func (x *RunGroupResponse) Reset() {
 	*x = RunGroupResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[25]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1960,7 @@ func (x *RunGroupResponse) String() string {
 func (*RunGroupResponse) ProtoMessage() {}
 
 func (x *RunGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[25]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1973,7 @@ func (x *RunGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunGroupResponse.ProtoReflect.Descriptor instead.
 func (*RunGroupResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RunGroupResponse) GetMemberEpoch() int32 {
@@ -1672,7 +2008,7 @@ type GetGroupsRequest struct {
 
 func (x *GetGroupsRequest) Reset() {
 	*x = GetGroupsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[26]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1684,7 +2020,7 @@ func (x *GetGroupsRequest) String() string {
 func (*GetGroupsRequest) ProtoMessage() {}
 
 func (x *GetGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[26]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1697,7 +2033,7 @@ func (x *GetGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupsRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetGroupsRequest) GetShard() uint32 {
@@ -1724,7 +2060,7 @@ type GetGroupsResponse struct {
 
 func (x *GetGroupsResponse) Reset() {
 	*x = GetGroupsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[27]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +2072,7 @@ func (x *GetGroupsResponse) String() string {
 func (*GetGroupsResponse) ProtoMessage() {}
 
 func (x *GetGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[27]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +2085,7 @@ func (x *GetGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupsResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetGroupsResponse) GetGroups() [][]byte {
@@ -1770,7 +2106,7 @@ type ProbePartitionsRequest struct {
 
 func (x *ProbePartitionsRequest) Reset() {
 	*x = ProbePartitionsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[28]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +2118,7 @@ func (x *ProbePartitionsRequest) String() string {
 func (*ProbePartitionsRequest) ProtoMessage() {}
 
 func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[28]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +2131,7 @@ func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ProbePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ProbePartitionsRequest) GetShard() uint32 {
@@ -1824,7 +2160,7 @@ type PartitionProbe struct {
 
 func (x *PartitionProbe) Reset() {
 	*x = PartitionProbe{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[29]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1836,7 +2172,7 @@ func (x *PartitionProbe) String() string {
 func (*PartitionProbe) ProtoMessage() {}
 
 func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[29]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1849,7 +2185,7 @@ func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProbe.ProtoReflect.Descriptor instead.
 func (*PartitionProbe) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PartitionProbe) GetPartitionId() uint64 {
@@ -1876,7 +2212,7 @@ type ProbePartitionsResponse struct {
 
 func (x *ProbePartitionsResponse) Reset() {
 	*x = ProbePartitionsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[30]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2224,7 @@ func (x *ProbePartitionsResponse) String() string {
 func (*ProbePartitionsResponse) ProtoMessage() {}
 
 func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[30]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2237,7 @@ func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ProbePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ProbePartitionsResponse) GetResults() []*PartitionProbeResult {
@@ -1926,7 +2262,7 @@ type PartitionProbeResult struct {
 
 func (x *PartitionProbeResult) Reset() {
 	*x = PartitionProbeResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[31]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1938,7 +2274,7 @@ func (x *PartitionProbeResult) String() string {
 func (*PartitionProbeResult) ProtoMessage() {}
 
 func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[31]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1951,7 +2287,7 @@ func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProbeResult.ProtoReflect.Descriptor instead.
 func (*PartitionProbeResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PartitionProbeResult) GetHighWatermark() int64 {
@@ -1993,7 +2329,7 @@ type GetGroupSummariesRequest struct {
 
 func (x *GetGroupSummariesRequest) Reset() {
 	*x = GetGroupSummariesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[32]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2341,7 @@ func (x *GetGroupSummariesRequest) String() string {
 func (*GetGroupSummariesRequest) ProtoMessage() {}
 
 func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[32]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2354,7 @@ func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupSummariesRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupSummariesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GetGroupSummariesRequest) GetShard() uint32 {
@@ -2046,7 +2382,7 @@ type GetGroupSummariesResponse struct {
 
 func (x *GetGroupSummariesResponse) Reset() {
 	*x = GetGroupSummariesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[33]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2394,7 @@ func (x *GetGroupSummariesResponse) String() string {
 func (*GetGroupSummariesResponse) ProtoMessage() {}
 
 func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[33]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2407,7 @@ func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupSummariesResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupSummariesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GetGroupSummariesResponse) GetGroups() []*GroupSummary {
@@ -2103,7 +2439,7 @@ type GroupSummary struct {
 
 func (x *GroupSummary) Reset() {
 	*x = GroupSummary{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2115,7 +2451,7 @@ func (x *GroupSummary) String() string {
 func (*GroupSummary) ProtoMessage() {}
 
 func (x *GroupSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[34]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2128,7 +2464,7 @@ func (x *GroupSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
 func (*GroupSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GroupSummary) GetName() string {
@@ -2185,7 +2521,7 @@ type TopicLag struct {
 
 func (x *TopicLag) Reset() {
 	*x = TopicLag{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2533,7 @@ func (x *TopicLag) String() string {
 func (*TopicLag) ProtoMessage() {}
 
 func (x *TopicLag) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[35]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2546,7 @@ func (x *TopicLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicLag.ProtoReflect.Descriptor instead.
 func (*TopicLag) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TopicLag) GetTopic() string {
@@ -2244,7 +2580,7 @@ type GetGroupReportRequest struct {
 
 func (x *GetGroupReportRequest) Reset() {
 	*x = GetGroupReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2256,7 +2592,7 @@ func (x *GetGroupReportRequest) String() string {
 func (*GetGroupReportRequest) ProtoMessage() {}
 
 func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[36]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2269,7 +2605,7 @@ func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupReportRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetGroupReportRequest) GetShard() uint32 {
@@ -2297,7 +2633,7 @@ type GetGroupReportResponse struct {
 
 func (x *GetGroupReportResponse) Reset() {
 	*x = GetGroupReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2645,7 @@ func (x *GetGroupReportResponse) String() string {
 func (*GetGroupReportResponse) ProtoMessage() {}
 
 func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[37]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2658,7 @@ func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupReportResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetGroupReportResponse) GetPartitions() []*GroupPartitionReport {
@@ -2354,7 +2690,7 @@ type GroupPartitionReport struct {
 
 func (x *GroupPartitionReport) Reset() {
 	*x = GroupPartitionReport{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2702,7 @@ func (x *GroupPartitionReport) String() string {
 func (*GroupPartitionReport) ProtoMessage() {}
 
 func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[38]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2715,7 @@ func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartitionReport.ProtoReflect.Descriptor instead.
 func (*GroupPartitionReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GroupPartitionReport) GetPartitionId() uint64 {
@@ -2441,7 +2777,7 @@ type GroupRebalance struct {
 
 func (x *GroupRebalance) Reset() {
 	*x = GroupRebalance{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2789,7 @@ func (x *GroupRebalance) String() string {
 func (*GroupRebalance) ProtoMessage() {}
 
 func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2802,7 @@ func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRebalance.ProtoReflect.Descriptor instead.
 func (*GroupRebalance) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GroupRebalance) GetStartedMs() int64 {
@@ -2526,7 +2862,7 @@ type GetNodeReportRequest struct {
 
 func (x *GetNodeReportRequest) Reset() {
 	*x = GetNodeReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2874,7 @@ func (x *GetNodeReportRequest) String() string {
 func (*GetNodeReportRequest) ProtoMessage() {}
 
 func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,19 +2887,19 @@ func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 type GetNodeReportResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Report        *v1.NodeReport         `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	Report        *v11.NodeReport        `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetNodeReportResponse) Reset() {
 	*x = GetNodeReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2911,7 @@ func (x *GetNodeReportResponse) String() string {
 func (*GetNodeReportResponse) ProtoMessage() {}
 
 func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,10 +2924,10 @@ func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
-func (x *GetNodeReportResponse) GetReport() *v1.NodeReport {
+func (x *GetNodeReportResponse) GetReport() *v11.NodeReport {
 	if x != nil {
 		return x.Report
 	}
@@ -2609,7 +2945,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2621,7 +2957,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2634,7 +2970,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Group) GetMetadata() bool {
@@ -2660,7 +2996,7 @@ type GetReplicaRequest struct {
 
 func (x *GetReplicaRequest) Reset() {
 	*x = GetReplicaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +3008,7 @@ func (x *GetReplicaRequest) String() string {
 func (*GetReplicaRequest) ProtoMessage() {}
 
 func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +3021,7 @@ func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetReplicaRequest) GetGroup() *Group {
@@ -2727,7 +3063,7 @@ type GetReplicaResponse struct {
 
 func (x *GetReplicaResponse) Reset() {
 	*x = GetReplicaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +3075,7 @@ func (x *GetReplicaResponse) String() string {
 func (*GetReplicaResponse) ProtoMessage() {}
 
 func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +3088,7 @@ func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetReplicaResponse) GetReplicaId() string {
@@ -2869,7 +3205,7 @@ type GetReplicasRequest struct {
 
 func (x *GetReplicasRequest) Reset() {
 	*x = GetReplicasRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +3217,7 @@ func (x *GetReplicasRequest) String() string {
 func (*GetReplicasRequest) ProtoMessage() {}
 
 func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +3230,7 @@ func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicasRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetReplicasRequest) GetShards() []uint32 {
@@ -2914,7 +3250,7 @@ type GetReplicasResponse struct {
 
 func (x *GetReplicasResponse) Reset() {
 	*x = GetReplicasResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3262,7 @@ func (x *GetReplicasResponse) String() string {
 func (*GetReplicasResponse) ProtoMessage() {}
 
 func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3275,7 @@ func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicasResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetReplicasResponse) GetReplicas() map[uint32]*GetReplicaResponse {
@@ -2957,7 +3293,7 @@ type GetEventsRequest struct {
 
 func (x *GetEventsRequest) Reset() {
 	*x = GetEventsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2969,7 +3305,7 @@ func (x *GetEventsRequest) String() string {
 func (*GetEventsRequest) ProtoMessage() {}
 
 func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2982,7 +3318,7 @@ func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEventsRequest.ProtoReflect.Descriptor instead.
 func (*GetEventsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 type GetEventsResponse struct {
@@ -2995,7 +3331,7 @@ type GetEventsResponse struct {
 
 func (x *GetEventsResponse) Reset() {
 	*x = GetEventsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3343,7 @@ func (x *GetEventsResponse) String() string {
 func (*GetEventsResponse) ProtoMessage() {}
 
 func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3356,7 @@ func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEventsResponse.ProtoReflect.Descriptor instead.
 func (*GetEventsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GetEventsResponse) GetEvents() []*Event {
@@ -3052,7 +3388,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3400,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3413,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -3160,7 +3496,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3508,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3521,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Election) GetTerm() uint64 {
@@ -3235,7 +3571,7 @@ type DigestLogRequest struct {
 
 func (x *DigestLogRequest) Reset() {
 	*x = DigestLogRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3247,7 +3583,7 @@ func (x *DigestLogRequest) String() string {
 func (*DigestLogRequest) ProtoMessage() {}
 
 func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3260,7 +3596,7 @@ func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogRequest.ProtoReflect.Descriptor instead.
 func (*DigestLogRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DigestLogRequest) GetGroup() *Group {
@@ -3300,7 +3636,7 @@ type DigestLogResponse struct {
 
 func (x *DigestLogResponse) Reset() {
 	*x = DigestLogResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3648,7 @@ func (x *DigestLogResponse) String() string {
 func (*DigestLogResponse) ProtoMessage() {}
 
 func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3661,7 @@ func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogResponse.ProtoReflect.Descriptor instead.
 func (*DigestLogResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DigestLogResponse) GetReplicaId() string {
@@ -3368,7 +3704,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3716,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3729,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Server) GetReplicaId() string {
@@ -3432,7 +3768,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +3780,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +3793,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() *Group {
@@ -3504,7 +3840,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3852,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3865,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ChangeMembershipResponse) GetIndex() uint64 {
@@ -3549,7 +3885,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3561,7 +3897,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3574,7 +3910,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TransferLeadershipRequest) GetGroup() *Group {
@@ -3599,7 +3935,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3611,7 +3947,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3624,7 +3960,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
 }
 
 type ForwardKafkaRequest struct {
@@ -3647,7 +3983,7 @@ type ForwardKafkaRequest struct {
 
 func (x *ForwardKafkaRequest) Reset() {
 	*x = ForwardKafkaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +3995,7 @@ func (x *ForwardKafkaRequest) String() string {
 func (*ForwardKafkaRequest) ProtoMessage() {}
 
 func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +4008,7 @@ func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaRequest.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ForwardKafkaRequest) GetKey() int32 {
@@ -3734,7 +4070,7 @@ type ForwardKafkaResponse struct {
 
 func (x *ForwardKafkaResponse) Reset() {
 	*x = ForwardKafkaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +4082,7 @@ func (x *ForwardKafkaResponse) String() string {
 func (*ForwardKafkaResponse) ProtoMessage() {}
 
 func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +4095,7 @@ func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaResponse.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ForwardKafkaResponse) GetBody() []byte {
@@ -3784,7 +4120,7 @@ type SampleKey struct {
 
 func (x *SampleKey) Reset() {
 	*x = SampleKey{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +4132,7 @@ func (x *SampleKey) String() string {
 func (*SampleKey) ProtoMessage() {}
 
 func (x *SampleKey) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +4145,7 @@ func (x *SampleKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleKey.ProtoReflect.Descriptor instead.
 func (*SampleKey) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SampleKey) GetTopic() string {
@@ -3855,7 +4191,7 @@ type RankSamplesRequest struct {
 
 func (x *RankSamplesRequest) Reset() {
 	*x = RankSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +4203,7 @@ func (x *RankSamplesRequest) String() string {
 func (*RankSamplesRequest) ProtoMessage() {}
 
 func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +4216,7 @@ func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesRequest.ProtoReflect.Descriptor instead.
 func (*RankSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RankSamplesRequest) GetTimeMs() int64 {
@@ -3927,7 +4263,7 @@ type RankSamplesResponse struct {
 
 func (x *RankSamplesResponse) Reset() {
 	*x = RankSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3939,7 +4275,7 @@ func (x *RankSamplesResponse) String() string {
 func (*RankSamplesResponse) ProtoMessage() {}
 
 func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3952,7 +4288,7 @@ func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesResponse.ProtoReflect.Descriptor instead.
 func (*RankSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RankSamplesResponse) GetClockOffset() int64 {
@@ -3992,7 +4328,7 @@ type SampleRanking struct {
 
 func (x *SampleRanking) Reset() {
 	*x = SampleRanking{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4340,7 @@ func (x *SampleRanking) String() string {
 func (*SampleRanking) ProtoMessage() {}
 
 func (x *SampleRanking) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4353,7 @@ func (x *SampleRanking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleRanking.ProtoReflect.Descriptor instead.
 func (*SampleRanking) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SampleRanking) GetSeries() []*RankedSeries {
@@ -4038,7 +4374,7 @@ type RankedSeries struct {
 
 func (x *RankedSeries) Reset() {
 	*x = RankedSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4050,7 +4386,7 @@ func (x *RankedSeries) String() string {
 func (*RankedSeries) ProtoMessage() {}
 
 func (x *RankedSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4063,7 +4399,7 @@ func (x *RankedSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankedSeries.ProtoReflect.Descriptor instead.
 func (*RankedSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RankedSeries) GetKey() *SampleKey {
@@ -4096,7 +4432,7 @@ type ReadSamplesRequest struct {
 
 func (x *ReadSamplesRequest) Reset() {
 	*x = ReadSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4108,7 +4444,7 @@ func (x *ReadSamplesRequest) String() string {
 func (*ReadSamplesRequest) ProtoMessage() {}
 
 func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4121,7 +4457,7 @@ func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesRequest.ProtoReflect.Descriptor instead.
 func (*ReadSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadSamplesRequest) GetLastTick() int64 {
@@ -4180,7 +4516,7 @@ type SampleSelection struct {
 
 func (x *SampleSelection) Reset() {
 	*x = SampleSelection{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4192,7 +4528,7 @@ func (x *SampleSelection) String() string {
 func (*SampleSelection) ProtoMessage() {}
 
 func (x *SampleSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4205,7 +4541,7 @@ func (x *SampleSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSelection.ProtoReflect.Descriptor instead.
 func (*SampleSelection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SampleSelection) GetField() string {
@@ -4241,7 +4577,7 @@ type ReadSamplesResponse struct {
 
 func (x *ReadSamplesResponse) Reset() {
 	*x = ReadSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4589,7 @@ func (x *ReadSamplesResponse) String() string {
 func (*ReadSamplesResponse) ProtoMessage() {}
 
 func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4602,7 @@ func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesResponse.ProtoReflect.Descriptor instead.
 func (*ReadSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReadSamplesResponse) GetSeconds() []float32 {
@@ -4294,7 +4630,7 @@ type SampleResult struct {
 
 func (x *SampleResult) Reset() {
 	*x = SampleResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4642,7 @@ func (x *SampleResult) String() string {
 func (*SampleResult) ProtoMessage() {}
 
 func (x *SampleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4655,7 @@ func (x *SampleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleResult.ProtoReflect.Descriptor instead.
 func (*SampleResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SampleResult) GetSeries() []*SampleSeries {
@@ -4349,7 +4685,7 @@ type SampleSeries struct {
 
 func (x *SampleSeries) Reset() {
 	*x = SampleSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4361,7 +4697,7 @@ func (x *SampleSeries) String() string {
 func (*SampleSeries) ProtoMessage() {}
 
 func (x *SampleSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4374,7 +4710,7 @@ func (x *SampleSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSeries.ProtoReflect.Descriptor instead.
 func (*SampleSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SampleSeries) GetKey() *SampleKey {
@@ -4410,7 +4746,7 @@ type SampleColumn struct {
 
 func (x *SampleColumn) Reset() {
 	*x = SampleColumn{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4422,7 +4758,7 @@ func (x *SampleColumn) String() string {
 func (*SampleColumn) ProtoMessage() {}
 
 func (x *SampleColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4435,7 +4771,7 @@ func (x *SampleColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleColumn.ProtoReflect.Descriptor instead.
 func (*SampleColumn) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SampleColumn) GetIndex() int32 {
@@ -4460,7 +4796,7 @@ type GetTopicRatesRequest struct {
 
 func (x *GetTopicRatesRequest) Reset() {
 	*x = GetTopicRatesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4472,7 +4808,7 @@ func (x *GetTopicRatesRequest) String() string {
 func (*GetTopicRatesRequest) ProtoMessage() {}
 
 func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4485,7 +4821,7 @@ func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
 }
 
 // GetTopicRatesResponse lists the topics with recent traffic on a node. All lists have the same length.
@@ -4505,7 +4841,7 @@ type GetTopicRatesResponse struct {
 
 func (x *GetTopicRatesResponse) Reset() {
 	*x = GetTopicRatesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4517,7 +4853,7 @@ func (x *GetTopicRatesResponse) String() string {
 func (*GetTopicRatesResponse) ProtoMessage() {}
 
 func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4530,7 +4866,7 @@ func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *GetTopicRatesResponse) GetSeconds() float32 {
@@ -4579,7 +4915,7 @@ var File_streamhouse_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x1estreamhouse/node/v1/node.proto\x12\x13streamhouse.node.v1\x1a\x1cstreamhouse/v1/cluster.proto\"\xb9\x04\n" +
+	"\x1estreamhouse/node/v1/node.proto\x12\x13streamhouse.node.v1\x1a%streamhouse/meta/v1/transaction.proto\x1a\x1cstreamhouse/v1/cluster.proto\"\xb9\x04\n" +
 	"\vJoinRequest\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x1d\n" +
 	"\n" +
@@ -4619,12 +4955,34 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\rAppendRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12=\n" +
 	"\abatches\x18\x02 \x03(\v2#.streamhouse.node.v1.PartitionBatchR\abatches\x12\x18\n" +
-	"\adurable\x18\x03 \x01(\bR\adurable\"\x91\x01\n" +
+	"\adurable\x18\x03 \x01(\bR\adurable\"\x9a\x02\n" +
 	"\x0ePartitionBatch\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12!\n" +
 	"\frecord_batch\x18\x02 \x01(\fR\vrecordBatch\x12#\n" +
 	"\rpayload_bytes\x18\x03 \x01(\x03R\fpayloadBytes\x12\x14\n" +
-	"\x05topic\x18\x04 \x01(\tR\x05topic\"M\n" +
+	"\x05topic\x18\x04 \x01(\tR\x05topic\x12E\n" +
+	"\vtransaction\x18\x05 \x01(\v2#.streamhouse.meta.v1.TransactionRefR\vtransaction\x12,\n" +
+	"\x0fexpected_offset\x18\x06 \x01(\x03H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
+	"\x10_expected_offset\"\xe6\x01\n" +
+	"\x15RunTransactionRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12A\n" +
+	"\acommand\x18\x02 \x01(\v2'.streamhouse.meta.v1.TransactionCommandR\acommand\x12;\n" +
+	"\x06writes\x18\x03 \x03(\v2#.streamhouse.node.v1.PartitionBatchR\x06writes\x12\x1f\n" +
+	"\vcommit_kind\x18\x04 \x01(\rR\n" +
+	"commitKind\x12\x16\n" +
+	"\x06commit\x18\x05 \x01(\fR\x06commit\"w\n" +
+	"\x16RunTransactionResponse\x12E\n" +
+	"\vtransaction\x18\x01 \x01(\v2#.streamhouse.meta.v1.TransactionRefR\vtransaction\x12\x16\n" +
+	"\x06orphan\x18\x02 \x01(\bR\x06orphan\"j\n" +
+	"\x12WriteMarkerRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12>\n" +
+	"\x06marker\x18\x02 \x01(\v2&.streamhouse.meta.v1.TransactionMarkerR\x06marker\"\x15\n" +
+	"\x13WriteMarkerResponse\"q\n" +
+	"\x18AwaitTransactionsRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
+	"\x05stage\x18\x02 \x01(\x05R\x05stage\x12)\n" +
+	"\x10transactional_id\x18\x03 \x01(\tR\x0ftransactionalId\"\x1b\n" +
+	"\x19AwaitTransactionsResponse\"M\n" +
 	"\x0eAppendResponse\x12;\n" +
 	"\aresults\x18\x01 \x03(\v2!.streamhouse.node.v1.AppendResultR\aresults\"\x92\x01\n" +
 	"\fAppendResult\x12\x16\n" +
@@ -4926,7 +5284,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x1dMEMBERSHIP_CHANGE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eMEMBERSHIP_CHANGE_ADD_NONVOTER\x10\x01\x12\x1d\n" +
 	"\x19MEMBERSHIP_CHANGE_PROMOTE\x10\x02\x12\x1c\n" +
-	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xb1\x14\n" +
+	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xf2\x16\n" +
 	"\vNodeService\x12K\n" +
 	"\x04Join\x12 .streamhouse.node.v1.JoinRequest\x1a!.streamhouse.node.v1.JoinResponse\x12l\n" +
 	"\x0fProposeMetadata\x12+.streamhouse.node.v1.ProposeMetadataRequest\x1a,.streamhouse.node.v1.ProposeMetadataResponse\x12r\n" +
@@ -4944,7 +5302,10 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x0fProbePartitions\x12+.streamhouse.node.v1.ProbePartitionsRequest\x1a,.streamhouse.node.v1.ProbePartitionsResponse\x12r\n" +
 	"\x11GetGroupSummaries\x12-.streamhouse.node.v1.GetGroupSummariesRequest\x1a..streamhouse.node.v1.GetGroupSummariesResponse\x12i\n" +
 	"\x0eGetGroupReport\x12*.streamhouse.node.v1.GetGroupReportRequest\x1a+.streamhouse.node.v1.GetGroupReportResponse\x12c\n" +
-	"\fForwardKafka\x12(.streamhouse.node.v1.ForwardKafkaRequest\x1a).streamhouse.node.v1.ForwardKafkaResponse\x12f\n" +
+	"\fForwardKafka\x12(.streamhouse.node.v1.ForwardKafkaRequest\x1a).streamhouse.node.v1.ForwardKafkaResponse\x12i\n" +
+	"\x0eRunTransaction\x12*.streamhouse.node.v1.RunTransactionRequest\x1a+.streamhouse.node.v1.RunTransactionResponse\x12`\n" +
+	"\vWriteMarker\x12'.streamhouse.node.v1.WriteMarkerRequest\x1a(.streamhouse.node.v1.WriteMarkerResponse\x12r\n" +
+	"\x11AwaitTransactions\x12-.streamhouse.node.v1.AwaitTransactionsRequest\x1a..streamhouse.node.v1.AwaitTransactionsResponse\x12f\n" +
 	"\rGetNodeReport\x12).streamhouse.node.v1.GetNodeReportRequest\x1a*.streamhouse.node.v1.GetNodeReportResponse\x12]\n" +
 	"\n" +
 	"GetReplica\x12&.streamhouse.node.v1.GetReplicaRequest\x1a'.streamhouse.node.v1.GetReplicaResponse\x12`\n" +
@@ -4970,7 +5331,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -4981,165 +5342,185 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*ReadMetadataIndexResponse)(nil),  // 6: streamhouse.node.v1.ReadMetadataIndexResponse
 	(*AppendRequest)(nil),              // 7: streamhouse.node.v1.AppendRequest
 	(*PartitionBatch)(nil),             // 8: streamhouse.node.v1.PartitionBatch
-	(*AppendResponse)(nil),             // 9: streamhouse.node.v1.AppendResponse
-	(*AppendResult)(nil),               // 10: streamhouse.node.v1.AppendResult
-	(*GetHighWatermarkRequest)(nil),    // 11: streamhouse.node.v1.GetHighWatermarkRequest
-	(*GetHighWatermarkResponse)(nil),   // 12: streamhouse.node.v1.GetHighWatermarkResponse
-	(*GetUsageRequest)(nil),            // 13: streamhouse.node.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),           // 14: streamhouse.node.v1.GetUsageResponse
-	(*PartitionUsage)(nil),             // 15: streamhouse.node.v1.PartitionUsage
-	(*FetchRequest)(nil),               // 16: streamhouse.node.v1.FetchRequest
-	(*FetchResponse)(nil),              // 17: streamhouse.node.v1.FetchResponse
-	(*FindOffsetRequest)(nil),          // 18: streamhouse.node.v1.FindOffsetRequest
-	(*FindOffsetResponse)(nil),         // 19: streamhouse.node.v1.FindOffsetResponse
-	(*CommitOffsetsRequest)(nil),       // 20: streamhouse.node.v1.CommitOffsetsRequest
-	(*GroupOffset)(nil),                // 21: streamhouse.node.v1.GroupOffset
-	(*CommitOffsetsResponse)(nil),      // 22: streamhouse.node.v1.CommitOffsetsResponse
-	(*FetchOffsetsRequest)(nil),        // 23: streamhouse.node.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),       // 24: streamhouse.node.v1.FetchOffsetsResponse
-	(*RunGroupRequest)(nil),            // 25: streamhouse.node.v1.RunGroupRequest
-	(*RunGroupResponse)(nil),           // 26: streamhouse.node.v1.RunGroupResponse
-	(*GetGroupsRequest)(nil),           // 27: streamhouse.node.v1.GetGroupsRequest
-	(*GetGroupsResponse)(nil),          // 28: streamhouse.node.v1.GetGroupsResponse
-	(*ProbePartitionsRequest)(nil),     // 29: streamhouse.node.v1.ProbePartitionsRequest
-	(*PartitionProbe)(nil),             // 30: streamhouse.node.v1.PartitionProbe
-	(*ProbePartitionsResponse)(nil),    // 31: streamhouse.node.v1.ProbePartitionsResponse
-	(*PartitionProbeResult)(nil),       // 32: streamhouse.node.v1.PartitionProbeResult
-	(*GetGroupSummariesRequest)(nil),   // 33: streamhouse.node.v1.GetGroupSummariesRequest
-	(*GetGroupSummariesResponse)(nil),  // 34: streamhouse.node.v1.GetGroupSummariesResponse
-	(*GroupSummary)(nil),               // 35: streamhouse.node.v1.GroupSummary
-	(*TopicLag)(nil),                   // 36: streamhouse.node.v1.TopicLag
-	(*GetGroupReportRequest)(nil),      // 37: streamhouse.node.v1.GetGroupReportRequest
-	(*GetGroupReportResponse)(nil),     // 38: streamhouse.node.v1.GetGroupReportResponse
-	(*GroupPartitionReport)(nil),       // 39: streamhouse.node.v1.GroupPartitionReport
-	(*GroupRebalance)(nil),             // 40: streamhouse.node.v1.GroupRebalance
-	(*GetNodeReportRequest)(nil),       // 41: streamhouse.node.v1.GetNodeReportRequest
-	(*GetNodeReportResponse)(nil),      // 42: streamhouse.node.v1.GetNodeReportResponse
-	(*Group)(nil),                      // 43: streamhouse.node.v1.Group
-	(*GetReplicaRequest)(nil),          // 44: streamhouse.node.v1.GetReplicaRequest
-	(*GetReplicaResponse)(nil),         // 45: streamhouse.node.v1.GetReplicaResponse
-	(*GetReplicasRequest)(nil),         // 46: streamhouse.node.v1.GetReplicasRequest
-	(*GetReplicasResponse)(nil),        // 47: streamhouse.node.v1.GetReplicasResponse
-	(*GetEventsRequest)(nil),           // 48: streamhouse.node.v1.GetEventsRequest
-	(*GetEventsResponse)(nil),          // 49: streamhouse.node.v1.GetEventsResponse
-	(*Event)(nil),                      // 50: streamhouse.node.v1.Event
-	(*Election)(nil),                   // 51: streamhouse.node.v1.Election
-	(*DigestLogRequest)(nil),           // 52: streamhouse.node.v1.DigestLogRequest
-	(*DigestLogResponse)(nil),          // 53: streamhouse.node.v1.DigestLogResponse
-	(*Server)(nil),                     // 54: streamhouse.node.v1.Server
-	(*ChangeMembershipRequest)(nil),    // 55: streamhouse.node.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),   // 56: streamhouse.node.v1.ChangeMembershipResponse
-	(*TransferLeadershipRequest)(nil),  // 57: streamhouse.node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 58: streamhouse.node.v1.TransferLeadershipResponse
-	(*ForwardKafkaRequest)(nil),        // 59: streamhouse.node.v1.ForwardKafkaRequest
-	(*ForwardKafkaResponse)(nil),       // 60: streamhouse.node.v1.ForwardKafkaResponse
-	(*SampleKey)(nil),                  // 61: streamhouse.node.v1.SampleKey
-	(*RankSamplesRequest)(nil),         // 62: streamhouse.node.v1.RankSamplesRequest
-	(*RankSamplesResponse)(nil),        // 63: streamhouse.node.v1.RankSamplesResponse
-	(*SampleRanking)(nil),              // 64: streamhouse.node.v1.SampleRanking
-	(*RankedSeries)(nil),               // 65: streamhouse.node.v1.RankedSeries
-	(*ReadSamplesRequest)(nil),         // 66: streamhouse.node.v1.ReadSamplesRequest
-	(*SampleSelection)(nil),            // 67: streamhouse.node.v1.SampleSelection
-	(*ReadSamplesResponse)(nil),        // 68: streamhouse.node.v1.ReadSamplesResponse
-	(*SampleResult)(nil),               // 69: streamhouse.node.v1.SampleResult
-	(*SampleSeries)(nil),               // 70: streamhouse.node.v1.SampleSeries
-	(*SampleColumn)(nil),               // 71: streamhouse.node.v1.SampleColumn
-	(*GetTopicRatesRequest)(nil),       // 72: streamhouse.node.v1.GetTopicRatesRequest
-	(*GetTopicRatesResponse)(nil),      // 73: streamhouse.node.v1.GetTopicRatesResponse
-	nil,                                // 74: streamhouse.node.v1.JoinRequest.ListenersEntry
-	nil,                                // 75: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	(*v1.NodeReport)(nil),              // 76: streamhouse.v1.NodeReport
+	(*RunTransactionRequest)(nil),      // 9: streamhouse.node.v1.RunTransactionRequest
+	(*RunTransactionResponse)(nil),     // 10: streamhouse.node.v1.RunTransactionResponse
+	(*WriteMarkerRequest)(nil),         // 11: streamhouse.node.v1.WriteMarkerRequest
+	(*WriteMarkerResponse)(nil),        // 12: streamhouse.node.v1.WriteMarkerResponse
+	(*AwaitTransactionsRequest)(nil),   // 13: streamhouse.node.v1.AwaitTransactionsRequest
+	(*AwaitTransactionsResponse)(nil),  // 14: streamhouse.node.v1.AwaitTransactionsResponse
+	(*AppendResponse)(nil),             // 15: streamhouse.node.v1.AppendResponse
+	(*AppendResult)(nil),               // 16: streamhouse.node.v1.AppendResult
+	(*GetHighWatermarkRequest)(nil),    // 17: streamhouse.node.v1.GetHighWatermarkRequest
+	(*GetHighWatermarkResponse)(nil),   // 18: streamhouse.node.v1.GetHighWatermarkResponse
+	(*GetUsageRequest)(nil),            // 19: streamhouse.node.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),           // 20: streamhouse.node.v1.GetUsageResponse
+	(*PartitionUsage)(nil),             // 21: streamhouse.node.v1.PartitionUsage
+	(*FetchRequest)(nil),               // 22: streamhouse.node.v1.FetchRequest
+	(*FetchResponse)(nil),              // 23: streamhouse.node.v1.FetchResponse
+	(*FindOffsetRequest)(nil),          // 24: streamhouse.node.v1.FindOffsetRequest
+	(*FindOffsetResponse)(nil),         // 25: streamhouse.node.v1.FindOffsetResponse
+	(*CommitOffsetsRequest)(nil),       // 26: streamhouse.node.v1.CommitOffsetsRequest
+	(*GroupOffset)(nil),                // 27: streamhouse.node.v1.GroupOffset
+	(*CommitOffsetsResponse)(nil),      // 28: streamhouse.node.v1.CommitOffsetsResponse
+	(*FetchOffsetsRequest)(nil),        // 29: streamhouse.node.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),       // 30: streamhouse.node.v1.FetchOffsetsResponse
+	(*RunGroupRequest)(nil),            // 31: streamhouse.node.v1.RunGroupRequest
+	(*RunGroupResponse)(nil),           // 32: streamhouse.node.v1.RunGroupResponse
+	(*GetGroupsRequest)(nil),           // 33: streamhouse.node.v1.GetGroupsRequest
+	(*GetGroupsResponse)(nil),          // 34: streamhouse.node.v1.GetGroupsResponse
+	(*ProbePartitionsRequest)(nil),     // 35: streamhouse.node.v1.ProbePartitionsRequest
+	(*PartitionProbe)(nil),             // 36: streamhouse.node.v1.PartitionProbe
+	(*ProbePartitionsResponse)(nil),    // 37: streamhouse.node.v1.ProbePartitionsResponse
+	(*PartitionProbeResult)(nil),       // 38: streamhouse.node.v1.PartitionProbeResult
+	(*GetGroupSummariesRequest)(nil),   // 39: streamhouse.node.v1.GetGroupSummariesRequest
+	(*GetGroupSummariesResponse)(nil),  // 40: streamhouse.node.v1.GetGroupSummariesResponse
+	(*GroupSummary)(nil),               // 41: streamhouse.node.v1.GroupSummary
+	(*TopicLag)(nil),                   // 42: streamhouse.node.v1.TopicLag
+	(*GetGroupReportRequest)(nil),      // 43: streamhouse.node.v1.GetGroupReportRequest
+	(*GetGroupReportResponse)(nil),     // 44: streamhouse.node.v1.GetGroupReportResponse
+	(*GroupPartitionReport)(nil),       // 45: streamhouse.node.v1.GroupPartitionReport
+	(*GroupRebalance)(nil),             // 46: streamhouse.node.v1.GroupRebalance
+	(*GetNodeReportRequest)(nil),       // 47: streamhouse.node.v1.GetNodeReportRequest
+	(*GetNodeReportResponse)(nil),      // 48: streamhouse.node.v1.GetNodeReportResponse
+	(*Group)(nil),                      // 49: streamhouse.node.v1.Group
+	(*GetReplicaRequest)(nil),          // 50: streamhouse.node.v1.GetReplicaRequest
+	(*GetReplicaResponse)(nil),         // 51: streamhouse.node.v1.GetReplicaResponse
+	(*GetReplicasRequest)(nil),         // 52: streamhouse.node.v1.GetReplicasRequest
+	(*GetReplicasResponse)(nil),        // 53: streamhouse.node.v1.GetReplicasResponse
+	(*GetEventsRequest)(nil),           // 54: streamhouse.node.v1.GetEventsRequest
+	(*GetEventsResponse)(nil),          // 55: streamhouse.node.v1.GetEventsResponse
+	(*Event)(nil),                      // 56: streamhouse.node.v1.Event
+	(*Election)(nil),                   // 57: streamhouse.node.v1.Election
+	(*DigestLogRequest)(nil),           // 58: streamhouse.node.v1.DigestLogRequest
+	(*DigestLogResponse)(nil),          // 59: streamhouse.node.v1.DigestLogResponse
+	(*Server)(nil),                     // 60: streamhouse.node.v1.Server
+	(*ChangeMembershipRequest)(nil),    // 61: streamhouse.node.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),   // 62: streamhouse.node.v1.ChangeMembershipResponse
+	(*TransferLeadershipRequest)(nil),  // 63: streamhouse.node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 64: streamhouse.node.v1.TransferLeadershipResponse
+	(*ForwardKafkaRequest)(nil),        // 65: streamhouse.node.v1.ForwardKafkaRequest
+	(*ForwardKafkaResponse)(nil),       // 66: streamhouse.node.v1.ForwardKafkaResponse
+	(*SampleKey)(nil),                  // 67: streamhouse.node.v1.SampleKey
+	(*RankSamplesRequest)(nil),         // 68: streamhouse.node.v1.RankSamplesRequest
+	(*RankSamplesResponse)(nil),        // 69: streamhouse.node.v1.RankSamplesResponse
+	(*SampleRanking)(nil),              // 70: streamhouse.node.v1.SampleRanking
+	(*RankedSeries)(nil),               // 71: streamhouse.node.v1.RankedSeries
+	(*ReadSamplesRequest)(nil),         // 72: streamhouse.node.v1.ReadSamplesRequest
+	(*SampleSelection)(nil),            // 73: streamhouse.node.v1.SampleSelection
+	(*ReadSamplesResponse)(nil),        // 74: streamhouse.node.v1.ReadSamplesResponse
+	(*SampleResult)(nil),               // 75: streamhouse.node.v1.SampleResult
+	(*SampleSeries)(nil),               // 76: streamhouse.node.v1.SampleSeries
+	(*SampleColumn)(nil),               // 77: streamhouse.node.v1.SampleColumn
+	(*GetTopicRatesRequest)(nil),       // 78: streamhouse.node.v1.GetTopicRatesRequest
+	(*GetTopicRatesResponse)(nil),      // 79: streamhouse.node.v1.GetTopicRatesResponse
+	nil,                                // 80: streamhouse.node.v1.JoinRequest.ListenersEntry
+	nil,                                // 81: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	(*v1.TransactionRef)(nil),          // 82: streamhouse.meta.v1.TransactionRef
+	(*v1.TransactionCommand)(nil),      // 83: streamhouse.meta.v1.TransactionCommand
+	(*v1.TransactionMarker)(nil),       // 84: streamhouse.meta.v1.TransactionMarker
+	(*v11.NodeReport)(nil),             // 85: streamhouse.v1.NodeReport
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	74, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	80, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,  // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
-	10, // 2: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
-	15, // 3: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
-	21, // 4: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	21, // 5: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	30, // 6: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
-	32, // 7: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
-	35, // 8: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
-	36, // 9: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
-	39, // 10: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
-	40, // 11: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	76, // 12: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
-	43, // 13: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
-	54, // 14: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	75, // 15: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	50, // 16: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
-	51, // 17: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
-	43, // 18: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
-	43, // 19: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
-	0,  // 20: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
-	43, // 21: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	64, // 22: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
-	65, // 23: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
-	61, // 24: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	67, // 25: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
-	61, // 26: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
-	69, // 27: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
-	70, // 28: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
-	61, // 29: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	71, // 30: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
-	45, // 31: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
-	1,  // 32: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,  // 33: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,  // 34: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,  // 35: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	11, // 36: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	13, // 37: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	16, // 38: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	18, // 39: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	20, // 40: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	23, // 41: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	25, // 42: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	27, // 43: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	29, // 44: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	33, // 45: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	37, // 46: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	59, // 47: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	41, // 48: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	44, // 49: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	46, // 50: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	48, // 51: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	52, // 52: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	55, // 53: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	57, // 54: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	62, // 55: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
-	66, // 56: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
-	72, // 57: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
-	2,  // 58: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,  // 59: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,  // 60: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	9,  // 61: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	12, // 62: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	14, // 63: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	17, // 64: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	19, // 65: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	22, // 66: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	24, // 67: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	26, // 68: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	28, // 69: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	31, // 70: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	34, // 71: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	38, // 72: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	60, // 73: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	42, // 74: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	45, // 75: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	47, // 76: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	49, // 77: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	53, // 78: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	56, // 79: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	58, // 80: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	63, // 81: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
-	68, // 82: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
-	73, // 83: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
-	58, // [58:84] is the sub-list for method output_type
-	32, // [32:58] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	82, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	83, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
+	8,  // 4: streamhouse.node.v1.RunTransactionRequest.writes:type_name -> streamhouse.node.v1.PartitionBatch
+	82, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	84, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
+	16, // 7: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
+	21, // 8: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
+	27, // 9: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
+	27, // 10: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
+	36, // 11: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
+	38, // 12: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
+	41, // 13: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
+	42, // 14: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
+	45, // 15: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
+	46, // 16: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
+	85, // 17: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	49, // 18: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
+	60, // 19: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
+	81, // 20: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	56, // 21: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
+	57, // 22: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
+	49, // 23: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
+	49, // 24: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
+	0,  // 25: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
+	49, // 26: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
+	70, // 27: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
+	71, // 28: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
+	67, // 29: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	73, // 30: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
+	67, // 31: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
+	75, // 32: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
+	76, // 33: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
+	67, // 34: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	77, // 35: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
+	51, // 36: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,  // 37: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,  // 38: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,  // 39: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,  // 40: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	17, // 41: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	19, // 42: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	22, // 43: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	24, // 44: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	26, // 45: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	29, // 46: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	31, // 47: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	33, // 48: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	35, // 49: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	39, // 50: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	43, // 51: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	65, // 52: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	9,  // 53: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
+	11, // 54: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
+	13, // 55: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
+	47, // 56: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	50, // 57: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	52, // 58: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	54, // 59: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	58, // 60: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	61, // 61: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	63, // 62: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	68, // 63: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	72, // 64: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	78, // 65: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,  // 66: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,  // 67: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,  // 68: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	15, // 69: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	18, // 70: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	20, // 71: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	23, // 72: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	25, // 73: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	28, // 74: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	30, // 75: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	32, // 76: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	34, // 77: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	37, // 78: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	40, // 79: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	44, // 80: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	66, // 81: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	10, // 82: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
+	12, // 83: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
+	14, // 84: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
+	48, // 85: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	51, // 86: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	53, // 87: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	55, // 88: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	59, // 89: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	62, // 90: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	64, // 91: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	69, // 92: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	74, // 93: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	79, // 94: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	66, // [66:95] is the sub-list for method output_type
+	37, // [37:66] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -5147,14 +5528,15 @@ func file_streamhouse_node_v1_node_proto_init() {
 	if File_streamhouse_node_v1_node_proto != nil {
 		return
 	}
-	file_streamhouse_node_v1_node_proto_msgTypes[38].OneofWrappers = []any{}
+	file_streamhouse_node_v1_node_proto_msgTypes[7].OneofWrappers = []any{}
+	file_streamhouse_node_v1_node_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   75,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

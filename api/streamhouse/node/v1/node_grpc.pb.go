@@ -38,6 +38,9 @@ const (
 	NodeService_GetGroupSummaries_FullMethodName  = "/streamhouse.node.v1.NodeService/GetGroupSummaries"
 	NodeService_GetGroupReport_FullMethodName     = "/streamhouse.node.v1.NodeService/GetGroupReport"
 	NodeService_ForwardKafka_FullMethodName       = "/streamhouse.node.v1.NodeService/ForwardKafka"
+	NodeService_RunTransaction_FullMethodName     = "/streamhouse.node.v1.NodeService/RunTransaction"
+	NodeService_WriteMarker_FullMethodName        = "/streamhouse.node.v1.NodeService/WriteMarker"
+	NodeService_AwaitTransactions_FullMethodName  = "/streamhouse.node.v1.NodeService/AwaitTransactions"
 	NodeService_GetNodeReport_FullMethodName      = "/streamhouse.node.v1.NodeService/GetNodeReport"
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
 	NodeService_GetReplicas_FullMethodName        = "/streamhouse.node.v1.NodeService/GetReplicas"
@@ -92,6 +95,13 @@ type NodeServiceClient interface {
 	// ForwardKafka serves a Kafka group request that a client sent to the previous coordinator. Nodes before feature
 	// level 8 do not implement it.
 	ForwardKafka(ctx context.Context, in *ForwardKafkaRequest, opts ...grpc.CallOption) (*ForwardKafkaResponse, error)
+	// RunTransaction executes a command on the coordinator of a transactional id. Nodes before feature level 10
+	// implement none of the RPCs for transactions.
+	RunTransaction(ctx context.Context, in *RunTransactionRequest, opts ...grpc.CallOption) (*RunTransactionResponse, error)
+	// WriteMarker applies the outcome of a transaction to partitions and groups. It must be sent to their shard's leader.
+	WriteMarker(ctx context.Context, in *WriteMarkerRequest, opts ...grpc.CallOption) (*WriteMarkerResponse, error)
+	// AwaitTransactions waits until a shard has delivered or uploaded its markers. It must be sent to the shard's leader.
+	AwaitTransactions(ctx context.Context, in *AwaitTransactionsRequest, opts ...grpc.CallOption) (*AwaitTransactionsResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error)
@@ -284,6 +294,36 @@ func (c *nodeServiceClient) ForwardKafka(ctx context.Context, in *ForwardKafkaRe
 	return out, nil
 }
 
+func (c *nodeServiceClient) RunTransaction(ctx context.Context, in *RunTransactionRequest, opts ...grpc.CallOption) (*RunTransactionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RunTransactionResponse)
+	err := c.cc.Invoke(ctx, NodeService_RunTransaction_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) WriteMarker(ctx context.Context, in *WriteMarkerRequest, opts ...grpc.CallOption) (*WriteMarkerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WriteMarkerResponse)
+	err := c.cc.Invoke(ctx, NodeService_WriteMarker_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) AwaitTransactions(ctx context.Context, in *AwaitTransactionsRequest, opts ...grpc.CallOption) (*AwaitTransactionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitTransactionsResponse)
+	err := c.cc.Invoke(ctx, NodeService_AwaitTransactions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetNodeReportResponse)
@@ -426,6 +466,13 @@ type NodeServiceServer interface {
 	// ForwardKafka serves a Kafka group request that a client sent to the previous coordinator. Nodes before feature
 	// level 8 do not implement it.
 	ForwardKafka(context.Context, *ForwardKafkaRequest) (*ForwardKafkaResponse, error)
+	// RunTransaction executes a command on the coordinator of a transactional id. Nodes before feature level 10
+	// implement none of the RPCs for transactions.
+	RunTransaction(context.Context, *RunTransactionRequest) (*RunTransactionResponse, error)
+	// WriteMarker applies the outcome of a transaction to partitions and groups. It must be sent to their shard's leader.
+	WriteMarker(context.Context, *WriteMarkerRequest) (*WriteMarkerResponse, error)
+	// AwaitTransactions waits until a shard has delivered or uploaded its markers. It must be sent to the shard's leader.
+	AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error)
@@ -505,6 +552,15 @@ func (UnimplementedNodeServiceServer) GetGroupReport(context.Context, *GetGroupR
 }
 func (UnimplementedNodeServiceServer) ForwardKafka(context.Context, *ForwardKafkaRequest) (*ForwardKafkaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ForwardKafka not implemented")
+}
+func (UnimplementedNodeServiceServer) RunTransaction(context.Context, *RunTransactionRequest) (*RunTransactionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RunTransaction not implemented")
+}
+func (UnimplementedNodeServiceServer) WriteMarker(context.Context, *WriteMarkerRequest) (*WriteMarkerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WriteMarker not implemented")
+}
+func (UnimplementedNodeServiceServer) AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitTransactions not implemented")
 }
 func (UnimplementedNodeServiceServer) GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetNodeReport not implemented")
@@ -845,6 +901,60 @@ func _NodeService_ForwardKafka_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_RunTransaction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RunTransactionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).RunTransaction(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_RunTransaction_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).RunTransaction(ctx, req.(*RunTransactionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_WriteMarker_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WriteMarkerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).WriteMarker(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_WriteMarker_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).WriteMarker(ctx, req.(*WriteMarkerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_AwaitTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitTransactionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).AwaitTransactions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_AwaitTransactions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).AwaitTransactions(ctx, req.(*AwaitTransactionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_GetNodeReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetNodeReportRequest)
 	if err := dec(in); err != nil {
@@ -1095,6 +1205,18 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ForwardKafka",
 			Handler:    _NodeService_ForwardKafka_Handler,
+		},
+		{
+			MethodName: "RunTransaction",
+			Handler:    _NodeService_RunTransaction_Handler,
+		},
+		{
+			MethodName: "WriteMarker",
+			Handler:    _NodeService_WriteMarker_Handler,
+		},
+		{
+			MethodName: "AwaitTransactions",
+			Handler:    _NodeService_AwaitTransactions_Handler,
 		},
 		{
 			MethodName: "GetNodeReport",

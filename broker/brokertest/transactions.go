@@ -1,0 +1,67 @@
+package brokertest
+
+import (
+	"context"
+	"errors"
+
+	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/broker/txn"
+)
+
+// errNoTransactions is the error of every request that would change a transaction. Tests of transactions use real
+// shards.
+var errNoTransactions = errors.New("the fake shard does not run transactions")
+
+// RunTransaction implements routing.Replica.
+func (*Replica) RunTransaction(context.Context, shard.TransactionRequest) (txn.Result, error) {
+	return txn.Result{}, errNoTransactions
+}
+
+// WriteMarker implements routing.Replica.
+func (*Replica) WriteMarker(context.Context, txn.Marker) error { return errNoTransactions }
+
+// AwaitTransactions implements routing.Replica.
+func (*Replica) AwaitTransactions(context.Context, shard.Stage, string) error {
+	return errNoTransactions
+}
+
+// CommitPending implements routing.Replica.
+func (*Replica) CommitPending(context.Context, group.PendingCommit) error { return errNoTransactions }
+
+// TransactionCoordinator implements routing.Replica.
+func (*Replica) TransactionCoordinator() *txn.Coordinator { return nil }
+
+// OpenTransaction implements routing.Replica.
+func (*Replica) OpenTransaction(uint64, int64) (txn.Ref, bool) { return txn.Ref{}, false }
+
+// OpenParts implements routing.Replica.
+func (*Replica) OpenParts([]uint64) []shard.Part { return nil }
+
+// Bounds implements routing.Replica.
+func (r *Replica) Bounds(id uint64) shard.Bounds { return boundsAt(r.HighWatermark(id)) }
+
+func boundsAt(end int64) shard.Bounds {
+	return shard.Bounds{HighWatermark: end, LastStable: end, DataEnd: end}
+}
+
+// LeaderBounds implements routing.Replica.
+func (r *Replica) LeaderBounds(id uint64) (shard.Bounds, error) {
+	end, err := r.LeaderHighWatermark(id)
+	return boundsAt(end), err
+}
+
+// WaitBounds implements routing.Replica.
+func (r *Replica) WaitBounds(ctx context.Context, id uint64, reached func(shard.Bounds) bool) error {
+	for b := r.Bounds(id); !reached(b); b = r.Bounds(id) {
+		if err := r.WaitHighWatermark(ctx, id, b.HighWatermark+1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Aborted implements routing.Replica.
+func (r *Replica) Aborted(id uint64, _, _ int64) shard.Aborted {
+	return shard.Aborted{Bounds: r.Bounds(id)}
+}

@@ -1,0 +1,56 @@
+package record
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+)
+
+// AbortedRange describes the batches of an aborted transaction in one partition. They are the transactional batches of
+// ProducerID between the offsets First and Last. Last is the offset of the abort marker.
+type AbortedRange struct {
+	ProducerID  int64
+	First, Last int64
+}
+
+// Covers reports whether a batch contains records that were aborted with r. It compares the batch's last offset,
+// because compaction can move a batch's base offset below its first record.
+func (r AbortedRange) Covers(b Batch) bool {
+	last := b.NextOffset() - 1
+	return b.ProducerID() == r.ProducerID && r.First <= last && last < r.Last && b.Transactional() && !b.Control()
+}
+
+// OpenPart describes the batches of an undecided transaction in one partition. They are the transactional batches of
+// ProducerID from the offset First onwards.
+type OpenPart struct {
+	ProducerID int64
+	Epoch      int16
+	First      int64
+}
+
+// Control reports whether the batch is a marker, which ends a transaction and is never returned to an application.
+func (b Batch) Control() bool { return b.attributes()&attrControl != 0 }
+
+// The types of Kafka's control records.
+const (
+	controlAbort  = 0
+	controlCommit = 1
+)
+
+// NewMarker returns the control batch that ends a transaction in a partition, in Kafka's format. The key of its only
+// record holds a version and the type. The value holds a version and the coordinator's epoch, which clients ignore.
+func NewMarker(producerID int64, epoch int16, commit bool, timestampMs int64) Batch {
+	key := []byte{0, 0, 0, controlAbort}
+	if commit {
+		key[3] = controlCommit
+	}
+	bl := Builder{
+		config: BuilderConfig{ProducerID: producerID, ProducerEpoch: epoch, BaseSequence: -1},
+		buf:    make([]byte, HeaderBytes, HeaderBytes+32),
+	}
+	bl.Append(Record{TimestampMs: timestampMs, Key: key, Value: make([]byte, 6)})
+	b := Batch(bl.buf)
+	bl.writeHeader(b)
+	binary.BigEndian.PutUint16(b[atAttributes:], attrTransactional|attrControl)
+	binary.BigEndian.PutUint32(b[atCRC:], crc32.Checksum(b[atAttributes:], castagnoli))
+	return b
+}
