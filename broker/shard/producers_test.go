@@ -91,9 +91,9 @@ func TestProducersExpire(t *testing.T) {
 	ps.record(producerKey{1, 2}, 1000, producerBatch{records: 1})
 	ps.record(producerKey{1, 1}, 2000, producerBatch{baseSequence: 1, records: 1})
 
-	ps.expire(1000 + producerRetentionMs)
+	ps.expire(1000+producerRetentionMs, noTransaction)
 	require.Len(t, ps.byKey, 2, "no producer has been idle for more than a day")
-	ps.expire(1001 + producerRetentionMs)
+	ps.expire(1001+producerRetentionMs, noTransaction)
 	require.NotContains(t, ps.byKey, producerKey{1, 2})
 	require.Contains(t, ps.byKey, producerKey{1, 1})
 	require.Len(t, ps.byKey, ps.order.Len())
@@ -103,8 +103,26 @@ func TestProducersAreBounded(t *testing.T) {
 	ps := newProducers()
 	for i := range int64(maxProducers + 10) {
 		ps.record(producerKey{1, i}, i, producerBatch{records: 1})
+		ps.evict(i, noTransaction)
 	}
 	require.Len(t, ps.byKey, maxProducers)
 	require.NotContains(t, ps.byKey, producerKey{1, 9}, "the oldest producers must be evicted first")
 	require.Contains(t, ps.byKey, producerKey{1, 10})
+}
+
+func noTransaction(producerKey) bool { return false }
+
+// A producer that lost its state would have the retry of a batch stored twice (KAFKA-9144).
+func TestProducersInTransactionsAreKept(t *testing.T) {
+	ps, open := newProducers(), producerKey{1, 0}
+	inTransaction := func(key producerKey) bool { return key == open }
+	for i := range int64(maxProducers + 1) {
+		ps.record(producerKey{1, i}, 0, producerBatch{records: 1})
+		ps.evict(0, inTransaction)
+	}
+	require.Contains(t, ps.byKey, open)
+	require.NotContains(t, ps.byKey, producerKey{1, 1})
+	ps.expire(2*producerRetentionMs, inTransaction)
+	require.Len(t, ps.byKey, 1)
+	require.Contains(t, ps.byKey, open)
 }
