@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync/atomic"
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
@@ -29,8 +30,10 @@ var signingAlgorithms = []string{oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256,
 
 // newVerifier reads the issuer's discovery document. The returned verifier uses ctx to fetch keys on demand.
 func newVerifier(ctx context.Context, cfg OIDC) (*oidc.IDTokenVerifier, error) {
-	client := func(check bodyCheck) *http.Client { return &http.Client{Transport: check, Timeout: issuerTimeout} }
-	provider, err := oidc.NewProvider(oidc.ClientContext(ctx, client(nil)), cfg.Issuer)
+	withTransport := func(t *issuerTransport) context.Context {
+		return oidc.ClientContext(ctx, &http.Client{Transport: t, Timeout: issuerTimeout})
+	}
+	provider, err := oidc.NewProvider(withTransport(&issuerTransport{}), cfg.Issuer)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +48,8 @@ func newVerifier(ctx context.Context, cfg OIDC) (*oidc.IDTokenVerifier, error) {
 		return nil, errors.New("the discovery document has no jwks_uri")
 	}
 	algorithms := slices.DeleteFunc(document.Algorithms, func(name string) bool { return !slices.Contains(signingAlgorithms, name) })
-	keys := keySet{oidc.NewRemoteKeySet(oidc.ClientContext(ctx, client(checkKeySet)), document.KeysURL)}
+	transport := &issuerTransport{check: checkKeySet}
+	keys := keySet{remote: oidc.NewRemoteKeySet(withTransport(transport), document.KeysURL), transport: transport}
 	return oidc.NewVerifier(cfg.Issuer, keys, &oidc.Config{ClientID: cfg.Audience, SupportedSigningAlgs: algorithms}), nil
 }
 
@@ -65,27 +69,48 @@ func verify(ctx context.Context, verifier *oidc.IDTokenVerifier, jwt string) (*o
 }
 
 // keySet distinguishes a failure to fetch the keys from an invalid signature.
-type keySet struct{ remote *oidc.RemoteKeySet }
-
-// VerifySignature implements oidc.KeySet.
-func (k keySet) VerifySignature(ctx context.Context, jwt string) ([]byte, error) {
-	payload, err := k.remote.VerifySignature(ctx, jwt)
-	if fetchErr, ok := ctx.Value(fetchErrorKey{}).(*error); ok {
-		*fetchErr = errors.Unwrap(err) // only a fetch error wraps another error
-	}
-	return payload, err
+type keySet struct {
+	remote    *oidc.RemoteKeySet
+	transport *issuerTransport
 }
 
-// bodyCheck is a function that validates a response body. A nil bodyCheck accepts any body. bodyCheck is also the
-// http.RoundTripper for requests to the issuer. It delays each request, limits the response size, and validates the
-// body of every successful response.
-type bodyCheck func(body []byte) error
+// maxSignatureAttempts limits how often one signature is checked while the result comes from an earlier fetch.
+const maxSignatureAttempts = 3
+
+// VerifySignature implements oidc.KeySet. The library lets a caller share a fetch that was sent before the call, and
+// that fetch may predate the token's key. A signature is therefore invalid only if a later fetch confirms it.
+func (k keySet) VerifySignature(ctx context.Context, jwt string) ([]byte, error) {
+	sent := k.transport.sent.Load()
+	for attempt := 1; ; attempt++ {
+		payload, err := k.remote.VerifySignature(ctx, jwt)
+		fetchErr := errors.Unwrap(err) // only a fetch error wraps another error
+		if err != nil && fetchErr == nil && k.transport.sent.Load() == sent && attempt < maxSignatureAttempts {
+			if fetchErr = pause.For(ctx, issuerRequestDelay); fetchErr == nil {
+				continue
+			}
+		}
+		if reported, ok := ctx.Value(fetchErrorKey{}).(*error); ok {
+			*reported = fetchErr
+		}
+		return payload, err
+	}
+}
+
+// issuerTransport is the http.RoundTripper for requests to the issuer. It delays each request, limits the response
+// size, and validates the body of every successful response.
+type issuerTransport struct {
+	// check validates a response body. If it is nil, any body is accepted.
+	check func(body []byte) error
+	// sent counts the requests.
+	sent atomic.Uint64
+}
 
 // RoundTrip implements http.RoundTripper.
-func (check bodyCheck) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t *issuerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := pause.For(r.Context(), issuerRequestDelay); err != nil {
 		return nil, err
 	}
+	t.sent.Add(1)
 	res, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
 		return nil, err
@@ -96,8 +121,8 @@ func (check bodyCheck) RoundTrip(r *http.Request) (*http.Response, error) {
 	case err != nil:
 	case len(body) > maxIssuerBytes:
 		err = fmt.Errorf("the response exceeds the limit of %d bytes", maxIssuerBytes)
-	case check != nil && res.StatusCode == http.StatusOK:
-		err = check(body)
+	case t.check != nil && res.StatusCode == http.StatusOK:
+		err = t.check(body)
 	}
 	if err != nil {
 		return nil, err

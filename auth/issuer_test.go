@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -96,6 +97,28 @@ func TestIssuerOutages(t *testing.T) {
 			require.Equal(t, reason.Unauthenticated, i.login(i.key, "another audience"), "checking the audience does not need the issuer")
 		})
 	}
+}
+
+// A login that starts while an older response of the issuer is in flight must not be rejected because of that response.
+func TestKeyRotatedDuringFetch(t *testing.T) {
+	t.Parallel()
+	i := newTestIssuer(t)
+	require.Equal(t, reason.None, i.login(i.key, "house"))
+	keys := func(key ed25519.PrivateKey) http.HandlerFunc {
+		return respond(fmt.Sprintf(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":%q}]}`, base64.RawURLEncoding.EncodeToString(key[ed25519.SeedSize:])))
+	}
+	rotated, fetching := newSigningKey(), make(chan struct{})
+	i.outage.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		i.outage.Store(new(keys(rotated)))
+		close(fetching)
+		_ = pause.For(r.Context(), issuerRequestDelay) // the latency of the response
+		keys(i.key)(w, r)
+	})))
+	first := make(chan reason.Reason)
+	go func() { first <- i.login(newSigningKey(), "house") }()
+	<-fetching
+	require.Equal(t, reason.None, i.login(rotated, "house"))
+	require.Equal(t, reason.Unauthenticated, <-first)
 }
 
 func TestIssuerWithIncompleteDiscovery(t *testing.T) {
