@@ -1,0 +1,88 @@
+package group
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/broker/group/classic"
+	"github.com/streamhouse/streamhouse/broker/txn"
+)
+
+func noneDropped(uint64) bool { return false }
+
+func pendingCommit(id string, partitionID uint64, offset int64) *PendingCommit {
+	return &PendingCommit{
+		Transaction: txn.Ref{ID: id},
+		Commit:      Commit{Group: "g", Kafka: true, Offsets: []Offset{{PartitionID: partitionID, Offset: offset, Kafka: true}}},
+	}
+}
+
+func storedOffsets(r *Registry) map[uint64]int64 {
+	all := make(map[uint64]int64)
+	for _, o := range r.Offsets("g", nil) {
+		all[o.PartitionID] = o.Offset
+	}
+	return all
+}
+
+func TestPendingOffsetsTakeEffectWithTheirMarker(t *testing.T) {
+	r := NewRegistry()
+	for _, p := range []*PendingCommit{pendingCommit("a", 1, 5), pendingCommit("a", 2, 6), pendingCommit("a", 1, 7), pendingCommit("b", 3, 8), pendingCommit("a", 4, 9)} {
+		require.NoError(t, r.AddPending(1, p, noneDropped))
+	}
+	r.Drop(map[uint64]bool{4: true})
+
+	restorer := NewRestorer()
+	for _, item := range r.Items() {
+		added, err := restorer.Add(item)
+		require.NoError(t, err)
+		require.True(t, added)
+	}
+	for _, r := range []*Registry{r, restorer.Registry()} {
+		require.Empty(t, storedOffsets(r))
+		require.Equal(t, map[uint64]bool{1: true, 2: true, 3: true}, r.Unstable("g"))
+		r.EndPending(2, "g", txn.Ref{ID: "a", Name: txn.Name{Number: 1}}, true)
+		require.Empty(t, storedOffsets(r), "the marker names another transaction")
+		r.EndPending(2, "g", txn.Ref{ID: "a"}, true)
+		r.EndPending(2, "g", txn.Ref{ID: "b"}, false)
+		require.Equal(t, map[uint64]int64{1: 7, 2: 6}, storedOffsets(r))
+		require.Nil(t, r.Unstable("g"))
+		require.Zero(t, r.pendingOffsets)
+	}
+}
+
+func TestMarkerDoesNotUndoALaterCommit(t *testing.T) {
+	r := NewRegistry()
+	for _, p := range []*PendingCommit{pendingCommit("a", 1, 5), pendingCommit("a", 2, 5), pendingCommit("b", 1, 6), pendingCommit("c", 1, 7)} {
+		require.NoError(t, r.AddPending(1, p, noneDropped))
+	}
+	require.NoError(t, r.Commit(2, &pendingCommit("", 2, 9).Commit, noneDropped))
+	r.EndPending(3, "g", txn.Ref{ID: "b"}, true)
+	r.EndPending(3, "g", txn.Ref{ID: "a"}, true)
+	require.Equal(t, map[uint64]int64{1: 6, 2: 9}, storedOffsets(r))
+	r.EndPending(3, "g", txn.Ref{ID: "c"}, true)
+	require.Equal(t, map[uint64]int64{1: 7, 2: 9}, storedOffsets(r))
+}
+
+// A rebalance can complete between the coordinator's validation of a member and the entry with its offsets.
+func TestPendingOffsetsAreValidatedInLogOrder(t *testing.T) {
+	r := NewRegistry()
+	_, err := r.Apply(1, Command{Group: "g", Classic: &classic.State{Generation: 2, Members: []classic.Member{{ID: "m"}}}})
+	require.NoError(t, err)
+	add := func(member string, generation int32) error {
+		p := pendingCommit("a", 1, 5)
+		p.ClassicMember, p.ClassicGeneration = member, generation
+		return r.AddPending(2, p, noneDropped)
+	}
+	require.ErrorIs(t, add("m", 1), classic.ErrIllegalGeneration)
+	require.ErrorIs(t, add("replaced", 2), ErrUnknownMember)
+	consumer := pendingCommit("a", 1, 5)
+	consumer.Committer = Committer{MemberID: "gone", Epoch: 1}
+	require.ErrorIs(t, r.AddPending(2, consumer, noneDropped), ErrUnknownMember)
+	require.Nil(t, r.Unstable("g"))
+
+	require.NoError(t, add("m", 2))
+	require.NoError(t, add("joined", 3), "the generation is stored only with its assignment")
+	require.NoError(t, add("", 0), "clients before KIP-447 name no member")
+}

@@ -1,0 +1,260 @@
+package txn
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// memoryLog applies commands immediately, and delivers markers unless it is blocked.
+type memoryLog struct {
+	mu        sync.Mutex
+	registry  *Registry
+	entries   int
+	blocked   chan struct{}
+	delivered []Marker
+}
+
+func (*memoryLog) Ready() error { return nil }
+
+func (l *memoryLog) Read(f func(*Registry)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f(l.registry)
+}
+
+func (l *memoryLog) Propose(_ context.Context, c *Command) (Outcome, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.entries++
+	return l.registry.Apply(time.Now().UnixMilli(), c, func() error { return nil }), nil
+}
+
+func (l *memoryLog) Deliver(ctx context.Context, m Marker) error {
+	l.mu.Lock()
+	blocked := l.blocked
+	l.mu.Unlock()
+	if blocked != nil {
+		select {
+		case <-blocked:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.delivered = append(l.delivered, m)
+	return nil
+}
+
+// block delays deliveries until the returned function is called.
+func (l *memoryLog) block() (release func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	blocked := make(chan struct{})
+	l.blocked = blocked
+	return func() { close(blocked) }
+}
+
+// testLeader is a coordinator on the virtual clock, with one initialized producer.
+type testLeader struct {
+	*Coordinator
+	*memoryLog
+	t        *testing.T
+	producer Producer
+	origin   Origin
+	stop     func()
+}
+
+func withLeader(t *testing.T, test func(*testing.T, *testLeader)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		l := &testLeader{memoryLog: &memoryLog{registry: NewRegistry()}, t: t, stop: func() {}}
+		l.Coordinator = NewCoordinator(l.memoryLog, slog.New(slog.DiscardHandler))
+		l.elect()
+		defer func() { l.stop() }()
+		init := command(OpInit, NoProducer)
+		init.NewProducerID = 100
+		res, err := l.Do(t.Context(), init)
+		require.NoError(t, err)
+		l.producer = res.Producer
+		test(t, l)
+	})
+}
+
+// elect ends the current term and starts a new one.
+func (l *testLeader) elect() {
+	l.stop()
+	ctx, cancel := context.WithCancel(l.t.Context())
+	var wg sync.WaitGroup
+	wg.Go(l.Lead(ctx))
+	l.stop = func() { cancel(); wg.Wait() }
+}
+
+// connect switches to a new connection and returns the previous one.
+func (l *testLeader) connect() Origin {
+	time.Sleep(time.Millisecond)
+	previous := l.origin
+	l.origin = Origin{Conn: previous.Conn + 1, Accepted: time.Now()}
+	return previous
+}
+
+func (l *testLeader) do(op Op, commit bool, ids ...uint64) error {
+	c := command(op, l.producer)
+	c.Commit, c.Participants, c.Origin = commit, partitions(ids...), l.origin
+	_, err := l.Do(l.t.Context(), c)
+	return err
+}
+
+func (l *testLeader) state() State {
+	synctest.Wait()
+	s, _ := l.get(testID)
+	return s
+}
+
+func TestEnlistWaitsForThePreviousMarker(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *testLeader) {
+		release := l.block()
+		require.NoError(t, l.do(OpEnlist, false, 1))
+		require.NoError(t, l.do(OpEnd, true), "the response must not wait for the markers")
+		require.NoError(t, l.do(OpEnlist, false, 2), "this partition has no earlier part")
+
+		start := time.Now()
+		require.ErrorIs(t, l.do(OpEnlist, false, 1), ErrConcurrent)
+		require.ErrorIs(t, l.do(OpVerify, false, 1), ErrConcurrent)
+		require.Equal(t, 2*HoldTimeout, time.Since(start))
+
+		time.AfterFunc(time.Second, release)
+		require.NoError(t, l.do(OpEnlist, false, 1))
+		require.Equal(t, 2*HoldTimeout+time.Second, time.Since(start))
+		require.ErrorIs(t, l.do(OpVerify, false, 3), ErrNotEnlisted)
+	})
+}
+
+func TestBackToBackTransactionsTakeTwoEntries(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *testLeader) {
+		for range 10 {
+			require.NoError(t, l.do(OpEnlist, false, 1))
+			require.NoError(t, l.do(OpEnlist, false, 1))
+			require.NoError(t, l.do(OpVerify, false, 1))
+			require.NoError(t, l.do(OpEnd, true))
+		}
+		synctest.Wait()
+		require.LessOrEqual(t, l.entries, 1+20+1, "only the first tick may add an entry")
+		require.Len(t, l.delivered, 10)
+
+		time.Sleep(3 * tickInterval)
+		require.Empty(t, l.state().Undelivered)
+		require.Empty(t, l.term.Load().finishedDeliveries())
+	})
+}
+
+func TestNewLeaderDeliversMarkers(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *testLeader) {
+		release := l.block()
+		require.NoError(t, l.do(OpEnlist, false, 1))
+		require.NoError(t, l.do(OpEnd, true))
+		time.Sleep(time.Hour)
+		require.Len(t, l.state().Undelivered, 1)
+		l.stop()
+		require.ErrorIs(t, l.do(OpEnd, true), ErrNotReady)
+		release()
+		l.elect()
+		synctest.Wait()
+		require.Equal(t, []Marker{{Ref: Ref{ID: testID, Name: Name{Producer: l.producer}}, Commit: true, Participants: partitions(1)}}, l.delivered)
+	})
+}
+
+func TestTimeoutIgnoresFrequentLeaderChanges(t *testing.T) {
+	for name, c := range map[string]struct{ electEvery, abortAt time.Duration }{
+		"stable leader":    {electEvery: time.Hour, abortAt: time.Minute},
+		"one late change":  {electEvery: 55 * time.Second, abortAt: 55*time.Second + failoverGrace},
+		"frequent changes": {electEvery: 3 * time.Second, abortAt: time.Minute + failoverGrace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLeader(t, func(t *testing.T, l *testLeader) {
+				require.NoError(t, l.do(OpEnlist, false, 1))
+				start := time.Now()
+				for l.state().Open {
+					require.Less(t, time.Since(start), c.abortAt)
+					time.Sleep(time.Second)
+					if time.Since(start)%c.electEvery == 0 {
+						l.elect()
+					}
+				}
+				require.Equal(t, c.abortAt, time.Since(start))
+				require.Len(t, l.delivered, 1)
+			})
+		})
+	}
+}
+
+func TestIdleIDsExpire(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *testLeader) {
+		generated := command(OpInit, NoProducer)
+		generated.ID, generated.NewProducerID = GenerateID("g"), 101
+		_, err := l.Do(t.Context(), generated)
+		require.NoError(t, err)
+		for _, step := range []struct {
+			idle time.Duration
+			left int
+		}{{generatedIDRetention - 3*expiryInterval, 2}, {expiryInterval, 1}, {idRetention, 0}} {
+			l.stop()
+			time.Sleep(step.idle)
+			l.elect()
+			time.Sleep(2 * expiryInterval)
+			states, err := l.List(false)
+			require.NoError(t, err)
+			require.Len(t, states, step.left)
+		}
+	})
+}
+
+// A delayed EndTxn would commit the transaction that the client is about to abort (KAFKA-17754).
+func TestConnectionRuleRejectsDelayedRequests(t *testing.T) {
+	for name, between := range map[string]func(*testLeader){
+		"same leader": func(*testLeader) {},
+		"new leader":  (*testLeader).elect,
+		"forgotten connection": func(l *testLeader) {
+			l.term.Load().connections.prune(time.Now().Add(2 * connectionRetention))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLeader(t, func(t *testing.T, l *testLeader) {
+				l.connect()
+				require.NoError(t, l.do(OpEnlist, false, 1))
+				abandoned := l.connect()
+				require.NoError(t, l.do(OpEnd, true))
+				require.NoError(t, l.do(OpEnlist, false, 1))
+				between(l)
+
+				live := l.origin
+				l.origin = abandoned
+				require.ErrorIs(t, l.do(OpEnd, true), ErrStaleConnection)
+				require.True(t, l.state().Open)
+				l.origin = live
+				l.connect()
+				require.NoError(t, l.do(OpEnd, false))
+				require.NoError(t, l.do(OpEnd, false))
+			})
+		})
+	}
+}
+
+func TestZombieDoesNotTakeOverTheConnection(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *testLeader) {
+		l.connect()
+		require.NoError(t, l.do(OpEnlist, false, 1))
+		live := l.connect()
+		l.producer.Epoch--
+		require.ErrorIs(t, l.do(OpEnd, true), ErrFenced)
+		l.producer.Epoch++
+		l.origin = live
+		require.NoError(t, l.do(OpEnd, true))
+	})
+}
