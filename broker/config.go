@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // Metadata gives read access to the metadata group. *metadata.Group implements it. Implementations must be safe for
@@ -56,6 +57,10 @@ type History interface {
 	Prepare(ctx context.Context, reqs []prefetch.Request, maxBytes int) (ready []bool)
 	// FindTime returns the segment's first record whose timestamp is at least timestampMs.
 	FindTime(ctx context.Context, partitionID uint64, s *fsm.Segment, timestampMs int64) (offset, foundMs int64, found bool, err error)
+	// Aborted returns the aborted ranges that the segments of p list for the offsets in [from, to), without duplicates and
+	// sorted by first offset. complete is false if no segment is stable up to to, so that the caller must add the ranges of
+	// the shard. Records from the object store must be filtered with ranges from the same p.
+	Aborted(ctx context.Context, p *fsm.Partition, from, to int64) (ranges []record.AbortedRange, complete bool, err error)
 }
 
 // Config configures a Broker. NodeID, Metadata, Commands, Auth, Router, History and Status are required.

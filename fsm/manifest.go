@@ -30,6 +30,8 @@ func validateSegments(segments []*metav1.SegmentEntry, objectBytes uint64) *Reje
 			return invalid("segments", "segment %d lies outside its object", i)
 		case indexEnd < e.GetIndexPosition() || indexEnd > objectBytes:
 			return invalid("segments", "the index of segment %d lies outside its object", i)
+		case !newSegmentTransactions(e.GetTransactions()).fits(e.GetEndOffset()):
+			return invalid("segments", "segment %d describes transactions outside its offsets", i)
 		}
 	}
 	return nil

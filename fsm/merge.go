@@ -57,7 +57,7 @@ func (m *mutation) mergeRun(c *metav1.MergeSegments, e *metav1.SegmentEntry) met
 	if len(run) == 1 && run[0] == seg {
 		return metav1.SegmentOutcome_SEGMENT_OUTCOME_ALREADY_COMMITTED
 	}
-	valid := known.isWholeRun(run, &seg) && inObjects(run, c.GetSources())
+	valid := known.isWholeRun(run, &seg) && inObjects(run, c.GetSources()) && keepsTransactions(run, &seg, c.GetCompacted())
 	if c.GetCompacted() {
 		// A pass that started before the policy changed must not remove records that the topic now keeps.
 		t, _ := m.TopicByUUID(known.TopicUUID)

@@ -48,7 +48,7 @@ func (m *mutation) replaceSegment(object, replacement string, shard uint32, e *m
 	case old == seg:
 		return Segment{}, metav1.SegmentOutcome_SEGMENT_OUTCOME_ALREADY_COMMITTED
 	case old.Object != object || old.BaseOffset != seg.BaseOffset || old.EndOffset != seg.EndOffset ||
-		old.SizeBytes != seg.SizeBytes || old.MaxTimestampMs != seg.MaxTimestampMs:
+		old.SizeBytes != seg.SizeBytes || old.MaxTimestampMs != seg.MaxTimestampMs || old.Transactions != seg.Transactions:
 		return Segment{}, metav1.SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE
 	}
 	p := *known

@@ -24,6 +24,8 @@ type Segment struct {
 	FirstUploadMs, LastUploadMs int64
 	// Level is how often the segment's records have been merged with other segments.
 	Level uint32
+	// Transactions summarizes the transactions that the index lists.
+	Transactions SegmentTransactions
 }
 
 // Merged reports whether a merge, a purge or a compaction wrote the segment.
@@ -68,6 +70,7 @@ func (s *Segment) Ref(partitionID uint64) *metav1.SegmentRef {
 		FirstUploadMs:  s.FirstUploadMs,
 		LastUploadMs:   s.LastUploadMs,
 		Level:          s.Level,
+		Transactions:   s.Transactions.proto(),
 	}}
 }
 
@@ -84,5 +87,6 @@ func newSegment(object string, e *metav1.SegmentEntry) Segment {
 		FirstUploadMs:  e.GetFirstUploadMs(),
 		LastUploadMs:   e.GetLastUploadMs(),
 		Level:          e.GetLevel(),
+		Transactions:   newSegmentTransactions(e.GetTransactions()),
 	}
 }

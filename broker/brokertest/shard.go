@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
+	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
 // Log is the log of one partition, shared by the replicas of a shard.
@@ -428,6 +429,8 @@ type History struct {
 	Logs  map[string]*Log
 	Errs  map[string]error
 	Reads int
+	// Indexes holds the lists of transactions of each object.
+	Indexes map[string]segment.Lists
 	// Hangs makes reads block until their context is done.
 	Hangs bool
 }

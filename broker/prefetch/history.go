@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/aborts"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/cache"
@@ -139,4 +140,9 @@ func (h *History) end(ctx context.Context, r *reader, req Request, got result) {
 // FindTime returns the first record of a segment whose timestamp is at least timestampMs.
 func (h *History) FindTime(ctx context.Context, partitionID uint64, s *fsm.Segment, timestampMs int64) (offset, foundMs int64, found bool, err error) {
 	return h.segments.FindTime(ctx, s.Ref(partitionID), timestampMs)
+}
+
+// Aborted returns the aborted ranges that the segments of p list for the offsets in [from, to); see aborts.Collect.
+func (h *History) Aborted(ctx context.Context, p *fsm.Partition, from, to int64) (ranges []record.AbortedRange, complete bool, err error) {
+	return aborts.Collect(ctx, h.segments, p, from, to)
 }

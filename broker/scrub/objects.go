@@ -211,7 +211,7 @@ var (
 // isPermanent reports whether err means that this node will never be able to repair the object.
 func isPermanent(err error) bool {
 	return errors.Is(err, errNoReplica) || errors.Is(err, errReplicaCorrupt) || errors.Is(err, shard.ErrBelowLocalLogStart) ||
-		errors.Is(err, shard.ErrCompacted) || errors.Is(err, shard.ErrRecordMismatch)
+		errors.Is(err, shard.ErrCompacted) || errors.Is(err, shard.ErrRecordMismatch) || errors.Is(err, shard.ErrTransactionsUnreadable)
 }
 
 // replicaError returns an error if this node has no replica of the shard, or if its replica was found corrupt or

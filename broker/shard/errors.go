@@ -23,6 +23,9 @@ var (
 	// ErrBelowLocalLogStart means that the offset must be read from the object store, because it is no longer in this
 	// replica's memory or log, or because it has been compacted.
 	ErrBelowLocalLogStart = errors.New("offset is below the start of the local log")
+	// ErrTransactionsUnreadable means that a segment cannot be repaired, because its index is corrupt or missing and has
+	// the only list of its aborted transactions.
+	ErrTransactionsUnreadable = errors.New("the object's lists of aborted and open transactions are unreadable")
 	// ErrRecordMismatch means that the records in this replica's log differ from the segment that the manifest lists
 	// for the same offsets.
 	ErrRecordMismatch = errors.New("records in the log do not match the manifest")

@@ -10,7 +10,9 @@ import (
 
 // buildObject builds an object from the pending batches of the partitions in ids. It returns a nil object if all of
 // these partitions have been deleted.
-func (s *Shard) buildObject(ids []uint64, runs map[uint64]memRun) (name string, obj *segment.Object, err error) {
+func (s *Shard) buildObject(
+	ids []uint64, runs map[uint64]memRun, transactions func(*fsm.Partition) *segment.Transactions,
+) (name string, obj *segment.Object, err error) {
 	view := s.cfg.Metadata.View()
 	name, w := upload.NewObject(view, s.cfg.NodeID, s.cfg.Shard)
 	hasSegments := false
@@ -21,7 +23,7 @@ func (s *Shard) buildObject(ids []uint64, runs map[uint64]memRun) (name string, 
 		}
 		hasSegments = true
 		sp := upload.Describe(view, p)
-		sp.Merge = mergeOf(p, runs[pid])
+		sp.Merge, sp.Transactions = mergeOf(p, runs[pid]), transactions(p)
 		w.Begin(sp)
 		for _, m := range runs[pid] {
 			w.Append(m.data, m.base)

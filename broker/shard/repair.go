@@ -7,8 +7,11 @@ import (
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/broker/aborts"
 	"github.com/streamhouse/streamhouse/broker/upload"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
 // repairTimeout limits the repair of one object. A repair that times out is retried under a new object name.
@@ -18,7 +21,8 @@ const repairTimeout = 5 * time.Minute
 // because applied entries are committed and identical everywhere. The steps are:
 //
 //  1. Read the batches of each listed segment that the local log still contains completely. Skip the segments that
-//     compaction may have filtered, because their copies would bring removed records back.
+//     compaction may have filtered, because their copies would bring removed records back. Also skip those
+//     whose lists of transactions cannot be read from the corrupt object, because the log does not have them.
 //  2. Build a new object from them, and verify that its segments match the manifest.
 //  3. Upload the object under a new name.
 //  4. Propose ReplaceSegments, which points the manifest at the new object.
@@ -29,8 +33,9 @@ const repairTimeout = 5 * time.Minute
 //
 // RepairObject returns the number of replaced segments. This may be fewer than requested, and is 0 if another node
 // repaired them first. ErrBelowLocalLogStart means that none of the segments is completely in the log,
-// ErrCompacted that those in the log were compacted, and ErrRecordMismatch that the log contains different records. Any
-// other error may be transient, and does not rule out that segments were replaced.
+// ErrCompacted that those in the log were compacted, ErrTransactionsUnreadable that their lists are lost, and
+// ErrRecordMismatch that the log contains different records. Any other error may
+// be transient, and does not rule out that segments were replaced.
 func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.SegmentEntry) (segments int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
@@ -61,7 +66,14 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	if filtered && len(ids) == 0 {
 		return 0, ErrCompacted
 	}
-	replacement, obj, err := s.buildObject(ids, runs)
+	transactions, err := s.listedTransactions(ctx, name, listed, ids)
+	if err != nil {
+		return 0, err
+	}
+	if ids = slices.DeleteFunc(ids, func(id uint64) bool { _, ok := transactions[id]; return !ok }); len(ids) == 0 && len(runs) > 0 {
+		return 0, ErrTransactionsUnreadable
+	}
+	replacement, obj, err := s.buildObject(ids, runs, func(p *fsm.Partition) *segment.Transactions { return transactions[p.ID] })
 	if err != nil || obj == nil {
 		return 0, err
 	}
@@ -83,6 +95,35 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 		}
 	}
 	return segments, s.cfg.Metadata.Barrier(ctx)
+}
+
+// listedTransactions returns the transactions of the listed segments of the partitions in ids. It omits a partition whose
+// lists are corrupt or missing.
+func (s *Shard) listedTransactions(ctx context.Context, name string, listed []*metav1.SegmentEntry, ids []uint64) (map[uint64]*segment.Transactions, error) {
+	found := make(map[uint64]*segment.Transactions, len(ids))
+	for _, id := range ids {
+		found[id] = nil
+	}
+	for _, e := range listed {
+		id := e.GetPartitionId()
+		if _, wanted := found[id]; !wanted || e.GetTransactions() == nil {
+			continue
+		}
+		switch lists, err := s.indexes().Lists(ctx, &metav1.SegmentRef{Object: name, Entry: e}); {
+		case aborts.Unreadable(err):
+			delete(found, id)
+		case err != nil:
+			return nil, err
+		default:
+			found[id] = &segment.Transactions{Lists: lists, DataEnd: e.GetTransactions().GetDataEnd()}
+		}
+	}
+	return found, nil
+}
+
+// indexes returns a reader for the indexes of uploaded segments. It has no cache, because the shard reads each only once.
+func (s *Shard) indexes() *segment.Reader {
+	return segment.NewReader(object.RangeReader{Getter: s.cfg.Uploads}, 0)
 }
 
 // isRewritten reports whether a merge or a compaction wrote the segment. Any other segment is a copy of the log.

@@ -14,8 +14,10 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/upload"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/tracing"
+	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
@@ -37,8 +39,16 @@ const (
 
 // Uploader is the shard's interface to the object store, implemented by object.Bucket.
 type Uploader interface {
+	// Getter reads the lists of transactions in uploaded segments, for repair and recovery.
+	object.Getter
 	// Put creates an object and never overwrites an existing one. Every attempt reads body from the start.
 	Put(ctx context.Context, name string, body io.ReadSeeker, sizeBytes int64) error
+}
+
+// cut holds the batches of one upload, and the transactions of their partitions from the same applied state.
+type cut struct {
+	runs         map[uint64]memRun
+	transactions map[uint64]*segment.Transactions
 }
 
 // plannedObject lists the partitions whose pending batches will share one object.
@@ -170,13 +180,13 @@ func (s *Shard) logUploaded(ctx context.Context, ends []uploadedEnd) error {
 // include a request that arrived just after the batches were collected. If the upload fails, the next upload inherits
 // the links, because it contains the same records.
 func (s *Shard) uploadOnce(ctx context.Context) error {
-	runs, err := s.collectPending(ctx)
+	c, err := s.collectPending(ctx)
 	if err != nil {
 		return err
 	}
 	links := s.durableTraces.take()
-	for _, o := range planObjects(runs) {
-		if err := s.uploadObject(ctx, o, runs, links); err != nil {
+	for _, o := range planObjects(c.runs) {
+		if err := s.uploadObject(ctx, o, c, links); err != nil {
 			s.durableTraces.putBack(links)
 			return err
 		}
@@ -186,7 +196,7 @@ func (s *Shard) uploadOnce(ctx context.Context) error {
 
 // collectPending returns the batches for the next upload. It takes the pinned batches first and then reads the log in
 // order, so that each run is contiguous and starts at its partition's uploaded end.
-func (s *Shard) collectPending(ctx context.Context) (map[uint64]memRun, error) {
+func (s *Shard) collectPending(ctx context.Context) (cut, error) {
 	view := s.cfg.Metadata.View()
 	known := func(id uint64) bool { _, ok := view.Partition(id); return ok }
 	endOffset := func(id uint64, p *partition) int64 {
@@ -196,7 +206,13 @@ func (s *Shard) collectPending(ctx context.Context) (map[uint64]memRun, error) {
 		return p.next
 	}
 	runs, bytes := make(map[uint64]memRun), int64(0)
+	c := cut{runs: runs, transactions: make(map[uint64]*segment.Transactions)}
 	s.fsm.mu.RLock()
+	for id, p := range s.fsm.state.partitions {
+		if p.txns != nil && p.uploaded < p.next {
+			c.transactions[id] = p.transactionsAtCut()
+		}
+	}
 	for id, run := range s.fsm.local.pinned {
 		if known(id) {
 			runs[id] = slices.Clone(run)
@@ -206,7 +222,7 @@ func (s *Shard) collectPending(ctx context.Context) (map[uint64]memRun, error) {
 	unpinned, err := s.unpinnedLocked(s.fsm.index, endOffset)
 	s.fsm.mu.RUnlock()
 	if err != nil || bytes >= s.cfg.UploadBytes {
-		return runs, err
+		return c, err
 	}
 	err = s.scanPending(ctx, unpinned, func(id uint64, m memBatch) error {
 		runs[id] = append(runs[id], m)
@@ -215,7 +231,7 @@ func (s *Shard) collectPending(ctx context.Context) (map[uint64]memRun, error) {
 		}
 		return nil
 	})
-	return runs, err
+	return c, err
 }
 
 // planObjects assigns partitions to objects. A partition with at least ownObjectBytes gets its own object. The other
@@ -243,20 +259,22 @@ func planObjects(runs map[uint64]memRun) []plannedObject {
 }
 
 // uploadObject calls writeObject in a new trace.
-func (s *Shard) uploadObject(ctx context.Context, o plannedObject, runs map[uint64]memRun, links []trace.Link) error {
+func (s *Shard) uploadObject(ctx context.Context, o plannedObject, c cut, links []trace.Link) error {
 	ctx, span := s.tracer.Root(ctx, "upload", links...)
 	if span.IsRecording() {
 		span.SetAttributes(attribute.Int64("streamhouse.shard", int64(s.cfg.Shard)), attribute.Int("streamhouse.partitions", len(o.ids)),
 			attribute.Int64("streamhouse.bytes", o.bytes))
 	}
-	err := s.writeObject(ctx, o, runs)
+	err := s.writeObject(ctx, o, c)
 	tracing.End(span, err)
 	return err
 }
 
 // writeObject uploads one object, commits its segments to the manifest, and logs the new uploaded ends.
-func (s *Shard) writeObject(ctx context.Context, o plannedObject, runs map[uint64]memRun) error {
-	name, obj, err := s.buildObject(o.ids, runs)
+func (s *Shard) writeObject(ctx context.Context, o plannedObject, c cut) error {
+	name, obj, err := s.buildObject(o.ids, c.runs, func(p *fsm.Partition) *segment.Transactions {
+		return transactionsOf(c.transactions[p.ID], p, c.runs[p.ID])
+	})
 	if err != nil || obj == nil {
 		return err
 	}

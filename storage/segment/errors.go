@@ -57,5 +57,5 @@ func wrapCorrupt(object string, position int64, err error) error {
 }
 
 func unknownVersion(object string, version uint32) error {
-	return fmt.Errorf("object %s: %w: got %d, expected %d or %d", object, ErrVersion, version, versionDense, versionSparse)
+	return fmt.Errorf("object %s: %w: got %d, expected %d to %d", object, ErrVersion, version, versionDense, versionTransactions)
 }

@@ -99,7 +99,7 @@ func validRecordCount(version uint32, s *metav1.FooterSegment) bool {
 	if (n == 0) != (e.GetSizeBytes() == 0) {
 		return false
 	}
-	return n == offsets || version == versionSparse && n >= 0 && n < offsets
+	return n == offsets || version >= versionSparse && n >= 0 && n < offsets
 }
 
 // RecoveryID returns the id of the recovery epoch in which an object was written, or "" if the cluster had never been

@@ -24,9 +24,11 @@ const (
 	trailerMagic = "SHOBJEND"
 
 	// versionDense is the version of an index whose segment has a record at every offset, and of an object that has
-	// only such segments. All other indexes and objects have versionSparse, which older binaries reject.
-	versionDense  = 1
-	versionSparse = 2
+	// only such segments. An index with gaps has versionSparse. An index that lists transactions, and an object with a
+	// segment of a partition that has had any, have versionTransactions. Binaries reject versions that they do not know.
+	versionDense        = 1
+	versionSparse       = 2
+	versionTransactions = 3
 
 	headBytes               = int64(len(headMagic))
 	trailerBytes            = 32
@@ -44,7 +46,7 @@ const DataPosition = headBytes
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func knownVersion(v uint32) bool { return v == versionDense || v == versionSparse }
+func knownVersion(v uint32) bool { return v >= versionDense && v <= versionTransactions }
 
 // trailer holds the version of the object, and the position, size and checksum of the footer.
 type trailer struct {
@@ -100,9 +102,17 @@ func checkEntry(object string, position int64, e *metav1.SegmentEntry) error {
 	if indexAt < at+size || n > maxIndexBytes || indexAt > math.MaxInt64-n {
 		return corrupt(object, position, "invalid index size %d or position %d for a segment of %d bytes at position %d", n, indexAt, size, at)
 	}
-	if n < minIndexBytes || (n-indexHeaderBytes-crcBytes)%indexEntryBytes != 0 ||
-		indexCount(n) > size/record.HeaderBytes || indexCount(n) == 0 && size > 0 {
+	if !checkTransactions(e) {
+		return corrupt(object, position, "transactions {%v} are outside the segment offsets %d to %d", e.GetTransactions(), base, end)
+	}
+	// If the index has lists, only its header says how many entries it has.
+	if n < minIndexBytes || !HasLists(e) && ((n-minIndexBytes)%indexEntryBytes != 0 || !validSpanCount(indexCount(n), size)) {
 		return corrupt(object, position, "invalid index size %d for a segment of %d bytes", n, size)
 	}
 	return nil
+}
+
+// validSpanCount reports whether a segment of the given size can have n spans.
+func validSpanCount(n, sizeBytes uint64) bool {
+	return n <= sizeBytes/record.HeaderBytes && (n > 0 || sizeBytes == 0)
 }

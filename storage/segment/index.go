@@ -52,9 +52,11 @@ type index struct {
 	base, end   int64
 	sizeBytes   int64 // size of the segment
 	spans       []span
+	sparse      bool // the segment has fewer records than offsets
+	lists       Lists
 }
 
-// indexCount returns how many entries an index of n bytes has.
+// indexCount returns how many entries an index of n bytes has if it has no lists.
 func indexCount(n uint64) uint64 { return (n - indexHeaderBytes - crcBytes) / indexEntryBytes }
 
 func appendIndex(dst []byte, x *index) []byte {
@@ -71,6 +73,9 @@ func appendIndex(dst []byte, x *index) []byte {
 		dst = be.AppendUint64(dst, uint64(s.position))
 		dst = be.AppendUint64(dst, uint64(s.maxTimestampMs))
 		dst = be.AppendUint32(dst, s.crc)
+	}
+	if x.version == versionTransactions {
+		dst = appendLists(dst, x)
 	}
 	return be.AppendUint32(dst, crc32.Checksum(dst[at:], castagnoli))
 }
@@ -89,19 +94,30 @@ func parseIndex(object string, e *metav1.SegmentEntry, b []byte) (*index, error)
 	}
 	x := &index{
 		partitionID: be.Uint64(b[8:]), base: int64(be.Uint64(b[16:])), end: int64(be.Uint64(b[24:])),
-		version: version, sizeBytes: int64(e.GetSizeBytes()),
+		version: version, sizeBytes: int64(e.GetSizeBytes()), sparse: version == versionSparse,
 	}
-	if n := be.Uint32(b[4:]); uint64(n) != indexCount(uint64(len(b))) {
+	hasLists := version == versionTransactions
+	if hasLists != HasLists(e) {
+		return nil, corrupt(object, at, "index has version %d, but its entry describes transactions {%v}", version, e.GetTransactions())
+	}
+	n, room := uint64(be.Uint32(b[4:])), indexCount(uint64(len(b)))
+	if n > room || n < room && !hasLists || !validSpanCount(n, e.GetSizeBytes()) {
 		return nil, corrupt(object, at, "index entry count %d does not match its size of %d bytes", n, len(b))
 	}
 	if !x.matches(e) {
 		return nil, corrupt(object, at, "index covers partition id %d, offsets %d to %d; expected partition id %d, offsets %d to %d",
 			x.partitionID, x.base, x.end, e.GetPartitionId(), e.GetBaseOffset(), e.GetEndOffset())
 	}
-	if x.sizeBytes == 0 && !x.sparse() {
+	if hasLists {
+		listsAt := indexHeaderBytes + int64(n)*indexEntryBytes
+		if err := x.parseLists(e, body[listsAt:]); err != nil {
+			return nil, wrapCorrupt(object, at+listsAt, err)
+		}
+	}
+	if x.sizeBytes == 0 && !x.sparse {
 		return nil, corrupt(object, at, "index of version %d has no entries", version)
 	}
-	x.spans = make([]span, indexCount(uint64(len(b))))
+	x.spans = make([]span, n)
 	for i := range x.spans {
 		entry := body[indexHeaderBytes+i*indexEntryBytes:]
 		x.spans[i] = span{
@@ -114,9 +130,6 @@ func parseIndex(object string, e *metav1.SegmentEntry, b []byte) (*index, error)
 	}
 	return x, nil
 }
-
-// sparse reports whether the segment has fewer records than offsets.
-func (x *index) sparse() bool { return x.version == versionSparse }
 
 // matches reports whether the index belongs to the segment that e describes.
 func (x *index) matches(e *metav1.SegmentEntry) bool {

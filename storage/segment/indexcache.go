@@ -47,6 +47,7 @@ func (c *indexCache) put(key indexKey, x *index) {
 	// The approximate size of an entry in the list and the map.
 	const overheadBytes = 256
 	bytes := int64(unsafe.Sizeof(span{}))*int64(len(x.spans)) + int64(len(key.object)) + overheadBytes
+	bytes += rangeBytes * int64(cap(x.lists.Aborted)+cap(x.lists.Open)) // A part has the size of a range in memory.
 	if bytes > c.capacityBytes {
 		return
 	}

@@ -124,7 +124,7 @@ func (seg *InspectedSegment) inspect(ctx context.Context, rr RangeReader, object
 	if seg.Records != s.GetRecords() {
 		return corrupt(object, int64(e.GetPosition()), "segment has %d records, but the footer has %d", seg.Records, s.GetRecords())
 	}
-	if x.sparse() && seg.Records == x.end-x.base {
+	if x.sparse && seg.Records == x.end-x.base {
 		return corrupt(object, int64(e.GetIndexPosition()), "index has version %d, but its segment is dense", x.version)
 	}
 	if seg.CRC32C != s.GetCrc32C() {

@@ -274,15 +274,15 @@ func (x *index) checkSpan(object string, position int64, i int, data []byte, par
 		if err != nil {
 			return wrapCorrupt(object, at, err)
 		}
-		if b.Sparse() && !x.sparse() {
+		if b.Sparse() && !x.sparse {
 			return corrupt(object, at, "batch has gaps, but its segment is dense")
 		}
-		if b.BaseOffset() < next || b.BaseOffset() > next && !x.sparse() {
+		if b.BaseOffset() < next || b.BaseOffset() > next && !x.sparse {
 			return corrupt(object, at, "batch starts at offset %d, expected %d", b.BaseOffset(), next)
 		}
 		next, rest = b.NextOffset(), after
 	}
-	mayEndWithGap := x.sparse() && i == len(x.spans)-1
+	mayEndWithGap := x.sparse && i == len(x.spans)-1
 	if next > x.endOffset(i) || next < x.endOffset(i) && !mayEndWithGap {
 		return corrupt(object, position, "batches end at offset %d, expected %d", next, x.endOffset(i))
 	}

@@ -33,6 +33,8 @@ type Partition struct {
 	Number int32
 	// Merge is zero for an upload. It must be set for a segment that is written from other segments.
 	Merge Merge
+	// Transactions is nil if the partition has never had a transactional record.
+	Transactions *Transactions
 }
 
 // Merge describes the origin of a segment that is written from other segments. A recovery relies on all of its fields.
@@ -125,9 +127,14 @@ func (w *Writer) BeginRange(p Partition, base, end int64) {
 func (w *Writer) endSegment() {
 	if s := w.current; s != nil && (s.ranged || s.records > 0) {
 		s.index.sizeBytes = w.size - s.position
-		s.index.version = versionDense
-		if s.records < s.index.end-s.index.base {
+		s.index.sparse = s.records < s.index.end-s.index.base
+		switch t := s.partition.Transactions; {
+		case t != nil && !t.empty():
+			s.index.version, s.index.lists = versionTransactions, t.Lists
+		case s.index.sparse:
 			s.index.version = versionSparse
+		default:
+			s.index.version = versionDense
 		}
 		w.segments = append(w.segments, s)
 	}
@@ -224,6 +231,15 @@ func (w *Writer) Finish() (*Object, error) {
 			return nil, fmt.Errorf("index of partition id %d has %d bytes, which exceeds the limit of %d", s.partition.ID, entry.GetIndexBytes(), maxIndexBytes)
 		}
 		footer.Version = max(footer.Version, s.index.version)
+		if t := s.partition.Transactions; t != nil {
+			if err := t.check(s.index.base, s.index.end); err != nil {
+				return nil, fmt.Errorf("partition id %d: %w", s.partition.ID, err)
+			}
+			if t.DataEnd < 0 || t.DataEnd > s.index.end {
+				return nil, fmt.Errorf("partition id %d: data end %d is not between 0 and the end offset %d", s.partition.ID, t.DataEnd, s.index.end)
+			}
+			footer.Version, entry.Transactions = versionTransactions, t.summary(t.DataEnd)
+		}
 		o.Segments = append(o.Segments, entry)
 		footer.Segments = append(footer.Segments, s.footer(entry))
 	}

@@ -212,7 +212,9 @@ type SegmentEntry struct {
 	FirstUploadMs int64 `protobuf:"varint,9,opt,name=first_upload_ms,json=firstUploadMs,proto3" json:"first_upload_ms,omitempty"`
 	LastUploadMs  int64 `protobuf:"varint,10,opt,name=last_upload_ms,json=lastUploadMs,proto3" json:"last_upload_ms,omitempty"`
 	// How often the segment's records have been merged with other segments.
-	Level         uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`
+	// Set if the partition had transactional records when the segment was uploaded. It requires feature level 10.
+	Transactions  *SegmentTransactions `protobuf:"bytes,12,opt,name=transactions,proto3" json:"transactions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -324,6 +326,78 @@ func (x *SegmentEntry) GetLevel() uint32 {
 	return 0
 }
 
+func (x *SegmentEntry) GetTransactions() *SegmentTransactions {
+	if x != nil {
+		return x.Transactions
+	}
+	return nil
+}
+
+// SegmentTransactions summarizes the transactions that the index of a segment lists.
+type SegmentTransactions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first offset of the oldest open part. It is absent if the index lists none.
+	UnstableFrom *int64 `protobuf:"varint,1,opt,name=unstable_from,json=unstableFrom,proto3,oneof" json:"unstable_from,omitempty"`
+	// The lowest first offset of an aborted range. It is absent if the index lists none.
+	AbortedFrom *int64 `protobuf:"varint,2,opt,name=aborted_from,json=abortedFrom,proto3,oneof" json:"aborted_from,omitempty"`
+	// The offset after the partition's newest record, up to the end of the segment, that is committed or not
+	// transactional.
+	DataEnd       int64 `protobuf:"varint,3,opt,name=data_end,json=dataEnd,proto3" json:"data_end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SegmentTransactions) Reset() {
+	*x = SegmentTransactions{}
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SegmentTransactions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SegmentTransactions) ProtoMessage() {}
+
+func (x *SegmentTransactions) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SegmentTransactions.ProtoReflect.Descriptor instead.
+func (*SegmentTransactions) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SegmentTransactions) GetUnstableFrom() int64 {
+	if x != nil && x.UnstableFrom != nil {
+		return *x.UnstableFrom
+	}
+	return 0
+}
+
+func (x *SegmentTransactions) GetAbortedFrom() int64 {
+	if x != nil && x.AbortedFrom != nil {
+		return *x.AbortedFrom
+	}
+	return 0
+}
+
+func (x *SegmentTransactions) GetDataEnd() int64 {
+	if x != nil {
+		return x.DataEnd
+	}
+	return 0
+}
+
 // SnapshotHeader is the first message of a snapshot of the metadata FSM.
 type SnapshotHeader struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -357,7 +431,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -369,7 +443,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -382,7 +456,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SnapshotHeader) GetVersion() uint32 {
@@ -512,7 +586,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -524,7 +598,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -537,7 +611,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SnapshotItem) GetItem() isSnapshotItem_Item {
@@ -726,7 +800,7 @@ type NodeItem struct {
 
 func (x *NodeItem) Reset() {
 	*x = NodeItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +812,7 @@ func (x *NodeItem) String() string {
 func (*NodeItem) ProtoMessage() {}
 
 func (x *NodeItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +825,7 @@ func (x *NodeItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeItem.ProtoReflect.Descriptor instead.
 func (*NodeItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NodeItem) GetNodeId() string {
@@ -859,7 +933,7 @@ type ShardItem struct {
 
 func (x *ShardItem) Reset() {
 	*x = ShardItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +945,7 @@ func (x *ShardItem) String() string {
 func (*ShardItem) ProtoMessage() {}
 
 func (x *ShardItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +958,7 @@ func (x *ShardItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardItem.ProtoReflect.Descriptor instead.
 func (*ShardItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ShardItem) GetShard() uint32 {
@@ -932,7 +1006,7 @@ type TopicItem struct {
 
 func (x *TopicItem) Reset() {
 	*x = TopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1018,7 @@ func (x *TopicItem) String() string {
 func (*TopicItem) ProtoMessage() {}
 
 func (x *TopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1031,7 @@ func (x *TopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicItem.ProtoReflect.Descriptor instead.
 func (*TopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TopicItem) GetName() string {
@@ -1027,7 +1101,7 @@ type PartitionItem struct {
 
 func (x *PartitionItem) Reset() {
 	*x = PartitionItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1113,7 @@ func (x *PartitionItem) String() string {
 func (*PartitionItem) ProtoMessage() {}
 
 func (x *PartitionItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1126,7 @@ func (x *PartitionItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionItem.ProtoReflect.Descriptor instead.
 func (*PartitionItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PartitionItem) GetPartitionId() uint64 {
@@ -1150,7 +1224,7 @@ type SegmentRef struct {
 
 func (x *SegmentRef) Reset() {
 	*x = SegmentRef{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1236,7 @@ func (x *SegmentRef) String() string {
 func (*SegmentRef) ProtoMessage() {}
 
 func (x *SegmentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1249,7 @@ func (x *SegmentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentRef.ProtoReflect.Descriptor instead.
 func (*SegmentRef) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SegmentRef) GetObject() string {
@@ -1207,7 +1281,7 @@ type DeletedTopicItem struct {
 
 func (x *DeletedTopicItem) Reset() {
 	*x = DeletedTopicItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1293,7 @@ func (x *DeletedTopicItem) String() string {
 func (*DeletedTopicItem) ProtoMessage() {}
 
 func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1306,7 @@ func (x *DeletedTopicItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicItem.ProtoReflect.Descriptor instead.
 func (*DeletedTopicItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeletedTopicItem) GetUuid() []byte {
@@ -1281,7 +1355,7 @@ type GroupConfigItem struct {
 
 func (x *GroupConfigItem) Reset() {
 	*x = GroupConfigItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1293,7 +1367,7 @@ func (x *GroupConfigItem) String() string {
 func (*GroupConfigItem) ProtoMessage() {}
 
 func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1306,7 +1380,7 @@ func (x *GroupConfigItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupConfigItem.ProtoReflect.Descriptor instead.
 func (*GroupConfigItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GroupConfigItem) GetGroup() string {
@@ -1336,7 +1410,7 @@ type PlacementItem struct {
 
 func (x *PlacementItem) Reset() {
 	*x = PlacementItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1422,7 @@ func (x *PlacementItem) String() string {
 func (*PlacementItem) ProtoMessage() {}
 
 func (x *PlacementItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1435,7 @@ func (x *PlacementItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementItem.ProtoReflect.Descriptor instead.
 func (*PlacementItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PlacementItem) GetTopic() string {
@@ -1389,7 +1463,7 @@ type DroppedObjectItem struct {
 
 func (x *DroppedObjectItem) Reset() {
 	*x = DroppedObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1475,7 @@ func (x *DroppedObjectItem) String() string {
 func (*DroppedObjectItem) ProtoMessage() {}
 
 func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1488,7 @@ func (x *DroppedObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedObjectItem.ProtoReflect.Descriptor instead.
 func (*DroppedObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DroppedObjectItem) GetObject() string {
@@ -1450,7 +1524,7 @@ type ObjectItem struct {
 
 func (x *ObjectItem) Reset() {
 	*x = ObjectItem{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1536,7 @@ func (x *ObjectItem) String() string {
 func (*ObjectItem) ProtoMessage() {}
 
 func (x *ObjectItem) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1549,7 @@ func (x *ObjectItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectItem.ProtoReflect.Descriptor instead.
 func (*ObjectItem) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ObjectItem) GetObject() string {
@@ -1531,7 +1605,7 @@ type ObjectFooter struct {
 
 func (x *ObjectFooter) Reset() {
 	*x = ObjectFooter{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1617,7 @@ func (x *ObjectFooter) String() string {
 func (*ObjectFooter) ProtoMessage() {}
 
 func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1630,7 @@ func (x *ObjectFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectFooter.ProtoReflect.Descriptor instead.
 func (*ObjectFooter) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ObjectFooter) GetVersion() uint32 {
@@ -1629,7 +1703,7 @@ type FooterSegment struct {
 
 func (x *FooterSegment) Reset() {
 	*x = FooterSegment{}
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1715,7 @@ func (x *FooterSegment) String() string {
 func (*FooterSegment) ProtoMessage() {}
 
 func (x *FooterSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1728,7 @@ func (x *FooterSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FooterSegment.ProtoReflect.Descriptor instead.
 func (*FooterSegment) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FooterSegment) GetEntry() *SegmentEntry {
@@ -1722,7 +1796,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x127\n" +
-	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\x82\x03\n" +
+	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\xd0\x03\n" +
 	"\fSegmentEntry\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vbase_offset\x18\x02 \x01(\x03R\n" +
@@ -1739,7 +1813,14 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x0ffirst_upload_ms\x18\t \x01(\x03R\rfirstUploadMs\x12$\n" +
 	"\x0elast_upload_ms\x18\n" +
 	" \x01(\x03R\flastUploadMs\x12\x14\n" +
-	"\x05level\x18\v \x01(\rR\x05level\"\xa9\x04\n" +
+	"\x05level\x18\v \x01(\rR\x05level\x12L\n" +
+	"\ftransactions\x18\f \x01(\v2(.streamhouse.meta.v1.SegmentTransactionsR\ftransactions\"\xa5\x01\n" +
+	"\x13SegmentTransactions\x12(\n" +
+	"\runstable_from\x18\x01 \x01(\x03H\x00R\funstableFrom\x88\x01\x01\x12&\n" +
+	"\faborted_from\x18\x02 \x01(\x03H\x01R\vabortedFrom\x88\x01\x01\x12\x19\n" +
+	"\bdata_end\x18\x03 \x01(\x03R\adataEndB\x10\n" +
+	"\x0e_unstable_fromB\x0f\n" +
+	"\r_aborted_from\"\xa9\x04\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1899,57 +1980,59 @@ func file_streamhouse_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_streamhouse_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_streamhouse_meta_v1_state_proto_goTypes = []any{
-	(NodeState)(0),            // 0: streamhouse.meta.v1.NodeState
-	(ReplicaState)(0),         // 1: streamhouse.meta.v1.ReplicaState
-	(*Replica)(nil),           // 2: streamhouse.meta.v1.Replica
-	(*SegmentEntry)(nil),      // 3: streamhouse.meta.v1.SegmentEntry
-	(*SnapshotHeader)(nil),    // 4: streamhouse.meta.v1.SnapshotHeader
-	(*SnapshotItem)(nil),      // 5: streamhouse.meta.v1.SnapshotItem
-	(*NodeItem)(nil),          // 6: streamhouse.meta.v1.NodeItem
-	(*ShardItem)(nil),         // 7: streamhouse.meta.v1.ShardItem
-	(*TopicItem)(nil),         // 8: streamhouse.meta.v1.TopicItem
-	(*PartitionItem)(nil),     // 9: streamhouse.meta.v1.PartitionItem
-	(*SegmentRef)(nil),        // 10: streamhouse.meta.v1.SegmentRef
-	(*DeletedTopicItem)(nil),  // 11: streamhouse.meta.v1.DeletedTopicItem
-	(*GroupConfigItem)(nil),   // 12: streamhouse.meta.v1.GroupConfigItem
-	(*PlacementItem)(nil),     // 13: streamhouse.meta.v1.PlacementItem
-	(*DroppedObjectItem)(nil), // 14: streamhouse.meta.v1.DroppedObjectItem
-	(*ObjectItem)(nil),        // 15: streamhouse.meta.v1.ObjectItem
-	(*ObjectFooter)(nil),      // 16: streamhouse.meta.v1.ObjectFooter
-	(*FooterSegment)(nil),     // 17: streamhouse.meta.v1.FooterSegment
-	nil,                       // 18: streamhouse.meta.v1.NodeItem.ListenersEntry
-	nil,                       // 19: streamhouse.meta.v1.TopicItem.ConfigEntry
-	nil,                       // 20: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*ChangeAccess)(nil),      // 21: streamhouse.meta.v1.ChangeAccess
+	(NodeState)(0),              // 0: streamhouse.meta.v1.NodeState
+	(ReplicaState)(0),           // 1: streamhouse.meta.v1.ReplicaState
+	(*Replica)(nil),             // 2: streamhouse.meta.v1.Replica
+	(*SegmentEntry)(nil),        // 3: streamhouse.meta.v1.SegmentEntry
+	(*SegmentTransactions)(nil), // 4: streamhouse.meta.v1.SegmentTransactions
+	(*SnapshotHeader)(nil),      // 5: streamhouse.meta.v1.SnapshotHeader
+	(*SnapshotItem)(nil),        // 6: streamhouse.meta.v1.SnapshotItem
+	(*NodeItem)(nil),            // 7: streamhouse.meta.v1.NodeItem
+	(*ShardItem)(nil),           // 8: streamhouse.meta.v1.ShardItem
+	(*TopicItem)(nil),           // 9: streamhouse.meta.v1.TopicItem
+	(*PartitionItem)(nil),       // 10: streamhouse.meta.v1.PartitionItem
+	(*SegmentRef)(nil),          // 11: streamhouse.meta.v1.SegmentRef
+	(*DeletedTopicItem)(nil),    // 12: streamhouse.meta.v1.DeletedTopicItem
+	(*GroupConfigItem)(nil),     // 13: streamhouse.meta.v1.GroupConfigItem
+	(*PlacementItem)(nil),       // 14: streamhouse.meta.v1.PlacementItem
+	(*DroppedObjectItem)(nil),   // 15: streamhouse.meta.v1.DroppedObjectItem
+	(*ObjectItem)(nil),          // 16: streamhouse.meta.v1.ObjectItem
+	(*ObjectFooter)(nil),        // 17: streamhouse.meta.v1.ObjectFooter
+	(*FooterSegment)(nil),       // 18: streamhouse.meta.v1.FooterSegment
+	nil,                         // 19: streamhouse.meta.v1.NodeItem.ListenersEntry
+	nil,                         // 20: streamhouse.meta.v1.TopicItem.ConfigEntry
+	nil,                         // 21: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	(*ChangeAccess)(nil),        // 22: streamhouse.meta.v1.ChangeAccess
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	6,  // 1: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
-	7,  // 2: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
-	8,  // 3: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
-	9,  // 4: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
-	11, // 5: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
-	14, // 6: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
-	15, // 7: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	21, // 8: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
-	13, // 9: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	12, // 10: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	0,  // 11: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	18, // 12: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
-	2,  // 13: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	19, // 14: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	10, // 15: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 16: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	20, // 17: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	17, // 18: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 19: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
+	7,  // 2: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
+	8,  // 3: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
+	9,  // 4: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
+	10, // 5: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
+	12, // 6: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
+	15, // 7: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
+	16, // 8: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
+	22, // 9: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	14, // 10: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
+	13, // 11: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
+	0,  // 12: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
+	19, // 13: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	2,  // 14: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
+	20, // 15: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	11, // 16: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 17: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	21, // 18: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	18, // 19: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 20: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -1958,7 +2041,8 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_access_proto_init()
-	file_streamhouse_meta_v1_state_proto_msgTypes[3].OneofWrappers = []any{
+	file_streamhouse_meta_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
+	file_streamhouse_meta_v1_state_proto_msgTypes[4].OneofWrappers = []any{
 		(*SnapshotItem_Node)(nil),
 		(*SnapshotItem_Shard)(nil),
 		(*SnapshotItem_Topic)(nil),
@@ -1970,14 +2054,14 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_Placement)(nil),
 		(*SnapshotItem_GroupConfig)(nil),
 	}
-	file_streamhouse_meta_v1_state_proto_msgTypes[14].OneofWrappers = []any{}
+	file_streamhouse_meta_v1_state_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_state_proto_rawDesc), len(file_streamhouse_meta_v1_state_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
