@@ -40,23 +40,25 @@ const (
 )
 
 var (
-	readTopic              = Permission{access.Read, access.Topics}
-	writeTopic             = Permission{access.Write, access.Topics}
-	createTopic            = Permission{access.Create, access.Topics}
-	deleteTopic            = Permission{access.Delete, access.Topics}
-	alterTopic             = Permission{access.Alter, access.Topics}
-	describeTopic          = Permission{access.Describe, access.Topics}
-	alterTopicConfigs      = Permission{access.AlterConfigs, access.Topics}
-	describeTopicConfigs   = Permission{access.DescribeConfigs, access.Topics}
-	readGroup              = Permission{access.Read, access.Groups}
-	deleteGroup            = Permission{access.Delete, access.Groups}
-	describeGroup          = Permission{access.Describe, access.Groups}
-	describeGroupConfigs   = Permission{access.DescribeConfigs, access.Groups}
-	alterGroupConfigs      = Permission{access.AlterConfigs, access.Groups}
-	alterClusterConfigs    = Permission{access.AlterConfigs, access.Clusters}
-	alterCluster           = Permission{access.Alter, access.Clusters}
-	describeCluster        = Permission{access.Describe, access.Clusters}
-	describeClusterConfigs = Permission{access.DescribeConfigs, access.Clusters}
+	readTopic               = Permission{access.Read, access.Topics}
+	writeTopic              = Permission{access.Write, access.Topics}
+	createTopic             = Permission{access.Create, access.Topics}
+	deleteTopic             = Permission{access.Delete, access.Topics}
+	alterTopic              = Permission{access.Alter, access.Topics}
+	describeTopic           = Permission{access.Describe, access.Topics}
+	alterTopicConfigs       = Permission{access.AlterConfigs, access.Topics}
+	describeTopicConfigs    = Permission{access.DescribeConfigs, access.Topics}
+	readGroup               = Permission{access.Read, access.Groups}
+	deleteGroup             = Permission{access.Delete, access.Groups}
+	describeGroup           = Permission{access.Describe, access.Groups}
+	describeGroupConfigs    = Permission{access.DescribeConfigs, access.Groups}
+	alterGroupConfigs       = Permission{access.AlterConfigs, access.Groups}
+	writeTransactionalID    = Permission{access.Write, access.TransactionalIDs}
+	describeTransactionalID = Permission{access.Describe, access.TransactionalIDs}
+	alterClusterConfigs     = Permission{access.AlterConfigs, access.Clusters}
+	alterCluster            = Permission{access.Alter, access.Clusters}
+	describeCluster         = Permission{access.Describe, access.Clusters}
+	describeClusterConfigs  = Permission{access.DescribeConfigs, access.Clusters}
 )
 
 // Methods holds the rules for every request type of every listener. A method that is not listed requires permission to
@@ -178,8 +180,14 @@ var Methods = map[string]Method{
 	Kafka + "SASLAuthenticate":             {AllowAnonymous: true},
 	Kafka + "DescribeCluster":              {AnyUser: true},
 	Kafka + "Metadata":                     {Permissions: []Permission{describeTopic}, AnyUser: true},
-	Kafka + "Produce":                      {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
-	Kafka + "InitProducerID":               {Permissions: []Permission{writeTopic}},
+	Kafka + "Produce":                      {Permissions: []Permission{writeTopic, writeTransactionalID}, Quota: access.ProduceBytes},
+	Kafka + "InitProducerID":               {Permissions: []Permission{writeTopic, writeTransactionalID}},
+	Kafka + "AddPartitionsToTxn":           {Permissions: []Permission{writeTransactionalID, writeTopic}},
+	Kafka + "AddOffsetsToTxn":              {Permissions: []Permission{writeTransactionalID, readGroup}},
+	Kafka + "TxnOffsetCommit":              {Permissions: []Permission{writeTransactionalID, readGroup, readTopic}},
+	Kafka + "EndTxn":                       {Permissions: []Permission{writeTransactionalID}},
+	Kafka + "WriteTxnMarkers":              {Permissions: []Permission{alterCluster, writeTransactionalID}},
+	Kafka + "DescribeTransactions":         {Permissions: []Permission{describeTransactionalID}},
 	Kafka + "DescribeProducers":            {Permissions: []Permission{readTopic}},
 	Kafka + "Fetch":                        {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
 	Kafka + "ListOffsets":                  {Permissions: []Permission{describeTopic}},
@@ -191,7 +199,7 @@ var Methods = map[string]Method{
 	Kafka + "DescribeConfigs":              {Permissions: []Permission{describeTopicConfigs, describeGroupConfigs, describeClusterConfigs}},
 	Kafka + "AlterConfigs":                 {Permissions: []Permission{alterTopicConfigs, alterGroupConfigs, alterClusterConfigs}},
 	Kafka + "IncrementalAlterConfigs":      {Permissions: []Permission{alterTopicConfigs, alterGroupConfigs, alterClusterConfigs}},
-	Kafka + "FindCoordinator":              {Permissions: []Permission{describeGroup}},
+	Kafka + "FindCoordinator":              {Permissions: []Permission{describeGroup, describeTransactionalID}},
 	Kafka + "JoinGroup":                    {Permissions: []Permission{readGroup}},
 	Kafka + "SyncGroup":                    {Permissions: []Permission{readGroup}},
 	Kafka + "Heartbeat":                    {Permissions: []Permission{readGroup}},
@@ -212,7 +220,7 @@ var Methods = map[string]Method{
 	Kafka + "DescribeQuorum":               {Permissions: []Permission{describeCluster}},
 	Kafka + "DescribeTopicPartitions":      {Permissions: []Permission{describeTopic}, AnyUser: true},
 	Kafka + "ListConfigResources":          {Permissions: []Permission{describeClusterConfigs}},
-	Kafka + "ListTransactions":             {AnyUser: true},
+	Kafka + "ListTransactions":             {Permissions: []Permission{describeTransactionalID}, AnyUser: true},
 	Kafka + "DescribeACLs":                 {Permissions: []Permission{describeCluster}},
 	Kafka + "CreateACLs":                   {Permissions: []Permission{alterCluster}},
 	Kafka + "DeleteACLs":                   {Permissions: []Permission{alterCluster}},

@@ -51,6 +51,12 @@ func (p *partitionBatch) failure() error {
 		e.Message = fmt.Sprintf("producer %d is unknown to this partition or has expired; call InitProducer again", b.ProducerID())
 	case reason.DuplicateSequence:
 		e.Message = fmt.Sprintf("sequence %d of producer %d is a duplicate, and its original offset is no longer known", b.BaseSequence(), b.ProducerID())
+	case reason.InvalidTransactionState:
+		e.Message = fmt.Sprintf("the batch does not belong to the transaction that producer %d has open in the partition", b.ProducerID())
+	case reason.ConcurrentTransactions:
+		e.Message = fmt.Sprintf("the previous transaction of producer %d is still completing in the partition", b.ProducerID())
+	case reason.TooManyTransactions:
+		e.Message = "the partition's shard has reached its limit on open or recently aborted transactions"
 	case reason.PartitionNotFound:
 		return partitionNotFound(p.batch.Topic, p.number)
 	default:

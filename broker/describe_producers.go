@@ -13,7 +13,9 @@ type PartitionProducers struct {
 	Partition int32
 	// Set by DescribeProducers.
 	Producers []shard.ProducerInfo
-	Err       error
+	// TransactionStarts maps the id of each producer with an open transaction to the offset of its first batch.
+	TransactionStarts map[int64]int64
+	Err               error
 }
 
 // DescribeProducers fills in the idempotent producers of each partition from this node's replicas. A partition without
@@ -38,8 +40,15 @@ func (b *Broker) DescribeProducers(ctx context.Context, partitions []PartitionPr
 			continue
 		}
 		found := local.Producers(ids[number])
+		starts := make(map[uint64]map[int64]int64)
+		for _, part := range local.OpenParts(ids[number]) {
+			if starts[part.PartitionID] == nil {
+				starts[part.PartitionID] = make(map[int64]int64)
+			}
+			starts[part.PartitionID][part.Producer.ID] = part.FirstOffset
+		}
 		for k, i := range indexes[number] {
-			partitions[i].Producers = found[ids[number][k]]
+			partitions[i].Producers, partitions[i].TransactionStarts = found[ids[number][k]], starts[ids[number][k]]
 		}
 	}
 }

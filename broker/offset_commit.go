@@ -40,6 +40,8 @@ type OffsetCommit struct {
 	//   - Metadata is measured in UTF-16 code units instead of bytes. It must be valid UTF-8.
 	//   - group.Coordinator.CommitKafka validates the group name, the member and the size of the commit.
 	KafkaMember *classic.MemberRef
+	// KafkaTransaction makes the offsets take effect when the producer's transaction commits. It requires KafkaMember.
+	KafkaTransaction *TransactionalProducer
 }
 
 // TopicCommit holds the offsets to commit for one topic.
@@ -71,6 +73,11 @@ func (b *Broker) CommitOffsets(ctx context.Context, c *OffsetCommit) error {
 }
 
 func (b *Broker) commitOffsets(ctx context.Context, c *OffsetCommit) error {
+	if c.KafkaTransaction != nil {
+		if err := b.auth.Authorize(ctx, access.Write, access.TransactionalID(c.KafkaTransaction.ID)); err != nil {
+			return err
+		}
+	}
 	if c.Group != "" || c.KafkaMember != nil { // checkCommitTopic rejects a gRPC commit without a group
 		if err := b.auth.Authorize(ctx, access.Read, access.Group(c.Group)); err != nil {
 			return err
@@ -89,6 +96,9 @@ func (b *Broker) commitOffsets(ctx context.Context, c *OffsetCommit) error {
 	offsets, err := b.acceptedOffsets(ctx, c)
 	if err = cmp.Or(err, coordinatorErr); err != nil || len(offsets) == 0 {
 		return err
+	}
+	if c.KafkaTransaction != nil {
+		return b.commitPending(ctx, c, offsets)
 	}
 	return coordinator.CommitKafka(ctx, c.Group, *c.KafkaMember, offsets)
 }

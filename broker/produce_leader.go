@@ -30,16 +30,31 @@ type PartitionWrite struct {
 // be called exactly once. The writes of consecutive calls are stored in call order. The batches must not be modified
 // until wait returns.
 func (b *Broker) BeginWrites(ctx context.Context, writes []PartitionWrite) (wait func(context.Context)) {
-	byShard := make(map[uint32]*appendRequest)
-	var order []*appendRequest
+	b.planWrites(ctx, writes)
+	return b.beginPlanned(ctx, writes)
+}
+
+func (b *Broker) planWrites(ctx context.Context, writes []PartitionWrite) {
 	for i := range writes {
 		w := &writes[i]
 		w.planned, w.Err = b.plan(ctx, &w.Write)
 		w.LogStart, w.AppendTimeMs = b.logStartOf(w), -1
+	}
+}
+
+// beginPlanned starts to append the batches that have not failed yet.
+func (b *Broker) beginPlanned(ctx context.Context, writes []PartitionWrite) (wait func(context.Context)) {
+	byShard := make(map[uint32]*appendRequest)
+	var order []*appendRequest
+	for i := range writes {
+		w := &writes[i]
 		if w.Err != nil {
 			continue
 		}
 		for _, p := range w.planned.batches {
+			if p.err != nil {
+				continue
+			}
 			r, size := byShard[p.shard], len(p.batch.Data)
 			if r == nil || r.bytes+size > shard.MaxEntryBytes { // Raft replicates large entries more slowly
 				r = &appendRequest{b: b, shard: p.shard}

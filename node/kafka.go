@@ -42,6 +42,7 @@ func (n *Node) startKafka(ctx context.Context, st *stack) error {
 	server, err := kafka.NewServer(kafka.Config{
 		Broker: n.broker, NodeID: n.cfg.NodeID, MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		AutoCreatePartitions: int32(n.cfg.KafkaPartitions), GroupRetention: n.cfg.GroupOffsetsRetention, Logger: n.log, //nolint:gosec // the setting is at most 100000
+		MaxTransactionTimeout: n.cfg.TransactionMaxTimeout, DisableConnectionRule: !n.cfg.TransactionConnectionRule,
 		LogLevel: n.logger.Level, Registerer: n.reg,
 	})
 	if err != nil || len(n.kafka) == 0 { // a node without a Kafka listener still exports the metrics

@@ -99,8 +99,15 @@ func (c *Coordinator) commitLegacy(ctx context.Context, name string, by Committe
 // FetchKafka returns all committed offsets of a group, including negative ones. A member of the consumer protocol must
 // pass its current epoch. Other clients pass an empty member id or a negative epoch.
 func (c *Coordinator) FetchKafka(name string, by Committer) (offsets []Offset, err error) {
+	offsets, _, err = c.FetchUnstable(name, by)
+	return offsets, err
+}
+
+// FetchUnstable is like FetchKafka, but also returns the partitions whose offsets an undecided transaction may still
+// change. Both results come from the same state, so that a marker cannot arrive between them.
+func (c *Coordinator) FetchUnstable(name string, by Committer) (offsets []Offset, unstable map[uint64]bool, err error) {
 	if err := c.log.Ready(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	c.log.Read(func(r *Registry) {
 		if g := r.groups[name]; g != nil && by.MemberID != "" && by.Epoch >= 0 && g.membership.epoch > 0 && g.classic == nil {
@@ -111,10 +118,10 @@ func (c *Coordinator) FetchKafka(name string, by Committer) (offsets []Offset, e
 			}
 		}
 		if err == nil {
-			offsets = r.Offsets(name, nil)
+			offsets, unstable = r.Offsets(name, nil), r.Unstable(name)
 		}
 	})
-	return offsets, err
+	return offsets, unstable, err
 }
 
 // Subscriptions returns a function that reports whether any current member of a group subscribes to a topic. It returns

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // softwareNameRegexp matches a valid client software name or version.
@@ -23,21 +25,31 @@ func (c *requestContext) apiVersions(_ context.Context, r *kmsg.ApiVersionsReque
 // groupFeature tells clients that the cluster supports the consumer group protocol of KIP-848.
 const groupFeature = "group.version"
 
+// transactionFeature tells clients which version of the transaction protocol the cluster supports (KIP-890).
+const transactionFeature = "transaction.version"
+
 // versions returns an ApiVersions response that lists every supported request. If a client sends an unsupported version
 // of ApiVersions, the response is encoded as v0.
 func (s *Server) versions(version, code int16) *kmsg.ApiVersionsResponse {
 	res := kmsg.NewPtrApiVersionsResponse()
 	res.Version, res.ErrorCode = version, code
-	for _, key := range slices.Sorted(maps.Keys(s.apis)) {
+	transactions := s.transactionsEnabled()
+	table := s.apisFor(transactions)
+	for _, key := range slices.Sorted(maps.Keys(table)) {
 		k := kmsg.NewApiVersionsResponseApiKey()
-		k.ApiKey, k.MinVersion, k.MaxVersion = key.Int16(), s.apis[key].advertisedMin, s.apis[key].max
+		k.ApiKey, k.MinVersion, k.MaxVersion = key.Int16(), table[key].advertisedMin, table[key].max
 		res.ApiKeys = append(res.ApiKeys, k)
 	}
 	// Java clients 3.3 to 3.7 fail on a supported feature whose minimum level is 0. By sending v4, a client signals
 	// that it accepts such a feature (KAFKA-17011).
 	if version >= 4 {
-		res.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: groupFeature, MaxVersion: 1}}
+		res.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: groupFeature, MaxVersion: 1}, {Name: transactionFeature, MaxVersion: 2}}
 	}
 	res.FinalizedFeatures, res.FinalizedFeaturesEpoch = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: groupFeature, MaxVersionLevel: 1, MinVersionLevel: 1}}, 0
+	if transactions {
+		// Clients keep the features with the highest epoch that any node has reported.
+		res.FinalizedFeaturesEpoch = fsm.FeatureLevelTransactions
+		res.FinalizedFeatures = append(res.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: transactionFeature, MaxVersionLevel: 2, MinVersionLevel: 2})
+	}
 	return res
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // api describes one request type: the supported versions and the handler.
@@ -22,6 +24,31 @@ func newAPI[R kmsg.Request](minVersion, maxVersion int16, handle func(*requestCo
 	}}
 }
 
+// apisWithoutTransactions returns the table of a cluster that is below fsm.FeatureLevelTransactions.
+func apisWithoutTransactions() map[kmsg.Key]api {
+	table := apis()
+	for _, key := range []kmsg.Key{kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn, kmsg.WriteTxnMarkers, kmsg.TxnOffsetCommit, kmsg.DescribeTransactions} {
+		delete(table, key)
+	}
+	produce := table[kmsg.Produce]
+	produce.max = produceV2Version - 1
+	table[kmsg.Produce] = produce
+	return table
+}
+
+// transactionsEnabled reports whether all nodes of the cluster support transactions, as far as this node knows.
+func (s *Server) transactionsEnabled() bool {
+	return s.broker.View().FeatureLevel() >= fsm.FeatureLevelTransactions
+}
+
+// apisFor returns the table of the requests that a cluster with or without transactions supports.
+func (s *Server) apisFor(transactions bool) map[kmsg.Key]api {
+	if transactions {
+		return s.apis
+	}
+	return s.apisWithoutTransactions
+}
+
 // apis returns the table of supported requests. Produce has no handler here, because dispatch pipelines it.
 //
 // A version range starts at the oldest version that Kafka 4 supports, or lower if clients still send older ones. It
@@ -30,7 +57,7 @@ func newAPI[R kmsg.Request](minVersion, maxVersion int16, handle func(*requestCo
 func apis() map[kmsg.Key]api {
 	return map[kmsg.Key]api{
 		// librdkafka before 2.8 compresses only if v0 is advertised, although it never sends v0.
-		kmsg.Produce:         {min: 3, max: 11, advertisedMin: 0},
+		kmsg.Produce:         {min: 3, max: 12, advertisedMin: 0},
 		kmsg.Fetch:           newAPI(4, 16, (*requestContext).fetch),
 		kmsg.ListOffsets:     newAPI(0, 9, (*requestContext).listOffsets),
 		kmsg.Metadata:        newAPI(0, 13, (*requestContext).metadata),
@@ -52,6 +79,11 @@ func apis() map[kmsg.Key]api {
 		kmsg.DescribeProducers:            newAPI(0, 0, (*requestContext).describeProducers),
 		kmsg.InitProducerID:               newAPI(0, 5, (*requestContext).initProducerID),
 		kmsg.OffsetForLeaderEpoch:         newAPI(2, 4, (*requestContext).offsetForLeaderEpoch),
+		kmsg.AddPartitionsToTxn:           newAPI(0, 3, (*requestContext).addPartitionsToTxn),
+		kmsg.AddOffsetsToTxn:              newAPI(0, 4, (*requestContext).addOffsetsToTxn),
+		kmsg.EndTxn:                       newAPI(0, 5, (*requestContext).endTxn),
+		kmsg.WriteTxnMarkers:              newAPI(1, 1, (*requestContext).writeTxnMarkers),
+		kmsg.TxnOffsetCommit:              newAPI(0, 5, (*requestContext).txnOffsetCommit),
 		kmsg.DescribeACLs:                 newAPI(1, 3, (*requestContext).describeACLs),
 		kmsg.CreateACLs:                   newAPI(1, 3, (*requestContext).createACLs),
 		kmsg.DeleteACLs:                   newAPI(1, 3, (*requestContext).deleteACLs),
@@ -73,6 +105,7 @@ func apis() map[kmsg.Key]api {
 		kmsg.AlterUserSCRAMCredentials:    newAPI(0, 0, (*requestContext).alterScramCredentials),
 		kmsg.DescribeQuorum:               newAPI(0, 2, (*requestContext).describeQuorum),
 		kmsg.DescribeCluster:              newAPI(0, 2, (*requestContext).describeCluster),
+		kmsg.DescribeTransactions:         newAPI(0, 0, (*requestContext).describeTransactions),
 		kmsg.ListTransactions:             newAPI(0, 2, (*requestContext).listTransactions),
 		kmsg.ConsumerGroupHeartbeat:       newAPI(0, 1, (*requestContext).consumerGroupHeartbeat),
 		kmsg.ConsumerGroupDescribe:        newAPI(0, 1, (*requestContext).consumerGroupDescribe),

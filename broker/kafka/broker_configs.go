@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -140,6 +141,10 @@ func (c *requestContext) behaviorConfigs() []configEntry {
 		number("default.replication.factor", 3),
 		number("min.insync.replicas", 2),
 		number("transaction.state.log.min.isr", 2),
+		number("transaction.state.log.replication.factor", 3),
+		number("transaction.max.timeout.ms", c.cfg.MaxTransactionTimeout.Milliseconds()),
+		number("transactional.id.expiration.ms", txn.IDRetention.Milliseconds()),
+		flag("transaction.partition.verification.enable", true),
 		number("message.max.bytes", int64(c.cfg.MaxRequestBytes)),
 		number("max.request.partition.size.limit", maxPagePartitions),
 		number("offsets.retention.minutes", int64(c.cfg.GroupRetention.Minutes())),

@@ -23,6 +23,7 @@ const (
 	codeCoordinatorNotAvailable      int16 = 15
 	codeNotCoordinator               int16 = 16
 	codeInvalidTopic                 int16 = 17
+	codeNotEnoughReplicas            int16 = 19
 	codeIllegalGeneration            int16 = 22
 	codeInconsistentProtocol         int16 = 23
 	codeInvalidGroup                 int16 = 24
@@ -44,10 +45,16 @@ const (
 	codeInvalidConfig                int16 = 40
 	codeNotController                int16 = 41
 	codeInvalidRequest               int16 = 42
+	codePolicyViolation              int16 = 44
 	codeOutOfOrderSequence           int16 = 45
-	codeProducerFenced               int16 = 47
+	codeInvalidProducerEpoch         int16 = 47
+	codeInvalidTxnState              int16 = 48
+	codeInvalidProducerIDMapping     int16 = 49
+	codeInvalidTransactionTimeout    int16 = 50
+	codeConcurrentTransactions       int16 = 51
 	codeTransactionalIDAuthorization int16 = 53
 	codeSecurityDisabled             int16 = 54
+	codeOperationNotAttempted        int16 = 55
 	codeStorageError                 int16 = 56
 	codeLogDirNotFound               int16 = 57
 	codeSASLFailed                   int16 = 58
@@ -69,10 +76,13 @@ const (
 	codeNoReassignmentInProgress     int16 = 85
 	codeSubscribedToTopic            int16 = 86
 	codeInvalidRecord                int16 = 87
+	codeUnstableOffsetCommit         int16 = 88
 	codeQuotaExceeded                int16 = 89
+	codeProducerFenced               int16 = 90
 	codeResourceNotFound             int16 = 91
 	codeUnacceptableCredential       int16 = 93
 	codeUnknownTopicID               int16 = 100
+	codeTransactionalIDNotFound      int16 = 105
 	codeFetchSessionTopicID          int16 = 106
 	codeFencedMemberEpoch            int16 = 110
 	codeUnreleasedInstance           int16 = 111
@@ -80,6 +90,7 @@ const (
 	codeStaleMemberEpoch             int16 = 113
 	codeMismatchedEndpointType       int16 = 114
 	codeUnsupportedEndpointType      int16 = 115
+	codeTransactionAbortable         int16 = 120
 	codeInvalidRegex                 int16 = 128
 )
 
@@ -115,8 +126,16 @@ func codeOf(err error) int16 {
 		// Never return DUPLICATE_SEQUENCE_NUMBER (46), because clients treat it as success. The records are known to be
 		// stored only if their batch is still in the producer's state.
 		return codeOutOfOrderSequence
-	case reason.ProducerFenced:
-		return codeProducerFenced
+	case reason.InvalidTransactionState:
+		return codeInvalidTxnState
+	case reason.ConcurrentTransactions:
+		return codeConcurrentTransactions
+	case reason.TransactionNotFound:
+		return codeTransactionalIDNotFound
+	case reason.TooManyTransactions: // all producers retry this code, and keep their metadata
+		return codeNotEnoughReplicas
+	case reason.ProducerFenced, reason.TransactionAborted:
+		return codeInvalidProducerEpoch
 	case reason.UnknownProducer:
 		return codeUnknownProducerID
 	case reason.OffsetOutOfRange:
@@ -135,6 +154,8 @@ func authorizationCode(resourceType access.ResourceType) int16 {
 	switch resourceType {
 	case access.Groups:
 		return codeGroupAuthorization
+	case access.TransactionalIDs:
+		return codeTransactionalIDAuthorization
 	case access.Clusters:
 		return codeClusterAuthorization
 	default:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/internal/buffers"
 )
 
@@ -37,6 +38,7 @@ type conn struct {
 	in       *bufio.Reader
 	pending  chan *pendingRequest // in request order
 	id       identity
+	origin   txn.Origin // identifies the connection for the connection rule
 	// clientID is the client id of the latest request. Only the reader uses it.
 	clientID string
 	cancel   context.CancelFunc // cancels the requests in flight
@@ -62,7 +64,7 @@ var errUnackedProduceFailed = errors.New("a produce request with acks=0 failed")
 func newConn(s *Server, c net.Conn, listener string, cancel context.CancelFunc) *conn {
 	return &conn{
 		Conn: c, server: s, listener: listener, in: bufio.NewReaderSize(c, readBufferBytes), pending: make(chan *pendingRequest, maxInFlightRequests),
-		cancel: cancel,
+		cancel: cancel, origin: txn.Origin{Conn: s.accepted.Add(1), Accepted: time.Now()},
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
-// describeProducers handles DescribeProducers v0 (KIP-664). Any replica responds, as in Kafka. Transactions are not
-// supported, so the coordinator epoch and the start offset of the current transaction are always -1.
+// describeProducers handles DescribeProducers v0 (KIP-664). Any replica responds, as in Kafka. The coordinator
+// epoch is always -1, because coordinators have no epochs.
 //
 // A partition that the request repeats is described once, so that a small request cannot produce a huge response.
 func (c *requestContext) describeProducers(ctx context.Context, r *kmsg.DescribeProducersRequest) (kmsg.Response, error) {
@@ -38,9 +38,13 @@ func (c *requestContext) describeProducers(ctx context.Context, r *kmsg.Describe
 	for i, p := range partitions {
 		out := kmsg.DescribeProducersResponseTopicPartition{Partition: p.Partition, ErrorCode: codeOf(p.Err), ErrorMessage: c.message(ctx, p.Err)}
 		for _, producer := range p.Producers {
+			start, open := p.TransactionStarts[producer.ID]
+			if !open {
+				start = -1
+			}
 			out.ActiveProducers = append(out.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 				ProducerID: producer.ID, ProducerEpoch: int32(producer.Epoch), LastSequence: producer.LastSequence,
-				LastTimestamp: producer.LastTimestampMs, CoordinatorEpoch: -1, CurrentTxnStartOffset: -1,
+				LastTimestamp: producer.LastTimestampMs, CoordinatorEpoch: -1, CurrentTxnStartOffset: start,
 			})
 		}
 		t := &res.Topics[topicIndexes[i]]

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/txn"
 )
 
 // requestContext holds the state of one request. The handlers are its methods.
@@ -19,6 +20,8 @@ type requestContext struct {
 	// host is the client's IP address.
 	host string
 	id   *identity
+	// origin identifies the connection. It is zero for a forwarded request.
+	origin txn.Origin
 	// unresolved tracks the connection's idempotent batches that have no final outcome yet.
 	unresolved *unresolvedBatches
 	// onWritten is called after the response is written or the write has failed. It may be nil.
@@ -33,8 +36,8 @@ const lookupTimeout = time.Second
 // connection.
 func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error) {
 	host, _ := hostPort(c.RemoteAddr().String())
-	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id}
-	a, known := c.server.apis[r.key]
+	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id, origin: c.origin}
+	a, known := c.server.apisFor(c.server.transactionsEnabled())[r.key]
 	if r.key == kmsg.ApiVersions && r.version > a.max {
 		return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return c.server.versions(0, codeUnsupportedVersion), nil }}, nil
 	}
@@ -47,7 +50,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 		return nil, badFrame("failed to decode request %s, version %d: %s", r.key.Name(), r.version, err)
 	}
 	if produce, ok := req.(*kmsg.ProduceRequest); ok {
-		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+		ctx, cancel := context.WithTimeout(ctx, produceStartTimeout(produce))
 		defer cancel()
 		rc.unresolved = &c.unresolved
 		return &pendingRequest{request: *r, respond: rc.produce(ctx, produce)}, nil

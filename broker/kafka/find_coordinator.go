@@ -16,10 +16,10 @@ const (
 	shareKey       = 2
 )
 
-// findCoordinator handles FindCoordinator v0-v6 (KIP-699, KIP-890, KIP-932). The coordinator of a consumer group is the
-// leader of its shard.
+// findCoordinator handles FindCoordinator v0-v6 (KIP-699, KIP-890, KIP-932). The coordinator of a consumer group or
+// a transactional id is the leader of its shard.
 //
-// Unlike Kafka, it rejects transactional ids and share groups, which are not supported.
+// Unlike Kafka, it rejects share groups, which are not supported.
 func (c *requestContext) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrFindCoordinatorResponse()
 	if r.Version >= 4 {
@@ -40,21 +40,25 @@ func (c *requestContext) findCoordinator(ctx context.Context, r *kmsg.FindCoordi
 func (c *requestContext) coordinator(ctx context.Context, key string, kind int8) kmsg.FindCoordinatorResponseCoordinator {
 	out := kmsg.NewFindCoordinatorResponseCoordinator()
 	out.Key, out.NodeID, out.Port = key, -1, -1
+	var nodeID string
+	var err error
 	switch kind {
 	case groupKey:
+		nodeID, err = c.broker.GroupCoordinator(ctx, key)
 	case transactionKey:
-		out.ErrorCode, out.ErrorMessage = codeUnsupportedVersion, new("transactions are not supported")
-		return out
+		if nodeID, err = c.broker.TransactionCoordinator(ctx, key); err != nil && reason.Of(err).Reason == reason.FeatureLevelTooLow {
+			out.ErrorCode, out.ErrorMessage = codeUnsupportedVersion, c.message(ctx, err)
+			return out
+		}
 	case shareKey:
 		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("share groups are not supported")
 		return out
 	default:
-		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new(fmt.Sprintf("unsupported key type %d: must be %d (group)", kind, groupKey))
+		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new(fmt.Sprintf("unsupported key type %d: must be %d (group) or %d (transaction)", kind, groupKey, transactionKey))
 		return out
 	}
-	nodeID, err := c.broker.GroupCoordinator(ctx, key)
-	if codeOf(err) == codeGroupAuthorization {
-		out.ErrorCode, out.ErrorMessage = codeGroupAuthorization, c.message(ctx, err)
+	if code := codeOf(err); code == codeGroupAuthorization || code == codeTransactionalIDAuthorization {
+		out.ErrorCode, out.ErrorMessage = code, c.message(ctx, err)
 		return out
 	}
 	node, ok := c.endpoints(c.broker.View())[nodeID]

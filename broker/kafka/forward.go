@@ -108,7 +108,8 @@ func (s *Server) RedirectMembers(ctx context.Context) {
 
 // forwardedGroup returns the group of a request, and reports whether the request can be forwarded. JoinGroup and
 // SyncGroup are never forwarded: a rebalance in progress does not survive a change of coordinator, and a joining member
-// should contact the new coordinator directly.
+// should contact the new coordinator directly. TxnOffsetCommit is never forwarded either, because the connection rule
+// works only on the node that accepted the connection.
 func forwardedGroup(req kmsg.Request) (name string, ok bool) {
 	switch r := req.(type) {
 	case *kmsg.OffsetCommitRequest:

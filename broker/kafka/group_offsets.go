@@ -130,13 +130,13 @@ func (c *requestContext) offsetDelete(ctx context.Context, r *kmsg.OffsetDeleteR
 }
 
 // offsetFetch handles OffsetFetch v1-v9 (KIP-88, KIP-320, KIP-447, KIP-709, KIP-848). A partition without a committed
-// offset gets offset -1 and no error, even if the group does not exist. RequireStable has no effect, because without
-// transactions every offset is stable.
+// offset gets offset -1 and no error, even if the group does not exist. With RequireStable, a partition gets
+// UNSTABLE_OFFSET_COMMIT while a transaction has a pending offset for it, and the client retries.
 func (c *requestContext) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrOffsetFetchResponse()
 	if r.Version >= 8 {
 		for _, g := range r.Groups {
-			res.Groups = append(res.Groups, c.groupOffsets(ctx, &g))
+			res.Groups = append(res.Groups, c.groupOffsets(ctx, &g, r.RequireStable))
 		}
 		return res, nil
 	}
@@ -148,7 +148,7 @@ func (c *requestContext) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchReq
 	for _, t := range r.Topics {
 		requested.Topics = append(requested.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	found := c.groupOffsets(ctx, &requested)
+	found := c.groupOffsets(ctx, &requested, r.RequireStable)
 	res.ErrorCode = found.ErrorCode
 	for _, t := range found.Topics {
 		out := kmsg.NewOffsetFetchResponseTopic()
@@ -164,13 +164,17 @@ func (c *requestContext) offsetFetch(ctx context.Context, r *kmsg.OffsetFetchReq
 // groupOffsets returns the committed offsets that r selects, or all of them if the request's list of topics is null. A
 // group-level error is repeated in each partition. Version 1 has no other error field, so its clients would otherwise
 // conclude that the group has no offsets.
-func (c *requestContext) groupOffsets(ctx context.Context, r *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func (c *requestContext) groupOffsets(ctx context.Context, r *kmsg.OffsetFetchRequestGroup, requireStable bool) kmsg.OffsetFetchResponseGroup {
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group = r.Group
 	g, err := c.broker.LocalGroup(ctx, access.Describe, r.Group)
 	var offsets []group.Offset
+	var unstable map[uint64]bool
 	if err == nil {
-		offsets, err = g.Offsets(group.Committer{MemberID: stringOrEmpty(r.MemberID), Epoch: r.MemberEpoch})
+		offsets, unstable, err = g.Offsets(group.Committer{MemberID: stringOrEmpty(r.MemberID), Epoch: r.MemberEpoch})
+	}
+	if !requireStable {
+		unstable = nil
 	}
 	if out.ErrorCode = offsetFetchCode(err); out.ErrorCode == codeUnknownMember || out.ErrorCode == codeStaleMemberEpoch {
 		return out
@@ -196,7 +200,9 @@ func (c *requestContext) groupOffsets(ctx context.Context, r *kmsg.OffsetFetchRe
 			p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = number, -1, -1, new(string), code
 			if id, ok := view.PartitionID(t.Topic, number); ok && code == 0 {
-				if o, ok := byID[id]; ok {
+				if unstable[id] {
+					p.ErrorCode = codeUnstableOffsetCommit
+				} else if o, ok := byID[id]; ok {
 					p.Offset, p.Metadata = o.Offset, &o.Metadata
 					if o.Kafka {
 						p.LeaderEpoch = o.LeaderEpoch

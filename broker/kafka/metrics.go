@@ -54,3 +54,11 @@ func newForwardMetrics(reg prometheus.Registerer) forwardMetrics {
 	}, []string{"result"})
 	return forwardMetrics{succeeded: requests.WithLabelValues("ok"), failed: requests.WithLabelValues("failed")}
 }
+
+// newStaleConnectionCounter creates the metric of the connection rule and registers it with reg, which may be nil.
+func newStaleConnectionCounter(reg prometheus.Registerer) prometheus.Counter {
+	return promauto.With(reg).NewCounter(prometheus.CounterOpts{
+		Name: "streamhouse_transaction_connections_closed_total",
+		Help: "Total number of Kafka connections closed because a transactional request may have been delayed on an abandoned connection.",
+	})
+}

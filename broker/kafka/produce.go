@@ -24,18 +24,16 @@ type producedBatch struct {
 	position trackedBatch
 }
 
-// produce handles Produce v3-v11 (KIP-98, KIP-110, KIP-467, KIP-951). It starts storing the batches of a request, and
+// produce handles Produce v3-v12 (KIP-98, KIP-110, KIP-467, KIP-890, KIP-951). It starts storing the batches of a request, and
 // returns a function that waits for the response.
 //
-// Deviations from Apache Kafka:
-//   - Every nonzero value of acks has the same meaning: the batch is durable on a majority of the replicas.
-//   - Transactional batches are rejected.
+// Unlike in Kafka, every nonzero value of acks has the same meaning: the batch is durable on a majority of the replicas.
 func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) func(context.Context) (kmsg.Response, error) {
 	res := kmsg.NewPtrProduceResponse()
 	res.Version = r.Version
 	writes, batches := c.planProduce(ctx, r, res)
-	wait := c.broker.BeginWrites(ctx, writes)
-	timeout := time.Duration(max(r.TimeoutMillis, minProduceTimeoutMillis)) * time.Millisecond
+	wait := c.beginWrites(ctx, r, writes)
+	timeout := produceTimeout(r)
 	message := func(err error) *string { return c.message(ctx, err) } // only the outer context identifies the caller
 	return func(ctx context.Context) (kmsg.Response, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -50,7 +48,7 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 				out.BaseOffset, out.LogAppendTime = w.Stored[0].BaseOffset, w.AppendTimeMs
 			} else {
 				out.ErrorMessage = message(w.Err)
-				setProduceError(out, r.Version, w)
+				setProduceError(out, r, w)
 				c.broker.CountProduceError(w.Topic, w.Err)
 			}
 			// A rejected batch that follows an unresolved batch stays unresolved. Otherwise the next batch could
@@ -69,10 +67,29 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 	}
 }
 
+func produceTimeout(r *kmsg.ProduceRequest) time.Duration {
+	return time.Duration(max(r.TimeoutMillis, minProduceTimeoutMillis)) * time.Millisecond
+}
+
+// produceStartTimeout limits how long a request may delay the later requests of its connection before its writes start.
+func produceStartTimeout(r *kmsg.ProduceRequest) time.Duration {
+	if r.TransactionID == nil {
+		return lookupTimeout
+	}
+	return min(produceTimeout(r), broker.JoinTransactionTimeout)
+}
+
+func (c *requestContext) beginWrites(ctx context.Context, r *kmsg.ProduceRequest, writes []broker.PartitionWrite) (wait func(context.Context)) {
+	if r.TransactionID == nil {
+		return c.broker.BeginWrites(ctx, writes)
+	}
+	return c.broker.BeginTransactionalWrites(ctx, broker.TransactionalProducer{ID: *r.TransactionID, V2: r.Version >= produceV2Version}, writes)
+}
+
 // planProduce adds every partition of a request to the response, and returns a write for each partition that contains
 // exactly one well-formed batch.
 func (c *requestContext) planProduce(ctx context.Context, r *kmsg.ProduceRequest, res *kmsg.ProduceResponse) (writes []broker.PartitionWrite, batches []producedBatch) {
-	malformedCount := 0
+	malformedCount, transactions := 0, c.transactionsEnabled()
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		topic := kmsg.NewProduceResponseTopic()
@@ -81,7 +98,7 @@ func (c *requestContext) planProduce(ctx context.Context, r *kmsg.ProduceRequest
 			p, out := &t.Partitions[j], &topic.Partitions[j]
 			out.Default()
 			out.Partition, out.BaseOffset = p.Partition, -1
-			if code, err := checkFraming(r, p.Records); err != nil {
+			if code, err := checkFraming(r, p.Records, transactions); err != nil {
 				if malformedCount++; malformedCount > maxExplainedPartitions {
 					out.ErrorCode = code
 					continue

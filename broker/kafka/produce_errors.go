@@ -20,15 +20,16 @@ const (
 )
 
 // checkFraming checks that the records of a partition are exactly one batch, and that the request's version and
-// transactional id permit that batch. On failure it returns both the error code and the error.
-func checkFraming(r *kmsg.ProduceRequest, records []byte) (int16, error) {
+// transactional id permit that batch. transactions is set if the cluster supports them. On failure it returns both the
+// error code and the error.
+func checkFraming(r *kmsg.ProduceRequest, records []byte, transactions bool) (int16, error) {
 	reject := func(code int16, format string, args ...any) (int16, error) {
 		return code, reason.New(reason.CorruptBatch, format, args...)
 	}
 	b := record.Batch(records)
 	switch {
-	case r.TransactionID != nil:
-		return reject(codeUnsupportedVersion, "transactions are not supported")
+	case r.TransactionID != nil && !transactions:
+		return reject(codeUnsupportedVersion, "transactions are not supported until all nodes are upgraded")
 	case len(b) > magicPosition && b[magicPosition] > 2:
 		return reject(codeCorruptMessage, "records: invalid magic byte %d: must be 2", int8(b[magicPosition])) //nolint:gosec // the magic byte is signed
 	case len(b) > magicPosition && b[magicPosition] < 2:
@@ -39,7 +40,7 @@ func checkFraming(r *kmsg.ProduceRequest, records []byte) (int16, error) {
 		return reject(codeInvalidRecord, "records: got %d bytes; expected one record batch of at least %d bytes", len(b), record.HeaderBytes)
 	case b.SizeBytes() != len(b):
 		return reject(codeInvalidRecord, "records: got %d bytes, but the first batch has %d bytes; expected exactly one batch", len(b), b.SizeBytes())
-	case b.Transactional():
+	case b.Transactional() && r.TransactionID == nil:
 		return reject(codeTransactionalIDAuthorization, "the batch is transactional, but the request has no transactional id")
 	case r.Version < produceZstdVersion && b.Compression() == record.Zstd:
 		return reject(codeUnsupportedCompression, "zstd requires Produce version %d or later; got version %d", produceZstdVersion, r.Version)
@@ -58,8 +59,12 @@ func partitionCode(err error) int16 {
 }
 
 // setProduceError fills in the error code and the record errors of a failed write.
-func setProduceError(p *kmsg.ProduceResponseTopicPartition, version int16, w *broker.PartitionWrite) {
-	p.ErrorCode = partitionCode(w.Err)
+func setProduceError(p *kmsg.ProduceResponseTopicPartition, r *kmsg.ProduceRequest, w *broker.PartitionWrite) {
+	// Old producers do not retry CONCURRENT_TRANSACTIONS or a coordinator's codes, so Kafka replaces them too.
+	p.ErrorCode = replaceCode(partitionCode(w.Err), codeConcurrentTransactions, codeNotEnoughReplicas)
+	if _, ok := errors.AsType[*broker.CoordinatorError](w.Err); ok {
+		p.ErrorCode, p.LogStartOffset = participantCode(w.Err, r, codeNotEnoughReplicas), -1
+	}
 	if corrupt, ok := errors.AsType[*record.CorruptError](w.Err); ok && corrupt.ChecksumMismatch() {
 		p.ErrorCode = codeCorruptMessage // the client retries
 	}
@@ -75,7 +80,7 @@ func setProduceError(p *kmsg.ProduceResponseTopicPartition, version int16, w *br
 	case p.ErrorCode == codeUnknownProducerID && w.Rules == shard.KafkaPipelinedRules:
 		// See unresolvedBatches. Some clients treat sequence errors as fatal, but all clients retry this code.
 		p.ErrorCode, p.ErrorMessage = codeNotLeader, new("an earlier batch of this producer is not stored in the partition; retry in order")
-	case p.ErrorCode == codeStorageError && version < produceStorageErrorVersion:
+	case p.ErrorCode == codeStorageError && r.Version < produceStorageErrorVersion:
 		p.ErrorCode = codeNotLeader
 	}
 	if producerRetries(p.ErrorCode) || p.ErrorCode == codeMessageTooLarge {
@@ -86,7 +91,7 @@ func setProduceError(p *kmsg.ProduceResponseTopicPartition, version int16, w *br
 // producerRetries reports whether producers resend a batch after an error code.
 func producerRetries(code int16) bool {
 	switch code {
-	case codeCorruptMessage, codeUnknownTopicOrPartition, codeNotLeader, codeRequestTimedOut, codeStorageError:
+	case codeCorruptMessage, codeUnknownTopicOrPartition, codeNotLeader, codeRequestTimedOut, codeNotEnoughReplicas, codeStorageError:
 		return true
 	default:
 		return false

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,6 +35,11 @@ type Config struct {
 	// GroupRetention is how long a group without members is kept. It is reported as offsets.retention.minutes, and used
 	// for the offset expiry of OffsetCommit v1.
 	GroupRetention time.Duration
+	// MaxTransactionTimeout limits the transaction timeout that a producer may request. The default is one hour.
+	MaxTransactionTimeout time.Duration
+	// DisableConnectionRule executes transactional requests regardless of the connection on which they arrive; see
+	// txn.ErrStaleConnection.
+	DisableConnectionRule bool
 	// Logger receives the server's log. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	// LogLevel is the level of the node's log, which administrators may change. If it is nil, the node has no loggers
@@ -43,7 +49,10 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-const defaultMaxInflightBytes = 64 << 20
+const (
+	defaultMaxInflightBytes      = 64 << 20
+	defaultMaxTransactionTimeout = time.Hour
+)
 
 // Server serves Kafka clients on one node. It is safe for concurrent use.
 type Server struct {
@@ -61,6 +70,10 @@ type Server struct {
 
 	forwarding     forwarding
 	forwardMetrics forwardMetrics
+
+	apisWithoutTransactions map[kmsg.Key]api
+	accepted                atomic.Uint64 // the number of connections that were ever accepted
+	staleConnections        prometheus.Counter
 
 	mu        sync.Mutex
 	closed    bool                    // guarded by mu
@@ -80,6 +93,9 @@ func NewServer(cfg Config) (*Server, error) {
 	if cfg.MaxRequestBytes <= 0 {
 		cfg.MaxRequestBytes = routing.DefaultMaxRequestBytes
 	}
+	if cfg.MaxTransactionTimeout <= 0 {
+		cfg.MaxTransactionTimeout = defaultMaxTransactionTimeout
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -88,6 +104,7 @@ func NewServer(cfg Config) (*Server, error) {
 		cfg: cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer),
+		apisWithoutTransactions: apisWithoutTransactions(), staleConnections: newStaleConnectionCounter(cfg.Registerer),
 		stallTimeout: stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
 	}, nil
 }

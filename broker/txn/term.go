@@ -17,8 +17,8 @@ const (
 	expiryInterval = time.Minute
 	// failoverGrace is how long a new leader keeps a transaction open, so that its client can find the new leader.
 	failoverGrace = 10 * time.Second
-	// idRetention is how long an idle transactional id is kept, as in Kafka.
-	idRetention = 7 * 24 * time.Hour
+	// IDRetention is how long an idle transactional id is kept, as in Kafka.
+	IDRetention = 7 * 24 * time.Hour
 	// generatedIDRetention applies to generated ids instead, because every start of a client generates a new one.
 	generatedIDRetention = time.Hour
 	// maintenanceTimeout limits the commands of one tick, and maxConcurrentCommands limits how many are in flight.
@@ -155,7 +155,7 @@ func (c *Coordinator) expiryCommands(now time.Time) (commands []Command) {
 	var idle []State
 	c.log.Read(func(r *Registry) {
 		idle = r.Select(func(s *State) bool {
-			retention := idRetention
+			retention := IDRetention
 			if _, generated := GroupOf(s.ID); generated {
 				retention = generatedIDRetention
 			}

@@ -39,16 +39,16 @@ type ResourceType string
 
 // The resource types that requests use.
 const (
-	Topics   ResourceType = "topic"
-	Groups   ResourceType = "group"
-	Clusters ResourceType = "cluster"
+	Topics           ResourceType = "topic"
+	Groups           ResourceType = "group"
+	Clusters         ResourceType = "cluster"
+	TransactionalIDs ResourceType = "transactional-id"
 )
 
-// The values that an ACL may contain. No request uses transactional ids; they are accepted so that the ACLs of a Kafka
-// cluster can be copied unchanged.
+// The values that an ACL may contain.
 var (
 	operations    = []Operation{All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, IdempotentWrite}
-	resourceTypes = []ResourceType{Topics, Groups, Clusters, "transactional-id"}
+	resourceTypes = []ResourceType{Topics, Groups, Clusters, TransactionalIDs}
 )
 
 const (

@@ -23,6 +23,9 @@ func Topic(name string) Resource { return Resource{Type: Topics, Name: name} }
 // Group returns a consumer group as a resource.
 func Group(name string) Resource { return Resource{Type: Groups, Name: name} }
 
+// TransactionalID returns the resource for a transactional id.
+func TransactionalID(id string) Resource { return Resource{Type: TransactionalIDs, Name: id} }
+
 // AnyResource represents a resource whose name is not known yet. An operation on it is allowed if an ACL allows the
 // operation on at least one resource of the type.
 func AnyResource(t ResourceType) Resource {

@@ -38,7 +38,11 @@ type Config struct {
 	// KafkaPartitions is the number of partitions of a topic that is auto-created for a Kafka client. Zero disables
 	// auto-creation.
 	KafkaPartitions int
-	ObjectStore     string
+	// TransactionMaxTimeout limits the transaction timeout that a producer may request.
+	TransactionMaxTimeout time.Duration
+	// TransactionConnectionRule closes a Kafka connection whose transactional request may have been delayed.
+	TransactionConnectionRule bool
+	ObjectStore               string
 	// ObjectStorePrice is in US dollars per gigabyte and month.
 	ObjectStorePrice float64
 	// Join lists the gossip addresses of other nodes.
@@ -133,6 +137,8 @@ func (c *Config) settings() []setting {
 		{"kafka-addr", namedAddrs(&c.KafkaAddr), "", "listen address for Kafka clients; name each listener if there are several: internal=10.0.0.1:9092,external=0.0.0.0:9093 (default: no listener)"},
 		{"kafka-advertise", namedAddrs(&c.KafkaAdvertise), "", "address at which Kafka clients reach each named listener, if it differs from the listen address"},
 		{"kafka-partitions", number(&c.KafkaPartitions, 100000), "1", "number of partitions of topics that are auto-created for Kafka clients; 0 disables auto-creation"},
+		{"transaction-max-timeout", duration(&c.TransactionMaxTimeout, time.Second, 24*24*time.Hour), "1h", "longest transaction timeout that a Kafka producer may request; an open transaction blocks committed readers for up to its timeout"},
+		{"transaction-connection-rule", boolean(&c.TransactionConnectionRule), "true", "close a Kafka connection if its transactional request may be a delayed duplicate; disable it only behind a proxy that pools connections"},
 
 		{"tls-cert-file", filePath(&c.TLS.CertFile), "", "certificate of this node; enables TLS on all ports"},
 		{"tls-key-file", filePath(&c.TLS.KeyFile), "", "private key for --tls-cert-file"},

@@ -15,6 +15,10 @@ type Limits struct {
 	AllowLogAppendTime bool
 	// AllowGaps accepts a sparse batch, which only compaction may create.
 	AllowGaps bool
+	// AllowTransactional accepts a batch that is part of a transaction.
+	AllowTransactional bool
+	// AllowControl accepts a transaction marker, which only the broker may create. It requires AllowTransactional.
+	AllowControl bool
 }
 
 // MaxDecompressedBytes limits the decompressed size of a batch's records regardless of Limits, so that every batch that
@@ -38,8 +42,8 @@ const maxPooledBytes = 4 << 20
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Check fully validates a batch that Parse has returned, including the producer fields and every decompressed record.
-// It rejects transactional and control batches, LogAppendTime unless l.AllowLogAppendTime is set, and unknown
-// attributes. It also rejects a max timestamp that differs from the highest record timestamp, because lookups by time
+// It rejects unknown attributes, and also transactional batches, control batches and LogAppendTime unless l allows
+// them. It also rejects a max timestamp that differs from the highest record timestamp, because lookups by time
 // rely on it. The errors are *TooLargeError, *MissingKeyError and *CorruptError.
 func (b Batch) Check(l Limits) (Stats, error) {
 	limit := MaxDecompressedBytes
@@ -75,13 +79,15 @@ func (b Batch) checkHeader(l Limits) error {
 	}
 	attributes := b.attributes()
 	switch {
-	case attributes&attrTransactional != 0:
-		return corrupt(atAttributes, "transactional batches are not supported")
-	case attributes&attrControl != 0:
-		return corrupt(atAttributes, "control batches are not supported")
+	case attributes&attrTransactional != 0 && !l.AllowTransactional:
+		return corrupt(atAttributes, "this request does not accept transactional batches")
+	case attributes&attrTransactional != 0 && b.ProducerID() < 0:
+		return corrupt(atAttributes, "a transactional batch must have a producer id")
+	case attributes&attrControl != 0 && (!l.AllowControl || !b.Transactional()):
+		return corrupt(atAttributes, "only the broker may write control batches")
 	case attributes&attrLogAppendTime != 0 && !l.AllowLogAppendTime:
 		return corrupt(atAttributes, "timestamp type must be CreateTime")
-	case attributes&^(attrCompression|attrLogAppendTime) != 0:
+	case attributes&^(attrCompression|attrLogAppendTime|attrTransactional|attrControl) != 0:
 		return corrupt(atAttributes, "unknown attributes %#04x", attributes)
 	case !b.Compression().known():
 		return corrupt(atAttributes, "unknown compression codec %d", b.Compression())
@@ -92,7 +98,7 @@ func (b Batch) checkHeader(l Limits) error {
 		return corrupt(atProducerID, "invalid producer id %d", id)
 	case id >= 0 && epoch < 0:
 		return corrupt(atProducerEpoch, "invalid producer epoch %d", epoch)
-	case id >= 0 && sequence < 0:
+	case id >= 0 && sequence < 0 && !b.Control():
 		return corrupt(atBaseSequence, "invalid base sequence %d", sequence)
 	}
 	return nil

@@ -29,7 +29,7 @@ type KafkaRules struct {
 }
 
 // Normalize validates a batch from Parse in the same way as an Apache Kafka broker, and returns a batch that passes
-// Check.
+// Check with AllowTransactional.
 //
 // Kafka recomputes the fields that it can derive, and clients rely on that. Normalize therefore corrects several things
 // that Check rejects: the max timestamp, the timestamp type, unused attribute bits, a producer id without an epoch, and
@@ -43,7 +43,7 @@ func (b Batch) Normalize(r KafkaRules) (Batch, Stats, error) {
 	}
 	attributes := b.attributes()
 	changed := b.normalizeHeader()
-	if err := b.checkHeader(Limits{}); err != nil {
+	if err := b.checkHeader(Limits{AllowTransactional: true}); err != nil {
 		return nil, Stats{}, err
 	}
 	limit := min(r.MaxBatchBytes, MaxDecompressedBytes)

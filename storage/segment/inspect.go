@@ -139,7 +139,7 @@ func (seg *InspectedSegment) addSpan(object string, position int64, data []byte)
 	for at := 0; at < len(data); {
 		b := record.Batch(data[at:])
 		b = b[:b.SizeBytes()]
-		stats, err := b.Check(record.Limits{AllowLogAppendTime: true, AllowGaps: true})
+		stats, err := b.Check(record.Limits{AllowLogAppendTime: true, AllowGaps: true, AllowTransactional: true, AllowControl: true})
 		if err != nil {
 			return 0, wrapCorrupt(object, position+int64(at), err)
 		}

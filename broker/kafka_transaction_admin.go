@@ -1,0 +1,97 @@
+package broker
+
+import (
+	"context"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// DescribeLocalTransaction returns the state of a transactional id that this node coordinates, if the caller may
+// describe the id.
+func (b *Broker) DescribeLocalTransaction(ctx context.Context, id string) (txn.State, error) {
+	replica, err := b.localTransactionReplica(ctx, access.Describe, id)
+	if err != nil {
+		return txn.State{}, err
+	}
+	return replica.TransactionCoordinator().Describe(id)
+}
+
+// ListLocalTransactions returns the transactional ids that this node coordinates and that the caller may describe.
+//
+// Kafka clients combine the lists of all nodes, and Flink relies on the result to find the transactions to abort. The
+// call therefore fails if any shard has no leader, because no node would list that shard's ids.
+func (b *Broker) ListLocalTransactions(ctx context.Context) ([]txn.State, error) {
+	view, err := b.viewWithShards(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var all []txn.State
+	for _, sh := range view.Shards() {
+		local, leads := b.router.LocalLeader(sh.Number)
+		if !leads {
+			if leader := b.router.LiveLeader(ctx, sh.Number).NodeID; leader == "" || leader == b.cfg.NodeID {
+				return nil, routing.NoLeader(sh.Number, nil)
+			}
+			continue
+		}
+		states, err := local.TransactionCoordinator().List(false)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, states...)
+	}
+	return slices.DeleteFunc(all, func(s txn.State) bool { return b.isHidden(ctx, access.TransactionalID(s.ID)) }), nil
+}
+
+// AbortInPartition aborts the transaction that a producer has open in a partition that this node leads, and waits for
+// the markers. It does nothing if there is no such transaction. The coordinator aborts the whole transaction and fences
+// the producer, because a marker in only one partition would break atomicity.
+//
+// The caller must be allowed to alter the cluster, or to write to the transactional id.
+func (b *Broker) AbortInPartition(ctx context.Context, topic string, number int32, producer txn.Producer) error {
+	open, found, err := b.openInPartition(topic, number, producer.ID)
+	if !found || !b.auth.Allows(ctx, access.Write, access.TransactionalID(open.ID)) {
+		if err := b.auth.Authorize(ctx, access.Alter, access.Cluster); err != nil {
+			return err
+		}
+	}
+	if !found {
+		return err
+	}
+	if open.Producer != producer {
+		return reason.New(reason.ProducerFenced, "the open transaction of producer %d has epoch %d, not %d", producer.ID, open.Producer.Epoch, producer.Epoch)
+	}
+	coordinator, err := b.transactionShard(ctx, open.ID)
+	if err != nil {
+		return err
+	}
+	_, err = b.router.RunTransaction(ctx, coordinator, shard.TransactionRequest{Command: txn.Command{Op: txn.OpAbort, Ref: open}})
+	if err := b.auth.AuditChange(ctx, err, "abort the transaction of transactional id %q", open.ID); err != nil {
+		return err
+	}
+	return b.router.AwaitTransactions(ctx, coordinator, shard.StageDelivered, open.ID)
+}
+
+// openInPartition returns the transaction that a producer id has open in a partition that this node leads.
+func (b *Broker) openInPartition(topic string, number int32, producerID int64) (open txn.Ref, found bool, err error) {
+	view := b.meta.View()
+	id, ok := view.PartitionID(topic, number)
+	if !ok {
+		return open, false, errUnknownPartition
+	}
+	partition, _ := view.Partition(id)
+	local, err := b.requireLeader(partition.Shard)
+	if err == nil {
+		_, err = local.LeaderBounds(id) // fails unless the replica's state is current
+	}
+	if err != nil {
+		return open, false, err
+	}
+	open, found = local.OpenTransaction(id, producerID)
+	return open, found, nil
+}
