@@ -75,6 +75,8 @@ var Methods = map[string]Method{
 	servicePrefix + "ProduceBatch":         {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
 	servicePrefix + "ProduceRecordBatches": {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
 	servicePrefix + "ProduceStream":        {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
+	servicePrefix + "InitTransactions":     {Permissions: []Permission{writeTransactionalID, readGroup}},
+	servicePrefix + "CommitTransaction":    {Permissions: []Permission{writeTransactionalID, writeTopic, readGroup, readTopic}, Quota: access.ProduceBytes},
 	servicePrefix + "Consume":              {Permissions: []Permission{readTopic, readGroup}, Quota: access.ConsumeBytes},
 	servicePrefix + "ConsumeRecordBatches": {Permissions: []Permission{readTopic, readGroup}, Quota: access.ConsumeBytes},
 	servicePrefix + "ConsumeStream":        {Permissions: []Permission{readTopic, readGroup}, Quota: access.ConsumeBytes},

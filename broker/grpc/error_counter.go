@@ -51,6 +51,10 @@ func (c *errorCounter) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 }
 
 func (c *errorCounter) count(method string, req any, err error) {
+	if t, ok := req.(*streamhousev1.CommitTransactionRequest); ok {
+		c.countTransaction(t, err)
+		return
+	}
 	topic := ""
 	if t, ok := req.(interface{ GetTopic() string }); ok {
 		topic = t.GetTopic()

@@ -12,6 +12,7 @@ var (
 		streamhousev1.StreamHouseService_ProduceBatch_FullMethodName:         true,
 		streamhousev1.StreamHouseService_ProduceRecordBatches_FullMethodName: true,
 		streamhousev1.StreamHouseService_ProduceStream_FullMethodName:        true,
+		streamhousev1.StreamHouseService_CommitTransaction_FullMethodName:    true,
 	}
 	readMethods = map[string]bool{
 		streamhousev1.StreamHouseService_Consume_FullMethodName:              true,

@@ -29,6 +29,8 @@ const (
 	StreamHouseService_ProduceBatch_FullMethodName         = "/streamhouse.v1.StreamHouseService/ProduceBatch"
 	StreamHouseService_ProduceRecordBatches_FullMethodName = "/streamhouse.v1.StreamHouseService/ProduceRecordBatches"
 	StreamHouseService_ProduceStream_FullMethodName        = "/streamhouse.v1.StreamHouseService/ProduceStream"
+	StreamHouseService_InitTransactions_FullMethodName     = "/streamhouse.v1.StreamHouseService/InitTransactions"
+	StreamHouseService_CommitTransaction_FullMethodName    = "/streamhouse.v1.StreamHouseService/CommitTransaction"
 	StreamHouseService_Consume_FullMethodName              = "/streamhouse.v1.StreamHouseService/Consume"
 	StreamHouseService_ConsumeRecordBatches_FullMethodName = "/streamhouse.v1.StreamHouseService/ConsumeRecordBatches"
 	StreamHouseService_ConsumeStream_FullMethodName        = "/streamhouse.v1.StreamHouseService/ConsumeStream"
@@ -72,6 +74,14 @@ type StreamHouseServiceClient interface {
 	// ProduceStream pipelines writes over one stream. Each request gets one response, in request order. A failed write is
 	// reported in its response and does not end the stream.
 	ProduceStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProduceStreamRequest, ProduceStreamResponse], error)
+	// InitTransactions returns the producer ID and epoch for the first transaction of a client, or for the next one after
+	// a failure.
+	InitTransactions(ctx context.Context, in *InitTransactionsRequest, opts ...grpc.CallOption) (*InitTransactionsResponse, error)
+	// CommitTransaction atomically writes records to any partitions and commits a consumer group's offsets. It is safe to
+	// retry through any node. TRANSACTION_ABORTED means that no attempt has committed or will commit; its metadata
+	// "cause" names the reason, if there is one. OUTCOME_UNKNOWN means that the transaction may have committed. Any other
+	// error means only that this attempt did not commit it.
+	CommitTransaction(ctx context.Context, in *CommitTransactionRequest, opts ...grpc.CallOption) (*CommitTransactionResponse, error)
 	// Consume returns records from one partition, and optionally waits for new ones.
 	Consume(ctx context.Context, in *ConsumeRequest, opts ...grpc.CallOption) (*ConsumeResponse, error)
 	// ConsumeRecordBatches is like Consume, but returns Kafka record batches that the client decodes.
@@ -207,6 +217,26 @@ func (c *streamHouseServiceClient) ProduceStream(ctx context.Context, opts ...gr
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type StreamHouseService_ProduceStreamClient = grpc.BidiStreamingClient[ProduceStreamRequest, ProduceStreamResponse]
+
+func (c *streamHouseServiceClient) InitTransactions(ctx context.Context, in *InitTransactionsRequest, opts ...grpc.CallOption) (*InitTransactionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InitTransactionsResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_InitTransactions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) CommitTransaction(ctx context.Context, in *CommitTransactionRequest, opts ...grpc.CallOption) (*CommitTransactionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CommitTransactionResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_CommitTransaction_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *streamHouseServiceClient) Consume(ctx context.Context, in *ConsumeRequest, opts ...grpc.CallOption) (*ConsumeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -357,6 +387,14 @@ type StreamHouseServiceServer interface {
 	// ProduceStream pipelines writes over one stream. Each request gets one response, in request order. A failed write is
 	// reported in its response and does not end the stream.
 	ProduceStream(grpc.BidiStreamingServer[ProduceStreamRequest, ProduceStreamResponse]) error
+	// InitTransactions returns the producer ID and epoch for the first transaction of a client, or for the next one after
+	// a failure.
+	InitTransactions(context.Context, *InitTransactionsRequest) (*InitTransactionsResponse, error)
+	// CommitTransaction atomically writes records to any partitions and commits a consumer group's offsets. It is safe to
+	// retry through any node. TRANSACTION_ABORTED means that no attempt has committed or will commit; its metadata
+	// "cause" names the reason, if there is one. OUTCOME_UNKNOWN means that the transaction may have committed. Any other
+	// error means only that this attempt did not commit it.
+	CommitTransaction(context.Context, *CommitTransactionRequest) (*CommitTransactionResponse, error)
 	// Consume returns records from one partition, and optionally waits for new ones.
 	Consume(context.Context, *ConsumeRequest) (*ConsumeResponse, error)
 	// ConsumeRecordBatches is like Consume, but returns Kafka record batches that the client decodes.
@@ -419,6 +457,12 @@ func (UnimplementedStreamHouseServiceServer) ProduceRecordBatches(context.Contex
 }
 func (UnimplementedStreamHouseServiceServer) ProduceStream(grpc.BidiStreamingServer[ProduceStreamRequest, ProduceStreamResponse]) error {
 	return status.Error(codes.Unimplemented, "method ProduceStream not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) InitTransactions(context.Context, *InitTransactionsRequest) (*InitTransactionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method InitTransactions not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) CommitTransaction(context.Context, *CommitTransactionRequest) (*CommitTransactionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CommitTransaction not implemented")
 }
 func (UnimplementedStreamHouseServiceServer) Consume(context.Context, *ConsumeRequest) (*ConsumeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Consume not implemented")
@@ -642,6 +686,42 @@ func _StreamHouseService_ProduceStream_Handler(srv interface{}, stream grpc.Serv
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type StreamHouseService_ProduceStreamServer = grpc.BidiStreamingServer[ProduceStreamRequest, ProduceStreamResponse]
+
+func _StreamHouseService_InitTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InitTransactionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).InitTransactions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_InitTransactions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).InitTransactions(ctx, req.(*InitTransactionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_CommitTransaction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CommitTransactionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).CommitTransaction(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_CommitTransaction_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).CommitTransaction(ctx, req.(*CommitTransactionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _StreamHouseService_Consume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ConsumeRequest)
@@ -876,6 +956,14 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ProduceRecordBatches",
 			Handler:    _StreamHouseService_ProduceRecordBatches_Handler,
+		},
+		{
+			MethodName: "InitTransactions",
+			Handler:    _StreamHouseService_InitTransactions_Handler,
+		},
+		{
+			MethodName: "CommitTransaction",
+			Handler:    _StreamHouseService_CommitTransaction_Handler,
 		},
 		{
 			MethodName: "Consume",

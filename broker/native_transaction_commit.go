@@ -1,0 +1,194 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+const (
+	// nativeCommitTimeout limits the writes and the decision of a native transaction. The participants abort a part
+	// after about half of this time, so waiting longer would not help.
+	nativeCommitTimeout = 10 * time.Second
+	// nativeAbortTimeout limits the abort of a native transaction that has failed.
+	nativeAbortTimeout = 5 * time.Second
+)
+
+// CommitTransaction atomically stores the records and offsets of a native transaction, and returns the producer of the
+// next one. It is safe to retry through any node.
+//
+// TRANSACTION_ABORTED means that no attempt has committed or will commit. OUTCOME_UNKNOWN means that the transaction may
+// have committed. Any other error means only that this attempt did not commit it.
+//
+// Once it has started to write, CommitTransaction commits or aborts even if ctx is canceled, because open parts would
+// block readers until their leaders report them.
+func (b *Broker) CommitTransaction(ctx context.Context, t *NativeTransaction) (TransactionalProducer, error) {
+	p := &plannedTransaction{}
+	defer p.write.release()
+	err := b.planTransaction(ctx, p, t)
+	if err != nil {
+		return TransactionalProducer{}, err
+	}
+	var result txn.Result
+	undecided := false
+	if !t.Abort {
+		result, undecided, err = b.tryCommit(ctx, p)
+	}
+	if t.Abort || err != nil {
+		result, err = b.abortNative(ctx, p, err, undecided)
+	}
+	if err == nil && t.Durable {
+		err = b.awaitDurableTransaction(ctx, p)
+	}
+	if err != nil {
+		return TransactionalProducer{}, err
+	}
+	return nextProducer(p.ID, result), nil
+}
+
+// tryCommit appends to the other shards and then asks the coordinator to commit. The writes to the coordinator's own
+// shard are part of that request. undecided means that the request may have committed the transaction despite the error.
+func (b *Broker) tryCommit(ctx context.Context, p *plannedTransaction) (result txn.Result, undecided bool, err error) {
+	deadline := time.Now().Add(nativeCommitTimeout)
+	if caller, ok := ctx.Deadline(); ok && caller.Before(deadline) {
+		deadline = caller
+	}
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	defer cancel()
+	request := shard.TransactionRequest{
+		Command: txn.Command{Op: txn.OpCommit, Ref: p.Ref, Commit: true, Participants: p.participants()}, Offsets: p.offsets,
+	}
+	var others plannedWrite
+	for _, batch := range p.write.batches {
+		if batch.shard == p.coordinator {
+			request.Writes = append(request.Writes, batch.batch)
+		} else {
+			others.batches = append(others.batches, batch)
+		}
+	}
+	b.append(ctx, &others)
+	for _, batch := range others.batches {
+		// DUPLICATE_SEQUENCE is a failure here. A retry repeats the only batch of its epoch and is reported as a plain
+		// duplicate, so this reason means that an earlier attempt had different records.
+		if err := batch.failure(); err != nil {
+			return result, false, inPartition(err, batch.batch.Topic, batch.number)
+		}
+	}
+	result, err = b.decideNative(ctx, request)
+	return result, err != nil && !routing.IsDefiniteFailure(reason.Of(err).Reason), err
+}
+
+// decideNative sends an OpCommit. The router reports any rejection of a retry as an unknown outcome, but an abort is
+// final for all attempts.
+func (b *Broker) decideNative(ctx context.Context, r shard.TransactionRequest) (txn.Result, error) {
+	result, err := b.runTransaction(ctx, r)
+	if rejection := lastRejection(err); rejection != nil && rejection.Reason == reason.TransactionAborted {
+		return result, rejection
+	}
+	return result, err
+}
+
+// lastRejection returns the error of the router's last attempt, or nil if err is nil.
+func lastRejection(err error) *reason.Error {
+	if err == nil {
+		return nil
+	}
+	e := reason.Of(err)
+	if last, ok := errors.AsType[*reason.Error](e.Cause); ok && e.Reason == reason.OutcomeUnknown {
+		return last
+	}
+	return e
+}
+
+// abortNative ends a transaction that this attempt could not commit because of cause, which is nil if the client asked
+// for the abort. It succeeds if the transaction turns out to be committed. That is also how a retry succeeds after the
+// commit markers have fenced its writes. undecided is the result of tryCommit.
+func (b *Broker) abortNative(ctx context.Context, p *plannedTransaction, cause error, undecided bool) (result txn.Result, err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), nativeAbortTimeout)
+	defer cancel()
+	if err = cause; cause == nil || reason.Of(cause).Reason != reason.TransactionAborted {
+		result, err = b.decideNative(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpCommit, Ref: p.Ref, Participants: p.participants()}})
+		if err == nil {
+			return result, nil
+		}
+	} else {
+		cause = nil // the coordinator's error already names it
+	}
+	switch lastRejection(err).Reason {
+	case reason.TransactionAborted, reason.ProducerFenced, reason.UnknownProducer, reason.InvalidTransactionState:
+		b.abortOrphans(ctx, p)
+	default:
+	}
+	switch why := reason.Of(err).Reason; {
+	case why == reason.TransactionAborted && cause != nil:
+		return result, abortedBecause(reason.Of(cause))
+	case why != reason.TransactionAborted && undecided:
+		return result, routing.OutcomeUnknown(err)
+	default:
+		return result, err
+	}
+}
+
+// abortedBecause returns the error of an aborted transaction, with the details of the cause.
+func abortedBecause(cause *reason.Error) *reason.Error {
+	e := reason.New(reason.TransactionAborted, "the transaction was aborted: %s", cause.Message)
+	switch cause.Reason {
+	case reason.OutcomeUnknown, reason.NoLeader, reason.Internal, reason.CorruptData, reason.DiskFull, reason.LogFull:
+		// These messages describe a single write, and may include addresses and paths that auth.Redact would remove.
+		e.Message = "the transaction was aborted because a shard failed to store it: " + cause.Reason.String()
+	default:
+	}
+	for _, key := range []string{"topic", "partition"} {
+		if value, ok := cause.Metadata[key]; ok {
+			e = e.With(key, value)
+		}
+	}
+	e.Cause = cause
+	return e.With("cause", cause.Reason.String())
+}
+
+// abortOrphans aborts the parts for which the coordinator will send no marker, such as those of a fenced producer. It
+// ignores failures, because the leaders of the parts do the same a few seconds later.
+func (b *Broker) abortOrphans(ctx context.Context, p *plannedTransaction) {
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(p.partitions)), func(number uint32) bool { return number == p.coordinator })
+	if len(others) == 0 {
+		return
+	}
+	res, err := b.runTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpResolve, Ref: p.Ref}})
+	if err != nil || !res.Orphan {
+		return
+	}
+	var wg sync.WaitGroup
+	for _, number := range others {
+		wg.Go(func() {
+			_ = b.router.WriteMarker(ctx, number, txn.Marker{Ref: p.Ref, Participants: txn.NewParticipants(p.partitions[number], nil)})
+		})
+	}
+	wg.Wait()
+}
+
+// awaitDurableTransaction waits until the records and markers of a committed transaction are in the object store.
+func (b *Broker) awaitDurableTransaction(ctx context.Context, p *plannedTransaction) error {
+	err := b.router.AwaitTransactions(ctx, p.coordinator, shard.StageDelivered, p.ID)
+	if err == nil {
+		shards, ctx := errgroup.WithContext(ctx)
+		for _, number := range slices.Sorted(maps.Keys(p.partitions)) {
+			shards.Go(func() error { return b.router.AwaitTransactions(ctx, number, shard.StageFlushed, "") })
+		}
+		err = shards.Wait()
+	}
+	if err != nil {
+		return &reason.Error{Reason: reason.OutcomeUnknown, Cause: err, Message: "the transaction is committed, but is not in the object store yet"}
+	}
+	return nil
+}
