@@ -9,6 +9,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -35,18 +36,27 @@ type Read struct {
 	Group string
 	// Wait is how long to wait for the first record if Offset is at the end of the partition.
 	Wait time.Duration
+	// Isolation is ReadCommitted or ReadUncommitted. Neither returns markers.
+	Isolation Isolation
 }
 
 // ReadResult is the result of a Read. It holds whole record batches, starting with the first one that has a record at
-// or after Offset. At the end of the partition it holds none. The batches of a compacted partition may be sparse, and
-// may have gaps before and between them.
+// or after Offset. It holds none at the end of the partition, or if the read found only markers and aborted batches;
+// Offset is then after those. The batches of a compacted partition may be sparse. Compaction and transactions leave
+// gaps before and between batches.
 type ReadResult struct {
 	Batches []byte
 	// Offset is the first offset that the caller wants, and End is the offset after the last one.
 	Offset, End int64
 	MaxBytes    int
-	// HighWatermark may be lower than the end of Batches, because it is determined before the batches are read.
+	// HighWatermark is the end of the partition for the read's isolation, and Ends has all of its ends. None of them is
+	// below LogStart.
 	HighWatermark, LogStart int64
+	Ends                    shard.Bounds
+
+	limit    int64          // the source of the batches could not serve this offset or later ones
+	manifest *fsm.Partition // taken before the batches were read
+	remote   *shard.Aborted // set if another node's replica served the read
 }
 
 // BatchHandler receives the batches of one read. It returns the offset at which to continue and the number of records
@@ -100,7 +110,7 @@ func (b *Broker) readStream(ctx context.Context, t *streamTrace, r Read, follow 
 	wait := MaxWait
 	if !follow {
 		// If there is no leader, send the records that are available locally and query the high watermark again later.
-		if end, err := b.streamEnd(ctx, c.ref.partition); err == nil {
+		if end, err := c.leaderEnd(ctx); err == nil {
 			c.end = end
 		}
 		wait = 0
@@ -119,7 +129,7 @@ func (b *Broker) readStream(ctx context.Context, t *streamTrace, r Read, follow 
 			return err
 		}
 		if !follow && c.end == math.MaxInt64 && c.offset >= highWatermark {
-			if c.end, err = b.streamEnd(ctx, c.ref.partition); err != nil {
+			if c.end, err = c.leaderEnd(ctx); err != nil {
 				return err
 			}
 		}
@@ -136,11 +146,12 @@ func (b *Broker) readStream(ctx context.Context, t *streamTrace, r Read, follow 
 	return nil
 }
 
-// streamEnd returns the leader's high watermark. It waits at most routing.LeaderTimeout for a leader.
-func (b *Broker) streamEnd(ctx context.Context, p *fsm.Partition) (int64, error) {
+// leaderEnd returns the leader's end for the cursor's isolation. It waits at most routing.LeaderTimeout for a leader.
+func (c *cursor) leaderEnd(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, routing.LeaderTimeout)
 	defer cancel()
-	return b.router.HighWatermark(ctx, p)
+	ends, err := c.b.router.Ends(ctx, c.ref.partition)
+	return c.isolation.End(ends), err
 }
 
 // cursor reads a partition in order.
@@ -151,6 +162,8 @@ type cursor struct {
 	end      int64 // offset after the last record to read
 	maxBytes int
 	group    string
+
+	isolation Isolation
 }
 
 func (b *Broker) newCursor(ctx context.Context, r Read) (*cursor, error) {
@@ -172,7 +185,7 @@ func (b *Broker) newCursor(ctx context.Context, r Read) (*cursor, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &cursor{b: b, ref: ref, offset: r.Offset, end: math.MaxInt64, maxBytes: int(r.MaxBytes), group: r.Group}
+	c := &cursor{b: b, ref: ref, offset: r.Offset, end: math.MaxInt64, maxBytes: int(r.MaxBytes), group: r.Group, isolation: r.Isolation}
 	if c.maxBytes == 0 {
 		c.maxBytes = defaultReadBytes
 	}
@@ -201,7 +214,7 @@ func (b *Broker) stillMayRead(ctx context.Context, topic, group string) error {
 
 // next reads at the cursor, passes the batches to handle and advances the cursor. It returns the high watermark.
 func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandler) (highWatermark int64, err error) {
-	f, err := c.b.read(ctx, c.ref, c.offset, c.maxBytes, wait)
+	f, err := c.b.readVisible(ctx, c.ref, readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation}, c.end)
 	if err != nil {
 		return 0, err
 	}
@@ -218,7 +231,7 @@ func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandl
 	}
 	c.b.countConsumed(c.ref.topic.Name, c.group, records)
 	c.offset = next
-	return c.b.watermarks.Raise(c.ref.partition.ID, max(f.HighWatermark, next)), err
+	return f.HighWatermark, err
 }
 
 // ErrDone is returned by a BatchHandler to stop reading. io.EOF cannot serve this purpose, because a read fails with

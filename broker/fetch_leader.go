@@ -7,6 +7,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -31,6 +32,8 @@ type PartitionRead struct {
 	// PreferredNodes are closer to the client than this node. If one of them has an in-sync replica, the leader
 	// redirects the client to it.
 	PreferredNodes []string
+	// Committed stops the read at the last stable offset, and requests the aborted ranges.
+	Committed bool
 
 	ReadOutcome
 
@@ -40,8 +43,10 @@ type PartitionRead struct {
 // ReadOutcome is the result of a PartitionRead.
 type ReadOutcome struct {
 	// Records are whole batches. They may share memory with other readers.
-	Records                 record.SharedBatches
-	HighWatermark, LogStart int64
+	Records                             record.SharedBatches
+	HighWatermark, LastStable, LogStart int64
+	// Aborted lists the aborted transactions among the records of a committed read, sorted by first offset.
+	Aborted []record.AbortedRange
 	// Redirect, if set, is the node from which the client should read instead. Records is empty in that case.
 	Redirect string
 	// OffsetNotReached means that the local follower has not reached the requested offset yet.
@@ -76,7 +81,22 @@ func (r *PartitionRead) Bytes() int { return r.Records.Bytes }
 
 // hasMore reports whether the partition has more records than were read, so that there is no point in waiting for new
 // ones.
-func (r *PartitionRead) hasMore() bool { return r.Bytes() > 0 && r.Records.End < r.HighWatermark }
+func (r *PartitionRead) hasMore() bool { return r.Bytes() > 0 && r.Records.End < r.end() }
+
+// end returns the offset at which the partition ends for this read.
+func (r *PartitionRead) end() int64 {
+	if r.Committed {
+		return r.LastStable
+	}
+	return r.HighWatermark
+}
+
+// raiseEnds raises the ends that the response reports. Retention ignores transactions, so the log can start after the
+// first offset of an open one.
+func (r *PartitionRead) raiseEnds(ends shard.Bounds) {
+	r.HighWatermark = max(r.HighWatermark, ends.HighWatermark)
+	r.LastStable = min(max(r.LastStable, ends.LastStable, r.LogStart), r.HighWatermark)
+}
 
 const (
 	// minReadTimeout is how long a fetch that does not wait for new records may wait for memory and for the object store.
@@ -140,7 +160,7 @@ func (b *Broker) poll(ctx context.Context, reads []PartitionRead, minBytes, maxB
 
 func dropRecords(ctx context.Context, reads []PartitionRead) {
 	for i := range reads {
-		reads[i].Records = record.SharedBatches{}
+		reads[i].Records, reads[i].Aborted = record.SharedBatches{}, nil
 	}
 	inflight.ReleaseReservation(ctx)
 }

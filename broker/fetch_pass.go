@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -118,10 +119,39 @@ func (p *readPass) awaitHistory(ctx context.Context, deferred []*PartitionRead) 
 
 // serve adds the records of one read to the response.
 func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
-	if err := p.readRecords(ctx, r.replica, r); err != nil {
+	err := p.readRecords(ctx, r.replica, r)
+	if err == nil && r.Bytes() > 0 {
+		err = p.applyIsolation(ctx, r)
+	}
+	if err != nil {
 		r.Err = reason.Of(err)
 	}
 	p.bytes += r.Bytes()
+}
+
+// applyIsolation updates the ends, because the log may have grown during the read. For a committed read, it also drops
+// the records from the last stable offset onwards, and finds the aborted ranges.
+func (p *readPass) applyIsolation(ctx context.Context, r *PartitionRead) error {
+	partition := r.ref.partition
+	if !r.Committed {
+		r.raiseEnds(r.replica.Bounds(partition.ID))
+		return nil
+	}
+	live := r.replica.Aborted(partition.ID, r.Offset, r.Records.End)
+	r.raiseEnds(live.Bounds)
+	if r.Records = r.Records.Before(r.LastStable); r.Bytes() == 0 {
+		return nil
+	}
+	var err error
+	if r.Aborted, err = p.abortedRanges(ctx, partition, live, r.Offset, r.Records); err == nil {
+		return nil
+	}
+	r.Records = record.SharedBatches{}
+	if errors.Is(err, errReadAgain) || ctx.Err() != nil {
+		p.wait = 0
+		return nil //nolint:nilerr // the client fetches again
+	}
+	return err
 }
 
 // resolve checks a read, and fills in its outcome except for the records and the error.
@@ -148,10 +178,12 @@ func (p *readPass) resolve(ctx context.Context, r *PartitionRead) error {
 }
 
 func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) error {
-	readable, err := leaderRange(local, r.ref.partition)
-	if r.HighWatermark = readable.end; err != nil {
+	ends, err := local.LeaderBounds(r.ref.partition.ID)
+	if err != nil {
 		return err
 	}
+	r.raiseEnds(ends)
+	readable := leaderRange(ends, r.ref.partition)
 	epoch := int32(-1)
 	if r.CurrentEpoch > 0 || r.LastEpoch > 0 {
 		epoch = p.localLeaderEpoch(local)
@@ -183,9 +215,10 @@ func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) erro
 // queries the leader before it reports an offset as out of range.
 func (p *readPass) resolveOnFollower(ctx context.Context, local routing.Replica, r *PartitionRead, notLeader error) error {
 	partition := r.ref.partition
-	readable := replicaRange(local, partition)
-	source := readable.source(r.Offset)
-	r.follower, r.HighWatermark = true, readable.end
+	ends := local.Bounds(partition.ID)
+	source := replicaRange(ends, partition, ReadUncommitted).source(r.Offset)
+	r.follower = true
+	r.raiseEnds(routing.MaxBounds(ends, routing.ManifestBounds(partition)))
 	if p.isStale(ctx, partition.Shard, local) {
 		// Prefer a redirect to an error, because older Java clients keep using a follower for five minutes after it has
 		// returned an error.
@@ -193,7 +226,7 @@ func (p *readPass) resolveOnFollower(ctx context.Context, local routing.Replica,
 			r.Redirect = fsm.NodeOf(leader)
 			return nil
 		}
-		if source == atEnd || source == pastEnd {
+		if r.Offset >= r.end() {
 			return notLeader
 		}
 	}
@@ -213,7 +246,7 @@ func (p *readPass) resolveOnFollower(ctx context.Context, local routing.Replica,
 
 // accept schedules a valid read, unless there is nothing to return.
 func (p *readPass) accept(local routing.Replica, r *PartitionRead) {
-	if r.Offset != r.HighWatermark && !p.throttled {
+	if r.Offset < r.end() && !p.throttled {
 		r.replica = local
 	}
 }
@@ -259,8 +292,8 @@ func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *Pa
 // limit and tailBytes. Otherwise it returns none.
 func (p *readPass) readTail(local routing.Replica, r *PartitionRead, limit int) record.SharedBatches {
 	if limit = min(limit, tailBytes-p.bytes); limit > 0 {
-		if found, ok := local.ReadShared(r.ref.partition.ID, r.Offset, limit); ok && found.Bytes <= limit && found.End >= r.HighWatermark {
-			r.HighWatermark = found.End
+		if found, ok := local.ReadShared(r.ref.partition.ID, r.Offset, limit); ok && found.Bytes <= limit && found.End >= r.end() {
+			r.HighWatermark = max(r.HighWatermark, found.End)
 			return found
 		}
 	}

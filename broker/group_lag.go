@@ -79,7 +79,7 @@ func (b *Broker) addHighWatermarks(ctx context.Context, partitions []GroupPartit
 				return
 			}
 			for i, p := range list {
-				p.HighWatermark, p.Lag = results[i].HighWatermark, group.Lag(p.Committed, p.LogStart, results[i].HighWatermark)
+				p.HighWatermark, p.Lag = max(results[i].HighWatermark, p.LogStart), group.Lag(p.Committed, p.LogStart, results[i].HighWatermark)
 			}
 		})
 	}

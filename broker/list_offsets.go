@@ -9,6 +9,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -25,12 +26,13 @@ const (
 type Position struct {
 	name        string // "" for a position by timestamp
 	timestampMs int64
+	isolation   Isolation
 }
 
 var (
 	// Earliest is the first record of a partition.
 	Earliest = Position{name: "earliest"}
-	// Latest is the offset of the next record to be written.
+	// Latest is the end of the partition.
 	Latest = Position{name: "latest"}
 	// Newest is the first record with the highest timestamp.
 	Newest = Position{name: "newest"}
@@ -38,6 +40,12 @@ var (
 
 // AtTime returns the position of the first record whose timestamp is at least ms.
 func AtTime(ms int64) Position { return Position{timestampMs: ms} }
+
+// With returns the position for a reader with the given isolation. The default is ReadCommitted.
+func (p Position) With(isolation Isolation) Position {
+	p.isolation = isolation
+	return p
+}
 
 // PartitionOffset is an offset in a partition.
 type PartitionOffset struct {
@@ -72,18 +80,18 @@ func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32,
 				return err
 			}
 			out[i] = PartitionOffset{Partition: number, PartitionID: ref.partition.ID, TimestampMs: -1}
-			switch position {
+			switch position.With(ReadCommitted) {
 			case Earliest:
 				out[i].Offset = ref.partition.LogStart
 			case Latest:
-				var end int64
-				if end, err = b.router.HighWatermark(egCtx, ref.partition); err == nil {
-					out[i].Offset = b.watermarks.Raise(ref.partition.ID, end)
+				var ends shard.Bounds
+				if ends, err = b.router.Ends(egCtx, ref.partition); err == nil {
+					out[i].Offset = max(position.isolation.End(b.watermarks.Raise(ref.partition.ID, ends)), ref.partition.LogStart)
 				}
 			case Newest:
-				out[i].Offset, out[i].TimestampMs, err = b.findHighestTime(egCtx, ref)
+				out[i].Offset, out[i].TimestampMs, err = b.findHighestTime(egCtx, ref, position.isolation)
 			default:
-				out[i].Offset, out[i].TimestampMs, err = b.findTime(egCtx, ref, position.timestampMs)
+				out[i].Offset, out[i].TimestampMs, err = b.findTime(egCtx, ref, position.timestampMs, position.isolation)
 			}
 			return err
 		})
@@ -94,14 +102,65 @@ func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32,
 	return out, nil
 }
 
-// findTime returns the first record whose timestamp is at least timestampMs, or the high watermark if there is none. It
-// searches the shard before the manifest, with a barrier in between, so it cannot miss records that the shard uploads
-// and truncates during the search.
-func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int64) (offset, foundMs int64, err error) {
+// findTime returns the first record whose timestamp is at least timestampMs, or the end of the partition and -1 if
+// there is none. With ReadCommitted, it skips markers and aborted records. Otherwise they can match, as in Kafka.
+func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int64, isolation Isolation) (offset, foundMs int64, err error) {
 	leaderResult, err := b.findTimeOnLeader(ctx, ref.partition, timestampMs)
 	if err != nil {
 		return 0, 0, err
 	}
+	offset, foundMs, err = b.findStoredTime(ctx, ref, timestampMs, leaderResult)
+	if err != nil || isolation == ReadUncommitted || !leaderResult.Transactional {
+		return offset, foundMs, err
+	}
+	end := max(isolation.End(leaderResult.Bounds), ref.partition.LogStart)
+	if offset < end && isolation == ReadCommitted {
+		if ref, err = b.partitionWithID(ctx, ref.topic.Name, ref.partition.Number, ref.partition.ID); err != nil {
+			return 0, 0, err
+		}
+		offset, foundMs, err = b.findVisibleTime(ctx, ref, timestampMs, max(offset, ref.partition.LogStart), end)
+	}
+	if offset >= end {
+		return end, -1, err
+	}
+	return offset, foundMs, err
+}
+
+// findVisibleTime scans the committed records from start for the first one whose timestamp is at least timestampMs. If
+// none is below end, the offset that it returns is at least end.
+func (b *Broker) findVisibleTime(ctx context.Context, ref partitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
+	for offset = start; offset < end; {
+		found, err := b.readVisible(ctx, ref, readQuery{offset: offset, maxBytes: scanBytes}, end)
+		if next, gap := endOfGap(err); gap {
+			offset = next
+			continue
+		}
+		if err != nil {
+			return 0, 0, err
+		}
+		batches, err := record.SplitStored(found.Batches)
+		if err != nil || len(batches) == 0 && found.Offset == offset {
+			return end, -1, err
+		}
+		offset = found.Offset
+		for _, batch := range batches {
+			if offset = batch.NextOffset(); batch.MaxTimestamp() < timestampMs {
+				continue
+			}
+			for r, err := range batch.All() {
+				if err != nil || r.Offset >= start && r.TimestampMs >= timestampMs {
+					return r.Offset, r.TimestampMs, err
+				}
+			}
+		}
+	}
+	return offset, -1, nil
+}
+
+// findStoredTime returns the first stored record whose timestamp is at least timestampMs, or the high watermark if there
+// is none. The leader must have searched the shard. The manifest is searched after a barrier, so the search cannot miss
+// records that the shard uploads and truncates in the meantime.
+func (b *Broker) findStoredTime(ctx context.Context, ref partitionRef, timestampMs int64, leaderResult routing.FindTimeResult) (offset, foundMs int64, err error) {
 	var found bool
 	for retry := true; retry; {
 		if ref, err = b.refreshPartition(ctx, ref); err != nil {
@@ -119,7 +178,7 @@ func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int
 	if leaderResult.Offset < 0 {
 		// Return the leader's value, not the cached one: the cache may include newer records that the leader did not
 		// search.
-		b.watermarks.Raise(ref.partition.ID, leaderResult.HighWatermark)
+		b.watermarks.Raise(ref.partition.ID, leaderResult.Bounds)
 		return leaderResult.HighWatermark, -1, nil
 	}
 	if start := max(ref.partition.LogStart, ref.partition.CompactedEnd); leaderResult.Offset < start {
@@ -130,11 +189,12 @@ func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int
 
 // findHighestTime returns the first record with the highest timestamp, or -1 and -1 if the partition is empty. No index
 // holds that timestamp, so it is found by an exponential search followed by a binary search, both using findTime.
-func (b *Broker) findHighestTime(ctx context.Context, ref partitionRef) (offset, foundMs int64, err error) {
+// As in Kafka, the result is also -1 and -1 if that record is at or after the end for the isolation.
+func (b *Broker) findHighestTime(ctx context.Context, ref partitionRef, isolation Isolation) (offset, foundMs int64, err error) {
 	offset, foundMs = -1, -1
 	for step, upperBound := int64(1), int64(math.MaxInt64-1); foundMs < upperBound-1; {
 		probe := foundMs + min(step, (upperBound-foundMs)/2)
-		o, ms, err := b.findTime(ctx, ref, probe)
+		o, ms, err := b.findTime(ctx, ref, probe, ReadUncommitted)
 		switch {
 		case err != nil:
 			return 0, 0, err
@@ -142,6 +202,11 @@ func (b *Broker) findHighestTime(ctx context.Context, ref partitionRef) (offset,
 			upperBound = probe
 		default:
 			offset, foundMs, step = o, ms, step*2
+		}
+	}
+	if offset >= 0 && isolation != ReadUncommitted {
+		if ends, err := b.router.Ends(ctx, ref.partition); err != nil || offset >= isolation.End(ends) {
+			return -1, -1, err
 		}
 	}
 	return offset, foundMs, nil

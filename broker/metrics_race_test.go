@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/broker/shard"
 )
 
 // runConcurrently starts f and waits up to 100 ms for it to finish. That wait times out if f needs a lock that the
@@ -60,9 +61,9 @@ func TestWatermarkSweepKeepsNewPartition(t *testing.T) {
 	var id uint64
 	f.Meta.OnView(func() { // called by sync
 		id = f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
-		wait = runConcurrently(func() { f.watermarks.Raise(id, 5) })
+		wait = runConcurrently(func() { f.watermarks.Raise(id, shard.Bounds{HighWatermark: 5}) })
 	})
 	f.watermarks.Sync(f.Meta.View)
 	wait()
-	require.EqualValues(t, 5, f.watermarks.Raise(id, 0))
+	require.EqualValues(t, 5, f.watermarks.Raise(id, shard.Bounds{}).HighWatermark)
 }

@@ -189,14 +189,15 @@ func (b *Broker) checkHighWatermark(ctx context.Context, p *fsm.Partition, offse
 	if local, ok := b.router.Local(p.Shard); ok && offset <= local.HighWatermark(p.ID) {
 		return nil
 	}
-	if known, _ := b.watermarks.Get(p.ID); offset <= known {
+	if known, _ := b.watermarks.Get(p.ID); offset <= known.HighWatermark {
 		return nil
 	}
-	end, err := b.router.HighWatermark(ctx, p)
+	ends, err := b.router.Ends(ctx, p)
 	if err != nil {
 		return err
 	}
-	b.watermarks.Record(p.ID, end)
+	b.watermarks.Record(p.ID, ends)
+	end := ends.HighWatermark
 	if offset > end {
 		return outOfRange(offset, p.LogStart, end)
 	}

@@ -49,7 +49,7 @@ func (b *Broker) resetTargets(ctx context.Context, r OffsetReset) (map[int32]int
 		targets, err := b.ListOffsets(ctx, r.Topic, r.Partitions, r.To)
 		return byPartition(targets), err
 	}
-	ends, err := b.ListOffsets(ctx, r.Topic, r.Partitions, Latest)
+	ends, err := b.ListOffsets(ctx, r.Topic, r.Partitions, Latest.With(ReadUncommitted))
 	if err != nil {
 		return nil, err
 	}

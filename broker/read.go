@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"math"
 	"strconv"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 const (
@@ -32,35 +34,41 @@ const (
 // would apply them late.
 var errLagging = errors.New("replica is lagging")
 
-// read returns batches, starting with the first one that has a record at or after offset. At the high watermark, it
-// waits for a record for at most the given duration. It returns an empty result only if the shard's leader has
-// confirmed during this call that there are no more records.
-func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBytes int, wait time.Duration) (f ReadResult, err error) {
+// read is readStored for a caller that needs every batch up to the high watermark.
+func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBytes int, wait time.Duration) (ReadResult, error) {
+	return b.readStored(ctx, ref, readQuery{offset: offset, maxBytes: maxBytes, wait: wait, isolation: ReadUncommitted})
+}
+
+// readStored returns batches as they are stored, starting with the first one that has a record at or after q.offset.
+// The partition ends where q.isolation says, which is ReadCommitted or ReadUncommitted. Between that end and the high
+// watermark, readStored waits for a record for at most q.wait. It returns an empty result only if the shard's leader
+// has confirmed during this call that there are no more records.
+func (b *Broker) readStored(ctx context.Context, ref partitionRef, q readQuery) (f ReadResult, err error) {
 	ctx, span := b.tracer.Child(ctx, "read")
 	if span.IsRecording() {
 		defer func() {
 			span.SetAttributes(attribute.String("messaging.destination.name", ref.topic.Name),
-				attribute.String("messaging.destination.partition.id", strconv.Itoa(int(ref.partition.Number))), attribute.Int64("streamhouse.offset", offset),
+				attribute.String("messaging.destination.partition.id", strconv.Itoa(int(ref.partition.Number))), attribute.Int64("streamhouse.offset", q.offset),
 				attribute.Int("streamhouse.bytes", len(f.Batches)))
 			tracing.End(span, err)
 		}()
 	}
-	until, retried := time.Now().Add(wait), false
+	until, retried := time.Now().Add(q.wait), false
 	for {
 		p := ref.partition
-		if offset < p.LogStart {
-			return ReadResult{}, outOfRange(offset, p.LogStart, b.router.LikelyHighWatermark(ctx, b.watermarks, p))
+		if q.offset < p.LogStart {
+			return ReadResult{}, outOfRange(q.offset, p.LogStart, q.end(p, b.router.LikelyEnds(ctx, b.watermarks, p)))
 		}
 		if local, ok := b.router.Local(p.Shard); ok {
-			f, err = b.readLocal(ctx, local, p, offset, maxBytes, until)
+			f, err = b.readLocal(ctx, local, p, q, until)
 		} else {
-			f, err = b.readRemote(ctx, p, offset, maxBytes, until)
+			f, err = b.readRemote(ctx, p, q, until)
 		}
 		switch {
 		case errors.Is(err, routing.ErrBelowLocalLogStart):
 			// This node's manifest is stale: the records have since been uploaded and truncated from the log, or
 			// deleted.
-			if ref, err = b.refreshManifest(ctx, ref, offset); err != nil {
+			if ref, err = b.refreshManifest(ctx, ref, q.offset); err != nil {
 				return ReadResult{}, err
 			}
 		case errors.Is(err, routing.ErrLocalLeader), replicaClosed(err) && !b.polls.Ended():
@@ -69,22 +77,42 @@ func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBy
 			}
 		case err != nil:
 			return ReadResult{}, err
-		case len(f.Batches) == 0 && offset < p.UploadedEnd:
-			offset = p.UploadedEnd // the uploaded part of the log ends with a gap
+		case len(f.Batches) == 0 && q.offset < min(p.UploadedEnd, f.limit):
+			q.offset = min(p.UploadedEnd, f.limit) // the uploaded part of the log ends with a gap
 		default:
-			f.Offset, f.LogStart = offset, p.LogStart
-			f.HighWatermark = b.watermarks.Raise(p.ID, f.HighWatermark)
-			if len(f.Batches) > 0 || offset >= f.HighWatermark {
+			f.Offset, f.LogStart, f.manifest = q.offset, p.LogStart, p
+			f.Ends = b.watermarks.Raise(p.ID, routing.MaxBounds(f.Ends, routing.BoundsAt(p.LogStart)))
+			f.HighWatermark = q.isolation.End(f.Ends)
+			if len(f.Batches) > 0 || q.offset >= f.HighWatermark {
 				return f, nil
 			}
 			// After the leader responded, another request saw a record at offset. Retry once, because the leader must
 			// have that record by now.
 			if retried {
-				return ReadResult{}, reason.New(reason.NoLeader, "the leader of shard %d does not have offset %d, which this node has already seen", p.Shard, offset)
+				return ReadResult{}, reason.New(reason.NoLeader, "the leader of shard %d does not have offset %d, which this node has already seen", p.Shard, q.offset)
 			}
 			retried = true
 		}
 	}
+}
+
+// end returns the end of a partition to report to the reader.
+func (q readQuery) end(p *fsm.Partition, ends shard.Bounds) int64 {
+	return max(q.isolation.End(ends), p.LogStart)
+}
+
+// result returns the result for batches from a source with the given ends. A committed read stops at the visible end of
+// its source, even if a later one is known, because the source cannot tell which later batches are aborted.
+func (q readQuery) result(data []byte, source shard.Bounds) ReadResult {
+	batches := record.Share(data)
+	f := ReadResult{Batches: data, Ends: source, limit: math.MaxInt64}
+	if q.isolation == ReadCommitted {
+		f.limit = source.VisibleEnd()
+		batches = batches.Before(f.limit)
+		f.Batches = data[:min(batches.Bytes, len(data))]
+	}
+	f.Ends.HighWatermark = max(f.Ends.HighWatermark, batches.End) // the log may have grown during the read
+	return f
 }
 
 // replicaClosed reports whether err means that the local replica was closed during the read.
@@ -114,93 +142,100 @@ func (b *Broker) refreshManifest(ctx context.Context, ref partitionRef, offset i
 }
 
 // readLocal reads from this node's replica, or from the object store if the replica has already truncated the records.
-func (b *Broker) readLocal(ctx context.Context, local routing.Replica, p *fsm.Partition, offset int64, maxBytes int, until time.Time) (ReadResult, error) {
-	switch replicaRange(local, p).source(offset) {
+func (b *Broker) readLocal(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery, until time.Time) (ReadResult, error) {
+	var leader shard.Bounds
+	switch replicaRange(local.Bounds(p.ID), p, q.isolation).source(q.offset) {
 	case fromHistory:
-		return b.readRemote(ctx, p, offset, maxBytes, until)
+		return b.readRemote(ctx, p, q, until)
 	case atEnd, pastEnd:
-		err := b.awaitRecord(ctx, local, p, offset, until)
+		var err error
+		leader, err = b.awaitRecord(ctx, local, p, q, until)
 		if errors.Is(err, errLagging) {
-			return b.readRemote(ctx, p, offset, maxBytes, until)
+			return b.readRemote(ctx, p, q, until)
 		}
 		if err != nil {
 			return ReadResult{}, err
 		}
-	case fromReplica, beforeStart: // read has already rejected an offset before the start
+	case fromReplica, beforeStart: // readStored has already rejected an offset before the start
 	}
-	f := ReadResult{HighWatermark: replicaRange(local, p).end}
-	if offset >= f.HighWatermark {
-		f.HighWatermark = offset // the leader has confirmed that this is the end
-		return f, nil
+	ends := local.Bounds(p.ID)
+	if q.offset >= q.isolation.End(ends) {
+		return q.result(nil, leader), nil // the leader has confirmed that this is the end
 	}
-	if err := inflight.Reserve(ctx, maxBytes); err != nil {
+	if err := inflight.Reserve(ctx, q.maxBytes); err != nil {
 		return ReadResult{}, err
 	}
-	data, err := local.Read(ctx, p.ID, offset, maxBytes)
+	data, err := local.Read(ctx, p.ID, q.offset, q.maxBytes)
 	if errors.Is(err, shard.ErrBelowLocalLogStart) {
-		data, err = b.readHistory(ctx, p, offset, maxBytes)
+		data, err = b.readHistory(ctx, p, q.offset, q.maxBytes)
 	}
-	f.Batches = data
+	f := q.result(data, ends)
+	f.Ends = routing.MaxBounds(f.Ends, routing.ManifestBounds(p))
 	return f, err
 }
 
-// awaitRecord queries the leader for the high watermark and waits for a record at offset. It returns nil once the local
-// replica has applied that record, or once the wait is over and the leader still reports offset as the end. A follower
-// does not wait for new records, because it learns of commits later than the leader. On a follower, awaitRecord returns
-// errLagging so that the caller waits at the leader instead.
-func (b *Broker) awaitRecord(ctx context.Context, local routing.Replica, p *fsm.Partition, offset int64, until time.Time) error {
+// awaitRecord queries the leader for its ends, which it returns, and waits for a record at the offset. It succeeds once
+// the local replica has applied that record, or once the wait is over and the leader still has no such record. A
+// follower does not wait for new records, because it learns of commits later than the leader. On a follower,
+// awaitRecord returns errLagging so that the caller waits at the leader instead.
+func (b *Broker) awaitRecord(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery, until time.Time) (shard.Bounds, error) {
 	for {
-		end, err := b.router.HighWatermark(ctx, p)
+		ends, err := b.router.Ends(ctx, p)
 		if err != nil {
-			return err
+			return ends, err
 		}
 		switch {
-		case offset > end:
-			return outOfRange(offset, p.LogStart, end)
-		case offset < end:
+		case q.offset > ends.HighWatermark:
+			return ends, outOfRange(q.offset, p.LogStart, q.end(p, ends))
+		case q.offset < q.isolation.End(ends):
 			// The record is acknowledged, and the local replica should apply it shortly.
-			if arrived, err := b.polls.Await(ctx, local, p.ID, offset+1, applyTimeout); arrived || err != nil {
-				return err
+			if arrived, err := b.polls.Await(ctx, local, p.ID, q.isolation, q.offset, applyTimeout); arrived || err != nil {
+				return ends, err
 			}
-			return errLagging
+			return ends, errLagging
 		}
 		pollTimeout := min(time.Until(until), pollRecheckInterval)
 		if pollTimeout <= 0 || b.polls.Ended() {
-			return nil
+			return ends, nil
 		}
 		if leader, ok := local.Leader(); ok && fsm.NodeOf(leader) != b.cfg.NodeID {
-			return errLagging
+			return ends, errLagging
 		}
-		arrived, err := b.polls.Await(ctx, local, p.ID, offset+1, pollTimeout)
+		arrived, err := b.polls.Await(ctx, local, p.ID, q.isolation, q.offset, pollTimeout)
 		if arrived || err != nil {
-			return err
+			return ends, err
 		}
 	}
 }
 
 // readRemote reads without the local replica. It reads uploaded records from the object store and newer ones from the
-// leader. While there is no leader, it reads the newer records from any replica that has them.
-func (b *Broker) readRemote(ctx context.Context, p *fsm.Partition, offset int64, maxBytes int, until time.Time) (ReadResult, error) {
-	if offset < p.UploadedEnd {
-		data, err := b.readHistory(ctx, p, offset, maxBytes)
+// leader. While there is no leader, it reads the newer records from any replica that has them. A committed read also
+// needs a replica for uploaded records whose transaction was still open at the last upload.
+func (b *Broker) readRemote(ctx context.Context, p *fsm.Partition, q readQuery, until time.Time) (ReadResult, error) {
+	if uploaded := routing.ManifestBounds(p); q.offset < q.isolation.End(uploaded) {
+		data, err := b.readHistory(ctx, p, q.offset, q.maxBytes)
 		if err != nil {
 			return ReadResult{}, err
 		}
-		return ReadResult{Batches: data, HighWatermark: b.router.RecentHighWatermark(ctx, b.watermarks, p)}, nil
+		f := q.result(data, uploaded)
+		f.Ends = routing.MaxBounds(f.Ends, b.router.RecentEnds(ctx, b.watermarks, p))
+		return f, nil
 	}
 	for {
 		pollTimeout := max(min(time.Until(until), pollRecheckInterval), 0)
 		if b.polls.Ended() {
 			pollTimeout = 0
 		}
-		req := routing.Fetch{PartitionID: p.ID, Offset: offset, MaxBytes: maxBytes, WaitMs: pollTimeout.Milliseconds()}
+		req := routing.Fetch{PartitionID: p.ID, Offset: q.offset, MaxBytes: q.maxBytes, WaitMs: pollTimeout.Milliseconds(), Committed: q.isolation == ReadCommitted}
 		f, err := b.fetchLeader(ctx, p.Shard, req, pollTimeout)
-		if errors.Is(err, routing.ErrBelowLocalLogStart) || errors.Is(err, routing.ErrLocalLeader) {
+		switch {
+		case errors.Is(err, routing.ErrLocalLeader):
 			return ReadResult{}, err
-		}
-		if err != nil {
+		case errors.Is(err, routing.ErrBelowLocalLogStart):
+			return b.completeFetch(ctx, p, q, f)
+		case err != nil:
 			if f, ok := b.router.FetchAny(ctx, p.Shard, req); ok {
-				return ReadResult{Batches: f.Batches, HighWatermark: f.HighWatermark}, nil
+				return b.completeFetch(ctx, p, q, f)
 			}
 			_, hasDeadline := ctx.Deadline()
 			if reason.Of(err).Reason == reason.NoLeader && hasDeadline && !b.polls.Ended() && pause.For(ctx, readRetryDelay) == nil {
@@ -208,18 +243,33 @@ func (b *Broker) readRemote(ctx context.Context, p *fsm.Partition, offset int64,
 			}
 			return ReadResult{}, err
 		}
-		b.watermarks.Record(p.ID, f.HighWatermark)
+		b.watermarks.Record(p.ID, f.Bounds)
 		switch {
-		case offset > f.HighWatermark:
-			return ReadResult{}, outOfRange(offset, p.LogStart, f.HighWatermark)
-		case len(f.Batches) > 0 || time.Until(until) <= 0 || b.polls.Ended():
-			return ReadResult{Batches: f.Batches, HighWatermark: f.HighWatermark}, nil
+		case q.offset > f.HighWatermark:
+			return ReadResult{}, outOfRange(q.offset, p.LogStart, q.end(p, f.Bounds))
+		case len(f.Batches) > 0:
+			return b.completeFetch(ctx, p, q, f)
+		case time.Until(until) <= 0 || b.polls.Ended():
+			return q.result(nil, f.Bounds), nil
 		}
 		// A leader that is shutting down responds without waiting, so pause to avoid a busy loop.
 		if err := pause.For(ctx, readRetryDelay); err != nil {
 			return ReadResult{}, err
 		}
 	}
+}
+
+// completeFetch returns the result of a fetch from a replica whose end is after the offset. If that replica has
+// truncated the batches, they are read from the object store.
+func (b *Broker) completeFetch(ctx context.Context, p *fsm.Partition, q readQuery, fetched routing.FetchResult) (f ReadResult, err error) {
+	if len(fetched.Batches) == 0 {
+		if fetched.Batches, err = b.readHistory(ctx, p, q.offset, q.maxBytes); err != nil {
+			return ReadResult{}, err
+		}
+	}
+	f = q.result(fetched.Batches, fetched.Bounds)
+	f.remote = &fetched.Aborted
+	return f, nil
 }
 
 // fetchLeader reads from the shard's leader. At the high watermark, the leader waits for new records.

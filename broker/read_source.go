@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -23,7 +24,8 @@ const (
 )
 
 // readableRange is the part of a partition that this node can serve without contacting another node. All reads from a
-// local replica, on leaders and followers and for both protocols, check their offset against it.
+// local replica, on leaders and followers and for both protocols, check their offset against it. For a committed
+// read, the visible end takes the place of the high watermark.
 type readableRange struct {
 	start   int64 // log start offset
 	applied int64 // high watermark of this node's replica
@@ -31,16 +33,14 @@ type readableRange struct {
 }
 
 // replicaRange returns the readable range of any local replica. The manifest can be ahead of a lagging replica.
-func replicaRange(local routing.Replica, p *fsm.Partition) readableRange {
-	applied := local.HighWatermark(p.ID)
-	return readableRange{start: p.LogStart, applied: applied, end: max(applied, p.UploadedEnd)}
+func replicaRange(local shard.Bounds, p *fsm.Partition, isolation Isolation) readableRange {
+	applied := isolation.End(local)
+	return readableRange{start: p.LogStart, applied: applied, end: max(applied, isolation.End(routing.ManifestBounds(p)))}
 }
 
-// leaderRange returns the readable range of the local replica, and fails unless that replica is the leader. The end of
-// this range is authoritative.
-func leaderRange(local routing.Replica, p *fsm.Partition) (readableRange, error) {
-	end, err := local.LeaderHighWatermark(p.ID)
-	return readableRange{start: p.LogStart, applied: end, end: end}, err
+// leaderRange returns the readable range of the leader, whose end is authoritative.
+func leaderRange(leader shard.Bounds, p *fsm.Partition) readableRange {
+	return readableRange{start: p.LogStart, applied: leader.HighWatermark, end: leader.HighWatermark}
 }
 
 // source checks an offset against the range and chooses where to read it.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -92,8 +93,16 @@ type PartitionDetails struct {
 	// Leader is "" if no leader responded.
 	Leader   string
 	Replicas []string
-	// HighWatermark is nil if no leader responded. RetainedBytes is also nil if the leader runs an older release.
-	HighWatermark, RetainedBytes *int64
+	// HighWatermark is the visible end, and LogEnd includes markers and the records of open and aborted transactions.
+	// They and LastStable are nil if no leader responded.
+	HighWatermark, LastStable, LogEnd *int64
+	// RetainedBytes is also nil if the leader runs an older release.
+	RetainedBytes *int64
+}
+
+func (d *PartitionDetails) setEnds(ends shard.Bounds) {
+	ends = routing.MaxBounds(ends, routing.BoundsAt(d.LogStart))
+	d.HighWatermark, d.LastStable, d.LogEnd = new(ends.VisibleEnd()), &ends.LastStable, &ends.HighWatermark
 }
 
 // PartitionDetails describes partitions within about a second. The ids must belong to a topic that the caller is
@@ -109,7 +118,8 @@ func (b *Broker) PartitionDetails(ctx context.Context, ids []uint64) []Partition
 		if s := usage[p.Shard]; s != nil {
 			if d.Leader = s.leader; s.reported {
 				u := reported[p.ID]
-				d.HighWatermark, d.RetainedBytes = &u.HighWatermark, &u.RetainedBytes
+				d.setEnds(u.Bounds())
+				d.RetainedBytes = &u.RetainedBytes
 			}
 		}
 		out = append(out, d)
@@ -117,8 +127,8 @@ func (b *Broker) PartitionDetails(ctx context.Context, ids []uint64) []Partition
 	// A leader of an older release returns only one high watermark at a time.
 	for i, d := range out {
 		if d.Leader != "" && d.HighWatermark == nil && ctx.Err() == nil {
-			if end, err := b.router.HighWatermark(ctx, d.Partition); err == nil {
-				out[i].HighWatermark = &end
+			if ends, err := b.router.Ends(ctx, d.Partition); err == nil {
+				out[i].setEnds(ends)
 			}
 		}
 	}

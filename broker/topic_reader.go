@@ -10,6 +10,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -33,8 +34,9 @@ const (
 //
 // Its reads reserve no memory, because they may run concurrently. The caller accounts for them.
 type TopicReader struct {
-	b     *Broker
-	topic *fsm.Topic
+	b         *Broker
+	topic     *fsm.Topic
+	isolation Isolation
 }
 
 // OpenTopic returns a reader of the named topic, if the caller may read it.
@@ -45,6 +47,9 @@ func (b *Broker) OpenTopic(ctx context.Context, name string) (*TopicReader, erro
 	}
 	return &TopicReader{b: b, topic: t}, nil
 }
+
+// SetIsolation selects ReadCommitted, which is the default, or ReadUncommitted. Call it before the first read.
+func (r *TopicReader) SetIsolation(isolation Isolation) { r.isolation = isolation }
 
 // Topic returns the topic as of the last Refresh.
 func (r *TopicReader) Topic() *fsm.Topic { return r.topic }
@@ -80,18 +85,27 @@ func (r *TopicReader) partition(ctx context.Context, number int32) (partitionRef
 
 // Bounds is the range of offsets in a partition.
 type Bounds struct {
-	// Start is the log start offset, and End is the high watermark.
+	// Start is the log start offset, and End is the end for the reader's isolation.
 	Start, End int64
+	// AfterEnd is the number of offsets between End and the high watermark. A read may start there, and finds no records.
+	AfterEnd int64
 	// Confirmed means that End comes from the leader. Otherwise the partition may have newer records.
 	Confirmed bool
 }
 
 // Check returns an OFFSET_OUT_OF_RANGE error if a read cannot start at offset.
 func (b Bounds) Check(offset int64) error {
-	if offset < b.Start || offset > b.End && b.Confirmed {
+	if offset < b.Start || offset > b.End+b.AfterEnd && b.Confirmed {
 		return outOfRange(offset, b.Start, b.End)
 	}
 	return nil
+}
+
+// raise raises the bounds to the given ends.
+func (b *Bounds) raise(ends shard.Bounds, isolation Isolation) {
+	highWatermark := max(b.End+b.AfterEnd, ends.HighWatermark)
+	b.End = max(b.End, isolation.End(ends))
+	b.AfterEnd = highWatermark - b.End
 }
 
 // Bounds returns the bounds of the given partitions. With confirm, it queries all leaders, and otherwise only those of
@@ -106,10 +120,11 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 			return nil, err
 		}
 		p := ref.partition
-		out[i] = Bounds{Start: p.LogStart, End: p.NextBase()}
+		out[i] = Bounds{Start: p.LogStart, End: p.LogStart}
+		out[i].raise(routing.ManifestBounds(p), r.isolation)
 		local, ok := r.b.router.Local(p.Shard)
 		if ok {
-			out[i].End = max(out[i].End, local.HighWatermark(p.ID))
+			out[i].raise(local.Bounds(p.ID), r.isolation)
 		}
 		if ok && !confirm {
 			continue
@@ -123,17 +138,18 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 	defer cancel()
 	var wg sync.WaitGroup
 	for number, bounds := range queries {
-		wg.Go(func() { r.b.confirmBounds(queryCtx, number, bounds) })
+		wg.Go(func() { r.b.confirmBounds(queryCtx, number, bounds, r.isolation) })
 	}
 	wg.Wait()
 	return out, ctx.Err()
 }
 
-// confirmBounds queries a shard's leader for the high watermarks of partitions. A failed query leaves its bounds
+// confirmBounds queries a shard's leader for the ends of partitions. A failed query leaves its bounds
 // unconfirmed.
-func (b *Broker) confirmBounds(ctx context.Context, number uint32, bounds map[*fsm.Partition]*Bounds) {
-	confirm := func(p *fsm.Partition, end int64) {
-		bounds[p].End, bounds[p].Confirmed = max(bounds[p].End, b.watermarks.Raise(p.ID, end)), true
+func (b *Broker) confirmBounds(ctx context.Context, number uint32, bounds map[*fsm.Partition]*Bounds, isolation Isolation) {
+	confirm := func(p *fsm.Partition, ends shard.Bounds) {
+		bounds[p].raise(b.watermarks.Raise(p.ID, ends), isolation)
+		bounds[p].Confirmed = true
 	}
 	if len(bounds) > maxSingleQueries {
 		query := make(usageQueries)
@@ -143,7 +159,7 @@ func (b *Broker) confirmBounds(ctx context.Context, number uint32, bounds map[*f
 		if usage := b.queryUsage(ctx, query); usage[number].reported {
 			byID := usage.byPartition()
 			for p := range bounds {
-				confirm(p, byID[p.ID].HighWatermark)
+				confirm(p, byID[p.ID].Bounds())
 			}
 			return
 		}
@@ -155,8 +171,8 @@ func (b *Broker) confirmBounds(ctx context.Context, number uint32, bounds map[*f
 			break
 		}
 		eg.Go(func() error {
-			if end, err := b.router.HighWatermark(ctx, p); err == nil {
-				confirm(p, end)
+			if ends, err := b.router.Ends(ctx, p); err == nil {
+				confirm(p, ends)
 			}
 			return nil
 		})
@@ -165,7 +181,7 @@ func (b *Broker) confirmBounds(ctx context.Context, number uint32, bounds map[*f
 }
 
 // FindTime returns the offset of the first record whose timestamp is at least timestampMs in each of the given
-// partitions, or the high watermark if there is no such record.
+// partitions, or the end if there is no such record.
 func (r *TopicReader) FindTime(ctx context.Context, numbers []int32, timestampMs int64) ([]int64, error) {
 	offsets := make([]int64, len(numbers))
 	eg, ctx := errgroup.WithContext(inflight.WithoutResponse(ctx))
@@ -174,7 +190,7 @@ func (r *TopicReader) FindTime(ctx context.Context, numbers []int32, timestampMs
 		eg.Go(func() error {
 			ref, err := r.partition(ctx, number)
 			if err == nil {
-				offsets[i], _, err = r.b.findTime(ctx, ref, timestampMs)
+				offsets[i], _, err = r.b.findTime(ctx, ref, timestampMs, r.isolation)
 			}
 			return err
 		})
@@ -185,15 +201,16 @@ func (r *TopicReader) FindTime(ctx context.Context, numbers []int32, timestampMs
 // TopicRead is the result of TopicReader.Read.
 type TopicRead struct {
 	Batches []byte
-	// Offset is where the log continues. It is after the requested offset if the records there no longer exist.
+	// Offset is where the log continues. It is after the requested offset if the records there no longer exist, or are
+	// markers or aborted.
 	Offset, LogStart int64
 	// Lost is the CORRUPT_DATA error for the offsets in [LostFrom, Offset), if they were lost before a recovery.
 	Lost     error
 	LostFrom int64
 }
 
-// Read reads a partition at an offset below its high watermark, and charges the bytes to the caller's quota. If the
-// record at offset has been deleted or was lost, the result has no batches. The caller will stop at end, so the batches
+// Read reads a partition at an offset below its end, and charges the bytes to the caller's quota. If the
+// record at offset was deleted, lost or aborted, the result may have no batches. The caller will stop at end, so the batches
 // after it are neither prefetched, returned nor charged.
 func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64, maxBytes int) (TopicRead, error) {
 	if r.b.polls.Ended() {
@@ -208,7 +225,7 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64,
 	}
 	ctx, cancel := context.WithTimeout(inflight.WithoutResponse(ctx), routing.DefaultDeadline) // a stream has no deadline
 	defer cancel()
-	f, err := r.b.read(withPrefetchEnd(ctx, end), ref, offset, maxBytes, 0)
+	f, err := r.b.readVisible(withPrefetchEnd(ctx, end), ref, readQuery{offset: offset, maxBytes: maxBytes, isolation: r.isolation}, end)
 	if next, ok := endOfGap(err); ok {
 		gap := TopicRead{Offset: next, LogStart: ref.partition.LogStart, Lost: err, LostFrom: offset}
 		if s, ok := ref.partition.FindSegment(next - 1); ok { // the read may have skipped segments that compaction has emptied
@@ -291,7 +308,7 @@ func (r *TopicReader) Await(ctx context.Context, numbers []int32, offsets []int6
 	for _, w := range shards {
 		defer w.replica.Watch(w.ids, changed)()
 		for i, id := range w.ids {
-			if w.replica.HighWatermark(id) > w.offsets[i] {
+			if r.isolation.End(w.replica.Bounds(id)) > w.offsets[i] {
 				return nil
 			}
 		}

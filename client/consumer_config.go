@@ -40,6 +40,8 @@ type ConsumerConfig struct {
 	Reset Reset
 	// Start, if set, overrides Reset for partitions without a committed offset. See [AtTime] and [Last].
 	Start Position
+	// Isolation selects whether Poll returns the records of open and aborted transactions. The default is ReadCommitted.
+	Isolation Isolation
 	// ManualCommit disables automatic commits. By default, the records that Poll returns count as processed once Poll
 	// is called again. The consumer commits processed records every AutoCommitInterval, before it releases a partition,
 	// and in Close.
@@ -99,6 +101,8 @@ func (c ConsumerConfig) Validate() error {
 		return configError("InstanceID", "requires Group and Topics")
 	case c.Reset != "" && c.Reset != ResetEarliest && c.Reset != ResetLatest && c.Reset != ResetNone:
 		return configError("Reset", "%q must be earliest, latest or none", c.Reset)
+	case c.Isolation != ReadCommitted && c.Isolation != ReadUncommitted:
+		return configError("Isolation", "got %d; must be ReadCommitted or ReadUncommitted", c.Isolation)
 	case c.MaxPollRecords < 0:
 		return configError("MaxPollRecords", "got %d; must not be negative", c.MaxPollRecords)
 	case c.FetchBytes != 0 && (c.FetchBytes < minFetchBytes || c.FetchBytes > maxFetchBytes):

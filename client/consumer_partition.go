@@ -254,7 +254,7 @@ func (r *Consumer) read(attempt fetchAttempt, p *partition, avoid *conn, maxByte
 	}
 	res, err := node.api().ConsumeRecordBatches(attempt.ctx, &streamhousev1.ConsumeRecordBatchesRequest{
 		Topic: p.Topic, Partition: p.Partition, PartitionId: id, Offset: attempt.offset, MaxWait: durationpb.New(r.cfg.FetchMaxWait),
-		MaxBytes: int32(maxBytes), Group: r.cfg.Group, AcceptSparse: true,
+		MaxBytes: int32(maxBytes), Group: r.cfg.Group, AcceptSparse: true, Isolation: r.cfg.Isolation.proto(),
 	})
 	if err != nil {
 		return node, err
@@ -307,11 +307,20 @@ func (r *Consumer) handleFetched(p *partition, attempt fetchAttempt, res *stream
 	p.highWatermark = res.GetHighWatermark()
 	p.fetchOffset = max(p.fetchOffset, res.GetNextOffset())
 	if len(batches) == 0 {
+		p.skipGap()
 		return
 	}
 	p.batches = append(p.batches, batches...)
 	r.addBufferedLocked(p, len(res.GetRecordBatches()))
 	r.notify()
+}
+
+// skipGap moves the position past offsets without records, such as transaction markers, once Poll has returned all
+// fetched records. Otherwise the position would never reach an end that follows such offsets.
+func (p *partition) skipGap() {
+	if len(p.batches) == 0 && len(p.decoded) == 0 && !p.failed && !p.revoked {
+		p.position = max(p.position, p.fetchOffset)
+	}
 }
 
 // startOffset returns the offset at which to start reading: the group's committed offset, or else the Start or Reset
@@ -337,7 +346,7 @@ func (r *Consumer) startOffset(ctx context.Context, tp TopicPartition, id uint64
 	case r.cfg.Reset == ResetLatest:
 		at = LogEnd
 	}
-	offsets, err := r.c.findOffsets(ctx, tp.Topic, at, tp.Partition)
+	offsets, err := r.c.findOffsets(ctx, tp.Topic, at.With(r.cfg.Isolation), tp.Partition)
 	if err != nil {
 		return unknownOffset, err
 	}
@@ -361,7 +370,10 @@ func checkID(want, got uint64) error {
 // drainLocked appends the partition's prefetched records to out, until out holds MaxPollRecords.
 func (r *Consumer) drainLocked(p *partition, out []Record) ([]Record, error) {
 	first := len(out)
-	defer func() { r.markDeliveredLocked(p, out[first:]) }()
+	defer func() {
+		r.markDeliveredLocked(p, out[first:])
+		p.skipGap()
+	}()
 	for len(out) < r.cfg.MaxPollRecords {
 		if len(p.decoded) > 0 {
 			n := min(len(p.decoded), r.cfg.MaxPollRecords-len(out))

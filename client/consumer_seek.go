@@ -2,8 +2,8 @@ package client
 
 import "context"
 
-// Position returns the offset at which Poll continues in a partition, or -1 if the offset is not known yet. In a
-// compacted topic, the next record may have a higher offset. Position returns [ErrNotOwned] if the consumer does not
+// Position returns the offset at which Poll continues in a partition, or -1 if the offset is not known yet. After
+// compaction or a transaction, the next record may have a higher offset. Position returns [ErrNotOwned] if the consumer does not
 // read the partition.
 func (r *Consumer) Position(tp TopicPartition) (int64, error) {
 	r.mu.Lock()
@@ -16,8 +16,8 @@ func (r *Consumer) Position(tp TopicPartition) (int64, error) {
 }
 
 // Lag returns the number of records in a partition that Poll has not returned yet, as of the last fetch, or -1 if the
-// number is not known yet. In a compacted topic it is an upper bound, because it includes removed records. It returns
-// [ErrNotOwned] if the consumer does not read the partition.
+// number is not known yet. It counts offsets, so it includes compacted and aborted records and transaction markers.
+// It returns [ErrNotOwned] if the consumer does not read the partition.
 func (r *Consumer) Lag(tp TopicPartition) (int64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,7 +87,7 @@ func (r *Consumer) Seek(tp TopicPartition, offset int64) error {
 // it.
 func (r *Consumer) SeekTo(ctx context.Context, at Position, tps ...TopicPartition) error {
 	for _, tp := range tps {
-		offsets, err := NewAdmin(r.c).ListOffsets(ctx, tp.Topic, at, tp.Partition)
+		offsets, err := NewAdmin(r.c).ListOffsets(ctx, tp.Topic, at.With(r.cfg.Isolation), tp.Partition)
 		if err != nil {
 			return err
 		}

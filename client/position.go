@@ -16,8 +16,9 @@ import (
 // Position is a location in a partition that is resolved to an offset when it is used. Use [LogStart], [LogEnd],
 // [AtOffset], [AtTime], [Last] or [ParsePosition] to get one.
 type Position struct {
-	kind  positionKind
-	value int64 // an offset, a number of records, or a time in milliseconds
+	kind      positionKind
+	value     int64 // an offset, a number of records, or a time in milliseconds
+	isolation Isolation
 }
 
 type positionKind int
@@ -40,14 +41,21 @@ var (
 
 // AtTime returns the position of the first record whose timestamp is t or later, with millisecond precision. If there
 // is no such record, the position is the end of the log.
-func AtTime(t time.Time) Position { return Position{positionTime, t.UnixMilli()} }
+func AtTime(t time.Time) Position { return Position{kind: positionTime, value: t.UnixMilli()} }
 
 // AtOffset returns the position of the given offset.
-func AtOffset(offset int64) Position { return Position{positionOffset, offset} }
+func AtOffset(offset int64) Position { return Position{kind: positionOffset, value: offset} }
 
 // Last returns the position n records before the end of each partition. It counts offsets, so fewer records follow it
-// if compaction has removed some of them.
-func Last(n int64) Position { return Position{positionLast, n} }
+// if compaction or transactions have left gaps.
+func Last(n int64) Position { return Position{kind: positionLast, value: n} }
+
+// With returns the position as a reader with the given isolation sees it, for [Admin.ListOffsets]. The default is
+// [ReadCommitted], for which a log ends before its oldest open transaction. A [Consumer] uses its own isolation.
+func (p Position) With(isolation Isolation) Position {
+	p.isolation = isolation
+	return p
+}
 
 // Offset returns the offset of a position created by [AtOffset]. For any other position it returns false.
 func (p Position) Offset() (int64, bool) {
@@ -76,7 +84,7 @@ func (p Position) String() string {
 // findOffsets resolves a position to an offset in the given partitions. The offsets are clamped to the range of each
 // log.
 func (c *Client) findOffsets(ctx context.Context, topic string, at Position, partitions ...int32) ([]*streamhousev1.ListedOffset, error) {
-	req := &streamhousev1.ListOffsetsRequest{Topic: topic, Partitions: partitions}
+	req := &streamhousev1.ListOffsetsRequest{Topic: topic, Partitions: partitions, Isolation: at.isolation.proto()}
 	switch at.kind {
 	case positionUnset, positionStart:
 		req.Position = &streamhousev1.ListOffsetsRequest_Earliest{Earliest: true}

@@ -56,6 +56,8 @@ type Source struct {
 	Partition int32
 	// MaxValueBytes truncates the keys, values and headers of the returned records. 0 means no limit.
 	MaxValueBytes int
+	// Isolation is broker.ReadCommitted or broker.ReadUncommitted.
+	Isolation broker.Isolation
 }
 
 // Position says where a read starts. By default, that is the start of the log, or its end if Backward is set.
@@ -75,7 +77,11 @@ type scope struct {
 
 func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
 	reader, err := b.broker.OpenTopic(ctx, src.Topic)
-	if err == nil && src.Partition != AllPartitions {
+	if err != nil {
+		return nil, err
+	}
+	reader.SetIsolation(src.Isolation)
+	if src.Partition != AllPartitions {
 		err = reader.Require(ctx, src.Partition)
 	}
 	return &scope{Source: src, browser: b, reader: reader}, err

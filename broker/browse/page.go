@@ -129,6 +129,8 @@ func (b *Browser) Record(ctx context.Context, src Source, offset int64) (Record,
 	switch {
 	case offset >= bounds[0].End && !bounds[0].Confirmed:
 		return Record{}, reason.New(reason.NoLeader, "the leader of topic %q, partition %d does not respond, and this node does not have offset %d", s.Topic, s.Partition, offset)
+	case offset >= bounds[0].End && offset < bounds[0].End+bounds[0].AfterEnd:
+		return Record{}, missing("it is a transaction marker, is aborted, or waits for an open transaction")
 	case offset >= bounds[0].End:
 		return Record{}, missing("it has not been written yet")
 	}
@@ -141,7 +143,7 @@ func (b *Browser) Record(ctx context.Context, src Source, offset int64) (Record,
 		return Record{}, g.err
 	}
 	if len(records) == 0 {
-		return Record{}, missing("it was removed, for example by compaction")
+		return Record{}, missing("it was removed, for example by compaction, or it is aborted or a transaction marker")
 	}
 	s.reader.Count(1)
 	return records[0], nil

@@ -35,7 +35,8 @@ func (s *service) Consume(ctx context.Context, req *streamhousev1.ConsumeRequest
 	res := &streamhousev1.ConsumeResponse{}
 	err = s.broker.Read(ctx, r, func(f *broker.ReadResult) (int64, int, error) {
 		records, next, err := recordsOf(f, int64(req.GetMaxRecords()))
-		res.Records, res.NextOffset, res.LogStartOffset, res.HighWatermark = records, next, f.LogStart, max(f.HighWatermark, next)
+		res.Records, res.NextOffset, res.LogStartOffset, res.HighWatermark = records, next, f.LogStart, f.HighWatermark
+		res.LastStableOffset, res.LogEndOffset = f.Ends.LastStable, f.Ends.HighWatermark
 		return next, len(records), err
 	})
 	if err != nil {
@@ -57,7 +58,8 @@ func (s *service) ConsumeRecordBatches(ctx context.Context, req *streamhousev1.C
 		if err != nil {
 			return f.Offset, 0, fmt.Errorf("%w: %w", broker.ErrUndecodable, err)
 		}
-		res.RecordBatches, res.NextOffset, res.LogStartOffset, res.HighWatermark = data, next, f.LogStart, max(f.HighWatermark, next)
+		res.RecordBatches, res.NextOffset, res.LogStartOffset, res.HighWatermark = data, next, f.LogStart, f.HighWatermark
+		res.LastStableOffset, res.LogEndOffset = f.Ends.LastStable, f.Ends.HighWatermark
 		return next, records, nil
 	})
 	if err != nil {
@@ -100,7 +102,8 @@ func (s *service) consumeStream(ctx context.Context, req *streamhousev1.ConsumeS
 		}
 		first = false
 		err = send(&streamhousev1.ConsumeStreamResponse{
-			Records: records, HighWatermark: max(f.HighWatermark, next), LogStartOffset: f.LogStart, NextOffset: next,
+			Records: records, HighWatermark: f.HighWatermark, LogStartOffset: f.LogStart, NextOffset: next,
+			LastStableOffset: f.Ends.LastStable, LogEndOffset: f.Ends.HighWatermark,
 		})
 		if req.GetMaxRecords() > 0 && err == nil {
 			if remaining -= int64(len(records)); remaining <= 0 {
@@ -118,6 +121,7 @@ type readRequest interface {
 	GetOffset() int64
 	GetMaxBytes() int32
 	GetGroup() string
+	GetIsolation() streamhousev1.Isolation
 }
 
 func readFromProto(req readRequest, wait *durationpb.Duration) (broker.Read, error) {
@@ -130,7 +134,20 @@ func readFromProto(req readRequest, wait *durationpb.Duration) (broker.Read, err
 		}
 		r.Wait = wait.AsDuration()
 	}
-	return r, nil
+	var err error
+	r.Isolation, err = isolationFromProto(req.GetIsolation())
+	return r, err
+}
+
+func isolationFromProto(isolation streamhousev1.Isolation) (broker.Isolation, error) {
+	switch isolation {
+	case streamhousev1.Isolation_ISOLATION_UNSPECIFIED, streamhousev1.Isolation_ISOLATION_READ_COMMITTED:
+		return broker.ReadCommitted, nil
+	case streamhousev1.Isolation_ISOLATION_READ_UNCOMMITTED:
+		return broker.ReadUncommitted, nil
+	default:
+		return 0, reason.Invalid("isolation", "got %d; must be ISOLATION_READ_COMMITTED or ISOLATION_READ_UNCOMMITTED", isolation)
+	}
 }
 
 // batchesOf returns the batches to send for a read, the offset after them, and the number of their records from the

@@ -102,7 +102,11 @@ func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffset
 	default:
 		return nil, reason.Invalid("position", "must be set")
 	}
-	offsets, err := s.broker.ListOffsets(ctx, req.GetTopic(), req.GetPartitions(), at)
+	isolation, err := isolationFromProto(req.GetIsolation())
+	if err != nil {
+		return nil, err
+	}
+	offsets, err := s.broker.ListOffsets(ctx, req.GetTopic(), req.GetPartitions(), at.With(isolation))
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -28,15 +29,16 @@ const (
 type scrapedReplica interface {
 	// Leader returns the replica id of the shard's leader.
 	Leader() (replicaID string, ok bool)
-	// LeaderHighWatermark returns a partition's high watermark, or an error if this replica is not the leader.
-	LeaderHighWatermark(partitionID uint64) (int64, error)
-	// HighWatermark returns a partition's high watermark on this replica.
-	HighWatermark(partitionID uint64) int64
+	// LeaderBounds returns the ends of a partition, or an error if this replica is not the leader.
+	LeaderBounds(partitionID uint64) (shard.Bounds, error)
+	// Bounds returns the ends of a partition on this replica.
+	Bounds(partitionID uint64) shard.Bounds
 	// AppliedIndex returns the last Raft index that this replica has applied.
 	AppliedIndex() uint64
 }
 
-// watermarkLookup finds the high watermarks for one scrape. It looks up each partition once, regardless of how many
+// watermarkLookup finds the high watermarks for one scrape. In a partition with transactions it uses the data end,
+// because markers and aborted records after it are not lag. It looks up each partition once, regardless of how many
 // groups consume the partition. A node that has timed out gets no further requests, because they could exhaust the
 // scrape's timeout. A watermarkLookup is not safe for concurrent use.
 type watermarkLookup struct {
@@ -73,7 +75,7 @@ func (m *watermarkLookup) get(ctx context.Context, p *fsm.Partition) (int64, boo
 	result, ok := m.found[p.ID]
 	if !ok {
 		if result.watermark, result.known = m.find(ctx, p); result.known {
-			result.watermark = m.seen.Raise(p.ID, max(result.watermark, p.UploadedEnd))
+			result.watermark = m.seen.Raise(p.ID, shard.Bounds{DataEnd: max(result.watermark, routing.ManifestBounds(p).DataEnd)}).DataEnd
 		}
 		m.found[p.ID] = result
 	}
@@ -88,8 +90,8 @@ func (m *watermarkLookup) find(ctx context.Context, p *fsm.Partition) (int64, bo
 	if !isLocal {
 		return m.query(ctx, p, "")
 	}
-	if watermark, err := local.LeaderHighWatermark(p.ID); err == nil {
-		return watermark, true
+	if ends, err := local.LeaderBounds(p.ID); err == nil {
+		return ends.DataEnd, true
 	}
 	id, _ := local.Leader()
 	leader := fsm.NodeOf(id)
@@ -103,7 +105,7 @@ func (m *watermarkLookup) find(ctx context.Context, p *fsm.Partition) (int64, bo
 			return watermark, true
 		}
 	}
-	return local.HighWatermark(p.ID), true
+	return local.Bounds(p.ID).DataEnd, true
 }
 
 // isCaughtUp reports whether the local replica reaches the leader's applied index within lagCatchUpTimeout.
@@ -142,7 +144,7 @@ func (m *watermarkLookup) query(ctx context.Context, p *fsm.Partition, leader st
 	for _, node := range nodes {
 		responded := m.call(ctx, node, func(ctx context.Context, client nodev1.NodeServiceClient) error {
 			res, err := client.GetHighWatermark(ctx, &nodev1.GetHighWatermarkRequest{Shard: p.Shard, PartitionId: p.ID})
-			watermark = res.GetHighWatermark()
+			watermark = routing.BoundsFromProto(res).DataEnd
 			return err
 		})
 		if responded {

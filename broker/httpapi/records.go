@@ -6,6 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/browse"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -44,10 +45,14 @@ type RecordPage struct {
 type SourceParams struct {
 	Topic         string `path:"topic" example:"orders" doc:"The topic's name."`
 	MaxValueBytes int    `query:"max_value_bytes" minimum:"0" doc:"Truncates each key, value and header to this size, and keeps 100 headers of a record. 0 means no limit."`
+	Isolation     string `query:"isolation" enum:"read_committed,read_uncommitted" default:"read_committed" doc:"read_committed omits aborted records, and stops before the oldest open transaction. read_uncommitted returns those records too."`
 }
 
 func (p SourceParams) source(partition Optional[int32]) browse.Source {
 	src := browse.Source{Topic: p.Topic, Partition: browse.AllPartitions, MaxValueBytes: p.MaxValueBytes}
+	if p.Isolation == "read_uncommitted" {
+		src.Isolation = broker.ReadUncommitted
+	}
 	if partition.IsSet {
 		src.Partition = partition.Value
 	}

@@ -65,7 +65,9 @@ type Partition struct {
 	Leader            string   `json:"leader,omitzero" example:"n1" doc:"The node that leads the shard. It is absent if no leader responded."`
 	Replicas          []string `json:"replicas" doc:"The nodes that are assigned a replica of the shard."`
 	LogStartOffset    Offset   `json:"log_start_offset" doc:"The first offset that has not been deleted."`
-	HighWatermark     *Offset  `json:"high_watermark,omitzero" doc:"The offset of the next record. It is absent if no leader responded."`
+	HighWatermark     *Offset  `json:"high_watermark,omitzero" doc:"The offset at which a committed read ends. Without transactions, it is the offset of the next record. It is absent if no leader responded."`
+	LastStableOffset  *Offset  `json:"last_stable_offset,omitzero" doc:"The first offset of the oldest open transaction, or log_end_offset if none is open. It is absent if no leader responded."`
+	LogEndOffset      *Offset  `json:"log_end_offset,omitzero" doc:"The offset of the next record or transaction marker. It is absent if no leader responded."`
 	UploadedEndOffset Offset   `json:"uploaded_end_offset" doc:"The offset after the last record in the bucket."`
 	BucketBytes       int64    `json:"bucket_bytes" doc:"The size of the partition's segments in the bucket."`
 	Segments          int      `json:"segments" doc:"The number of segments in the bucket."`
@@ -249,6 +251,7 @@ func (s *Server) listPartitions(ctx context.Context, in *listPartitionsInput) (*
 		out.Partitions = append(out.Partitions, Partition{
 			Partition: p.Number, Shard: p.Shard, Leader: p.Leader, Replicas: p.Replicas,
 			LogStartOffset: Offset(p.LogStart), HighWatermark: (*Offset)(p.HighWatermark), UploadedEndOffset: Offset(p.UploadedEnd),
+			LastStableOffset: (*Offset)(p.LastStable), LogEndOffset: (*Offset)(p.LogEnd),
 			BucketBytes: p.SegmentBytes(), Segments: len(p.Segments), SizeBytes: p.RetainedBytes,
 		})
 	}

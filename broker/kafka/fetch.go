@@ -14,9 +14,13 @@ import (
 // maxFetchWait limits how long a fetch may wait for records.
 const maxFetchWait = time.Minute
 
+// readCommitted is the isolation level of a consumer that reads only committed records.
+const readCommitted = 1
+
 // fetch handles Fetch v4-v16. It returns records from many partitions, and waits if fewer than MinBytes are available.
 // It implements sessions (KIP-227), leader epochs (KIP-320), fetching from followers (KIP-392), topic ids (KIP-516) and
-// leader hints (KIP-951).
+// leader hints (KIP-951). With read_committed, it stops at the last stable offset and lists the aborted transactions,
+// whose records the client drops.
 //
 // Deviations from Apache Kafka:
 //   - The replica id is ignored. Replicas do not use this protocol, so every request comes from a consumer.
@@ -101,6 +105,7 @@ func (c *requestContext) planReads(ctx context.Context, r *kmsg.FetchRequest, re
 				reads = append(reads, broker.PartitionRead{
 					Topic: name, TopicID: t.TopicID, Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: int(p.PartitionMaxBytes),
 					CurrentEpoch: p.CurrentLeaderEpoch, LastEpoch: p.LastFetchedEpoch, AnyReplica: inZone, PreferredNodes: zoneNodes,
+					Committed: r.IsolationLevel == readCommitted,
 				})
 				indexes = append(indexes, [2]int{len(res.Topics), j})
 			}
@@ -171,13 +176,16 @@ func fillPartition(req *kmsg.FetchRequest, p *kmsg.FetchResponseTopicPartition, 
 	if p.ErrorCode == codeUnknownTopicOrPartition || p.ErrorCode == codeUnknownTopicID || p.ErrorCode == codeTopicAuthorization {
 		return
 	}
-	if req.IsolationLevel == 0 || r.Err != nil { // as in Kafka, the list is null for read_uncommitted or if the log was not read
+	if req.IsolationLevel != readCommitted || r.Err != nil { // as in Kafka, the list is null for read_uncommitted or if the log was not read
 		p.AbortedTransactions = nil
 	}
 	if r.Err != nil && p.ErrorCode != codeOffsetOutOfRange {
 		return
 	}
-	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = r.HighWatermark, r.HighWatermark, r.LogStart
+	p.HighWatermark, p.LastStableOffset, p.LogStartOffset = r.HighWatermark, r.LastStable, r.LogStart
+	for _, a := range r.Aborted {
+		p.AbortedTransactions = append(p.AbortedTransactions, kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: a.ProducerID, FirstOffset: a.First})
+	}
 	if r.Diverged {
 		p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = r.LastEpoch, r.HighWatermark
 	}

@@ -114,7 +114,12 @@ func (f *frameBuilder) partition(p *kmsg.FetchResponseTopicPartition, records fe
 	if p.AbortedTransactions == nil {
 		f.length(-1)
 	} else {
-		f.length(0) // there are no aborted transactions
+		f.length(len(p.AbortedTransactions))
+	}
+	for _, a := range p.AbortedTransactions {
+		f.int64(a.ProducerID)
+		f.int64(a.FirstOffset)
+		f.tags()
 	}
 	if f.version >= 11 {
 		f.int32(p.PreferredReadReplica)

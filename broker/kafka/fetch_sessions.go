@@ -61,8 +61,8 @@ type sessionPartition struct {
 	partitionKey
 	kmsg.FetchRequestTopicPartition
 
-	highWatermark, logStartOffset int64
-	served                        bool // scratch flag for fetchSession.record
+	highWatermark, lastStableOffset, logStartOffset int64
+	served                                          bool // scratch flag for fetchSession.record
 }
 
 func newSessionCache() *sessionCache { return &sessionCache{sessions: make(map[int32]*fetchSession)} }
@@ -217,8 +217,8 @@ func (ss *fetchSession) record(topics []kmsg.FetchResponseTopic, incremental boo
 				return false
 			}
 			unchanged := p.ErrorCode == 0 && len(p.RecordBatches) == 0 && p.PreferredReadReplica < 0 && p.DivergingEpoch.Epoch < 0 &&
-				known.highWatermark == p.HighWatermark && known.logStartOffset == p.LogStartOffset
-			known.highWatermark, known.logStartOffset = p.HighWatermark, p.LogStartOffset
+				known.highWatermark == p.HighWatermark && known.lastStableOffset == p.LastStableOffset && known.logStartOffset == p.LogStartOffset
+			known.highWatermark, known.lastStableOffset, known.logStartOffset = p.HighWatermark, p.LastStableOffset, p.LogStartOffset
 			if p.ErrorCode != 0 {
 				known.highWatermark = -1 // keep including the partition until the error clears
 			}

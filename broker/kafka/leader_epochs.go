@@ -42,7 +42,7 @@ func (c *requestContext) endOfEpoch(ctx context.Context, topic string, p kmsg.Of
 	if out.ErrorCode = readCode(err); err != nil || current >= 0 && (p.LeaderEpoch < 0 || p.LeaderEpoch > current) {
 		return out
 	}
-	end, err := c.broker.ListOffsets(ctx, topic, []int32{p.Partition}, broker.Latest)
+	end, err := c.broker.ListOffsets(ctx, topic, []int32{p.Partition}, broker.Latest.With(broker.ReadUncommitted))
 	if out.ErrorCode = readCode(err); err == nil {
 		out.LeaderEpoch, out.EndOffset = p.LeaderEpoch, end[0].Offset
 	}

@@ -23,7 +23,7 @@ const lookupParallelism = 32
 
 // listOffsets handles ListOffsets v0-v9. It returns the first offset at or after a timestamp, or -1 for both offset and
 // timestamp if there is no such record. It implements the current leader epoch (KIP-320) and the special timestamps of
-// KIP-734, KIP-405 and KIP-1005. Both isolation levels return the same offsets, because transactions are not supported.
+// KIP-734, KIP-405 and KIP-1005. With read_committed, the partition ends at its last stable offset.
 //
 // Deviations from Apache Kafka:
 //   - Every node responds with the leader's offsets, so the replica id has no effect.
@@ -34,6 +34,10 @@ const lookupParallelism = 32
 //   - Version 0 returns a single offset: the exact one, or the end of the log if no record matches.
 func (c *requestContext) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrListOffsetsResponse()
+	isolation := broker.ReadUncommitted
+	if r.IsolationLevel == readCommitted {
+		isolation = broker.ReadStable
+	}
 	var lookups errgroup.Group
 	lookups.SetLimit(lookupParallelism)
 	for _, t := range r.Topics {
@@ -41,7 +45,7 @@ func (c *requestContext) listOffsets(ctx context.Context, r *kmsg.ListOffsetsReq
 		out.Topic, out.Partitions = t.Topic, make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
 			lookups.Go(func() error { // each lookup may need the metadata leader and the object store
-				out.Partitions[i] = c.listOffset(ctx, t.Topic, p)
+				out.Partitions[i] = c.listOffset(ctx, t.Topic, p, isolation)
 				return nil
 			})
 		}
@@ -52,7 +56,7 @@ func (c *requestContext) listOffsets(ctx context.Context, r *kmsg.ListOffsetsReq
 }
 
 // listOffset returns the offset of one partition.
-func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {
+func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.ListOffsetsRequestTopicPartition, isolation broker.Isolation) kmsg.ListOffsetsResponseTopicPartition {
 	out := kmsg.NewListOffsetsResponseTopicPartition()
 	out.Partition, out.Offset, out.Timestamp, out.LeaderEpoch = p.Partition, -1, -1, -1
 	position, ok := positionForTimestamp(p.Timestamp)
@@ -66,7 +70,7 @@ func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.Li
 			return out
 		}
 	}
-	found, err := c.broker.ListOffsets(ctx, topic, []int32{p.Partition}, position)
+	found, err := c.broker.ListOffsets(ctx, topic, []int32{p.Partition}, position.With(isolation))
 	if out.ErrorCode = readCode(err); err != nil || p.Timestamp == latestTieredTimestamp {
 		return out
 	}

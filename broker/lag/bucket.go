@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 const (
@@ -89,7 +90,7 @@ func (m *Monitor) readTime(ctx context.Context, at place) (recordMs, gapEnd int6
 	if !ok {
 		return 0, 0
 	}
-	for offset := at.offset; offset < p.UploadedEnd; {
+	for offset, markers := at.offset, 0; offset < p.UploadedEnd; {
 		s, ok := p.FindSegment(offset)
 		if !ok {
 			return 0, 0
@@ -98,6 +99,10 @@ func (m *Monitor) readTime(ctx context.Context, at place) (recordMs, gapEnd int6
 			data, err := m.cfg.Segments.Read(ctx, s.Ref(p.ID), offset, 1)
 			if err != nil {
 				return 0, 0
+			}
+			if b, _, err := record.ParseVerified(data); err == nil && b.Control() && markers < maxSkippedBatches {
+				offset, markers = b.NextOffset(), markers+1
+				continue
 			}
 			if ms, found := firstTimestamp(data, offset); found {
 				return recordTime(p, offset, ms, time.Now().UnixMilli()), 0

@@ -2,7 +2,9 @@ package lag
 
 import (
 	"context"
+	"slices"
 
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -10,6 +12,9 @@ const (
 	// probeBytes limits the batches that a leader decodes for one request. Each batch counts as at least minProbeBytes.
 	probeBytes    = 4 << 20
 	minProbeBytes = 4 << 10
+	// maxSkippedBatches limits the markers and aborted batches that one probe skips. After that, it uses the time of the
+	// batch that it has reached, which overstates the lag.
+	maxSkippedBatches = 16
 )
 
 // Probe queries the leader of a partition for its high watermark and for the timestamp of the record at Offset.
@@ -21,6 +26,7 @@ type Probe struct {
 
 // ProbeResult is the response to a Probe.
 type ProbeResult struct {
+	// HighWatermark is the data end, because markers and aborted records after it are not lag.
 	HighWatermark int64
 	// Found is set if the leader has read the record. TimestampMs is then the timestamp that is stored in the record.
 	Found       bool
@@ -31,8 +37,10 @@ type ProbeResult struct {
 
 // Replica is the part of a shard's replica that serves probes. *shard.Shard implements it.
 type Replica interface {
-	// LeaderHighWatermark returns a partition's high watermark, or an error if the replica is not the leader.
-	LeaderHighWatermark(partitionID uint64) (int64, error)
+	// LeaderBounds returns the ends of a partition, or an error if the replica is not the leader.
+	LeaderBounds(partitionID uint64) (shard.Bounds, error)
+	// Aborted returns the aborted ranges that overlap the offsets in [from, to).
+	Aborted(partitionID uint64, from, to int64) shard.Aborted
 	// LocalStart returns the first offset that Read can return.
 	LocalStart(partitionID uint64) int64
 	// Read returns whole batches from memory or the local log, starting with the batch that contains offset.
@@ -44,12 +52,12 @@ type Replica interface {
 func ServeProbes(ctx context.Context, r Replica, probes []Probe) ([]ProbeResult, error) {
 	results, budget := make([]ProbeResult, len(probes)), probeBytes
 	for i, p := range probes {
-		end, err := r.LeaderHighWatermark(p.PartitionID)
+		ends, err := r.LeaderBounds(p.PartitionID)
 		if err != nil {
 			return nil, err
 		}
-		results[i].HighWatermark = end
-		if p.Offset < 0 || p.Offset >= end {
+		results[i].HighWatermark = ends.DataEnd
+		if p.Offset < 0 || p.Offset >= ends.DataEnd {
 			continue
 		}
 		if budget <= 0 {
@@ -57,12 +65,30 @@ func ServeProbes(ctx context.Context, r Replica, probes []Probe) ([]ProbeResult,
 			continue
 		}
 		// If the replica cannot read the record, usually because it has truncated it, the caller uses the bucket.
-		if data, err := r.Read(ctx, p.PartitionID, p.Offset, 1); err == nil {
+		for offset, skipped := p.Offset, 0; ; skipped++ {
+			data, err := r.Read(ctx, p.PartitionID, offset, 1)
+			if err != nil {
+				break
+			}
 			budget -= max(len(data), minProbeBytes)
-			results[i].TimestampMs, results[i].Found = firstTimestamp(data, p.Offset)
+			if skipped == maxSkippedBatches || !startsHidden(r, p.PartitionID, data) {
+				results[i].TimestampMs, results[i].Found = firstTimestamp(data, offset)
+				break
+			}
+			offset = record.Batch(data).NextOffset()
 		}
 	}
 	return results, nil
+}
+
+// startsHidden reports whether the first batch is a marker or aborted. A consumer that has read everything stands before
+// the marker of the last transaction, whose age says nothing about the next record.
+func startsHidden(r Replica, partitionID uint64, data []byte) bool {
+	b, _, err := record.ParseVerified(data)
+	if err != nil || !b.Transactional() {
+		return false
+	}
+	return b.Control() || slices.ContainsFunc(r.Aborted(partitionID, b.BaseOffset(), b.NextOffset()).Ranges, func(a record.AbortedRange) bool { return a.Covers(b) })
 }
 
 // firstTimestamp returns the timestamp of the first record at or after offset in the given batches.

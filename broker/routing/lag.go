@@ -74,9 +74,9 @@ func (r *remote) queryWatermarks(ctx context.Context, probes []lag.Probe) ([]lag
 	eg.SetLimit(maxWatermarkQueries)
 	for id, indexes := range byPartition {
 		eg.Go(func() error {
-			end, err := r.HighWatermark(ctx, id)
+			ends, err := r.Ends(ctx, id)
 			for _, i := range indexes {
-				results[i].HighWatermark = end
+				results[i].HighWatermark = ends.DataEnd
 			}
 			return err
 		})

@@ -3,6 +3,8 @@ package routing
 import (
 	"context"
 	"errors"
+
+	"github.com/streamhouse/streamhouse/broker/shard"
 )
 
 // ErrLocalLeader means that this node leads the shard, so the caller should read from the local replica.
@@ -14,9 +16,9 @@ type local struct{ Replica }
 
 var _ Leader = local{}
 
-// HighWatermark implements Leader.
-func (l local) HighWatermark(_ context.Context, partitionID uint64) (int64, error) {
-	return l.LeaderHighWatermark(partitionID)
+// Ends implements Leader.
+func (l local) Ends(_ context.Context, partitionID uint64) (shard.Bounds, error) {
+	return l.LeaderBounds(partitionID)
 }
 
 // Fetch implements Leader.
@@ -26,11 +28,11 @@ func (l local) Fetch(context.Context, Fetch) (FetchResult, error) {
 
 // FindTime implements Leader.
 func (l local) FindTime(ctx context.Context, partitionID uint64, timestampMs int64) (FindTimeResult, error) {
-	end, err := l.LeaderHighWatermark(partitionID)
+	ends, err := l.LeaderBounds(partitionID)
 	if err != nil {
 		return FindTimeResult{}, err
 	}
-	found := FindTimeResult{Offset: -1, TimestampMs: -1, HighWatermark: end}
+	found := FindTimeResult{Offset: -1, TimestampMs: -1, Bounds: ends}
 	offset, foundMs, ok, err := l.Replica.FindTime(ctx, partitionID, timestampMs)
 	if err != nil {
 		return FindTimeResult{}, err
@@ -38,6 +40,7 @@ func (l local) FindTime(ctx context.Context, partitionID uint64, timestampMs int
 	if ok {
 		found.Offset, found.TimestampMs = offset, foundMs
 	}
+	found.Transactional = l.Aborted(partitionID, ends.HighWatermark, ends.HighWatermark).Transactional
 	_, err = l.LeaderHighWatermark(partitionID) // confirm that this replica is still the leader
 	return found, err
 }

@@ -34,12 +34,12 @@ func (p *Polls) WithTimeout(ctx context.Context, d time.Duration) (context.Conte
 	return ctx, func() { stop(); cancel() }
 }
 
-// Await waits until a partition's high watermark reaches atLeast. It returns false and no error if d elapses or the
-// polls end first.
-func (p *Polls) Await(ctx context.Context, r Reader, partitionID uint64, atLeast int64, d time.Duration) (reached bool, err error) {
+// Await waits until a partition's end for the given isolation is after offset. It returns false and no error if d
+// elapses or the polls end first.
+func (p *Polls) Await(ctx context.Context, r Replica, partitionID uint64, isolation Isolation, offset int64, d time.Duration) (reached bool, err error) {
 	waitCtx, cancel := p.WithTimeout(ctx, d)
 	defer cancel()
-	err = r.WaitHighWatermark(waitCtx, partitionID, atLeast)
+	err = r.WaitBounds(waitCtx, partitionID, func(b shard.Bounds) bool { return isolation.End(b) > offset })
 	if err != nil && waitCtx.Err() != nil && ctx.Err() == nil && !errors.Is(err, shard.ErrClosed) {
 		return false, nil
 	}

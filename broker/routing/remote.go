@@ -65,27 +65,29 @@ func (r *remote) Append(ctx context.Context, batches []shard.AppendBatch, durabl
 	return results, nil
 }
 
-// HighWatermark implements Leader.
-func (r *remote) HighWatermark(ctx context.Context, partitionID uint64) (int64, error) {
+// Ends implements Leader.
+func (r *remote) Ends(ctx context.Context, partitionID uint64) (shard.Bounds, error) {
 	res, err := call(ctx, &nodev1.GetHighWatermarkRequest{Shard: r.shard, PartitionId: partitionID}, r.client.GetHighWatermark)
-	return res.GetHighWatermark(), err
+	return BoundsFromProto(res), err
 }
 
 // Fetch implements Leader. It returns ErrBelowLocalLogStart if the node has truncated the offset from its log.
+// The result then has everything but the batches.
 func (r *remote) Fetch(ctx context.Context, f Fetch) (FetchResult, error) {
 	res, err := call(ctx, &nodev1.FetchRequest{
-		Shard: r.shard, PartitionId: f.PartitionID, Offset: f.Offset, MaxBytes: int64(f.MaxBytes), MaxWaitMs: f.WaitMs,
+		Shard: r.shard, PartitionId: f.PartitionID, Offset: f.Offset, MaxBytes: int64(f.MaxBytes), MaxWaitMs: f.WaitMs, Committed: f.Committed,
 	}, r.client.Fetch)
 	if err == nil && res.GetBelowLocal() {
 		err = ErrBelowLocalLogStart
 	}
-	return FetchResult{Batches: res.GetRecordBatches(), HighWatermark: res.GetHighWatermark()}, err
+	aborted := shard.Aborted{Bounds: BoundsFromProto(res), Ranges: rangesFromProto(res.GetAborted()), CompleteFrom: res.GetAbortedCompleteFrom()}
+	return FetchResult{Batches: res.GetRecordBatches(), Aborted: aborted}, err
 }
 
 // FindTime implements Leader.
 func (r *remote) FindTime(ctx context.Context, partitionID uint64, timestampMs int64) (FindTimeResult, error) {
 	res, err := call(ctx, &nodev1.FindOffsetRequest{Shard: r.shard, PartitionId: partitionID, TimestampMs: timestampMs}, r.client.FindOffset)
-	return FindTimeResult{Offset: res.GetOffset(), TimestampMs: res.GetTimestampMs(), HighWatermark: res.GetHighWatermark()}, err
+	return FindTimeResult{Offset: res.GetOffset(), TimestampMs: res.GetTimestampMs(), Bounds: BoundsFromProto(res), Transactional: res.GetTransactional()}, err
 }
 
 // TransferLeadership implements Leader.

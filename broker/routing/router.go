@@ -133,6 +133,7 @@ func (r *Router) Report(ctx context.Context, nodeID string) *NodeReport {
 
 // FetchAny reads a partition from any replica on another node, without waiting for new records. It is the fallback
 // while the shard has no leader.
+// A committed fetch also succeeds, without batches, at a replica that has only the aborted ranges of the offset.
 func (r *Router) FetchAny(ctx context.Context, shard uint32, f Fetch) (FetchResult, bool) {
 	f.WaitMs = 0
 	for _, nodeID := range r.otherNodes(shard) {
@@ -143,7 +144,7 @@ func (r *Router) FetchAny(ctx context.Context, shard uint32, f Fetch) (FetchResu
 		attemptCtx, cancel := context.WithTimeout(ctx, QueryTimeout)
 		found, err := t.Fetch(attemptCtx, f)
 		cancel()
-		if err == nil && len(found.Batches) > 0 {
+		if err == nil && len(found.Batches) > 0 || f.Committed && errors.Is(err, ErrBelowLocalLogStart) {
 			return found, true
 		}
 	}

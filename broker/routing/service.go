@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // service implements NodeService. It uses only this node's replicas and never forwards a request. Handlers may return a
@@ -78,8 +79,8 @@ func (s *service) GetHighWatermark(_ context.Context, req *nodev1.GetHighWaterma
 	if err != nil {
 		return nil, err
 	}
-	highWatermark, err := local.LeaderHighWatermark(req.GetPartitionId())
-	return &nodev1.GetHighWatermarkResponse{HighWatermark: highWatermark}, err
+	ends, err := local.LeaderBounds(req.GetPartitionId())
+	return &nodev1.GetHighWatermarkResponse{HighWatermark: ends.HighWatermark, Ends: endsToProto(ends)}, err
 }
 
 // Fetch implements nodev1.NodeServiceServer. Only the leader waits for records or confirms that there are none. A
@@ -89,34 +90,48 @@ func (s *service) Fetch(ctx context.Context, req *nodev1.FetchRequest) (*nodev1.
 	if err != nil {
 		return nil, err
 	}
-	id, offset := req.GetPartitionId(), req.GetOffset()
-	if offset >= local.Replica.HighWatermark(id) {
-		highWatermark, err := local.LeaderHighWatermark(id)
-		if err != nil {
+	id, offset, isolation := req.GetPartitionId(), req.GetOffset(), ReadUncommitted
+	if req.GetCommitted() {
+		isolation = ReadCommitted
+	}
+	if offset >= isolation.End(local.Bounds(id)) {
+		if err := s.awaitRecord(ctx, local, req, isolation); err != nil {
 			return nil, err
 		}
-		if offset == highWatermark {
-			reached, err := s.polls.Await(ctx, local.Replica, id, offset+1, time.Duration(req.GetMaxWaitMs())*time.Millisecond)
-			if err == nil && !reached {
-				_, err = local.LeaderHighWatermark(id) // a new leader may have accepted records during the wait
-			}
-			if err != nil {
-				return nil, err
-			}
-		}
 	}
-	highWatermark := local.Replica.HighWatermark(id)
-	if offset >= highWatermark {
-		return &nodev1.FetchResponse{HighWatermark: highWatermark}, nil
+	ends := local.Bounds(id)
+	res := &nodev1.FetchResponse{HighWatermark: ends.HighWatermark, Ends: endsToProto(ends)}
+	if offset >= isolation.End(ends) {
+		return res, nil
 	}
-	data, err := local.Read(ctx, id, offset, int(req.GetMaxBytes()))
-	if errors.Is(err, shard.ErrBelowLocalLogStart) {
-		return &nodev1.FetchResponse{HighWatermark: highWatermark, BelowLocal: true}, nil
-	}
-	if err != nil {
+	res.RecordBatches, err = local.Read(ctx, id, offset, int(req.GetMaxBytes()))
+	if res.BelowLocal = errors.Is(err, shard.ErrBelowLocalLogStart); err != nil && !res.GetBelowLocal() {
 		return nil, err
 	}
-	return &nodev1.FetchResponse{RecordBatches: data, HighWatermark: highWatermark}, nil
+	if req.GetCommitted() {
+		to := ends.LastStable
+		if !res.GetBelowLocal() {
+			batches := record.Share(res.GetRecordBatches()).Before(ends.VisibleEnd())
+			res.RecordBatches, to = res.GetRecordBatches()[:batches.Bytes], batches.End
+		}
+		aborted := local.Aborted(id, offset, to)
+		res.Aborted, res.AbortedCompleteFrom = rangesToProto(aborted.Ranges), aborted.CompleteFrom
+	}
+	return res, nil
+}
+
+// awaitRecord waits at the end of a partition for as long as a fetch allows. It fails unless the replica is the leader.
+func (s *service) awaitRecord(ctx context.Context, local local, req *nodev1.FetchRequest, isolation Isolation) error {
+	id, offset := req.GetPartitionId(), req.GetOffset()
+	highWatermark, err := local.LeaderHighWatermark(id)
+	if err != nil || offset > highWatermark {
+		return err
+	}
+	reached, err := s.polls.Await(ctx, local.Replica, id, isolation, offset, time.Duration(req.GetMaxWaitMs())*time.Millisecond)
+	if err == nil && !reached {
+		_, err = local.LeaderHighWatermark(id) // a new leader may have accepted records during the wait
+	}
+	return err
 }
 
 // FindOffset implements nodev1.NodeServiceServer.
@@ -126,7 +141,9 @@ func (s *service) FindOffset(ctx context.Context, req *nodev1.FindOffsetRequest)
 		return nil, err
 	}
 	found, err := local.FindTime(ctx, req.GetPartitionId(), req.GetTimestampMs())
-	return &nodev1.FindOffsetResponse{Offset: found.Offset, TimestampMs: found.TimestampMs, HighWatermark: found.HighWatermark}, err
+	return &nodev1.FindOffsetResponse{
+		Offset: found.Offset, TimestampMs: found.TimestampMs, HighWatermark: found.HighWatermark, Ends: endsToProto(found.Bounds), Transactional: found.Transactional,
+	}, err
 }
 
 // CommitOffsets implements nodev1.NodeServiceServer.

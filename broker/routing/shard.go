@@ -90,8 +90,8 @@ type Peers interface {
 type Leader interface {
 	// Append stores batches, as Writer.Append does.
 	Append(ctx context.Context, batches []shard.AppendBatch, durable bool) ([]shard.AppendResult, error)
-	// HighWatermark returns a high watermark that includes every record acknowledged before the call.
-	HighWatermark(ctx context.Context, partitionID uint64) (int64, error)
+	// Ends returns the ends of a partition, whose high watermark includes every record acknowledged before the call.
+	Ends(ctx context.Context, partitionID uint64) (shard.Bounds, error)
 	// Usage returns the sizes of partitions, or ErrNoUsage if the leader runs an older release.
 	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
 	// Fetch reads a partition from another node. If the leader is on this node, it returns ErrLocalLeader, and the
@@ -126,16 +126,22 @@ type Fetch struct {
 	Offset      int64
 	MaxBytes    int
 	WaitMs      int64
+	// Committed makes the visible end take the place of the high watermark, and requests the aborted ranges.
+	Committed bool
 }
 
 // FetchResult is the response to a Fetch.
 type FetchResult struct {
-	Batches       []byte
-	HighWatermark int64
+	Batches []byte
+	// Aborted has the replica's ends. For a committed fetch, it also has the ranges from the requested offset onwards.
+	shard.Aborted
 }
 
 // FindTimeResult is the first record at or after a timestamp. Offset is -1 if there is no such record below
 // HighWatermark.
 type FindTimeResult struct {
-	Offset, TimestampMs, HighWatermark int64
+	Offset, TimestampMs int64
+	shard.Bounds
+	// Transactional is set if the partition has ever had a transactional batch, so the record may be aborted or a marker.
+	Transactional bool
 }

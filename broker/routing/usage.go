@@ -22,7 +22,9 @@ func (r *remote) Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, 
 	}
 	usage := make([]shard.Usage, len(res.GetPartitions()))
 	for i, u := range res.GetPartitions() {
+		ends := BoundsFromProto(u)
 		usage[i] = shard.Usage{
+			Unstable: ends.HighWatermark - ends.LastStable, AfterData: ends.HighWatermark - ends.DataEnd,
 			PartitionID: u.GetPartitionId(), HighWatermark: u.GetHighWatermark(), RetainedBytes: u.GetRetainedBytes(),
 			PendingBytes: u.GetPendingBytes(), LocalBytes: u.GetLocalBytes(), MemoryBytes: u.GetMemoryBytes(),
 		}
@@ -41,7 +43,7 @@ func (s *service) GetUsage(ctx context.Context, req *nodev1.GetUsageRequest) (*n
 	for i, u := range usage {
 		res.Partitions[i] = &nodev1.PartitionUsage{
 			PartitionId: u.PartitionID, HighWatermark: u.HighWatermark, RetainedBytes: u.RetainedBytes,
-			PendingBytes: u.PendingBytes, LocalBytes: u.LocalBytes, MemoryBytes: u.MemoryBytes,
+			PendingBytes: u.PendingBytes, LocalBytes: u.LocalBytes, MemoryBytes: u.MemoryBytes, Ends: endsToProto(u.Bounds()),
 		}
 	}
 	return res, err

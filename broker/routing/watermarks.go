@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -18,44 +19,44 @@ const (
 	LeaderTimeout = 5 * time.Second
 )
 
-// Watermarks caches high watermarks, so that a client of this node never sees one decrease. It is safe for concurrent
-// use.
+// Watermarks caches the ends of partitions, so that a client of this node never sees one decrease. It is safe for
+// concurrent use.
 type Watermarks struct {
 	mu    sync.Mutex
 	marks map[uint64]watermark // guarded by mu
 }
 
-// watermark is a high watermark and the time at which the leader was last queried for it.
+// watermark holds the ends of a partition and the time at which the leader was last queried for them.
 type watermark struct {
-	value     int64
+	value     shard.Bounds
 	queriedAt time.Time
 }
 
 // NewWatermarks returns an empty cache.
 func NewWatermarks() *Watermarks { return &Watermarks{marks: make(map[uint64]watermark)} }
 
-// Get returns the cached high watermark. fresh reports whether the leader was queried within watermarkTTL.
-func (m *Watermarks) Get(partitionID uint64) (value int64, fresh bool) {
+// Get returns the cached ends. fresh reports whether the leader was queried within watermarkTTL.
+func (m *Watermarks) Get(partitionID uint64) (value shard.Bounds, fresh bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	known := m.marks[partitionID]
 	return known.value, time.Since(known.queriedAt) < watermarkTTL
 }
 
-// Record caches a high watermark that the leader has just returned.
-func (m *Watermarks) Record(partitionID uint64, value int64) {
+// Record caches the ends that the leader has just returned.
+func (m *Watermarks) Record(partitionID uint64, value shard.Bounds) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.marks[partitionID] = watermark{value: max(value, m.marks[partitionID].value), queriedAt: time.Now()}
+	m.marks[partitionID] = watermark{value: MaxBounds(value, m.marks[partitionID].value), queriedAt: time.Now()}
 }
 
-// Raise raises the cached high watermark to at least value, and returns the cached value. The cache may be ahead of a
+// Raise raises each cached end to at least that in value, and returns the cached ends. The cache may be ahead of a
 // lagging local replica, because the cache also holds values from the leader.
-func (m *Watermarks) Raise(partitionID uint64, value int64) int64 {
+func (m *Watermarks) Raise(partitionID uint64, value shard.Bounds) shard.Bounds {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	known := m.marks[partitionID]
-	if value > known.value {
+	if value = MaxBounds(value, known.value); value != known.value {
 		known.value = value
 		m.marks[partitionID] = known
 	}
@@ -86,41 +87,45 @@ func WithLeaderTimeout(ctx context.Context) (context.Context, context.CancelFunc
 // HighWatermark queries the shard's leader for a partition's high watermark, which includes every record acknowledged
 // before the call.
 func (r *Router) HighWatermark(ctx context.Context, p *fsm.Partition) (int64, error) {
-	ctx, cancel := WithLeaderTimeout(ctx)
-	defer cancel()
-	var value int64
-	err := r.OnLeader(ctx, Call{Shard: p.Shard, Idempotent: true, Read: true, AttemptTimeout: QueryTimeout}, func(ctx context.Context, t Target) (err error) {
-		value, err = t.HighWatermark(ctx, p.ID)
-		return err
-	})
-	return value, err
+	ends, err := r.Ends(ctx, p)
+	return ends.HighWatermark, err
 }
 
-// RecentHighWatermark returns a high watermark that may be slightly stale. It comes from the local replica, or else
-// from a query to the leader within the last second. It is never below the end of the uploaded records.
-func (r *Router) RecentHighWatermark(ctx context.Context, marks *Watermarks, p *fsm.Partition) int64 {
+// Ends is like HighWatermark, but returns all ends of the partition.
+func (r *Router) Ends(ctx context.Context, p *fsm.Partition) (ends shard.Bounds, err error) {
+	ctx, cancel := WithLeaderTimeout(ctx)
+	defer cancel()
+	err = r.OnLeader(ctx, Call{Shard: p.Shard, Idempotent: true, Read: true, AttemptTimeout: QueryTimeout}, func(ctx context.Context, t Target) (err error) {
+		ends, err = t.Ends(ctx, p.ID)
+		return err
+	})
+	return ends, err
+}
+
+// RecentEnds returns ends that may be slightly stale. They come from the local replica, or else from a query to the
+// leader within the last second. They are never below those of the uploaded records.
+func (r *Router) RecentEnds(ctx context.Context, marks *Watermarks, p *fsm.Partition) shard.Bounds {
 	if local, ok := r.Local(p.Shard); ok {
-		return max(local.HighWatermark(p.ID), p.UploadedEnd)
+		return MaxBounds(local.Bounds(p.ID), ManifestBounds(p))
 	}
 	value, fresh := marks.Get(p.ID)
 	if !fresh {
 		ctx, cancel := context.WithTimeout(ctx, watermarkTimeout)
 		defer cancel()
-		if queried, err := r.HighWatermark(ctx, p); err == nil {
+		if queried, err := r.Ends(ctx, p); err == nil {
 			value = queried
 		}
 		marks.Record(p.ID, value)
 	}
-	return max(value, p.UploadedEnd)
+	return MaxBounds(value, ManifestBounds(p))
 }
 
-// LikelyHighWatermark returns the leader's high watermark, or falls back to RecentHighWatermark if the leader does not
-// respond quickly.
-func (r *Router) LikelyHighWatermark(ctx context.Context, marks *Watermarks, p *fsm.Partition) int64 {
+// LikelyEnds returns the leader's ends, or falls back to RecentEnds if the leader does not respond quickly.
+func (r *Router) LikelyEnds(ctx context.Context, marks *Watermarks, p *fsm.Partition) shard.Bounds {
 	queryCtx, cancel := context.WithTimeout(ctx, watermarkTimeout)
 	defer cancel()
-	if value, err := r.HighWatermark(queryCtx, p); err == nil {
+	if value, err := r.Ends(queryCtx, p); err == nil {
 		return value
 	}
-	return r.RecentHighWatermark(ctx, marks, p)
+	return r.RecentEnds(ctx, marks, p)
 }

@@ -351,7 +351,7 @@ func (s *Shard) ReadShared(partitionID uint64, offset int64, maxBytes int) (foun
 	copied := 0
 	for _, m := range batches {
 		found.Bytes += len(m.data)
-		found.Records += int(m.data.NumRecords())
+		found.Records += m.data.DataRecords()
 		found.End = m.base + int64(m.data.NumRecords())
 		if copied += 8; len(m.data) < copyThresholdBytes {
 			copied += len(m.data) - 8

@@ -53,6 +53,8 @@ type Aborted struct {
 	// CompleteFrom says that Ranges lacks no range whose marker is at or after this offset. The indexes of the segments
 	// below this offset list the others, so the manifest reaches at least this far.
 	CompleteFrom int64
+	// Transactional is set if the partition has ever had a transactional batch.
+	Transactional bool
 }
 
 // Aborted returns the aborted ranges that overlap the offsets in [from, to), as far as this replica has them.
@@ -61,7 +63,7 @@ func (s *Shard) Aborted(partitionID uint64, from, to int64) Aborted {
 	p := s.fsm.state.partitions[partitionID]
 	found := Aborted{Bounds: p.bounds()}
 	if p != nil && p.txns != nil {
-		found.CompleteFrom = p.txns.completeFrom
+		found.CompleteFrom, found.Transactional = p.txns.completeFrom, true
 		for _, r := range p.txns.aborted[p.txns.abortedFrom(from):] {
 			if r.First < to {
 				found.Ranges = append(found.Ranges, r)

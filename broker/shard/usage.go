@@ -25,6 +25,8 @@ type UsageQuery struct {
 type Usage struct {
 	PartitionID   uint64
 	HighWatermark int64
+	// Unstable and AfterData are the distances from the last stable offset and from the data end to HighWatermark.
+	Unstable, AfterData int64
 	// RetainedBytes is the size of the segments in the object store plus PendingBytes. The other sizes are parts of it,
 	// and overlap with each other.
 	RetainedBytes int64
@@ -34,6 +36,11 @@ type Usage struct {
 	LocalBytes int64
 	// MemoryBytes is the part that the leader can read without its disk.
 	MemoryBytes int64
+}
+
+// Bounds returns the ends of the partition.
+func (u Usage) Bounds() Bounds {
+	return Bounds{HighWatermark: u.HighWatermark, LastStable: u.HighWatermark - u.Unstable, DataEnd: u.HighWatermark - u.AfterData}
 }
 
 // Usage returns the usage of the selected partitions, except for those that never had a record. Like
@@ -57,6 +64,8 @@ func (s *Shard) Usage(_ context.Context, q UsageQuery) ([]Usage, error) {
 			manifest = &fsm.Partition{} // this node has not learned of the partition yet
 		}
 		u := Usage{PartitionID: id, HighWatermark: p.next, PendingBytes: p.bytesFrom(manifest, manifest.NextBase())}
+		ends := p.bounds()
+		u.Unstable, u.AfterData = p.next-ends.LastStable, p.next-ends.DataEnd
 		u.RetainedBytes = manifest.SegmentBytes() + u.PendingBytes
 		if !q.PendingOnly {
 			readable := max(manifest.LogStart, manifest.CompactedEnd)

@@ -15,10 +15,10 @@ import (
 type consumeFlags struct {
 	connection
 
-	group, from, until string
-	partition          int32
-	limit              int64
-	follow             bool
+	group, from, until  string
+	partition           int32
+	limit               int64
+	follow, uncommitted bool
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -30,6 +30,8 @@ func (a *app) consumeCommand() *cobra.Command {
 
 Without --follow, the command stops at the end offsets that it found when it started.
 With -o value (the default), it prints only the value of each record, one per line.
+Without --uncommitted, it omits aborted records, and a partition ends before its oldest
+open transaction.
 
 With --group, the command joins the consumer group. Several instances share the partitions,
 and each resumes from the group's committed offsets. With --group and --partition, it reads
@@ -60,6 +62,7 @@ first uncommitted record. To read a limited number of records, use --max instead
 	fl.StringVar(&f.until, "until", "", "`position` to stop before, in the same forms as --from (default: the end)")
 	numberFlag(fl, &f.limit, "max", "n", 0, "stop after this many records (default: no limit)")
 	fl.BoolVar(&f.follow, "follow", false, "keep waiting for new records until interrupted")
+	fl.BoolVar(&f.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions")
 	return cmd
 }
 
@@ -84,6 +87,9 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 		return nil, usagef("--until and --follow are mutually exclusive")
 	case f.limit < 0 || (f.limit == 0 && cmd.Flags().Changed("max")):
 		return nil, usagef("--max %d: must be 1 or more", f.limit)
+	}
+	if f.uncommitted {
+		j.Isolation = client.ReadUncommitted
 	}
 	if cmd.Flags().Changed("partition") {
 		j.Partition = &f.partition

@@ -165,7 +165,7 @@ func CountRecords(b []byte) int {
 type SharedBatches struct {
 	// Parts are the bytes of the batches, in order.
 	Parts [][]byte
-	// Bytes is the total size of the batches, and Records is their number of records.
+	// Bytes is the total size of the batches, and Records is their number of records, excluding markers.
 	Bytes, Records int
 	// End is the offset after the last batch.
 	End int64
@@ -178,7 +178,7 @@ func Share(b []byte) SharedBatches {
 	}
 	s := SharedBatches{Parts: [][]byte{b}, Bytes: len(b)}
 	for len(b) >= HeaderBytes {
-		s.Records += int(Batch(b).NumRecords())
+		s.Records += Batch(b).DataRecords()
 		s.End = Batch(b).NextOffset()
 		b = b[min(len(b), max(Batch(b).SizeBytes(), HeaderBytes)):]
 	}

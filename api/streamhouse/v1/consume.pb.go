@@ -22,6 +22,60 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Isolation selects whether a read returns the records of open and aborted transactions. No read returns the markers
+// that end transactions, so the offsets of a topic with transactions have gaps.
+type Isolation int32
+
+const (
+	// The same as ISOLATION_READ_COMMITTED.
+	Isolation_ISOLATION_UNSPECIFIED Isolation = 0
+	// Return only records that are committed or not transactional, and stop before the oldest open transaction.
+	Isolation_ISOLATION_READ_COMMITTED Isolation = 1
+	// Also return the records of open and aborted transactions.
+	Isolation_ISOLATION_READ_UNCOMMITTED Isolation = 2
+)
+
+// Enum value maps for Isolation.
+var (
+	Isolation_name = map[int32]string{
+		0: "ISOLATION_UNSPECIFIED",
+		1: "ISOLATION_READ_COMMITTED",
+		2: "ISOLATION_READ_UNCOMMITTED",
+	}
+	Isolation_value = map[string]int32{
+		"ISOLATION_UNSPECIFIED":      0,
+		"ISOLATION_READ_COMMITTED":   1,
+		"ISOLATION_READ_UNCOMMITTED": 2,
+	}
+)
+
+func (x Isolation) Enum() *Isolation {
+	p := new(Isolation)
+	*p = x
+	return p
+}
+
+func (x Isolation) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Isolation) Descriptor() protoreflect.EnumDescriptor {
+	return file_streamhouse_v1_consume_proto_enumTypes[0].Descriptor()
+}
+
+func (Isolation) Type() protoreflect.EnumType {
+	return &file_streamhouse_v1_consume_proto_enumTypes[0]
+}
+
+func (x Isolation) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Isolation.Descriptor instead.
+func (Isolation) EnumDescriptor() ([]byte, []int) {
+	return file_streamhouse_v1_consume_proto_rawDescGZIP(), []int{0}
+}
+
 // ConsumeRequest selects records from one partition.
 type ConsumeRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -37,7 +91,9 @@ type ConsumeRequest struct {
 	// The maximum number of records to return, or 0 for no limit.
 	MaxRecords int32 `protobuf:"varint,6,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	// The optional consumer group that the read is attributed to.
-	Group         string `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`
+	// Whether to return the records of open and aborted transactions. By default they are omitted.
+	Isolation     Isolation `protobuf:"varint,8,opt,name=isolation,proto3,enum=streamhouse.v1.Isolation" json:"isolation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -121,16 +177,30 @@ func (x *ConsumeRequest) GetGroup() string {
 	return ""
 }
 
-// ConsumeResponse contains records in offset order. The offsets of a compacted topic have gaps.
+func (x *ConsumeRequest) GetIsolation() Isolation {
+	if x != nil {
+		return x.Isolation
+	}
+	return Isolation_ISOLATION_UNSPECIFIED
+}
+
+// ConsumeResponse contains records in offset order. Compaction and transactions leave gaps between the offsets.
 type ConsumeResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// The offset after the last committed record of the partition.
+	// The end of the partition for the request's isolation. For a committed read, it is the offset after the last
+	// committed or non-transactional record, but at most last_stable_offset. Otherwise it is log_end_offset.
 	HighWatermark int64 `protobuf:"varint,2,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// The first retained offset of the partition.
 	LogStartOffset int64 `protobuf:"varint,3,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	// The offset to use in the next request.
-	NextOffset    int64 `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// The offset to use in the next request. It can advance even if there are no records, because the node skips markers
+	// and aborted records.
+	NextOffset int64 `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// The first offset of the oldest open transaction, or log_end_offset if no transaction is open. A node with an older
+	// release sends 0.
+	LastStableOffset int64 `protobuf:"varint,5,opt,name=last_stable_offset,json=lastStableOffset,proto3" json:"last_stable_offset,omitempty"`
+	// The offset that the next record or marker will get. A node with an older release sends 0.
+	LogEndOffset  int64 `protobuf:"varint,6,opt,name=log_end_offset,json=logEndOffset,proto3" json:"log_end_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -193,6 +263,20 @@ func (x *ConsumeResponse) GetNextOffset() int64 {
 	return 0
 }
 
+func (x *ConsumeResponse) GetLastStableOffset() int64 {
+	if x != nil {
+		return x.LastStableOffset
+	}
+	return 0
+}
+
+func (x *ConsumeResponse) GetLogEndOffset() int64 {
+	if x != nil {
+		return x.LogEndOffset
+	}
+	return 0
+}
+
 // ConsumeStreamRequest selects records to stream from one partition.
 type ConsumeStreamRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -208,7 +292,9 @@ type ConsumeStreamRequest struct {
 	Group string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
 	// If true, the stream waits for new records at the end of the log. Otherwise it ends at the offset that was the high
 	// watermark when the stream started.
-	Follow        bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
+	Follow bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
+	// Whether to return the records of open and aborted transactions. By default they are omitted.
+	Isolation     Isolation `protobuf:"varint,8,opt,name=isolation,proto3,enum=streamhouse.v1.Isolation" json:"isolation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -292,15 +378,24 @@ func (x *ConsumeStreamRequest) GetFollow() bool {
 	return false
 }
 
+func (x *ConsumeStreamRequest) GetIsolation() Isolation {
+	if x != nil {
+		return x.Isolation
+	}
+	return Isolation_ISOLATION_UNSPECIFIED
+}
+
 // ConsumeStreamResponse contains the next records of a stream. The fields have the same meaning as in ConsumeResponse.
 type ConsumeStreamResponse struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Records        []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	HighWatermark  int64                  `protobuf:"varint,2,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
-	LogStartOffset int64                  `protobuf:"varint,3,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	NextOffset     int64                  `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Records          []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	HighWatermark    int64                  `protobuf:"varint,2,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	LogStartOffset   int64                  `protobuf:"varint,3,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
+	NextOffset       int64                  `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	LastStableOffset int64                  `protobuf:"varint,5,opt,name=last_stable_offset,json=lastStableOffset,proto3" json:"last_stable_offset,omitempty"`
+	LogEndOffset     int64                  `protobuf:"varint,6,opt,name=log_end_offset,json=logEndOffset,proto3" json:"log_end_offset,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ConsumeStreamResponse) Reset() {
@@ -361,6 +456,20 @@ func (x *ConsumeStreamResponse) GetNextOffset() int64 {
 	return 0
 }
 
+func (x *ConsumeStreamResponse) GetLastStableOffset() int64 {
+	if x != nil {
+		return x.LastStableOffset
+	}
+	return 0
+}
+
+func (x *ConsumeStreamResponse) GetLogEndOffset() int64 {
+	if x != nil {
+		return x.LogEndOffset
+	}
+	return 0
+}
+
 // ConsumeRecordBatchesRequest selects record batches from one partition. The fields have the same meaning as in
 // ConsumeRequest.
 type ConsumeRecordBatchesRequest struct {
@@ -376,7 +485,8 @@ type ConsumeRecordBatchesRequest struct {
 	PartitionId uint64 `protobuf:"varint,7,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// If true, the client can decode sparse batches, in which compaction has left gaps between the offsets of the records.
 	// Otherwise the node splits such batches, so that the offsets within each batch are consecutive.
-	AcceptSparse  bool `protobuf:"varint,8,opt,name=accept_sparse,json=acceptSparse,proto3" json:"accept_sparse,omitempty"`
+	AcceptSparse  bool      `protobuf:"varint,8,opt,name=accept_sparse,json=acceptSparse,proto3" json:"accept_sparse,omitempty"`
+	Isolation     Isolation `protobuf:"varint,9,opt,name=isolation,proto3,enum=streamhouse.v1.Isolation" json:"isolation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,18 +577,27 @@ func (x *ConsumeRecordBatchesRequest) GetAcceptSparse() bool {
 	return false
 }
 
+func (x *ConsumeRecordBatchesRequest) GetIsolation() Isolation {
+	if x != nil {
+		return x.Isolation
+	}
+	return Isolation_ISOLATION_UNSPECIFIED
+}
+
 // ConsumeRecordBatchesResponse contains record batches. The offsets have the same meaning as in ConsumeResponse.
 type ConsumeRecordBatchesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Complete Kafka record batches with their offsets set. The first batch may start before the requested offset, and
-	// the client must skip the records below that offset. In a compacted topic, there may be gaps before the first batch
+	// the client must skip the records below that offset. Compaction and transactions leave gaps before the first batch
 	// and between batches.
-	RecordBatches  []byte `protobuf:"bytes,1,opt,name=record_batches,json=recordBatches,proto3" json:"record_batches,omitempty"`
-	HighWatermark  int64  `protobuf:"varint,2,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
-	LogStartOffset int64  `protobuf:"varint,3,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	NextOffset     int64  `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	RecordBatches    []byte `protobuf:"bytes,1,opt,name=record_batches,json=recordBatches,proto3" json:"record_batches,omitempty"`
+	HighWatermark    int64  `protobuf:"varint,2,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	LogStartOffset   int64  `protobuf:"varint,3,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
+	NextOffset       int64  `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	LastStableOffset int64  `protobuf:"varint,5,opt,name=last_stable_offset,json=lastStableOffset,proto3" json:"last_stable_offset,omitempty"`
+	LogEndOffset     int64  `protobuf:"varint,6,opt,name=log_end_offset,json=logEndOffset,proto3" json:"log_end_offset,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ConsumeRecordBatchesResponse) Reset() {
@@ -539,6 +658,20 @@ func (x *ConsumeRecordBatchesResponse) GetNextOffset() int64 {
 	return 0
 }
 
+func (x *ConsumeRecordBatchesResponse) GetLastStableOffset() int64 {
+	if x != nil {
+		return x.LastStableOffset
+	}
+	return 0
+}
+
+func (x *ConsumeRecordBatchesResponse) GetLogEndOffset() int64 {
+	if x != nil {
+		return x.LogEndOffset
+	}
+	return 0
+}
+
 // ListOffsetsRequest selects a position to look up in partitions of one topic.
 type ListOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -550,7 +683,9 @@ type ListOffsetsRequest struct {
 	//	*ListOffsetsRequest_Earliest
 	//	*ListOffsetsRequest_Latest
 	//	*ListOffsetsRequest_TimestampMs
-	Position      isListOffsetsRequest_Position `protobuf_oneof:"position"`
+	Position isListOffsetsRequest_Position `protobuf_oneof:"position"`
+	// Selects the high watermark, as in ConsumeResponse, and the records that a timestamp can match.
+	Isolation     Isolation `protobuf:"varint,6,opt,name=isolation,proto3,enum=streamhouse.v1.Isolation" json:"isolation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -631,6 +766,13 @@ func (x *ListOffsetsRequest) GetTimestampMs() int64 {
 		}
 	}
 	return 0
+}
+
+func (x *ListOffsetsRequest) GetIsolation() Isolation {
+	if x != nil {
+		return x.Isolation
+	}
+	return Isolation_ISOLATION_UNSPECIFIED
 }
 
 type isListOffsetsRequest_Position interface {
@@ -779,7 +921,7 @@ var File_streamhouse_v1_consume_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/consume.proto\x12\x0estreamhouse.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bstreamhouse/v1/record.proto\"\xe6\x01\n" +
+	"\x1cstreamhouse/v1/consume.proto\x12\x0estreamhouse.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bstreamhouse/v1/record.proto\"\x9f\x02\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -788,13 +930,16 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x05 \x01(\x05R\bmaxBytes\x12\x1f\n" +
 	"\vmax_records\x18\x06 \x01(\x05R\n" +
 	"maxRecords\x12\x14\n" +
-	"\x05group\x18\a \x01(\tR\x05group\"\xbd\x01\n" +
+	"\x05group\x18\a \x01(\tR\x05group\x127\n" +
+	"\tisolation\x18\b \x01(\x0e2\x19.streamhouse.v1.IsolationR\tisolation\"\x91\x02\n" +
 	"\x0fConsumeResponse\x128\n" +
 	"\arecords\x18\x01 \x03(\v2\x1e.streamhouse.v1.ConsumedRecordR\arecords\x12%\n" +
 	"\x0ehigh_watermark\x18\x02 \x01(\x03R\rhighWatermark\x12(\n" +
 	"\x10log_start_offset\x18\x03 \x01(\x03R\x0elogStartOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x03R\n" +
-	"nextOffset\"\xce\x01\n" +
+	"nextOffset\x12,\n" +
+	"\x12last_stable_offset\x18\x05 \x01(\x03R\x10lastStableOffset\x12$\n" +
+	"\x0elog_end_offset\x18\x06 \x01(\x03R\flogEndOffset\"\x87\x02\n" +
 	"\x14ConsumeStreamRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -803,13 +948,16 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\vmax_records\x18\x05 \x01(\x03R\n" +
 	"maxRecords\x12\x14\n" +
 	"\x05group\x18\x06 \x01(\tR\x05group\x12\x16\n" +
-	"\x06follow\x18\a \x01(\bR\x06follow\"\xc3\x01\n" +
+	"\x06follow\x18\a \x01(\bR\x06follow\x127\n" +
+	"\tisolation\x18\b \x01(\x0e2\x19.streamhouse.v1.IsolationR\tisolation\"\x97\x02\n" +
 	"\x15ConsumeStreamResponse\x128\n" +
 	"\arecords\x18\x01 \x03(\v2\x1e.streamhouse.v1.ConsumedRecordR\arecords\x12%\n" +
 	"\x0ehigh_watermark\x18\x02 \x01(\x03R\rhighWatermark\x12(\n" +
 	"\x10log_start_offset\x18\x03 \x01(\x03R\x0elogStartOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x03R\n" +
-	"nextOffset\"\x9a\x02\n" +
+	"nextOffset\x12,\n" +
+	"\x12last_stable_offset\x18\x05 \x01(\x03R\x10lastStableOffset\x12$\n" +
+	"\x0elog_end_offset\x18\x06 \x01(\x03R\flogEndOffset\"\xd3\x02\n" +
 	"\x1bConsumeRecordBatchesRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -818,13 +966,16 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x05 \x01(\x05R\bmaxBytes\x12\x14\n" +
 	"\x05group\x18\x06 \x01(\tR\x05group\x12!\n" +
 	"\fpartition_id\x18\a \x01(\x04R\vpartitionId\x12#\n" +
-	"\raccept_sparse\x18\b \x01(\bR\facceptSparse\"\xb7\x01\n" +
+	"\raccept_sparse\x18\b \x01(\bR\facceptSparse\x127\n" +
+	"\tisolation\x18\t \x01(\x0e2\x19.streamhouse.v1.IsolationR\tisolation\"\x8b\x02\n" +
 	"\x1cConsumeRecordBatchesResponse\x12%\n" +
 	"\x0erecord_batches\x18\x01 \x01(\fR\rrecordBatches\x12%\n" +
 	"\x0ehigh_watermark\x18\x02 \x01(\x03R\rhighWatermark\x12(\n" +
 	"\x10log_start_offset\x18\x03 \x01(\x03R\x0elogStartOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x03R\n" +
-	"nextOffset\"\xb3\x01\n" +
+	"nextOffset\x12,\n" +
+	"\x12last_stable_offset\x18\x05 \x01(\x03R\x10lastStableOffset\x12$\n" +
+	"\x0elog_end_offset\x18\x06 \x01(\x03R\flogEndOffset\"\xec\x01\n" +
 	"\x12ListOffsetsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -832,7 +983,8 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"partitions\x12\x1c\n" +
 	"\bearliest\x18\x03 \x01(\bH\x00R\bearliest\x12\x18\n" +
 	"\x06latest\x18\x04 \x01(\bH\x00R\x06latest\x12#\n" +
-	"\ftimestamp_ms\x18\x05 \x01(\x03H\x00R\vtimestampMsB\n" +
+	"\ftimestamp_ms\x18\x05 \x01(\x03H\x00R\vtimestampMs\x127\n" +
+	"\tisolation\x18\x06 \x01(\x0e2\x19.streamhouse.v1.IsolationR\tisolationB\n" +
 	"\n" +
 	"\bposition\"M\n" +
 	"\x13ListOffsetsResponse\x126\n" +
@@ -841,7 +993,11 @@ const file_streamhouse_v1_consume_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12!\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMs\x12!\n" +
-	"\fpartition_id\x18\x04 \x01(\x04R\vpartitionIdBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\fpartition_id\x18\x04 \x01(\x04R\vpartitionId*d\n" +
+	"\tIsolation\x12\x19\n" +
+	"\x15ISOLATION_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18ISOLATION_READ_COMMITTED\x10\x01\x12\x1e\n" +
+	"\x1aISOLATION_READ_UNCOMMITTED\x10\x02BEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_consume_proto_rawDescOnce sync.Once
@@ -855,31 +1011,37 @@ func file_streamhouse_v1_consume_proto_rawDescGZIP() []byte {
 	return file_streamhouse_v1_consume_proto_rawDescData
 }
 
+var file_streamhouse_v1_consume_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_streamhouse_v1_consume_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_streamhouse_v1_consume_proto_goTypes = []any{
-	(*ConsumeRequest)(nil),               // 0: streamhouse.v1.ConsumeRequest
-	(*ConsumeResponse)(nil),              // 1: streamhouse.v1.ConsumeResponse
-	(*ConsumeStreamRequest)(nil),         // 2: streamhouse.v1.ConsumeStreamRequest
-	(*ConsumeStreamResponse)(nil),        // 3: streamhouse.v1.ConsumeStreamResponse
-	(*ConsumeRecordBatchesRequest)(nil),  // 4: streamhouse.v1.ConsumeRecordBatchesRequest
-	(*ConsumeRecordBatchesResponse)(nil), // 5: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ListOffsetsRequest)(nil),           // 6: streamhouse.v1.ListOffsetsRequest
-	(*ListOffsetsResponse)(nil),          // 7: streamhouse.v1.ListOffsetsResponse
-	(*ListedOffset)(nil),                 // 8: streamhouse.v1.ListedOffset
-	(*durationpb.Duration)(nil),          // 9: google.protobuf.Duration
-	(*ConsumedRecord)(nil),               // 10: streamhouse.v1.ConsumedRecord
+	(Isolation)(0),                       // 0: streamhouse.v1.Isolation
+	(*ConsumeRequest)(nil),               // 1: streamhouse.v1.ConsumeRequest
+	(*ConsumeResponse)(nil),              // 2: streamhouse.v1.ConsumeResponse
+	(*ConsumeStreamRequest)(nil),         // 3: streamhouse.v1.ConsumeStreamRequest
+	(*ConsumeStreamResponse)(nil),        // 4: streamhouse.v1.ConsumeStreamResponse
+	(*ConsumeRecordBatchesRequest)(nil),  // 5: streamhouse.v1.ConsumeRecordBatchesRequest
+	(*ConsumeRecordBatchesResponse)(nil), // 6: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ListOffsetsRequest)(nil),           // 7: streamhouse.v1.ListOffsetsRequest
+	(*ListOffsetsResponse)(nil),          // 8: streamhouse.v1.ListOffsetsResponse
+	(*ListedOffset)(nil),                 // 9: streamhouse.v1.ListedOffset
+	(*durationpb.Duration)(nil),          // 10: google.protobuf.Duration
+	(*ConsumedRecord)(nil),               // 11: streamhouse.v1.ConsumedRecord
 }
 var file_streamhouse_v1_consume_proto_depIdxs = []int32{
-	9,  // 0: streamhouse.v1.ConsumeRequest.max_wait:type_name -> google.protobuf.Duration
-	10, // 1: streamhouse.v1.ConsumeResponse.records:type_name -> streamhouse.v1.ConsumedRecord
-	10, // 2: streamhouse.v1.ConsumeStreamResponse.records:type_name -> streamhouse.v1.ConsumedRecord
-	9,  // 3: streamhouse.v1.ConsumeRecordBatchesRequest.max_wait:type_name -> google.protobuf.Duration
-	8,  // 4: streamhouse.v1.ListOffsetsResponse.offsets:type_name -> streamhouse.v1.ListedOffset
-	5,  // [5:5] is the sub-list for method output_type
-	5,  // [5:5] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	10, // 0: streamhouse.v1.ConsumeRequest.max_wait:type_name -> google.protobuf.Duration
+	0,  // 1: streamhouse.v1.ConsumeRequest.isolation:type_name -> streamhouse.v1.Isolation
+	11, // 2: streamhouse.v1.ConsumeResponse.records:type_name -> streamhouse.v1.ConsumedRecord
+	0,  // 3: streamhouse.v1.ConsumeStreamRequest.isolation:type_name -> streamhouse.v1.Isolation
+	11, // 4: streamhouse.v1.ConsumeStreamResponse.records:type_name -> streamhouse.v1.ConsumedRecord
+	10, // 5: streamhouse.v1.ConsumeRecordBatchesRequest.max_wait:type_name -> google.protobuf.Duration
+	0,  // 6: streamhouse.v1.ConsumeRecordBatchesRequest.isolation:type_name -> streamhouse.v1.Isolation
+	0,  // 7: streamhouse.v1.ListOffsetsRequest.isolation:type_name -> streamhouse.v1.Isolation
+	9,  // 8: streamhouse.v1.ListOffsetsResponse.offsets:type_name -> streamhouse.v1.ListedOffset
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_consume_proto_init() }
@@ -898,13 +1060,14 @@ func file_streamhouse_v1_consume_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_consume_proto_rawDesc), len(file_streamhouse_v1_consume_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_streamhouse_v1_consume_proto_goTypes,
 		DependencyIndexes: file_streamhouse_v1_consume_proto_depIdxs,
+		EnumInfos:         file_streamhouse_v1_consume_proto_enumTypes,
 		MessageInfos:      file_streamhouse_v1_consume_proto_msgTypes,
 	}.Build()
 	File_streamhouse_v1_consume_proto = out.File

@@ -24,6 +24,8 @@ type Job struct {
 	From, Until client.Position
 	// FromCommitted makes reading start at the group's committed offsets instead of From.
 	FromCommitted bool
+	// Isolation selects whether the records of open and aborted transactions are read.
+	Isolation client.Isolation
 	// Limit is the maximum number of records to read. Zero means no limit.
 	Limit int64
 	// Follow keeps waiting for new records at the end of the topic.

@@ -42,7 +42,7 @@ func (r *session) readAsMember(ctx context.Context, parts []int32) error {
 		setupCtx, cancel := context.WithTimeout(ctx, r.idleTimeout)
 		defer cancel()
 		var err error
-		if r.ends, err = listOffsets(setupCtx, r.admin, r.job.Topic, r.job.Until, parts...); err == nil {
+		if r.ends, err = listOffsets(setupCtx, r.admin, r.job.Topic, r.job.Until.With(r.job.Isolation), parts...); err == nil {
 			err = r.checkStart(parts[0])
 		}
 		if err != nil {

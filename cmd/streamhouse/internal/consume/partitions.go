@@ -119,7 +119,7 @@ func (r *session) startOffsets(ctx context.Context, parts []int32) (map[int32]in
 	if r.job.FromCommitted {
 		return make(map[int32]int64), nil
 	}
-	return listOffsets(ctx, r.admin, r.job.Topic, r.job.From, parts...)
+	return listOffsets(ctx, r.admin, r.job.Topic, r.job.From.With(r.job.Isolation), parts...)
 }
 
 // findEnds looks up the end offsets of the partitions, which only the leaders know. If any leader is unavailable,
@@ -131,7 +131,7 @@ func (r *session) findEnds(ctx context.Context, parts []int32) error {
 	}
 	probeCtx, cancel := context.WithTimeout(ctx, min(probeTimeout, r.idleTimeout/2))
 	defer cancel()
-	ends, err := listOffsets(probeCtx, r.admin, r.job.Topic, r.job.Until, parts...)
+	ends, err := listOffsets(probeCtx, r.admin, r.job.Topic, r.job.Until.With(r.job.Isolation), parts...)
 	if err == nil || ctx.Err() != nil || !clienterr.IsUnavailable(err) {
 		r.ends = ends
 		return err

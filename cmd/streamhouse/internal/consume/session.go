@@ -61,6 +61,8 @@ type session struct {
 	idleTimeout time.Duration
 	// lastPoll, lastRecords and lastCommit are when the session last polled, received records and committed.
 	lastPoll, lastRecords, lastCommit time.Time
+	// positionSum is the sum of the consumer's positions after the last poll without records.
+	positionSum int64
 }
 
 func isCanceled(err error) bool { return errors.Is(err, context.Canceled) }
@@ -69,6 +71,7 @@ func isCanceled(err error) bool { return errors.Is(err, context.Canceled) }
 // first Poll. On every exit path, run commits the processed records and leaves the group.
 func (r *session) run(ctx context.Context, cfg client.ConsumerConfig, seek, check func(context.Context) error) error {
 	cfg.Group, cfg.Reset, cfg.ManualCommit, cfg.MaxPollRecords = r.job.Group, client.ResetNone, true, pollRecords
+	cfg.Isolation = r.job.Isolation
 	c, err := client.NewConsumer(r.client, cfg)
 	if err != nil {
 		return err
@@ -170,10 +173,26 @@ func (r *session) poll(ctx context.Context) ([]client.Record, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case errors.Is(err, context.DeadlineExceeded) && timeoutCtx.Err() != nil:
+		r.noteSkipping()
 		return nil, nil
 	default:
 		return nil, r.handlePollError(ctx, err)
 	}
+}
+
+// noteSkipping treats a position that advances without records as progress, because skipping a large aborted transaction
+// can take longer than the idle timeout.
+func (r *session) noteSkipping() {
+	var sum int64
+	for _, tp := range r.consumer.Assignment() {
+		if at, err := r.consumer.Position(tp); err == nil {
+			sum += max(at, 0)
+		}
+	}
+	if sum > r.positionSum {
+		r.lastRecords = r.lastPoll
+	}
+	r.positionSum = sum
 }
 
 // handlePollError recovers from a Poll error if it can, and otherwise returns the error.

@@ -1,0 +1,114 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// errReadAgain means that the aborted ranges of batches can no longer be determined, because the partition has changed
+// since the batches were read. The caller must drop the batches.
+var errReadAgain = reason.Sentinel(reason.NoLeader, "the partition changed during the read; retry")
+
+// maxListAttempts limits how often the lists of aborted ranges are read while merges replace their segments.
+const maxListAttempts = 3
+
+// abortedRanges returns the aborted ranges for batches that were read at offset from, sorted by first offset. Committed
+// reads of all protocols use it. The batches must be below the last stable offset.
+//
+// p must have been taken before the batches were read, because a newer manifest may lack the range of a batch that
+// compaction has since removed. live is what a replica knows about these offsets, or the zero value.
+func (b *Broker) abortedRanges(ctx context.Context, p *fsm.Partition, live shard.Aborted, from int64, batches record.SharedBatches) ([]record.AbortedRange, error) {
+	to := batches.End
+	ranges := slices.DeleteFunc(live.Ranges, func(r record.AbortedRange) bool { return r.First >= to })
+	if liveStable := live.LastStable >= to; !liveStable || from < live.CompleteFrom {
+		if !hasTransactions(batches) {
+			return nil, nil
+		}
+		listed, complete, err := b.listedRanges(ctx, p, live.CompleteFrom, from, to)
+		if err != nil {
+			return nil, err
+		}
+		if !complete && !liveStable {
+			return nil, errReadAgain
+		}
+		ranges = append(ranges, listed...)
+		slices.SortFunc(ranges, func(x, y record.AbortedRange) int { return cmp.Compare(x.First, y.First) })
+		ranges = slices.Compact(ranges)
+	}
+	if len(ranges) > 0 {
+		if current, ok := b.meta.View().Partition(p.ID); !ok || from < current.CompactedEnd {
+			ranges = rangesInUse(ranges, batches)
+		}
+	}
+	return ranges, nil
+}
+
+// listedRanges returns the ranges that the segments list for the offsets in [from, to), as History.Aborted does. It
+// uses a manifest that reaches at least uploadedEnd, because the replica has already dropped the ranges below that.
+func (b *Broker) listedRanges(ctx context.Context, p *fsm.Partition, uploadedEnd, from, to int64) (ranges []record.AbortedRange, complete bool, err error) {
+	if p.UploadedEnd < uploadedEnd {
+		if p, err = b.newerManifest(ctx, p, from); err != nil {
+			return nil, false, err
+		}
+	}
+	for range maxListAttempts {
+		if ranges, complete, err = b.cfg.History.Aborted(ctx, p, from, to); !errors.Is(err, object.ErrNotFound) {
+			return ranges, complete, err
+		}
+		var refreshErr error
+		if p, refreshErr = b.newerManifest(ctx, p, from); refreshErr != nil {
+			return nil, false, refreshErr
+		}
+	}
+	e := reason.New(reason.CorruptData, "failed to read the aborted transactions of partition id %d at offset %d: %s", p.ID, from, err)
+	e.Cause = err
+	return nil, false, e
+}
+
+// newerManifest returns the partition after a barrier. It returns errReadAgain if retention or compaction may have
+// removed a range that old has for the records at offset from.
+func (b *Broker) newerManifest(ctx context.Context, old *fsm.Partition, from int64) (*fsm.Partition, error) {
+	if err := b.meta.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	p, ok := b.meta.View().Partition(old.ID)
+	if !ok || from < p.LogStart || from < p.CompactedEnd && (p.CompactedEnd != old.CompactedEnd || p.CompactedMs != old.CompactedMs) {
+		return nil, errReadAgain
+	}
+	return p, nil
+}
+
+// hasTransactions reports whether one of the batches is transactional. Markers are transactional too.
+func hasTransactions(batches record.SharedBatches) bool {
+	for h := range batches.Headers() {
+		if h.Transactional() {
+			return true
+		}
+	}
+	return false
+}
+
+// rangesInUse keeps the ranges that cover one of the batches. Compaction removes a marker only after the aborted
+// batches, so the marker of such a range still exists. A Kafka client that got a range without its marker would also
+// drop the producer's later, committed batches.
+func rangesInUse(ranges []record.AbortedRange, batches record.SharedBatches) []record.AbortedRange {
+	written := make(map[int64][]int64) // by producer id, the last offsets of its transactional batches
+	for h := range batches.Headers() {
+		if h.Transactional() && h.DataRecords() > 0 {
+			written[h.ProducerID()] = append(written[h.ProducerID()], h.NextOffset()-1)
+		}
+	}
+	return slices.DeleteFunc(ranges, func(r record.AbortedRange) bool {
+		offsets := written[r.ProducerID]
+		i, _ := slices.BinarySearch(offsets, r.First)
+		return i == len(offsets) || offsets[i] >= r.Last
+	})
+}

@@ -1,0 +1,135 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// This file removes markers and aborted batches for gRPC and HTTP clients. Kafka clients remove them themselves.
+
+// Isolation selects whether a reader sees the records of open and aborted transactions.
+type Isolation = routing.Isolation
+
+// The isolation levels. routing.Isolation describes them.
+const (
+	ReadCommitted   = routing.ReadCommitted
+	ReadUncommitted = routing.ReadUncommitted
+	ReadStable      = routing.ReadStable
+)
+
+const (
+	// A read skips markers and aborted batches for at most skipTimeout, and at most skipBytes of them. It then returns
+	// only the offset that it has reached, so that a long aborted transaction cannot make every request time out.
+	skipTimeout = 250 * time.Millisecond
+	skipBytes   = 64 << 20
+	// maxRereads limits how often a read starts over because the partition has changed.
+	maxRereads = 5
+)
+
+// readQuery describes one read of a partition.
+type readQuery struct {
+	offset    int64
+	maxBytes  int
+	wait      time.Duration
+	isolation Isolation
+}
+
+// readVisible is like readStored, but returns no markers, and with ReadCommitted no aborted batches. The result may be
+// empty before the end of the partition. Its Offset is then after the requested one. The caller needs no records from
+// the offset end onwards.
+func (b *Broker) readVisible(ctx context.Context, ref partitionRef, q readQuery, end int64) (ReadResult, error) {
+	var skippingSince time.Time
+	for skipped, rereads := 0, 0; ; q.wait = 0 {
+		f, err := b.readStored(ctx, ref, q)
+		if err != nil {
+			return ReadResult{}, err
+		}
+		stored := len(f.Batches)
+		err = b.removeHidden(ctx, &f, q.isolation)
+		if errors.Is(err, errReadAgain) && rereads < maxRereads {
+			rereads++
+			if err = pause.For(ctx, readRetryDelay); err == nil {
+				ref, err = b.partitionWithID(ctx, ref.topic.Name, ref.partition.Number, ref.partition.ID)
+			}
+			if err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return ReadResult{}, err
+		}
+		if skipped == 0 && len(f.Batches) < stored {
+			skippingSince = time.Now()
+		}
+		skipped += stored
+		if len(f.Batches) > 0 || stored == 0 || f.Offset >= min(end, f.HighWatermark) || skipped >= skipBytes || time.Since(skippingSince) >= skipTimeout {
+			return f, nil
+		}
+		q.offset = f.Offset
+	}
+}
+
+// removeHidden removes the batches that a reader must not see, and moves f.Offset past those at the start. It copies
+// the remaining batches only if it removes one between them.
+func (b *Broker) removeHidden(ctx context.Context, f *ReadResult, isolation Isolation) error {
+	batches := record.Share(f.Batches)
+	if !hasTransactions(batches) {
+		return nil
+	}
+	var aborted record.AbortedSet
+	if isolation == ReadCommitted {
+		live := f.remote
+		if live == nil {
+			live = new(b.localAborted(f.manifest, f.Offset, batches.End))
+		}
+		ranges, err := b.abortedRanges(ctx, f.manifest, *live, f.Offset, batches)
+		if err != nil {
+			return err
+		}
+		aborted = record.NewAbortedSet(ranges)
+	}
+	var kept []byte
+	start, at := 0, 0 // the visible batches in f.Batches[start:at] are not in kept yet
+	for h := range batches.Headers() {
+		next := min(at+h.SizeBytes(), len(f.Batches))
+		if h.Control() || aborted.Covers(h) {
+			if kept = appendRun(kept, f.Batches[start:at], len(f.Batches)); len(kept) == 0 {
+				f.Offset = max(f.Offset, min(h.NextOffset(), f.HighWatermark))
+			}
+			start = next
+		}
+		at = next
+	}
+	f.Batches = appendRun(kept, f.Batches[start:], len(f.Batches))
+	return nil
+}
+
+// appendRun appends consecutive batches to kept, whose final size is at most limit. The first run is not copied, and
+// is never modified, because other readers may share it.
+func appendRun(kept, run []byte, limit int) []byte {
+	switch {
+	case len(run) == 0:
+		return kept
+	case len(kept) == 0:
+		return run[:len(run):len(run)]
+	case len(kept)+len(run) > cap(kept):
+		kept = append(make([]byte, 0, limit), kept...)
+	}
+	return append(kept, run...)
+}
+
+// localAborted returns what this node's replica knows about the offsets in [from, to), or the zero value if there is no
+// such replica.
+func (b *Broker) localAborted(p *fsm.Partition, from, to int64) shard.Aborted {
+	if local, ok := b.router.Local(p.Shard); ok {
+		return local.Aborted(p.ID, from, to)
+	}
+	return shard.Aborted{}
+}
