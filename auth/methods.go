@@ -74,6 +74,7 @@ var Methods = map[string]Method{
 	servicePrefix + "Produce":              {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
 	servicePrefix + "ProduceBatch":         {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
 	servicePrefix + "ProduceRecordBatches": {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
+	servicePrefix + "ProduceConditional":   {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
 	servicePrefix + "ProduceStream":        {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
 	servicePrefix + "InitTransactions":     {Permissions: []Permission{writeTransactionalID, readGroup}},
 	servicePrefix + "CommitTransaction":    {Permissions: []Permission{writeTransactionalID, writeTopic, readGroup, readTopic}, Quota: access.ProduceBytes},

@@ -57,6 +57,8 @@ func (p *partitionBatch) failure() error {
 		e.Message = fmt.Sprintf("the previous transaction of producer %d is still completing in the partition", b.ProducerID())
 	case reason.TooManyTransactions:
 		e.Message = "the partition's shard has reached its limit on open or recently aborted transactions"
+	case reason.OffsetConflict:
+		e = p.conflictError()
 	case reason.PartitionNotFound:
 		return partitionNotFound(p.batch.Topic, p.number)
 	default:
@@ -172,7 +174,7 @@ func (r *appendRequest) appendOnLeader(ctx context.Context, batches []*partition
 			continue
 		}
 		p.result, p.forwarded = results[i], forwarded
-		if maybeStored && mayHideEarlierWrite(results[i].Reason) {
+		if maybeStored && (mayHideEarlierWrite(results[i].Reason) || p.conditionMayHoldLater()) {
 			p.err = routing.OutcomeUnknown(p.failure())
 		}
 	}

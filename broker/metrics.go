@@ -31,6 +31,7 @@ const (
 	typeNotFound    = "not_found"
 	typeTooLarge    = "too_large"
 	typeSequence    = "sequence"
+	typeConflict    = "conflict"
 	typeThrottled   = "throttled"
 	typeUnavailable = "unavailable"
 	typeUnknown     = "outcome_unknown"
@@ -45,7 +46,7 @@ const (
 var (
 	producerErrorTypes = []string{
 		typeInvalid, typeNotFound, typeTooLarge, typeSequence, typeThrottled, typeUnavailable, typeUnknown, typeTimeout,
-		typeCanceled, typeInternal,
+		typeCanceled, typeInternal, typeConflict,
 	}
 	consumerErrorTypes = []string{
 		typeInvalid, typeNotFound, typeTooLarge, typeOutOfRange, typeMembership, typeThrottled, typeUnavailable, typeUnknown, typeTimeout,
@@ -78,6 +79,8 @@ func errorType(why reason.Reason) string {
 		return typeTimeout
 	case reason.Canceled:
 		return typeCanceled
+	case reason.OffsetConflict:
+		return typeConflict
 	case reason.OffsetOutOfRange:
 		return typeOutOfRange
 	case reason.CorruptData:
@@ -97,10 +100,10 @@ func producerErrorType(why reason.Reason) string {
 	}
 }
 
-// consumerErrorType returns the error type for a consume or commit request. Sequence errors apply only to producers and
-// count as internal.
+// consumerErrorType returns the error type for a consume or commit request. Sequence errors and conflicts apply only to
+// producers and count as internal.
 func consumerErrorType(why reason.Reason) string {
-	if t := errorType(why); t != typeSequence {
+	if t := errorType(why); t != typeSequence && t != typeConflict {
 		return t
 	}
 	return typeInternal

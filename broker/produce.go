@@ -31,6 +31,8 @@ type Write struct {
 	Partitions []int32
 	// Producer identifies the idempotent producer of Records, if there is one.
 	Producer *Producer
+	// Condition makes the write of Records conditional. It may be nil.
+	Condition *Condition
 	// Durable writes are acknowledged once they are in the object store.
 	Durable bool
 	// Rules selects how Batches and their sequence numbers are validated. Any value other than shard.NativeRules
@@ -137,6 +139,8 @@ func (b *Broker) plan(ctx context.Context, w *Write) (*plannedWrite, error) {
 	planned := &plannedWrite{durable: w.Durable, rules: w.Rules, batchEpoch: batchLeaderEpoch(b.meta.View())}
 	var err error
 	switch {
+	case w.Condition != nil:
+		err = b.planConditional(ctx, planned, w)
 	case w.Batches != nil:
 		err = b.planBatches(ctx, planned, w)
 	default:

@@ -34,7 +34,10 @@ func (b *Broker) planKafkaBatch(planned *plannedWrite, ref partitionRef, batch r
 		normalized.SetAppendTime(nowMs)
 	}
 	planned.addBatch(ref, normalized, stats)
-	return nil
+	if c.ConditionalAppend {
+		planned.batches[len(planned.batches)-1].batch.ExpectedOffset, err = expectedBaseOffset(normalized)
+	}
+	return err
 }
 
 // kafkaBatchTooLarge returns an error that names the setting to raise.

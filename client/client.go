@@ -29,6 +29,8 @@ type Client struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // background goroutines
 
+	conditionalProducers producerPool
+
 	mu           sync.Mutex
 	closed       bool
 	conns        map[string]*conn        // by address

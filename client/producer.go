@@ -147,6 +147,11 @@ func (p *Producer) validateRecord(r *Record, size int) error {
 	if size > p.cfg.BufferBytes {
 		return tooLargeError("record of %d bytes exceeds the producer's buffer of %d bytes", size, p.cfg.BufferBytes)
 	}
+	return r.validate()
+}
+
+// validate rejects a record that cannot be encoded.
+func (r *Record) validate() error {
 	for i := range r.Headers {
 		if !utf8.ValidString(r.Headers[i].Key) {
 			return invalidFieldError("headers", "the key of header %d is not valid UTF-8", i)

@@ -5,6 +5,7 @@ import "cmp"
 // configDescriptions describes the topic configs that have an effect.
 var configDescriptions = map[string]string{
 	ConfigCleanupPolicy:       "With delete, retention applies. With compact, every record needs a key, and the older values of each key are removed.",
+	ConfigConditionalAppend:   "Whether a record from a Kafka client is stored only at the offset that its header streamhouse-expected-offset names.",
 	ConfigMaxMessageBytes:     "The maximum size of a write. The node's own limit applies if it is lower.",
 	ConfigRetentionBytes:      "The maximum number of bytes that each partition retains. A negative value means no limit.",
 	ConfigRetentionMs:         "How long records are retained after their upload. -1 means no limit.",

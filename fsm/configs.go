@@ -27,6 +27,8 @@ const (
 	// ConfigCleanupPolicy is "delete", "compact", or both. Without "delete", retention by age or size is disabled. With
 	// "compact", every record must have a key, and compaction removes the older records of each key.
 	ConfigCleanupPolicy = "cleanup.policy"
+	// ConfigConditionalAppend makes the writes of Kafka clients conditional if they have a certain record header.
+	ConfigConditionalAppend = "conditional.append.enable"
 	// The remaining keys control compaction. CompactionConfig describes them.
 	ConfigMinDirtyRatio    = "min.cleanable.dirty.ratio"
 	ConfigMinCompactionLag = "min.compaction.lag.ms"
@@ -70,6 +72,8 @@ var configs = map[string]configBounds{
 	ConfigTimestampBefore: {lowest: 0, highest: math.MaxInt64},
 	ConfigTimestampAfter:  {lowest: 0, highest: math.MaxInt64},
 	ConfigCleanupPolicy:   {choices: []string{"delete", "compact", "compact,delete", "delete,compact"}},
+
+	ConfigConditionalAppend: {choices: []string{"false", "true"}},
 }
 
 // inertConfigs lists Kafka's topic configs that have no effect in StreamHouse, with their defaults. They are stored and
@@ -253,6 +257,8 @@ type EffectiveConfig struct {
 	MaxMessageBytes int64
 	// Compacted requires a key in every record.
 	Compacted bool
+	// ConditionalAppend enables the record header with which Kafka clients name an expected offset.
+	ConditionalAppend bool
 	// AppendTime replaces the producer's timestamps with the broker's time.
 	AppendTime bool
 	// TimestampBeforeMs and TimestampAfterMs limit how far a record's timestamp may be before or after the broker's
@@ -289,6 +295,7 @@ func (t *Topic) EffectiveConfig() EffectiveConfig {
 	}
 	set(ConfigTimestampBefore, 0, &c.TimestampBeforeMs)
 	set(ConfigTimestampAfter, 0, &c.TimestampAfterMs)
+	c.ConditionalAppend = t.Config[ConfigConditionalAppend] == "true"
 	c.AppendTime = t.Config[ConfigTimestampType] == logAppendTime
 	if policy, ok := t.Config[ConfigCleanupPolicy]; ok {
 		c.Compacted = t.hasCompactPolicy()

@@ -31,6 +31,8 @@ var kafkaConfigs = map[string]kafkaParser{
 	ConfigTimestampType:   parseTimestampType,
 	ConfigCleanupPolicy:   parseCleanupPolicy,
 
+	ConfigConditionalAppend: parseBoolean,
+
 	"follower.replication.throttled.replicas": parseList,
 	"leader.replication.throttled.replicas":   parseList,
 
@@ -166,6 +168,8 @@ func parseCleanupPolicy(value string) (stored, expected string) {
 // is allowed only after all nodes are upgraded.
 func ConfigValueLevel(key, value string) uint32 {
 	switch {
+	case key == ConfigConditionalAppend && value == "true": // an older leader would ignore the header
+		return FeatureLevelTransactions
 	case value == "0" && (key == ConfigRetentionMs || key == ConfigRetentionBytes || key == ConfigMaxMessageBytes),
 		value == "" && key == ConfigCleanupPolicy,
 		key == configTimestampDifference,

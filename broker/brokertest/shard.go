@@ -177,6 +177,10 @@ func (r *Replica) Append(ctx context.Context, batches []shard.AppendBatch, durab
 			results[i].Reason = rejectReason
 			continue
 		}
+		if end := r.highWatermarkLocked(b.PartitionID); b.ExpectedOffset != nil && *b.ExpectedOffset != end {
+			results[i] = shard.AppendResult{Reason: reason.OffsetConflict, BaseOffset: end}
+			continue
+		}
 		results[i].BaseOffset = r.storeLocked(b.PartitionID, b.Data)
 	}
 	r.wakeLocked()

@@ -10,6 +10,7 @@ var (
 	producerMethods = map[string]bool{
 		streamhousev1.StreamHouseService_Produce_FullMethodName:              true,
 		streamhousev1.StreamHouseService_ProduceBatch_FullMethodName:         true,
+		streamhousev1.StreamHouseService_ProduceConditional_FullMethodName:   true,
 		streamhousev1.StreamHouseService_ProduceRecordBatches_FullMethodName: true,
 		streamhousev1.StreamHouseService_ProduceStream_FullMethodName:        true,
 		streamhousev1.StreamHouseService_CommitTransaction_FullMethodName:    true,

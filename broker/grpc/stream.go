@@ -42,6 +42,11 @@ func (s *writeStream) Recv() (*broker.StreamRequest, error) {
 		if out.Err == nil {
 			err = batchesFromProto(&out.Write, kind.RecordBatches)
 		}
+	case *streamhousev1.ProduceStreamRequest_Conditional:
+		out.Topic, err = kind.Conditional.GetTopic(), nil
+		if out.Err == nil {
+			err = conditionalFromProto(&out.Write, kind.Conditional)
+		}
 	default:
 		err = reason.Invalid("write", "must be set")
 	}

@@ -139,6 +139,9 @@ func decodeStream(b []byte, m *streamhousev1.ProduceStreamRequest) error {
 			m.Write = &streamhousev1.ProduceStreamRequest_RecordBatches{RecordBatches: req}
 			writes++
 			return true, decodeRecordBatches(val, req)
+		case 6: // conditional, which is copied
+			writes++
+			return false, nil
 		default:
 			return false, nil
 		}

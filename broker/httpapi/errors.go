@@ -34,6 +34,7 @@ var codeStatuses = map[codes.Code]int{
 	codes.NotFound:           http.StatusNotFound,
 	codes.AlreadyExists:      http.StatusConflict,
 	codes.FailedPrecondition: http.StatusConflict,
+	codes.Aborted:            http.StatusConflict,
 	codes.ResourceExhausted:  http.StatusTooManyRequests,
 	codes.Canceled:           statusClientClosed,
 	codes.Unavailable:        http.StatusServiceUnavailable,

@@ -63,6 +63,10 @@ func (w *WrittenRecords) appendJSON(b []byte) []byte {
 type produceInput struct {
 	Topic string `path:"topic" example:"orders" doc:"The topic's name."`
 	Acks  string `query:"acks" enum:"quorum,durable" default:"quorum" doc:"Whether to respond once a quorum has the records on disk, or once they are also in the object store."`
+
+	ExpectedOffset Optional[int64] `query:"expected_offset" doc:"Makes the write conditional: the records are stored only if the first one gets this offset. Otherwise the status is 409, the reason is OFFSET_CONFLICT, and the metadata contains log_end_offset. It requires partition."`
+	Partition      Optional[int32] `query:"partition" doc:"The partition of all records of a conditional write."`
+	IdempotencyKey string          `query:"idempotency_key" doc:"Makes a conditional write safe to retry: a write with the same key, expected offset and records as a stored one succeeds without storing anything. Competing writers must use different keys. The limit is 256 bytes."`
 }
 
 func (s *Server) registerProduce() {
@@ -95,7 +99,7 @@ func (s *Server) produce(ctx context.Context, in *produceInput) (*WrittenRecords
 	if err != nil {
 		return nil, err
 	}
-	stored, err := s.broker.WriteRecords(ctx, broker.Write{Topic: in.Topic, Records: req.Records, Partitions: req.Partitions, Durable: in.Acks == "durable"})
+	stored, err := s.writeRecords(ctx, in, broker.Write{Topic: in.Topic, Records: req.Records, Partitions: req.Partitions, Durable: in.Acks == "durable"})
 	if err != nil {
 		return nil, err
 	}

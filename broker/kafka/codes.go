@@ -138,7 +138,9 @@ func codeOf(err error) int16 {
 		return codeInvalidProducerEpoch
 	case reason.UnknownProducer:
 		return codeUnknownProducerID
-	case reason.OffsetOutOfRange:
+	case reason.OffsetOutOfRange, reason.OffsetConflict:
+		// No producer retries this code or treats it as fatal. No other failure of a write has it, which matters because
+		// most clients do not show the message.
 		return codeOffsetOutOfRange
 	case reason.TopicExists:
 		return codeTopicExists

@@ -132,10 +132,11 @@ func TestDescribeConfigsMergesRepeatedResources(t *testing.T) {
 		}
 		got = append(got, out)
 	}
+	kafkaKeys := slices.DeleteFunc(fsm.ConfigKeys(), func(key string) bool { return key == fsm.ConfigConditionalAppend })
 	require.Equal(t, []result{
-		{"1", 0, fsm.ConfigKeys()},
+		{"1", 0, kafkaKeys},
 		{"1", 0, []string{"broker.id"}},
-		{"widened", 0, fsm.ConfigKeys()},
+		{"widened", 0, kafkaKeys},
 		{"selected", 0, []string{fsm.ConfigCleanupPolicy, fsm.ConfigRetentionMs}},
 		{"missing", codeUnknownTopicOrPartition, nil},
 	}, got)

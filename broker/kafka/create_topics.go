@@ -67,7 +67,7 @@ func (c *requestContext) createdConfigs(t *fsm.Topic, defaults *[]kmsg.CreateTop
 	if len(t.Config) == 0 && *defaults != nil {
 		return *defaults
 	}
-	for _, key := range t.ConfigKeys() {
+	for _, key := range listedTopicConfigs(t) {
 		value, source := c.topicConfig(t, key)
 		all = append(all, kmsg.CreateTopicsResponseTopicConfig{Name: key, Value: &value, Source: int8(source)})
 	}

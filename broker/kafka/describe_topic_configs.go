@@ -35,6 +35,8 @@ var topicConfigInfos = map[string]topicConfigInfo{
 	fsm.ConfigTimestampBefore: {longConfig, "log.message.timestamp.before.max.ms"},
 	fsm.ConfigTimestampType:   {stringConfig, "log.message.timestamp.type"},
 
+	fsm.ConfigConditionalAppend: {boolConfig, ""},
+
 	fsm.ConfigDeleteRetention:  {longConfig, "log.cleaner.delete.retention.ms"},
 	fsm.ConfigMaxCompactionLag: {longConfig, "log.cleaner.max.compaction.lag.ms"},
 	fsm.ConfigMinDirtyRatio:    {doubleConfig, "log.cleaner.min.cleanable.ratio"},
@@ -73,6 +75,15 @@ var topicConfigInfos = map[string]topicConfigInfo{
 	"unclean.leader.election.enable":          {kind: boolConfig, synonym: "unclean.leader.election.enable"},
 }
 
+// listedTopicConfigs returns the keys of the configs that Kafka clients see. A config that Apache Kafka lacks is listed
+// only if the topic sets it, so that tools can copy all configs of an ordinary topic to Kafka.
+func listedTopicConfigs(t *fsm.Topic) []string {
+	if _, set := t.Config[fsm.ConfigConditionalAppend]; set {
+		return t.ConfigKeys()
+	}
+	return slices.DeleteFunc(slices.Clone(t.ConfigKeys()), func(key string) bool { return key == fsm.ConfigConditionalAppend })
+}
+
 // topicConfig returns the value that a topic sets, or else the default.
 func (c *requestContext) topicConfig(t *fsm.Topic, key string) (string, kmsg.ConfigSource) {
 	if value, set := t.Config[key]; set {
@@ -94,7 +105,7 @@ func (c *requestContext) describeTopicConfigs(
 		}
 		return out
 	}
-	for _, key := range found.Topic.ConfigKeys() {
+	for _, key := range listedTopicConfigs(found.Topic) {
 		if len(requested.ConfigNames) > 0 && !slices.Contains(requested.ConfigNames, key) {
 			continue
 		}

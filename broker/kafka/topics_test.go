@@ -233,7 +233,7 @@ func TestAlterConfigsReplacesAllOnLaggingNode(t *testing.T) {
 
 func TestDescribeTopicConfigs(t *testing.T) {
 	a := newTopicAdmin(t, fsm.FeatureLevel)
-	a.create(false, newTopicSpec("t", "max.message.bytes", "300000000", "message.format.version", "3.0-IV1"))
+	a.create(false, newTopicSpec("t", "max.message.bytes", "300000000", "message.format.version", "3.0-IV1", fsm.ConfigConditionalAppend, "TRUE"))
 	req := &kmsg.DescribeConfigsRequest{Version: 4, IncludeSynonyms: true, IncludeDocumentation: true, Resources: []kmsg.DescribeConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t", ConfigNames: []string{}},
 	}}

@@ -28,6 +28,8 @@ type Cluster struct {
 	groups         map[string]*group
 	nodes          []*Node
 	lastProducerID int64
+	// keyedProducers holds the producer IDs of the conditional writes that have an idempotency key, by their encoding.
+	keyedProducers map[string]int64
 	// partitionsCreated counts all partitions ever created, to give each a unique ID.
 	partitionsCreated uint64
 	nodeState         map[string]streamhousev1.NodeState

@@ -25,6 +25,8 @@ type produceFlags struct {
 	key, separator, acks, input, file string
 	headers                           []string
 	partition, create                 int32
+	expectedOffset                    int64
+	idempotencyKey                    string
 }
 
 // The values of --input.
@@ -64,12 +66,17 @@ Blank lines and a byte order mark are skipped. The command stops at a line with 
 or duplicate field, or with invalid UTF-8; the lines before it are written. To store the
 lines of any other JSON Lines file unchanged, keep the default, --input lines.
 
-With --input whole, the entire input is one record.`,
+With --input whole, the entire input is one record.
+
+With --expected-offset, all records are written as one batch, and only if the first one gets
+that offset. Otherwise nothing is written, and the error names the partition's log end
+offset. With --idempotency-key, repeating a command that succeeded succeeds again.`,
 		Example: `  streamhouse produce events --file app.log
   seq 1000 | streamhouse produce events --create 3
   echo 'user-7:signed in' | streamhouse produce events --key-separator :
   streamhouse consume events -o json | streamhouse produce copy --create 3 --input json
-  streamhouse produce reports --input whole -H type=json --file report.json`,
+  streamhouse produce reports --input whole -H type=json --file report.json
+  echo paid | streamhouse produce order-7 --partition 0 --expected-offset 3`,
 		Args: exactArgs("TOPIC"),
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, args []string) error {
 			job, err := f.job(cmd, args[0])
@@ -88,6 +95,8 @@ With --input whole, the entire input is one record.`,
 	numberFlag(fl, &f.partition, "partition", "", 0, "partition for all records (default: chosen by key; records without a key are spread out)")
 	numberFlag(fl, &f.create, "create", "", 0, "create the topic with this many `partitions` if it does not exist (default: fail)")
 	fl.StringVar(&f.acks, "acks", "quorum", "when to acknowledge a write: `quorum` (on disk on a majority of replicas) or durable (in the object store)")
+	numberFlag(fl, &f.expectedOffset, "expected-offset", "", 0, "write only if the partition ends at this `offset`; requires --partition (default: no condition)")
+	fl.StringVar(&f.idempotencyKey, "idempotency-key", "", "`text` that identifies this writer, so that a conditional write can be repeated")
 	f.file = "-"
 	fl.Var(onceFlag(&f.file), "file", "file to read; - is stdin")
 	cmd.MarkFlagsMutuallyExclusive("key", "key-separator")
@@ -104,6 +113,8 @@ type produceJob struct {
 	create    int32
 	file      string
 	input     string
+	// condition is nil unless the write is conditional.
+	condition *client.ConditionalWrite
 	// headers are added to every record.
 	headers []client.Header
 	logf    func(format string, args ...any)
@@ -142,7 +153,9 @@ func (f *produceFlags) job(cmd *cobra.Command, topic string) (*produceJob, error
 	if cmd.Flags().Changed("partition") {
 		j.partition = &f.partition
 	}
-	return j, nil
+	var err error
+	j.condition, err = f.condition(cmd, topic)
+	return j, err
 }
 
 func (j *produceJob) producerConfig() client.ProducerConfig {
@@ -166,6 +179,9 @@ func (a *app) produce(ctx context.Context, job *produceJob) error {
 	defer func() { _ = cl.Close() }() // all requests have completed
 	if err := a.checkProduce(ctx, job, client.NewAdmin(cl)); err != nil {
 		return err
+	}
+	if job.condition != nil {
+		return a.produceConditional(ctx, job, cl, lines.NewReader(in))
 	}
 	p, err := client.NewProducer(cl, job.producerConfig())
 	if err != nil {
@@ -239,33 +255,44 @@ func (j *produceJob) produceAll(ctx context.Context, p *client.Producer, in *lin
 // sendLines passes lines to the producer until the input ends.
 func (j *produceJob) sendLines(ctx context.Context, p *client.Producer, in *lines.Reader, t *tally.Tally) error {
 	for {
-		next := in.Next
-		if j.input == inputWhole {
-			next = in.ReadAll
-		}
-		line, err := next()
+		r, err := j.nextRecord(in)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
+		err = t.Submit(in.Number, func(promise client.Promise) error { return p.Produce(ctx, r, promise) })
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// nextRecord returns the next record of the input, or io.EOF. The record is valid until the next call.
+func (j *produceJob) nextRecord(in *lines.Reader) (*client.Record, error) {
+	next := in.Next
+	if j.input == inputWhole {
+		next = in.ReadAll
+	}
+	for {
+		line, err := next()
+		if err != nil {
+			return nil, err
+		}
 		r, err := j.record(line, in)
 		if errors.Is(err, lines.ErrBlank) {
 			continue
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		r.Topic = j.topic
 		r.Headers = append(r.Headers, j.headers...)
 		if j.partition != nil {
 			r.Partition = *j.partition
 		}
-		err = t.Submit(in.Number, func(promise client.Promise) error { return p.Produce(ctx, r, promise) })
-		if err != nil {
-			return err
-		}
+		return r, nil
 	}
 }
 

@@ -108,7 +108,10 @@ delete.retention.ms how long a tombstone stays.
 
 message.timestamp.type selects the producer's time or the time of arrival.
 message.timestamp.before.max.ms and message.timestamp.after.max.ms reject records with a
-timestamp too far in the past or the future.`,
+timestamp too far in the past or the future.
+
+conditional.append.enable=true lets Kafka clients name the offset that a record must get, in
+the header streamhouse-expected-offset.`,
 		Example: `  streamhouse topic create events --partitions 12
   streamhouse topic create audit --config retention.ms=-1 --config max.message.bytes=65536
   streamhouse topic create prices --config cleanup.policy=compact`,

@@ -136,7 +136,8 @@ const (
 	ErrorReason_ERROR_REASON_TRANSACTION_NOT_FOUND ErrorReason = 51
 	// The shard has reached a limit on transactional ids, open transactions or aborted ranges.
 	ErrorReason_ERROR_REASON_TOO_MANY_TRANSACTIONS ErrorReason = 52
-	// The partition does not end at the offset that a conditional write expects. Nothing was written.
+	// ABORTED: the partition does not end at the offset that a conditional write expects. Nothing was written. Metadata:
+	// partition, expected_offset, log_end_offset.
 	ErrorReason_ERROR_REASON_OFFSET_CONFLICT ErrorReason = 53
 )
 

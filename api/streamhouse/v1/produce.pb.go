@@ -479,6 +479,152 @@ func (x *ProduceRecordBatchesResponse) GetBatches() []*WrittenBatch {
 	return nil
 }
 
+// ProduceConditionalRequest contains records that are stored only if their partition ends at the expected offset. They
+// are stored together or not at all.
+//
+// The condition is not a field of ProduceBatchRequest, because a node of an earlier release would ignore that field and
+// store the records. Such a node rejects this message.
+type ProduceConditionalRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Topic     string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Partition int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Records   []*Record              `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
+	Acks      Acks                   `protobuf:"varint,4,opt,name=acks,proto3,enum=streamhouse.v1.Acks" json:"acks,omitempty"`
+	// Makes a retry of a stored write succeed. A conflict does not consume sequence numbers.
+	Producer *ProducerSequence `protobuf:"bytes,5,opt,name=producer,proto3" json:"producer,omitempty"`
+	// The offset that the first record must get: the partition's log end offset.
+	ExpectedOffset int64 `protobuf:"varint,6,opt,name=expected_offset,json=expectedOffset,proto3" json:"expected_offset,omitempty"`
+	// An alternative to producer, of at most 256 bytes. A write with the same key, expected offset and records as a
+	// stored one is a duplicate. Competing writers must use different keys.
+	IdempotencyKey string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ProduceConditionalRequest) Reset() {
+	*x = ProduceConditionalRequest{}
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProduceConditionalRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProduceConditionalRequest) ProtoMessage() {}
+
+func (x *ProduceConditionalRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProduceConditionalRequest.ProtoReflect.Descriptor instead.
+func (*ProduceConditionalRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ProduceConditionalRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ProduceConditionalRequest) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ProduceConditionalRequest) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ProduceConditionalRequest) GetAcks() Acks {
+	if x != nil {
+		return x.Acks
+	}
+	return Acks_ACKS_UNSPECIFIED
+}
+
+func (x *ProduceConditionalRequest) GetProducer() *ProducerSequence {
+	if x != nil {
+		return x.Producer
+	}
+	return nil
+}
+
+func (x *ProduceConditionalRequest) GetExpectedOffset() int64 {
+	if x != nil {
+		return x.ExpectedOffset
+	}
+	return 0
+}
+
+func (x *ProduceConditionalRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
+}
+
+// ProduceConditionalResponse says where the records were stored.
+type ProduceConditionalResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Batch         *WrittenBatch          `protobuf:"bytes,1,opt,name=batch,proto3" json:"batch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProduceConditionalResponse) Reset() {
+	*x = ProduceConditionalResponse{}
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProduceConditionalResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProduceConditionalResponse) ProtoMessage() {}
+
+func (x *ProduceConditionalResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProduceConditionalResponse.ProtoReflect.Descriptor instead.
+func (*ProduceConditionalResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ProduceConditionalResponse) GetBatch() *WrittenBatch {
+	if x != nil {
+		return x.Batch
+	}
+	return nil
+}
+
 // ProduceStreamRequest is one write in a ProduceStream.
 type ProduceStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -488,6 +634,7 @@ type ProduceStreamRequest struct {
 	//
 	//	*ProduceStreamRequest_Batch
 	//	*ProduceStreamRequest_RecordBatches
+	//	*ProduceStreamRequest_Conditional
 	Write isProduceStreamRequest_Write `protobuf_oneof:"write"`
 	// The optional W3C trace context of this write, in the format of the HTTP headers traceparent and tracestate. It is
 	// sent with each write because a stream outlives any one trace.
@@ -499,7 +646,7 @@ type ProduceStreamRequest struct {
 
 func (x *ProduceStreamRequest) Reset() {
 	*x = ProduceStreamRequest{}
-	mi := &file_streamhouse_v1_produce_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -511,7 +658,7 @@ func (x *ProduceStreamRequest) String() string {
 func (*ProduceStreamRequest) ProtoMessage() {}
 
 func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_produce_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -524,7 +671,7 @@ func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamRequest.ProtoReflect.Descriptor instead.
 func (*ProduceStreamRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProduceStreamRequest) GetId() uint64 {
@@ -559,6 +706,15 @@ func (x *ProduceStreamRequest) GetRecordBatches() *ProduceRecordBatchesRequest {
 	return nil
 }
 
+func (x *ProduceStreamRequest) GetConditional() *ProduceConditionalRequest {
+	if x != nil {
+		if x, ok := x.Write.(*ProduceStreamRequest_Conditional); ok {
+			return x.Conditional
+		}
+	}
+	return nil
+}
+
 func (x *ProduceStreamRequest) GetTraceparent() string {
 	if x != nil {
 		return x.Traceparent
@@ -585,9 +741,15 @@ type ProduceStreamRequest_RecordBatches struct {
 	RecordBatches *ProduceRecordBatchesRequest `protobuf:"bytes,3,opt,name=record_batches,json=recordBatches,proto3,oneof"`
 }
 
+type ProduceStreamRequest_Conditional struct {
+	Conditional *ProduceConditionalRequest `protobuf:"bytes,6,opt,name=conditional,proto3,oneof"`
+}
+
 func (*ProduceStreamRequest_Batch) isProduceStreamRequest_Write() {}
 
 func (*ProduceStreamRequest_RecordBatches) isProduceStreamRequest_Write() {}
+
+func (*ProduceStreamRequest_Conditional) isProduceStreamRequest_Write() {}
 
 // ProduceStreamResponse is the result of one write in a ProduceStream. Responses arrive in request order.
 type ProduceStreamResponse struct {
@@ -607,7 +769,7 @@ type ProduceStreamResponse struct {
 
 func (x *ProduceStreamResponse) Reset() {
 	*x = ProduceStreamResponse{}
-	mi := &file_streamhouse_v1_produce_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +781,7 @@ func (x *ProduceStreamResponse) String() string {
 func (*ProduceStreamResponse) ProtoMessage() {}
 
 func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_produce_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +794,7 @@ func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamResponse.ProtoReflect.Descriptor instead.
 func (*ProduceStreamResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProduceStreamResponse) GetId() uint64 {
@@ -678,7 +840,7 @@ type InitProducerRequest struct {
 
 func (x *InitProducerRequest) Reset() {
 	*x = InitProducerRequest{}
-	mi := &file_streamhouse_v1_produce_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -690,7 +852,7 @@ func (x *InitProducerRequest) String() string {
 func (*InitProducerRequest) ProtoMessage() {}
 
 func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_produce_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -703,7 +865,7 @@ func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerRequest.ProtoReflect.Descriptor instead.
 func (*InitProducerRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *InitProducerRequest) GetProducerId() int64 {
@@ -731,7 +893,7 @@ type InitProducerResponse struct {
 
 func (x *InitProducerResponse) Reset() {
 	*x = InitProducerResponse{}
-	mi := &file_streamhouse_v1_produce_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +905,7 @@ func (x *InitProducerResponse) String() string {
 func (*InitProducerResponse) ProtoMessage() {}
 
 func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_produce_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_produce_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +918,7 @@ func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerResponse.ProtoReflect.Descriptor instead.
 func (*InitProducerResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_produce_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *InitProducerResponse) GetProducerId() int64 {
@@ -812,11 +974,22 @@ const file_streamhouse_v1_produce_proto_rawDesc = "" +
 	"\x0erecord_batches\x18\x03 \x01(\fR\rrecordBatches\x12(\n" +
 	"\x04acks\x18\x04 \x01(\x0e2\x14.streamhouse.v1.AcksR\x04acks\"V\n" +
 	"\x1cProduceRecordBatchesResponse\x126\n" +
-	"\abatches\x18\x01 \x03(\v2\x1c.streamhouse.v1.WrittenBatchR\abatches\"\x84\x02\n" +
+	"\abatches\x18\x01 \x03(\v2\x1c.streamhouse.v1.WrittenBatchR\abatches\"\xbb\x02\n" +
+	"\x19ProduceConditionalRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x120\n" +
+	"\arecords\x18\x03 \x03(\v2\x16.streamhouse.v1.RecordR\arecords\x12(\n" +
+	"\x04acks\x18\x04 \x01(\x0e2\x14.streamhouse.v1.AcksR\x04acks\x12<\n" +
+	"\bproducer\x18\x05 \x01(\v2 .streamhouse.v1.ProducerSequenceR\bproducer\x12'\n" +
+	"\x0fexpected_offset\x18\x06 \x01(\x03R\x0eexpectedOffset\x12'\n" +
+	"\x0fidempotency_key\x18\a \x01(\tR\x0eidempotencyKey\"P\n" +
+	"\x1aProduceConditionalResponse\x122\n" +
+	"\x05batch\x18\x01 \x01(\v2\x1c.streamhouse.v1.WrittenBatchR\x05batch\"\xd3\x02\n" +
 	"\x14ProduceStreamRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12;\n" +
 	"\x05batch\x18\x02 \x01(\v2#.streamhouse.v1.ProduceBatchRequestH\x00R\x05batch\x12T\n" +
-	"\x0erecord_batches\x18\x03 \x01(\v2+.streamhouse.v1.ProduceRecordBatchesRequestH\x00R\rrecordBatches\x12 \n" +
+	"\x0erecord_batches\x18\x03 \x01(\v2+.streamhouse.v1.ProduceRecordBatchesRequestH\x00R\rrecordBatches\x12M\n" +
+	"\vconditional\x18\x06 \x01(\v2).streamhouse.v1.ProduceConditionalRequestH\x00R\vconditional\x12 \n" +
 	"\vtraceparent\x18\x04 \x01(\tR\vtraceparent\x12\x1e\n" +
 	"\n" +
 	"tracestate\x18\x05 \x01(\tR\n" +
@@ -849,7 +1022,7 @@ func file_streamhouse_v1_produce_proto_rawDescGZIP() []byte {
 	return file_streamhouse_v1_produce_proto_rawDescData
 }
 
-var file_streamhouse_v1_produce_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_streamhouse_v1_produce_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_streamhouse_v1_produce_proto_goTypes = []any{
 	(*ProduceRequest)(nil),               // 0: streamhouse.v1.ProduceRequest
 	(*ProduceResponse)(nil),              // 1: streamhouse.v1.ProduceResponse
@@ -858,36 +1031,43 @@ var file_streamhouse_v1_produce_proto_goTypes = []any{
 	(*WrittenBatch)(nil),                 // 4: streamhouse.v1.WrittenBatch
 	(*ProduceRecordBatchesRequest)(nil),  // 5: streamhouse.v1.ProduceRecordBatchesRequest
 	(*ProduceRecordBatchesResponse)(nil), // 6: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceStreamRequest)(nil),         // 7: streamhouse.v1.ProduceStreamRequest
-	(*ProduceStreamResponse)(nil),        // 8: streamhouse.v1.ProduceStreamResponse
-	(*InitProducerRequest)(nil),          // 9: streamhouse.v1.InitProducerRequest
-	(*InitProducerResponse)(nil),         // 10: streamhouse.v1.InitProducerResponse
-	(*Record)(nil),                       // 11: streamhouse.v1.Record
-	(Acks)(0),                            // 12: streamhouse.v1.Acks
-	(*ProducerSequence)(nil),             // 13: streamhouse.v1.ProducerSequence
-	(*Error)(nil),                        // 14: streamhouse.v1.Error
-	(*durationpb.Duration)(nil),          // 15: google.protobuf.Duration
+	(*ProduceConditionalRequest)(nil),    // 7: streamhouse.v1.ProduceConditionalRequest
+	(*ProduceConditionalResponse)(nil),   // 8: streamhouse.v1.ProduceConditionalResponse
+	(*ProduceStreamRequest)(nil),         // 9: streamhouse.v1.ProduceStreamRequest
+	(*ProduceStreamResponse)(nil),        // 10: streamhouse.v1.ProduceStreamResponse
+	(*InitProducerRequest)(nil),          // 11: streamhouse.v1.InitProducerRequest
+	(*InitProducerResponse)(nil),         // 12: streamhouse.v1.InitProducerResponse
+	(*Record)(nil),                       // 13: streamhouse.v1.Record
+	(Acks)(0),                            // 14: streamhouse.v1.Acks
+	(*ProducerSequence)(nil),             // 15: streamhouse.v1.ProducerSequence
+	(*Error)(nil),                        // 16: streamhouse.v1.Error
+	(*durationpb.Duration)(nil),          // 17: google.protobuf.Duration
 }
 var file_streamhouse_v1_produce_proto_depIdxs = []int32{
-	11, // 0: streamhouse.v1.ProduceRequest.record:type_name -> streamhouse.v1.Record
-	12, // 1: streamhouse.v1.ProduceRequest.acks:type_name -> streamhouse.v1.Acks
-	13, // 2: streamhouse.v1.ProduceRequest.producer:type_name -> streamhouse.v1.ProducerSequence
-	11, // 3: streamhouse.v1.ProduceBatchRequest.records:type_name -> streamhouse.v1.Record
-	12, // 4: streamhouse.v1.ProduceBatchRequest.acks:type_name -> streamhouse.v1.Acks
-	13, // 5: streamhouse.v1.ProduceBatchRequest.producer:type_name -> streamhouse.v1.ProducerSequence
+	13, // 0: streamhouse.v1.ProduceRequest.record:type_name -> streamhouse.v1.Record
+	14, // 1: streamhouse.v1.ProduceRequest.acks:type_name -> streamhouse.v1.Acks
+	15, // 2: streamhouse.v1.ProduceRequest.producer:type_name -> streamhouse.v1.ProducerSequence
+	13, // 3: streamhouse.v1.ProduceBatchRequest.records:type_name -> streamhouse.v1.Record
+	14, // 4: streamhouse.v1.ProduceBatchRequest.acks:type_name -> streamhouse.v1.Acks
+	15, // 5: streamhouse.v1.ProduceBatchRequest.producer:type_name -> streamhouse.v1.ProducerSequence
 	4,  // 6: streamhouse.v1.ProduceBatchResponse.batches:type_name -> streamhouse.v1.WrittenBatch
-	12, // 7: streamhouse.v1.ProduceRecordBatchesRequest.acks:type_name -> streamhouse.v1.Acks
+	14, // 7: streamhouse.v1.ProduceRecordBatchesRequest.acks:type_name -> streamhouse.v1.Acks
 	4,  // 8: streamhouse.v1.ProduceRecordBatchesResponse.batches:type_name -> streamhouse.v1.WrittenBatch
-	2,  // 9: streamhouse.v1.ProduceStreamRequest.batch:type_name -> streamhouse.v1.ProduceBatchRequest
-	5,  // 10: streamhouse.v1.ProduceStreamRequest.record_batches:type_name -> streamhouse.v1.ProduceRecordBatchesRequest
-	4,  // 11: streamhouse.v1.ProduceStreamResponse.batches:type_name -> streamhouse.v1.WrittenBatch
-	14, // 12: streamhouse.v1.ProduceStreamResponse.error:type_name -> streamhouse.v1.Error
-	15, // 13: streamhouse.v1.ProduceStreamResponse.quota_time:type_name -> google.protobuf.Duration
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	13, // 9: streamhouse.v1.ProduceConditionalRequest.records:type_name -> streamhouse.v1.Record
+	14, // 10: streamhouse.v1.ProduceConditionalRequest.acks:type_name -> streamhouse.v1.Acks
+	15, // 11: streamhouse.v1.ProduceConditionalRequest.producer:type_name -> streamhouse.v1.ProducerSequence
+	4,  // 12: streamhouse.v1.ProduceConditionalResponse.batch:type_name -> streamhouse.v1.WrittenBatch
+	2,  // 13: streamhouse.v1.ProduceStreamRequest.batch:type_name -> streamhouse.v1.ProduceBatchRequest
+	5,  // 14: streamhouse.v1.ProduceStreamRequest.record_batches:type_name -> streamhouse.v1.ProduceRecordBatchesRequest
+	7,  // 15: streamhouse.v1.ProduceStreamRequest.conditional:type_name -> streamhouse.v1.ProduceConditionalRequest
+	4,  // 16: streamhouse.v1.ProduceStreamResponse.batches:type_name -> streamhouse.v1.WrittenBatch
+	16, // 17: streamhouse.v1.ProduceStreamResponse.error:type_name -> streamhouse.v1.Error
+	17, // 18: streamhouse.v1.ProduceStreamResponse.quota_time:type_name -> google.protobuf.Duration
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_produce_proto_init() }
@@ -899,9 +1079,10 @@ func file_streamhouse_v1_produce_proto_init() {
 	file_streamhouse_v1_record_proto_init()
 	file_streamhouse_v1_produce_proto_msgTypes[0].OneofWrappers = []any{}
 	file_streamhouse_v1_produce_proto_msgTypes[2].OneofWrappers = []any{}
-	file_streamhouse_v1_produce_proto_msgTypes[7].OneofWrappers = []any{
+	file_streamhouse_v1_produce_proto_msgTypes[9].OneofWrappers = []any{
 		(*ProduceStreamRequest_Batch)(nil),
 		(*ProduceStreamRequest_RecordBatches)(nil),
+		(*ProduceStreamRequest_Conditional)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -909,7 +1090,7 @@ func file_streamhouse_v1_produce_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_produce_proto_rawDesc), len(file_streamhouse_v1_produce_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

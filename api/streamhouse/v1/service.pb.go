@@ -24,7 +24,7 @@ var File_streamhouse_v1_service_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto2\xca\x10\n" +
+	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto2\xb7\x11\n" +
 	"\x12StreamHouseService\x12V\n" +
 	"\vCreateTopic\x12\".streamhouse.v1.CreateTopicRequest\x1a#.streamhouse.v1.CreateTopicResponse\x12M\n" +
 	"\bGetTopic\x12\x1f.streamhouse.v1.GetTopicRequest\x1a .streamhouse.v1.GetTopicResponse\x12S\n" +
@@ -36,7 +36,8 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\fInitProducer\x12#.streamhouse.v1.InitProducerRequest\x1a$.streamhouse.v1.InitProducerResponse\x12J\n" +
 	"\aProduce\x12\x1e.streamhouse.v1.ProduceRequest\x1a\x1f.streamhouse.v1.ProduceResponse\x12Y\n" +
 	"\fProduceBatch\x12#.streamhouse.v1.ProduceBatchRequest\x1a$.streamhouse.v1.ProduceBatchResponse\x12q\n" +
-	"\x14ProduceRecordBatches\x12+.streamhouse.v1.ProduceRecordBatchesRequest\x1a,.streamhouse.v1.ProduceRecordBatchesResponse\x12`\n" +
+	"\x14ProduceRecordBatches\x12+.streamhouse.v1.ProduceRecordBatchesRequest\x1a,.streamhouse.v1.ProduceRecordBatchesResponse\x12k\n" +
+	"\x12ProduceConditional\x12).streamhouse.v1.ProduceConditionalRequest\x1a*.streamhouse.v1.ProduceConditionalResponse\x12`\n" +
 	"\rProduceStream\x12$.streamhouse.v1.ProduceStreamRequest\x1a%.streamhouse.v1.ProduceStreamResponse(\x010\x01\x12e\n" +
 	"\x10InitTransactions\x12'.streamhouse.v1.InitTransactionsRequest\x1a(.streamhouse.v1.InitTransactionsResponse\x12h\n" +
 	"\x11CommitTransaction\x12(.streamhouse.v1.CommitTransactionRequest\x1a).streamhouse.v1.CommitTransactionResponse\x12J\n" +
@@ -73,59 +74,61 @@ var file_streamhouse_v1_service_proto_goTypes = []any{
 	(*ProduceRequest)(nil),               // 6: streamhouse.v1.ProduceRequest
 	(*ProduceBatchRequest)(nil),          // 7: streamhouse.v1.ProduceBatchRequest
 	(*ProduceRecordBatchesRequest)(nil),  // 8: streamhouse.v1.ProduceRecordBatchesRequest
-	(*ProduceStreamRequest)(nil),         // 9: streamhouse.v1.ProduceStreamRequest
-	(*InitTransactionsRequest)(nil),      // 10: streamhouse.v1.InitTransactionsRequest
-	(*CommitTransactionRequest)(nil),     // 11: streamhouse.v1.CommitTransactionRequest
-	(*ConsumeRequest)(nil),               // 12: streamhouse.v1.ConsumeRequest
-	(*ConsumeRecordBatchesRequest)(nil),  // 13: streamhouse.v1.ConsumeRecordBatchesRequest
-	(*ConsumeStreamRequest)(nil),         // 14: streamhouse.v1.ConsumeStreamRequest
-	(*ListOffsetsRequest)(nil),           // 15: streamhouse.v1.ListOffsetsRequest
-	(*CommitOffsetRequest)(nil),          // 16: streamhouse.v1.CommitOffsetRequest
-	(*GetOffsetRequest)(nil),             // 17: streamhouse.v1.GetOffsetRequest
-	(*GroupHeartbeatRequest)(nil),        // 18: streamhouse.v1.GroupHeartbeatRequest
-	(*LeaveGroupRequest)(nil),            // 19: streamhouse.v1.LeaveGroupRequest
-	(*ListGroupsRequest)(nil),            // 20: streamhouse.v1.ListGroupsRequest
-	(*DescribeGroupRequest)(nil),         // 21: streamhouse.v1.DescribeGroupRequest
-	(*DeleteGroupRequest)(nil),           // 22: streamhouse.v1.DeleteGroupRequest
-	(*GetClusterStatusRequest)(nil),      // 23: streamhouse.v1.GetClusterStatusRequest
-	(*ListClusterEventsRequest)(nil),     // 24: streamhouse.v1.ListClusterEventsRequest
-	(*GetClusterStorageRequest)(nil),     // 25: streamhouse.v1.GetClusterStorageRequest
-	(*DrainNodeRequest)(nil),             // 26: streamhouse.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 27: streamhouse.v1.UndrainNodeRequest
-	(*DecommissionNodeRequest)(nil),      // 28: streamhouse.v1.DecommissionNodeRequest
-	(*TransferLeaderRequest)(nil),        // 29: streamhouse.v1.TransferLeaderRequest
-	(*HoldUpgradeRequest)(nil),           // 30: streamhouse.v1.HoldUpgradeRequest
-	(*CreateTopicResponse)(nil),          // 31: streamhouse.v1.CreateTopicResponse
-	(*GetTopicResponse)(nil),             // 32: streamhouse.v1.GetTopicResponse
-	(*ListTopicsResponse)(nil),           // 33: streamhouse.v1.ListTopicsResponse
-	(*AlterTopicResponse)(nil),           // 34: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicResponse)(nil),          // 35: streamhouse.v1.DeleteTopicResponse
-	(*InitProducerResponse)(nil),         // 36: streamhouse.v1.InitProducerResponse
-	(*ProduceResponse)(nil),              // 37: streamhouse.v1.ProduceResponse
-	(*ProduceBatchResponse)(nil),         // 38: streamhouse.v1.ProduceBatchResponse
-	(*ProduceRecordBatchesResponse)(nil), // 39: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceStreamResponse)(nil),        // 40: streamhouse.v1.ProduceStreamResponse
-	(*InitTransactionsResponse)(nil),     // 41: streamhouse.v1.InitTransactionsResponse
-	(*CommitTransactionResponse)(nil),    // 42: streamhouse.v1.CommitTransactionResponse
-	(*ConsumeResponse)(nil),              // 43: streamhouse.v1.ConsumeResponse
-	(*ConsumeRecordBatchesResponse)(nil), // 44: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ConsumeStreamResponse)(nil),        // 45: streamhouse.v1.ConsumeStreamResponse
-	(*ListOffsetsResponse)(nil),          // 46: streamhouse.v1.ListOffsetsResponse
-	(*CommitOffsetResponse)(nil),         // 47: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetResponse)(nil),            // 48: streamhouse.v1.GetOffsetResponse
-	(*GroupHeartbeatResponse)(nil),       // 49: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupResponse)(nil),           // 50: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsResponse)(nil),           // 51: streamhouse.v1.ListGroupsResponse
-	(*DescribeGroupResponse)(nil),        // 52: streamhouse.v1.DescribeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 53: streamhouse.v1.DeleteGroupResponse
-	(*GetClusterStatusResponse)(nil),     // 54: streamhouse.v1.GetClusterStatusResponse
-	(*ListClusterEventsResponse)(nil),    // 55: streamhouse.v1.ListClusterEventsResponse
-	(*GetClusterStorageResponse)(nil),    // 56: streamhouse.v1.GetClusterStorageResponse
-	(*DrainNodeResponse)(nil),            // 57: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 58: streamhouse.v1.UndrainNodeResponse
-	(*DecommissionNodeResponse)(nil),     // 59: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderResponse)(nil),       // 60: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeResponse)(nil),          // 61: streamhouse.v1.HoldUpgradeResponse
+	(*ProduceConditionalRequest)(nil),    // 9: streamhouse.v1.ProduceConditionalRequest
+	(*ProduceStreamRequest)(nil),         // 10: streamhouse.v1.ProduceStreamRequest
+	(*InitTransactionsRequest)(nil),      // 11: streamhouse.v1.InitTransactionsRequest
+	(*CommitTransactionRequest)(nil),     // 12: streamhouse.v1.CommitTransactionRequest
+	(*ConsumeRequest)(nil),               // 13: streamhouse.v1.ConsumeRequest
+	(*ConsumeRecordBatchesRequest)(nil),  // 14: streamhouse.v1.ConsumeRecordBatchesRequest
+	(*ConsumeStreamRequest)(nil),         // 15: streamhouse.v1.ConsumeStreamRequest
+	(*ListOffsetsRequest)(nil),           // 16: streamhouse.v1.ListOffsetsRequest
+	(*CommitOffsetRequest)(nil),          // 17: streamhouse.v1.CommitOffsetRequest
+	(*GetOffsetRequest)(nil),             // 18: streamhouse.v1.GetOffsetRequest
+	(*GroupHeartbeatRequest)(nil),        // 19: streamhouse.v1.GroupHeartbeatRequest
+	(*LeaveGroupRequest)(nil),            // 20: streamhouse.v1.LeaveGroupRequest
+	(*ListGroupsRequest)(nil),            // 21: streamhouse.v1.ListGroupsRequest
+	(*DescribeGroupRequest)(nil),         // 22: streamhouse.v1.DescribeGroupRequest
+	(*DeleteGroupRequest)(nil),           // 23: streamhouse.v1.DeleteGroupRequest
+	(*GetClusterStatusRequest)(nil),      // 24: streamhouse.v1.GetClusterStatusRequest
+	(*ListClusterEventsRequest)(nil),     // 25: streamhouse.v1.ListClusterEventsRequest
+	(*GetClusterStorageRequest)(nil),     // 26: streamhouse.v1.GetClusterStorageRequest
+	(*DrainNodeRequest)(nil),             // 27: streamhouse.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 28: streamhouse.v1.UndrainNodeRequest
+	(*DecommissionNodeRequest)(nil),      // 29: streamhouse.v1.DecommissionNodeRequest
+	(*TransferLeaderRequest)(nil),        // 30: streamhouse.v1.TransferLeaderRequest
+	(*HoldUpgradeRequest)(nil),           // 31: streamhouse.v1.HoldUpgradeRequest
+	(*CreateTopicResponse)(nil),          // 32: streamhouse.v1.CreateTopicResponse
+	(*GetTopicResponse)(nil),             // 33: streamhouse.v1.GetTopicResponse
+	(*ListTopicsResponse)(nil),           // 34: streamhouse.v1.ListTopicsResponse
+	(*AlterTopicResponse)(nil),           // 35: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicResponse)(nil),          // 36: streamhouse.v1.DeleteTopicResponse
+	(*InitProducerResponse)(nil),         // 37: streamhouse.v1.InitProducerResponse
+	(*ProduceResponse)(nil),              // 38: streamhouse.v1.ProduceResponse
+	(*ProduceBatchResponse)(nil),         // 39: streamhouse.v1.ProduceBatchResponse
+	(*ProduceRecordBatchesResponse)(nil), // 40: streamhouse.v1.ProduceRecordBatchesResponse
+	(*ProduceConditionalResponse)(nil),   // 41: streamhouse.v1.ProduceConditionalResponse
+	(*ProduceStreamResponse)(nil),        // 42: streamhouse.v1.ProduceStreamResponse
+	(*InitTransactionsResponse)(nil),     // 43: streamhouse.v1.InitTransactionsResponse
+	(*CommitTransactionResponse)(nil),    // 44: streamhouse.v1.CommitTransactionResponse
+	(*ConsumeResponse)(nil),              // 45: streamhouse.v1.ConsumeResponse
+	(*ConsumeRecordBatchesResponse)(nil), // 46: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ConsumeStreamResponse)(nil),        // 47: streamhouse.v1.ConsumeStreamResponse
+	(*ListOffsetsResponse)(nil),          // 48: streamhouse.v1.ListOffsetsResponse
+	(*CommitOffsetResponse)(nil),         // 49: streamhouse.v1.CommitOffsetResponse
+	(*GetOffsetResponse)(nil),            // 50: streamhouse.v1.GetOffsetResponse
+	(*GroupHeartbeatResponse)(nil),       // 51: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupResponse)(nil),           // 52: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsResponse)(nil),           // 53: streamhouse.v1.ListGroupsResponse
+	(*DescribeGroupResponse)(nil),        // 54: streamhouse.v1.DescribeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 55: streamhouse.v1.DeleteGroupResponse
+	(*GetClusterStatusResponse)(nil),     // 56: streamhouse.v1.GetClusterStatusResponse
+	(*ListClusterEventsResponse)(nil),    // 57: streamhouse.v1.ListClusterEventsResponse
+	(*GetClusterStorageResponse)(nil),    // 58: streamhouse.v1.GetClusterStorageResponse
+	(*DrainNodeResponse)(nil),            // 59: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 60: streamhouse.v1.UndrainNodeResponse
+	(*DecommissionNodeResponse)(nil),     // 61: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderResponse)(nil),       // 62: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeResponse)(nil),          // 63: streamhouse.v1.HoldUpgradeResponse
 }
 var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.v1.StreamHouseService.CreateTopic:input_type -> streamhouse.v1.CreateTopicRequest
@@ -137,61 +140,63 @@ var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	6,  // 6: streamhouse.v1.StreamHouseService.Produce:input_type -> streamhouse.v1.ProduceRequest
 	7,  // 7: streamhouse.v1.StreamHouseService.ProduceBatch:input_type -> streamhouse.v1.ProduceBatchRequest
 	8,  // 8: streamhouse.v1.StreamHouseService.ProduceRecordBatches:input_type -> streamhouse.v1.ProduceRecordBatchesRequest
-	9,  // 9: streamhouse.v1.StreamHouseService.ProduceStream:input_type -> streamhouse.v1.ProduceStreamRequest
-	10, // 10: streamhouse.v1.StreamHouseService.InitTransactions:input_type -> streamhouse.v1.InitTransactionsRequest
-	11, // 11: streamhouse.v1.StreamHouseService.CommitTransaction:input_type -> streamhouse.v1.CommitTransactionRequest
-	12, // 12: streamhouse.v1.StreamHouseService.Consume:input_type -> streamhouse.v1.ConsumeRequest
-	13, // 13: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:input_type -> streamhouse.v1.ConsumeRecordBatchesRequest
-	14, // 14: streamhouse.v1.StreamHouseService.ConsumeStream:input_type -> streamhouse.v1.ConsumeStreamRequest
-	15, // 15: streamhouse.v1.StreamHouseService.ListOffsets:input_type -> streamhouse.v1.ListOffsetsRequest
-	16, // 16: streamhouse.v1.StreamHouseService.CommitOffset:input_type -> streamhouse.v1.CommitOffsetRequest
-	17, // 17: streamhouse.v1.StreamHouseService.GetOffset:input_type -> streamhouse.v1.GetOffsetRequest
-	18, // 18: streamhouse.v1.StreamHouseService.GroupHeartbeat:input_type -> streamhouse.v1.GroupHeartbeatRequest
-	19, // 19: streamhouse.v1.StreamHouseService.LeaveGroup:input_type -> streamhouse.v1.LeaveGroupRequest
-	20, // 20: streamhouse.v1.StreamHouseService.ListGroups:input_type -> streamhouse.v1.ListGroupsRequest
-	21, // 21: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
-	22, // 22: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
-	23, // 23: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
-	24, // 24: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
-	25, // 25: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
-	26, // 26: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
-	27, // 27: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
-	28, // 28: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
-	29, // 29: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
-	30, // 30: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
-	31, // 31: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
-	32, // 32: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
-	33, // 33: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
-	34, // 34: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
-	35, // 35: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
-	36, // 36: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
-	37, // 37: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
-	38, // 38: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
-	39, // 39: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
-	40, // 40: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
-	41, // 41: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
-	42, // 42: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
-	43, // 43: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
-	44, // 44: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
-	45, // 45: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
-	46, // 46: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
-	47, // 47: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
-	48, // 48: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
-	49, // 49: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
-	50, // 50: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
-	51, // 51: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
-	52, // 52: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
-	53, // 53: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
-	54, // 54: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
-	55, // 55: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
-	56, // 56: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
-	57, // 57: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
-	58, // 58: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
-	59, // 59: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
-	60, // 60: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
-	61, // 61: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
-	31, // [31:62] is the sub-list for method output_type
-	0,  // [0:31] is the sub-list for method input_type
+	9,  // 9: streamhouse.v1.StreamHouseService.ProduceConditional:input_type -> streamhouse.v1.ProduceConditionalRequest
+	10, // 10: streamhouse.v1.StreamHouseService.ProduceStream:input_type -> streamhouse.v1.ProduceStreamRequest
+	11, // 11: streamhouse.v1.StreamHouseService.InitTransactions:input_type -> streamhouse.v1.InitTransactionsRequest
+	12, // 12: streamhouse.v1.StreamHouseService.CommitTransaction:input_type -> streamhouse.v1.CommitTransactionRequest
+	13, // 13: streamhouse.v1.StreamHouseService.Consume:input_type -> streamhouse.v1.ConsumeRequest
+	14, // 14: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:input_type -> streamhouse.v1.ConsumeRecordBatchesRequest
+	15, // 15: streamhouse.v1.StreamHouseService.ConsumeStream:input_type -> streamhouse.v1.ConsumeStreamRequest
+	16, // 16: streamhouse.v1.StreamHouseService.ListOffsets:input_type -> streamhouse.v1.ListOffsetsRequest
+	17, // 17: streamhouse.v1.StreamHouseService.CommitOffset:input_type -> streamhouse.v1.CommitOffsetRequest
+	18, // 18: streamhouse.v1.StreamHouseService.GetOffset:input_type -> streamhouse.v1.GetOffsetRequest
+	19, // 19: streamhouse.v1.StreamHouseService.GroupHeartbeat:input_type -> streamhouse.v1.GroupHeartbeatRequest
+	20, // 20: streamhouse.v1.StreamHouseService.LeaveGroup:input_type -> streamhouse.v1.LeaveGroupRequest
+	21, // 21: streamhouse.v1.StreamHouseService.ListGroups:input_type -> streamhouse.v1.ListGroupsRequest
+	22, // 22: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
+	23, // 23: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
+	24, // 24: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
+	25, // 25: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
+	26, // 26: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
+	27, // 27: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
+	28, // 28: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
+	29, // 29: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
+	30, // 30: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
+	31, // 31: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
+	32, // 32: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
+	33, // 33: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
+	34, // 34: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
+	35, // 35: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
+	36, // 36: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
+	37, // 37: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
+	38, // 38: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
+	39, // 39: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
+	40, // 40: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
+	41, // 41: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
+	42, // 42: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
+	43, // 43: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
+	44, // 44: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
+	45, // 45: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
+	46, // 46: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
+	47, // 47: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
+	48, // 48: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
+	49, // 49: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
+	50, // 50: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
+	51, // 51: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
+	52, // 52: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
+	53, // 53: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
+	54, // 54: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
+	55, // 55: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
+	56, // 56: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
+	57, // 57: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
+	58, // 58: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
+	59, // 59: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
+	60, // 60: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
+	61, // 61: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
+	62, // 62: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
+	63, // 63: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
+	32, // [32:64] is the sub-list for method output_type
+	0,  // [0:32] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

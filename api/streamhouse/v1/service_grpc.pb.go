@@ -28,6 +28,7 @@ const (
 	StreamHouseService_Produce_FullMethodName              = "/streamhouse.v1.StreamHouseService/Produce"
 	StreamHouseService_ProduceBatch_FullMethodName         = "/streamhouse.v1.StreamHouseService/ProduceBatch"
 	StreamHouseService_ProduceRecordBatches_FullMethodName = "/streamhouse.v1.StreamHouseService/ProduceRecordBatches"
+	StreamHouseService_ProduceConditional_FullMethodName   = "/streamhouse.v1.StreamHouseService/ProduceConditional"
 	StreamHouseService_ProduceStream_FullMethodName        = "/streamhouse.v1.StreamHouseService/ProduceStream"
 	StreamHouseService_InitTransactions_FullMethodName     = "/streamhouse.v1.StreamHouseService/InitTransactions"
 	StreamHouseService_CommitTransaction_FullMethodName    = "/streamhouse.v1.StreamHouseService/CommitTransaction"
@@ -71,6 +72,9 @@ type StreamHouseServiceClient interface {
 	ProduceBatch(ctx context.Context, in *ProduceBatchRequest, opts ...grpc.CallOption) (*ProduceBatchResponse, error)
 	// ProduceRecordBatches writes records that are already encoded as Kafka record batches.
 	ProduceRecordBatches(ctx context.Context, in *ProduceRecordBatchesRequest, opts ...grpc.CallOption) (*ProduceRecordBatchesResponse, error)
+	// ProduceConditional writes records to one partition if it ends at the expected offset. Otherwise it fails with
+	// OFFSET_CONFLICT.
+	ProduceConditional(ctx context.Context, in *ProduceConditionalRequest, opts ...grpc.CallOption) (*ProduceConditionalResponse, error)
 	// ProduceStream pipelines writes over one stream. Each request gets one response, in request order. A failed write is
 	// reported in its response and does not end the stream.
 	ProduceStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProduceStreamRequest, ProduceStreamResponse], error)
@@ -199,6 +203,16 @@ func (c *streamHouseServiceClient) ProduceRecordBatches(ctx context.Context, in 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProduceRecordBatchesResponse)
 	err := c.cc.Invoke(ctx, StreamHouseService_ProduceRecordBatches_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) ProduceConditional(ctx context.Context, in *ProduceConditionalRequest, opts ...grpc.CallOption) (*ProduceConditionalResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProduceConditionalResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_ProduceConditional_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -384,6 +398,9 @@ type StreamHouseServiceServer interface {
 	ProduceBatch(context.Context, *ProduceBatchRequest) (*ProduceBatchResponse, error)
 	// ProduceRecordBatches writes records that are already encoded as Kafka record batches.
 	ProduceRecordBatches(context.Context, *ProduceRecordBatchesRequest) (*ProduceRecordBatchesResponse, error)
+	// ProduceConditional writes records to one partition if it ends at the expected offset. Otherwise it fails with
+	// OFFSET_CONFLICT.
+	ProduceConditional(context.Context, *ProduceConditionalRequest) (*ProduceConditionalResponse, error)
 	// ProduceStream pipelines writes over one stream. Each request gets one response, in request order. A failed write is
 	// reported in its response and does not end the stream.
 	ProduceStream(grpc.BidiStreamingServer[ProduceStreamRequest, ProduceStreamResponse]) error
@@ -454,6 +471,9 @@ func (UnimplementedStreamHouseServiceServer) ProduceBatch(context.Context, *Prod
 }
 func (UnimplementedStreamHouseServiceServer) ProduceRecordBatches(context.Context, *ProduceRecordBatchesRequest) (*ProduceRecordBatchesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProduceRecordBatches not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) ProduceConditional(context.Context, *ProduceConditionalRequest) (*ProduceConditionalResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ProduceConditional not implemented")
 }
 func (UnimplementedStreamHouseServiceServer) ProduceStream(grpc.BidiStreamingServer[ProduceStreamRequest, ProduceStreamResponse]) error {
 	return status.Error(codes.Unimplemented, "method ProduceStream not implemented")
@@ -676,6 +696,24 @@ func _StreamHouseService_ProduceRecordBatches_Handler(srv interface{}, ctx conte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(StreamHouseServiceServer).ProduceRecordBatches(ctx, req.(*ProduceRecordBatchesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_ProduceConditional_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProduceConditionalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).ProduceConditional(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_ProduceConditional_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).ProduceConditional(ctx, req.(*ProduceConditionalRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -956,6 +994,10 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ProduceRecordBatches",
 			Handler:    _StreamHouseService_ProduceRecordBatches_Handler,
+		},
+		{
+			MethodName: "ProduceConditional",
+			Handler:    _StreamHouseService_ProduceConditional_Handler,
 		},
 		{
 			MethodName: "InitTransactions",
