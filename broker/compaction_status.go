@@ -78,6 +78,8 @@ func explainState(config fsm.CompactionConfig, p *fsm.Partition, c merge.Compact
 			return "no uploaded records"
 		}
 		return "all uploaded records are compacted"
+	case merge.CompactionOpenTransaction:
+		return "the new records wait for an open transaction to end"
 	case merge.CompactionTooYoung:
 		return "the new records are younger than min.compaction.lag.ms"
 	case merge.CompactionBelowRatio:

@@ -73,7 +73,8 @@ type MergeFailure struct {
 
 // Compaction describes how far a partition is compacted. It covers only the uploaded records.
 type Compaction struct {
-	// State is "held", "clean", "too_young", "below_ratio", "settling" or "due". Later versions may add states.
+	// State is "held", "clean", "too_young", "below_ratio", "settling", "due" or "open_transaction". Later versions may add
+	// states.
 	State string
 	// Explanation says in human-readable form what the next pass is waiting for.
 	Explanation string

@@ -205,6 +205,9 @@ func (rb *rebuild) addObject(o *FoundObject) {
 		if seg.Merged() { // An older node could misread the segment, so it must not join the recovered cluster.
 			rb.featureLevel = max(rb.featureLevel, FeatureLevelMerges)
 		}
+		if seg.Transactions.Present {
+			rb.featureLevel = max(rb.featureLevel, FeatureLevelTransactions)
+		}
 		uuid, r := parseUUID(s.GetTopicUuid())
 		p, known := rb.partitions[id]
 		switch {

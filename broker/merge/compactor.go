@@ -30,7 +30,7 @@ type compactor struct {
 	segments []fsm.Segment
 	// obsolete holds the records to remove from the segments that are not rewritten yet, by the segment's end offset.
 	obsolete map[int64]bitset
-	// keptTombstones is set if a tombstone remains that a later pass can remove.
+	// keptTombstones is set if a tombstone or a marker remains that a later pass can remove.
 	keptTombstones bool
 
 	round round
@@ -99,6 +99,10 @@ func (c *compactor) visit(keys *keySet, run *Run, batches [][]record.Batch) erro
 		}
 		obsolete := c.obsolete[s.EndOffset]
 		for _, b := range slices.Backward(batches[i]) {
+			if b.Control() { // The key of a marker is its type, and removeMarkers decides whether it stays.
+				records -= int(b.NumRecords())
+				continue
+			}
 			entries = entries[:0]
 			_, err := b.Filter(func(r record.Record) bool { // Unlike All, Filter decompresses into a pooled buffer.
 				e := entry{offset: r.Offset, tombstone: r.Value == nil}
@@ -138,12 +142,17 @@ func (c *compactor) isObsolete(keys *keySet, e entry, run *Run) bool {
 		_, end := run.Offsets()
 		c.next = round{end: end, ceiling: e.offset + 1}
 	}
-	// The last record of a partition always stays. Clients advance their position only when they receive a record, so
-	// they would otherwise never reach the end of the partition.
-	if !e.tombstone || e.offset == c.UploadedEnd-1 {
+	return e.tombstone && c.expires(e.offset)
+}
+
+// expires reports whether the pass removes the tombstone or marker at offset, and notes if a later pass can.
+func (c *compactor) expires(offset int64) bool {
+	// The last record of a partition always stays, and so does the last one before its final markers. Clients advance
+	// their position only when they receive a record, so they would otherwise never reach the end of the partition.
+	if offset == c.UploadedEnd-1 || offset == c.DataEnd()-1 {
 		return false
 	}
-	expired := e.offset < c.tombstonesEnd
+	expired := offset < c.tombstonesEnd
 	c.keptTombstones = c.keptTombstones || !expired
 	return expired
 }

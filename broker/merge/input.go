@@ -60,9 +60,12 @@ func newInput(job *Job, buffer []byte) *input {
 	in := &input{pieces: make(map[string][]piece), failed: make(map[string]error)}
 	for i := range job.Runs {
 		for _, s := range job.Runs[i].Inputs {
-			if s.SizeBytes > 0 {
+			if s.SizeBytes > 0 || s.Transactions.HasOpen || s.Transactions.HasAborted {
 				data, index := buffer[:s.SizeBytes], buffer[s.SizeBytes:storedBytes(&s)]
-				in.pieces[s.Object] = append(in.pieces[s.Object], piece{int64(s.Position), data}, piece{int64(s.IndexPosition), index})
+				if len(data) > 0 {
+					in.pieces[s.Object] = append(in.pieces[s.Object], piece{int64(s.Position), data})
+				}
+				in.pieces[s.Object] = append(in.pieces[s.Object], piece{int64(s.IndexPosition), index})
 				buffer = buffer[storedBytes(&s):]
 			}
 		}
@@ -120,8 +123,7 @@ func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 				if err == nil {
 					return nil
 				}
-				// A denial can affect a single object, for example if it is archived or its encryption key is disabled.
-				if !errors.Is(err, object.ErrNotFound) && !errors.Is(err, object.ErrDenied) && !errors.Is(err, segment.ErrCorrupt) {
+				if !affectsOnlyObject(err) {
 					return &sourceError{name, err}
 				}
 				in.mu.Lock()
@@ -132,6 +134,12 @@ func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 		}
 	}
 	return in, eg.Wait()
+}
+
+// affectsOnlyObject reports whether err may be caused by the object that was read. That includes a denial, for example if
+// the object is archived or its encryption key is disabled.
+func affectsOnlyObject(err error) bool {
+	return errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrDenied) || errors.Is(err, segment.ErrCorrupt)
 }
 
 // groupIntoGets returns the pieces that each GET request fills. It splits large pieces and combines close ones.

@@ -29,19 +29,24 @@ var errNoReadableRun = errors.New("no run is readable")
 type output struct {
 	run     Run
 	batches []record.Batch
+	// transactions is nil if the partition has had none.
+	transactions *segment.Transactions
 }
 
 // newOutput returns the segment with the given batches of a run, without the records below the log start offset.
-func newOutput(run Run, inputs [][]record.Batch) (*output, error) {
+func newOutput(ctx context.Context, in *input, run Run, inputs [][]record.Batch) (*output, error) {
 	base, _ := run.Offsets()
 	batches := slices.DeleteFunc(slices.Concat(inputs...), func(b record.Batch) bool { return b.NextOffset() <= base })
+	transactions, err := in.transactions(ctx, &run)
+	if err != nil {
+		return nil, err
+	}
 	if len(batches) > 0 {
-		var err error
 		if batches[0], err = batches[0].TrimBefore(base); err != nil {
 			return nil, &sourceError{run.Inputs[0].Object, err}
 		}
 	}
-	return &output{run, batches}, nil
+	return &output{run, batches, transactions}, nil
 }
 
 // copyRuns executes a job that keeps all live records.
@@ -58,7 +63,7 @@ func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
 		var out *output
 		batches, err := in.batches(ctx, &job.Runs[i])
 		if err == nil {
-			out, err = newOutput(job.Runs[i], batches)
+			out, err = newOutput(ctx, in, job.Runs[i], batches)
 		}
 		if err != nil {
 			m.failRun(ctx, job, &job.Runs[i], err)
@@ -130,7 +135,7 @@ func (m *Merger) put(ctx context.Context, view *fsm.View, job *Job, outputs []ou
 		run := &outputs[i].run
 		base, end := run.Offsets()
 		p := upload.Describe(view, run.Partition)
-		p.Merge = run.Origin()
+		p.Merge, p.Transactions = run.Origin(), outputs[i].transactions
 		w.BeginRange(p, base, end)
 		for _, b := range outputs[i].batches {
 			w.Append(b, b.BaseOffset())

@@ -186,6 +186,11 @@ func (m *Merger) compactChunk(ctx context.Context, in *input, c *chunk) (*output
 		return nil, nil //nolint:nilnil // Having nothing to write is not an error.
 	}
 	batches, err := in.batches(ctx, &c.run)
+	if err != nil {
+		return nil, err
+	}
+	indexes := jobIndexes{m, in}
+	hadAborted, err := c.removeAborted(ctx, indexes, &c.run, batches)
 	if err == nil {
 		err = c.visit(m.pass.keys, &c.run, batches)
 	}
@@ -193,10 +198,18 @@ func (m *Merger) compactChunk(ctx context.Context, in *input, c *chunk) (*output
 	if err != nil || c.overflowed() && c.obsoleteBytes() <= m.cfg.Policy.MemoryBytes/16 {
 		return nil, err
 	}
-	if removed, err := c.remove(&c.run, batches); !removed {
+	hadObsolete, err := c.remove(&c.run, batches)
+	if err != nil {
 		return nil, err
 	}
-	return newOutput(c.run, batches)
+	out, err := newOutput(ctx, in, c.run, batches)
+	if err != nil {
+		return nil, err
+	}
+	if hadMarkers, err := c.removeMarkers(ctx, indexes, out); err != nil || !hadAborted && !hadObsolete && !hadMarkers {
+		return nil, err
+	}
+	return out, nil
 }
 
 // noteCompactions records in the metadata that the partitions are compacted.

@@ -29,11 +29,13 @@ const (
 	CompactionSettling
 	// CompactionDue means that a pass is waiting for its turn, or is running.
 	CompactionDue
+	// CompactionOpenTransaction means that the uncompacted records wait for a transaction to end.
+	CompactionOpenTransaction
 )
 
 // String returns the name of the state in the API.
 func (s CompactionState) String() string {
-	return [...]string{"off", "held", "clean", "too_young", "below_ratio", "settling", "due"}[s]
+	return [...]string{"off", "held", "clean", "too_young", "below_ratio", "settling", "due", "open_transaction"}[s]
 }
 
 // Compaction is the compaction state of a partition.
@@ -73,6 +75,8 @@ func (p Policy) compactionOf(part partition, nowMs int64) Compaction {
 	switch {
 	case d.bytes == 0 && d.tooYoung:
 		c.State = CompactionTooYoung
+	case d.bytes == 0 && d.unstable:
+		c.State = CompactionOpenTransaction
 	case d.bytes == 0:
 		c.State = CompactionClean
 	case d.ratioReachedMs == 0:
@@ -112,6 +116,8 @@ type dirtyPart struct {
 	ratioReachedMs int64
 	// tooYoung is set if younger segments follow.
 	tooYoung bool
+	// unstable is set if the following segments wait for the outcome of a transaction.
+	unstable bool
 }
 
 func (d *dirtyPart) ratio() float64 { return float64(d.bytes) / float64(max(d.bytes+d.cleanBytes, 1)) }
@@ -124,6 +130,9 @@ func measureDirty(p partition, nowMs int64) dirtyPart {
 		if s.EndOffset <= p.CompactedEnd || fsm.IsLost(s.Object) {
 			d.cleanBytes += int64(s.SizeBytes)
 			continue
+		}
+		if d.unstable = s.EndOffset > p.StableEnd(); d.unstable {
+			break
 		}
 		firstMs, lastMs := s.UploadTimes()
 		// An upload from a node with a wrong clock must not hold back the rest of the partition. Its age is unknown, so a

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/aborts"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/buffers"
+	"github.com/streamhouse/streamhouse/storage/aborts"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"

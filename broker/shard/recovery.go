@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -18,9 +17,10 @@ import (
 // The first leader of each shard restores it in these steps:
 //
 //  1. Log seed entries that set the next offset of each partition to its end in the manifest.
-//  2. Log the committed offsets of consumer groups from their backup in the object store.
-//  3. Back up these offsets under the new recovery id.
-//  4. Log a final seed entry that marks the restore as done.
+//  2. Log an abort marker for each transaction that the uploaded segments leave unfinished.
+//  3. Log the committed offsets of consumer groups from their backup in the object store.
+//  4. Back up these offsets under the new recovery id.
+//  5. Log a final seed entry that marks the restore as done.
 //
 // The shard rejects writes until the final entry is applied, so an offset that exists in the manifest is never assigned
 // again.
@@ -46,6 +46,9 @@ func decodeSeed(body []byte) (*metav1.ShardSeed, error) {
 			return nil, fmt.Errorf("%w: seed entry for partition id %d has invalid offsets: uploaded end %d, next %d", errEntryCorrupt, p.GetPartitionId(),
 				p.GetUploadedEndOffset(), p.GetNextOffset())
 		}
+		if _, err := partitionFromProto(p); err != nil {
+			return nil, fmt.Errorf("%w: seed entry: %w", errEntryCorrupt, err)
+		}
 	}
 	return s, nil
 }
@@ -61,8 +64,10 @@ func (s *state) applySeed(seed *metav1.ShardSeed) (changed []uint64) {
 		if s.isDropped(id) || s.partitions[id] != nil {
 			continue
 		}
-		s.partitions[id] = &partition{next: p.GetNextOffset(), uploaded: p.GetUploadedEndOffset()}
-		changed = append(changed, id)
+		if restored, err := partitionFromProto(p); err == nil { // decodeSeed rejects invalid partitions
+			s.addPartition(id, restored)
+			changed = append(changed, id)
+		}
 	}
 	if seed.GetDone() {
 		s.recoveryID = seed.GetRecoveryId()
@@ -134,26 +139,28 @@ func (s *Shard) restoreOnce(ctx context.Context, logged *bool) error {
 	return nil
 }
 
-// logRecoveredOffsets logs the next offsets of the partitions and the committed offsets of the consumer groups.
+// logRecoveredOffsets logs the next offsets of the partitions, the abort markers of their unfinished transactions, and
+// the committed offsets of the consumer groups.
 func (s *Shard) logRecoveredOffsets(ctx context.Context, view *fsm.View) error {
-	var parts []*metav1.ShardPartition
-	for t := range view.Topics() {
-		for _, id := range t.PartitionIDs {
-			if p, ok := view.Partition(id); ok && p.Shard == s.cfg.Shard && p.NextBase() > 0 {
-				parts = append(parts, &metav1.ShardPartition{PartitionId: id, NextOffset: p.NextBase(), UploadedEndOffset: p.NextBase()})
-			}
-		}
+	parts, err := s.seedPartitions(ctx, view)
+	if err != nil {
+		return err
 	}
-	for chunk := range slices.Chunk(parts, maxSeedPartitions) {
+	for _, chunk := range seedChunks(parts) {
 		if err := s.proposeSeed(ctx, &metav1.ShardSeed{RecoveryId: view.RecoveryID(), Partitions: chunk}); err != nil {
 			return err
 		}
+	}
+	aborted, err := s.abortRecoveredParts(ctx)
+	if err != nil {
+		return err
 	}
 	offsets, err := s.restoreGroups(ctx, view)
 	if err != nil {
 		return err
 	}
-	s.log.Info("wrote the recovered partition and consumer group offsets to the Raft log", "recovery", view.RecoveryID(), "partitions", len(parts), "group_offsets", offsets)
+	s.log.Info("wrote the recovered partition and consumer group offsets to the Raft log", "recovery", view.RecoveryID(), "partitions", len(parts),
+		"group_offsets", offsets, "abort_markers", aborted)
 	return nil
 }
 

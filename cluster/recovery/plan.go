@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
@@ -43,6 +44,8 @@ type Plan struct {
 	// LastUpload is when the newest segment object was written, according to its writer's clock. It is zero if there
 	// are no segment objects.
 	LastUpload time.Time
+	// Unfinished holds the parts of transactions that the recovered cluster will abort, by partition id.
+	Unfinished map[uint64][]record.OpenPart
 
 	cluster        Cluster
 	plannedListing listing
@@ -96,6 +99,9 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 		return nil, err
 	}
 	if p.View, p.Report, err = fsm.Recover(r); err != nil {
+		return nil, err
+	}
+	if p.Unfinished, err = readUnfinished(ctx, b, p.View); err != nil {
 		return nil, err
 	}
 	return p, nil

@@ -60,6 +60,13 @@ type recoverPartitionJSON struct {
 	Compacted bool `json:"compacted,omitempty"`
 	// NewestRecordTime is the highest timestamp of the recovered records.
 	NewestRecordTime string `json:"newest_record_time,omitempty"`
+	// AbortedTransactions lists the transactions without an uploaded outcome, which the recovery aborts.
+	AbortedTransactions []recoverTransactionJSON `json:"aborted_transactions,omitempty"`
+}
+
+type recoverTransactionJSON struct {
+	ProducerID  int64 `json:"producer_id"`
+	FirstOffset int64 `json:"first_offset"`
 }
 
 type recoverGapJSON struct {
@@ -206,7 +213,7 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 		j.CheckpointTime = output.Time(p.CheckpointTime)
 	}
 	for _, t := range r.Topics {
-		j.Topics = append(j.Topics, newRecoverTopicJSON(p.View, t))
+		j.Topics = append(j.Topics, newRecoverTopicJSON(p, t))
 	}
 	for _, s := range r.Skipped {
 		j.Skipped = append(j.Skipped, recoverSkipJSON{Object: s.Name, Reason: s.Reason})
@@ -214,11 +221,14 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 	return j
 }
 
-func newRecoverTopicJSON(v *fsm.View, t fsm.RecoveredTopic) recoverTopicJSON {
+func newRecoverTopicJSON(plan *recovery.Plan, t fsm.RecoveredTopic) recoverTopicJSON {
 	tj := recoverTopicJSON{Topic: t.Name, TopicUUID: uuid.UUID(t.UUID).String(), ConfigUnknown: t.ConfigUnknown, Partitions: []recoverPartitionJSON{}}
 	for _, p := range t.Partitions {
 		pj := recoverPartitionJSON{Partition: p.Number, LogStart: p.LogStart, End: p.End, Records: p.Records, Gaps: []recoverGapJSON{}}
-		pj.Compacted, pj.NewestRecordTime = p.Compacted, newestRecordTime(v, p.ID)
+		pj.Compacted, pj.NewestRecordTime = p.Compacted, newestRecordTime(plan.View, p.ID)
+		for _, part := range plan.Unfinished[p.ID] {
+			pj.AbortedTransactions = append(pj.AbortedTransactions, recoverTransactionJSON{ProducerID: part.ProducerID, FirstOffset: part.First})
+		}
 		for _, g := range p.Gaps {
 			pj.Gaps = append(pj.Gaps, recoverGapJSON{From: g.From, To: g.To, Object: g.Object, Reason: g.Reason})
 		}
@@ -311,6 +321,12 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 	for _, t := range j.Topics {
 		if slices.ContainsFunc(t.Partitions, func(p recoverPartitionJSON) bool { return p.Compacted }) {
 			a.logf("topic %s is compacted; its record counts are upper bounds, because they include the records that compaction removed", t.Topic)
+		}
+		for _, p := range t.Partitions {
+			for _, txn := range p.AbortedTransactions {
+				a.logf("topic %s, partition %d: the recovery aborts the transaction of producer id %d from offset %d, because its marker was not uploaded",
+					t.Topic, p.Partition, txn.ProducerID, txn.FirstOffset)
+			}
 		}
 	}
 	for _, s := range j.Skipped {

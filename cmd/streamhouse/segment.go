@@ -47,6 +47,16 @@ type segmentJSON struct {
 	MaxTimestamp   string           `json:"max_time"`
 	CRC32C         string           `json:"crc32c"`
 	Error          string           `json:"error,omitempty"`
+	// AbortedTransactions and OpenTransactions are the lists in the segment's index.
+	AbortedTransactions []segmentTransactionJSON `json:"aborted_transactions,omitempty"`
+	OpenTransactions    []segmentTransactionJSON `json:"open_transactions,omitempty"`
+}
+
+type segmentTransactionJSON struct {
+	ProducerID  int64 `json:"producer_id"`
+	FirstOffset int64 `json:"first_offset"`
+	// MarkerOffset is set only for an aborted transaction.
+	MarkerOffset int64 `json:"marker_offset,omitempty"`
 }
 
 func (a *app) segmentCommand() *cobra.Command {
@@ -109,6 +119,9 @@ func (a *app) inspect(ctx context.Context, rawURL string, f output.Format) error
 	var values []string
 	for _, s := range j.Segments {
 		state := a.style.Good("ok")
+		if aborted, open := len(s.AbortedTransactions), len(s.OpenTransactions); aborted+open > 0 {
+			state += fmt.Sprintf("; transactions: %d aborted, %d open", aborted, open)
+		}
 		if s.Error != "" {
 			state = a.style.Bad(s.Error)
 		}
@@ -142,6 +155,12 @@ func newInspectionJSON(rawURL string, in *segment.Inspection) inspectionJSON {
 		}
 		for c, n := range s.Batches {
 			sj.Batches[c.String()] = n
+		}
+		for _, r := range s.Lists.Aborted {
+			sj.AbortedTransactions = append(sj.AbortedTransactions, segmentTransactionJSON{ProducerID: r.ProducerID, FirstOffset: r.First, MarkerOffset: r.Last})
+		}
+		for _, p := range s.Lists.Open {
+			sj.OpenTransactions = append(sj.OpenTransactions, segmentTransactionJSON{ProducerID: p.ProducerID, FirstOffset: p.First})
 		}
 		if s.Err != nil {
 			sj.Error = s.Err.Error()

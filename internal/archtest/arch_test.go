@@ -45,6 +45,7 @@ var areas = []area{
 	{"console", 0},          // static files; the application uses only the HTTP API
 	{"internal/cputime", 0}, // used by benchmarks
 	{"storage/record", 5},   // the batch format, shared by the protocols and the log
+	{"storage/aborts", 15},  // combines the manifest with the indexes of segments
 	{"storage/", 10},
 	{"fsm", 10},
 	{"client", 10},

@@ -28,6 +28,8 @@ type InspectedSegment struct {
 	Entry *metav1.SegmentEntry
 	// Spans is the number of entries in the index.
 	Spans int
+	// Lists holds the transactions that the index lists.
+	Lists Lists
 	// Batches counts the batches by compression codec.
 	Batches map[record.Compression]int64
 	Records int64
@@ -91,7 +93,7 @@ func (seg *InspectedSegment) inspect(ctx context.Context, rr RangeReader, object
 	if err != nil {
 		return err
 	}
-	seg.Spans = len(x.spans)
+	seg.Spans, seg.Lists = len(x.spans), x.lists
 	newest := int64(math.MinInt64)
 	if seg.Spans == 0 {
 		newest, seg.FirstTimestampMs = noTimestamp, noTimestamp
