@@ -166,6 +166,7 @@ func (r *Consumer) next() ([]Record, error) {
 		return nil, err
 	}
 	var out []Record
+	budget := pollBudget{limit: r.cfg.MaxPollBytes}
 	for range len(r.ring) {
 		p := r.ring[0]
 		r.ring = append(r.ring[1:], p)
@@ -173,10 +174,10 @@ func (r *Consumer) next() ([]Record, error) {
 			continue
 		}
 		var err error
-		if out, err = r.drainLocked(p, out); err != nil {
+		if out, err = r.drainLocked(p, out, &budget); err != nil {
 			r.failLocked(p, err)
 		}
-		if len(out) >= r.cfg.MaxPollRecords {
+		if len(out) >= r.cfg.MaxPollRecords || budget.full {
 			break
 		}
 	}
@@ -189,6 +190,27 @@ func (r *Consumer) next() ([]Record, error) {
 		}
 	}
 	return out, nil
+}
+
+// pollBudget applies MaxPollBytes to one Poll.
+type pollBudget struct {
+	limit, bytes, records int
+	full                  bool // a record did not fit
+}
+
+// take returns how many of the records fit, and adds them to the total. The first record of a Poll always fits.
+func (b *pollBudget) take(records []Record) int {
+	if b.limit == 0 {
+		return len(records)
+	}
+	for i := range records {
+		size := records[i].payloadBytes()
+		if b.full = b.records > 0 && b.bytes+size > b.limit; b.full {
+			return i
+		}
+		b.bytes, b.records = b.bytes+size, b.records+1
+	}
+	return len(records)
 }
 
 // popErrorLocked removes and returns the oldest pending error, or nil if there is none.

@@ -50,6 +50,9 @@ type ConsumerConfig struct {
 	AutoCommitInterval time.Duration
 	// MaxPollRecords is the maximum number of records that one Poll returns. The default is 500.
 	MaxPollRecords int
+	// MaxPollBytes limits the total size of the keys, values and headers that one Poll returns. A larger record is
+	// returned on its own. The default is no limit for a Consumer, and 4 MiB for a Transactor.
+	MaxPollBytes int
 	// MaxPollInterval is the maximum time between two calls to Poll, from 1 s to 24 h. A member that exceeds it leaves
 	// the group, and its next Poll returns ErrMaxPollInterval. The default is 5 minutes.
 	MaxPollInterval time.Duration
@@ -75,6 +78,8 @@ type ConsumerConfig struct {
 	// A callback may call any Consumer method except Poll and Close. The callback's context expires after
 	// Config.RequestTimeout. Canceling the context passed to Poll does not cancel it.
 	OnAssigned, OnRevoked, OnLost func(context.Context, []TopicPartition)
+	// Output configures the records that a [Transactor] writes. A Consumer ignores it.
+	Output OutputConfig
 }
 
 const (
@@ -105,6 +110,8 @@ func (c ConsumerConfig) Validate() error {
 		return configError("Isolation", "got %d; must be ReadCommitted or ReadUncommitted", c.Isolation)
 	case c.MaxPollRecords < 0:
 		return configError("MaxPollRecords", "got %d; must not be negative", c.MaxPollRecords)
+	case c.MaxPollBytes < 0:
+		return configError("MaxPollBytes", "got %d; must not be negative", c.MaxPollBytes)
 	case c.FetchBytes != 0 && (c.FetchBytes < minFetchBytes || c.FetchBytes > maxFetchBytes):
 		return configError("FetchBytes", "got %d; must be between %d and %d", c.FetchBytes, minFetchBytes, maxFetchBytes)
 	case c.PrefetchBytes < 0:

@@ -367,16 +367,16 @@ func checkID(want, got uint64) error {
 	return nil
 }
 
-// drainLocked appends the partition's prefetched records to out, until out holds MaxPollRecords.
-func (r *Consumer) drainLocked(p *partition, out []Record) ([]Record, error) {
+// drainLocked appends the partition's prefetched records to out, until out holds MaxPollRecords or the budget is full.
+func (r *Consumer) drainLocked(p *partition, out []Record, budget *pollBudget) ([]Record, error) {
 	first := len(out)
 	defer func() {
 		r.markDeliveredLocked(p, out[first:])
 		p.skipGap()
 	}()
-	for len(out) < r.cfg.MaxPollRecords {
+	for len(out) < r.cfg.MaxPollRecords && !budget.full {
 		if len(p.decoded) > 0 {
-			n := min(len(p.decoded), r.cfg.MaxPollRecords-len(out))
+			n := budget.take(p.decoded[:min(len(p.decoded), r.cfg.MaxPollRecords-len(out))])
 			out = append(out, p.decoded[:n]...)
 			p.decoded = p.decoded[n:]
 			continue
@@ -388,7 +388,7 @@ func (r *Consumer) drainLocked(p *partition, out []Record) ([]Record, error) {
 		p.batches = p.batches[1:]
 		r.addBufferedLocked(p, -b.SizeBytes())
 		var err error
-		if remaining := r.cfg.MaxPollRecords - len(out); int(b.NumRecords()) <= remaining {
+		if remaining := r.cfg.MaxPollRecords - len(out); int(b.NumRecords()) <= remaining && budget.limit == 0 {
 			if out == nil {
 				out = make([]Record, 0, remaining)
 			}

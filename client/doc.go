@@ -39,6 +39,12 @@
 // Delivery is at least once. After a failure, records that were processed but not committed are delivered again.
 // Without a failure, each record is delivered once.
 //
+// # Transactions
+//
+// [AtomicProducer.Produce] writes records to any number of topics, so that consumers see either all of them or none.
+// [Transactor.Transact] also commits the offsets of its input in the same transaction, so that each input record
+// contributes to the output exactly once.
+//
 // # Errors
 //
 // Test for a specific failure with [errors.Is] and a [Reason], such as [ErrTopicNotFound]. Use [errors.As] with

@@ -92,7 +92,7 @@ const (
 
 // Errors that originate in the client.
 var (
-	// ErrClosed means that the Client, Producer or Consumer is closed.
+	// ErrClosed means that the Client, Producer, Consumer or Transactor is closed.
 	ErrClosed = errors.New("client is closed")
 	// ErrDeliveryTimeout means that a record was not acknowledged within ProducerConfig.DeliveryTimeout, measured from
 	// the first record of its batch. If the error also matches ErrOutcomeUnknown, the record may have been written.

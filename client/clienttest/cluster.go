@@ -28,6 +28,7 @@ type Cluster struct {
 	groups         map[string]*group
 	nodes          []*Node
 	lastProducerID int64
+	transactions   map[string]*transactionalID
 	// keyedProducers holds the producer IDs of the conditional writes that have an idempotency key, by their encoding.
 	keyedProducers map[string]int64
 	// partitionsCreated counts all partitions ever created, to give each a unique ID.
@@ -73,8 +74,8 @@ type Node struct {
 	// Before runs before each request. It also runs before each write in a stream, with the method name "write". If it
 	// returns an error, the node responds with that error.
 	Before func(method string) error
-	// Appended runs after each write. If it returns an error, the node responds with that error even though the write
-	// was stored.
+	// Appended runs after each write, including a committed transaction. If it returns an error, the node responds with
+	// that error even though the write was stored.
 	Appended func() error
 	// Answering runs after a heartbeat or a commit has been handled, before the response is sent.
 	Answering func(method string)
