@@ -110,3 +110,22 @@ func TestIdempotencyKeyResolvesAnUnknownOutcome(t *testing.T) {
 	require.ErrorIs(t, err, client.ErrOffsetConflict)
 	require.Equal(t, []string{"a"}, f.cluster.Values("t", 0))
 }
+
+func TestReadToEndReturnsWhereToResume(t *testing.T) {
+	f := newFixture(t, 1)
+	_, err := f.ProduceConditional(t.Context(), writeAt(0, "a", "b", "c"))
+	require.NoError(t, err)
+	var seen []string
+	visit := func(r client.Record) error {
+		if seen = append(seen, string(r.Value)); len(seen) == 2 {
+			return context.Canceled
+		}
+		return nil
+	}
+	end, err := f.ReadToEnd(t.Context(), client.TopicPartition{Topic: "t"}, 0, visit)
+	require.ErrorIs(t, err, context.Canceled)
+	end, err = f.ReadToEnd(t.Context(), client.TopicPartition{Topic: "t"}, end, visit)
+	require.NoError(t, err)
+	require.EqualValues(t, 3, end)
+	require.Equal(t, []string{"a", "b", "b", "c"}, seen)
+}
