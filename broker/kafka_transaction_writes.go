@@ -26,7 +26,7 @@ const JoinTransactionTimeout = txn.HoldTimeout + time.Second
 var errSeveralProducers = reason.Sentinel(reason.UnknownProducer, "the transactional batches of a request must have the same producer id and epoch")
 
 // joinTransaction returns the producer's open transaction, once it includes the participants.
-func (b *Broker) joinTransaction(ctx context.Context, p *TransactionalProducer, participants txn.Participants) (txn.Ref, error) {
+func (b *Broker) joinTransaction(ctx context.Context, p *KafkaProducer, participants txn.Participants) (txn.Ref, error) {
 	cmd := p.command(txn.OpVerify)
 	if p.V2 {
 		cmd.Op = txn.OpEnlist
@@ -44,7 +44,7 @@ func (b *Broker) joinTransaction(ctx context.Context, p *TransactionalProducer, 
 //
 // The first batch of a transaction in a partition needs the coordinator's approval. The call sends at most one request
 // to the coordinator, and waits for the response until ctx is done, so that consecutive calls stay in order.
-func (b *Broker) BeginTransactionalWrites(ctx context.Context, p TransactionalProducer, writes []PartitionWrite) (wait func(context.Context)) {
+func (b *Broker) BeginTransactionalWrites(ctx context.Context, p KafkaProducer, writes []PartitionWrite) (wait func(context.Context)) {
 	b.planWrites(ctx, writes)
 	var transactional []*PartitionWrite
 	for i := range writes {
@@ -59,7 +59,7 @@ func (b *Broker) BeginTransactionalWrites(ctx context.Context, p TransactionalPr
 }
 
 // assignTransaction sets the transaction of every write's batch, or fails the write.
-func (b *Broker) assignTransaction(ctx context.Context, p TransactionalProducer, writes []*PartitionWrite) {
+func (b *Broker) assignTransaction(ctx context.Context, p KafkaProducer, writes []*PartitionWrite) {
 	var err error
 	if p.Producer, err = b.checkTransactionalWrites(ctx, p.ID, writes); err != nil {
 		for _, w := range writes {

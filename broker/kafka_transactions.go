@@ -11,8 +11,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// TransactionalProducer identifies the sender of a Kafka request that belongs to a transaction.
-type TransactionalProducer struct {
+// KafkaProducer identifies the sender of a Kafka request that belongs to a transaction.
+type KafkaProducer struct {
 	// ID is the transactional id.
 	ID       string
 	Producer txn.Producer
@@ -23,7 +23,7 @@ type TransactionalProducer struct {
 	Origin txn.Origin
 }
 
-func (p *TransactionalProducer) command(op txn.Op) txn.Command {
+func (p *KafkaProducer) command(op txn.Op) txn.Command {
 	return txn.Command{Op: op, Ref: txn.Ref{ID: p.ID, Name: txn.Name{Producer: p.Producer}}, Origin: p.Origin}
 }
 
@@ -61,14 +61,14 @@ func (b *Broker) TransactionCoordinator(ctx context.Context, id string) (nodeID 
 // LocalTransaction is a handle with which a Kafka producer changes a transactional id that this node coordinates. Its
 // requests are never forwarded, because the connection rule works only on the node that accepted the connection.
 type LocalTransaction struct {
-	producer TransactionalProducer
+	producer KafkaProducer
 	broker   *Broker
 	replica  routing.Replica
 }
 
 // LocalTransaction returns a handle to a transactional id that this node coordinates, if the caller may write to it.
 // The id need not exist.
-func (b *Broker) LocalTransaction(ctx context.Context, p TransactionalProducer) (*LocalTransaction, error) {
+func (b *Broker) LocalTransaction(ctx context.Context, p KafkaProducer) (*LocalTransaction, error) {
 	replica, err := b.localTransactionReplica(ctx, access.Write, p.ID)
 	if err != nil {
 		return nil, err

@@ -41,7 +41,7 @@ type OffsetCommit struct {
 	//   - group.Coordinator.CommitKafka validates the group name, the member and the size of the commit.
 	KafkaMember *classic.MemberRef
 	// KafkaTransaction makes the offsets take effect when the producer's transaction commits. It requires KafkaMember.
-	KafkaTransaction *TransactionalProducer
+	KafkaTransaction *KafkaProducer
 }
 
 // TopicCommit holds the offsets to commit for one topic.

@@ -83,7 +83,7 @@ func (c *requestContext) beginWrites(ctx context.Context, r *kmsg.ProduceRequest
 	if r.TransactionID == nil {
 		return c.broker.BeginWrites(ctx, writes)
 	}
-	return c.broker.BeginTransactionalWrites(ctx, broker.TransactionalProducer{ID: *r.TransactionID, V2: r.Version >= produceV2Version}, writes)
+	return c.broker.BeginTransactionalWrites(ctx, broker.KafkaProducer{ID: *r.TransactionID, V2: r.Version >= produceV2Version}, writes)
 }
 
 // planProduce adds every partition of a request to the response, and returns a write for each partition that contains

@@ -23,8 +23,8 @@ const (
 
 // transactionalProducer identifies the sender of a request. The connection rule applies only to the first protocol
 // version, because a request of the second identifies its transaction by the epoch.
-func (c *requestContext) transactionalProducer(id string, producerID int64, epoch int16, v2 bool) broker.TransactionalProducer {
-	p := broker.TransactionalProducer{ID: id, Producer: txn.Producer{ID: producerID, Epoch: epoch}, V2: v2}
+func (c *requestContext) transactionalProducer(id string, producerID int64, epoch int16, v2 bool) broker.KafkaProducer {
+	p := broker.KafkaProducer{ID: id, Producer: txn.Producer{ID: producerID, Epoch: epoch}, V2: v2}
 	if !v2 && !c.cfg.DisableConnectionRule {
 		p.Origin = c.origin
 	}
