@@ -32,12 +32,12 @@ const (
 //
 // Once it has started to write, CommitTransaction commits or aborts even if ctx is canceled, because open parts would
 // block readers until their leaders report them.
-func (b *Broker) CommitTransaction(ctx context.Context, t *NativeTransaction) (TransactionalProducer, error) {
+func (b *Broker) CommitTransaction(ctx context.Context, t *NativeTransaction) (NativeProducer, error) {
 	p := &plannedTransaction{}
 	defer p.write.release()
 	err := b.planTransaction(ctx, p, t)
 	if err != nil {
-		return TransactionalProducer{}, err
+		return NativeProducer{}, err
 	}
 	var result txn.Result
 	undecided := false
@@ -51,7 +51,7 @@ func (b *Broker) CommitTransaction(ctx context.Context, t *NativeTransaction) (T
 		err = b.awaitDurableTransaction(ctx, p)
 	}
 	if err != nil {
-		return TransactionalProducer{}, err
+		return NativeProducer{}, err
 	}
 	return nextProducer(p.ID, result), nil
 }

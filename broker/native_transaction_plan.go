@@ -13,7 +13,7 @@ import (
 
 // NativeTransaction is a whole transaction of a native client.
 type NativeTransaction struct {
-	Producer TransactionalProducer
+	Producer NativeProducer
 	Writes   []TransactionWrite
 	// Offsets belong to the consumer group for which the transactional id was generated. The member must own their
 	// partitions.

@@ -14,15 +14,15 @@ import (
 // because a native transaction is not open there. The participants report the parts of one that is not decided.
 const nativeTimeoutMs = 10_000
 
-// TransactionalProducer identifies one transaction of a native client.
-type TransactionalProducer struct {
+// NativeProducer identifies one transaction of a native client.
+type NativeProducer struct {
 	TransactionalID string
 	ID              int64
 	Epoch           int32
 }
 
 // ref validates the producer and returns the name of its transaction.
-func (p TransactionalProducer) ref() (txn.Ref, error) {
+func (p NativeProducer) ref() (txn.Ref, error) {
 	switch {
 	case p.ID <= 0:
 		return txn.Ref{}, reason.Invalid("producer.producer_id", "got %d; must be the id that InitTransactions returned", p.ID)
@@ -32,43 +32,43 @@ func (p TransactionalProducer) ref() (txn.Ref, error) {
 	return txn.Ref{ID: p.TransactionalID, Name: txn.Name{Producer: txn.Producer{ID: p.ID, Epoch: int16(p.Epoch)}}}, nil
 }
 
-func nextProducer(id string, r txn.Result) TransactionalProducer {
-	return TransactionalProducer{TransactionalID: id, ID: r.Producer.ID, Epoch: int32(r.Producer.Epoch)}
+func nextProducer(id string, r txn.Result) NativeProducer {
+	return NativeProducer{TransactionalID: id, ID: r.Producer.ID, Epoch: int32(r.Producer.Epoch)}
 }
 
 // InitTransactions starts a new instance of a transactional id, and fences all earlier instances.
-func (b *Broker) InitTransactions(ctx context.Context, id string) (TransactionalProducer, error) {
+func (b *Broker) InitTransactions(ctx context.Context, id string) (NativeProducer, error) {
 	if err := b.authorizeNativeID(ctx, id); err != nil {
-		return TransactionalProducer{}, err
+		return NativeProducer{}, err
 	}
 	return b.initNative(ctx, txn.Ref{ID: id, Name: txn.Name{Producer: txn.NoProducer}})
 }
 
 // InitGroupTransactions generates a transactional id that can commit offsets for a consumer group.
-func (b *Broker) InitGroupTransactions(ctx context.Context, group string) (TransactionalProducer, error) {
+func (b *Broker) InitGroupTransactions(ctx context.Context, group string) (NativeProducer, error) {
 	if err := checkGroupName(group); err != nil {
-		return TransactionalProducer{}, err
+		return NativeProducer{}, err
 	}
 	return b.InitTransactions(ctx, txn.GenerateID(group))
 }
 
 // ResumeTransactions returns the producer with which a client continues after a failed transaction. That transaction
 // can no longer commit once ResumeTransactions has succeeded.
-func (b *Broker) ResumeTransactions(ctx context.Context, previous TransactionalProducer) (TransactionalProducer, error) {
+func (b *Broker) ResumeTransactions(ctx context.Context, previous NativeProducer) (NativeProducer, error) {
 	if err := b.authorizeNativeID(ctx, previous.TransactionalID); err != nil {
-		return TransactionalProducer{}, err
+		return NativeProducer{}, err
 	}
 	ref, err := previous.ref()
 	if err != nil {
-		return TransactionalProducer{}, err
+		return NativeProducer{}, err
 	}
 	return b.initNative(ctx, ref)
 }
 
-func (b *Broker) initNative(ctx context.Context, ref txn.Ref) (TransactionalProducer, error) {
+func (b *Broker) initNative(ctx context.Context, ref txn.Ref) (NativeProducer, error) {
 	res, err := b.runTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpInit, Ref: ref, TimeoutMs: nativeTimeoutMs}})
 	if err != nil {
-		return TransactionalProducer{}, err
+		return NativeProducer{}, err
 	}
 	return nextProducer(ref.ID, res), nil
 }

@@ -12,7 +12,7 @@ import (
 
 // InitTransactions implements streamhousev1.StreamHouseServiceServer.
 func (s *service) InitTransactions(ctx context.Context, req *streamhousev1.InitTransactionsRequest) (_ *streamhousev1.InitTransactionsResponse, err error) {
-	var next broker.TransactionalProducer
+	var next broker.NativeProducer
 	switch p := req.GetProducer().(type) {
 	case *streamhousev1.InitTransactionsRequest_TransactionalId:
 		next, err = s.broker.InitTransactions(ctx, p.TransactionalId)
@@ -65,11 +65,11 @@ func (s *service) CommitTransaction(ctx context.Context, req *streamhousev1.Comm
 	return &streamhousev1.CommitTransactionResponse{Producer: transactionalProducerToProto(next)}, nil
 }
 
-func transactionalProducerFromProto(p *streamhousev1.TransactionalProducer) broker.TransactionalProducer {
-	return broker.TransactionalProducer{TransactionalID: p.GetTransactionalId(), ID: p.GetProducerId(), Epoch: p.GetProducerEpoch()}
+func transactionalProducerFromProto(p *streamhousev1.TransactionalProducer) broker.NativeProducer {
+	return broker.NativeProducer{TransactionalID: p.GetTransactionalId(), ID: p.GetProducerId(), Epoch: p.GetProducerEpoch()}
 }
 
-func transactionalProducerToProto(p broker.TransactionalProducer) *streamhousev1.TransactionalProducer {
+func transactionalProducerToProto(p broker.NativeProducer) *streamhousev1.TransactionalProducer {
 	return &streamhousev1.TransactionalProducer{TransactionalId: p.TransactionalID, ProducerId: p.ID, ProducerEpoch: p.Epoch}
 }
 
