@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 func TestRecoverReportsUnknownLoss(t *testing.T) {
@@ -30,4 +31,16 @@ func TestRecoverReportsUnknownLoss(t *testing.T) {
 		require.Contains(t, out.String(), "their number is unknown")
 		require.NotRegexp(t, `\b0 (are )?lost|\bok\b|passwords`, out.String())
 	}
+}
+
+func TestRecoverListsAbortedTransactions(t *testing.T) {
+	plan := &recovery.Plan{
+		View:       fsm.New().View(),
+		Report:     &fsm.RecoveryReport{Topics: []fsm.RecoveredTopic{{Name: "t", Partitions: []fsm.RecoveredPartition{{Number: 2, ID: 4, End: 9}}}}},
+		Unfinished: map[uint64][]record.OpenPart{4: {{ProducerID: 7, First: 5}}},
+	}
+	var out bytes.Buffer
+	a := &app{stdout: output.Pipe{W: &out}, stderr: &out}
+	require.NoError(t, a.writeRecovery(output.Table, newRecoverJSON(recovery.Cluster{}, plan, false)))
+	require.Contains(t, out.String(), "topic t, partition 2: the recovery aborts the transaction of producer id 7 from offset 5")
 }

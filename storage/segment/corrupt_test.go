@@ -85,7 +85,7 @@ func (p *parts) assemble(t *testing.T) []byte {
 	}
 	footer, err := proto.Marshal(p.footer)
 	require.NoError(t, err)
-	tr := trailer{version: min(p.footer.GetVersion(), versionSparse), footerAt: int64(len(data)), footerBytes: int64(len(footer)), footerCRC: crc32.Checksum(footer, castagnoli)}
+	tr := trailer{version: min(p.footer.GetVersion(), versionTransactions), footerAt: int64(len(data)), footerBytes: int64(len(footer)), footerCRC: crc32.Checksum(footer, castagnoli)}
 	return appendTrailer(append(data, footer...), tr)
 }
 
@@ -176,7 +176,7 @@ func TestFutureVersions(t *testing.T) {
 	s := smallObject(t)
 
 	p := disassemble(t, s)
-	p.footer.Version = versionSparse + 1
+	p.footer.Version = versionTransactions + 1
 	data := p.assemble(t)
 	_, err := ReadFooter(t.Context(), s.with(data), objectName, int64(len(data)))
 	require.ErrorIs(t, err, ErrVersion)
@@ -184,14 +184,14 @@ func TestFutureVersions(t *testing.T) {
 	require.ErrorContains(t, err, objectName)
 
 	p = disassemble(t, s)
-	p.indexes[0][3] = versionSparse + 1
+	p.indexes[0][3] = versionTransactions + 1
 	data = p.assemble(t)
 	_, err = NewReader(s.with(data), 0).Read(t.Context(), s.ref(0), 100, 100)
 	require.ErrorIs(t, err, ErrVersion)
 
 	data = bytes.Clone(s.data)
 	tr := data[len(data)-trailerBytes:]
-	tr[19] = versionSparse + 1
+	tr[19] = versionTransactions + 1
 	binary.BigEndian.PutUint32(tr[trailerChecksummedBytes:], crc32.Checksum(tr[:trailerChecksummedBytes], castagnoli))
 	_, err = ReadFooter(t.Context(), s.with(data), objectName, int64(len(data)))
 	require.ErrorIs(t, err, ErrVersion)

@@ -23,6 +23,7 @@ func FuzzInspect(f *testing.F) {
 	s := smallObject(f)
 	f.Add(s.data)
 	f.Add(sparseObject(f).data)
+	f.Add(transactionalObject(f).data)
 	f.Add(s.data[:len(s.data)-1])
 	f.Add([]byte(headMagic + trailerMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -35,7 +36,7 @@ func FuzzInspect(f *testing.F) {
 
 // FuzzFooter uses arbitrary bytes as the segments and the footer, with a valid trailer.
 func FuzzFooter(f *testing.F) {
-	for _, s := range []*storedObject{smallObject(f), sparseObject(f)} {
+	for _, s := range []*storedObject{smallObject(f), sparseObject(f), transactionalObject(f)} {
 		tr, err := parseTrailer(objectName, s.data[len(s.data)-trailerBytes:], s.object.SizeBytes)
 		require.NoError(f, err)
 		f.Add(s.data[:tr.footerAt], s.data[tr.footerAt:len(s.data)-trailerBytes], tr.version)
@@ -66,7 +67,7 @@ func FuzzFooter(f *testing.F) {
 
 // FuzzIndex parses arbitrary bytes as an index, with a valid checksum.
 func FuzzIndex(f *testing.F) {
-	for _, s := range []*storedObject{largeObject(f, 20), sparseObject(f)} {
+	for _, s := range []*storedObject{largeObject(f, 20), sparseObject(f), transactionalObject(f)} {
 		for _, e := range s.object.Segments {
 			entry, err := proto.Marshal(e)
 			require.NoError(f, err)
