@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -55,6 +56,8 @@ func (a *Authorizer) checkMethod(c *call, m Method) *denial {
 		needs = []Permission{{}}
 	case len(needs) == 0: // the method is missing from Methods
 		needs = []Permission{alterCluster}
+	case len(m.Alternatives) > 0:
+		needs = slices.Concat(needs, m.Alternatives)
 	}
 	var first *denial
 	for _, need := range needs {

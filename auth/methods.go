@@ -12,6 +12,8 @@ type Permission struct {
 type Method struct {
 	// Permissions lists the permissions that a caller must have on the resources named in the request.
 	Permissions []Permission
+	// Alternatives lists permissions that can replace Permissions for some or all resources.
+	Alternatives []Permission
 	// AnyUser admits callers that have none of the listed Permissions. A listing then contains only the permitted
 	// resources.
 	AnyUser bool
@@ -90,6 +92,11 @@ var Methods = map[string]Method{
 	servicePrefix + "DescribeGroup":        {Permissions: []Permission{describeGroup}},
 	servicePrefix + "DeleteGroup":          {Permissions: []Permission{deleteGroup}},
 
+	// The permissions on a consumer group also apply to the transactional ids that are generated for it.
+	servicePrefix + "ListTransactions":    {Permissions: []Permission{describeTransactionalID}, AnyUser: true},
+	servicePrefix + "DescribeTransaction": {Permissions: []Permission{describeTransactionalID}, Alternatives: []Permission{describeGroup}},
+	servicePrefix + "AbortTransaction":    {Permissions: []Permission{writeTransactionalID}, Alternatives: []Permission{readGroup, alterCluster}},
+
 	clusterPrefix + "GetClusterStatus":  {Permissions: []Permission{describeCluster}, Diagnostic: true},
 	clusterPrefix + "ListClusterEvents": {Permissions: []Permission{describeCluster}, Diagnostic: true},
 	clusterPrefix + "GetClusterStorage": {Permissions: []Permission{describeCluster}},
@@ -165,6 +172,11 @@ var Methods = map[string]Method{
 	HTTPAPI + "GetOffsets":    {Permissions: []Permission{describeGroup, describeTopic}},
 	HTTPAPI + "CommitOffsets": {Permissions: []Permission{readGroup, readTopic}},
 	HTTPAPI + "PlanReset":     {Permissions: []Permission{describeGroup, describeTopic}},
+
+	// The HTTP API: transactions.
+	HTTPAPI + "ListTransactions": {Permissions: []Permission{describeTransactionalID}, AnyUser: true},
+	HTTPAPI + "GetTransaction":   {Permissions: []Permission{describeTransactionalID}, Alternatives: []Permission{describeGroup}},
+	HTTPAPI + "AbortTransaction": {Permissions: []Permission{writeTransactionalID}, Alternatives: []Permission{readGroup, alterCluster}},
 
 	// The HTTP API: the cluster.
 	HTTPAPI + "GetCluster":        {Permissions: []Permission{describeCluster}, Diagnostic: true},

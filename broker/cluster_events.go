@@ -23,7 +23,8 @@ type ClusterEvents struct {
 }
 
 // ClusterEvents collects the events of all nodes and returns the newest limit of them. A limit of 0 means 100. The
-// result omits the consumer groups that the caller may not describe. It does not need a metadata leader.
+// result omits the consumer groups and transactional ids that the caller may not describe. It does not need a metadata
+// leader.
 func (b *Broker) ClusterEvents(ctx context.Context, limit int) (*ClusterEvents, error) {
 	if err := b.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
@@ -49,9 +50,13 @@ func (b *Broker) ClusterEvents(ctx context.Context, limit int) (*ClusterEvents, 
 			out.MissingNodes = append(out.MissingNodes, n.ID)
 		}
 	}
+	scope := b.auth.Scope(ctx)
 	for _, e := range events.Timeline(byNode) {
 		if len(out.Events) == cmp.Or(limit, defaultEventLimit) {
 			break
+		}
+		if e.TransactionalID != "" && !mayDescribeTransaction(scope, e.TransactionalID) {
+			continue
 		}
 		if e.Group == "" || !b.isHidden(ctx, access.Group(e.Group)) {
 			out.Events = append(out.Events, e)

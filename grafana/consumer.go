@@ -29,5 +29,8 @@ func consumer() Dashboard {
 		withWidth(gridWidth, graph("Error rates", "Failed consume and commit requests per second, by error type. out_of_range usually means that retention has deleted the requested records. membership means that a member has lost its partitions. data_loss always needs investigation.",
 			style{unit: opsPerSecond, steps: greenThen(threshold(0.1, "orange"), threshold(1, "red"))},
 			query{rate("error_type", "streamhouse_consumer_errors_total"+topicGroupSelector), "{{error_type}}"})),
+		withWidth(gridWidth, graph("Oldest open transaction", "Age of the oldest record that awaits the outcome of its transaction. Consumers that read committed records stop there. streamhouse topic describe names the transaction.",
+			style{unit: seconds, steps: greenThen(threshold(60, "orange"), threshold(900, "red")), noValue: "No topics"},
+			query{`max by (topic) (streamhouse_transaction_oldest_open_seconds{topic=~"$topic"})`, "{{topic}}"})),
 	)
 }

@@ -39,6 +39,11 @@ var requiredPanels = map[string][]struct{ title, metrics string }{
 		{"Latency percentiles", "streamhouse_producer_latency_seconds_bucket"},
 		{"Batch sizes", "streamhouse_producer_batch_size_bucket streamhouse_producer_batch_size_sum"},
 		{"Error rates", "streamhouse_producer_errors_total"},
+		{"Transactions", "streamhouse_transactions_total"},
+		{"Commit latency", "streamhouse_transaction_commit_seconds_bucket"},
+		{"Open transactions", "streamhouse_transactions_open"},
+		{"Delayed transactions", "streamhouse_transaction_undelivered_seconds streamhouse_transaction_overdue_seconds"},
+		{"Transaction limits", "streamhouse_transaction_limit_usage_ratio"},
 	},
 	"streamhouse-consumer": {
 		{"Throughput by topic and group", "streamhouse_consumer_records_total"},
@@ -47,6 +52,7 @@ var requiredPanels = map[string][]struct{ title, metrics string }{
 		{"Max lag", "streamhouse_consumer_lag"},
 		{"Rebalances", "streamhouse_consumer_rebalances_total"},
 		{"Error rates", "streamhouse_consumer_errors_total"},
+		{"Oldest open transaction", "streamhouse_transaction_oldest_open_seconds"},
 	},
 	"streamhouse-storage": {
 		{"Segment writes", "streamhouse_segment_writes_total"},

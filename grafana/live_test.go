@@ -164,8 +164,11 @@ func (l *liveTest) queryNow(ctx context.Context, expr string) (model.Vector, err
 }
 
 // quietPanels lists the required panels that only need to have data. The workload has no long replay, no late responses,
-// no lasting fault and no upgrade.
-var quietPanels = []string{"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics"}
+// no lasting fault, no upgrade and no transactions.
+var quietPanels = []string{
+	"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics",
+	"Transactions", "Commit latency", "Open transactions", "Delayed transactions", "Transaction limits", "Oldest open transaction",
+}
 
 // allPanelsNonZero checks that each query of the required panels has been above 0 at some point.
 func (l *liveTest) allPanelsNonZero(ctx context.Context) error {

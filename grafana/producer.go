@@ -2,7 +2,7 @@ package grafana
 
 func producer() Dashboard {
 	return dashboard("producer", "Producers",
-		"Producer throughput, latency, batch sizes and errors.",
+		"Producer throughput, latency, batch sizes, errors and transactions.",
 		[]Variable{topicVariable(), nodeVariable()},
 		graph("Throughput by topic", "Records committed per second. If a topic drops to 0 while its producers are running, it has no leader or is rejecting their writes.",
 			style{unit: recordsPerSecond, steps: activitySteps(), noValue: "No topics"},
@@ -20,5 +20,21 @@ func producer() Dashboard {
 		withWidth(gridWidth, graph("Error rates", "Rejected and failed produce requests per second, by error type. throttled means that producers must slow down, unavailable that there is no leader, outcome_unknown that the write may have succeeded, and not_found that the topic does not exist.",
 			style{unit: opsPerSecond, steps: greenThen(threshold(0.1, "orange"), threshold(1, "red"))},
 			query{rate("error_type", "streamhouse_producer_errors_total"+topicSelector), "{{error_type}}"})),
+		graph("Transactions", "Transactions that ended per second, by outcome. aborted means that the producer aborted the transaction, and fenced that a new instance of the producer did. A steady rate of timed_out means that producers crash or stall.",
+			style{unit: opsPerSecond, steps: activitySteps()},
+			query{rate("outcome", "streamhouse_transactions_total"+nodeSelector), "{{outcome}}"}),
+		graph("Commit latency", "Time that the coordinator takes to replicate the decision to commit, or 0 when there are no commits. The producer does not wait for the markers.",
+			style{unit: seconds, steps: greenThen(threshold(0.1, "orange"), threshold(1, "red"))},
+			quantiles("streamhouse_transaction_commit_seconds", nodeSelector)...),
+		withWidth(8, graph("Open transactions", "Transactions of Kafka clients that are neither committed nor aborted. A number that only grows means that producers abandon their transactions.",
+			style{unit: count, steps: activitySteps()},
+			query{"sum(streamhouse_transactions_open" + nodeSelector + ")", "transactions"})),
+		withWidth(8, graph("Delayed transactions", "Age of the oldest decision whose markers are undelivered, and the longest time that a transaction is open beyond its timeout or without a response from its coordinator. Both are normally close to 0.",
+			style{unit: seconds, steps: greenThen(threshold(10, "orange"), threshold(60, "red"))},
+			query{"max(streamhouse_transaction_undelivered_seconds)", "undelivered markers"},
+			query{"max(streamhouse_transaction_overdue_seconds)", "overdue"})),
+		withWidth(8, graph("Transaction limits", "The highest usage of each limit on transactions in any shard. At 100%, the shard rejects new transactional ids or new transactional writes.",
+			style{unit: ratio, steps: greenThen(threshold(0.8, "orange"), threshold(1, "red"))},
+			query{"max by (limit) (streamhouse_transaction_limit_usage_ratio)", "{{limit}}"})),
 	)
 }

@@ -138,6 +138,22 @@ var (
 	hedgesWon      = metricField(&schema{}, "cache_hedges_won_total")
 )
 
+// OldestOpenTransaction is reported by a Source, which may omit the topics without an open transaction.
+var OldestOpenTransaction = addField(&schema{kind: maxGauge, labels: byTopic, maxSeries: 200, maxColumns: 20, selected: true},
+	Field{id: "transaction_oldest_open_seconds"})
+
+// The other fields of transactions are read from Prometheus collectors.
+var (
+	transactionOutcomes = metricField(&schema{}, "transactions_total", "outcome")
+	commitLatency       = addField(&schema{}, Field{
+		id: "transaction_commit_seconds", metric: "streamhouse_transaction_commit_seconds", bounds: prometheus.ExponentialBuckets(0.0005, 2, 16),
+	})
+	openTransactions    = metricField(&schema{kind: sumGauge}, "transactions_open")
+	undeliveredMarkers  = metricField(&schema{kind: maxGauge}, "transaction_undelivered_seconds")
+	overdueTransactions = metricField(&schema{kind: maxGauge}, "transaction_overdue_seconds")
+	transactionLimits   = metricField(&schema{kind: maxGauge}, "transaction_limit_usage_ratio", "limit")
+)
+
 var ledPartitions = addField(&schema{kind: sumGauge}, Field{id: "led_partitions"})
 
 // The increase of a counter in the preceding hour is sampled as a gauge. Computing it for the oldest point of a chart

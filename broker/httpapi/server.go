@@ -103,6 +103,7 @@ func New(cfg Config) *Server {
 	s.registerTopics()
 	s.registerRecords()
 	s.registerGroups()
+	s.registerTransactions()
 	s.registerCluster()
 	s.registerCharts()
 	s.registerOpenAPI()

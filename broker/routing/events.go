@@ -40,7 +40,7 @@ func (s *service) GetEvents(context.Context, *nodev1.GetEventsRequest) (*nodev1.
 func eventToProto(e *events.Event) *nodev1.Event {
 	out := &nodev1.Event{
 		TimeNs: e.Time.UnixNano(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
-		NodeId: e.Node, Shards: e.Shards, Group: []byte(e.Group), Key: e.Key,
+		NodeId: e.Node, Shards: e.Shards, Group: []byte(e.Group), Key: e.Key, TransactionalId: e.TransactionalID,
 	}
 	if el := e.Election; el != nil {
 		out.Election = &nodev1.Election{
@@ -53,7 +53,7 @@ func eventToProto(e *events.Event) *nodev1.Event {
 func eventFromProto(e *nodev1.Event) events.Event {
 	out := events.Event{
 		Time: time.Unix(0, e.GetTimeNs()), Kind: events.Kind(e.GetKind()), Severity: events.Severity(e.GetSeverity()), Message: e.GetMessage(),
-		Node: e.GetNodeId(), Shards: e.GetShards(), Group: string(e.GetGroup()), Key: e.GetKey(),
+		Node: e.GetNodeId(), Shards: e.GetShards(), Group: string(e.GetGroup()), Key: e.GetKey(), TransactionalID: e.GetTransactionalId(),
 	}
 	if el := e.GetElection(); el != nil {
 		out.Election = &events.Election{

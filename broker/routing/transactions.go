@@ -23,6 +23,7 @@ type TransactionLeader interface {
 	RunTransaction(ctx context.Context, r shard.TransactionRequest) (txn.Result, error)
 	WriteMarker(ctx context.Context, m txn.Marker) error
 	AwaitTransactions(ctx context.Context, stage shard.Stage, id string) error
+	Transactions(ctx context.Context, q shard.TransactionQuery) (shard.TransactionPage, error)
 }
 
 // TransactionReplica is the part of this node's replica that takes part in transactions. shard.Shard documents the

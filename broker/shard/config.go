@@ -59,7 +59,7 @@ type Config struct {
 	// Metrics are shared by the shards of the node.
 	Metrics *Metrics
 	Settings
-	// Events receives the rebalances of consumer groups. It may be nil.
+	// Events receives the rebalances of consumer groups, and the transactions that the cluster aborts. It may be nil.
 	Events *events.Log
 	// Logger may be nil.
 	Logger *slog.Logger

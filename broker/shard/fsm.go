@@ -58,6 +58,8 @@ type replicaFSM struct {
 	applyErr    error
 	// leaderTerm returns the current term if this replica is the leader, and 0 otherwise.
 	leaderTerm func() uint64
+	// observer counts the outcomes of transactions. It is nil unless the FSM belongs to a Shard.
+	observer *transactionObserver
 	// rebalances counts, by consumer group, the rebalances that completed while this replica was the leader.
 	rebalances map[string]uint64
 	// committedRecords counts, by consumer group and partition, how far commits advanced the offset while this

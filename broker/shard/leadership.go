@@ -60,6 +60,7 @@ func (s *Shard) lead(ctx context.Context) {
 	for _, m := range machines {
 		tasks = append(tasks, m.lead(ctx, s)...)
 	}
+	defer s.fsm.observer.lead(s, term)()
 	s.readyTerm.Store(term)
 	defer s.readyTerm.Store(0)
 	s.log.Info("became shard leader", "term", term)

@@ -24,7 +24,8 @@ type Metrics struct {
 	syncCursor      fsm.TopicCursor // guarded by mu
 	uncheckedTopics []string        // guarded by mu; topics whose series were added since the last SyncTopics
 
-	segments *segmentCollector
+	segments     *segmentCollector
+	transactions *transactionMetrics
 }
 
 // topicMetrics caches the series of one topic, which avoids a label lookup for each batch.
@@ -46,6 +47,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}, []string{"topic"}),
 		segments: newSegmentCollector(),
 	}
+	m.transactions = newTransactionMetrics(reg, m)
 	if reg != nil {
 		reg.MustRegister(m.segments, newSizeCollector(&m.topics))
 	}

@@ -93,6 +93,7 @@ func (s *Shard) runReports(ctx context.Context) {
 			}
 		}
 		due = stillDue
+		s.fsm.observer.retain(due)
 	}
 }
 
@@ -102,7 +103,10 @@ func (s *Shard) reportQueued(ctx context.Context, queue <-chan openTransaction) 
 		case <-ctx.Done():
 			return
 		case t := <-queue:
-			if err := s.report(ctx, t.Ref, t.Participants); err != nil && ctx.Err() == nil {
+			start := time.Now()
+			err := s.report(ctx, t.Ref, t.Participants)
+			s.fsm.observer.reported(t.Ref, start, err)
+			if err != nil && ctx.Err() == nil {
 				s.log.Debug("failed to report an open transaction to its coordinator", "transactional_id", t.ID, "error", err)
 			}
 		}
@@ -138,6 +142,7 @@ func (s *Shard) report(ctx context.Context, ref txn.Ref, parts txn.Participants)
 	if orphans.Len() == 0 {
 		return nil
 	}
+	s.fsm.observer.disown(ref)
 	if err := s.WriteMarker(ctx, txn.Marker{Ref: ref, Participants: orphans}); err != nil {
 		return err
 	}

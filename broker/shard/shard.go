@@ -71,6 +71,7 @@ func Open(cfg Config) (*Shard, error) {
 	}
 	s.fsm = newReplicaFSM(cfg.Shard, cfg.TailBytes, cfg.Replica.Fatal)
 	s.fsm.leaderTerm = s.readyTerm.Load
+	s.fsm.observer = newTransactionObserver(&s.cfg)
 	s.fsm.replicaID = cfg.Replica.ID
 	cfg.Replica.FSM = s.fsm
 	cfg.Replica.SegmentBytes = segmentBytes(cfg.Replica.RetainBytes, cfg.CheckpointBytes)

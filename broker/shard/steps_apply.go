@@ -62,6 +62,7 @@ func (a *stepsApplier) applyStep(st *step) (o txn.Outcome) {
 	switch {
 	case st.command != nil:
 		o = a.state.transactions.Apply(a.state.entryMs, st.command, func() error { return a.prepare(st) })
+		a.observer.decided(a.entry.Term, o.Decision)
 		if d, m := o.Decision, st.marker; d != nil && m != nil && d.Ref == m.Ref && d.Commit == m.Commit {
 			a.mark(st)
 			a.state.transactions.Delivered(m)
@@ -102,12 +103,15 @@ func (a *stepsApplier) mark(st *step) {
 	m := st.marker
 	a.state.fences.raise(m.Ref, a.state.timeMs)
 	a.skipUntil(st.position + st.writes)
+	open := a.state.openParts
 	for range m.Partitions {
 		b := a.next()
 		a.visit(a.state.appendMarker(b.PartitionID, m, b.Data))
 	}
+	closed := open - a.state.openParts
 	for _, name := range m.Groups {
 		offsets := a.state.groups.PendingOffsets(name, m.Ref)
+		closed += min(len(offsets), 1)
 		counted := a.countCommitLocked(a.entry.Term, name, offsets)
 		a.state.groups.EndPending(a.state.timeMs, name, m.Ref, m.Commit)
 		if m.Commit && len(offsets) > 0 {
@@ -115,4 +119,5 @@ func (a *stepsApplier) mark(st *step) {
 			a.state.groupsIndex, a.state.transactionalOffsetsIndex = a.entry.Index, a.entry.Index
 		}
 	}
+	a.observer.marked(a.entry.Term, m, closed)
 }

@@ -124,7 +124,12 @@ func (s *Shard) proposeCommand(ctx context.Context, cmd *txn.Command, writes []A
 			st.marker = &m
 		}
 	}
-	return s.proposeStep(ctx, &st, writes)
+	start := monotonicNow()
+	o, err := s.proposeStep(ctx, &st, writes)
+	if o.Decision != nil && o.Decision.Commit {
+		s.cfg.Metrics.transactions.commitLatency.Observe((monotonicNow() - start).Seconds())
+	}
+	return o, err
 }
 
 // WriteMarker applies a marker to partitions and consumer groups of this shard. It succeeds even if they have no open

@@ -60,6 +60,7 @@ func argumentFinders() map[string][]finder {
 		"produce": {findTopics}, "consume": {findTopics},
 		"bench produce": {findTopics}, "bench consume": {findTopics}, "bench e2e": {findTopics},
 		"group describe": {findGroups}, "group reset": {findGroups}, "group delete": {findGroups},
+		"txn describe": {findTransactions}, "txn abort": {findTransactions},
 		"cluster drain": node, "cluster undrain": node, "cluster decommission": node,
 		"cluster transfer-leader": {findShards, findReplicaNodes},
 		"cluster security":        {words("off", "observe", "enforce")},
@@ -149,6 +150,11 @@ func findTopics(ctx context.Context, admin *client.Admin, _ []string) ([]string,
 func findUsers(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
 	users, err := admin.ListUsers(ctx)
 	return mapStrings(users, func(u client.User) string { return u.Name }), err
+}
+
+func findTransactions(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
+	list, err := admin.ListTransactions(ctx, client.TransactionFilter{})
+	return mapStrings(list.Transactions, func(t client.Transaction) string { return groupNameText(t.ID) }), err
 }
 
 func findGroups(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {

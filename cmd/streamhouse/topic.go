@@ -43,6 +43,8 @@ type partitionJSON struct {
 	SegmentBytes      int64    `json:"segment_bytes"`
 	// Compaction is omitted unless the topic has the compact policy.
 	Compaction *compactionJSON `json:"compaction,omitempty"`
+	// BlockedBy is omitted unless a transaction holds the last stable offset.
+	BlockedBy *blockerJSON `json:"blocked_by,omitempty"`
 }
 
 func newTopicJSON(name string, id uuid.UUID, created time.Time, config map[string]string) topicJSON {
@@ -130,7 +132,7 @@ the header streamhouse-expected-offset.`,
 				if err != nil {
 					return err
 				}
-				return a.writeTopic(c.format, t, nil, false)
+				return a.writeTopic(c.format, t, nil, nil, false)
 			})
 		}),
 	}
@@ -173,9 +175,10 @@ func (a *app) topicDescribe() *cobra.Command {
 		Use:   "describe NAME",
 		Short: "Show a topic and its partitions",
 		Long: `Show a topic and its partitions. For each partition, the command shows the shard, leader,
-replicas and offsets, and how much data is in the object store.
+replicas and offsets, and how much data is in the object store. If unfinished transactions
+block committed reads, another table names the one that holds each last stable offset.
 
-For a topic with cleanup.policy=compact, a second table shows the offset below which each key
+For a topic with cleanup.policy=compact, another table shows the offset below which each key
 has one record, the share of the uploaded bytes that is not compacted yet, the last pass, the
 tombstones that await their removal, and what the next pass is waiting for. If the topic's
 compaction is held since an upgrade, the command says how to enable it.`,
@@ -191,14 +194,15 @@ compaction is held since an upgrade, the command says how to enable it.`,
 			err = clienterr.StripAddress(err)
 			if err != nil {
 				a.logf("failed to get the high watermarks: %v", err)
+				return a.writeTopic(c.format, t, ends, nil, true)
 			}
-			return a.writeTopic(c.format, t, ends, true)
+			return a.writeTopic(c.format, t, ends, a.findBlockers(ctx, admin, t.Name), true)
 		}),
 	})
 }
 
 // writeTopic prints a topic. ends holds the high watermarks, and is nil if they are unknown.
-func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, details bool) error {
+func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, blockers map[int32]*blockerJSON, details bool) error {
 	j := newTopicJSON(t.Name, t.ID, t.Created, t.Config)
 	j.Partitions, j.CompactionHeld = len(t.Partitions), t.CompactionHeld
 	if !details {
@@ -211,7 +215,7 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, 
 		pj := partitionJSON{
 			Partition: p.Number, ID: p.ID, Shard: p.Shard, Leader: p.Leader, Replicas: append([]string{}, p.Replicas...),
 			LogStartOffset: p.LogStartOffset, UploadedEndOffset: p.UploadedEndOffset,
-			Segments: p.Segments, SegmentBytes: p.SegmentBytes, Compaction: newCompactionJSON(p.Compaction),
+			Segments: p.Segments, SegmentBytes: p.SegmentBytes, Compaction: newCompactionJSON(p.Compaction), BlockedBy: blockers[p.Number],
 		}
 		end := ""
 		if n, ok := ends[pj.Partition]; ok {
@@ -226,7 +230,7 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, 
 	if _, err := fmt.Fprintf(a.stdout, "Topic %s, id %s, %s, created %s, config %s\n", j.Name, j.UUID, output.Count(j.Partitions, "partition"), j.Created, cmp.Or(j.configText(), "none")); err != nil {
 		return err
 	}
-	if err := a.appendTables(rows); err != nil {
+	if err := a.appendTables(rows, a.blockersTable(j.Details)); err != nil {
 		return err
 	}
 	return a.writeCompaction(t, time.Now())
@@ -270,7 +274,7 @@ after the upgrade does not need the flag.`,
 				if compact {
 					a.logf("compaction of topic %s is enabled; follow its progress with streamhouse topic describe %[1]s", t.Name)
 				}
-				return a.writeTopic(c.format, t, nil, false)
+				return a.writeTopic(c.format, t, nil, nil, false)
 			})
 		}),
 	}

@@ -24,6 +24,7 @@ const (
 	KindRebalance Kind = "rebalance"
 	KindRepair    Kind = "repair"
 	KindStorage   Kind = "storage"
+	KindTransaction Kind = "transaction"
 )
 
 // Severity says whether an event needs attention.
@@ -58,6 +59,8 @@ type Event struct {
 	Node   string
 	Shards []uint32
 	Group  string
+	// TransactionalID is set for KindTransaction. Only callers that may describe it see the event.
+	TransactionalID string
 	// Key identifies a fact that several nodes record, or that one node records for several shards. Timeline merges
 	// events with the same key that are close in time. Their Message may contain Witnesses and ShardList.
 	Key string
@@ -66,8 +69,8 @@ type Event struct {
 }
 
 func (e *Event) sameSubject(other *Event) bool {
-	if e.Group != "" || other.Group != "" {
-		return e.Group == other.Group
+	if e.Group != "" || other.Group != "" || e.TransactionalID != "" {
+		return e.Group == other.Group && e.TransactionalID == other.TransactionalID
 	}
 	return e.Node == other.Node && slices.Equal(e.Shards, other.Shards)
 }

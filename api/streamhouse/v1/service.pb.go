@@ -24,7 +24,7 @@ var File_streamhouse_v1_service_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto2\xb7\x11\n" +
+	"\x1cstreamhouse/v1/service.proto\x12\x0estreamhouse.v1\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1cstreamhouse/v1/consume.proto\x1a\x1astreamhouse/v1/group.proto\x1a\x1cstreamhouse/v1/produce.proto\x1a\x1astreamhouse/v1/topic.proto\x1a streamhouse/v1/transaction.proto\x1a&streamhouse/v1/transaction_admin.proto2\xf5\x13\n" +
 	"\x12StreamHouseService\x12V\n" +
 	"\vCreateTopic\x12\".streamhouse.v1.CreateTopicRequest\x1a#.streamhouse.v1.CreateTopicResponse\x12M\n" +
 	"\bGetTopic\x12\x1f.streamhouse.v1.GetTopicRequest\x1a .streamhouse.v1.GetTopicResponse\x12S\n" +
@@ -53,7 +53,10 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\n" +
 	"ListGroups\x12!.streamhouse.v1.ListGroupsRequest\x1a\".streamhouse.v1.ListGroupsResponse\x12\\\n" +
 	"\rDescribeGroup\x12$.streamhouse.v1.DescribeGroupRequest\x1a%.streamhouse.v1.DescribeGroupResponse\x12V\n" +
-	"\vDeleteGroup\x12\".streamhouse.v1.DeleteGroupRequest\x1a#.streamhouse.v1.DeleteGroupResponse2\x95\x06\n" +
+	"\vDeleteGroup\x12\".streamhouse.v1.DeleteGroupRequest\x1a#.streamhouse.v1.DeleteGroupResponse\x12e\n" +
+	"\x10ListTransactions\x12'.streamhouse.v1.ListTransactionsRequest\x1a(.streamhouse.v1.ListTransactionsResponse\x12n\n" +
+	"\x13DescribeTransaction\x12*.streamhouse.v1.DescribeTransactionRequest\x1a+.streamhouse.v1.DescribeTransactionResponse\x12e\n" +
+	"\x10AbortTransaction\x12'.streamhouse.v1.AbortTransactionRequest\x1a(.streamhouse.v1.AbortTransactionResponse2\x95\x06\n" +
 	"\x0eClusterService\x12e\n" +
 	"\x10GetClusterStatus\x12'.streamhouse.v1.GetClusterStatusRequest\x1a(.streamhouse.v1.GetClusterStatusResponse\x12h\n" +
 	"\x11ListClusterEvents\x12(.streamhouse.v1.ListClusterEventsRequest\x1a).streamhouse.v1.ListClusterEventsResponse\x12h\n" +
@@ -89,46 +92,52 @@ var file_streamhouse_v1_service_proto_goTypes = []any{
 	(*ListGroupsRequest)(nil),            // 21: streamhouse.v1.ListGroupsRequest
 	(*DescribeGroupRequest)(nil),         // 22: streamhouse.v1.DescribeGroupRequest
 	(*DeleteGroupRequest)(nil),           // 23: streamhouse.v1.DeleteGroupRequest
-	(*GetClusterStatusRequest)(nil),      // 24: streamhouse.v1.GetClusterStatusRequest
-	(*ListClusterEventsRequest)(nil),     // 25: streamhouse.v1.ListClusterEventsRequest
-	(*GetClusterStorageRequest)(nil),     // 26: streamhouse.v1.GetClusterStorageRequest
-	(*DrainNodeRequest)(nil),             // 27: streamhouse.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 28: streamhouse.v1.UndrainNodeRequest
-	(*DecommissionNodeRequest)(nil),      // 29: streamhouse.v1.DecommissionNodeRequest
-	(*TransferLeaderRequest)(nil),        // 30: streamhouse.v1.TransferLeaderRequest
-	(*HoldUpgradeRequest)(nil),           // 31: streamhouse.v1.HoldUpgradeRequest
-	(*CreateTopicResponse)(nil),          // 32: streamhouse.v1.CreateTopicResponse
-	(*GetTopicResponse)(nil),             // 33: streamhouse.v1.GetTopicResponse
-	(*ListTopicsResponse)(nil),           // 34: streamhouse.v1.ListTopicsResponse
-	(*AlterTopicResponse)(nil),           // 35: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicResponse)(nil),          // 36: streamhouse.v1.DeleteTopicResponse
-	(*InitProducerResponse)(nil),         // 37: streamhouse.v1.InitProducerResponse
-	(*ProduceResponse)(nil),              // 38: streamhouse.v1.ProduceResponse
-	(*ProduceBatchResponse)(nil),         // 39: streamhouse.v1.ProduceBatchResponse
-	(*ProduceRecordBatchesResponse)(nil), // 40: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceConditionalResponse)(nil),   // 41: streamhouse.v1.ProduceConditionalResponse
-	(*ProduceStreamResponse)(nil),        // 42: streamhouse.v1.ProduceStreamResponse
-	(*InitTransactionsResponse)(nil),     // 43: streamhouse.v1.InitTransactionsResponse
-	(*CommitTransactionResponse)(nil),    // 44: streamhouse.v1.CommitTransactionResponse
-	(*ConsumeResponse)(nil),              // 45: streamhouse.v1.ConsumeResponse
-	(*ConsumeRecordBatchesResponse)(nil), // 46: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ConsumeStreamResponse)(nil),        // 47: streamhouse.v1.ConsumeStreamResponse
-	(*ListOffsetsResponse)(nil),          // 48: streamhouse.v1.ListOffsetsResponse
-	(*CommitOffsetResponse)(nil),         // 49: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetResponse)(nil),            // 50: streamhouse.v1.GetOffsetResponse
-	(*GroupHeartbeatResponse)(nil),       // 51: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupResponse)(nil),           // 52: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsResponse)(nil),           // 53: streamhouse.v1.ListGroupsResponse
-	(*DescribeGroupResponse)(nil),        // 54: streamhouse.v1.DescribeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 55: streamhouse.v1.DeleteGroupResponse
-	(*GetClusterStatusResponse)(nil),     // 56: streamhouse.v1.GetClusterStatusResponse
-	(*ListClusterEventsResponse)(nil),    // 57: streamhouse.v1.ListClusterEventsResponse
-	(*GetClusterStorageResponse)(nil),    // 58: streamhouse.v1.GetClusterStorageResponse
-	(*DrainNodeResponse)(nil),            // 59: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 60: streamhouse.v1.UndrainNodeResponse
-	(*DecommissionNodeResponse)(nil),     // 61: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderResponse)(nil),       // 62: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeResponse)(nil),          // 63: streamhouse.v1.HoldUpgradeResponse
+	(*ListTransactionsRequest)(nil),      // 24: streamhouse.v1.ListTransactionsRequest
+	(*DescribeTransactionRequest)(nil),   // 25: streamhouse.v1.DescribeTransactionRequest
+	(*AbortTransactionRequest)(nil),      // 26: streamhouse.v1.AbortTransactionRequest
+	(*GetClusterStatusRequest)(nil),      // 27: streamhouse.v1.GetClusterStatusRequest
+	(*ListClusterEventsRequest)(nil),     // 28: streamhouse.v1.ListClusterEventsRequest
+	(*GetClusterStorageRequest)(nil),     // 29: streamhouse.v1.GetClusterStorageRequest
+	(*DrainNodeRequest)(nil),             // 30: streamhouse.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 31: streamhouse.v1.UndrainNodeRequest
+	(*DecommissionNodeRequest)(nil),      // 32: streamhouse.v1.DecommissionNodeRequest
+	(*TransferLeaderRequest)(nil),        // 33: streamhouse.v1.TransferLeaderRequest
+	(*HoldUpgradeRequest)(nil),           // 34: streamhouse.v1.HoldUpgradeRequest
+	(*CreateTopicResponse)(nil),          // 35: streamhouse.v1.CreateTopicResponse
+	(*GetTopicResponse)(nil),             // 36: streamhouse.v1.GetTopicResponse
+	(*ListTopicsResponse)(nil),           // 37: streamhouse.v1.ListTopicsResponse
+	(*AlterTopicResponse)(nil),           // 38: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicResponse)(nil),          // 39: streamhouse.v1.DeleteTopicResponse
+	(*InitProducerResponse)(nil),         // 40: streamhouse.v1.InitProducerResponse
+	(*ProduceResponse)(nil),              // 41: streamhouse.v1.ProduceResponse
+	(*ProduceBatchResponse)(nil),         // 42: streamhouse.v1.ProduceBatchResponse
+	(*ProduceRecordBatchesResponse)(nil), // 43: streamhouse.v1.ProduceRecordBatchesResponse
+	(*ProduceConditionalResponse)(nil),   // 44: streamhouse.v1.ProduceConditionalResponse
+	(*ProduceStreamResponse)(nil),        // 45: streamhouse.v1.ProduceStreamResponse
+	(*InitTransactionsResponse)(nil),     // 46: streamhouse.v1.InitTransactionsResponse
+	(*CommitTransactionResponse)(nil),    // 47: streamhouse.v1.CommitTransactionResponse
+	(*ConsumeResponse)(nil),              // 48: streamhouse.v1.ConsumeResponse
+	(*ConsumeRecordBatchesResponse)(nil), // 49: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ConsumeStreamResponse)(nil),        // 50: streamhouse.v1.ConsumeStreamResponse
+	(*ListOffsetsResponse)(nil),          // 51: streamhouse.v1.ListOffsetsResponse
+	(*CommitOffsetResponse)(nil),         // 52: streamhouse.v1.CommitOffsetResponse
+	(*GetOffsetResponse)(nil),            // 53: streamhouse.v1.GetOffsetResponse
+	(*GroupHeartbeatResponse)(nil),       // 54: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupResponse)(nil),           // 55: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsResponse)(nil),           // 56: streamhouse.v1.ListGroupsResponse
+	(*DescribeGroupResponse)(nil),        // 57: streamhouse.v1.DescribeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 58: streamhouse.v1.DeleteGroupResponse
+	(*ListTransactionsResponse)(nil),     // 59: streamhouse.v1.ListTransactionsResponse
+	(*DescribeTransactionResponse)(nil),  // 60: streamhouse.v1.DescribeTransactionResponse
+	(*AbortTransactionResponse)(nil),     // 61: streamhouse.v1.AbortTransactionResponse
+	(*GetClusterStatusResponse)(nil),     // 62: streamhouse.v1.GetClusterStatusResponse
+	(*ListClusterEventsResponse)(nil),    // 63: streamhouse.v1.ListClusterEventsResponse
+	(*GetClusterStorageResponse)(nil),    // 64: streamhouse.v1.GetClusterStorageResponse
+	(*DrainNodeResponse)(nil),            // 65: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 66: streamhouse.v1.UndrainNodeResponse
+	(*DecommissionNodeResponse)(nil),     // 67: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderResponse)(nil),       // 68: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeResponse)(nil),          // 69: streamhouse.v1.HoldUpgradeResponse
 }
 var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.v1.StreamHouseService.CreateTopic:input_type -> streamhouse.v1.CreateTopicRequest
@@ -155,48 +164,54 @@ var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	21, // 21: streamhouse.v1.StreamHouseService.ListGroups:input_type -> streamhouse.v1.ListGroupsRequest
 	22, // 22: streamhouse.v1.StreamHouseService.DescribeGroup:input_type -> streamhouse.v1.DescribeGroupRequest
 	23, // 23: streamhouse.v1.StreamHouseService.DeleteGroup:input_type -> streamhouse.v1.DeleteGroupRequest
-	24, // 24: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
-	25, // 25: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
-	26, // 26: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
-	27, // 27: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
-	28, // 28: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
-	29, // 29: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
-	30, // 30: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
-	31, // 31: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
-	32, // 32: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
-	33, // 33: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
-	34, // 34: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
-	35, // 35: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
-	36, // 36: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
-	37, // 37: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
-	38, // 38: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
-	39, // 39: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
-	40, // 40: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
-	41, // 41: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
-	42, // 42: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
-	43, // 43: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
-	44, // 44: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
-	45, // 45: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
-	46, // 46: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
-	47, // 47: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
-	48, // 48: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
-	49, // 49: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
-	50, // 50: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
-	51, // 51: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
-	52, // 52: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
-	53, // 53: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
-	54, // 54: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
-	55, // 55: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
-	56, // 56: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
-	57, // 57: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
-	58, // 58: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
-	59, // 59: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
-	60, // 60: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
-	61, // 61: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
-	62, // 62: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
-	63, // 63: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
-	32, // [32:64] is the sub-list for method output_type
-	0,  // [0:32] is the sub-list for method input_type
+	24, // 24: streamhouse.v1.StreamHouseService.ListTransactions:input_type -> streamhouse.v1.ListTransactionsRequest
+	25, // 25: streamhouse.v1.StreamHouseService.DescribeTransaction:input_type -> streamhouse.v1.DescribeTransactionRequest
+	26, // 26: streamhouse.v1.StreamHouseService.AbortTransaction:input_type -> streamhouse.v1.AbortTransactionRequest
+	27, // 27: streamhouse.v1.ClusterService.GetClusterStatus:input_type -> streamhouse.v1.GetClusterStatusRequest
+	28, // 28: streamhouse.v1.ClusterService.ListClusterEvents:input_type -> streamhouse.v1.ListClusterEventsRequest
+	29, // 29: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
+	30, // 30: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
+	31, // 31: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
+	32, // 32: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
+	33, // 33: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
+	34, // 34: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
+	35, // 35: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
+	36, // 36: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
+	37, // 37: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
+	38, // 38: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
+	39, // 39: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
+	40, // 40: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
+	41, // 41: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
+	42, // 42: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
+	43, // 43: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
+	44, // 44: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
+	45, // 45: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
+	46, // 46: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
+	47, // 47: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
+	48, // 48: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
+	49, // 49: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
+	50, // 50: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
+	51, // 51: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
+	52, // 52: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
+	53, // 53: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
+	54, // 54: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
+	55, // 55: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
+	56, // 56: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
+	57, // 57: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
+	58, // 58: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
+	59, // 59: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
+	60, // 60: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
+	61, // 61: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
+	62, // 62: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
+	63, // 63: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
+	64, // 64: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
+	65, // 65: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
+	66, // 66: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
+	67, // 67: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
+	68, // 68: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
+	69, // 69: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
+	35, // [35:70] is the sub-list for method output_type
+	0,  // [0:35] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -213,6 +228,7 @@ func file_streamhouse_v1_service_proto_init() {
 	file_streamhouse_v1_produce_proto_init()
 	file_streamhouse_v1_topic_proto_init()
 	file_streamhouse_v1_transaction_proto_init()
+	file_streamhouse_v1_transaction_admin_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -43,6 +43,9 @@ const (
 	StreamHouseService_ListGroups_FullMethodName           = "/streamhouse.v1.StreamHouseService/ListGroups"
 	StreamHouseService_DescribeGroup_FullMethodName        = "/streamhouse.v1.StreamHouseService/DescribeGroup"
 	StreamHouseService_DeleteGroup_FullMethodName          = "/streamhouse.v1.StreamHouseService/DeleteGroup"
+	StreamHouseService_ListTransactions_FullMethodName     = "/streamhouse.v1.StreamHouseService/ListTransactions"
+	StreamHouseService_DescribeTransaction_FullMethodName  = "/streamhouse.v1.StreamHouseService/DescribeTransaction"
+	StreamHouseService_AbortTransaction_FullMethodName     = "/streamhouse.v1.StreamHouseService/AbortTransaction"
 )
 
 // StreamHouseServiceClient is the client API for StreamHouseService service.
@@ -109,6 +112,14 @@ type StreamHouseServiceClient interface {
 	// DeleteGroup deletes a consumer group and its committed offsets. It fails with GROUP_NOT_EMPTY if the group has
 	// members.
 	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
+	// ListTransactions returns the unfinished transactions whose transactional IDs the caller is allowed to describe.
+	ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error)
+	// DescribeTransaction returns the state of a transactional ID. It fails with TRANSACTION_NOT_FOUND if the ID does not
+	// exist.
+	DescribeTransaction(ctx context.Context, in *DescribeTransactionRequest, opts ...grpc.CallOption) (*DescribeTransactionResponse, error)
+	// AbortTransaction aborts the open transaction of a transactional ID, and fences its producer. It fails with
+	// INVALID_TRANSACTION_STATE if no transaction is open, so it never aborts one that is committed.
+	AbortTransaction(ctx context.Context, in *AbortTransactionRequest, opts ...grpc.CallOption) (*AbortTransactionResponse, error)
 }
 
 type streamHouseServiceClient struct {
@@ -371,6 +382,36 @@ func (c *streamHouseServiceClient) DeleteGroup(ctx context.Context, in *DeleteGr
 	return out, nil
 }
 
+func (c *streamHouseServiceClient) ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTransactionsResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_ListTransactions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) DescribeTransaction(ctx context.Context, in *DescribeTransactionRequest, opts ...grpc.CallOption) (*DescribeTransactionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeTransactionResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_DescribeTransaction_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamHouseServiceClient) AbortTransaction(ctx context.Context, in *AbortTransactionRequest, opts ...grpc.CallOption) (*AbortTransactionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AbortTransactionResponse)
+	err := c.cc.Invoke(ctx, StreamHouseService_AbortTransaction_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // StreamHouseServiceServer is the server API for StreamHouseService service.
 // All implementations must embed UnimplementedStreamHouseServiceServer
 // for forward compatibility.
@@ -435,6 +476,14 @@ type StreamHouseServiceServer interface {
 	// DeleteGroup deletes a consumer group and its committed offsets. It fails with GROUP_NOT_EMPTY if the group has
 	// members.
 	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)
+	// ListTransactions returns the unfinished transactions whose transactional IDs the caller is allowed to describe.
+	ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error)
+	// DescribeTransaction returns the state of a transactional ID. It fails with TRANSACTION_NOT_FOUND if the ID does not
+	// exist.
+	DescribeTransaction(context.Context, *DescribeTransactionRequest) (*DescribeTransactionResponse, error)
+	// AbortTransaction aborts the open transaction of a transactional ID, and fences its producer. It fails with
+	// INVALID_TRANSACTION_STATE if no transaction is open, so it never aborts one that is committed.
+	AbortTransaction(context.Context, *AbortTransactionRequest) (*AbortTransactionResponse, error)
 	mustEmbedUnimplementedStreamHouseServiceServer()
 }
 
@@ -516,6 +565,15 @@ func (UnimplementedStreamHouseServiceServer) DescribeGroup(context.Context, *Des
 }
 func (UnimplementedStreamHouseServiceServer) DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteGroup not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTransactions not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) DescribeTransaction(context.Context, *DescribeTransactionRequest) (*DescribeTransactionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeTransaction not implemented")
+}
+func (UnimplementedStreamHouseServiceServer) AbortTransaction(context.Context, *AbortTransactionRequest) (*AbortTransactionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AbortTransaction not implemented")
 }
 func (UnimplementedStreamHouseServiceServer) mustEmbedUnimplementedStreamHouseServiceServer() {}
 func (UnimplementedStreamHouseServiceServer) testEmbeddedByValue()                            {}
@@ -952,6 +1010,60 @@ func _StreamHouseService_DeleteGroup_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _StreamHouseService_ListTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTransactionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).ListTransactions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_ListTransactions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).ListTransactions(ctx, req.(*ListTransactionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_DescribeTransaction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeTransactionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).DescribeTransaction(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_DescribeTransaction_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).DescribeTransaction(ctx, req.(*DescribeTransactionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamHouseService_AbortTransaction_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AbortTransactionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamHouseServiceServer).AbortTransaction(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamHouseService_AbortTransaction_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamHouseServiceServer).AbortTransaction(ctx, req.(*AbortTransactionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // StreamHouseService_ServiceDesc is the grpc.ServiceDesc for StreamHouseService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1046,6 +1158,18 @@ var StreamHouseService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteGroup",
 			Handler:    _StreamHouseService_DeleteGroup_Handler,
+		},
+		{
+			MethodName: "ListTransactions",
+			Handler:    _StreamHouseService_ListTransactions_Handler,
+		},
+		{
+			MethodName: "DescribeTransaction",
+			Handler:    _StreamHouseService_DescribeTransaction_Handler,
+		},
+		{
+			MethodName: "AbortTransaction",
+			Handler:    _StreamHouseService_AbortTransaction_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -41,6 +41,7 @@ const (
 	NodeService_RunTransaction_FullMethodName     = "/streamhouse.node.v1.NodeService/RunTransaction"
 	NodeService_WriteMarker_FullMethodName        = "/streamhouse.node.v1.NodeService/WriteMarker"
 	NodeService_AwaitTransactions_FullMethodName  = "/streamhouse.node.v1.NodeService/AwaitTransactions"
+	NodeService_GetTransactions_FullMethodName    = "/streamhouse.node.v1.NodeService/GetTransactions"
 	NodeService_GetNodeReport_FullMethodName      = "/streamhouse.node.v1.NodeService/GetNodeReport"
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
 	NodeService_GetReplicas_FullMethodName        = "/streamhouse.node.v1.NodeService/GetReplicas"
@@ -102,6 +103,8 @@ type NodeServiceClient interface {
 	WriteMarker(ctx context.Context, in *WriteMarkerRequest, opts ...grpc.CallOption) (*WriteMarkerResponse, error)
 	// AwaitTransactions waits until a shard has delivered or uploaded its markers. It must be sent to the shard's leader.
 	AwaitTransactions(ctx context.Context, in *AwaitTransactionsRequest, opts ...grpc.CallOption) (*AwaitTransactionsResponse, error)
+	// GetTransactions returns a page of a shard's transactional ids and open parts. It must be sent to the shard's leader.
+	GetTransactions(ctx context.Context, in *GetTransactionsRequest, opts ...grpc.CallOption) (*GetTransactionsResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error)
@@ -324,6 +327,16 @@ func (c *nodeServiceClient) AwaitTransactions(ctx context.Context, in *AwaitTran
 	return out, nil
 }
 
+func (c *nodeServiceClient) GetTransactions(ctx context.Context, in *GetTransactionsRequest, opts ...grpc.CallOption) (*GetTransactionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetTransactionsResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetTransactions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetNodeReportResponse)
@@ -473,6 +486,8 @@ type NodeServiceServer interface {
 	WriteMarker(context.Context, *WriteMarkerRequest) (*WriteMarkerResponse, error)
 	// AwaitTransactions waits until a shard has delivered or uploaded its markers. It must be sent to the shard's leader.
 	AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error)
+	// GetTransactions returns a page of a shard's transactional ids and open parts. It must be sent to the shard's leader.
+	GetTransactions(context.Context, *GetTransactionsRequest) (*GetTransactionsResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error)
@@ -561,6 +576,9 @@ func (UnimplementedNodeServiceServer) WriteMarker(context.Context, *WriteMarkerR
 }
 func (UnimplementedNodeServiceServer) AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AwaitTransactions not implemented")
+}
+func (UnimplementedNodeServiceServer) GetTransactions(context.Context, *GetTransactionsRequest) (*GetTransactionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTransactions not implemented")
 }
 func (UnimplementedNodeServiceServer) GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetNodeReport not implemented")
@@ -955,6 +973,24 @@ func _NodeService_AwaitTransactions_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_GetTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTransactionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetTransactions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetTransactions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetTransactions(ctx, req.(*GetTransactionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_GetNodeReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetNodeReportRequest)
 	if err := dec(in); err != nil {
@@ -1217,6 +1253,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AwaitTransactions",
 			Handler:    _NodeService_AwaitTransactions_Handler,
+		},
+		{
+			MethodName: "GetTransactions",
+			Handler:    _NodeService_GetTransactions_Handler,
 		},
 		{
 			MethodName: "GetNodeReport",
