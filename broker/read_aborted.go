@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
+	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
 // errReadAgain means that the aborted ranges of batches can no longer be determined, because the partition has changed
@@ -39,9 +39,7 @@ func (b *Broker) abortedRanges(ctx context.Context, p *fsm.Partition, live shard
 		if !complete && !liveStable {
 			return nil, errReadAgain
 		}
-		ranges = append(ranges, listed...)
-		slices.SortFunc(ranges, func(x, y record.AbortedRange) int { return cmp.Compare(x.First, y.First) })
-		ranges = slices.Compact(ranges)
+		ranges = segment.UniteRanges(append(listed, ranges...))
 	}
 	if len(ranges) > 0 {
 		if current, ok := b.meta.View().Partition(p.ID); !ok || from < current.CompactedEnd {

@@ -106,9 +106,11 @@ func (c *Cluster) UploadAs(t *testing.T, name string, id uint64, end int64) {
 		Object: name, ObjectBytes: 1000, Shard: p.Shard, TimeMs: 2,
 		Segments: []*metav1.SegmentEntry{{
 			PartitionId: id, BaseOffset: p.UploadedEnd, EndOffset: end, SizeBytes: 500, MaxTimestampMs: maxMs, IndexPosition: 500, IndexBytes: 10,
+			Transactions: c.listTransactions(name, s.Logs[id], p.UploadedEnd, end),
 		}},
 	}}})
 	s.Set(func() {
+		s.Logs[id].uploaded = end
 		for _, node := range []string{"n1", "n2", "n3"} {
 			s.LocalLogStart[node] = end
 		}

@@ -48,6 +48,9 @@ func (c *Cluster) Compact(t *testing.T, id uint64, source string, offsets ...int
 		PartitionId: id, BaseOffset: old.BaseOffset, EndOffset: old.EndOffset, MaxTimestampMs: -1, IndexPosition: 500, IndexBytes: 10,
 		FirstUploadMs: 2, LastUploadMs: 2,
 	}
+	if old.Transactions.Present {
+		e.Transactions = &metav1.SegmentTransactions{DataEnd: old.DataEnd()}
+	}
 	name, l := source+"-compacted", &Log{}
 	c.History.mu.Lock()
 	defer c.History.mu.Unlock()

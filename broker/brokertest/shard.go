@@ -20,6 +20,9 @@ import (
 type Log struct {
 	Batches []record.Batch
 	Next    int64
+
+	transactional bool // set by Cluster.Script
+	uploaded      int64
 }
 
 // Shard is a fake shard. It holds the records that its leader has stored and the high watermark of each replica.

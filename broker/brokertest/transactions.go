@@ -39,7 +39,7 @@ func (*Replica) OpenTransaction(uint64, int64) (txn.Ref, bool) { return txn.Ref{
 func (*Replica) OpenParts([]uint64) []shard.Part { return nil }
 
 // Bounds implements routing.Replica.
-func (r *Replica) Bounds(id uint64) shard.Bounds { return boundsAt(r.HighWatermark(id)) }
+func (r *Replica) Bounds(id uint64) shard.Bounds { return r.Aborted(id, 0, 0).Bounds }
 
 func boundsAt(end int64) shard.Bounds {
 	return shard.Bounds{HighWatermark: end, LastStable: end, DataEnd: end}
@@ -47,8 +47,10 @@ func boundsAt(end int64) shard.Bounds {
 
 // LeaderBounds implements routing.Replica.
 func (r *Replica) LeaderBounds(id uint64) (shard.Bounds, error) {
-	end, err := r.LeaderHighWatermark(id)
-	return boundsAt(end), err
+	if _, err := r.LeaderHighWatermark(id); err != nil {
+		return shard.Bounds{}, err
+	}
+	return r.Bounds(id), nil
 }
 
 // WaitBounds implements routing.Replica.
@@ -59,9 +61,4 @@ func (r *Replica) WaitBounds(ctx context.Context, id uint64, reached func(shard.
 		}
 	}
 	return nil
-}
-
-// Aborted implements routing.Replica.
-func (r *Replica) Aborted(id uint64, _, _ int64) shard.Aborted {
-	return shard.Aborted{Bounds: r.Bounds(id)}
 }
