@@ -1,6 +1,10 @@
 package broker
 
 import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -43,4 +47,55 @@ func TestUnfinishedTransactionsAreOrderedAndNamed(t *testing.T) {
 		}
 		require.Equal(t, c.want, got, name)
 	}
+}
+
+// Every shard ends its pages at other ids, and the parts of an id are not in its coordinator's shard.
+func TestListCombinesThePagesOfAllShards(t *testing.T) {
+	f := newFixture(t)
+	topic := f.Meta.CreateTopic(t, "orders", 1, nil)
+	view := f.View()
+	for seed := range uint64(50) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		ids := make([]string, random.IntN(30))
+		for i := range ids {
+			ids[i] = fmt.Sprintf("id-%02d", i)
+		}
+		pageSizes := []int{1 + random.IntN(7), 1 + random.IntN(7)}
+		query := func(_ context.Context, number uint32, q shard.TransactionQuery) (page shard.TransactionPage, _ string, _ error) {
+			rest := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return id <= q.After })
+			if n := pageSizes[number]; n < len(rest) {
+				rest, page.Through = rest[:n], rest[n-1]
+			}
+			for _, id := range rest {
+				if coordinator, _ := view.GroupShard(id); coordinator == number {
+					page.States = append(page.States, txn.State{Ref: txn.Ref{ID: id}, Open: true, StartedMs: 1})
+				} else {
+					page.Parts = append(page.Parts, shard.ListedPart{Part: shard.Part{Ref: txn.Ref{ID: id}, PartitionID: topic.PartitionIDs[0], SinceMs: 2}})
+				}
+			}
+			return page, "n1", nil
+		}
+		got, filter := []string{}, TransactionFilter{Limit: 1 + random.IntN(10)}
+		for more := true; more; more = filter.After != "" {
+			list, err := (&transactionSurvey{view: view, scope: f.auth.Scope(t.Context()), query: query}).list(t.Context(), filter)
+			require.NoError(t, err)
+			require.LessOrEqual(t, len(list.Transactions), filter.Limit)
+			for _, info := range list.Transactions {
+				require.Equal(t, TransactionOpen, info.State, "seed %d", seed)
+				require.Len(t, info.Partitions, 1, "seed %d", seed)
+				got = append(got, info.ID)
+			}
+			filter.After = list.NextAfter
+		}
+		require.Equal(t, ids, got, "seed %d", seed)
+	}
+}
+
+func TestPageOfLargeTransactionsEndsEarly(t *testing.T) {
+	var list TransactionList
+	for i := 0; list.NextAfter == ""; i++ {
+		list.add(&TransactionInfo{ID: fmt.Sprint(i), Partitions: make([]TransactionPartitionInfo, txn.MaxParticipants)}, maxTransactionLimit)
+	}
+	require.Len(t, list.Transactions, 4)
+	require.Equal(t, "3", list.NextAfter)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/broker/group"
@@ -101,6 +102,9 @@ func TestOrphanedPartsAreAborted(t *testing.T) {
 	require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2}, n.shard.Bounds(id))
 	_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true}})
 	require.ErrorIs(t, err, txn.ErrTimedOut)
+	metrics := n.shard.cfg.Metrics.transactions
+	require.InDelta(t, 2, testutil.ToFloat64(metrics.orphans), 0)
+	require.InDelta(t, 1, testutil.ToFloat64(metrics.aborted[txn.CauseOrphan]), 0)
 }
 
 func TestWriteWaitsForThePreviousPart(t *testing.T) {

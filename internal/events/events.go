@@ -19,11 +19,11 @@ type Kind string
 
 // Kinds of event.
 const (
-	KindElection  Kind = "election"
-	KindNode      Kind = "node"
-	KindRebalance Kind = "rebalance"
-	KindRepair    Kind = "repair"
-	KindStorage   Kind = "storage"
+	KindElection    Kind = "election"
+	KindNode        Kind = "node"
+	KindRebalance   Kind = "rebalance"
+	KindRepair      Kind = "repair"
+	KindStorage     Kind = "storage"
 	KindTransaction Kind = "transaction"
 )
 
