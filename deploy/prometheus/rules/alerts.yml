@@ -396,6 +396,46 @@ groups:
           description: "An object should have been deleted {{ $value | humanizeDuration }} ago. The object store rejects deletes, or metadata backups fail."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ObjectDeletionLate.md
 
+  - name: streamhouse-transactions
+    rules:
+      # The gauges move with a shard's leader, and max_over_time bridges the gap.
+      - alert: TransactionMarkersUndelivered
+        expr: max by (job, shard) (max_over_time(streamhouse_transaction_undelivered_seconds[1m])) > 60
+        labels:
+          severity: critical
+        annotations:
+          summary: "Shard {{ $labels.shard }} cannot complete its transactions"
+          description: "A transaction that shard {{ $labels.shard }} decided {{ $value | humanizeDuration }} ago has not reached all of its partitions and groups. Committed reads of those partitions are blocked."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionMarkersUndelivered.md
+      # The gauge counts from each transaction's own timeout, so a Flink transaction may stay open for its whole hour.
+      - alert: TransactionOverdue
+        expr: max by (job, shard) (max_over_time(streamhouse_transaction_overdue_seconds[1m])) > 60
+        labels:
+          severity: critical
+        annotations:
+          summary: "A transaction in shard {{ $labels.shard }} is not timing out"
+          description: "A transaction in shard {{ $labels.shard }} has been past its timeout, or without a coordinator, for {{ $value | humanizeDuration }}. Committed reads of its partitions are blocked."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionOverdue.md
+      # One crash is a single burst, which leaves the window before the alert fires.
+      - alert: TransactionTimeoutsHigh
+        expr: sum by (job) (increase(streamhouse_transactions_total{outcome="timed_out"}[10m])) > 3
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Transactions keep timing out"
+          description: "{{ $value | humanize }} transactions timed out in the last 10 minutes. Each one blocked committed reads until its timeout."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionTimeoutsHigh.md
+      - alert: TransactionLimitNear
+        expr: max by (job, shard, limit) (max_over_time(streamhouse_transaction_limit_usage_ratio[1m])) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Shard {{ $labels.shard }} is near a limit on transactions"
+          description: "Shard {{ $labels.shard }} uses {{ $value | humanizePercentage }} of its limit on {{ $labels.limit }}. At the limit, it rejects new transactions."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionLimitNear.md
+
   - name: streamhouse-tls
     rules:
       - alert: CertificateExpiring
