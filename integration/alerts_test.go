@@ -91,6 +91,9 @@ func TestEveryAlertHasScenario(t *testing.T) {
 	covered = append(covered, "ObjectDamaged", "ReplicasDiffer") // covered by TestCorruptObjectsAreRewritten and TestDivergedReplicaIsRebuilt
 	// These wait for hours, which is too long even with alertSpeedup. TestOperatorSeesFailingRewrites covers their conditions.
 	covered = append(covered, "MergesBehind", "MergesFailing", "PurgeLate", "ObjectDeletionLate")
+	// Their thresholds are ages and counts, which alertSpeedup does not scale. TestOperatorFindsAndAbortsTransactions
+	// covers their conditions.
+	covered = append(covered, "TransactionMarkersUndelivered", "TransactionOverdue", "TransactionTimeoutsHigh", "TransactionLimitNear")
 	require.ElementsMatch(t, slices.Collect(maps.Keys(readAlerts(t))), covered)
 }
 

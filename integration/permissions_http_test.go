@@ -89,6 +89,11 @@ var routeProbes = map[string]routeProbe{
 	"GET /groups/{group}/offsets/{topic}": {},
 	"PUT /groups/{group}/offsets/{topic}": {body: `{"offsets":[{"partition":0,"offset":"0"}]}`, unaudited: true},
 
+	// The transactional id has the same name as the topic.
+	"GET /transactions":          {query: "all=true"},
+	"GET /transactions/describe": {query: "id={topic}"},
+	"POST /transactions/abort":   {body: `{"id":"{topic}"}`, failure: "INVALID_TRANSACTION_STATE"},
+
 	"GET /cluster":                            {},
 	"GET /cluster/events":                     {},
 	"GET /cluster/storage":                    {},
@@ -100,6 +105,12 @@ var routeProbes = map[string]routeProbe{
 	"GET /charts/{dashboard}": {otherQuery: "topic={topic}&group={group}"},
 }
 
+func createTransactionalID(t *testing.T, n *harness.Node, id string) {
+	t.Helper()
+	_, err := n.InitTransactions(callContext(t), &streamhousev1.InitTransactionsRequest{Producer: &streamhousev1.InitTransactionsRequest_TransactionalId{TransactionalId: id}})
+	require.NoError(t, err)
+}
+
 func isHTTPRoute(method string) bool { return strings.HasPrefix(method, auth.HTTPAPI) }
 
 // Every route in the OpenAPI document that a node serves requires exactly the permissions of its entry in auth.Methods.
@@ -108,6 +119,7 @@ func TestEveryHTTPRouteRequiresItsPermissions(t *testing.T) {
 	t.Parallel()
 	auditFile := filepath.Join(t.TempDir(), "audit.json")
 	c, admin := startEnforcingCluster(t, 1, fastUploadFlags(map[string]string{"http-api": "true", "audit-file": auditFile}))
+	createTransactionalID(t, c.Nodes[0], probeResource)
 	routes := servedRoutes(t, c.Nodes[0])
 	probes := make(map[string][]probe)
 	for route, method := range routes {
@@ -211,7 +223,7 @@ func sendRoute(t *testing.T, n *harness.Node, tlsConfig *tls.Config, request str
 	return fmt.Sprintf("%d %s", res.StatusCode, text)
 }
 
-// No route reveals the name of a topic or a consumer group to a user that may not describe it.
+// No route reveals the name of a topic, a consumer group or a transactional id to a user that may not describe it.
 func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 	t.Parallel()
 	c, admin := startEnforcingCluster(t, 1, fastUploadFlags(map[string]string{"http-api": "true"}))
@@ -232,12 +244,15 @@ func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, admin.AddACLs(callContext(t),
-		allowACL("alice", "describe", "cluster", ""), allowACL("alice", "all", "topic", "logs"), allowACL("alice", "all", "group", "readers")))
+		allowACL("alice", "describe", "cluster", ""), allowACL("alice", "all", "topic", "logs"), allowACL("alice", "all", "group", "readers"),
+		allowACL("alice", "all", "transactional-id", "logs")))
+	createTransactionalID(t, n, "logs")
+	createTransactionalID(t, n, "hidden-transaction")
 
 	fill := strings.NewReplacer("{topic}", "logs", "{group}", "readers", "{partition}", "0", "{offset}", "0", "{dashboard}", "consumer").Replace
-	hidden := regexp.MustCompile(`hidden-(topic|group)`)
+	hidden := regexp.MustCompile(`hidden-(topic|group|transaction)`)
 	harness.Eventually(t, syncTimeout, "an administrator sees the hidden names", func(context.Context) error {
-		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/cluster/events", "/charts/consumer"} {
+		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/transactions?all=true", "/cluster/events", "/charts/consumer"} {
 			if !hidden.MatchString(sendRoute(t, n, harness.ClientTLS(), "GET "+path)) { //nolint:contextcheck // the request has its own timeout
 				return fmt.Errorf("%s does not show them", path)
 			}

@@ -115,6 +115,13 @@ func checkRule(t *testing.T, method string, rule auth.Method, sendAs func(*tls.C
 	}
 	require.Regexp(t, unauthenticatedText, sendAs(anonymous, requiredACLs("*")...), "%s for an unauthenticated client", method)
 	requireServed(sendAs(anonymous, append(requiredACLs(access.Anonymous), allowACL(access.Anonymous, "read", "topic", "public"))...), access.Anonymous)
+	sendWithAlternatives := sendAs
+	sendAs = func(tlsConfig *tls.Config, acls ...client.ACL) string { // nothing may replace the permission that is denied below
+		for _, r := range rule.Alternatives {
+			acls = append(acls, denyACL("alice", string(r.Operation), string(r.Type), resourceName(r.Type, "*")))
+		}
+		return sendWithAlternatives(tlsConfig, acls...)
+	}
 	for _, r := range rule.Permissions {
 		denied := probeResource
 		if strings.Contains(method, "InitProducer") { // this request does not name a topic
@@ -203,6 +210,9 @@ func grpcProbe(n *harness.Node, name string, m protoreflect.MethodDescriptor) pr
 			return protojson.Unmarshal([]byte("{"+strings.ReplaceAll(fields, "X", probeResource)+"}"), req)
 		}
 		require.NoError(t, parse(strings.Join(slices.DeleteFunc(slices.Clone(grpcFields), func(f string) bool { return parse(f) != nil }), ",")))
+		if m.Name() == "ListTransactions" { // the probes' transactional id is idle, so it matches no topic
+			require.NoError(t, parse(`"all":true`))
+		}
 		conn := harness.Dial(t, n.GRPCAddr, credentials.NewTLS(tlsConfig)).Conn
 		defer func() { _ = conn.Close() }()
 		stream, err := conn.NewStream(callContext(t), &grpc.StreamDesc{ServerStreams: true}, name, grpc.WaitForReady(true))

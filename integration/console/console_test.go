@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/kafkatxn"
 )
 
 const timeout = 2 * time.Minute
@@ -36,6 +37,12 @@ func TestBrowser(t *testing.T) {
 	ctl := newControl(t)
 	workload := sync.OnceValue(func() ledger { return runWorkload(t, c, kafkaAddrs) })
 	ctl.handle("/workload", func() any { return workload() })
+	ctl.handle("/transaction", func() any {
+		const id, topic = "../pay/<b>zürich</b>?a=1&b#2", "payments"
+		c.CreateTopic(topic, 2, nil)
+		kafkatxn.Open(t, kafkaAddrs, id, topic, []int32{1})
+		return map[string]string{"id": id, "topic": topic}
+	})
 	nodes := make(map[string]any)
 	for _, n := range c.Nodes {
 		nodes[n.ID] = map[string]string{"url": n.URL(""), "grpc": n.GRPCAddr}

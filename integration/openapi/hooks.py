@@ -8,6 +8,7 @@ import schemathesis
 
 TOKEN = os.environ["ADMIN_TOKEN"]
 ADMIN = os.environ["ADMIN_USER"]
+TRANSACTIONAL_ID = "billing-1"
 
 EXISTING = {
     "topic": "orders",
@@ -58,6 +59,10 @@ def before_call(context, case, kwargs):
             case.path_parameters[name] = existing[name]
     if steer and isinstance(case.body, dict):
         case.body = case.body | {name: existing[name] for name in ("topic", "node") if name in case.body}
+    if steer and operation == "GetTransaction" and "id" in (case.query or {}):
+        case.query["id"] = TRANSACTIONAL_ID
+    if steer and operation == "AbortTransaction" and isinstance(case.body, dict) and "id" in case.body:
+        case.body = case.body | {"id": TRANSACTIONAL_ID}
     if operation == "CreateSession" and case.body == {}:
         case.body = {"token": TOKEN}
     if operation == "SetQuotas" and ADMIN in ascii(case.body):

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/kafkatxn"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -31,12 +32,16 @@ const (
 var alwaysRejected = []string{"DrainNode", "DecommissionNode"}
 
 func TestGeneratedRequestsGetValidResponses(t *testing.T) {
-	c := harness.StartCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{
 		"http-api": "true", "metrics-public": "true", "shards": "2", "upload-interval": "200ms", "disk-min-free": "0",
 	}})
-	node := c.Nodes[0]
+	kafka, node := c.ListenKafka(), c.Nodes[0]
+	c.Start()
+	c.WaitInSync(time.Minute)
 	api := &client{t: t, url: node.URL("/api/v1")}
 	env := api.createResources()
+	// Repeating the abort of this transaction succeeds too.
+	kafkatxn.Open(t, kafka, "billing-1", "disposable", []int32{0})
 	operations := api.operations()
 	before := node.MustScrape(t)
 
