@@ -15,6 +15,8 @@ import { OverviewPage } from "./pages/overview/page";
 import { RecordPage } from "./pages/records/record";
 import { TopicsPage } from "./pages/topics/list";
 import { TopicPage } from "./pages/topics/topic";
+import { TransactionsPage } from "./pages/transactions/list";
+import { TransactionPage } from "./pages/transactions/transaction";
 import { href, useRoute, type Route } from "./router";
 import { SessionContext } from "./session";
 
@@ -91,6 +93,10 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
       return <TopicPage key={name} name={name} tab={tab} query={query} />;
     case "groups":
       return name === undefined ? <GroupsPage query={query} /> : <GroupPage key={name} name={name} />;
+    case "transactions": {
+      const id = query.get("id") ?? "";
+      return name === undefined ? <TransactionsPage query={query} /> : <TransactionPage key={id} id={id} />;
+    }
     case "charts":
       return <ChartsPage name={name} query={query} />;
     case "access":

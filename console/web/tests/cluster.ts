@@ -45,6 +45,8 @@ export interface Ledger {
 
 /** workload runs the workload of integration/console/workload_test.go on its first call, and returns its ledger. */
 export const workload = (): Promise<Ledger> => send("POST", `${env.control}/workload`);
+/** openTransaction creates a topic, and leaves a transaction with one record open in its partition 1. */
+export const openTransaction = (): Promise<{ id: string; topic: string }> => send("POST", `${env.control}/transaction`);
 export const kill = (node: NodeId): Promise<void> => send("POST", `${env.control}/kill/${node}`);
 export const start = (node: NodeId): Promise<void> => send("POST", `${env.control}/start/${node}`);
 

@@ -9,6 +9,7 @@ const sections: { path?: string; label: string; needs?: Session["actions"][numbe
   { label: "Overview" },
   { path: "topics", label: "Topics" },
   { path: "groups", label: "Groups" },
+  { path: "transactions", label: "Transactions" },
   { path: "charts", label: "Charts", needs: "describe_cluster" },
   { path: "access", label: "Access", needs: "describe_access" },
 ];

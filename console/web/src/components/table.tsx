@@ -80,7 +80,8 @@ export function Table<T>({ label, columns, rows, rowKey, sort, initialRows = mor
 }
 
 interface PagerProps {
-  page: { total: number; next_cursor?: string };
+  /** A list without a total is not counted beyond its current page. */
+  page: { total?: number; next_cursor?: string };
   shown: number;
   /** What is counted, if that is not the rows. */
   unit?: string;
@@ -94,7 +95,7 @@ export function Pager(props: PagerProps): VNode | null {
   return (
     <div class="card-foot">
       <span class="muted">
-        {count(props.shown)} of {count(total)} {props.unit}
+        {count(props.shown)} {total !== undefined && `of ${count(total)}`} {props.unit}
       </span>
       {props.cursor && (
         <a class="button" href={withQuery({ cursor: undefined })}>

@@ -8,6 +8,7 @@ import { Panels, useDashboard } from "../../components/panel";
 import { Loaded } from "../../components/states";
 import { count, duration, perSecond, plural, unknown } from "../../format";
 import { href, navigate } from "../../router";
+import { Blockers } from "../transactions/blockers";
 import { lagTime, outlooks, StateBadge } from "./badges";
 import { Members, Rebalances } from "./members";
 import { Diagnosis, PartitionLags } from "./partitions";
@@ -61,6 +62,7 @@ export function GroupPage({ name }: { name: string }): VNode {
                   The lag of {plural(leaderless(g), "partition")} is unknown, because no leader responded.
                 </p>
               )}
+              <Blockers topics={g.partitions.map((p) => p.topic)} group={g.name} />
               <Diagnosis group={g} />
             </div>
             <PartitionLags group={g} />

@@ -12,6 +12,7 @@ import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
 import { href, navigate } from "../../router";
 import { GroupTable } from "../groups/list";
 import { Records } from "../records/browser";
+import { Blockers } from "../transactions/blockers";
 import { Configs } from "./configs";
 import { Partitions } from "./partitions";
 import { Usage } from "./usage";
@@ -80,6 +81,7 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
           </Stat>
         </Stats>
         <Incomplete shards={t.unavailable_shards} nodes={t.missing_nodes} />
+        <Blockers topics={[t.name]} />
       </div>
       <Tabs
         label="Topic"
