@@ -166,9 +166,9 @@ kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare resp
 openapi: $(BIN)/versitygw $(BIN)/schemathesis ## Test the HTTP API with requests that Schemathesis generates from its OpenAPI document
 	cd integration && $(TEST) -count=1 -timeout 1h ./openapi
 
-applications: $(BIN)/versitygw ## Run Spring Kafka, Flink, Debezium and MirrorMaker 2 with node kills (needs Linux and PostgreSQL)
+applications: $(BIN)/versitygw ## Run Kafka Streams, Connect, Spring Kafka, Flink, Debezium and MirrorMaker 2 with node kills (needs Linux and PostgreSQL)
 	@tools/kafkaclients.sh java mvn
-	cd integration && $(TEST) -v -tags nightly -count=1 -timeout 1h ./kafka/applications
+	cd integration && $(TEST) -v -tags nightly -count=1 -timeout 2h ./kafka/applications
 
 bench-kafka: $(BIN)/versitygw ## Run the Kafka listener benchmarks, including a comparison with the Go client
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkKafka' -benchtime 1x -timeout 60m -v ./benchmarks
@@ -196,6 +196,7 @@ mutants: ## Plant one bug at a time, and check that a test fails
 # The applications run separately, because Apache Kafka uses fixed ports and other packages also start it.
 nightly: $(MONITORING) $(RELEASED) $(BIN)/helm $(STORES) $(BIN)/weed $(BIN)/schemathesis ## Run the slow tests: hours of faults, servers with the race detector, mutants, fuzzing, benchmarks
 	@tools/kafkaclients.sh
+	@tools/kafkaclients.sh rapidjson-dev
 	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 STREAMHOUSE_RACE=1 $(GO) test -tags "nightly $$tag" -race -count=1 -timeout 4h \
 	$$($(GO) list -tags nightly ./... | grep -v /kafka/applications)
 	$(MAKE) applications

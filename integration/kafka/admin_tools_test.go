@@ -9,9 +9,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Kafka's own command-line tools work against a healthy cluster and report it as healthy.
@@ -39,7 +41,16 @@ func TestKafkaAdminTools(t *testing.T) {
 	assert.Regexp(t, `(?s)LeaderId:\s+[123]\n.*CurrentVoters:\s+\[(\{"id": [123],[^}]*\},? ?){3}\]`, tool("MetadataQuorumCommand", "describe", "--status"))
 	endpoints := run(t, "", nil, script, command("ClusterTool", "list-endpoints", "--include-fenced-brokers", bootstrap, c.addrs[0])...)
 	assert.Len(t, regexp.MustCompile(`\bunfenced\b`).FindAllString(endpoints, -1), 3, endpoints)
-	assert.Contains(t, tool("TransactionsCommand", "list"), "TransactionalId")
+
+	producer := c.kgo(t, kgo.TransactionalID("billing-1"), kgo.TransactionTimeout(15*time.Minute), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	require.NoError(t, producer.BeginTransaction())
+	require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: 2}).FirstErr())
+	assert.Regexp(t, `billing-1\s+\d+\s+\d+\s+Ongoing`, tool("TransactionsCommand", "list"))
+	assert.Regexp(t, `billing-1\s.*Ongoing\s+900000\s.*orders-2`, tool("TransactionsCommand", "describe", "--transactional-id", "billing-1"))
+	assert.Regexp(t, `(?m)^\d+\s.*\s0\s*$`, tool("TransactionsCommand", "describe-producers", "--topic", "orders", "--partition", "2"), "the transaction starts at offset 0")
+	assert.NotContains(t, tool("TransactionsCommand", "find-hanging", "--topic", "orders", "--max-transaction-timeout", "0"), "orders")
+	tool("TransactionsCommand", "abort", "--topic", "orders", "--partition", "2", "--start-offset", "0")
+	require.Error(t, producer.EndTransaction(t.Context(), kgo.TryCommit), "an aborted transaction must not commit")
 
 	assert.Contains(t, tool("ConfigCommand", "--describe", "--all", "--entity-type", "brokers", "--entity-name", "2"), "node.id=2")
 	tool("ConfigCommand", "--alter", "--entity-type", "broker-loggers", "--entity-name", "2", "--add-config", "root=WARN")

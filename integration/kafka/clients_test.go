@@ -141,8 +141,8 @@ func testKafkaGo(t *testing.T, addr string) {
 	require.NoError(t, r.Close())
 }
 
-// franzTests selects the franz-go tests that need a broker, except for the transaction tests and TestConsumeRegex,
-// which expects the __consumer_offsets topic. Never remove a test from this list.
+// franzTests selects the franz-go tests that need a broker, except for TestConsumeRegex, which expects the
+// __consumer_offsets topic, and TestTxnEtl, which TestFranzGoTransactions runs. Never remove a test from this list.
 const franzTests = `^(TestPing|TestProcessHooks|TestIssue(1034|325|337|434|523|648|810|865)|TestConsumeTopicRetrieval(_Many)?|TestDirectPartitionPurge|` +
 	`TestAddRemovePartitions|TestPauseIssue(489|Oct2023)|TestGroupSimple|TestClient_Produce(LargeMessages)?|TestGroupETL)$`
 

@@ -54,6 +54,14 @@ func TestLibrdkafkaCompaction(t *testing.T) {
 	t.Log(regexp.MustCompile(`Compaction test with \w+ compression: PASS`).FindAllString(out, -1))
 }
 
+// librdkafka's tests of transactions pass, including the subtests that the quick variants omit.
+func TestLibrdkafkaTransactions(t *testing.T) {
+	out := runLibrdkafka(t, startLibrdkafkaCluster(t), "transactions")
+	for _, n := range []string{"0061", "0098", "0103", "0129", "0137"} {
+		assert.Regexp(t, `= Test `+n+`\S* PASSED`, out)
+	}
+}
+
 func startLibrdkafkaCluster(t *testing.T) *cluster {
 	t.Helper()
 	return startClusterWith(t, map[string]string{"kafka-partitions": "4"}) // librdkafka's tests expect four partitions by default

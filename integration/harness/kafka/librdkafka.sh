@@ -5,21 +5,22 @@
 #   librdkafka.sh BOOTSTRAP consumer     the suite, with the group protocol of KIP-848
 #   librdkafka.sh BOOTSTRAP admin        the admin test, 0081, with both protocols
 #   librdkafka.sh BOOTSTRAP compaction   the compaction test, 0077, which also needs what kafka.sh needs
+#   librdkafka.sh BOOTSTRAP transactions the full variants of the tests that use transactions, which need the same
 #
-# Needs a C and a C++ compiler, make and npm. The build takes minutes, and stays in the cache.
+# Needs a C and a C++ compiler, make, npm and RapidJSON. The build takes minutes, and stays in the cache.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 version=1.11.1
 cache=${KAFKA_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kafka-reference}/librdkafka-$version
 source=$cache/package/deps/librdkafka
-mode=${2:?expected the mode: classic, consumer, admin or compaction}
+mode=${2:?expected the mode: classic, consumer, admin, compaction or transactions}
 
 skipped_tests=(
   0033                # its consumer may automatically recreate the topics that the test deletes
   0052 0109 0115 0119 # they call Apache Kafka's scripts
   0064                # it needs a build with TLS
-  0077 0081           # the compaction and admin modes run them
-  0103 0129           # transactions
+  0077 0081 0098      # the compaction, admin and transactions modes run them
+  0101                # it needs brokers with racks
 )
 skipped_admin_subtests=(
   do_test_AlterConfigs do_test_IncrementalAlterConfigs # they change a broker's config, which is read-only here (docs/reference/kafka.md)
@@ -27,7 +28,8 @@ skipped_admin_subtests=(
   do_test_DescribeConsumerGroups_with_authorized_ops   # it skips itself without a SASL login
 )
 
-if [ ! -e "$cache/.complete" ]; then
+# Without RapidJSON, test 0098 skips itself.
+if [ ! -e "$cache/.complete" ] || ! grep -q WITH_RAPIDJSON "$source/config.h"; then
   rm -rf "$cache"
   mkdir -p "$cache"
   (
@@ -36,6 +38,7 @@ if [ ! -e "$cache/.complete" ]; then
     tar xzf ./*.tgz
     cd "$source"
     ./configure --disable-ssl --disable-gssapi --disable-curl --disable-syslog --disable-optimization --disable-debug-symbols
+    grep -q WITH_RAPIDJSON config.h || { echo "RapidJSON is missing; install the package rapidjson-dev"; exit 1; }
     make -j"$(nproc)" libs
     make -j"$(nproc)" -C tests build
   ) >"$cache/build.log" 2>&1 || { tail -n 50 "$cache/build.log" >&2; exit 1; }
@@ -79,8 +82,16 @@ compaction)
   chmod +x "$cache/kafka/bin/kafka-topics.sh"
   KAFKA_PATH=$cache/kafka BROKERS=$1 TESTS=0077 ./test-runner -E 2>&1
   ;;
+transactions)
+  # Test 0098 also writes with a Java producer, which it compiles and starts as if Kafka were installed in KAFKA_PATH.
+  mkdir -p "$cache/kafka/bin"
+  printf '#!/usr/bin/env bash\nKAFKA_CLASSPATH=$CLASSPATH exec %q tool -XX:TieredStopAtLevel=1 "$@"\n' "$here/kafka.sh" >"$cache/kafka/bin/kafka-run-class.sh"
+  chmod +x "$cache/kafka/bin/kafka-run-class.sh"
+  "$here/kafka.sh" compile java java/*.java
+  KAFKA_PATH=$cache/kafka TESTS=0061,0098,0103,0129,0137 ./test-runner -p5 -E -L 2>&1
+  ;;
 *)
-  echo "unknown mode $mode; expected classic, consumer, admin or compaction" >&2
+  echo "unknown mode $mode; expected classic, consumer, admin, compaction or transactions" >&2
   exit 2
   ;;
 esac

@@ -4,7 +4,7 @@ import asyncio
 import sys
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 RECORDS = 500
@@ -32,13 +32,27 @@ def librdkafka(addr: str) -> None:
 
 
 def transactions(addr: str) -> None:
-    """They are refused at once, with the reason: by default the client would wait for ever."""
-    try:
-        Producer({"bootstrap.servers": addr, "transactional.id": "t"}).init_transactions(30)
-    except KafkaException as refused:
-        assert "transactions are not supported" in str(refused), refused
-    else:
-        raise AssertionError("transactions began")
+    """Copies the topic "python" in transactions, and aborts the first attempt."""
+    settings = {"bootstrap.servers": addr, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    consumer = Consumer({**settings, "group.id": "copy"})
+    consumer.subscribe(["python"])
+    messages = consumer.consume(RECORDS, 60)
+    producer = Producer({"bootstrap.servers": addr, "transactional.id": "copy"})
+    producer.init_transactions(60)
+    for attempt, end, committed in (("aborted", producer.abort_transaction, 0), ("committed", producer.commit_transaction, RECORDS)):
+        producer.begin_transaction()
+        for message in messages:
+            producer.produce("python-copy", key=message.key(), value=attempt)
+        assert producer.flush(60) == 0, attempt
+        producer.send_offsets_to_transaction(consumer.position(consumer.assignment()), consumer.consumer_group_metadata(), 60)
+        end(60)
+        offsets = consumer.committed(consumer.assignment(), 60)
+        assert sum(max(p.offset, 0) for p in offsets) == committed, (attempt, offsets)
+    consumer.close()
+    reader = Consumer({**settings, "group.id": "copy-reader"})
+    reader.subscribe(["python-copy"])
+    assert [message.value() for message in reader.consume(RECORDS, 60)] == [b"committed"] * RECORDS
+    reader.close()
 
 
 async def aio(addr: str) -> None:

@@ -38,7 +38,7 @@ func startCluster(t *testing.T) *cluster {
 	nodes := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: gaps.Flags()})
 	for _, n := range nodes.Nodes {
 		proxied := harness.FreeAddr(t)
-		c.direct, c.lossy = harness.FreeAddr(t), c.proxy.listen(t, proxied)
+		c.direct, c.lossy = harness.FreeAddr(t), listen(t, proxied, c.proxy.forward)
 		n.SetFlag("kafka-addr", "direct="+c.direct+",lossy="+proxied)
 		n.SetFlag("kafka-advertise", "lossy="+c.lossy)
 	}
@@ -92,7 +92,19 @@ func (c *cluster) createTopic(t *testing.T, name string, partitions int32) topic
 
 // endOffsets returns the end offset of each non-empty partition, and the sum of those offsets.
 func (tp topic) endOffsets(ctx context.Context) (ends map[int32]int64, total int, err error) {
+	return tp.listEnds(ctx, readUncommitted)
+}
+
+// The isolation levels of Kafka's protocol.
+const (
+	readUncommitted int8 = iota
+	readCommitted
+)
+
+// listEnds is like endOffsets, but returns the ends that a reader with the given isolation level sees.
+func (tp topic) listEnds(ctx context.Context, isolation int8) (ends map[int32]int64, total int, err error) {
 	request := kmsg.NewPtrListOffsetsRequest()
+	request.IsolationLevel = isolation
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: tp.name}}
 	for i := range tp.partitions {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
@@ -145,19 +157,25 @@ func (tp topic) read(t *testing.T, minRecords int) (records []*kgo.Record, ends 
 // committed returns the positive committed offsets of a group that reads the topic.
 func (tp topic) committed(t *testing.T, group string) map[int32]int64 {
 	t.Helper()
-	request := kmsg.NewPtrOffsetFetchRequest()
-	request.Group = group
-	response, err := request.RequestWith(t.Context(), tp.admin)
-	require.NoError(t, err)
-	require.NoError(t, kerr.ErrorForCode(response.ErrorCode))
 	offsets := make(map[int32]int64)
-	for _, topic := range response.Topics {
-		require.Equal(t, tp.name, topic.Topic)
-		for _, p := range topic.Partitions {
-			if p.Offset > 0 {
-				offsets[p.Partition] = p.Offset
+	// The request fails while a transaction's offsets are pending.
+	harness.Eventually(t, timeout, "fetch the offsets of "+group, func(ctx context.Context) error {
+		request := kmsg.NewPtrOffsetFetchRequest()
+		request.Group, request.RequireStable = group, true
+		response, err := request.RequestWith(ctx, tp.admin)
+		if err != nil {
+			return err
+		}
+		errs := []error{kerr.ErrorForCode(response.ErrorCode)}
+		for _, topic := range response.Topics {
+			require.Equal(t, tp.name, topic.Topic)
+			for _, p := range topic.Partitions {
+				if errs = append(errs, kerr.ErrorForCode(p.ErrorCode)); p.Offset > 0 {
+					offsets[p.Partition] = p.Offset
+				}
 			}
 		}
-	}
+		return errors.Join(errs...)
+	})
 	return offsets
 }

@@ -12,6 +12,13 @@
 //	consume BOOTSTRAP TOPIC COUNT GROUP
 //		Reads COUNT records as a member of GROUP, and commits their offsets. A partition without a committed offset is
 //		read from its start.
+//	transact BOOTSTRAP TOPIC COUNT ACTION:NAME...
+//		Runs one transaction for each operand, with TOPIC as the transactional id. Transaction i writes ten records with
+//		the keys NAME-0 to NAME-9, waits for their results, and sends the offset 1 of partition i for the group TOPIC.
+//		The action commit or abort then ends it. The action fence starts a second producer with the same id, tries to
+//		commit with the first one, and continues with the second. The driver prints the result of ending each
+//		transaction with NAME as the key, and runs no more transactions after a failed commit or abort action. Finally,
+//		it reads COUNT committed records as a member of the group TOPIC-reader. The Go clients do this inside the test.
 //
 // The value of a record is its key repeated 20 times, so that every codec can compress it. Drivers log to stderr, and
 // print one line per record to stdout:

@@ -28,8 +28,8 @@ type lossyProxy struct {
 
 func newLossyProxy() *lossyProxy { return &lossyProxy{writes: make(map[string]int)} }
 
-// listen returns an address that forwards to target until the test ends.
-func (p *lossyProxy) listen(t *testing.T, target string) string {
+// listen returns an address whose connections are forwarded to target by the forward function until the test ends.
+func listen(t *testing.T, target string, forward func(ctx context.Context, client net.Conn, target string)) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", harness.FreeAddr(t))
 	require.NoError(t, err)
@@ -40,7 +40,7 @@ func (p *lossyProxy) listen(t *testing.T, target string) string {
 			if err != nil {
 				return
 			}
-			wg.Go(func() { p.forward(t.Context(), client, target) })
+			wg.Go(func() { forward(t.Context(), client, target) })
 		}
 	})
 	t.Cleanup(func() {

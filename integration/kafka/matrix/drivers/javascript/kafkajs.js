@@ -44,8 +44,47 @@ async function idempotent() {
   await producer.disconnect();
 }
 
-async function consume() {
-  const consumer = kafka.consumer({ groupId: operands[0] });
+async function newTransactionalProducer() {
+  const producer = kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 });
+  await producer.connect(); // this fences earlier producers
+  return producer;
+}
+
+// Ends a transaction, prints the result, and returns whether it succeeded.
+async function end(name, commitOrAbort) {
+  try {
+    await commitOrAbort();
+    console.log(`acked ${name}`);
+    return true;
+  } catch (error) {
+    console.log(`failed ${name} ${error}`);
+    return false;
+  }
+}
+
+async function transact() {
+  let producer = await newTransactionalProducer();
+  for (const [partition, step] of operands.entries()) {
+    const [action, name] = step.split(':');
+    const transaction = await producer.transaction();
+    const keys = Array.from({ length: 10 }, (_, i) => `${name}-${i}`);
+    await transaction.send({ topic, messages: keys.map((key) => ({ key, value: key.repeat(20) })) });
+    await transaction.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition, offset: '1' }] }] });
+    if (action === 'fence') {
+      const successor = await newTransactionalProducer();
+      await end(name, () => transaction.commit());
+      await producer.disconnect();
+      producer = successor;
+    } else if (!(await end(name, () => transaction[action]()))) {
+      break;
+    }
+  }
+  await producer.disconnect();
+  await consume(`${topic}-reader`); // KafkaJS reads committed records by default
+}
+
+async function consume(groupId = operands[0]) {
+  const consumer = kafka.consumer({ groupId });
   await consumer.connect();
   await consumer.subscribe({ topic, fromBeginning: true });
   let read = 0;
@@ -62,7 +101,7 @@ async function consume() {
   await consumer.disconnect();
 }
 
-({ produce, idempotent, consume })[command]().catch((error) => {
+({ produce, idempotent, consume, transact })[command]().catch((error) => {
   console.error(error);
   process.exit(1);
 });

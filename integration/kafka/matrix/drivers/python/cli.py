@@ -5,6 +5,7 @@ import logging
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Protocol
 
 PAUSE_SECONDS = 0.002
 """The interval between two records of the idempotent command."""
@@ -19,18 +20,32 @@ class Args:
     count: int
 
 
+class TransactionalProducer(Protocol):
+    """A producer that has initialized the transactional id of the transact command."""
+
+    def write(self, records: list[tuple[bytes, bytes]], partition: int) -> None:
+        """Begin a transaction, write the records, and send the offset 1 of the partition."""
+
+    def end(self, commit: bool) -> None:
+        """Commit or abort the transaction, or raise an exception."""
+
+    def close(self) -> None:
+        """Release the producer."""
+
+
 def run(
     produce: Callable[[Args, str], None],
     idempotent: Callable[[Args], None],
     consume: Callable[[Args, str], None],
+    transact: Callable[[Args, list[str]], None] | None = None,
 ) -> None:
     """Execute the command that the command line names."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("command", choices=["produce", "idempotent", "consume"])
+    parser.add_argument("command", choices=["produce", "idempotent", "consume", *(["transact"] if transact else [])])
     parser.add_argument("bootstrap")
     parser.add_argument("topic")
     parser.add_argument("count", type=int)
-    parser.add_argument("operands", nargs="*", help="the codecs to produce with, or the group to consume in")
+    parser.add_argument("operands", nargs="*", help="the codecs to produce with, the group to consume in, or the transactions to run")
     parsed = parser.parse_args()
     logging.basicConfig(level=logging.WARNING)
     args = Args(parsed.bootstrap, parsed.topic, parsed.count)
@@ -39,8 +54,37 @@ def run(
             produce(args, codec)
     elif parsed.command == "idempotent":
         idempotent(args)
+    elif parsed.command == "transact" and transact:
+        transact(args, parsed.operands)
     else:
         consume(args, parsed.operands[0])
+
+
+def run_transactions(new_producer: Callable[[], TransactionalProducer], steps: list[str]) -> None:
+    """Run the transactions of the transact command."""
+    producer = new_producer()
+    for partition, step in enumerate(steps):
+        action, name = step.split(":")
+        producer.write([record(name, i) for i in range(10)], partition)
+        if action == "fence":
+            successor = new_producer()
+            _end(producer, name, commit=True)
+            producer.close()
+            producer = successor
+        elif not _end(producer, name, commit=action == "commit"):
+            break
+    producer.close()
+
+
+def _end(producer: TransactionalProducer, name: str, commit: bool) -> bool:
+    """End a transaction, print the result, and return whether it succeeded."""
+    try:
+        producer.end(commit)
+    except Exception as error:  # each client has its own exceptions, and the test checks the message
+        produced(name.encode(), error)
+        return False
+    produced(name.encode())
+    return True
 
 
 def record(series: str, i: int) -> tuple[bytes, bytes]:

@@ -3,7 +3,7 @@
 import itertools
 import time
 
-from kafka import KafkaConsumer, KafkaProducer
+from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 
 import cli
 
@@ -34,13 +34,43 @@ def idempotent(args: cli.Args) -> None:
     producer.close()
 
 
-def consume(args: cli.Args, group: str) -> None:
-    consumer = KafkaConsumer(args.topic, bootstrap_servers=args.bootstrap, group_id=group, auto_offset_reset="earliest")
+def consume(args: cli.Args, group: str, **settings: str) -> None:
+    consumer = KafkaConsumer(args.topic, bootstrap_servers=args.bootstrap, group_id=group, auto_offset_reset="earliest", **settings)
     for message in itertools.islice(consumer, args.count):
         cli.consumed(message.partition, message.offset, message.key, message.value)
     consumer.commit()
     consumer.close()
 
 
+class TransactionalProducer:
+    """Implements cli.TransactionalProducer."""
+
+    def __init__(self, args: cli.Args) -> None:
+        self.topic = args.topic
+        self.producer = KafkaProducer(bootstrap_servers=args.bootstrap, transactional_id=args.topic)
+        self.producer.init_transactions()
+
+    def write(self, records: list[tuple[bytes, bytes]], partition: int) -> None:
+        self.producer.begin_transaction()
+        for key, value in records:
+            self.producer.send(self.topic, key=key, value=value)
+        self.producer.flush()
+        self.producer.send_offsets_to_transaction({TopicPartition(self.topic, partition): OffsetAndMetadata(1, "", -1)}, self.topic)
+
+    def end(self, commit: bool) -> None:
+        if commit:
+            self.producer.commit_transaction()
+        else:
+            self.producer.abort_transaction()
+
+    def close(self) -> None:
+        self.producer.close()
+
+
+def transact(args: cli.Args, steps: list[str]) -> None:
+    cli.run_transactions(lambda: TransactionalProducer(args), steps)
+    consume(args, args.topic + "-reader", isolation_level="read_committed")
+
+
 if __name__ == "__main__":
-    cli.run(produce, idempotent, consume)
+    cli.run(produce, idempotent, consume, transact)

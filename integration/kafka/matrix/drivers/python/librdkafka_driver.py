@@ -16,6 +16,7 @@ PRODUCER, CONSUMER = 0, 1
 UNASSIGNED_PARTITION = -1
 COPY_PAYLOAD = 2
 FLUSH_TIMEOUT_MS = 600_000
+DEFAULT_TIMEOUT = -1
 ERR_NO_OFFSET = -168
 
 
@@ -57,6 +58,14 @@ SIGNATURES = {
     "message_destroy": (None, POINTER(Message)),
     "commit": (c_int, c_void_p, c_void_p, c_int),
     "consumer_close": (c_int, c_void_p),
+    "topic_partition_list_set_offset": (c_int, c_void_p, c_char_p, c_int32, c_int64),
+    "consumer_group_metadata_new": (c_void_p, c_char_p),
+    "error_string": (c_char_p, c_void_p),
+    "init_transactions": (c_void_p, c_void_p, c_int),
+    "begin_transaction": (c_void_p, c_void_p),
+    "send_offsets_to_transaction": (c_void_p, c_void_p, c_void_p, c_void_p, c_int),
+    "commit_transaction": (c_void_p, c_void_p, c_int),
+    "abort_transaction": (c_void_p, c_void_p, c_int),
 }
 
 
@@ -78,6 +87,11 @@ def check(code: int) -> None:
         raise RuntimeError(rd.err2str(code).decode())
 
 
+def check_error(error: int | None) -> None:
+    if error:
+        raise RuntimeError(rd.error_string(error).decode())
+
+
 @DeliveryCallback
 def delivered(_client, pointer, _opaque) -> None:
     message = pointer.contents
@@ -89,7 +103,7 @@ def new_client(kind: int, args: cli.Args, settings: dict[str, str]) -> int:
     for name, value in {"bootstrap.servers": args.bootstrap, **settings}.items():
         if rd.conf_set(conf, name.encode(), value.encode(), error, len(error)) != 0:
             raise RuntimeError(error.value.decode())
-    if kind == PRODUCER:
+    if kind == PRODUCER and "transactional.id" not in settings:
         rd.conf_set_dr_msg_cb(conf, delivered)
     client = rd.new(kind, conf, error, len(error))
     if not client:
@@ -141,5 +155,38 @@ def consume(args: cli.Args, group: str) -> None:
     rd.destroy(consumer)
 
 
+class TransactionalProducer:
+    """Implements cli.TransactionalProducer."""
+
+    def __init__(self, args: cli.Args) -> None:
+        self.name = args.topic.encode()
+        self.producer = new_client(PRODUCER, args, {"transactional.id": args.topic})
+        self.topic = rd.topic_new(self.producer, self.name, None)
+        check_error(rd.init_transactions(self.producer, DEFAULT_TIMEOUT))
+
+    def write(self, records: list[tuple[bytes, bytes]], partition: int) -> None:
+        check_error(rd.begin_transaction(self.producer))
+        for key, value in records:
+            if rd.produce(self.topic, UNASSIGNED_PARTITION, COPY_PAYLOAD, value, len(value), key, len(key), None) != 0:
+                check(rd.last_error())
+        check(rd.flush(self.producer, FLUSH_TIMEOUT_MS))
+        offsets = rd.topic_partition_list_new(1)
+        rd.topic_partition_list_add(offsets, self.name, partition)
+        check(rd.topic_partition_list_set_offset(offsets, self.name, partition, 1))
+        check_error(rd.send_offsets_to_transaction(self.producer, offsets, rd.consumer_group_metadata_new(self.name), DEFAULT_TIMEOUT))
+
+    def end(self, commit: bool) -> None:
+        check_error((rd.commit_transaction if commit else rd.abort_transaction)(self.producer, DEFAULT_TIMEOUT))
+
+    def close(self) -> None:
+        rd.topic_destroy(self.topic)
+        rd.destroy(self.producer)
+
+
+def transact(args: cli.Args, steps: list[str]) -> None:
+    cli.run_transactions(lambda: TransactionalProducer(args), steps)
+    consume(args, args.topic + "-reader")  # librdkafka reads committed records by default
+
+
 if __name__ == "__main__":
-    cli.run(produce, idempotent, consume)
+    cli.run(produce, idempotent, consume, transact)
