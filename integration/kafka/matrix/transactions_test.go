@@ -66,20 +66,22 @@ func TestTransactions(t *testing.T) {
 				out := cl.run(t, c.direct, tp.name, 2*recordsPerTransaction, "commit:A", "abort:B", "fence:C", "commit:D")
 				require.Equal(t, []string{"A", "B", "D"}, out.acked, "failures: %v", out.failed)
 				require.Regexp(t, `(?i)fenced|old epoch|newer producer`, out.failed["C"])
-				cl.requireCommitted(t, tp, out, map[int32]string{0: "A", 3: "D"})
+				requireCommitted(t, tp, out, "A", "D")
+				cl.requireOffsets(t, tp, map[int32]int64{0: 1, 3: 1})
 			})
 			if cl.retriesEndTxn {
 				t.Run("delayed-EndTxn", func(t *testing.T) {
 					tp, out := c.runDelayed(t, cl)
 					require.Equal(t, []string{"A", "B", "C"}, out.acked, "failures: %v", out.failed)
-					cl.requireCommitted(t, tp, out, map[int32]string{0: "A", 2: "C"})
+					requireCommitted(t, tp, out, "A", "C")
+					cl.requireOffsets(t, tp, map[int32]int64{0: 1, 2: 1})
 				})
 			}
 			if cl.oldProtocol {
 				t.Run("delayed-EndTxn-without-rule", func(t *testing.T) {
 					tp, out := withoutRule.runDelayed(t, cl)
 					require.Contains(t, out.failed, "B", "the abort must fail, because the delayed request has committed B")
-					cl.requireCommitted(t, tp, out, map[int32]string{0: "A", 1: "B"})
+					requireCommitted(t, tp, out, "A", "B")
 				})
 			}
 		})
@@ -127,21 +129,21 @@ func (c delayingCluster) runDelayed(t *testing.T, cl transactionalClient) (topic
 	return tp, out
 }
 
-// requireCommitted checks that exactly the given transactions have taken effect, and that the client has read their
-// records. want maps the index of each transaction to its name.
-func (cl transactionalClient) requireCommitted(t *testing.T, tp topic, out output, want map[int32]string) {
+// requireCommitted checks that the records of exactly the named transactions are committed, and that the client has read
+// them.
+func requireCommitted(t *testing.T, tp topic, out output, names ...string) {
 	t.Helper()
 	stored := tp.readCommitted(t)
-	require.ElementsMatch(t, keys(recordsPerTransaction, slices.Collect(maps.Values(want))...), keysOf(stored), "committed keys")
+	require.ElementsMatch(t, keys(recordsPerTransaction, names...), keysOf(stored), "committed keys")
 	require.Equal(t, sortedByPartition(stored), sortedByPartition(out.records), "records that the client has read")
-	if cl.noOffsets {
-		return
+}
+
+// requireOffsets checks the offsets that the client's transactions have committed, if it sends any.
+func (cl transactionalClient) requireOffsets(t *testing.T, tp topic, want map[int32]int64) {
+	t.Helper()
+	if !cl.noOffsets {
+		require.Equal(t, want, tp.committed(t, tp.name), "committed offsets")
 	}
-	offsets := make(map[int32]int64)
-	for partition := range want {
-		offsets[partition] = 1
-	}
-	require.Equal(t, offsets, tp.committed(t, tp.name), "committed offsets")
 }
 
 // readCommitted waits until the topic has no open transaction, and returns all its committed records.

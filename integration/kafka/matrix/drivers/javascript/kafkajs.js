@@ -46,7 +46,8 @@ async function idempotent() {
 
 async function newTransactionalProducer() {
   const producer = kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 });
-  await producer.connect(); // this fences earlier producers
+  await producer.connect();
+  await (await producer.transaction()).abort(); // KafkaJS initializes the id, which fences others, in its first transaction
   return producer;
 }
 
