@@ -18,7 +18,7 @@ import (
 )
 
 // smallJVMOptions make a JVM start quickly and use little memory and CPU.
-var smallJVMOptions = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx384m", "-XX:-BytecodeVerificationRemote"}
+var smallJVMOptions = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx384m", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"}
 
 // run runs a program to completion.
 func run(t *testing.T, program string, args ...string) {
