@@ -201,7 +201,7 @@ var Methods = map[string]Method{
 	Kafka + "AddOffsetsToTxn":              {Permissions: []Permission{writeTransactionalID, readGroup}},
 	Kafka + "TxnOffsetCommit":              {Permissions: []Permission{writeTransactionalID, readGroup, readTopic}},
 	Kafka + "EndTxn":                       {Permissions: []Permission{writeTransactionalID}},
-	Kafka + "WriteTxnMarkers":              {Permissions: []Permission{alterCluster, writeTransactionalID}},
+	Kafka + "WriteTxnMarkers":              {Permissions: []Permission{alterCluster}}, // or writeTransactionalID
 	Kafka + "DescribeTransactions":         {Permissions: []Permission{describeTransactionalID}},
 	Kafka + "DescribeProducers":            {Permissions: []Permission{readTopic}},
 	Kafka + "Fetch":                        {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},

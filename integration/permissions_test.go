@@ -1,6 +1,7 @@
 package integration_test
 
 import (
+	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"encoding/json"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -35,14 +37,14 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// probeResource is the name of the topic and the consumer group that all probes use.
+// probeResource is the name of the topic, the consumer group and the transactional id that all probes use.
 const probeResource = "logs-secret"
 
 // probe sends one request with the given client credentials, and returns the response as text.
 type probe func(t *testing.T, tlsConfig *tls.Config, topicID [16]byte) string
 
 var (
-	deniedText          = regexp.MustCompile(`does not have \S+ permission|"ErrorCode":(29|30|31)\b`)
+	deniedText          = regexp.MustCompile(`does not have \S+ permission|"ErrorCode":(29|30|31|53)\b`)
 	unauthenticatedText = regexp.MustCompile(`has no credentials|^connection closed`)
 )
 
@@ -55,6 +57,11 @@ func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	c.Start()
 	c.WaitInSync(syncTimeout)
 
+	// Listings need a transactional id to show.
+	harness.Eventually(t, syncTimeout, "a transactional id", func(context.Context) error {
+		res := sendKafka(t, kafka, harness.ClientTLS(), kafkaRequests(t, kmsg.InitProducerID.Int16(), 4, [16]byte{})[1])
+		return kerr.ErrorForCode(res.(*kmsg.InitProducerIDResponse).ErrorCode)
+	})
 	probes := grpcProbes(t, n)
 	maps.Copy(probes, kafkaProbes(t, kafka))
 	probes[auth.HTTPMetrics], probes[auth.HTTPDebug] = []probe{httpProbe(n.URL("/metrics"))}, []probe{httpProbe(n.URL("/debug/pprof/cmdline"))}
@@ -66,7 +73,8 @@ func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 func checkProbes(t *testing.T, c *harness.Cluster, probes map[string][]probe, selected func(method string) bool) {
 	t.Helper()
 	admin := client.NewAdmin(c.Client(client.Config{}))
-	require.NoError(t, admin.AddACLs(callContext(t), denyACL("test", "all", "topic", "*"), denyACL("test", "all", "group", "*"), denyACL("test", "all", "cluster", "")))
+	require.NoError(t, admin.AddACLs(callContext(t), denyACL("test", "all", "topic", "*"), denyACL("test", "all", "group", "*"), denyACL("test", "all", "cluster", ""),
+		denyACL("test", "all", "transactional-id", "*")))
 	methods := slices.DeleteFunc(slices.Sorted(maps.Keys(auth.Methods)), func(method string) bool { return !selected(method) })
 	require.ElementsMatch(t, methods, slices.Collect(maps.Keys(probes)))
 
@@ -98,7 +106,7 @@ func checkRule(t *testing.T, method string, rule auth.Method, sendAs func(*tls.C
 		}
 	}
 	resourceName := func(kind access.ResourceType, name string) string {
-		return map[access.ResourceType]string{access.Topics: name, access.Groups: name}[kind]
+		return map[access.ResourceType]string{access.Topics: name, access.Groups: name, access.TransactionalIDs: name}[kind]
 	}
 	requiredACLs := func(user string) (acls []client.ACL) {
 		for _, r := range rule.Permissions {
@@ -128,7 +136,7 @@ func checkRule(t *testing.T, method string, rule auth.Method, sendAs func(*tls.C
 			denied = "*"
 		}
 		response := sendAs(alice, allowACL("alice", "all", "topic", "logs-*"), allowACL("alice", "all", "group", "logs-*"), allowACL("alice", "all", "cluster", ""),
-			denyACL("alice", "create", "cluster", ""), denyACL("alice", string(r.Operation), string(r.Type), resourceName(r.Type, denied)))
+			allowACL("alice", "all", "transactional-id", "logs-*"), denyACL("alice", "create", "cluster", ""), denyACL("alice", string(r.Operation), string(r.Type), resourceName(r.Type, denied)))
 		if !filtersList || strings.Contains(response, probeResource) {
 			require.Regexp(t, deniedText, response, "%s without %v", method, r)
 		}
@@ -200,6 +208,7 @@ func grpcProbes(t *testing.T, n *harness.Node) map[string][]probe {
 var grpcFields = []string{
 	`"name":"X"`, `"topic":"X"`, `"topics":["X"]`, `"group":"X"`, `"partitions":1`, `"set_config":{"retention.ms":"-1"}`, `"record":{}`, `"records":[{}]`,
 	`"record_batches":"AAAA"`, `"batch":{"topic":"X","records":[{}]}`, `"latest":true`, `"latest":{}`, `"member_id":"m"`, `"member_epoch":9`, `"sequence":1`,
+	`"transactional_id":"X"`,
 }
 
 func grpcProbe(n *harness.Node, name string, m protoreflect.MethodDescriptor) probe {
@@ -229,21 +238,49 @@ func kafkaProbes(t *testing.T, addr string) map[string][]probe {
 	probes := make(map[string][]probe)
 	for _, api := range sendKafka(t, addr, harness.ClientTLS(), kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse).ApiKeys {
 		name := auth.Kafka + kmsg.NameForKey(api.ApiKey)
-		oldest := map[kmsg.Key]int16{kmsg.Produce: 3, kmsg.DescribeLogDirs: 3}[kmsg.Key(api.ApiKey)] // older versions are not served (Produce) or have no error code (DescribeLogDirs)
+		// Older versions are not served (Produce), have no error code (DescribeLogDirs) or have no key type (FindCoordinator).
+		oldest := map[kmsg.Key]int16{kmsg.Produce: 3, kmsg.DescribeLogDirs: 3, kmsg.FindCoordinator: 1}[kmsg.Key(api.ApiKey)]
 		for _, version := range []int16{max(api.MinVersion, oldest), api.MaxVersion} {
 			probes[name] = append(probes[name], func(t *testing.T, tlsConfig *tls.Config, topicID [16]byte) string {
 				t.Helper()
-				res := sendKafka(t, addr, tlsConfig, kafkaRequest(t, api.ApiKey, version, topicID))
-				if res == nil {
-					return "connection closed"
+				var responses []kmsg.Response
+				for _, req := range kafkaRequests(t, api.ApiKey, version, topicID) {
+					res := sendKafka(t, addr, tlsConfig, req)
+					if res == nil {
+						return "connection closed"
+					}
+					responses = append(responses, res)
 				}
-				text, err := json.Marshal(res)
+				text, err := json.Marshal(responses)
 				require.NoError(t, err)
 				return string(text)
 			})
 		}
 	}
 	return probes
+}
+
+// kafkaRequests returns the request from kafkaRequest. If the request type has a transactional form with other
+// permissions, it returns that form too.
+func kafkaRequests(t *testing.T, key, version int16, topicID [16]byte) []kmsg.Request {
+	t.Helper()
+	plain, transactional := kafkaRequest(t, key, version, topicID), kafkaRequest(t, key, version, topicID)
+	switch r := transactional.(type) {
+	case *kmsg.FindCoordinatorRequest:
+		r.CoordinatorType = 1
+	case *kmsg.InitProducerIDRequest:
+		plain.(*kmsg.InitProducerIDRequest).TransactionalID = nil
+		r.TransactionTimeoutMillis, r.ProducerID, r.ProducerEpoch = 60_000, -1, -1
+	case *kmsg.ProduceRequest:
+		b := record.NewBuilder(record.BuilderConfig{ProducerID: 1 << 40, Transactional: true})
+		b.Append(record.Record{})
+		batch, err := b.Build()
+		require.NoError(t, err)
+		r.TransactionID, r.Topics[0].Partitions[0].Records = new(probeResource), batch
+	default:
+		return []kmsg.Request{plain}
+	}
+	return []kmsg.Request{plain, transactional}
 }
 
 // kafkaRequest returns a request that is valid enough to reach all of its authorization checks.
@@ -258,6 +295,7 @@ func kafkaRequest(t *testing.T, key, version int16, topicID [16]byte) kmsg.Reque
 		"Version": version, "Topic": probeResource, "TopicNames": probeResource, "TopicID": topicID, "SubscribedTopicNames": probeResource, "ResourceName": probeResource,
 		"Group": probeResource, "Groups": probeResource, "CoordinatorKey": probeResource, "CoordinatorKeys": probeResource, "ResourceType": kmsg.ConfigResourceTypeTopic,
 		"Records": []byte(batch), "Acks": -1, "SessionTimeoutMillis": 10_000, "MemberID": "m", "Protocol": "range", "ProtocolType": "consumer",
+		"TransactionalID": probeResource, "TransactionalIDs": probeResource, "StateFilters": []string{}, "ProducerIDFilters": []int64{}, "DurationFilterMillis": -1,
 		"StatesFilter": []string{}, "TypesFilter": []string{}, "Name": "retention.ms", "Value": "-1", "Type": "user", "Key": "request_rate", "Remove": true,
 	})
 	switch r := req.(type) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // minProduceTimeoutMillis is the minimum timeout of a produce request. A shorter one would gain nothing, because a
@@ -22,6 +23,8 @@ const maxExplainedPartitions = 1000
 type producedBatch struct {
 	response *kmsg.ProduceResponseTopicPartition
 	position trackedBatch
+	// follows is set if the batch directly follows an unresolved batch.
+	follows bool
 }
 
 // produce handles Produce v3-v12 (KIP-98, KIP-110, KIP-467, KIP-890, KIP-951). It starts storing the batches of a request, and
@@ -48,12 +51,12 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 				out.BaseOffset, out.LogAppendTime = w.Stored[0].BaseOffset, w.AppendTimeMs
 			} else {
 				out.ErrorMessage = message(w.Err)
-				setProduceError(out, r, w)
+				setProduceError(out, r, w, b.follows)
 				c.broker.CountProduceError(w.Topic, w.Err)
 			}
 			// A rejected batch that follows an unresolved batch stays unresolved. Otherwise the next batch could
 			// overtake the earlier, unresolved one.
-			if w.Err == nil || !producerRetries(out.ErrorCode) && w.Rules != shard.KafkaPipelinedRules {
+			if w.Err == nil || !producerRetries(out.ErrorCode) && !b.follows {
 				c.unresolved.resolve(b.position)
 			}
 		}
@@ -113,10 +116,12 @@ func (c *requestContext) planProduce(ctx context.Context, r *kmsg.ProduceRequest
 			}
 			w := broker.Write{Topic: t.Topic, Partition: p.Partition, Batches: p.Records, Rules: shard.KafkaRules}
 			position, follows := c.unresolved.track(t.Topic, p.Partition, p.Records)
-			if follows {
+			// In the second transaction protocol, every transaction starts at sequence 0. A batch with another sequence
+			// must not create the producer's state, or the transaction could commit without its first records.
+			if follows || r.Version >= produceV2Version && record.Batch(p.Records).Transactional() {
 				w.Rules = shard.KafkaPipelinedRules
 			}
-			writes, batches = append(writes, broker.PartitionWrite{Write: w}), append(batches, producedBatch{out, position})
+			writes, batches = append(writes, broker.PartitionWrite{Write: w}), append(batches, producedBatch{out, position, follows})
 		}
 		res.Topics = append(res.Topics, topic)
 	}

@@ -58,8 +58,9 @@ func partitionCode(err error) int16 {
 	return codeOf(err)
 }
 
-// setProduceError fills in the error code and the record errors of a failed write.
-func setProduceError(p *kmsg.ProduceResponseTopicPartition, r *kmsg.ProduceRequest, w *broker.PartitionWrite) {
+// setProduceError fills in the error code and the record errors of a failed write. follows is set if its batch directly
+// follows an unresolved batch.
+func setProduceError(p *kmsg.ProduceResponseTopicPartition, r *kmsg.ProduceRequest, w *broker.PartitionWrite, follows bool) {
 	// Old producers do not retry CONCURRENT_TRANSACTIONS or a coordinator's codes, so Kafka replaces them too.
 	p.ErrorCode = replaceCode(partitionCode(w.Err), codeConcurrentTransactions, codeNotEnoughReplicas)
 	if _, ok := errors.AsType[*broker.CoordinatorError](w.Err); ok {
@@ -77,9 +78,11 @@ func setProduceError(p *kmsg.ProduceResponseTopicPartition, r *kmsg.ProduceReque
 		}
 	}
 	switch {
-	case p.ErrorCode == codeUnknownProducerID && w.Rules == shard.KafkaPipelinedRules:
+	case p.ErrorCode == codeUnknownProducerID && follows:
 		// See unresolvedBatches. Some clients treat sequence errors as fatal, but all clients retry this code.
 		p.ErrorCode, p.ErrorMessage = codeNotLeader, new("an earlier batch of this producer is not stored in the partition; retry in order")
+	case p.ErrorCode == codeUnknownProducerID && w.Rules == shard.KafkaPipelinedRules:
+		p.ErrorCode, p.ErrorMessage = codeOutOfOrderSequence, new("the first batch of a transaction must have sequence 0")
 	case p.ErrorCode == codeStorageError && r.Version < produceStorageErrorVersion:
 		p.ErrorCode = codeNotLeader
 	}

@@ -174,7 +174,7 @@ func TestUnsupportedAPIVersionsVersion(t *testing.T) {
 	require.NoError(t, err)
 	res := readResponse(t, c, 1, &kmsg.ApiVersionsResponse{})
 	require.Equal(t, codeUnsupportedVersion, res.ErrorCode)
-	require.Len(t, res.ApiKeys, len(f.apis))
+	require.Len(t, res.ApiKeys, len(f.apisFor(f.transactionsEnabled())))
 }
 
 // An incremental fetch returns only the partitions that changed.

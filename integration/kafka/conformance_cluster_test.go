@@ -94,7 +94,7 @@ func descriptionExchanges() []exchange {
 		{name: "a negative cursor", req: describePages(9, &cursor{Partition: -1}, "")},
 		{name: "pages of unknown and invalid topics", req: describePages(9, nil, "-none", "/x")},
 		{name: "a coordinator of an unknown type", req: fixedRequest(&kmsg.FindCoordinatorRequest{CoordinatorType: 9, CoordinatorKeys: []string{"k"}})},
-		{name: "transactions", req: fixedRequest(&kmsg.ListTransactionsRequest{StateFilters: []string{"Ongoing", "Asleep"}, DurationFilterMillis: -1})},
+		{name: "transactions", req: fixedRequest(&kmsg.ListTransactionsRequest{StateFilters: []string{"PrepareEpochFence", "Asleep"}, DurationFilterMillis: -1})},
 	}
 }
 

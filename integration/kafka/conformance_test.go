@@ -163,6 +163,7 @@ func TestConformance(t *testing.T) {
 		{"produce", produceExchanges()},
 		{"fetch", fetchExchanges()},
 		{"groups", groupExchanges()},
+		{"transactions", transactionExchanges()},
 		{"topics", topicExchanges()},
 		{"cluster", clusterExchanges()},
 		{"epochs", epochExchanges()},

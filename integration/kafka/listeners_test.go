@@ -75,15 +75,6 @@ func TestListenersZonesAndProduceOptions(t *testing.T) {
 			}, 10*time.Second, 10*time.Millisecond)
 		}
 	})
-	t.Run("transactions", func(t *testing.T) {
-		id := "tx"
-		init := kmsg.NewPtrInitProducerIDRequest()
-		init.Version, init.TransactionalID, init.TransactionTimeoutMillis = 4, &id, 1000
-		require.Equal(t, kerr.UnsupportedVersion.Code, request(t, leader, init).(*kmsg.InitProducerIDResponse).ErrorCode)
-		write := *write
-		write.TransactionID = &id
-		require.Equal(t, kerr.UnsupportedVersion.Code, request(t, leader, &write).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
-	})
 	t.Run("acks=0", func(t *testing.T) {
 		conn, err := net.DialTimeout("tcp", leader, 10*time.Second)
 		require.NoError(t, err)
