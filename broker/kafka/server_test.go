@@ -228,7 +228,7 @@ func TestJoinRejectsSplitUTF8(t *testing.T) {
 func TestOversizedResponseStringClosesConnection(t *testing.T) {
 	f := newFixture(t)
 	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	f.apis[kmsg.IncrementalAlterConfigs] = newAPI(0, 1, func(*requestContext, context.Context, *kmsg.IncrementalAlterConfigsRequest) (kmsg.Response, error) {
+	f.apisFor(f.transactionsEnabled())[kmsg.IncrementalAlterConfigs] = newAPI(0, 1, func(*requestContext, context.Context, *kmsg.IncrementalAlterConfigsRequest) (kmsg.Response, error) {
 		long := kmsg.IncrementalAlterConfigsResponseResource{ErrorMessage: new(strings.Repeat("x", math.MaxInt16+1))}
 		return &kmsg.IncrementalAlterConfigsResponse{Resources: []kmsg.IncrementalAlterConfigsResponseResource{long}}, nil
 	})
