@@ -29,7 +29,7 @@ BUDGET       ?= 3m
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
 PARALLEL     ?= 3
 DEV_ARGS     ?=
-# Restricts make bench-compare to one part: JetStream, Kafka, Alone or Deployed.
+# Restricts make bench-compare to one part: JetStream, Kafka, Alone, Deployed or Transactions.
 PART         ?=
 
 # The monitoring tools that the tests and make observe use.
@@ -136,11 +136,11 @@ fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare, bench-merge and bench-release
 	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Release)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
-# A published table must come from one run of this version, so other runs only print their results. Deployed has a table
-# of its own.
-bench-compare: $(BIN)/versitygw $(BIN)/nats-server ## Compare with JetStream and Kafka, and update the performance page; PART selects a part
+# A published table must come from one run of this version, so other runs only print their results. Deployed and
+# Transactions have tables of their own.
+bench-compare: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Compare with JetStream and Kafka, and update the performance page; PART selects a part
 	@tools/kafkaclients.sh java mvn
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(filter-out Deployed,$(PART))$(STREAMHOUSE_BINARY),,-update-docs)
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(filter-out Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,-update-docs)
 
 bench-merge: $(BIN)/versitygw ## Run the merge policy for weeks on a virtual clock, then merge and compact with real nodes
 	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./broker/merge

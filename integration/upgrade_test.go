@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"google.golang.org/grpc"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -40,7 +41,7 @@ type upgrade struct {
 // A cluster is upgraded from each release, node by node and under load. Nodes of both versions act as leaders in the
 // mixed cluster, a node can be downgraded while the upgrade is held, and no acknowledged write is lost. The test also
 // uses TLS, enforced ACLs and Kafka clients if the release supports them. A topic with the compact policy keeps every
-// value until its compaction is enabled.
+// value until its compaction is enabled. Transactions are rejected during the upgrade, and work after it.
 func TestUpgradeFromReleases(t *testing.T) {
 	t.Parallel()
 	for _, r := range releases {
@@ -48,6 +49,7 @@ func TestUpgradeFromReleases(t *testing.T) {
 			t.Parallel()
 			u := startUpgrade(t, r)
 			first, second, last := u.Nodes[0], u.Nodes[1], u.Nodes[2]
+			transactions := newTransactionalTopic(t, u.Cluster)
 			u.check(t)
 
 			first.Stop()
@@ -68,6 +70,7 @@ func TestUpgradeFromReleases(t *testing.T) {
 			}
 			u.restart(t, last, harness.Binary(t))
 			require.Equal(t, r.featureLevel, u.Status().GetFeatureLevel(), "the feature level must not rise while the upgrade is held")
+			transactions.requireRejected(t)
 
 			// The release opens logs and snapshots that the new version wrote, and follows a metadata leader of the new version.
 			second.Stop()
@@ -81,14 +84,21 @@ func TestUpgradeFromReleases(t *testing.T) {
 			} else {
 				u.finishWithWaitingClient(t, newListener)
 			}
+			transactions.runNative(t)
 			u.check(t)
 			for _, l := range u.loads {
 				l.stop(t)
 				l.verify(t)
 			}
 			u.KillAll()
+			var plaintext []kgo.Opt
+			if !r.servesKafka() {
+				u.kafkaAddrs, plaintext = u.ListenKafka(), []kgo.Opt{kgo.DialTLSConfig(nil)}
+			}
 			u.Start()
 			u.WaitInSync(syncTimeout)
+			transactions.runKafka(t, u.kafkaAddrs, plaintext...)
+			transactions.verify(t)
 			for _, l := range u.loads {
 				l.verify(t)
 			}

@@ -129,9 +129,15 @@ func consumeAll(b *testing.B, c *client.Client) int64 {
 	for _, end := range ends {
 		left += end
 	}
-	r, err := client.NewConsumer(c, client.ConsumerConfig{Topics: []string{topicName}})
+	consumeRecords(b, c, client.ConsumerConfig{Topics: []string{topicName}}, left)
+	return left
+}
+
+// consumeRecords reads at least the given number of records.
+func consumeRecords(b *testing.B, c *client.Client, cfg client.ConsumerConfig, left int64) {
+	b.Helper()
+	r, err := client.NewConsumer(c, cfg)
 	require.NoError(b, err)
-	total := left
 	for left > 0 {
 		records, err := r.Poll(b.Context())
 		if err != nil {
@@ -140,7 +146,6 @@ func consumeAll(b *testing.B, c *client.Client) int64 {
 		left -= int64(len(records))
 	}
 	require.NoError(b, r.Close(b.Context()))
-	return total
 }
 
 // BenchmarkClientMemory measures the memory of the whole client process while a producer buffers 10,000 records of 1

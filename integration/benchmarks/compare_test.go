@@ -15,7 +15,7 @@ func roundDuration() time.Duration { return fullOrShort(2*time.Second, 100*time.
 
 // BenchmarkCompare compares StreamHouse with other systems and with the limits of the machine. It reports missed
 // targets, but fails only if a workload returns an error. With -update-docs, it writes the results to
-// docs/concepts/performance.md, where the Deployed part has a table of its own.
+// docs/concepts/performance.md, where the Deployed and Transactions parts have tables of their own.
 func BenchmarkCompare(b *testing.B) {
 	first := len(report.results)
 	b.Run("JetStream/sync=always", func(b *testing.B) { compareWithJetStream(b, "always") })
@@ -31,9 +31,16 @@ func BenchmarkCompare(b *testing.B) {
 	b.Run("Deployed/history", measureHistory)
 	b.Run("Deployed/read-back", compareReadBack)
 	b.Run("Deployed/zones", compareZones)
+	firstTransactions := len(report.results)
+	b.Run("Transactions/Kafka=defaults", func(b *testing.B) { compareTransactionsWithKafka(b, false) })
+	b.Run("Transactions/Kafka=tuned", func(b *testing.B) { compareTransactionsWithKafka(b, true) })
+	b.Run("Transactions/plain-writes", compareWithPlainWrites)
+	b.Run("Transactions/isolation", compareIsolationLevels)
+	b.Run("Transactions/release", compareWithoutTransactions)
 	if *updateDocs && !b.Failed() {
 		writeComparisonTable(b, report.results[first:firstDeployed])
-		writeDeployedTable(b, report.results[firstDeployed:])
+		writePartTable(b, "Deployed", report.results[firstDeployed:firstTransactions])
+		writePartTable(b, "Transactions", report.results[firstTransactions:])
 	}
 }
 

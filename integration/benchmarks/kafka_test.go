@@ -39,9 +39,9 @@ func createKafkaTopic(b *testing.B, cl *kgo.Client, name string, partitions int3
 }
 
 // kafkaConsume reads the first n records of the topic and returns the throughput in MB/s.
-func kafkaConsume(b *testing.B, addrs []string, n int64) float64 {
+func kafkaConsume(b *testing.B, addrs []string, n int64, opts ...kgo.Opt) float64 {
 	b.Helper()
-	cl := kafkaClient(b, addrs, kgo.ConsumeTopics(topicName), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl := kafkaClient(b, addrs, append(opts, kgo.ConsumeTopics(topicName), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	start := time.Now()
 	for left := n; left > 0; {
 		fetches := cl.PollFetches(b.Context())

@@ -37,8 +37,8 @@ func writeComparisonTable(b *testing.B, results []result) {
 	replaceSection(b, "comparison", "make bench-compare", table.String())
 }
 
-// writeDeployedTable replaces the table of the Deployed part, unless there are no results.
-func writeDeployedTable(b *testing.B, results []result) {
+// writePartTable replaces the table of one part of BenchmarkCompare, unless there are no results.
+func writePartTable(b *testing.B, part string, results []result) {
 	b.Helper()
 	if len(results) == 0 {
 		return
@@ -53,7 +53,7 @@ func writeDeployedTable(b *testing.B, results []result) {
 		}
 		fmt.Fprintf(&table, "| %s | %s | %s | %s |\n", r.label, r.medians, r.formatValue(), want)
 	}
-	replaceSection(b, "deployed", "make bench-compare PART=Deployed", table.String())
+	replaceSection(b, strings.ToLower(part), "make bench-compare PART="+part, table.String())
 }
 
 func (r result) formatValue() string { return strings.TrimSpace(formatValue(r.value) + " " + r.unit) }

@@ -23,13 +23,7 @@ func BenchmarkRelease(b *testing.B) {
 	}
 	start := func(b *testing.B, binary string, extraFlags map[string]string) side {
 		b.Helper()
-		c := harness.NewCluster(b, harness.Options{Plaintext: true, Flags: flags(extraFlags)})
-		bypassProxy(c)
-		for _, n := range c.Nodes {
-			n.Binary = binary
-		}
-		addrs := startForKafka(c)
-		spreadLeaders(b, c, 12)
+		c, addrs := startWithBinary(b, binary, extraFlags)
 		return side{c, addrs, c.Client(client.Config{})}
 	}
 	// pair starts both clusters and returns one comparison for each protocol.
@@ -48,16 +42,8 @@ func BenchmarkRelease(b *testing.B) {
 		}
 		compare := func(name string, d comparison, read func(*testing.B, side) float64) {
 			b.Run(name, func(b *testing.B) {
-				medianOfPasses := func(s side) func() float64 { // Take the median of several passes, because one is too short.
-					return func() float64 {
-						rates := make([]float64, fullOrShort(5, 1))
-						for i := range rates {
-							rates[i] = read(b, s)
-						}
-						return median(rates)
-					}
-				}
-				d.runRounds(b, "consume from memory", "MB/s", nil, medianOfPasses(ours), medianOfPasses(theirs))
+				passes := func(s side) func() float64 { return medianOfPasses(func() float64 { return read(b, s) }) }
+				d.runRounds(b, "consume from memory", "MB/s", nil, passes(ours), passes(theirs))
 			})
 		}
 		compare("kafka", byKafka, func(b *testing.B, s side) float64 { b.Helper(); return kafkaConsume(b, s.kafka, comparedRecords()) })
@@ -86,4 +72,18 @@ func BenchmarkRelease(b *testing.B) {
 		byKafka.compareEndToEnd(b, ours.kafka, theirs.kafka, 1000, 50)
 		b.Run("grpc", func(b *testing.B) { byGRPC.compareThroughput(b, options{window: 5000, recordBytes: 1 << 10}, nil) })
 	})
+}
+
+// startWithBinary starts a cluster with a topic of 12 partitions, and returns the cluster and its Kafka addresses. If
+// binary is empty, the nodes run this version.
+func startWithBinary(b *testing.B, binary string, extraFlags map[string]string) (*harness.Cluster, []string) {
+	b.Helper()
+	c := harness.NewCluster(b, harness.Options{Plaintext: true, Flags: flags(extraFlags)})
+	bypassProxy(c)
+	for _, n := range c.Nodes {
+		n.Binary = binary
+	}
+	addrs := startForKafka(c)
+	spreadLeaders(b, c, 12)
+	return c, addrs
 }
