@@ -52,6 +52,11 @@ func (c *Coordinator) checkNameBudget(name string, offsets []Offset) (err error)
 				total += len(other) * (1 + len(g.offsets))
 			}
 		}
+		for other, commits := range r.pending {
+			for i := 0; i < len(commits) && len(other) > maxNameBytes; i++ {
+				total += len(other) * (1 + len(commits[i].Offsets))
+			}
+		}
 		if total > maxLongNameBytes {
 			err = ErrTooManyLongNames
 		}

@@ -80,12 +80,16 @@ func (r *Registry) AddPending(timeMs int64, p *PendingCommit, dropped func(parti
 	case !r.Has(p.Group) && len(r.groups)+len(r.pending) >= maxGroups:
 		return ErrTooManyGroups
 	}
-	merged := PendingCommit{Transaction: p.Transaction, Commit: Commit{Group: p.Group, Kafka: true}, SinceMs: timeMs}
-	if earlier, ok := r.takePending(p.Group, p.Transaction); ok {
-		merged.Offsets, merged.SinceMs = withoutPartitions(earlier.Offsets, partitionsOf(p.Offsets)), earlier.SinceMs
+	added := PendingCommit{Transaction: p.Transaction, Commit: Commit{Group: p.Group, Offsets: p.Offsets, Kafka: true}, SinceMs: timeMs}
+	commits, partitions := r.pending[p.Group], partitionsOf(p.Offsets)
+	for i := range commits {
+		if commits[i].Transaction == p.Transaction {
+			added.SinceMs = commits[i].SinceMs
+			r.removePending(commits[i:i+1], partitions)
+		}
 	}
-	merged.Offsets = append(merged.Offsets, p.Offsets...)
-	r.appendPending(merged)
+	r.pending[p.Group] = slices.DeleteFunc(commits, func(c PendingCommit) bool { return c.Transaction == p.Transaction && len(c.Offsets) == 0 })
+	r.appendPending(added)
 	return nil
 }
 
@@ -112,37 +116,32 @@ func (r *Registry) appendPending(p PendingCommit) {
 	r.pendingOffsets += len(p.Offsets)
 }
 
-func (r *Registry) pendingIndex(name string, ref txn.Ref) int {
-	return slices.IndexFunc(r.pending[name], func(p PendingCommit) bool { return p.Transaction == ref })
-}
-
-func (r *Registry) takePending(name string, ref txn.Ref) (PendingCommit, bool) {
-	i := r.pendingIndex(name, ref)
-	if i < 0 {
-		return PendingCommit{}, false
-	}
-	p := r.pending[name][i]
-	if r.pending[name] = slices.Delete(r.pending[name], i, i+1); len(r.pending[name]) == 0 {
-		delete(r.pending, name)
-	}
-	r.pendingOffsets -= len(p.Offsets)
-	return p, true
-}
-
 // PendingOffsets returns the offsets that a transaction has stored for a group.
-func (r *Registry) PendingOffsets(name string, ref txn.Ref) []Offset {
-	if i := r.pendingIndex(name, ref); i >= 0 {
-		return r.pending[name][i].Offsets
+func (r *Registry) PendingOffsets(name string, ref txn.Ref) (offsets []Offset) {
+	for _, p := range r.pending[name] {
+		if p.Transaction == ref {
+			offsets = append(offsets, p.Offsets...)
+		}
 	}
-	return nil
+	return offsets
 }
 
 // EndPending commits or discards the offsets that a transaction has stored for a group. It does nothing if there are
 // none, and it cannot fail, because the transaction is already decided.
 func (r *Registry) EndPending(timeMs int64, name string, ref txn.Ref, commit bool) {
-	position := r.pendingIndex(name, ref)
-	if p, _ := r.takePending(name, ref); commit && len(p.Offsets) > 0 {
-		r.store(timeMs, &p.Commit, r.pending[name][:position])
+	var others []PendingCommit
+	for _, p := range r.pending[name] {
+		if p.Transaction != ref {
+			others = append(others, p)
+			continue
+		}
+		r.pendingOffsets -= len(p.Offsets)
+		if commit && len(p.Offsets) > 0 {
+			r.store(timeMs, &p.Commit, others)
+		}
+	}
+	if r.pending[name] = others; len(others) == 0 {
+		delete(r.pending, name)
 	}
 }
 
@@ -183,7 +182,8 @@ func (r *Registry) Unstable(name string) (partitions map[uint64]bool) {
 	return partitions
 }
 
-// Pending returns the pending commits of all groups, sorted by group and then by age.
+// Pending returns the pending commits of all groups, sorted by group and then in log order. A transaction has one for
+// each of its requests.
 func (r *Registry) Pending() (all []PendingCommit) {
 	for _, name := range slices.Sorted(maps.Keys(r.pending)) {
 		all = append(all, r.pending[name]...)

@@ -54,7 +54,7 @@ func TestPendingOffsetsTakeEffectWithTheirMarker(t *testing.T) {
 
 func TestMarkerDoesNotUndoALaterCommit(t *testing.T) {
 	r := NewRegistry()
-	for _, p := range []*PendingCommit{pendingCommit("a", 1, 5), pendingCommit("a", 2, 5), pendingCommit("b", 1, 6), pendingCommit("c", 1, 7)} {
+	for _, p := range []*PendingCommit{pendingCommit("a", 1, 5), pendingCommit("b", 1, 6), pendingCommit("c", 1, 7), pendingCommit("a", 2, 5)} {
 		require.NoError(t, r.AddPending(1, p, noneDropped))
 	}
 	require.NoError(t, r.Commit(2, &pendingCommit("", 2, 9).Commit, noneDropped))

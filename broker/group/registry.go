@@ -37,7 +37,8 @@ type Registry struct {
 	groups  map[string]*groupEntry
 	offsets int  // total across all groups
 	size    Size // total across all groups
-	// pending holds the offsets of undecided transactions by group, oldest first. The group need not exist.
+	// pending holds the offsets of undecided transactions by group, with one element for each request in log order. The
+	// group need not exist.
 	pending        map[string][]PendingCommit
 	pendingOffsets int // total across all groups
 }

@@ -15,8 +15,9 @@ import (
 // Compaction removes an aborted transaction in these steps, each of which needs an earlier pass to have finished:
 //
 //  1. It removes the records. The range stays, because readers use the local logs until the pass is recorded.
-//  2. It drops the range from the segments before the one with the marker.
-//  3. It removes the marker and the range together, once the marker has expired like a tombstone.
+//  2. It drops the range from the segments before the one with the marker, once the marker has expired like a
+//     tombstone.
+//  3. It removes the marker and the range together.
 //
 // Steps 2 and 3 share a pass if one chunk has all these segments. Invariant: no segment lists a range whose marker was
 // removed. A Kafka client skips the producer's transactional batches until it reads the marker, so it would also skip
@@ -96,7 +97,8 @@ func (c *compactor) dropRanges(t *segment.Transactions, earlier []fsm.Segment, l
 	stays := make(map[marker]bool)
 	t.Aborted = slices.DeleteFunc(t.Aborted, func(r record.AbortedRange) bool {
 		if r.Last >= end {
-			return end <= c.CompactedEnd
+			// A recovery may fall back to a segment from before step 1, so the range stays as long as a tombstone would.
+			return end <= c.CompactedEnd && c.expires(r.Last)
 		}
 		drop := c.expires(r.Last)
 		if drop && mayList(earlier, r, logStart) {

@@ -122,9 +122,10 @@ func (ps *producers) record(key producerKey, timeMs int64, b producerBatch) {
 	p.timeMs = timeMs
 }
 
-// evict removes the least recently active producer if there are more than maxProducers.
-func (ps *producers) evict(nowMs int64, inTransaction func(producerKey) bool) {
-	for tries := ps.order.Len(); ps.order.Len() > maxProducers && tries > 0; tries-- {
+// evict removes the least recently active producer if there are more than maxProducers. The producers of the open parts
+// cannot be removed, so they do not count.
+func (ps *producers) evict(nowMs int64, openParts int, inTransaction func(producerKey) bool) {
+	for ps.order.Len() > maxProducers+openParts {
 		ps.removeOldest(nowMs, inTransaction)
 	}
 }

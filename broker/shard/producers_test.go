@@ -103,7 +103,7 @@ func TestProducersAreBounded(t *testing.T) {
 	ps := newProducers()
 	for i := range int64(maxProducers + 10) {
 		ps.record(producerKey{1, i}, i, producerBatch{records: 1})
-		ps.evict(i, noTransaction)
+		ps.evict(i, 0, noTransaction)
 	}
 	require.Len(t, ps.byKey, maxProducers)
 	require.NotContains(t, ps.byKey, producerKey{1, 9}, "the oldest producers must be evicted first")
@@ -116,9 +116,9 @@ func noTransaction(producerKey) bool { return false }
 func TestProducersInTransactionsAreKept(t *testing.T) {
 	ps, open := newProducers(), producerKey{1, 0}
 	inTransaction := func(key producerKey) bool { return key == open }
-	for i := range int64(maxProducers + 1) {
+	for i := range int64(maxProducers + 2) {
 		ps.record(producerKey{1, i}, 0, producerBatch{records: 1})
-		ps.evict(0, inTransaction)
+		ps.evict(0, 1, inTransaction)
 	}
 	require.Contains(t, ps.byKey, open)
 	require.NotContains(t, ps.byKey, producerKey{1, 1})

@@ -133,8 +133,8 @@ func (s *Shard) report(ctx context.Context, ref txn.Ref, parts txn.Participants)
 		}
 	}
 	s.fsm.mu.RLock()
-	for _, p := range s.fsm.state.groups.Pending() {
-		if p.Transaction == ref {
+	for _, p := range s.fsm.state.groupParts() {
+		if p.Ref == ref {
 			orphans.Groups = append(orphans.Groups, p.Group)
 		}
 	}

@@ -129,7 +129,7 @@ func (s *state) append(batch *AppendBatch) AppendResult {
 			stored.maxTimestampMs = b.MaxTimestamp()
 		}
 		s.producers.record(key, s.timeMs, stored)
-		s.producers.evict(s.timeMs, s.inTransaction)
+		s.producers.evict(s.timeMs, s.openParts, s.inTransaction)
 	}
 	return AppendResult{BaseOffset: base}
 }

@@ -113,12 +113,24 @@ func (s *Shard) OpenParts(partitionIDs []uint64) (parts []Part) {
 		}
 	}
 	if all {
-		for _, p := range st.groups.Pending() {
-			parts = append(parts, Part{Ref: p.Transaction, Group: p.Group, SinceMs: p.SinceMs})
+		parts = append(parts, st.groupParts()...)
+	}
+	return parts
+}
+
+// groupParts returns the open parts in consumer groups.
+func (s *state) groupParts() (parts []Part) {
+	seen := make(map[Part]bool)
+	for _, p := range s.groups.Pending() {
+		if part := (Part{Ref: p.Transaction, Group: p.Group, SinceMs: p.SinceMs}); !seen[part] {
+			seen[part], parts = true, append(parts, part)
 		}
 	}
 	return parts
 }
+
+// maxPartitionParts limits the open parts of one partition. They are searched linearly, and share one snapshot item.
+const maxPartitionParts = 10_000
 
 // These limits apply to the totals of a shard. At either one, the leader rejects batches that would open a part.
 const (
@@ -149,7 +161,8 @@ func (s *Shard) TransactionLoad() TransactionLoad {
 func (s *Shard) mayOpenPart(b *AppendBatch) bool {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
-	st := s.fsm.state
-	return st.openParts < MaxOpenParts && s.waitingRanges.Load() < MaxWaitingRanges ||
-		st.partitions[b.PartitionID].openPart(b.Transaction.Producer.ID) != nil
+	p := s.fsm.state.partitions[b.PartitionID]
+	full := s.fsm.state.openParts >= MaxOpenParts || s.waitingRanges.Load() >= MaxWaitingRanges ||
+		p != nil && p.txns != nil && len(p.txns.open) >= maxPartitionParts
+	return !full || p.openPart(b.Transaction.Producer.ID) != nil
 }

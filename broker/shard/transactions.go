@@ -63,6 +63,9 @@ func (s *Shard) RunTransaction(ctx context.Context, r TransactionRequest) (txn.R
 	if err := s.checkTransactionRequest(&r); err != nil {
 		return txn.Result{}, err
 	}
+	if err := s.awaitPreviousParts(ctx, r.Writes); err != nil {
+		return txn.Result{}, err
+	}
 	return s.transactions.DoWith(ctx, r.Command, func(ctx context.Context, cmd *txn.Command) (txn.Outcome, error) {
 		return s.proposeCommand(ctx, cmd, r.Writes, r.Offsets)
 	})

@@ -31,6 +31,9 @@ var (
 	ErrNotFound = reason.Sentinel(reason.TransactionNotFound, "the transactional id does not exist")
 	// ErrTooManyIDs reports the limit on the transactional ids of a shard.
 	ErrTooManyIDs = reason.Sentinel(reason.TooManyTransactions, fmt.Sprintf("the coordinator's shard has reached the limit of %d transactional ids", MaxIDs))
+	// ErrCoordinatorFull reports the limit on the participants of all transactions of a shard.
+	ErrCoordinatorFull = reason.Sentinel(reason.TooManyTransactions,
+		fmt.Sprintf("the coordinator's shard has reached the limit of %d bytes for the partitions and groups of unfinished transactions", maxParticipantBytes))
 	// ErrTooManyParticipants reports the limits on the participants of one transaction.
 	ErrTooManyParticipants = reason.Sentinel(reason.RequestTooLarge,
 		fmt.Sprintf("a transaction may include at most %d partitions and consumer groups, of which %d may be groups", MaxParticipants, maxGroups))

@@ -66,6 +66,14 @@ func (p Participants) Without(other Participants) Participants {
 	return Participants{Partitions: without(p.Partitions, other.Partitions), Groups: without(p.Groups, other.Groups)}
 }
 
+func (p Participants) sizeBytes() int {
+	n := 8 * len(p.Partitions)
+	for _, name := range p.Groups {
+		n += len(name)
+	}
+	return n
+}
+
 func (p Participants) contains(other Participants) bool { return other.Without(p).Len() == 0 }
 
 func (p Participants) overlaps(other Participants) bool { return other.Without(p).Len() < other.Len() }

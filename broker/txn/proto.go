@@ -138,6 +138,6 @@ func (r *Registry) Restore(item *metav1.ShardTransactionalId) error {
 		return fmt.Errorf("transactional id %q appears twice", s.ID)
 	}
 	r.ids[s.ID] = &s
-	r.index(&s)
+	r.index(&s, 0)
 	return nil
 }

@@ -13,6 +13,8 @@ const (
 	MaxParticipants = 10_000
 	// maxGroups limits the groups among them, because a group name can be long.
 	maxGroups = 100
+	// maxParticipantBytes limits the participants of all open and undelivered transactions that a shard coordinates.
+	maxParticipantBytes = 64 << 20
 )
 
 // Registry is the replicated state of the transactional ids that a shard coordinates. It depends only on the applied
@@ -21,6 +23,8 @@ type Registry struct {
 	ids map[string]*State
 	// active holds the ids that have an open transaction or undelivered markers.
 	active map[string]*State
+	// participantBytes is the total of State.participantBytes.
+	participantBytes int
 }
 
 // NewRegistry returns a registry without transactional ids.
@@ -76,13 +80,16 @@ func (r *Registry) Apply(timeMs int64, c *Command, prepare func() error) Outcome
 	if s == nil {
 		return r.applyToUnknown(timeMs, c)
 	}
+	defer r.index(s, s.participantBytes())
 	s.forget(c.Delivered)
-	defer r.index(s)
 	var o Outcome
 	switch c.Op {
 	case OpInit:
 		o = s.init(timeMs, c)
 	case OpEnlist:
+		if r.participantBytes >= maxParticipantBytes && s.owns(c.Producer) {
+			return Outcome{Rejection: ErrCoordinatorFull}
+		}
 		o = s.enlist(timeMs, c)
 	case OpEnd:
 		o = s.end(timeMs, c)
@@ -129,7 +136,9 @@ func (r *Registry) applyToUnknown(timeMs int64, c *Command) Outcome {
 	}
 }
 
-func (r *Registry) index(s *State) {
+// index updates the registry after s has changed. bytesBefore is the earlier value of s.participantBytes.
+func (r *Registry) index(s *State, bytesBefore int) {
+	r.participantBytes += s.participantBytes() - bytesBefore
 	if s.active() {
 		r.active[s.ID] = s
 	} else {
@@ -144,12 +153,12 @@ func (r *Registry) Delivered(m *Marker) {
 	if last < 0 || s.Undelivered[last].Name != m.Name {
 		return
 	}
+	defer r.index(s, s.participantBytes())
 	s.Undelivered = slices.Clone(s.Undelivered)
 	d := &s.Undelivered[last]
 	if d.Participants = d.Without(m.Participants); d.Len() == 0 {
 		s.forget([]Name{m.Name})
 	}
-	r.index(s)
 }
 
 // Predict returns the marker that a command will probably lead to, so that the command's entry can include the markers

@@ -286,6 +286,18 @@ func TestLimitsNeverPreventAnEnd(t *testing.T) {
 	r.init(NoProducer)
 }
 
+func TestParticipantsOfAllTransactionsAreLimited(t *testing.T) {
+	r := newTestRegistry(t)
+	p := r.init(NoProducer)
+	huge := command(OpEnlist, p)
+	huge.Participants.Groups = []string{strings.Repeat("g", maxParticipantBytes)}
+	require.NoError(t, r.apply(huge).Rejection)
+	require.NoError(t, r.end(p, true, false).Rejection)
+	require.ErrorIs(t, r.enlist(p, 1).Rejection, ErrCoordinatorFull)
+	r.forgetAll()
+	require.NoError(t, r.enlist(p, 1).Rejection)
+}
+
 func TestIDsWithWorkLeftDoNotExpire(t *testing.T) {
 	r := newTestRegistry(t)
 	p := r.init(NoProducer)
@@ -335,6 +347,7 @@ func TestRandomCommandsDecideOnce(t *testing.T) {
 			o := r.apply(c)
 			require.Equal(t, o, copied.apply(decoded), "seed %d", seed)
 			require.Equal(t, r.Active(), copied.Active(), "seed %d", seed)
+			require.Equal(t, r.participantBytes, copied.participantBytes, "seed %d", seed)
 			if d := o.Decision; d != nil {
 				require.NotContains(t, decided, d.Name, "seed %d", seed)
 				decided[d.Name] = d.Commit

@@ -56,6 +56,15 @@ const maxUndelivered = 2
 // active reports whether the coordinator has work left for the id.
 func (s *State) active() bool { return s.Open || len(s.Undelivered) > 0 }
 
+// participantBytes returns the size of the participants of the open and undelivered transactions.
+func (s *State) participantBytes() int {
+	n := s.Participants.sizeBytes()
+	for i := range s.Undelivered {
+		n += s.Undelivered[i].sizeBytes()
+	}
+	return n
+}
+
 // tracks reports whether the coordinator will send a marker for the transaction n.
 func (s *State) tracks(n Name) bool {
 	return s.Open && s.Name == n || slices.ContainsFunc(s.Undelivered, func(d Decision) bool { return d.Name == n })
