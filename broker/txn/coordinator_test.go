@@ -203,7 +203,7 @@ func TestIdleIDsExpire(t *testing.T) {
 		for _, step := range []struct {
 			idle time.Duration
 			left int
-		}{{generatedIDRetention - 3*expiryInterval, 2}, {expiryInterval, 1}, {idRetention, 0}} {
+		}{{generatedIDRetention - 3*expiryInterval, 2}, {expiryInterval, 1}, {IDRetention, 0}} {
 			l.stop()
 			time.Sleep(step.idle)
 			l.elect()
