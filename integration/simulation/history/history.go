@@ -56,6 +56,8 @@ type History struct {
 	inventories       []inventory
 	recovery          *Recovery // set if the history ends with a recovery
 	removedTombstones int       // found by the last Check
+
+	txns transactionLog
 }
 
 // New returns an empty history that starts now.

@@ -54,6 +54,7 @@ func (h *History) Recover(r Recovery) *History {
 		l.appends = slices.DeleteFunc(slices.Clone(old.appends), func(op *Append) bool { return op.base >= r.Ends[p] })
 		next.cleaned[p] = l
 	}
+	h.inheritTransactions(next, &r)
 	return next
 }
 

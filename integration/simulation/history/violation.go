@@ -11,7 +11,7 @@ const (
 	Duplicated         Kind = "DUPLICATED"          // a record is stored twice
 	Reordered          Kind = "REORDERED"           // a producer's records are out of order
 	Phantom            Kind = "PHANTOM"             // a record was never written, or its write failed
-	Torn               Kind = "TORN"                // only part of a value or of a batch is stored
+	Torn               Kind = "TORN"                // only part of a value, a batch or a transaction is stored
 	Gap                Kind = "GAP"                 // an offset has no record
 	Changed            Kind = "CHANGED"             // an offset has two different records
 	WatermarkDecreased Kind = "WATERMARK DECREASED" // the high watermark decreased
@@ -26,6 +26,11 @@ const (
 	Stuck              Kind = "STUCK"               // a response before the end of the log has no record
 	ObjectMissing      Kind = "OBJECT MISSING"      // the manifest lists an object that the bucket lacks
 	ObjectLeaked       Kind = "OBJECT LEAKED"       // the bucket keeps an object that the manifest does not list
+	AbortedRead        Kind = "ABORTED READ"        // a committed read has an aborted or undecided record
+	Cycle              Kind = "CYCLE"               // transactions have read each other's writes
+	Zombie             Kind = "ZOMBIE"              // a fenced producer has committed a transaction
+	Hanging            Kind = "HANGING"             // a transaction holds back the last stable offset for too long
+	Lagging            Kind = "LAGGING"             // a reader that has read everything still has lag
 	Misuse             Kind = "MISUSE"              // the test violated the rules of History
 )
 
@@ -87,6 +92,7 @@ func (h *History) Check() []Violation {
 	c.checkOwnership()
 	c.checkCommits()
 	c.checkSkipped()
+	c.checkTransactions()
 	c.checkLeaders()
 	c.checkLinearizable()
 	return c.violations
