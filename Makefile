@@ -22,6 +22,8 @@ SUBMODULES := integration grafana
 FUZZTIME     ?= 10s
 TEST_TIMEOUT ?= 15m
 # make simulate runs one SEED, a number of SEEDS starting at FIRST, or as many seeds as fit into BUDGET of wall time.
+# FAMILY selects the seeds of one family: log or transactions. By default both run and share the budget.
+FAMILY       ?=
 SEED         ?= 0
 SEEDS        ?= 0
 FIRST        ?= 1
@@ -104,8 +106,8 @@ remaining-tests: test-race-timed
 bench-smoke-timed: test-race-timed
 	@$(TIMED) "benchmarks" nice -n 10 $(MAKE) bench-smoke
 
-simulate: ## Run simulated clusters with faults; set SEED=n, SEEDS=n or BUDGET (default 3m)
-	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET)
+simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
+	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' -family '$(FAMILY)' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET)
 
 lint: $(BIN)/golangci-lint $(BIN)/buf $(BIN)/linters/.installed ## Run all linters, and check the protobufs for breaking changes since each release
 	tools/lint/run.sh $(BIN)/linters

@@ -11,6 +11,11 @@
 // short retention from their start again and again. Some seeds recover the cluster from the bucket on the way. Then all
 // faults are healed, all data is read back through every node, and the manifest is compared with the bucket.
 //
+// Transaction runs (TransactionPlan) are a second family of seeds. Kafka clients of both protocol versions and native
+// clients commit and abort transactions, a pipeline transforms their records, and faults strike during commits.
+//
+//	make simulate FAMILY=transactions SEEDS=100
+//
 // Scripts (script_test.go) use the same cluster and checks with a fixed sequence of faults.
 // docs/internals/adr/0015-simulation.md explains what a seed does and does not determine.
 package simulation

@@ -45,6 +45,9 @@ func (n *nemesis) run(ctx context.Context, faults []Fault) error {
 			errs[i] = err
 			break
 		}
+		if n.s.aim != nil {
+			n.s.aim(ctx, &faults[i])
+		}
 		wg.Go(func() { errs[i] = n.inject(ctx, &faults[i]) })
 	}
 	wg.Wait()

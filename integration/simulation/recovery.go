@@ -26,25 +26,24 @@ func (s *sim) inEpoch(name string) string {
 
 // runUntilRecovery runs the workload and the faults that precede the plan's recovery. Then all nodes lose their disks
 // while requests are in flight, and the cluster is recovered from the bucket.
-func (s *sim) runUntilRecovery(ctx context.Context, faults []Fault) error {
+func (s *sim) runUntilRecovery(ctx context.Context, faults []Fault, startClients func(context.Context) (await func() error)) error {
 	if err := pause.For(ctx, objectGrace); err != nil { // wait for a metadata backup with the topics' configs
 		return err
 	}
 	clientCtx, abandonClients := context.WithCancel(ctx)
 	defer abandonClients()
-	awaitClients := s.startClients(clientCtx)
+	awaitClients := startClients(clientCtx)
 
 	faultCtx, endFaults := context.WithTimeout(ctx, s.plan.RecoverAt)
 	defer endFaults()
-	nemesis := newNemesis(s)
-	err := nemesis.run(faultCtx, faults)
+	err := newNemesis(s).run(faultCtx, faults)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = nil // the active faults were interrupted
 	}
 	<-faultCtx.Done()
 
 	s.trace.Event("nemesis", "all nodes lose their disks")
-	err = errors.Join(err, nemesis.crashAll(disk.LoseNone))
+	err = errors.Join(err, newNemesis(s).crashAll(disk.LoseNone))
 	uploaded := uploadedEnds(s.c.Metadata())
 	abandonClients()
 	if err := errors.Join(err, awaitClients()); err != nil {
@@ -86,23 +85,19 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	for _, n := range s.c.Nodes {
 		n.Wipe()
 	}
-	if err := s.awaitRecovery(ctx); err != nil {
+	if err := s.awaitRecovery(ctx); err != nil || !s.withCleanup {
 		return err
 	}
 	return s.setCleanupPolicy(ctx, s.rand(80), "compact") // the recovery may have interrupted a ChangePolicy fault
 }
 
-// uploadedEnds returns the offset at which the manifest ends for each partition that the clients write to.
+// uploadedEnds returns the offset at which the manifest ends for each partition.
 func uploadedEnds(view *fsm.View) map[history.Partition]int64 {
-	all := cleanedPartitions(cleanedTopics...)
-	for number := range int32(partitions) {
-		all = append(all, topicPartition(number))
-	}
 	ends := make(map[history.Partition]int64)
-	for _, p := range all {
-		id, _ := view.PartitionID(p.Topic, p.Number)
-		if part, ok := view.Partition(id); ok {
-			ends[p] = part.UploadedEnd
+	for t := range view.Topics() {
+		for number, id := range t.PartitionIDs {
+			part, _ := view.Partition(id)
+			ends[history.Partition{Topic: t.Name, Number: int32(number)}] = part.UploadedEnd
 		}
 	}
 	return ends

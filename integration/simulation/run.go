@@ -25,6 +25,8 @@ type Result struct {
 	Earlier []*history.History
 	// Rewrites is set only by Run.
 	Rewrites Rewrites
+	// Coverage is set only by RunTransactions.
+	Coverage Coverage
 	// Virtual is the duration of the run on the virtual clock.
 	Virtual time.Duration
 	// Err is set if the cluster or a client did not recover, or if the run recorded no shard leader.
@@ -58,6 +60,12 @@ type sim struct {
 	// withCleanup adds the cleaned topics and their clients, and the comparison of the manifest with the bucket.
 	withCleanup bool
 	keptObjects sync.Map // the names from keepForOperator
+
+	// withTransactions adds Kafka listeners, and replaces the topics with those of a transaction run.
+	withTransactions bool
+	// aim, if set, is called when a fault is due. It may delay the fault and choose its nodes.
+	aim     func(context.Context, *Fault)
+	leaders sync.Map // the id of the node that last became the leader, by Raft group
 }
 
 // Run executes a plan in the caller's synctest bubble, and stores the nodes' files in dir. It returns after all of its
@@ -129,6 +137,7 @@ func (s *sim) execute(dir string, script func(context.Context) error) *Result {
 	var leaderRecorded atomic.Bool
 	trace.begin(func(group, node string, term uint64) {
 		leaderRecorded.Store(true)
+		s.leaders.Store(group, node)
 		s.h.Leader(group, node, term)
 	})
 	trace.Event("plan", "%s", s.plan)
@@ -157,7 +166,7 @@ func (s *sim) rand(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(s.pla
 func (s *sim) stopping(ctx context.Context) bool { return s.stop.Load() || ctx.Err() != nil }
 
 func (s *sim) run(dir string, script func(context.Context) error) (err error) {
-	cfg := cluster.Config{Dir: dir, Nodes: nodes, Seed: s.plan.Seed, Logs: s.trace.logs, Flags: s.flags}
+	cfg := cluster.Config{Dir: dir, Nodes: nodes, Seed: s.plan.Seed, Logs: s.trace.logs, Flags: s.flags, Kafka: s.withTransactions}
 	if s.c, err = cluster.Start(context.Background(), cfg); err != nil {
 		return err
 	}
@@ -190,6 +199,9 @@ func (s *sim) prepare(ctx context.Context) error {
 	defer cancel()
 	if err := retry(ctx, s.checkHealthy); err != nil {
 		return fmt.Errorf("the cluster did not become healthy: %w", err)
+	}
+	if s.withTransactions {
+		return s.createTransactionTopics(ctx)
 	}
 	_, err := s.clients[0].CreateTopic(ctx, &streamhousev1.CreateTopicRequest{Name: topic, Partitions: partitions})
 	if err != nil {
@@ -228,20 +240,32 @@ func (s *sim) checkHealthy(ctx context.Context) error {
 	return nil
 }
 
+// clientGroup runs clients concurrently and collects their errors.
+type clientGroup struct {
+	wg   sync.WaitGroup
+	mu   sync.Mutex
+	errs []error // guarded by mu
+}
+
+func (g *clientGroup) run(name string, f func() error) {
+	g.wg.Go(func() {
+		if err := f(); err != nil {
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			g.errs = append(g.errs, fmt.Errorf("%s: %w", name, err))
+		}
+	})
+}
+
+func (g *clientGroup) await() error {
+	g.wg.Wait()
+	return errors.Join(g.errs...)
+}
+
 // startClients starts the workload, and returns a function that waits for the clients to stop.
 func (s *sim) startClients(ctx context.Context) (await func() error) {
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	var errs []error
-	run := func(name string, f func() error) {
-		wg.Go(func() {
-			if err := f(); err != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				errs = append(errs, fmt.Errorf("%s: %w", name, err))
-			}
-		})
-	}
+	var clients clientGroup
+	run := clients.run
 	run("producer a", func() error { return s.produce(ctx, s.inEpoch("a"), 20, longDeliveryTimeout) })
 	run("producer b", func() error { return s.produce(ctx, s.inEpoch("b"), 21, shortDeliveryTimeout) })
 	run("producer without an id", func() error { s.produceWithoutID(ctx, s.clients[s.plan.Seed%nodes], 22); return nil })
@@ -261,10 +285,7 @@ func (s *sim) startClients(ctx context.Context) (await func() error) {
 			run("scanner "+nc.node, func() error { return s.scanRepeatedly(ctx, nc, uint64(70+i)) })
 		}
 	}
-	return func() error {
-		wg.Wait()
-		return errors.Join(errs...)
-	}
+	return clients.await
 }
 
 // runWorkload runs the workload while it injects the plan's faults. It then heals the cluster and waits for the clients
@@ -272,7 +293,7 @@ func (s *sim) startClients(ctx context.Context) (await func() error) {
 func (s *sim) runWorkload(ctx context.Context) error {
 	before, faults := s.plan.splitFaults()
 	if s.plan.RecoverAt > 0 {
-		if err := s.runUntilRecovery(ctx, before); err != nil {
+		if err := s.runUntilRecovery(ctx, before, s.startClients); err != nil {
 			return err
 		}
 	}

@@ -23,6 +23,7 @@ import (
 )
 
 var (
+	family       = flag.String("family", "", "run only one family of seeds: "+logFamily+" or "+transactionFamily)
 	oneSeed      = flag.Uint64("seed", 0, "run only this seed")
 	seeds        = flag.Int("seeds", 0, "number of seeds to run; 0 runs seeds until -budget is used up")
 	firstSeed    = flag.Uint64("first", 1, "the first seed")
@@ -31,6 +32,9 @@ var (
 	stuckTimeout = flag.Duration("stuck-timeout", 10*time.Minute, "wall time after which a simulation is considered stuck")
 	traceDir     = flag.String("traces", filepath.Join(os.TempDir(), "streamhouse-simulation"), "directory for the traces of failed seeds")
 )
+
+// The families of seeds.
+const logFamily, transactionFamily = "log", "transactions"
 
 // regressionSeeds maps each seed that has found a real or planted bug to a description of that bug.
 var regressionSeeds = map[uint64]string{
@@ -74,51 +78,74 @@ func memDir(t *testing.T) string {
 	return dir
 }
 
-// TestSimulation runs the regression seeds, followed by new seeds.
+// TestSimulation runs the regression seeds of each family, followed by new seeds. The families share the budget.
 func TestSimulation(t *testing.T) {
 	debug.SetGCPercent(1000) // runs are short-lived, so trade memory for speed
+	switch started := time.Now(); *family {
+	case logFamily:
+		simulateLog(t, started.Add(*budget))
+	case transactionFamily:
+		simulateTransactions(t, started.Add(*budget))
+	case "":
+		simulateLog(t, started.Add(*budget*2/3))
+		simulateTransactions(t, started.Add(*budget))
+	default:
+		t.Fatalf("-family is %q; it must be %s or %s", *family, logFamily, transactionFamily)
+	}
+}
+
+// runSeeds runs the chosen seeds of a family on all CPUs. It returns their number and the wall time.
+func runSeeds(t *testing.T, family string, chosen iter.Seq[uint64], run func(t *testing.T, seed uint64)) (seedsRun int, took time.Duration) {
+	t.Helper()
 	seedQueue := make(chan uint64)
 	var wg sync.WaitGroup
-	var seedsRun atomic.Int64
-	var counts searchCounts
-	var rewrites rewriteCounts
 	started := time.Now()
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
 			for seed := range seedQueue {
 				fmt.Print(seed, " ") // print the seed first, because a panic's output does not include it
-				t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { runSeed(t, seed, &counts, &rewrites) })
-				seedsRun.Add(1)
+				t.Run(fmt.Sprintf("%s/seed=%d", family, seed), func(t *testing.T) { run(t, seed) })
 			}
 		})
 	}
-	for seed := range chosenSeeds(started) {
+	for seed := range chosen {
 		seedQueue <- seed
+		seedsRun++
 	}
 	close(seedQueue)
 	wg.Wait()
-	took := time.Since(started)
+	return seedsRun, time.Since(started)
+}
+
+func simulateLog(t *testing.T, deadline time.Time) {
+	t.Helper()
+	var counts searchCounts
+	var rewrites rewriteCounts
+	seedsRun, took := runSeeds(t, logFamily, chosenSeeds(regressionSeeds, deadline), func(t *testing.T, seed uint64) {
+		t.Helper()
+		runSeed(t, seed, &counts, &rewrites)
+	})
 	searches, undecided := counts.searches.Load(), counts.undecided.Load()
 	fmt.Printf("\nsimulation: %d seeds in %s, %.1f s of wall time each, %d of %d linearizability checks timed out\n",
-		seedsRun.Load(), took.Round(time.Second), took.Seconds()/float64(max(seedsRun.Load(), 1)), undecided, searches)
+		seedsRun, took.Round(time.Second), took.Seconds()/float64(max(seedsRun, 1)), undecided, searches)
 	require.LessOrEqual(t, float64(undecided), maxUndecided*float64(searches), "too many linearizability checks timed out")
 	rewrites.check(t)
 }
 
 // chosenSeeds yields the seeds that the flags select, starting with the regression seeds.
-func chosenSeeds(started time.Time) iter.Seq[uint64] {
+func chosenSeeds(regressions map[uint64]string, deadline time.Time) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		if *oneSeed != 0 {
 			yield(*oneSeed)
 			return
 		}
-		for _, seed := range slices.Sorted(maps.Keys(regressionSeeds)) {
+		for _, seed := range slices.Sorted(maps.Keys(regressions)) {
 			if !yield(seed) {
 				return
 			}
 		}
-		for seed, n := *firstSeed, 0; *seeds == 0 && time.Since(started) < *budget || n < *seeds; seed, n = seed+1, n+1 {
-			if _, alreadyRun := regressionSeeds[seed]; !alreadyRun && !yield(seed) {
+		for seed, n := *firstSeed, 0; *seeds == 0 && time.Now().Before(deadline) || n < *seeds; seed, n = seed+1, n+1 {
+			if _, alreadyRun := regressions[seed]; !alreadyRun && !yield(seed) {
 				return
 			}
 		}
@@ -129,7 +156,7 @@ func chosenSeeds(started time.Time) iter.Seq[uint64] {
 func runSeed(t *testing.T, seed uint64, counts *searchCounts, rewrites *rewriteCounts) {
 	t.Helper()
 	plan := NewPlan(seed)
-	description := fmt.Sprintf("%s\nto repeat: make simulate SEED=%d", plan, seed)
+	description := fmt.Sprintf("%s\nto repeat: make simulate FAMILY=%s SEED=%d", plan, logFamily, seed)
 	result := runAndCheck(t, fmt.Sprintf("seed-%d", seed), description, counts, func(dir string, trace *Trace) *Result { return Run(plan, dir, trace) })
 	if !t.Failed() {
 		t.Logf("%d operations acknowledged in %s, faults: %v, %+v", result.History.Acked(), result.Virtual.Round(time.Millisecond), plan.Kinds(), result.Rewrites)

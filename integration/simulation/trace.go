@@ -22,6 +22,8 @@ type Trace struct {
 	onLeader func(group, node string, term uint64)
 	// watches holds the watches from WatchLog that have not matched a line yet.
 	watches []*logWatch // guarded by mu
+	// counts holds the number of log lines that contain each text from CountLog.
+	counts map[string]int // guarded by mu
 }
 
 type logWatch struct {
@@ -30,7 +32,7 @@ type logWatch struct {
 }
 
 // NewTrace returns a trace that is written to w. Flush must be called at the end.
-func NewTrace(w io.Writer) *Trace { return &Trace{w: bufio.NewWriter(w)} }
+func NewTrace(w io.Writer) *Trace { return &Trace{w: bufio.NewWriter(w), counts: make(map[string]int)} }
 
 // begin sets the trace's start time. It must be called inside the bubble.
 func (t *Trace) begin(onLeader func(group, node string, term uint64)) {
@@ -72,8 +74,25 @@ func (t *Trace) WatchLog(node, text string) <-chan struct{} {
 	return watch.done
 }
 
-// notifyLocked completes the watches that match a line.
+// CountLog starts to count the lines that any node logs and that contain text. The returned function reads the count.
+func (t *Trace) CountLog(text string) (count func() int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.counts[text] = 0
+	return func() int {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return t.counts[text]
+	}
+}
+
+// notifyLocked counts a line, and completes the watches that match it.
 func (t *Trace) notifyLocked(node, line string) {
+	for text := range t.counts {
+		if strings.Contains(line, text) {
+			t.counts[text]++
+		}
+	}
 	t.watches = slices.DeleteFunc(t.watches, func(watch *logWatch) bool {
 		if watch.node != "" && watch.node != node || !strings.Contains(line, watch.text) {
 			return false

@@ -35,6 +35,9 @@ type Config struct {
 	Logs func(node string) io.Writer
 	// Flags are node flags that extend or override the simulation's defaults.
 	Flags map[string]string
+	// Kafka gives every node a Kafka listener, and its IP address as its zone. A follower serves only the Kafka
+	// clients that name its zone.
+	Kafka bool
 }
 
 // Cluster is a running cluster. It may only be used in the synctest bubble in which it was created. It is safe for
@@ -86,6 +89,9 @@ func (c *Cluster) flags(n *Node, dir string) map[string]string {
 		"log-retain-age": "0",
 	}
 	f["admin-socket"] = "off" // a goroutine that waits on a real socket would block the virtual clock
+	if c.cfg.Kafka {
+		f["kafka-addr"], f["zone"] = n.KafkaAddr(), n.IP
+	}
 	maps.Copy(f, c.cfg.Flags)
 	return f
 }

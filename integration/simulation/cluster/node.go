@@ -36,11 +36,14 @@ type incarnation struct {
 }
 
 const (
-	grpcPort, httpPort, raftPort, gossipPort = 50051, 8080, 7000, 7946
+	grpcPort, httpPort, raftPort, gossipPort, kafkaPort = 50051, 8080, 7000, 7946, 9092
 )
 
 // Addr returns the node's gRPC address.
 func (n *Node) Addr() string { return n.addrWithPort(grpcPort) }
+
+// KafkaAddr returns the address of the node's Kafka listener; see Config.Kafka.
+func (n *Node) KafkaAddr() string { return n.addrWithPort(kafkaPort) }
 
 func (n *Node) addrWithPort(port int) string { return fmt.Sprintf("%s:%d", n.IP, port) }
 
