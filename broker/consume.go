@@ -116,9 +116,9 @@ func (b *Broker) readStream(ctx context.Context, t *streamTrace, r Read, follow 
 		wait = 0
 	}
 	for first := true; first || c.offset < c.end; first = false {
-		records := 0
+		records, from := 0, c.offset
 		highWatermark, err := c.next(t.next(ctx), wait, func(f *ReadResult) (next int64, n int, err error) {
-			if len(f.Batches) == 0 && !first {
+			if len(f.Batches) == 0 && f.Offset == from && !first {
 				return f.Offset, 0, nil
 			}
 			next, records, err = handle(f)

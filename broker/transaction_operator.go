@@ -112,7 +112,7 @@ func (b *Broker) ForceAbort(ctx context.Context, id string, producer txn.Produce
 	if err := b.authorizeAny(ctx, needs); err != nil {
 		return err
 	}
-	cmd := txn.Command{Op: txn.OpAbort, Ref: txn.Ref{ID: id, Name: txn.Name{Producer: producer}}}
+	cmd := txn.Command{Op: txn.OpAbort, Ref: txn.Ref{ID: id, Name: txn.Name{Producer: producer, Number: txn.AnyNumber}}}
 	_, err := b.runTransaction(ctx, shard.TransactionRequest{Command: cmd})
 	return b.auth.AuditChange(ctx, explainTransactionError(err, id), "abort the transaction of transactional id %+.1024q", id)
 }

@@ -94,13 +94,13 @@ func (s *service) consumeStream(ctx context.Context, req *streamhousev1.ConsumeS
 	if err != nil {
 		return err
 	}
-	first := true
+	sentNext := int64(-1)
 	return s.broker.ReadStream(ctx, r, req.GetFollow(), func(f *broker.ReadResult) (int64, int, error) {
 		records, next, err := recordsOf(f, remaining)
-		if err != nil || len(records) == 0 && !first {
+		if err != nil || next == sentNext { // a response without records reports progress over markers and aborted records
 			return next, 0, err
 		}
-		first = false
+		sentNext = next
 		err = send(&streamhousev1.ConsumeStreamResponse{
 			Records: records, HighWatermark: f.HighWatermark, LogStartOffset: f.LogStart, NextOffset: next,
 			LastStableOffset: f.Ends.LastStable, LogEndOffset: f.Ends.HighWatermark,

@@ -125,11 +125,13 @@ func TestStreamEndsAfterTrailingMarkers(t *testing.T) {
 	f, _ := newScriptFixture(t, true, "1 c1 1 a1 2 p 3 c3")
 	for isolation, want := range map[streamhousev1.Isolation]string{streamhousev1.Isolation_ISOLATION_READ_COMMITTED: "0", uncommitted: "0 2 4 5 6"} {
 		var got []*streamhousev1.ConsumedRecord
-		require.NoError(t, f.consumeStream(t.Context(), &streamhousev1.ConsumeStreamRequest{Topic: "t", Isolation: isolation}, func(res *streamhousev1.ConsumeStreamResponse) error {
-			got = append(got, res.GetRecords()...)
+		var last *streamhousev1.ConsumeStreamResponse
+		require.NoError(t, f.consumeStream(t.Context(), &streamhousev1.ConsumeStreamRequest{Topic: "t", Isolation: isolation, MaxBytes: 1}, func(res *streamhousev1.ConsumeStreamResponse) error {
+			got, last = append(got, res.GetRecords()...), res
 			return nil
 		}))
 		require.Equal(t, want, values(got))
+		require.Equal(t, last.GetHighWatermark(), last.GetNextOffset())
 	}
 	_, err := f.Consume(t.Context(), &streamhousev1.ConsumeRequest{Topic: "t", Isolation: 9})
 	require.Equal(t, "isolation", brokertest.RequireReason(t, reason.InvalidField, err)["field"])

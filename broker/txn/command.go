@@ -23,7 +23,7 @@ const (
 	// the transaction unless Commit is set. It succeeds only if the transaction is committed, now or earlier.
 	OpCommit Op = 5
 	// OpAbort aborts the open transaction for an operator, and fences its producer. Unless Producer is NoProducer, the
-	// transaction must belong to that producer.
+	// transaction must be the named one.
 	OpAbort Op = 6
 	// OpResolve asks whether the shard that has an open part of the named transaction must abort it.
 	OpResolve Op = 7
@@ -38,7 +38,8 @@ const (
 // Command is a request to the coordinator of a transactional id.
 type Command struct {
 	Op Op
-	// Ref names the transaction. Only OpResolve takes its Number from the caller; the coordinator sets it otherwise.
+	// Ref names the transaction. Only OpResolve and OpAbort take its Number from the caller, and the
+	// coordinator sets it otherwise.
 	Ref
 	// Commit is the outcome that OpEnd or OpCommit requests.
 	Commit bool

@@ -103,7 +103,7 @@ func (c *Coordinator) DoWith(ctx context.Context, cmd Command, propose func(cont
 // have been read before the call. If the rule admits the request, then the client had not moved on when s was read, so
 // the command cannot affect a later transaction however long it takes to reach the log.
 func (t *term) bind(cmd *Command, s *State) error {
-	if cmd.Op == OpResolve {
+	if cmd.Op == OpResolve || cmd.Op == OpAbort {
 		return nil
 	}
 	cmd.Number = AnyNumber

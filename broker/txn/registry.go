@@ -307,6 +307,8 @@ func (s *State) abort(timeMs int64, c *Command) Outcome {
 		return Outcome{Rejection: ErrNotOpen}
 	case c.Producer != NoProducer && c.Producer != s.Producer:
 		return Outcome{Rejection: s.staleError(c.Producer)}
+	case c.Producer != NoProducer && !c.names(s.Name):
+		return Outcome{Rejection: ErrConcurrent} // the named transaction is decided, and its marker is on its way
 	}
 	d := s.decide(timeMs, false, CauseOperator, s.fencingEpoch(s.Producer.Epoch))
 	s.Previous = NoProducer

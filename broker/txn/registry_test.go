@@ -258,6 +258,7 @@ func TestOperatorCannotAbortACommit(t *testing.T) {
 	require.ErrorIs(t, r.apply(abort).Rejection, ErrOtherOutcome)
 
 	r.enlist(p, 1)
+	require.ErrorIs(t, r.named(OpAbort, Name{Producer: p}).Rejection, ErrConcurrent, "the operator named the committed transaction")
 	require.Equal(t, CauseOperator, r.apply(abort).Decision.Cause)
 	require.Equal(t, Outcome{}, r.apply(abort))
 	require.ErrorIs(t, r.apply(command(OpInit, p)).Rejection, ErrFenced)
