@@ -22,8 +22,9 @@ const ErrOffsetConflict Reason = "OFFSET_CONFLICT"
 
 // ConditionalWrite is a write that is stored only if its partition ends at the expected offset.
 type ConditionalWrite struct {
-	// Topic and Partition name the partition of all records.
-	Topic     string
+	// Topic is the topic of all records.
+	Topic string
+	// Partition is the partition of all records.
 	Partition int32
 	// ExpectedOffset is the offset that the first record must get: the partition's log end offset.
 	ExpectedOffset int64
