@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -35,12 +34,13 @@ type ProbeResult struct {
 	Skipped bool
 }
 
-// Replica is the part of a shard's replica that serves probes. *shard.Shard implements it.
+// Replica is the part of a shard's replica that serves probes.
 type Replica interface {
-	// LeaderBounds returns the ends of a partition, or an error if the replica is not the leader.
-	LeaderBounds(partitionID uint64) (shard.Bounds, error)
-	// Aborted returns the aborted ranges that overlap the offsets in [from, to).
-	Aborted(partitionID uint64, from, to int64) shard.Aborted
+	// LeaderDataEnd returns the offset after a partition's newest record that is committed or not transactional, or an
+	// error if the replica is not the leader.
+	LeaderDataEnd(partitionID uint64) (int64, error)
+	// AbortedRanges returns the aborted ranges that overlap the offsets in [from, to).
+	AbortedRanges(partitionID uint64, from, to int64) []record.AbortedRange
 	// LocalStart returns the first offset that Read can return.
 	LocalStart(partitionID uint64) int64
 	// Read returns whole batches from memory or the local log, starting with the batch that contains offset.
@@ -52,12 +52,12 @@ type Replica interface {
 func ServeProbes(ctx context.Context, r Replica, probes []Probe) ([]ProbeResult, error) {
 	results, budget := make([]ProbeResult, len(probes)), probeBytes
 	for i, p := range probes {
-		ends, err := r.LeaderBounds(p.PartitionID)
+		end, err := r.LeaderDataEnd(p.PartitionID)
 		if err != nil {
 			return nil, err
 		}
-		results[i].HighWatermark = ends.DataEnd
-		if p.Offset < 0 || p.Offset >= ends.DataEnd {
+		results[i].HighWatermark = end
+		if p.Offset < 0 || p.Offset >= end {
 			continue
 		}
 		if budget <= 0 {
@@ -88,7 +88,7 @@ func startsHidden(r Replica, partitionID uint64, data []byte) bool {
 	if err != nil || !b.Transactional() {
 		return false
 	}
-	return b.Control() || slices.ContainsFunc(r.Aborted(partitionID, b.BaseOffset(), b.NextOffset()).Ranges, func(a record.AbortedRange) bool { return a.Covers(b) })
+	return b.Control() || slices.ContainsFunc(r.AbortedRanges(partitionID, b.BaseOffset(), b.NextOffset()), func(a record.AbortedRange) bool { return a.Covers(b) })
 }
 
 // firstTimestamp returns the timestamp of the first record at or after offset in the given batches.

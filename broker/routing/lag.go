@@ -12,6 +12,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/lag"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // maxWatermarkQueries limits the concurrent queries to a node whose release does not serve probes.
@@ -38,7 +39,18 @@ func (r *Router) Probe(ctx context.Context, shard uint32, probes []lag.Probe) (r
 
 // Probe implements Leader.
 func (l local) Probe(ctx context.Context, probes []lag.Probe) ([]lag.ProbeResult, error) {
-	return lag.ServeProbes(ctx, l.Replica, probes)
+	return lag.ServeProbes(ctx, l, probes)
+}
+
+// LeaderDataEnd implements lag.Replica.
+func (l local) LeaderDataEnd(partitionID uint64) (int64, error) {
+	ends, err := l.LeaderBounds(partitionID)
+	return ends.DataEnd, err
+}
+
+// AbortedRanges implements lag.Replica.
+func (l local) AbortedRanges(partitionID uint64, from, to int64) []record.AbortedRange {
+	return l.Aborted(partitionID, from, to).Ranges
 }
 
 // Probe implements Leader. A node with an older release returns no timestamps.

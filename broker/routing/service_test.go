@@ -21,7 +21,7 @@ type deposedReplica struct {
 
 func (r *deposedReplica) Local(uint32) (Replica, bool) { return r, true }
 
-func (r *deposedReplica) HighWatermark(uint64) int64 { return 0 }
+func (r *deposedReplica) Bounds(uint64) shard.Bounds { return shard.Bounds{} }
 
 func (r *deposedReplica) LeaderHighWatermark(uint64) (int64, error) {
 	if r.deposed {
@@ -30,7 +30,7 @@ func (r *deposedReplica) LeaderHighWatermark(uint64) (int64, error) {
 	return 0, nil
 }
 
-func (r *deposedReplica) WaitHighWatermark(ctx context.Context, _ uint64, _ int64) error {
+func (r *deposedReplica) WaitBounds(ctx context.Context, _ uint64, _ func(shard.Bounds) bool) error {
 	r.deposed = true
 	<-ctx.Done()
 	return ctx.Err()
