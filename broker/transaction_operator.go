@@ -94,6 +94,8 @@ func (b *Broker) InspectTransaction(ctx context.Context, id string) (*Transactio
 // ExpectedProducer returns the producer that an abort request names, or txn.NoProducer if id is nil.
 func ExpectedProducer(id *int64, epoch int32) (txn.Producer, error) {
 	switch {
+	case id == nil && epoch != 0:
+		return txn.NoProducer, reason.Invalid("producer_id", "must be set if producer_epoch is set")
 	case id == nil:
 		return txn.NoProducer, nil
 	case *id < 0:

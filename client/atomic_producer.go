@@ -81,29 +81,48 @@ func (p *AtomicProducer) Produce(ctx context.Context, records ...*Record) error 
 		}
 		err = s.commit(ctx, func() (*streamhousev1.CommitTransactionRequest, error) { return req, nil })
 		p.c.finishTransaction(records, err)
+		if s.unsettled != nil {
+			return &unsettledError{err, s.unsettled}
+		}
 		return err
 	})
 }
 
-// Settle reports whether the last call to [AtomicProducer.Produce] committed, after that call has failed with
-// [ErrOutcomeUnknown]. If the transaction is still undecided, Settle aborts it, so its records can be written again
-// without duplicates. Settle itself fails with ErrOutcomeUnknown if the cluster is unavailable, or if a newer producer
-// has since written with the transactional ID. It returns another error if no outcome is unknown.
-func (p *AtomicProducer) Settle(ctx context.Context) (committed bool, err error) {
+// unsettledError ties an unknown outcome to its transaction, because another goroutine may have run a newer one by the
+// time of Settle.
+type unsettledError struct {
+	error
+	request *streamhousev1.CommitTransactionRequest
+}
+
+func (e *unsettledError) Unwrap() error { return e.error }
+
+// Settle reports whether a transaction committed, after [AtomicProducer.Produce] has failed with [ErrOutcomeUnknown].
+// produceErr is that error. If the transaction is still undecided, Settle aborts it, so its records can be written again
+// without duplicates. Settle itself fails with ErrOutcomeUnknown if the cluster is unavailable, or if this or a newer
+// producer has since used the transactional ID. It returns another error if produceErr reports no unknown outcome.
+func (p *AtomicProducer) Settle(ctx context.Context, produceErr error) (committed bool, err error) {
+	unknown, ok := errors.AsType[*unsettledError](produceErr)
+	if !ok {
+		return false, errors.New("settle: the error does not report a transaction with an unknown outcome")
+	}
 	err = p.run(ctx, func(ctx context.Context) error {
 		s := &p.session
-		if s.unsettled == nil {
-			return errors.New("settle: the producer has no transaction with an unknown outcome")
+		if s.unsettled != unknown.request {
+			return errors.New("the producer has since settled this transaction or started another")
 		}
-		return s.outcome(ctx, p.c.retryTransaction(ctx, func() error {
+		return p.c.retryTransaction(ctx, func() error {
 			err := s.settle(ctx)
 			if committed = err == nil; s.unsettled == nil {
 				return nil
 			}
 			return err
-		}))
+		})
 	})
-	return committed, err
+	if err != nil {
+		return false, errors.Join(ctx.Err(), unknownOutcomeError(err))
+	}
+	return committed, nil
 }
 
 // run calls fn with the lock held, and with a context that has a deadline.

@@ -97,8 +97,8 @@ func TestAtomicProducerSettlesAnUnknownOutcome(t *testing.T) {
 			t.Parallel()
 			p := newPipeline(t, 1, 0)
 			producer := p.atomicProducer(t)
-			_, err := producer.Settle(t.Context())
-			require.ErrorContains(t, err, "no transaction with an unknown outcome")
+			_, err := producer.Settle(t.Context(), nil)
+			require.ErrorContains(t, err, "does not report a transaction with an unknown outcome")
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			lose := failOnce(clienttest.Break())
@@ -111,8 +111,11 @@ func TestAtomicProducerSettlesAnUnknownOutcome(t *testing.T) {
 			} else {
 				p.onRequest(onMethods(cancelAndLose, "CommitTransaction"))
 			}
-			require.ErrorIs(t, producer.Produce(ctx, outputs("0")...), client.ErrOutcomeUnknown)
-			committed, err := producer.Settle(t.Context())
+			unknown := producer.Produce(ctx, outputs("0")...)
+			require.ErrorIs(t, unknown, client.ErrOutcomeUnknown)
+			_, err = producer.Settle(ctx, unknown)
+			require.ErrorIs(t, err, client.ErrOutcomeUnknown, "a canceled context says nothing about the outcome")
+			committed, err := producer.Settle(t.Context(), unknown)
 			require.NoError(t, err)
 			require.Equal(t, stored, committed)
 			if !committed {
@@ -120,6 +123,8 @@ func TestAtomicProducerSettlesAnUnknownOutcome(t *testing.T) {
 			}
 			require.NoError(t, producer.Produce(t.Context(), outputs("1")...))
 			require.Equal(t, numbers(2), p.cluster.Values("out", 0))
+			_, err = producer.Settle(t.Context(), unknown)
+			require.ErrorIs(t, err, client.ErrOutcomeUnknown, "the outcome of a later transaction must not be reported")
 		})
 	}
 }

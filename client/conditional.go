@@ -17,7 +17,8 @@ import (
 )
 
 // ErrOffsetConflict means that a partition does not end at the offset that a conditional write expects. Nothing was
-// written. The error is an [*OffsetConflictError].
+// written. The error is an [*OffsetConflictError]. The one exception is a retry that arrives after the shard has evicted
+// the state of the first attempt, which takes 100,000 newer conditional writes or producers.
 const ErrOffsetConflict Reason = "OFFSET_CONFLICT"
 
 // ConditionalWrite is a write that is stored only if its partition ends at the expected offset.

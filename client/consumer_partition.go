@@ -53,7 +53,7 @@ type partition struct {
 
 	paused       bool
 	revoked      bool   // about to be released; Poll returns no more of its records
-	failed       bool   // stopped by an error until the next Seek
+	failure      error  // stops the partition until the next Seek
 	lastReported Reason // reason of the last error reported to Poll
 	// aboveEndSince is when nodes started to report that fetchOffset is out of range, or zero if they do not report it.
 	aboveEndSince time.Time
@@ -132,13 +132,13 @@ func (r *Consumer) addBufferedLocked(p *partition, bytes int) {
 
 // seekLocked moves the position to offset and clears the partition's error state.
 func (r *Consumer) seekLocked(p *partition, offset int64) {
-	p.position, p.processed, p.failed, p.lastReported, p.aboveEndSince = offset, offset, false, "", time.Time{}
+	p.position, p.processed, p.failure, p.lastReported, p.aboveEndSince = offset, offset, nil, "", time.Time{}
 	r.clearLocked(p)
 }
 
 // failLocked reports err to Poll and stops reading the partition until the next seek.
 func (r *Consumer) failLocked(p *partition, err error) {
-	p.failed = true
+	p.failure = err
 	r.pushErrorLocked(&PartitionError{p.TopicPartition, err})
 }
 
@@ -217,7 +217,7 @@ func (r *Consumer) startFetch(ctx context.Context, p *partition) (attempt fetchA
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	removed := ctx.Err() != nil // removeLocked cancels ctx, and may leave the ring empty
-	if removed || p.paused || p.revoked || p.failed || p.batchBytes >= r.fetchBytesLocked(p) || r.prefetchedBytes >= r.cfg.PrefetchBytes {
+	if removed || p.paused || p.revoked || p.failure != nil || p.batchBytes >= r.fetchBytesLocked(p) || r.prefetchedBytes >= r.cfg.PrefetchBytes {
 		return attempt, 0, false
 	}
 	const minBytes = 64 << 10
@@ -318,7 +318,7 @@ func (r *Consumer) handleFetched(p *partition, attempt fetchAttempt, res *stream
 // skipGap moves the position past offsets without records, such as transaction markers, once Poll has returned all
 // fetched records. Otherwise the position would never reach an end that follows such offsets.
 func (p *partition) skipGap() {
-	if len(p.batches) == 0 && len(p.decoded) == 0 && !p.failed && !p.revoked {
+	if len(p.batches) == 0 && len(p.decoded) == 0 && p.failure == nil && !p.revoked {
 		p.position = max(p.position, p.fetchOffset)
 	}
 }

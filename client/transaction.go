@@ -43,10 +43,16 @@ type transactionSession struct {
 	used     bool
 	// unsettled is the request that finds out whether the last transaction committed. It is nil if the outcome is known.
 	unsettled *streamhousev1.CommitTransactionRequest
+	// fenced is the error that showed that a successor has the ID. It is final, because the coordinator would give the ID
+	// back to this session once it has expired.
+	fenced error
 }
 
 // init makes sure that the session has an unused epoch.
 func (s *transactionSession) init(ctx context.Context) error {
+	if s.fenced != nil {
+		return s.fenced
+	}
 	if s.producer != nil && !s.used {
 		return nil
 	}
@@ -57,6 +63,8 @@ func (s *transactionSession) init(ctx context.Context) error {
 	res, err := request(ctx, s.c, idempotent, api.InitTransactions, req)
 	if errors.Is(err, ErrProducerFenced) && s.first.GetGroup() != "" { // a generated ID has no successor to yield to
 		res, err = request(ctx, s.c, idempotent, api.InitTransactions, s.first)
+	} else if errors.Is(err, ErrProducerFenced) {
+		s.fenced = err
 	}
 	if status.Code(err) == codes.Unimplemented {
 		return &Error{Code: codes.FailedPrecondition, Reason: ErrFeatureLevelTooLow, Message: "the cluster is too old to support transactions; upgrade all of its nodes"}
@@ -89,6 +97,9 @@ func (s *transactionSession) commit(ctx context.Context, build func() (*streamho
 			return s.settle(ctx)
 		case s.unsettled == nil && errors.Is(err, ErrProducerFenced) && s.first.GetGroup() != "":
 			return &Error{Code: codes.Aborted, Reason: ErrTransactionAborted, Message: "the generated transactional ID was fenced"} // init replaces it
+		case s.unsettled == nil && errors.Is(err, ErrProducerFenced):
+			s.fenced = err
+			return err
 		default:
 			return err
 		}
@@ -138,8 +149,8 @@ func (s *transactionSession) outcome(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	if s.unsettled != nil { // the last error is not wrapped, because its reason would suggest that nothing was written
-		err = &Error{Code: codes.Unavailable, Reason: ErrOutcomeUnknown, Message: "the transaction may or may not have committed: " + err.Error()}
+	if s.unsettled != nil {
+		err = unknownOutcomeError(err)
 	} else if cause := abortCause(err); cause != "" && !isTransientTransactionError(err) {
 		err = fmt.Errorf("%w: %w", cause, err)
 	} else if errors.Is(err, ErrOutcomeUnknown) { // only InitTransactions had an unknown outcome
@@ -149,6 +160,12 @@ func (s *transactionSession) outcome(ctx context.Context, err error) error {
 		return fmt.Errorf("%w: %w", ctx.Err(), err)
 	}
 	return err
+}
+
+// unknownOutcomeError does not wrap the last error of a transaction, because its reason would suggest that nothing was
+// written.
+func unknownOutcomeError(last error) error {
+	return &Error{Code: codes.Unavailable, Reason: ErrOutcomeUnknown, Message: "the transaction may or may not have committed: " + last.Error()}
 }
 
 // abortCause returns the reason why the cluster aborted a transaction, or "" if err names none.

@@ -87,7 +87,8 @@ func validateTransactor(cfg ConsumerConfig) error {
 // Transact discards the output and starts over. It returns:
 //
 //   - The error of fn, unchanged. Nothing was written.
-//   - The errors of [Consumer.Poll], including the context's error.
+//   - The errors of [Consumer.Poll], including the context's error. If such an error stops a partition, as
+//     [ErrNoOffset] does, every later call returns it while the member owns that partition.
 //   - A permanent error of the transaction, such as [ErrRequestTooLarge], [ErrPermissionDenied], [ErrFeatureLevelTooLow]
 //     or a [*RecordError]. None of the output becomes visible.
 //   - [ErrOutcomeUnknown] if the transaction may have committed, typically because ctx was done during the commit.
@@ -139,6 +140,9 @@ func (t *Transactor) poll(ctx context.Context) (in []Record, err error) {
 		err = ctx.Err()
 	}
 	if err == nil {
+		err = t.stoppedPartition()
+	}
+	if err == nil {
 		in, err = t.consumer.Poll(ctx)
 	}
 	if err != nil && t.closing.Err() != nil {
@@ -158,6 +162,20 @@ func (t *Transactor) poll(ctx context.Context) (in []Record, err error) {
 		t.input[tp] = input
 	}
 	return in, nil
+}
+
+// stoppedPartition returns the error that stopped one of the member's partitions, or nil. A Transactor cannot seek, so
+// it would otherwise keep the partition and silently never read it.
+func (t *Transactor) stoppedPartition() error {
+	r := t.consumer
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for tp, p := range r.partitions {
+		if p.failure != nil && !p.revoked {
+			return &PartitionError{tp, p.failure}
+		}
+	}
+	return nil
 }
 
 // rewind prepares the session for a transaction, and returns the consumer to the start of any input that is not

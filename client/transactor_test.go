@@ -321,6 +321,16 @@ func TestTransactorReturnsPermanentErrorsAndKeepsItsInput(t *testing.T) {
 	p.finish(t, tr, 3)
 }
 
+func TestTransactorKeepsReportingAStoppedPartition(t *testing.T) {
+	t.Parallel()
+	tr := newPipeline(t, 1, 1).transactor(t, client.ConsumerConfig{Reset: client.ResetNone})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for range 2 {
+		require.ErrorIs(t, tr.Transact(ctx, copyToOut), client.ErrNoOffset)
+	}
+}
+
 func TestTransactorLimitsItsInputByBytes(t *testing.T) {
 	t.Parallel()
 	p := newPipeline(t, 2, 0)
