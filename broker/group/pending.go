@@ -51,13 +51,23 @@ func (c *Coordinator) PrepareTransactional(name string, by classic.MemberRef, of
 	if by.MemberID != "" || by.Generation >= 0 || by.InstanceID != "" {
 		// As in Kafka, a member may commit within a transaction while its group waits for the assignment.
 		if p.Committer, err = c.committer(name, by); err != nil && !errors.Is(err, classic.ErrRebalancing) {
-			return p, err
+			return p, c.pendingMemberError(name, err)
 		}
 		if p.Committer.MemberID == "" && by.Generation >= 0 {
 			p.ClassicMember, p.ClassicGeneration = by.MemberID, by.Generation
 		}
 	}
 	return p, c.checkNameBudget(name, offsets)
+}
+
+// pendingMemberError adjusts the error for a rejected member. As in Kafka, a group exists once it has pending offsets.
+func (c *Coordinator) pendingMemberError(name string, err error) error {
+	c.log.Read(func(r *Registry) {
+		if errors.Is(err, ErrMemberOfNoGroup) && len(r.pending[name]) > 0 {
+			err = ErrUnknownMember
+		}
+	})
+	return err
 }
 
 // AddPending stores the offsets of a transaction until its marker arrives. An error means that nothing has changed.
