@@ -173,7 +173,7 @@ func TestNewLeaderDeliversMarkers(t *testing.T) {
 func TestTimeoutIgnoresFrequentLeaderChanges(t *testing.T) {
 	for name, c := range map[string]struct{ electEvery, abortAt time.Duration }{
 		"stable leader":    {electEvery: time.Hour, abortAt: time.Minute},
-		"one late change":  {electEvery: 55 * time.Second, abortAt: 55*time.Second + failoverGrace},
+		"one late change":  {electEvery: 58 * time.Second, abortAt: 58*time.Second + failoverGrace},
 		"frequent changes": {electEvery: 3 * time.Second, abortAt: time.Minute + failoverGrace},
 	} {
 		t.Run(name, func(t *testing.T) {

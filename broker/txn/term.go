@@ -16,7 +16,7 @@ const (
 	// expiryInterval is how often the leader checks for idle transactional ids.
 	expiryInterval = time.Minute
 	// failoverGrace is how long a new leader keeps a transaction open, so that its client can find the new leader.
-	failoverGrace = 10 * time.Second
+	failoverGrace = 5 * time.Second
 	// IDRetention is how long an idle transactional id is kept, as in Kafka.
 	IDRetention = 7 * 24 * time.Hour
 	// generatedIDRetention applies to generated ids instead, because every start of a client generates a new one.
