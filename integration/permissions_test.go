@@ -64,6 +64,7 @@ func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	})
 	probes := grpcProbes(t, n)
 	maps.Copy(probes, kafkaProbes(t, kafka))
+	maps.Copy(probes, nativeTransactionProbes(n))
 	probes[auth.HTTPMetrics], probes[auth.HTTPDebug] = []probe{httpProbe(n.URL("/metrics"))}, []probe{httpProbe(n.URL("/debug/pprof/cmdline"))}
 	checkProbes(t, c, probes, func(method string) bool { return !isHTTPRoute(method) })
 }

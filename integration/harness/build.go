@@ -62,6 +62,9 @@ var build = struct {
 // Main runs the tests and then removes the server binary that they built. Call it from TestMain. Main is also the entry
 // point of consumer processes, because StartConsumer re-executes the test binary.
 func Main(m *testing.M) {
+	if err := transactIfRequested(); err != nil {
+		panic(err) // The parent test prints this output if it fails.
+	}
 	if requested, err := consumeIfRequested(); requested {
 		if err != nil {
 			panic(err) // The parent test prints this output if it fails.
