@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,18 +87,23 @@ func (f *nativeFixture) commit(t *testing.T, node int, req *streamhousev1.Commit
 	return next, err
 }
 
-// requireValues requires that a committed read of each partition returns exactly these values.
+// requireValues requires that a committed read of each partition returns exactly these values. It polls, because a
+// follower may serve the read. Callers end with a commit, so an unwanted earlier record cannot be missed.
 func (f *nativeFixture) requireValues(t *testing.T, want ...string) {
 	t.Helper()
 	cl := f.c.Client(client.Config{})
 	for number := range int32(nativePartitions) {
-		var got []string
-		_, err := cl.ReadToEnd(callContext(t), client.TopicPartition{Topic: f.topic, Partition: number}, 0, func(r client.Record) error {
-			got = append(got, string(r.Value))
-			return nil
+		harness.Eventually(t, syncTimeout, "the committed values", func(ctx context.Context) error {
+			var got []string
+			_, err := cl.ReadToEnd(ctx, client.TopicPartition{Topic: f.topic, Partition: number}, 0, func(r client.Record) error {
+				got = append(got, string(r.Value))
+				return nil
+			})
+			if err == nil && !slices.Equal(got, want) {
+				err = fmt.Errorf("partition %d has %q; expected %q", number, got, want)
+			}
+			return err
 		})
-		require.NoError(t, err)
-		require.Equal(t, want, got, "partition %d", number)
 	}
 }
 
@@ -235,6 +241,7 @@ func nativeTransactionProbes(n *harness.Node) map[string][]probe {
 	}
 	return map[string][]probe{
 		streamhousev1.StreamHouseService_InitTransactions_FullMethodName: probeWith(func(ctx context.Context, c *harness.Client, p *streamhousev1.TransactionalProducer) error {
+			p.ProducerId = 0 // rejected after the authorization, so that no new id appears in the listings of other probes
 			_, err := c.InitTransactions(ctx, &streamhousev1.InitTransactionsRequest{Producer: &streamhousev1.InitTransactionsRequest_Previous{Previous: p}})
 			return err
 		}),
