@@ -114,6 +114,7 @@ func TestPartitionsArePaged(t *testing.T) {
 	p := page.Partitions[1]
 	require.Equal(t, Partition{
 		Partition: 201, Shard: p.Shard, Leader: fmt.Sprint("n", p.Shard+1), Replicas: []string{"n1", "n2", "n3"}, HighWatermark: new(Offset(2)),
+		LastStableOffset: new(Offset(2)), LogEndOffset: new(Offset(2)),
 		SizeBytes: call[Topic](f, http.MethodGet, "/topics/t", "").SizeBytes,
 	}, p)
 }
