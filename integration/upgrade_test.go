@@ -106,6 +106,9 @@ func TestUpgradeFromReleases(t *testing.T) {
 
 			second.Stop()
 			second.Binary = r.binary(t)
+			if !r.servesKafka() {
+				second.SetFlag("kafka-addr", "")
+			}
 			second.Start()
 			require.Error(t, second.Process().Wait(syncTimeout))
 			require.Equal(t, 1, second.Process().ExitCode(), "the release must not start at the new feature level")
