@@ -41,7 +41,7 @@ func TestLoadDefaults(t *testing.T) {
 	require.Equal(t, Config{
 		NodeID: "n1", DataDir: "./data", ClusterName: "streamhouse",
 		GRPCAddr: "127.0.0.1:50051", HTTPAddr: "127.0.0.1:8080", RaftAddr: "127.0.0.1:7000", GossipAddr: "127.0.0.1:7946",
-		ObjectStore: "file://" + store, BootstrapExpect: 1, Shards: 6, KafkaPartitions: 1,
+		ObjectStore: "file://" + store, BootstrapExpect: 1, Shards: 6, KafkaPartitions: 1, TransactionMaxTimeout: time.Hour, TransactionConnectionRule: true,
 		Settings: shard.Settings{
 			UploadBytes: 64 << 20, UploadInterval: time.Minute, GroupOffsetsRetention: 7 * 24 * time.Hour,
 			CheckpointBytes: 256 << 20, LogRetainBytes: 256 << 20, LogRetainAge: 24 * time.Hour, LogMaxBytes: 8 << 30, DiskMinFree: 1 << 30, TailBytes: 256 << 20,
