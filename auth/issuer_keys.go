@@ -30,10 +30,8 @@ var signingAlgorithms = []string{oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256,
 
 // newVerifier reads the issuer's discovery document. The returned verifier uses ctx to fetch keys on demand.
 func newVerifier(ctx context.Context, cfg OIDC) (*oidc.IDTokenVerifier, error) {
-	withTransport := func(t *issuerTransport) context.Context {
-		return oidc.ClientContext(ctx, &http.Client{Transport: t, Timeout: issuerTimeout})
-	}
-	provider, err := oidc.NewProvider(withTransport(&issuerTransport{}), cfg.Issuer)
+	client := func(t *issuerTransport) *http.Client { return &http.Client{Transport: t, Timeout: issuerTimeout} }
+	provider, err := oidc.NewProvider(oidc.ClientContext(ctx, client(&issuerTransport{})), cfg.Issuer)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +47,7 @@ func newVerifier(ctx context.Context, cfg OIDC) (*oidc.IDTokenVerifier, error) {
 	}
 	algorithms := slices.DeleteFunc(document.Algorithms, func(name string) bool { return !slices.Contains(signingAlgorithms, name) })
 	transport := &issuerTransport{check: checkKeySet}
-	keys := keySet{remote: oidc.NewRemoteKeySet(withTransport(transport), document.KeysURL), transport: transport}
+	keys := keySet{remote: oidc.NewRemoteKeySet(oidc.ClientContext(ctx, client(transport)), document.KeysURL), transport: transport}
 	return oidc.NewVerifier(cfg.Issuer, keys, &oidc.Config{ClientID: cfg.Audience, SupportedSigningAlgs: algorithms}), nil
 }
 

@@ -34,7 +34,7 @@ func (b *Broker) DeleteRecords(ctx context.Context, topic string, number int32, 
 	}
 	var uploadErr error
 	if before > p.NextBase() && before < end {
-		found, err := b.read(ctx, ref, before, 1, 0)
+		found, err := b.read(ctx, ref, before, 1)
 		if err != nil {
 			return 0, err
 		}
@@ -72,7 +72,7 @@ func (b *Broker) flush(ctx context.Context, ref partitionRef, end int64, timeout
 // removed by compaction.
 func (b *Broker) findTimeFrom(ctx context.Context, ref partitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
 	for offset = start; offset < end; {
-		found, err := b.read(ctx, ref, offset, scanBytes, 0)
+		found, err := b.read(ctx, ref, offset, scanBytes)
 		if err != nil {
 			return 0, 0, err
 		}

@@ -173,9 +173,9 @@ func (b *Broker) readBatches(ctx context.Context, local routing.Replica, ref par
 			return found, nil
 		}
 	}
-	found, err := b.read(ctx, ref, offset, maxBytes, 0)
+	found, err := b.read(ctx, ref, offset, maxBytes)
 	if next, gap := endOfGap(err); gap { // Kafka clients continue after lost records, as in a compacted topic
-		found, err = b.read(ctx, ref, next, maxBytes, 0)
+		found, err = b.read(ctx, ref, next, maxBytes)
 	}
 	return record.Share(found.Batches), err
 }

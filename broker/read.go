@@ -35,8 +35,8 @@ const (
 var errLagging = errors.New("replica is lagging")
 
 // read is readStored for a caller that needs every batch up to the high watermark.
-func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBytes int, wait time.Duration) (ReadResult, error) {
-	return b.readStored(ctx, ref, readQuery{offset: offset, maxBytes: maxBytes, wait: wait, isolation: ReadUncommitted})
+func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBytes int) (ReadResult, error) {
+	return b.readStored(ctx, ref, readQuery{offset: offset, maxBytes: maxBytes, isolation: ReadUncommitted})
 }
 
 // readStored returns batches as they are stored, starting with the first one that has a record at or after q.offset.

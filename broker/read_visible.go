@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -118,7 +119,7 @@ func appendRun(kept, run []byte, limit int) []byte {
 	case len(run) == 0:
 		return kept
 	case len(kept) == 0:
-		return run[:len(run):len(run)]
+		return slices.Clip(run)
 	case len(kept)+len(run) > cap(kept):
 		kept = append(make([]byte, 0, limit), kept...)
 	}

@@ -174,7 +174,7 @@ func (s *Shard) awaitOutputs(ctx context.Context) error {
 	defer cancel()
 	for _, stage := range []Stage{StageDelivered, StageUploaded} {
 		shards, ctx := errgroup.WithContext(ctx)
-		for number := range uint32(s.cfg.Metadata.View().NumShards()) { //nolint:gosec // the count is small and not negative
+		for number := range s.cfg.Metadata.View().NumShards() {
 			shards.Go(func() error { return s.leaders.AwaitTransactions(ctx, number, stage, "") })
 		}
 		if err := shards.Wait(); err != nil {

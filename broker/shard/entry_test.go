@@ -104,6 +104,8 @@ func FuzzEntry(f *testing.F) {
 			if cmd, err := group.DecodeCommand(body); err == nil {
 				_, _ = group.NewRegistry().Apply(timeMs, cmd) // the command may be rejected, but must not panic
 			}
+		case kindSteps:
+			requireAppliedOrRejected(t, nil, data)
 		case kindSeed:
 			if seed, err := decodeSeed(body); err == nil {
 				again, err := encodeSeed(timeMs, seed)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -93,7 +94,7 @@ func (p *proposer) begin(batches []AppendBatch, span trace.Span) (*request, erro
 
 // beginStep queues a step. batches holds its writes, followed by its control batches.
 func (p *proposer) beginStep(st *step, batches []AppendBatch) (*request, error) {
-	r := &request{span: trace.SpanFromContext(context.Background()), step: st.proto(), batches: batches, done: make(chan struct{})}
+	r := &request{span: noop.Span{}, step: st.proto(), batches: batches, done: make(chan struct{})}
 	// Encoding fails if a string is not UTF-8. That must be detected before the step shares an entry with other requests.
 	encoded, err := proto.Marshal(r.step)
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 // memoryLog applies commands immediately, and delivers markers unless it is blocked.
@@ -71,7 +73,7 @@ type testLeader struct {
 	stop     func()
 }
 
-func withLeader(t *testing.T, test func(*testing.T, *testLeader)) {
+func withLeader(t *testing.T, test func(*testLeader)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		l := &testLeader{memoryLog: &memoryLog{registry: NewRegistry()}, t: t, stop: func() {}}
@@ -83,9 +85,12 @@ func withLeader(t *testing.T, test func(*testing.T, *testLeader)) {
 		res, err := l.Do(t.Context(), init)
 		require.NoError(t, err)
 		l.producer = res.Producer
-		test(t, l)
+		test(l)
 	})
 }
+
+// advance moves the virtual clock.
+func (l *testLeader) advance(d time.Duration) { require.NoError(l.t, pause.For(l.t.Context(), d)) }
 
 // elect ends the current term and starts a new one.
 func (l *testLeader) elect() {
@@ -98,7 +103,7 @@ func (l *testLeader) elect() {
 
 // connect switches to a new connection and returns the previous one.
 func (l *testLeader) connect() Origin {
-	time.Sleep(time.Millisecond)
+	l.advance(time.Millisecond)
 	previous := l.origin
 	l.origin = Origin{Conn: previous.Conn + 1, Accepted: time.Now()}
 	return previous
@@ -118,55 +123,55 @@ func (l *testLeader) state() State {
 }
 
 func TestEnlistWaitsForThePreviousMarker(t *testing.T) {
-	withLeader(t, func(t *testing.T, l *testLeader) {
+	withLeader(t, func(l *testLeader) {
 		release := l.block()
-		require.NoError(t, l.do(OpEnlist, false, 1))
-		require.NoError(t, l.do(OpEnd, true), "the response must not wait for the markers")
-		require.NoError(t, l.do(OpEnlist, false, 2), "this partition has no earlier part")
+		require.NoError(l.t, l.do(OpEnlist, false, 1))
+		require.NoError(l.t, l.do(OpEnd, true), "the response must not wait for the markers")
+		require.NoError(l.t, l.do(OpEnlist, false, 2), "this partition has no earlier part")
 
 		start := time.Now()
-		require.ErrorIs(t, l.do(OpEnlist, false, 1), ErrConcurrent)
-		require.ErrorIs(t, l.do(OpVerify, false, 1), ErrConcurrent)
-		require.Equal(t, 2*HoldTimeout, time.Since(start))
+		require.ErrorIs(l.t, l.do(OpEnlist, false, 1), ErrConcurrent)
+		require.ErrorIs(l.t, l.do(OpVerify, false, 1), ErrConcurrent)
+		require.Equal(l.t, 2*HoldTimeout, time.Since(start))
 
 		time.AfterFunc(time.Second, release)
-		require.NoError(t, l.do(OpEnlist, false, 1))
-		require.Equal(t, 2*HoldTimeout+time.Second, time.Since(start))
-		require.ErrorIs(t, l.do(OpVerify, false, 3), ErrNotEnlisted)
+		require.NoError(l.t, l.do(OpEnlist, false, 1))
+		require.Equal(l.t, 2*HoldTimeout+time.Second, time.Since(start))
+		require.ErrorIs(l.t, l.do(OpVerify, false, 3), ErrNotEnlisted)
 	})
 }
 
 func TestBackToBackTransactionsTakeTwoEntries(t *testing.T) {
-	withLeader(t, func(t *testing.T, l *testLeader) {
+	withLeader(t, func(l *testLeader) {
 		for range 10 {
-			require.NoError(t, l.do(OpEnlist, false, 1))
-			require.NoError(t, l.do(OpEnlist, false, 1))
-			require.NoError(t, l.do(OpVerify, false, 1))
-			require.NoError(t, l.do(OpEnd, true))
+			require.NoError(l.t, l.do(OpEnlist, false, 1))
+			require.NoError(l.t, l.do(OpEnlist, false, 1))
+			require.NoError(l.t, l.do(OpVerify, false, 1))
+			require.NoError(l.t, l.do(OpEnd, true))
 		}
 		synctest.Wait()
-		require.LessOrEqual(t, l.entries, 1+20+1, "only the first tick may add an entry")
-		require.Len(t, l.delivered, 10)
+		require.LessOrEqual(l.t, l.entries, 1+20+1, "only the first tick may add an entry")
+		require.Len(l.t, l.delivered, 10)
 
-		time.Sleep(3 * tickInterval)
-		require.Empty(t, l.state().Undelivered)
-		require.Empty(t, l.term.Load().finishedDeliveries())
+		l.advance(3 * tickInterval)
+		require.Empty(l.t, l.state().Undelivered)
+		require.Empty(l.t, l.term.Load().finishedDeliveries())
 	})
 }
 
 func TestNewLeaderDeliversMarkers(t *testing.T) {
-	withLeader(t, func(t *testing.T, l *testLeader) {
+	withLeader(t, func(l *testLeader) {
 		release := l.block()
-		require.NoError(t, l.do(OpEnlist, false, 1))
-		require.NoError(t, l.do(OpEnd, true))
-		time.Sleep(time.Hour)
-		require.Len(t, l.state().Undelivered, 1)
+		require.NoError(l.t, l.do(OpEnlist, false, 1))
+		require.NoError(l.t, l.do(OpEnd, true))
+		l.advance(time.Hour)
+		require.Len(l.t, l.state().Undelivered, 1)
 		l.stop()
-		require.ErrorIs(t, l.do(OpEnd, true), ErrNotReady)
+		require.ErrorIs(l.t, l.do(OpEnd, true), ErrNotReady)
 		release()
 		l.elect()
 		synctest.Wait()
-		require.Equal(t, []Marker{{Ref: Ref{ID: testID, Name: Name{Producer: l.producer}}, Commit: true, Participants: partitions(1)}}, l.delivered)
+		require.Equal(l.t, []Marker{{Ref: Ref{ID: testID, Name: Name{Producer: l.producer}}, Commit: true, Participants: partitions(1)}}, l.delivered)
 	})
 }
 
@@ -177,40 +182,40 @@ func TestTimeoutIgnoresFrequentLeaderChanges(t *testing.T) {
 		"frequent changes": {electEvery: 3 * time.Second, abortAt: time.Minute + failoverGrace},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withLeader(t, func(t *testing.T, l *testLeader) {
-				require.NoError(t, l.do(OpEnlist, false, 1))
+			withLeader(t, func(l *testLeader) {
+				require.NoError(l.t, l.do(OpEnlist, false, 1))
 				start := time.Now()
 				for l.state().Open {
-					require.Less(t, time.Since(start), c.abortAt)
-					time.Sleep(time.Second)
+					require.Less(l.t, time.Since(start), c.abortAt)
+					l.advance(time.Second)
 					if time.Since(start)%c.electEvery == 0 {
 						l.elect()
 					}
 				}
-				require.Equal(t, c.abortAt, time.Since(start))
-				require.Len(t, l.delivered, 1)
+				require.Equal(l.t, c.abortAt, time.Since(start))
+				require.Len(l.t, l.delivered, 1)
 			})
 		})
 	}
 }
 
 func TestIdleIDsExpire(t *testing.T) {
-	withLeader(t, func(t *testing.T, l *testLeader) {
+	withLeader(t, func(l *testLeader) {
 		generated := command(OpInit, NoProducer)
 		generated.ID, generated.NewProducerID = GenerateID("g"), 101
-		_, err := l.Do(t.Context(), generated)
-		require.NoError(t, err)
+		_, err := l.Do(l.t.Context(), generated)
+		require.NoError(l.t, err)
 		for _, step := range []struct {
 			idle time.Duration
 			left int
 		}{{generatedIDRetention - 3*expiryInterval, 2}, {expiryInterval, 1}, {IDRetention, 0}} {
 			l.stop()
-			time.Sleep(step.idle)
+			l.advance(step.idle)
 			l.elect()
-			time.Sleep(2 * expiryInterval)
+			l.advance(2 * expiryInterval)
 			states, err := l.List(false)
-			require.NoError(t, err)
-			require.Len(t, states, step.left)
+			require.NoError(l.t, err)
+			require.Len(l.t, states, step.left)
 		}
 	})
 }
@@ -225,36 +230,36 @@ func TestConnectionRuleRejectsDelayedRequests(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withLeader(t, func(t *testing.T, l *testLeader) {
+			withLeader(t, func(l *testLeader) {
 				l.connect()
-				require.NoError(t, l.do(OpEnlist, false, 1))
+				require.NoError(l.t, l.do(OpEnlist, false, 1))
 				abandoned := l.connect()
-				require.NoError(t, l.do(OpEnd, true))
-				require.NoError(t, l.do(OpEnlist, false, 1))
+				require.NoError(l.t, l.do(OpEnd, true))
+				require.NoError(l.t, l.do(OpEnlist, false, 1))
 				between(l)
 
 				live := l.origin
 				l.origin = abandoned
-				require.ErrorIs(t, l.do(OpEnd, true), ErrStaleConnection)
-				require.True(t, l.state().Open)
+				require.ErrorIs(l.t, l.do(OpEnd, true), ErrStaleConnection)
+				require.True(l.t, l.state().Open)
 				l.origin = live
 				l.connect()
-				require.NoError(t, l.do(OpEnd, false))
-				require.NoError(t, l.do(OpEnd, false))
+				require.NoError(l.t, l.do(OpEnd, false))
+				require.NoError(l.t, l.do(OpEnd, false))
 			})
 		})
 	}
 }
 
 func TestZombieDoesNotTakeOverTheConnection(t *testing.T) {
-	withLeader(t, func(t *testing.T, l *testLeader) {
+	withLeader(t, func(l *testLeader) {
 		l.connect()
-		require.NoError(t, l.do(OpEnlist, false, 1))
+		require.NoError(l.t, l.do(OpEnlist, false, 1))
 		live := l.connect()
 		l.producer.Epoch--
-		require.ErrorIs(t, l.do(OpEnd, true), ErrFenced)
+		require.ErrorIs(l.t, l.do(OpEnd, true), ErrFenced)
 		l.producer.Epoch++
 		l.origin = live
-		require.NoError(t, l.do(OpEnd, true))
+		require.NoError(l.t, l.do(OpEnd, true))
 	})
 }

@@ -242,7 +242,7 @@ func (s *State) end(timeMs int64, c *Command) Outcome {
 		}
 		return Outcome{Result: Result{Name: next}, Decision: s.decide(timeMs, c.Commit, CauseClient, next)}
 	}
-	repeated := s.Last.Cause == CauseClient && c.names(s.Last.Name) && !(c.BumpEpoch && s.owns(c.Producer))
+	repeated := s.Last.Cause == CauseClient && c.names(s.Last.Name) && (!c.BumpEpoch || !s.owns(c.Producer))
 	switch {
 	case repeated && s.Last.Commit == c.Commit:
 		// The protocol version may differ from that of the first request, because Flink resumes a commit in version 1.

@@ -353,8 +353,8 @@ func TestRandomCommandsDecideOnce(t *testing.T) {
 				require.NotContains(t, decided, d.Name, "seed %d", seed)
 				decided[d.Name] = d.Commit
 			}
-			if o.Orphan {
-				decided[c.Name] = decided[c.Name]
+			if _, known := decided[c.Name]; o.Orphan && !known {
+				decided[c.Name] = false
 			}
 			if o.Rejection == nil && (c.Op == OpCommit && c.Number == 0 || c.Op == OpEnd && c.Commit) {
 				require.True(t, decided[c.Name], "seed %d: %+v was reported as committed", seed, c)

@@ -75,8 +75,9 @@ func (s *State) owns(p Producer) bool { return p == s.Producer && p.Epoch <= las
 
 // staleError returns the error for a producer that does not own the id.
 func (s *State) staleError(p Producer) error {
+	timedOut := p == s.Last.Producer && (s.Last.Cause == CauseTimeout || s.Last.Cause == CauseOrphan)
 	switch {
-	case p == s.Previous && p == s.Last.Producer && (s.Last.Cause == CauseTimeout || s.Last.Cause == CauseOrphan):
+	case timedOut && p == s.Previous:
 		return ErrTimedOut
 	case p.ID == s.Producer.ID, p.ID >= 0 && p.ID == s.Previous.ID, s.Last.Cause != 0 && p.ID == s.Last.Producer.ID:
 		return ErrFenced
