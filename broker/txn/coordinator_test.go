@@ -54,6 +54,12 @@ func (l *memoryLog) Deliver(ctx context.Context, m Marker) error {
 	return nil
 }
 
+func (l *memoryLog) counts() (entries, delivered int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.entries, len(l.delivered)
+}
+
 // block delays deliveries until the returned function is called.
 func (l *memoryLog) block() (release func()) {
 	l.mu.Lock()
@@ -150,8 +156,9 @@ func TestBackToBackTransactionsTakeTwoEntries(t *testing.T) {
 			require.NoError(l.t, l.do(OpEnd, true))
 		}
 		synctest.Wait()
-		require.LessOrEqual(l.t, l.entries, 1+20+1, "only the first tick may add an entry")
-		require.Len(l.t, l.delivered, 10)
+		entries, delivered := l.counts()
+		require.LessOrEqual(l.t, entries, 1+20+1, "only the first tick may add an entry")
+		require.Equal(l.t, 10, delivered)
 
 		l.advance(3 * tickInterval)
 		require.Empty(l.t, l.state().Undelivered)
@@ -193,7 +200,8 @@ func TestTimeoutIgnoresFrequentLeaderChanges(t *testing.T) {
 					}
 				}
 				require.Equal(l.t, c.abortAt, time.Since(start))
-				require.Len(l.t, l.delivered, 1)
+				_, delivered := l.counts()
+				require.Equal(l.t, 1, delivered)
 			})
 		})
 	}
