@@ -366,17 +366,23 @@ func TestLease(t *testing.T) {
 
 // A linearizability check that times out is reported as undecided, not as a violation.
 func TestLinearizabilityTimeout(t *testing.T) {
+	easy := New()
+	easy.LinearizeTimeout = time.Minute
+	recordProduce(easy, "p", 0, "a")
+	require.Empty(t, easy.Check())
+	all, undecided := easy.CheckCounts()
+	require.Equal(t, []int{1, 0}, []int{all, undecided})
+
 	h := New()
 	h.LinearizeTimeout = 20 * time.Millisecond
-	recordProduce(h, "p", 0, "a")
 	h.CreateTopic("n1", "t").OK("id")
 	for range 40 { // each of these requests may take effect at any point
 		h.CreateTopic("n2", "t").Unknown(errFail)
 	}
 	h.GetTopic("n3", "t").NotFound()
 	require.Empty(t, h.Check())
-	all, undecided := h.CheckCounts()
-	require.Equal(t, []int{2, 1}, []int{all, undecided}, "expected one check for the topic and one for the partition")
+	all, undecided = h.CheckCounts()
+	require.Equal(t, []int{1, 1}, []int{all, undecided})
 }
 
 func TestViolationText(t *testing.T) {
