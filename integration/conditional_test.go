@@ -280,9 +280,9 @@ func TestConditionalAppend(t *testing.T) {
 	t.Run("pipelined in a stream", func(t *testing.T) {
 		for i, n := range c.Nodes {
 			topic := c.CreateTopic("stream-"+strconv.Itoa(i), 1, nil).GetName()
-			id, err := n.Client.InitProducer(callContext(t), &streamhousev1.InitProducerRequest{})
+			id, err := n.InitProducer(callContext(t), &streamhousev1.InitProducerRequest{})
 			require.NoError(t, err)
-			stream, err := n.Client.ProduceStream(callContext(t))
+			stream, err := n.ProduceStream(callContext(t))
 			require.NoError(t, err)
 			steps := []struct {
 				sequence int32

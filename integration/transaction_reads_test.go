@@ -145,7 +145,7 @@ func countHTTPRecords(t *testing.T, n *harness.Node, topic, query string) int {
 	require.NoError(t, err)
 	res, err := http.DefaultClient.Do(req)
 	require.NoError(t, err)
-	defer res.Body.Close()
+	defer func() { _ = res.Body.Close() }()
 	require.Equal(t, http.StatusOK, res.StatusCode)
 	var page struct{ Records []json.RawMessage }
 	require.NoError(t, json.NewDecoder(res.Body).Decode(&page))

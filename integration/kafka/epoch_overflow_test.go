@@ -27,7 +27,11 @@ func TestEpochOverflow(t *testing.T) {
 		wg.Go(func() {
 			for used.Add(1) < lastEpoch {
 				res, err := roundTrip(conn, s.initRequest(-1, -1))
-				if !assert.NoError(t, err) || !assert.Zero(t, firstCode(res)) {
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				if !assert.Zero(t, firstCode(res)) {
 					return
 				}
 			}

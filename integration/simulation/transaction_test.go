@@ -19,8 +19,18 @@ var minCoverage = []struct {
 	event   string
 	perSeed float64
 }{
-	{commits, 8}, {aborts, 3}, {unknownOutcomes, 0.5}, {pipelineOutputs, 10}, {rebalances, 1}, {zombieCommits, 0.3}, {lateDeliveries, 2},
-	{timeouts, 0.15}, {orphans, 0.01}, {recoveries, 0.04}, {merges, 0.4}, {compactions, 0.4},
+	{commits, 8},
+	{aborts, 3},
+	{unknownOutcomes, 0.5},
+	{pipelineOutputs, 10},
+	{rebalances, 1},
+	{zombieCommits, 0.3},
+	{lateDeliveries, 2},
+	{timeouts, 0.15},
+	{orphans, 0.01},
+	{recoveries, 0.04},
+	{merges, 0.4},
+	{compactions, 0.4},
 }
 
 // minSeedsForCoverage is the number of seeds from which the averages are reliable.

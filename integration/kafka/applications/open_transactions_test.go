@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,7 +35,8 @@ func (c *cluster) abandonTransactions(ctx context.Context, t *testing.T, done <-
 	for i := 0; ; i++ {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(c.addrs...), kgo.TransactionalID("abandoned-"+strconv.Itoa(i)),
 			kgo.TransactionTimeout(abandonedTimeout), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-		if !assert.NoError(t, err) {
+		if err != nil {
+			t.Error(err)
 			return
 		}
 		// A write that fails because of a kill is abandoned as well.

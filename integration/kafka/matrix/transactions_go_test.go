@@ -150,7 +150,7 @@ func (c franzClient) newProducer(t *testing.T, bootstrap, topic string) goProduc
 func (c franzClient) readCommitted(t *testing.T, bootstrap, topic string, count int) []record {
 	t.Helper()
 	cl := c.newClient(t, bootstrap, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
-	return poll(t, cl, count)
+	return poll(t.Context(), t, cl, count)
 }
 
 // checkGroupTransactions copies records from one topic to another as a member of a group, and aborts the first attempt.
@@ -166,7 +166,7 @@ func (c franzClient) checkGroupTransactions(t *testing.T, in, out topic) {
 	require.NoError(t, err)
 	defer session.Close()
 	attempt := func(end kgo.TransactionEndTry) {
-		read := keysOf(poll(t, session.Client(), len(want)))
+		read := keysOf(poll(ctx, t, session.Client(), len(want)))
 		require.NoError(t, session.Begin())
 		require.NoError(t, session.ProduceSync(ctx, franzRecords(out.name, read)...).FirstErr())
 		committed, err := session.End(ctx, end)
@@ -189,9 +189,9 @@ func franzRecords(topic string, keys []string) []*kgo.Record {
 }
 
 // poll reads at least count records.
-func poll(t *testing.T, cl *kgo.Client, count int) []record {
+func poll(ctx context.Context, t *testing.T, cl *kgo.Client, count int) []record {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var records []record
 	for len(records) < count {

@@ -25,7 +25,7 @@ func requested(h *History, by *Instance, writes ...Write) *Transaction {
 
 func input(value string) Write { return Write{Partition: inputs, Value: value} }
 
-func output(value, of string) Write { return Write{Partition: outputs, Value: value, Input: of} }
+func outputOfA(value string) Write { return Write{Partition: outputs, Value: value, Input: "a"} }
 
 func row(key, value string) Write { return Write{Partition: table, Key: key, Value: value} }
 
@@ -50,7 +50,7 @@ func processed(h *History) {
 	h.Pipeline(inputs.Topic)
 	requested(h, nil, input("a")).OK()
 	h.ReadCommitted("r", inputs, 0).OK(1, recs(0, "a"))
-	requested(h, nil, output("A", "a")).OK()
+	requested(h, nil, outputOfA("A")).OK()
 }
 
 // Each case records a history. The valid ones are as close to the invalid ones as the invariants allow.
@@ -91,7 +91,7 @@ var transactionCases = []struct {
 		processed(h)
 		h.GroupOffset(inputs, false).OK(-1)
 		h.GroupOffset(inputs, true).OK(1)
-		requested(h, nil, output("A2", "a")).Fail(errFail)
+		requested(h, nil, outputOfA("A2")).Fail(errFail)
 		readFinally(h, outputs, Record{0, "A"})
 		h.FinalLag(inputs, 0)
 	}},
@@ -102,7 +102,7 @@ var transactionCases = []struct {
 	{"offsets commit without their outputs", []Kind{CommitPhantom}, func(h *History) {
 		requested(h, nil, input("a")).OK()
 		h.ReadCommitted("r", inputs, 0).OK(1, recs(0, "a"))
-		requested(h, nil, output("A", "a")).Fail(errFail)
+		requested(h, nil, outputOfA("A")).Fail(errFail)
 		h.GroupOffset(inputs, false).OK(1)
 	}},
 	{"an aborted record is read", []Kind{AbortedRead}, func(h *History) {
@@ -155,7 +155,7 @@ var transactionCases = []struct {
 	}},
 	{"an input has two outputs", []Kind{Duplicated}, func(h *History) {
 		processed(h)
-		requested(h, nil, output("A2", "a")).Unknown(errFail)
+		requested(h, nil, outputOfA("A2")).Unknown(errFail)
 		readFinally(h, outputs, recs(0, "A", "A2")...)
 	}},
 	{"an input has no output", []Kind{Skipped}, func(h *History) {
@@ -264,7 +264,7 @@ var transactionRecoveryCases = []struct {
 		processed(h)
 		h = recoverAt(h, 2)
 		h.GroupOffset(inputs, true).OK(-1)
-		requested(h, nil, output("A2", "a")).OK()
+		requested(h, nil, outputOfA("A2")).OK()
 		readFinally(h, inputs, Record{0, "a"})
 		readFinally(h, outputs, recs(0, "A", "A2")...)
 		return h

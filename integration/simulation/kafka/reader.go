@@ -82,7 +82,7 @@ func filter(got *kmsg.FetchResponseTopicPartition, from int64) (Page, error) {
 				if binary.BigEndian.Uint16(r.Key[2:]) == uint16(kmsg.ControlRecordKeyTypeAbort) {
 					delete(aborted, b.ProducerID())
 				}
-			case r.Offset >= from && !(b.Transactional() && aborted[b.ProducerID()]):
+			case r.Offset >= from && (!b.Transactional() || !aborted[b.ProducerID()]):
 				page.Records = append(page.Records, history.Record{Offset: r.Offset, Value: string(r.Value)})
 			}
 		}
