@@ -174,6 +174,7 @@ test("a restricted viewer gets only the data and the buttons that it may use", a
     "Overview",
     "Topics",
     "Groups",
+    "Transactions",
   ]);
 
   // Every action that changes something opens a dialog.
