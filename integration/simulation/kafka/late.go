@@ -36,7 +36,7 @@ func (c *Client) delays(req kmsg.Request) bool {
 		return true
 	}
 	switch req.(type) {
-	case *kmsg.EndTxnRequest, *kmsg.TxnOffsetCommitRequest: // these can do the most harm
+	case *kmsg.EndTxnRequest, *kmsg.TxnOffsetCommitRequest: // these can break atomicity
 		return c.cfg.Rand.Float64() < 3*c.cfg.Late
 	case *kmsg.ProduceRequest, *kmsg.AddPartitionsToTxnRequest, *kmsg.AddOffsetsToTxnRequest, *kmsg.InitProducerIDRequest:
 		return c.cfg.Rand.Float64() < c.cfg.Late
