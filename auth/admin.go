@@ -149,6 +149,12 @@ func (m Admin) ChangeACLs(ctx context.Context, remove, add []access.ACL) (remove
 				return err
 			}
 		}
+		// An older node rejects this resource type in Apply, so its state would diverge.
+		level := m.a.cfg.Metadata.View().FeatureLevel()
+		if level < fsm.FeatureLevelSchemas && slices.ContainsFunc(add, func(a access.ACL) bool { return a.Type == access.Subjects }) {
+			return reason.New(reason.FeatureLevelTooLow, "ACLs on subjects require feature level %d, but the cluster is at level %d; upgrade all nodes and finish the upgrade",
+				fsm.FeatureLevelSchemas, level)
+		}
 		c.AddAcls = access.ACLsToProto(all[len(remove):])
 		c.RemoveAcls = access.ACLsToProto(slices.DeleteFunc(all[:len(remove)], func(a access.ACL) bool { return !s.HasACL(a) }))
 		removed = len(c.GetRemoveAcls())

@@ -60,6 +60,7 @@ type Authorizer struct {
 	issuer      *issuer
 	metrics     *metrics
 	debts       debts
+	basicLogins basicLogins
 	hashingSlot chan struct{} // semaphore that limits password hashing to one CPU
 	fakeSaltKey []byte        // key for deriving fake salts for users that do not exist
 
@@ -72,6 +73,7 @@ func New(cfg Config) *Authorizer {
 	a := &Authorizer{
 		cfg: cfg, audit: newAudit(cmp.Or(cfg.Audit, slog.New(slog.DiscardHandler))), debts: debts{all: make(map[debtor]debt)},
 		hashingSlot: make(chan struct{}, 1), fakeSaltKey: randomBytes(32), issuer: newIssuer(cfg.OIDC),
+		basicLogins: basicLogins{secret: randomBytes(32), all: make(map[basicKey]Credentials)},
 	}
 	a.metrics = newMetrics(cfg.Registerer, a.Mode)
 	return a

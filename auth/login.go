@@ -71,6 +71,7 @@ type Login struct {
 	user       access.User // the zero value if the user does not exist
 	scram      *scram
 	authzID    string // the authorization id of an OAUTHBEARER message; may be empty
+	optional   bool   // set if the request is served even if the login fails
 	barrierErr error  // set if this node may not have the latest password
 }
 
@@ -139,7 +140,7 @@ func (l *Login) fail(ctx context.Context, err error) error {
 		return err
 	}
 	c := &call{Caller: l.caller, method: l.method}
-	err = l.a.reportDenial(ctx, c, &denial{err: err, user: cmp.Or(l.user.Name, access.Anonymous), enforced: true})
+	_ = l.a.reportDenial(ctx, c, &denial{err: err, user: cmp.Or(l.user.Name, access.Anonymous), enforced: !l.optional})
 	return cmp.Or(pause.For(ctx, failedLoginDelay), l.barrierErr, err)
 }
 

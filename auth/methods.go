@@ -35,10 +35,14 @@ const (
 	HTTPDebug = "http/debug"
 	// HTTPAPI is the prefix of the method names of the HTTP API. The rest of a name is the OpenAPI operation id.
 	HTTPAPI = "http/api/"
+	// HTTPRegistry is the prefix of the method names of the schema registry's Confluent-compatible routes.
+	HTTPRegistry = "http/registry/"
 
 	servicePrefix  = "/streamhouse.v1.StreamHouseService/"
 	clusterPrefix  = "/streamhouse.v1.ClusterService/"
 	securityPrefix = "/streamhouse.v1.SecurityService/"
+	scalingPrefix  = "/streamhouse.v1.ScalingService/"
+	schemaPrefix   = "/streamhouse.v1.SchemaService/"
 )
 
 var (
@@ -57,6 +61,10 @@ var (
 	alterGroupConfigs       = Permission{access.AlterConfigs, access.Groups}
 	writeTransactionalID    = Permission{access.Write, access.TransactionalIDs}
 	describeTransactionalID = Permission{access.Describe, access.TransactionalIDs}
+	readSubject             = Permission{access.Read, access.Subjects}
+	writeSubject            = Permission{access.Write, access.Subjects}
+	deleteSubject           = Permission{access.Delete, access.Subjects}
+	alterSubjectConfigs     = Permission{access.AlterConfigs, access.Subjects}
 	alterClusterConfigs     = Permission{access.AlterConfigs, access.Clusters}
 	alterCluster            = Permission{access.Alter, access.Clusters}
 	describeCluster         = Permission{access.Describe, access.Clusters}
@@ -106,6 +114,15 @@ var Methods = map[string]Method{
 	clusterPrefix + "TransferLeader":    {Permissions: []Permission{alterCluster}},
 	clusterPrefix + "HoldUpgrade":       {Permissions: []Permission{alterCluster}},
 
+	scalingPrefix + "MovePartitions": {Permissions: []Permission{alterCluster}},
+	scalingPrefix + "ListMoves":      {Permissions: []Permission{describeCluster}},
+	scalingPrefix + "CancelMove":     {Permissions: []Permission{alterCluster}},
+	scalingPrefix + "PinPartitions":  {Permissions: []Permission{alterCluster}},
+	scalingPrefix + "SetShardCount":  {Permissions: []Permission{alterCluster}},
+	scalingPrefix + "ShrinkCluster":  {Permissions: []Permission{alterCluster}},
+	scalingPrefix + "GetBalance":     {Permissions: []Permission{describeCluster}},
+	scalingPrefix + "SetBalanceMode": {Permissions: []Permission{alterCluster}},
+
 	securityPrefix + "GetSecurity":     {AnyUser: true},
 	securityPrefix + "SetSecurityMode": {Permissions: []Permission{alterCluster}},
 	securityPrefix + "CreateUser":      {Permissions: []Permission{alterCluster}},
@@ -119,6 +136,17 @@ var Methods = map[string]Method{
 	securityPrefix + "ListAcls":        {Permissions: []Permission{describeCluster}},
 	securityPrefix + "SetQuotas":       {Permissions: []Permission{alterCluster}},
 	securityPrefix + "ListQuotas":      {Permissions: []Permission{describeCluster}},
+
+	// The settings of a context, and imports, require permission to alter the cluster.
+	schemaPrefix + "ListSubjects":         {Permissions: []Permission{readSubject}, AnyUser: true},
+	schemaPrefix + "ListSchemaVersions":   {Permissions: []Permission{readSubject}},
+	schemaPrefix + "GetSchema":            {Permissions: []Permission{readSubject}},
+	schemaPrefix + "RegisterSchema":       {Permissions: []Permission{writeSubject}},
+	schemaPrefix + "CheckSchema":          {Permissions: []Permission{readSubject}},
+	schemaPrefix + "DeleteSchemaVersions": {Permissions: []Permission{deleteSubject}},
+	schemaPrefix + "GetSchemaSettings":    {Permissions: []Permission{readSubject}, Alternatives: []Permission{{access.DescribeConfigs, access.Subjects}}},
+	schemaPrefix + "SetSchemaConfig":      {Permissions: []Permission{alterSubjectConfigs}, Alternatives: []Permission{alterCluster}},
+	schemaPrefix + "SetSchemaMode":        {Permissions: []Permission{alterSubjectConfigs}, Alternatives: []Permission{alterCluster}},
 
 	"/grpc.health.v1.Health/Check": {AllowAnonymous: true},
 	"/grpc.health.v1.Health/List":  {AllowAnonymous: true},
@@ -178,6 +206,15 @@ var Methods = map[string]Method{
 	HTTPAPI + "GetTransaction":   {Permissions: []Permission{describeTransactionalID}, Alternatives: []Permission{describeGroup}},
 	HTTPAPI + "AbortTransaction": {Permissions: []Permission{writeTransactionalID}, Alternatives: []Permission{readGroup, alterCluster}},
 
+	// The HTTP API: subjects.
+	HTTPAPI + "ListSubjects":      {Permissions: []Permission{readSubject}, AnyUser: true},
+	HTTPAPI + "GetSubject":        {Permissions: []Permission{readSubject}},
+	HTTPAPI + "AlterSubject":      {Permissions: []Permission{alterSubjectConfigs}},
+	HTTPAPI + "DeleteSubject":     {Permissions: []Permission{deleteSubject}},
+	HTTPAPI + "GetSubjectVersion": {Permissions: []Permission{readSubject}},
+	HTTPAPI + "CheckSchema":       {Permissions: []Permission{readSubject}},
+	HTTPAPI + "RegisterSchema":    {Permissions: []Permission{writeSubject}},
+
 	// The HTTP API: the cluster.
 	HTTPAPI + "GetCluster":        {Permissions: []Permission{describeCluster}, Diagnostic: true},
 	HTTPAPI + "ListClusterEvents": {Permissions: []Permission{describeCluster}, Diagnostic: true},
@@ -187,8 +224,56 @@ var Methods = map[string]Method{
 	HTTPAPI + "DecommissionNode":  {Permissions: []Permission{alterCluster}},
 	HTTPAPI + "TransferLeader":    {Permissions: []Permission{alterCluster}},
 
+	// The HTTP API: moves and the balancer.
+	HTTPAPI + "ListMoves":      {Permissions: []Permission{describeCluster}},
+	HTTPAPI + "MovePartitions": {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "CancelMove":     {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "PinPartitions":  {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "GetBalance":     {Permissions: []Permission{describeCluster}},
+	HTTPAPI + "SetBalanceMode": {Permissions: []Permission{alterCluster}},
+	HTTPAPI + "SetShardCount":  {Permissions: []Permission{alterCluster}},
+
 	// The HTTP API: charts.
 	HTTPAPI + "GetCharts": {Permissions: []Permission{describeCluster, describeTopic, describeGroup}},
+
+	// The Confluent-compatible routes of the schema registry. The routes for the settings of a subject also accept a
+	// context, which requires alterCluster.
+	HTTPRegistry + "GetRoot":                   {AllowAnonymous: true},
+	HTTPRegistry + "GetClusterID":              {AnyUser: true},
+	HTTPRegistry + "GetServerVersion":          {AnyUser: true},
+	HTTPRegistry + "ListSchemaTypes":           {AnyUser: true},
+	HTTPRegistry + "ListContexts":              {AnyUser: true},
+	HTTPRegistry + "ListSchemas":               {Permissions: []Permission{readSubject}, AnyUser: true},
+	HTTPRegistry + "ListSubjects":              {Permissions: []Permission{readSubject}, AnyUser: true},
+	HTTPRegistry + "GetSchema":                 {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "GetSchemaText":             {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "ListSchemaSubjects":        {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "ListSchemaVersions":        {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "GetSchemaByGUID":           {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "ListGUIDIDs":               {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "LookUpSchema":              {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "ListVersions":              {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "GetVersion":                {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "GetVersionText":            {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "GetVersionByMetadata":      {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "ListReferrers":             {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "CheckCompatibility":        {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "CheckVersionCompatibility": {Permissions: []Permission{readSubject}},
+	HTTPRegistry + "RegisterSchema":            {Permissions: []Permission{writeSubject}},
+	HTTPRegistry + "DeleteSubject":             {Permissions: []Permission{deleteSubject}},
+	HTTPRegistry + "DeleteVersion":             {Permissions: []Permission{deleteSubject}},
+	HTTPRegistry + "GetGlobalConfig":           {Permissions: []Permission{readSubject}, Alternatives: []Permission{{access.DescribeConfigs, access.Subjects}}},
+	HTTPRegistry + "SetGlobalConfig":           {Permissions: []Permission{alterCluster}},
+	HTTPRegistry + "DeleteGlobalConfig":        {Permissions: []Permission{alterCluster}},
+	HTTPRegistry + "GetConfig":                 {Permissions: []Permission{readSubject}, Alternatives: []Permission{{access.DescribeConfigs, access.Subjects}}},
+	HTTPRegistry + "SetConfig":                 {Permissions: []Permission{alterSubjectConfigs}, Alternatives: []Permission{alterCluster, writeSubject}},
+	HTTPRegistry + "DeleteConfig":              {Permissions: []Permission{alterSubjectConfigs}, Alternatives: []Permission{alterCluster}},
+	HTTPRegistry + "GetGlobalMode":             {Permissions: []Permission{readSubject}, Alternatives: []Permission{{access.DescribeConfigs, access.Subjects}}},
+	HTTPRegistry + "SetGlobalMode":             {Permissions: []Permission{alterCluster}},
+	HTTPRegistry + "DeleteGlobalMode":          {Permissions: []Permission{alterCluster}},
+	HTTPRegistry + "GetMode":                   {Permissions: []Permission{readSubject}, Alternatives: []Permission{{access.DescribeConfigs, access.Subjects}}},
+	HTTPRegistry + "SetMode":                   {Permissions: []Permission{alterSubjectConfigs}, Alternatives: []Permission{alterCluster}},
+	HTTPRegistry + "DeleteMode":                {Permissions: []Permission{alterSubjectConfigs}, Alternatives: []Permission{alterCluster}},
 
 	Kafka + "ApiVersions":                  {AllowAnonymous: true},
 	Kafka + "SASLHandshake":                {AllowAnonymous: true},

@@ -36,7 +36,10 @@ type partitionBatch struct {
 
 // failure returns the reason why the batch was not written, or nil if it was.
 func (p *partitionBatch) failure() error {
-	if p.err != nil || p.result.Reason == reason.None {
+	switch {
+	case p.err == nil && p.moved():
+		return routing.NoLeader(p.shard, shard.ErrMoved) // clients do not know MOVED
+	case p.err != nil || p.result.Reason == reason.None:
 		return p.err
 	}
 	e := &reason.Error{Reason: p.result.Reason}
@@ -120,13 +123,17 @@ func (r *appendRequest) run(ctx context.Context) {
 	results, err := local.Append(ctx, wireBatches(r.batches), r.durable)
 	if r.finishOrRetry(results, err) {
 		r.appendOnLeader(ctx, r.batches, !routing.IsDefiniteFailure(reason.Of(err).Reason))
+		return
+	}
+	if moved := r.b.awaitMovedBatches(ctx, r.batches, false); len(moved) > 0 {
+		r.appendOnLeader(ctx, moved, false)
 	}
 }
 
 // finishOrRetry handles the result of the first attempt on the local replica. It returns true if the append must be
-// retried, and otherwise records the outcome.
+// retried on the shard's leader, and otherwise records the outcome, which may be MOVED.
 func (r *appendRequest) finishOrRetry(results []shard.AppendResult, err error) (retry bool) {
-	if err != nil {
+	if err != nil && !isMoved(err) {
 		switch routing.Decide(reason.Of(err).Reason, r.idempotent) {
 		case routing.Retry:
 			return true
@@ -142,40 +149,13 @@ func (r *appendRequest) finishOrRetry(results []shard.AppendResult, err error) (
 // setOutcome records the outcome of one attempt in all batches.
 func (r *appendRequest) setOutcome(results []shard.AppendResult, err error) {
 	for i, p := range r.batches {
-		if err != nil {
-			p.err = reason.Of(err)
-		} else {
+		switch {
+		case err == nil:
 			p.result = results[i]
-		}
-	}
-}
-
-// appendOnLeader appends batches on the shard's leader, which may be another node, and records their outcomes.
-// maybeStored means that an earlier attempt may have stored the batches.
-func (r *appendRequest) appendOnLeader(ctx context.Context, batches []*partitionBatch, maybeStored bool) {
-	call := routing.Call{Shard: r.shard, Idempotent: r.idempotent, MaybeWritten: maybeStored}
-	if r.idempotent {
-		call.AttemptTimeout = appendAttemptTimeout
-		if r.durable {
-			call.AttemptTimeout = durableAttemptTimeout
-		}
-	}
-	data := wireBatches(batches)
-	var results []shard.AppendResult
-	forwarded := false
-	err := r.b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
-		maybeStored, forwarded = t.MaybeWritten, t.NodeID != r.b.cfg.NodeID
-		results, err = t.Append(ctx, data, r.durable)
-		return err
-	})
-	for i, p := range batches {
-		p.err = err
-		if err != nil {
-			continue
-		}
-		p.result, p.forwarded = results[i], forwarded
-		if maybeStored && (mayHideEarlierWrite(results[i].Reason) || p.conditionMayHoldLater()) {
-			p.err = routing.OutcomeUnknown(p.failure())
+		case isMoved(err):
+			p.result = shard.AppendResult{Reason: reason.Moved}
+		default:
+			p.err = reason.Of(err)
 		}
 	}
 }
@@ -191,7 +171,7 @@ func wireBatches(batches []*partitionBatch) []shard.AppendBatch {
 // mayHideEarlierWrite reports whether an earlier attempt may have stored a batch even though its retry was rejected.
 // That is possible if the cause of the rejection can arise between two attempts.
 func mayHideEarlierWrite(why reason.Reason) bool {
-	return why == reason.ProducerFenced || why == reason.UnknownProducer || why == reason.PartitionNotFound
+	return why == reason.ProducerFenced || why == reason.UnknownProducer || why == reason.PartitionNotFound || why == reason.Moved
 }
 
 // outcome returns the written batches, or an error if any batch was not written. After a partial write, the error lists

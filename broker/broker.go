@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/lag"
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -98,6 +99,9 @@ func (b *Broker) View() *fsm.View { return b.meta.View() }
 
 // Auth returns the authorizer that the broker uses.
 func (b *Broker) Auth() *auth.Authorizer { return b.auth }
+
+// Registry returns the schema registry.
+func (b *Broker) Registry() *registry.Registry { return b.cfg.Registry }
 
 // Alive reports whether this node considers another node to be up and not leaving.
 func (b *Broker) Alive(nodeID string) bool { return b.cfg.Alive(nodeID) }

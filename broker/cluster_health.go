@@ -73,24 +73,11 @@ func (b *Broker) assess(ctx context.Context, previous *ClusterHealth) *ClusterHe
 		h.Report = health.Assess(cluster, baseline)
 	}
 	h.Time, h.commits = time.Now(), health.CommitsOf(cluster)
-	if previous != nil && previous.View.SameTopics(h.View) {
-		h.ShardPartitions = previous.ShardPartitions
-	} else {
-		h.ShardPartitions = countPartitions(h.View)
+	h.ShardPartitions = make(map[uint32]int)
+	for _, number := range h.View.ShardNumbers() {
+		h.ShardPartitions[number] = h.View.ShardPartitions(number)
 	}
 	return h
-}
-
-func countPartitions(view *fsm.View) map[uint32]int {
-	counts := make(map[uint32]int)
-	for t := range view.Topics() {
-		for _, id := range t.PartitionIDs {
-			if p, ok := view.Partition(id); ok {
-				counts[p.Shard]++
-			}
-		}
-	}
-	return counts
 }
 
 // NodeStates maps the state of a node to its name in the public APIs.
@@ -101,7 +88,7 @@ var NodeStates = map[fsm.NodeState]client.NodeState{
 // forAssessment returns the fields of the status that health.Assess reads, as a client would receive them.
 func (s *ClusterStatus) forAssessment() client.Cluster {
 	c := client.Cluster{AskedNode: s.NodeID, MetadataLeader: s.MetadataLeader, Standing: client.Standing{
-		JoiningNodes: s.JoiningNodes, WantedShards: int(s.View.NumShards()), MetadataVoters: s.MetadataVoters, Outdated: s.Outdated,
+		JoiningNodes: s.JoiningNodes, WantedShards: len(s.View.ShardNumbers()), MetadataVoters: s.MetadataVoters, Outdated: s.Outdated,
 	}}
 	if s.WaitsFor != "" {
 		c.Founding = &client.Founding{WaitsFor: s.WaitsFor}
@@ -117,7 +104,7 @@ func (s *ClusterStatus) forAssessment() client.Cluster {
 	}
 	for _, sh := range s.Shards {
 		shard := client.Shard{
-			Number: sh.Number, Leader: sh.Leader, CommitIndex: sh.MostRecent.CommitIndex, UploadBacklogBytes: sh.MostRecent.UploadBacklogBytes,
+			Number: sh.Number, State: sh.State, Leader: sh.Leader, CommitIndex: sh.MostRecent.CommitIndex, UploadBacklogBytes: sh.MostRecent.UploadBacklogBytes,
 		}
 		for _, r := range sh.Replicas {
 			shard.Replicas = append(shard.Replicas, client.Replica{Node: fsm.NodeOf(r.ReplicaID), Role: r.Role, AppliedIndex: r.AppliedIndex})

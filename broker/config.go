@@ -13,7 +13,9 @@ import (
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/cluster/balancer"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -38,6 +40,7 @@ type Metadata interface {
 // returns a *fsm.Rejection if the change was rejected. metadata.Commands implements it. Implementations must be safe
 // for concurrent use.
 type Commands interface {
+	ScalingCommands
 	// ChangeTopics applies the changes in order and returns one error for each.
 	ChangeTopics(ctx context.Context, featureLevel uint32, changes []fsm.TopicCommand) []error
 	TrimPartition(ctx context.Context, partitionID uint64, logStart int64) error
@@ -71,6 +74,8 @@ type Config struct {
 	Commands Commands
 	// Auth authorizes each request for the caller in the request's context.
 	Auth *auth.Authorizer
+	// Registry is the schema registry. It may be nil if no request or topic uses schemas.
+	Registry *registry.Registry
 	// Router sends requests to shard leaders.
 	Router  *routing.Router
 	History History
@@ -97,6 +102,10 @@ type Config struct {
 	ObjectStore string
 	// Report returns this node's report for the cluster status. It may be nil.
 	Report func(ctx context.Context) *routing.NodeReport
+	// Balance returns the balancer's report. If nil, requests for it fail.
+	Balance func(ctx context.Context) (*balancer.Report, error)
+	// Meter counts the bytes that consumers receive, for the balancer. It may be nil.
+	Meter *balancer.Meter
 	// Events holds the recent events of this node. It may be nil.
 	Events *events.Log
 	// MergePolicy determines which merges, purges and compactions are reported as due.

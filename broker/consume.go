@@ -222,6 +222,7 @@ func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandl
 		return 0, err
 	}
 	c.b.auth.Charge(ctx, access.ConsumeBytes, len(f.Batches))
+	c.b.cfg.Meter.CountOut(c.ref.partition.ID, len(f.Batches))
 	f.End, f.MaxBytes = c.end, c.maxBytes
 	next, records, err := handle(&f)
 	if errors.Is(err, ErrUndecodable) {

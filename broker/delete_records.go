@@ -58,13 +58,21 @@ func (b *Broker) DeleteRecords(ctx context.Context, topic string, number int32, 
 
 // flush blocks until the partition is uploaded up to end. This node must be the leader.
 func (b *Broker) flush(ctx context.Context, ref partitionRef, end int64, timeout time.Duration) error {
-	local, err := b.requireLeader(ref.partition.Shard)
-	if err != nil {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return local.Flush(ctx, ref.partition.ID, end)
+	for {
+		p := b.relocate(ref.partition)
+		local, err := b.requireLeader(p.Shard)
+		if err == nil {
+			err = local.Flush(ctx, p.ID, end)
+		}
+		if !isMoved(err) {
+			return err
+		}
+		if err := b.awaitMove(ctx, p.ID, p.Shard); err != nil {
+			return err
+		}
+	}
 }
 
 // findTimeFrom scans from start to end for the first record whose timestamp is at least timestampMs. It returns end and

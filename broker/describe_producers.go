@@ -19,7 +19,7 @@ type PartitionProducers struct {
 }
 
 // DescribeProducers fills in the idempotent producers of each partition from this node's replicas. A partition without
-// a local replica fails with NOT_LEADER.
+// a local replica that holds it fails with NOT_LEADER.
 func (b *Broker) DescribeProducers(ctx context.Context, partitions []PartitionProducers) {
 	// A shard keeps its producers in one list, which is scanned once for all of its partitions.
 	ids, indexes := make(map[uint32][]uint64), make(map[uint32][]int)
@@ -39,6 +39,11 @@ func (b *Broker) DescribeProducers(ctx context.Context, partitions []PartitionPr
 			}
 			continue
 		}
+		// A partition that arrives or leaves during the lookup would seem to have no producers.
+		held := make([]bool, len(ids[number]))
+		for k, id := range ids[number] {
+			held[k] = local.Holds(id)
+		}
 		found := local.Producers(ids[number])
 		starts := make(map[uint64]map[int64]int64)
 		for _, part := range local.OpenParts(ids[number]) {
@@ -48,6 +53,10 @@ func (b *Broker) DescribeProducers(ctx context.Context, partitions []PartitionPr
 			starts[part.PartitionID][part.Producer.ID] = part.FirstOffset
 		}
 		for k, i := range indexes[number] {
+			if !held[k] || !local.Holds(ids[number][k]) {
+				partitions[i].Err = &shard.NotLeaderError{Shard: number}
+				continue
+			}
 			partitions[i].Producers, partitions[i].TransactionStarts = found[ids[number][k]], starts[ids[number][k]]
 		}
 	}

@@ -43,7 +43,7 @@ func (b *Broker) DescribeTopics(ctx context.Context, topics []*fsm.Topic) []*Top
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			leader := leaders[p.Shard]
-			p.Leader, p.LeaderEpoch = leader.NodeID, leaderEpoch(view, *leader)
+			p.Leader, p.LeaderEpoch = leader.NodeID, leaderEpoch(view, p.Partition, *leader)
 			if inSync[p.Shard] == nil {
 				inSync[p.Shard] = b.inSync(p.Replicas, *leader)
 			}
@@ -63,11 +63,11 @@ func (b *Broker) findLeaders(ctx context.Context, leaders map[uint32]*routing.Le
 }
 
 // leaderEpoch converts a leader's Raft term to a Kafka leader epoch.
-func leaderEpoch(view *fsm.View, leader routing.LeaderInfo) int32 {
+func leaderEpoch(view *fsm.View, p *fsm.Partition, leader routing.LeaderInfo) int32 {
 	if leader.NodeID == "" {
 		return -1
 	}
-	return view.LeaderEpoch(leader.Term)
+	return view.LeaderEpoch(p, leader.Term)
 }
 
 // describePartitions describes a topic's partitions except for their leaders, and adds their shards to leaders.

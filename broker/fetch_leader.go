@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
@@ -38,6 +39,8 @@ type PartitionRead struct {
 	ReadOutcome
 
 	ref partitionRef
+	// watchedShard is the shard whose replica wakes the request if the partition gets new records.
+	watchedShard uint32
 }
 
 // ReadOutcome is the result of a PartitionRead.
@@ -125,11 +128,17 @@ func (b *Broker) ReadPartitions(ctx context.Context, reads []PartitionRead, minB
 	for i := range reads {
 		r := &reads[i]
 		b.countConsumed(r.Topic, "", r.Records.Records) // a fetch request does not name the group
+		if r.Bytes() > 0 {
+			b.cfg.Meter.CountOut(r.ref.partition.ID, r.Bytes())
+		}
 		if r.ref.partition != nil && !errors.Is(r.Err, ErrUnknownEpoch) {
-			hints.add(r.ref.partition.Shard, &r.LeaderHint, r.Err)
+			hints.add(r.ref.partition.ID, &r.LeaderHint, r.Err)
 		}
 	}
 	b.fillLeaderHints(ctx, hints)
+	for i := range reads {
+		b.redirectFromFormerReplica(&reads[i])
+	}
 }
 
 // poll reads the partitions until there are enough records or the wait is over, and returns the size of the records.
@@ -147,9 +156,10 @@ func (b *Broker) poll(ctx context.Context, reads []PartitionRead, minBytes, maxB
 		if pass.bytes >= min(minBytes, max(pass.maxBytes, 1)) || remaining <= 0 || len(reads) == 0 || b.polls.Ended() || ctx.Err() != nil {
 			return pass.bytes
 		}
-		if first { // read again, in case records arrived before the watch was set
+		if first || slices.ContainsFunc(reads, func(r PartitionRead) bool { return r.ref.partition.Shard != r.watchedShard }) {
+			stop()
 			stop = b.watch(reads, changed)
-			continue
+			continue // read again, in case records arrived before the watch was set
 		}
 		dropRecords(ctx, reads) // the client chooses how long to wait, so hold no memory during the wait
 		if !b.awaitChange(ctx, changed, remaining) && pass.bytes == 0 {
@@ -211,7 +221,7 @@ func (b *Broker) watch(reads []PartitionRead, changed chan<- struct{}) (stop fun
 	byShard := make(map[uint32][]uint64)
 	for i := range reads {
 		p := reads[i].ref.partition
-		byShard[p.Shard] = append(byShard[p.Shard], p.ID)
+		byShard[p.Shard], reads[i].watchedShard = append(byShard[p.Shard], p.ID), p.Shard
 	}
 	var stops []func()
 	for number, ids := range byShard {

@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -32,6 +33,8 @@ type readPass struct {
 	bytes     int           // bytes read so far
 	full      bool          // a batch did not fit into what is left of maxBytes
 	wait      time.Duration // how long the request may wait in total; the pass may shorten it
+	// movesUntil is when the pass stops waiting for moves. It is zero until the first wait.
+	movesUntil time.Time
 }
 
 func (p *readPass) readAll(ctx context.Context, reads []PartitionRead, timeout time.Duration) {
@@ -39,8 +42,7 @@ func (p *readPass) readAll(ctx context.Context, reads []PartitionRead, timeout t
 	defer cancel()
 	for i := range reads {
 		r := &reads[i]
-		r.ReadOutcome = ReadOutcome{}
-		if err := p.resolve(ctx, r); err != nil {
+		if err := p.resolveAcrossMoves(ctx, r); err != nil {
 			r.Err = reason.Of(err)
 		}
 	}
@@ -186,7 +188,7 @@ func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) erro
 	readable := leaderRange(ends, r.ref.partition)
 	epoch := int32(-1)
 	if r.CurrentEpoch > 0 || r.LastEpoch > 0 {
-		epoch = p.localLeaderEpoch(local)
+		epoch = p.localLeaderEpoch(local, r.ref.partition)
 	}
 	if err := compareEpochs(r.CurrentEpoch, epoch); err != nil {
 		return err
@@ -215,6 +217,9 @@ func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) erro
 // queries the leader before it reports an offset as out of range.
 func (p *readPass) resolveOnFollower(ctx context.Context, local routing.Replica, r *PartitionRead, notLeader error) error {
 	partition := r.ref.partition
+	if !local.Holds(partition.ID) {
+		return shard.ErrMoved
+	}
 	ends := local.Bounds(partition.ID)
 	source := replicaRange(ends, partition, ReadUncommitted).source(r.Offset)
 	r.follower = true

@@ -14,10 +14,17 @@ func (b *Broker) Leads(shard uint32) bool {
 	return ok && local.LedTerm() > 0
 }
 
-// OnLeaderNode calls attempt with the id of the node that leads a shard. It retries until attempt succeeds or fails
-// permanently, or until ctx is done. attempt must be idempotent.
-func (b *Broker) OnLeaderNode(ctx context.Context, shard uint32, attempt func(ctx context.Context, nodeID string) error) error {
-	return b.router.OnLeader(ctx, routing.Call{Shard: shard, Idempotent: true}, func(ctx context.Context, t routing.Target) error {
+// Coordinates reports whether this node leads the shard of a slot and is ready to serve its requests.
+func (b *Broker) Coordinates(slot uint32) bool {
+	number, ok := b.meta.View().SlotShard(slot)
+	return ok && b.Leads(number)
+}
+
+// OnCoordinatorNode calls attempt with the id of the node that leads the shard of a slot. It retries until attempt
+// succeeds or fails permanently, or until ctx is done. attempt must be idempotent.
+func (b *Broker) OnCoordinatorNode(ctx context.Context, slot uint32, attempt func(ctx context.Context, nodeID string) error) error {
+	locate := func(v *fsm.View) (uint32, bool) { return v.SlotShard(slot) }
+	return b.router.OnLeader(ctx, routing.Call{Locate: locate, Idempotent: true}, func(ctx context.Context, t routing.Target) error {
 		return attempt(ctx, t.NodeID)
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -19,6 +20,9 @@ import (
 // shardGroups queries a shard's leader for the named consumer groups, or for all of them if no name is given.
 func (b *Broker) shardGroups(ctx context.Context, number uint32, names ...string) (groups []group.NamedState, coordinator string, err error) {
 	call := routing.Call{Shard: number, Idempotent: true, Read: true, AttemptTimeout: appendAttemptTimeout}
+	if len(names) == 1 {
+		call.Locate = routing.GroupShard(names[0])
+	}
 	err = b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
 		coordinator = t.NodeID
 		groups, err = t.Groups(ctx, names)
@@ -86,28 +90,44 @@ func (b *Broker) Groups(ctx context.Context) ([]GroupSummary, error) {
 	if err != nil {
 		return nil, err
 	}
+	byName := make(map[string]GroupSummary)
+	for range listAttempts {
+		err = b.collectGroups(ctx, view, byName)
+		latest := b.meta.View()
+		if slots.MovedBetween(view, latest) == (slots.Set{}) {
+			break
+		}
+		view = latest
+	}
+	if err != nil {
+		return nil, err
+	}
+	return slices.SortedFunc(maps.Values(byName), func(x, y GroupSummary) int { return cmp.Compare(x.Name, y.Name) }), nil
+}
+
+// listAttempts limits how often a listing is repeated because slots have moved, and it may have missed their groups.
+const listAttempts = 3
+
+// collectGroups adds the groups of all shards that the caller may describe to byName. Both shards of a move may list a
+// group.
+func (b *Broker) collectGroups(ctx context.Context, view *fsm.View, byName map[string]GroupSummary) error {
 	var mu sync.Mutex
-	var all []GroupSummary
 	eg, egCtx := errgroup.WithContext(ctx)
 	eg.SetLimit(listConcurrency)
-	for number := range min(view.NumShards(), fsm.GroupSlots) {
+	for _, number := range slots.Shards(view) {
 		eg.Go(func() error {
 			found, _, err := b.shardGroups(egCtx, number)
 			mu.Lock()
 			defer mu.Unlock()
 			for _, g := range found {
 				if !b.isHidden(ctx, access.Group(g.Name)) {
-					all = append(all, GroupSummary{b.FilterTopics(ctx, g), number})
+					byName[g.Name] = GroupSummary{b.FilterTopics(ctx, g), number}
 				}
 			}
 			return err
 		})
 	}
-	if err := eg.Wait(); err != nil {
-		return nil, err
-	}
-	slices.SortFunc(all, func(x, y GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
-	return all, nil
+	return eg.Wait()
 }
 
 // GroupInfo describes a group.

@@ -10,7 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -143,33 +143,35 @@ func (b *Broker) FindGroups(ctx context.Context, q GroupQuery) (*GroupList, erro
 	if err != nil {
 		return nil, err
 	}
-	shards := min(view.NumShards(), fsm.GroupSlots)
+	shards := slots.Shards(view)
 	// The coordinators can rank their groups only if nothing is filtered out afterward.
 	scope, top := b.auth.Scope(ctx), 0
 	if q.ByLag && q.Search == "" && q.Topic == "" &&
 		scope.AllowsAll(access.Describe, access.Groups) && scope.AllowsAll(access.Describe, access.Topics) {
 		top = q.Limit
 	}
-	found, errs := make([]lag.List, shards), make([]error, shards)
+	found, errs := make([]lag.List, len(shards)), make([]error, len(shards))
 	var wg sync.WaitGroup
-	for number := range shards {
-		wg.Go(func() { found[number], errs[number] = b.router.GroupSummaries(queryCtx, b.lagMonitor, number, top) })
+	for k, number := range shards {
+		wg.Go(func() { found[k], errs[k] = b.router.GroupSummaries(queryCtx, b.lagMonitor, number, top) })
 	}
 	wg.Wait()
 
 	list, search := &GroupList{}, strings.ToLower(q.Search)
 	hidden := func(t lag.TopicLag) bool { return !scope.Allows(access.Describe, access.Topic(t.Topic)) }
-	for number := range shards {
-		if errs[number] != nil {
+	seen := make(map[string]bool) // both shards of a move may list a group
+	for k, number := range shards {
+		if errs[k] != nil {
 			list.UnavailableShards = append(list.UnavailableShards, number)
 			continue
 		}
-		list.Omitted += found[number].Omitted
-		for i := range found[number].Groups {
-			g := &found[number].Groups[i]
-			if search != "" && !strings.Contains(strings.ToLower(g.Name), search) || !scope.Allows(access.Describe, access.Group(g.Name)) {
+		list.Omitted += found[k].Omitted
+		for i := range found[k].Groups {
+			g := &found[k].Groups[i]
+			if seen[g.Name] || search != "" && !strings.Contains(strings.ToLower(g.Name), search) || !scope.Allows(access.Describe, access.Group(g.Name)) {
 				continue
 			}
+			seen[g.Name] = true
 			if slices.ContainsFunc(g.Topics, hidden) {
 				g.Topics = slices.DeleteFunc(slices.Clone(g.Topics), hidden)
 			}

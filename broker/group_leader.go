@@ -6,6 +6,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/group/classic"
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -55,8 +56,8 @@ type ListedGroup struct {
 // LocalGroups returns the groups that this node coordinates and that the caller may describe.
 func (b *Broker) LocalGroups(ctx context.Context) ([]ListedGroup, error) {
 	var all []ListedGroup
-	for _, sh := range b.meta.View().Shards() {
-		local, leads := b.router.LocalLeader(sh.Number)
+	for _, number := range slots.Shards(b.meta.View()) {
+		local, leads := b.router.LocalLeader(number)
 		if !leads {
 			continue
 		}
@@ -77,7 +78,12 @@ func (b *Broker) LocalGroups(ctx context.Context) ([]ListedGroup, error) {
 			all = append(all, ListedGroup{group.NamedState{Name: name}, &rebalance})
 		}
 	}
-	return slices.DeleteFunc(all, func(g ListedGroup) bool { return b.isHidden(ctx, access.Group(g.Name)) }), nil
+	seen := make(map[string]bool, len(all)) // this node may lead both shards of a move
+	return slices.DeleteFunc(all, func(g ListedGroup) bool {
+		repeated := seen[g.Name]
+		seen[g.Name] = true
+		return repeated || b.isHidden(ctx, access.Group(g.Name))
+	}), nil
 }
 
 // State returns the group's replicated state, or group.ErrNoGroup if the group does not exist.

@@ -58,7 +58,8 @@ func (b *Broker) runGroupCommand(ctx context.Context, cmd group.Command) (result
 	if err != nil {
 		return result, err
 	}
-	err = b.router.OnLeader(ctx, routing.Call{Shard: number, Idempotent: true, AttemptTimeout: appendAttemptTimeout}, func(ctx context.Context, t routing.Target) (err error) {
+	call := routing.Call{Shard: number, Locate: routing.GroupShard(cmd.Group), Idempotent: true, AttemptTimeout: appendAttemptTimeout}
+	err = b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
 		result, err = t.RunGroup(ctx, cmd)
 		if err != nil && t.MaybeWritten && alreadyApplied(cmd, reason.Of(err).Reason) {
 			return nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -24,28 +25,38 @@ func (b *Broker) DescribeLocalTransaction(ctx context.Context, id string) (txn.S
 // ListLocalTransactions returns the transactional ids that this node coordinates and that the caller may describe.
 //
 // Kafka clients combine the lists of all nodes, and Flink relies on the result to find the transactions to abort. The
-// call therefore fails if any shard has no leader, because no node would list that shard's ids.
+// call therefore fails if a shard with slots has no leader, or if slots move meanwhile, because no node might list their
+// ids.
 func (b *Broker) ListLocalTransactions(ctx context.Context) ([]txn.State, error) {
 	view, err := b.viewWithShards(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var all []txn.State
-	for _, sh := range view.Shards() {
-		local, leads := b.router.LocalLeader(sh.Number)
+	for _, number := range slots.Shards(view) {
+		local, leads := b.router.LocalLeader(number)
 		if !leads {
-			if leader := b.router.LiveLeader(ctx, sh.Number).NodeID; leader == "" || leader == b.cfg.NodeID {
-				return nil, routing.NoLeader(sh.Number, nil)
+			if leader := b.router.LiveLeader(ctx, number).NodeID; leader == "" || leader == b.cfg.NodeID {
+				return nil, routing.NoLeader(number, nil)
 			}
 			continue
 		}
+		local.TransactionCoordinator().AwaitSettled(ctx)
 		states, err := local.TransactionCoordinator().List(false)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, states...)
 	}
-	return slices.DeleteFunc(all, func(s txn.State) bool { return b.isHidden(ctx, access.TransactionalID(s.ID)) }), nil
+	if slots.MovedBetween(view, b.meta.View()) != (slots.Set{}) {
+		return nil, txn.ErrNotReady // the client retries
+	}
+	seen := make(map[string]bool, len(all)) // this node may lead both shards of a move
+	return slices.DeleteFunc(all, func(s txn.State) bool {
+		repeated := seen[s.ID]
+		seen[s.ID] = true
+		return repeated || b.isHidden(ctx, access.TransactionalID(s.ID))
+	}), nil
 }
 
 // AbortInPartition aborts the transaction that a producer has open in a partition that this node leads, and waits for

@@ -76,8 +76,9 @@ func (b *Broker) assignTransaction(ctx context.Context, p KafkaProducer, writes 
 			batch.err = err
 			continue
 		}
-		// A leader that has not applied all earlier entries may still have the part of the previous transaction.
-		if b.Leads(batch.shard) {
+		// A leader that has not applied all earlier entries may still have the part of the previous transaction. So
+		// may a shard that the partition is leaving.
+		if b.Leads(batch.shard) && local.Holds(batch.batch.PartitionID) {
 			if open, ok := local.OpenTransaction(batch.batch.PartitionID, p.Producer.ID); ok && open.ID == p.ID && open.Producer == p.Producer {
 				batch.batch.Transaction = &open
 				continue
@@ -131,7 +132,7 @@ func (b *Broker) commitPending(ctx context.Context, c *OffsetCommit, offsets []g
 	if pending.Transaction, err = b.joinTransaction(joinCtx, c.KafkaTransaction, txn.NewParticipants(nil, []string{c.Group})); err != nil {
 		return err
 	}
-	if err := local.TransactionCoordinator().AdmitOffsets(c.KafkaTransaction.ID, c.KafkaTransaction.Origin); err != nil {
+	if err := local.TransactionCoordinator().AdmitOffsets(c.KafkaTransaction.ID, c.Group, c.KafkaTransaction.Origin); err != nil {
 		return err
 	}
 	return local.CommitPending(ctx, pending)

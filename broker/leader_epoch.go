@@ -33,14 +33,14 @@ func compareEpochs(requested, current int32) error {
 	}
 }
 
-// localLeaderEpoch returns the leader epoch of a shard that this node leads. It returns -1 if epochs are not checked or
+// localLeaderEpoch returns the leader epoch of a partition that this node leads. It returns -1 if epochs are not checked or
 // a leader transfer is in progress.
-func (b *Broker) localLeaderEpoch(local routing.Replica) int32 {
+func (b *Broker) localLeaderEpoch(local routing.Replica, p *fsm.Partition) int32 {
 	view, term := b.meta.View(), local.LedTerm()
 	if term == 0 || !checksEpochs(view) {
 		return -1
 	}
-	return leaderEpoch(view, routing.LeaderInfo{NodeID: b.cfg.NodeID, Term: term})
+	return leaderEpoch(view, p, routing.LeaderInfo{NodeID: b.cfg.NodeID, Term: term})
 }
 
 // CheckLeaderEpoch compares a request's leader epoch, if it has one, with the partition's current epoch, and returns
@@ -60,7 +60,7 @@ func (b *Broker) CheckLeaderEpoch(ctx context.Context, topic string, number, req
 	if leader.NodeID == "" {
 		return -1, routing.NoLeader(ref.partition.Shard, nil)
 	}
-	current := leaderEpoch(b.meta.View(), leader)
+	current := leaderEpoch(b.meta.View(), ref.partition, leader)
 	return current, compareEpochs(requested, current)
 }
 

@@ -19,13 +19,13 @@ type LeaderHint struct {
 	LeaderEpoch int32
 }
 
-// leaderHints collects, by shard, the NextLeader fields of the partitions that this node does not lead.
-type leaderHints map[uint32][]*LeaderHint
+// leaderHints collects the hints for the partitions that this node does not lead, with their partition ids.
+type leaderHints map[*LeaderHint]uint64
 
 // add collects a hint if err means that this node is not the leader.
-func (m leaderHints) add(shard uint32, hint *LeaderHint, err error) {
-	if err != nil && routing.Decide(reason.Of(err).Reason, false) == routing.Retry {
-		m[shard] = append(m[shard], hint)
+func (m leaderHints) add(partitionID uint64, hint *LeaderHint, err error) {
+	if isMoved(err) || err != nil && routing.Decide(reason.Of(err).Reason, false) == routing.Retry {
+		m[hint] = partitionID
 	}
 }
 
@@ -36,16 +36,17 @@ func (b *Broker) fillLeaderHints(ctx context.Context, m leaderHints) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderHintTimeout)
 	defer cancel()
-	leaders := make(map[uint32]*routing.LeaderInfo, len(m))
-	for number := range m {
-		leaders[number] = new(routing.LeaderInfo)
+	view, leaders := b.meta.View(), make(map[uint32]*routing.LeaderInfo)
+	for _, id := range m {
+		if p, ok := view.Partition(id); ok {
+			leaders[p.Shard] = new(routing.LeaderInfo)
+		}
 	}
 	b.findLeaders(ctx, leaders)
-	view := b.meta.View()
-	for number, hints := range m {
-		leader := leaders[number]
-		for _, hint := range hints {
-			*hint = LeaderHint{leader.NodeID, leaderEpoch(view, *leader)}
+	for hint, id := range m {
+		if p, ok := view.Partition(id); ok {
+			leader := leaders[p.Shard]
+			*hint = LeaderHint{leader.NodeID, leaderEpoch(view, p, *leader)}
 		}
 	}
 }

@@ -216,7 +216,7 @@ func (b *Broker) findHighestTime(ctx context.Context, ref partitionRef, isolatio
 func (b *Broker) findTimeOnLeader(ctx context.Context, p *fsm.Partition, timestampMs int64) (found routing.FindTimeResult, err error) {
 	ctx, cancel := routing.WithLeaderTimeout(ctx)
 	defer cancel()
-	err = b.router.OnLeader(ctx, routing.Call{Shard: p.Shard, Idempotent: true, Read: true}, func(ctx context.Context, t routing.Target) (err error) {
+	err = b.router.OnLeader(ctx, routing.ReadOf(p, 0), func(ctx context.Context, t routing.Target) (err error) {
 		found, err = t.FindTime(ctx, p.ID, timestampMs)
 		return err
 	})

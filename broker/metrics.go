@@ -57,7 +57,7 @@ var (
 // errorType maps an error reason to a value of the error_type label.
 func errorType(why reason.Reason) string {
 	switch why {
-	case reason.InvalidField, reason.CorruptBatch, reason.TopicExists:
+	case reason.InvalidField, reason.CorruptBatch, reason.InvalidRecord, reason.TopicExists:
 		return typeInvalid
 	case reason.TopicNotFound, reason.PartitionNotFound, reason.NodeNotFound, reason.GroupNotFound:
 		return typeNotFound
@@ -71,7 +71,7 @@ func errorType(why reason.Reason) string {
 	case reason.LogFull, reason.DiskFull, reason.TooManyInflightBytes, reason.GroupFull, reason.CoordinatorFull:
 		return typeThrottled
 	case reason.NoLeader, reason.NotLeader, reason.ShuttingDown, reason.ObjectStoreUnavailable, reason.ShardNotFound, reason.ReplicaNotReady,
-		reason.FeatureLevelTooLow:
+		reason.FeatureLevelTooLow, reason.Moved:
 		return typeUnavailable
 	case reason.OutcomeUnknown:
 		return typeUnknown
@@ -114,6 +114,7 @@ type Metrics struct {
 	producerErrors  *errorCounters
 	consumerRecords *prometheus.CounterVec
 	consumerErrors  *errorCounters
+	validations     validationCounters
 
 	filter topiclabel.Filter // set before use
 
@@ -142,10 +143,11 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		consumerErrors: newErrorCounters(reg, charts.ConsumerErrors, prometheus.CounterOpts{
 			Name: "streamhouse_consumer_errors_total", Help: "Total number of consume and offset commit requests to this node that failed.",
 		}, []string{"topic", "consumer_group", "error_type"}, consumerErrorTypes),
-		groupAdded: make(chan struct{}, 1),
-		topics:     make(map[string]map[string]prometheus.Counter),
-		exported:   make(map[string]map[string]prometheus.Counter),
-		pending:    make(map[string]map[string]*pendingCounts),
+		validations: newValidationCounters(f),
+		groupAdded:  make(chan struct{}, 1),
+		topics:      make(map[string]map[string]prometheus.Counter),
+		exported:    make(map[string]map[string]prometheus.Counter),
+		pending:     make(map[string]map[string]*pendingCounts),
 	}
 	m.addLocked("", "")
 	return m
@@ -190,13 +192,19 @@ func (m *Metrics) sync(latestView func() *fsm.View) {
 	m.synced, m.unchecked = view.TopicCursor(), nil
 	removed := false
 	for _, name := range names {
-		switch _, exists := view.Topic(name); {
+		t, exists := view.Topic(name)
+		switch {
 		case name == "" || m.filter.Label(name) == topiclabel.Other:
 		case exists && m.topics[name] == nil:
 			m.addLocked(name, "")
 		case !exists && m.topics[name] != nil:
 			m.removeTopicLocked(name)
 			removed = true
+		}
+		if exists {
+			if _, validates := t.SchemaValidation(); validates {
+				m.validations.add(m.filter.Label(name))
+			}
 		}
 	}
 	if removed {
@@ -208,6 +216,7 @@ func (m *Metrics) sync(latestView func() *fsm.View) {
 // the series of all topics.
 func (m *Metrics) removeTopicLocked(name string) {
 	m.producerErrors.remove(topicGroup{topic: name})
+	m.validations.remove(name)
 	for group := range m.topics[name] {
 		if group != "" && group != otherGroups {
 			m.pairs--

@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -68,24 +69,42 @@ func (b *Broker) tryCommit(ctx context.Context, p *plannedTransaction) (result t
 	request := shard.TransactionRequest{
 		Command: txn.Command{Op: txn.OpCommit, Ref: p.Ref, Commit: true, Participants: p.participants()}, Offsets: p.offsets,
 	}
-	var others plannedWrite
+	var inline, others []*partitionBatch
 	for _, batch := range p.write.batches {
 		if batch.shard == p.coordinator {
-			request.Writes = append(request.Writes, batch.batch)
+			inline = append(inline, batch)
 		} else {
-			others.batches = append(others.batches, batch)
+			others = append(others, batch)
 		}
 	}
-	b.append(ctx, &others)
-	for _, batch := range others.batches {
+	for {
+		if err := b.appendParts(ctx, others); err != nil {
+			return result, undecided, err
+		}
+		request.Writes = wireBatches(inline)
+		if result, err = b.decideNative(ctx, request); err == nil {
+			return result, false, nil
+		}
+		undecided = undecided || !routing.IsDefiniteFailure(reason.Of(err).Reason)
+		if len(inline) == 0 || lastRejection(err).Reason != reason.Moved {
+			return result, undecided, err
+		}
+		// A partition or the coordinator has left the shard. As separate appends, the writes follow their partitions.
+		inline, others = nil, inline
+	}
+}
+
+// appendParts appends the batches of a transaction, and returns the first failure.
+func (b *Broker) appendParts(ctx context.Context, batches []*partitionBatch) error {
+	b.append(ctx, &plannedWrite{batches: batches})
+	for _, batch := range batches {
 		// DUPLICATE_SEQUENCE is a failure here. A retry repeats the only batch of its epoch and is reported as a plain
 		// duplicate, so this reason means that an earlier attempt had different records.
 		if err := batch.failure(); err != nil {
-			return result, false, inPartition(err, batch.batch.Topic, batch.number)
+			return inPartition(err, batch.batch.Topic, batch.number)
 		}
 	}
-	result, err = b.decideNative(ctx, request)
-	return result, err != nil && !routing.IsDefiniteFailure(reason.Of(err).Reason), err
+	return nil
 }
 
 // decideNative sends an OpCommit. The router reports any rejection of a retry as an unknown outcome, but an abort is
@@ -160,7 +179,8 @@ func abortedBecause(cause *reason.Error) *reason.Error {
 // abortOrphans aborts the parts for which the coordinator will send no marker, such as those of a fenced producer. It
 // ignores failures, because the leaders of the parts do the same a few seconds later.
 func (b *Broker) abortOrphans(ctx context.Context, p *plannedTransaction) {
-	others := slices.DeleteFunc(slices.Sorted(maps.Keys(p.partitions)), func(number uint32) bool { return number == p.coordinator })
+	byShard := groupIDsByShard(b.meta.View(), p.partitions)
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(byShard)), func(number uint32) bool { return number == p.coordinator })
 	if len(others) == 0 {
 		return
 	}
@@ -171,7 +191,7 @@ func (b *Broker) abortOrphans(ctx context.Context, p *plannedTransaction) {
 	var wg sync.WaitGroup
 	for _, number := range others {
 		wg.Go(func() {
-			_ = b.router.WriteMarker(ctx, number, txn.Marker{Ref: p.Ref, Participants: txn.NewParticipants(p.partitions[number], nil)})
+			_ = b.router.WriteMarker(ctx, number, txn.Marker{Ref: p.Ref, Participants: txn.NewParticipants(byShard[number], nil)})
 		})
 	}
 	wg.Wait()
@@ -181,14 +201,32 @@ func (b *Broker) abortOrphans(ctx context.Context, p *plannedTransaction) {
 func (b *Broker) awaitDurableTransaction(ctx context.Context, p *plannedTransaction) error {
 	err := b.router.AwaitTransactions(ctx, p.coordinator, shard.StageDelivered, p.ID)
 	if err == nil {
-		shards, ctx := errgroup.WithContext(ctx)
-		for _, number := range slices.Sorted(maps.Keys(p.partitions)) {
-			shards.Go(func() error { return b.router.AwaitTransactions(ctx, number, shard.StageFlushed, "") })
-		}
-		err = shards.Wait()
+		err = b.awaitFlushed(ctx, p)
 	}
 	if err != nil {
 		return &reason.Error{Reason: reason.OutcomeUnknown, Cause: err, Message: "the transaction is committed, but is not in the object store yet"}
 	}
 	return nil
+}
+
+// awaitFlushed waits until the partitions of a transaction are uploaded up to its markers, which must be delivered.
+func (b *Broker) awaitFlushed(ctx context.Context, p *plannedTransaction) error {
+	if b.meta.View().FeatureLevel() >= fsm.FeatureLevelMoves {
+		if err := b.meta.Barrier(ctx); err != nil { // a marker may be in a shard that this node does not know of yet
+			return err
+		}
+	}
+	view := b.meta.View()
+	for current := range partitionsOf(view, p.partitions) {
+		if planned, ok := p.view.Partition(current.ID); current.MovedMs != 0 && (!ok || hasMoved(planned, current)) {
+			if _, err := b.router.Ends(ctx, current); err != nil { // waits until the new shard has installed the partition
+				return err
+			}
+		}
+	}
+	shards, ctx := errgroup.WithContext(ctx)
+	for _, number := range slices.Sorted(maps.Keys(groupIDsByShard(view, p.partitions))) {
+		shards.Go(func() error { return b.router.AwaitTransactions(ctx, number, shard.StageFlushed, "") })
+	}
+	return shards.Wait()
 }

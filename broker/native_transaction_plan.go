@@ -2,10 +2,12 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"strconv"
 
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -44,8 +46,10 @@ type plannedTransaction struct {
 	txn.Ref
 	// coordinator is the shard of the transactional id.
 	coordinator uint32
-	// partitions holds the ids of the partitions that the transaction writes to, by shard.
-	partitions map[uint32][]uint64
+	// partitions holds the ids of the partitions that the transaction writes to.
+	partitions []uint64
+	// view is the metadata from before the first write.
+	view *fsm.View
 	// write has exactly one batch for each partition, which starts at sequence 0. Every attempt therefore has the same
 	// sequences, on any node and with any timestamps, and a partition recognizes it by the only batch of the epoch.
 	write   plannedWrite
@@ -53,11 +57,7 @@ type plannedTransaction struct {
 }
 
 func (p *plannedTransaction) participants() txn.Participants {
-	var all []uint64
-	for _, ids := range p.partitions {
-		all = append(all, ids...)
-	}
-	return txn.NewParticipants(all, nil)
+	return txn.NewParticipants(slices.Clone(p.partitions), nil)
 }
 
 // planTransaction authorizes and validates a transaction, and builds its batches. The caller must release p.write even
@@ -75,7 +75,7 @@ func (b *Broker) planTransaction(ctx context.Context, p *plannedTransaction, t *
 	if len(t.Writes) > txn.MaxParticipants {
 		return txn.ErrTooManyParticipants
 	}
-	p.partitions = make(map[uint32][]uint64)
+	p.view = b.meta.View()
 	if t.Abort {
 		b.planAbort(ctx, p, t.Writes)
 		return nil
@@ -102,9 +102,8 @@ func (b *Broker) planTransaction(ctx context.Context, p *plannedTransaction, t *
 func (b *Broker) planAbort(ctx context.Context, p *plannedTransaction, writes []TransactionWrite) {
 	view, seen := b.meta.View(), make(map[uint64]bool)
 	for _, w := range writes {
-		id, _ := view.PartitionID(w.Topic, w.Partition)
-		if partition, ok := view.Partition(id); ok && !seen[id] && b.auth.Allows(ctx, access.Write, access.Topic(w.Topic)) {
-			p.partitions[partition.Shard], seen[id] = append(p.partitions[partition.Shard], id), true
+		if id, ok := view.PartitionID(w.Topic, w.Partition); ok && !seen[id] && b.auth.Allows(ctx, access.Write, access.Topic(w.Topic)) {
+			p.partitions, seen[id] = append(p.partitions, id), true
 		}
 	}
 }
@@ -126,13 +125,13 @@ func (b *Broker) planTransactionWrites(ctx context.Context, p *plannedTransactio
 		case seen[ref.partition.ID]:
 			err = reason.Invalid("writes.partition", "must not appear twice")
 		default:
-			err = b.buildBatch(&p.write, ref, config, w.Records)
+			err = b.buildBatch(ctx, &p.write, ref, config, w.Records)
 		}
 		if err != nil {
 			return inPartition(err, w.Topic, w.Partition)
 		}
 		p.write.batches[len(p.write.batches)-1].batch.Transaction = &p.Ref
-		p.partitions[ref.partition.Shard], seen[ref.partition.ID] = append(p.partitions[ref.partition.Shard], ref.partition.ID), true
+		p.partitions, seen[ref.partition.ID] = append(p.partitions, ref.partition.ID), true
 	}
 	return nil
 }

@@ -211,7 +211,7 @@ func (b *Broker) forwardCommit(ctx context.Context, c *OffsetCommit, offsets []g
 		return err
 	}
 	// A commit whose outcome is unknown is not retried, because the retry could overwrite a newer commit.
-	return b.router.OnLeader(ctx, routing.Call{Shard: number}, func(ctx context.Context, t routing.Target) error {
+	return b.router.OnLeader(ctx, routing.Call{Shard: number, Locate: routing.GroupShard(c.Group)}, func(ctx context.Context, t routing.Target) error {
 		return t.CommitOffsets(ctx, c.Group, c.Member, offsets)
 	})
 }

@@ -50,7 +50,7 @@ func (b *Broker) fetchCommitted(ctx context.Context, name string, ids []uint64) 
 	if err != nil {
 		return nil, err
 	}
-	call := routing.Call{Shard: number, Idempotent: true, Read: true, AttemptTimeout: appendAttemptTimeout}
+	call := routing.Call{Shard: number, Locate: routing.GroupShard(name), Idempotent: true, Read: true, AttemptTimeout: appendAttemptTimeout}
 	err = b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
 		offsets, err = t.Offsets(ctx, name, ids)
 		return err

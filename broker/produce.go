@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -71,6 +72,8 @@ type plannedWrite struct {
 
 	quotaTime  time.Duration // see auth.Charge
 	batchEpoch int32         // see batchLeaderEpoch
+
+	validator *registry.Validator // nil until the request reaches a topic with schema validation
 }
 
 // builders pools record builders. Reuse is safe because a leader copies the batches before it responds.
@@ -133,10 +136,16 @@ func (w *plannedWrite) allDeleted() bool {
 
 // plan authorizes and validates a write, and converts it to record batches.
 func (b *Broker) plan(ctx context.Context, w *Write) (*plannedWrite, error) {
+	var validator *registry.Validator
+	return b.planWith(ctx, w, &validator)
+}
+
+// planWith is like plan for a request with several writes, which share a validator. It sets *validator if it needs one.
+func (b *Broker) planWith(ctx context.Context, w *Write, validator **registry.Validator) (*plannedWrite, error) {
 	if err := b.auth.Authorize(ctx, access.Write, access.Topic(w.Topic)); err != nil {
 		return nil, err
 	}
-	planned := &plannedWrite{durable: w.Durable, rules: w.Rules, batchEpoch: batchLeaderEpoch(b.meta.View())}
+	planned := &plannedWrite{durable: w.Durable, rules: w.Rules, batchEpoch: batchLeaderEpoch(b.meta.View()), validator: *validator}
 	var err error
 	switch {
 	case w.Condition != nil:
@@ -146,6 +155,7 @@ func (b *Broker) plan(ctx context.Context, w *Write) (*plannedWrite, error) {
 	default:
 		err = b.planRecords(ctx, planned, w)
 	}
+	*validator, planned.validator = planned.validator, nil
 	planned.quotaTime = b.auth.Charge(ctx, access.ProduceBytes, len(w.Batches)+planned.bytes)
 	if err != nil {
 		planned.release()
@@ -170,17 +180,23 @@ func (b *Broker) planBatches(ctx context.Context, planned *plannedWrite, w *Writ
 	}
 	for _, batch := range batches {
 		if w.Rules != shard.NativeRules {
-			if err := b.planKafkaBatch(planned, ref, batch, time.Now().UnixMilli()); err != nil {
+			if err := b.planKafkaBatch(ctx, planned, ref, batch, time.Now().UnixMilli()); err != nil {
 				return err
 			}
 			continue
 		}
+		limits.Inspector = b.beginValidation(ctx, planned, ref.topic)
 		stats, err := batch.Check(limits)
 		if tooLarge, ok := errors.AsType[*record.TooLargeError](err); ok && tooLarge.What == "record" {
 			err = b.withRecordLimit(reason.Of(err), ref.topic)
 		}
 		if err != nil {
 			return reason.Of(err).With("field", "record_batches")
+		}
+		if limits.Inspector != nil {
+			if err := b.endValidation(planned, ref, batch); err != nil {
+				return err
+			}
 		}
 		if err := planned.add(ref, batch, stats, time.Now().UnixMilli()); err != nil {
 			return err
@@ -200,7 +216,7 @@ func (b *Broker) planRecords(ctx context.Context, planned *plannedWrite, w *Writ
 		if err != nil {
 			return err
 		}
-		return b.buildBatch(planned, ref, config, records)
+		return b.buildBatch(ctx, planned, ref, config, records)
 	}
 	if w.Partition != AnyPartition {
 		return build(w.Partition, w.Records)
@@ -213,7 +229,7 @@ func (b *Broker) planRecords(ctx context.Context, planned *plannedWrite, w *Writ
 	numbers, byNumber := groupByPartition(w.Records, planned.assigned)
 	for _, number := range numbers {
 		if err := build(number, byNumber[number]); err != nil {
-			return err
+			return withRequestIndexes(err, planned.assigned, number)
 		}
 	}
 	return nil
@@ -273,7 +289,7 @@ func builderConfig(w *Write) (record.BuilderConfig, error) {
 }
 
 // buildBatch validates the records of one partition, and adds them to the write as one batch.
-func (b *Broker) buildBatch(planned *plannedWrite, ref partitionRef, c record.BuilderConfig, records []record.Record) error {
+func (b *Broker) buildBatch(ctx context.Context, planned *plannedWrite, ref partitionRef, c record.BuilderConfig, records []record.Record) error {
 	bl := builders.Get().(*record.Builder)
 	planned.builders = append(planned.builders, bl)
 	bl.Reset(c)
@@ -296,6 +312,14 @@ func (b *Broker) buildBatch(planned *plannedWrite, ref partitionRef, c record.Bu
 	planned.bytes += len(batch)
 	if planned.bytes > b.cfg.MaxRequestBytes {
 		return reason.TooLarge(reason.RequestTooLarge, "the request, encoded as record batches,", planned.bytes, b.cfg.MaxRequestBytes)
+	}
+	if b.beginValidation(ctx, planned, ref.topic) != nil {
+		for i := range records {
+			planned.validator.InspectRecord(int32(i), &records[i]) //nolint:contextcheck // beginValidation has passed the context
+		}
+		if err := b.endValidation(planned, ref, batch); err != nil {
+			return err
+		}
 	}
 	return planned.add(ref, batch, stats, time.Now().UnixMilli())
 }

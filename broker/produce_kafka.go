@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -11,11 +12,11 @@ import (
 )
 
 // planKafkaBatch validates and normalizes the batch of a Kafka client, and adds it to a write.
-func (b *Broker) planKafkaBatch(planned *plannedWrite, ref partitionRef, batch record.Batch, nowMs int64) error {
+func (b *Broker) planKafkaBatch(ctx context.Context, planned *plannedWrite, ref partitionRef, batch record.Batch, nowMs int64) error {
 	c := ref.topic.EffectiveConfig()
 	rules := record.KafkaRules{
 		MaxMessageBytes: b.maxRecordBytes(ref.topic), MaxBatchBytes: b.cfg.MaxRequestBytes, RequireKeys: c.Compacted, AppendTime: c.AppendTime,
-		MinTimestampMs: math.MinInt64, MaxTimestampMs: math.MaxInt64,
+		MinTimestampMs: math.MinInt64, MaxTimestampMs: math.MaxInt64, Inspector: b.beginValidation(ctx, planned, ref.topic),
 	}
 	if c.TimestampBeforeMs != fsm.Unlimited {
 		rules.MinTimestampMs = nowMs - c.TimestampBeforeMs
@@ -29,6 +30,11 @@ func (b *Broker) planKafkaBatch(planned *plannedWrite, ref partitionRef, batch r
 	}
 	if err != nil {
 		return reason.Of(err)
+	}
+	if rules.Inspector != nil {
+		if err := b.endValidation(planned, ref, normalized); err != nil {
+			return err
+		}
 	}
 	if c.AppendTime {
 		normalized.SetAppendTime(nowMs)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -35,11 +36,13 @@ func (b *Broker) BeginWrites(ctx context.Context, writes []PartitionWrite) (wait
 }
 
 func (b *Broker) planWrites(ctx context.Context, writes []PartitionWrite) {
+	var validator *registry.Validator
 	for i := range writes {
 		w := &writes[i]
-		w.planned, w.Err = b.plan(ctx, &w.Write)
+		w.planned, w.Err = b.planWith(ctx, &w.Write, &validator)
 		w.LogStart, w.AppendTimeMs = b.logStartOf(w), -1
 	}
+	b.awaitArrivals(ctx, writes)
 }
 
 // beginPlanned starts to append the batches that have not failed yet.
@@ -65,21 +68,13 @@ func (b *Broker) beginPlanned(ctx context.Context, writes []PartitionWrite) (wai
 			r.durable = r.durable || w.Durable
 		}
 	}
-	waits := make([]func(context.Context) ([]shard.AppendResult, error), len(order))
-	for i, r := range order {
-		local, err := b.requireLeader(r.shard)
-		if err == nil {
-			waits[i], err = local.BeginAppend(ctx, wireBatches(r.batches), r.durable)
-		}
-		if err != nil {
-			r.setOutcome(nil, err)
-		}
+	started := make([]startedAppend, 0, len(order))
+	for _, r := range order {
+		started = r.beginOnLeader(ctx, started, 0)
 	}
 	return func(ctx context.Context) {
-		for i, r := range order {
-			if waits[i] != nil {
-				r.setOutcome(waits[i](ctx))
-			}
+		for _, a := range started {
+			a.setOutcome(a.wait(ctx))
 		}
 		hints := make(leaderHints)
 		for i := range writes {
@@ -88,7 +83,7 @@ func (b *Broker) beginPlanned(ctx context.Context, writes []PartitionWrite) (wai
 				if first := w.planned.batches[0]; first.batch.Data.HasAppendTime() {
 					w.AppendTimeMs = cmp.Or(first.result.MaxTimestampMs, first.batch.Data.MaxTimestamp()) // a duplicate reports the time of the original
 				}
-				hints.add(w.planned.batches[0].shard, &w.LeaderHint, w.Err)
+				hints.add(w.planned.batches[0].batch.PartitionID, &w.LeaderHint, w.Err)
 				w.planned.release()
 			}
 		}
@@ -97,10 +92,10 @@ func (b *Broker) beginPlanned(ctx context.Context, writes []PartitionWrite) (wai
 }
 
 // logStartOf returns the log start offset of a planned write's partition, or -1 if the partition does not exist. It
-// also returns -1 after any planning error other than CORRUPT_BATCH, because such an error may mean that the caller is
-// not authorized to see the offset.
+// also returns -1 after any planning error other than CORRUPT_BATCH and INVALID_RECORD, because such an error may mean
+// that the caller is not authorized to see the offset.
 func (b *Broker) logStartOf(w *PartitionWrite) int64 {
-	if w.Err != nil && reason.Of(w.Err).Reason != reason.CorruptBatch {
+	if e := reason.Of(w.Err); e != nil && e.Reason != reason.CorruptBatch && e.Reason != reason.InvalidRecord {
 		return -1
 	}
 	view := b.meta.View()

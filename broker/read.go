@@ -60,7 +60,9 @@ func (b *Broker) readStored(ctx context.Context, ref partitionRef, q readQuery) 
 			return ReadResult{}, outOfRange(q.offset, p.LogStart, q.end(p, b.router.LikelyEnds(ctx, b.watermarks, p)))
 		}
 		if local, ok := b.router.Local(p.Shard); ok {
-			f, err = b.readLocal(ctx, local, p, q, until)
+			if f, err = b.readLocal(ctx, local, p, q, until); isMoved(err) {
+				f, err = b.readRemote(ctx, p, q, until) // the partition has left the replica, or has not reached it yet
+			}
 		} else {
 			f, err = b.readRemote(ctx, p, q, until)
 		}
@@ -72,6 +74,12 @@ func (b *Broker) readStored(ctx context.Context, ref partitionRef, q readQuery) 
 				return ReadResult{}, err
 			}
 		case errors.Is(err, routing.ErrLocalLeader), replicaClosed(err) && !b.polls.Ended():
+			if ref.partition = b.relocate(p); ref.partition != p {
+				continue
+			}
+			if b.meta.View().PartitionDeleted(p.ID) {
+				return ReadResult{}, topicNotFound(ref.topic.Name)
+			}
 			if err := pause.For(ctx, readRetryDelay); err != nil {
 				return ReadResult{}, err
 			}
@@ -121,8 +129,8 @@ func replicaClosed(err error) bool {
 	return !remote && errors.Is(err, shard.ErrClosed)
 }
 
-// refreshManifest reloads the partition after a barrier. It fails if neither the log start offset nor the uploaded
-// range has changed.
+// refreshManifest reloads the partition after a barrier. It fails if the partition has not moved, and neither its log
+// start offset nor its uploaded range has changed.
 func (b *Broker) refreshManifest(ctx context.Context, ref partitionRef, offset int64) (partitionRef, error) {
 	old := ref.partition
 	if err := b.meta.Barrier(ctx); err != nil {
@@ -133,7 +141,7 @@ func (b *Broker) refreshManifest(ctx context.Context, ref partitionRef, offset i
 		return partitionRef{}, err
 	}
 	p := ref.partition
-	if p.LogStart == old.LogStart && p.UploadedEnd == old.UploadedEnd {
+	if p.LogStart == old.LogStart && p.UploadedEnd == old.UploadedEnd && !hasMoved(old, p) {
 		return partitionRef{}, reason.New(reason.Internal,
 			"offset %d of partition id %d is in neither a replica nor the manifest, which covers offsets %d to %d",
 			offset, p.ID, p.LogStart, p.UploadedEnd)
@@ -167,6 +175,9 @@ func (b *Broker) readLocal(ctx context.Context, local routing.Replica, p *fsm.Pa
 	}
 	data, err := local.Read(ctx, p.ID, q.offset, q.maxBytes)
 	if errors.Is(err, shard.ErrBelowLocalLogStart) {
+		if !local.Holds(p.ID) { // the records may be in the log of another shard instead of the object store
+			return ReadResult{}, shard.ErrMoved
+		}
 		data, err = b.readHistory(ctx, p, q.offset, q.maxBytes)
 	}
 	f := q.result(data, ends)
@@ -227,14 +238,14 @@ func (b *Broker) readRemote(ctx context.Context, p *fsm.Partition, q readQuery, 
 			pollTimeout = 0
 		}
 		req := routing.Fetch{PartitionID: p.ID, Offset: q.offset, MaxBytes: q.maxBytes, WaitMs: pollTimeout.Milliseconds(), Committed: q.isolation == ReadCommitted}
-		f, err := b.fetchLeader(ctx, p.Shard, req, pollTimeout)
+		f, err := b.fetchLeader(ctx, p, req, pollTimeout)
 		switch {
 		case errors.Is(err, routing.ErrLocalLeader):
 			return ReadResult{}, err
 		case errors.Is(err, routing.ErrBelowLocalLogStart):
 			return b.completeFetch(ctx, p, q, f)
 		case err != nil:
-			if f, ok := b.router.FetchAny(ctx, p.Shard, req); ok {
+			if f, ok := b.router.FetchAny(ctx, b.relocate(p).Shard, req); ok {
 				return b.completeFetch(ctx, p, q, f)
 			}
 			_, hasDeadline := ctx.Deadline()
@@ -272,14 +283,18 @@ func (b *Broker) completeFetch(ctx context.Context, p *fsm.Partition, q readQuer
 	return f, nil
 }
 
-// fetchLeader reads from the shard's leader. At the high watermark, the leader waits for new records.
-func (b *Broker) fetchLeader(ctx context.Context, number uint32, req routing.Fetch, wait time.Duration) (f routing.FetchResult, err error) {
+// fetchLeader reads from the partition's leader. At the high watermark, the leader waits for new records.
+func (b *Broker) fetchLeader(ctx context.Context, p *fsm.Partition, req routing.Fetch, wait time.Duration) (f routing.FetchResult, err error) {
 	pollCtx, cancel := b.polls.WithTimeout(ctx, routing.LeaderTimeout+wait)
 	defer cancel()
-	call := routing.Call{Shard: number, Idempotent: true, Read: true, AttemptTimeout: routing.QueryTimeout + wait}
+	call := routing.ReadOf(p, routing.QueryTimeout+wait)
+	until := time.Now().Add(wait)
 	var redirectErr error // set if the caller must read from another source
 	err = b.router.OnLeader(pollCtx, call, func(ctx context.Context, t routing.Target) error {
 		f, err = t.Fetch(ctx, req)
+		if isMoved(err) {
+			req.WaitMs = max(time.Until(until).Milliseconds(), 0) // the new shard continues the wait instead of repeating it
+		}
 		if errors.Is(err, routing.ErrBelowLocalLogStart) || errors.Is(err, routing.ErrLocalLeader) {
 			redirectErr = err
 			return nil

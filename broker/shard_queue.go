@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -31,10 +32,14 @@ const (
 //
 // Appends without a producer id and appends that are forwarded to another node are not pipelined. Their order can be
 // preserved only by sending them one at a time.
+//
+// If a partition moves, the queue stores the batches that it already has on the new shard, in the same way as a retry.
 type shardQueue struct {
 	b     *Broker
 	shard uint32
 	wake  chan struct{} // capacity 1; closed when the stream ends
+	// unfinished counts the appends that are queued or in flight.
+	unfinished sync.WaitGroup
 
 	mu          sync.Mutex
 	queue       []queuedAppend // guarded by mu
@@ -51,6 +56,7 @@ type queuedAppend struct {
 }
 
 func (q *shardQueue) push(a queuedAppend) {
+	q.unfinished.Add(1)
 	q.mu.Lock()
 	q.queuedBytes += a.bytes
 	q.queue = append(q.queue, a)
@@ -157,7 +163,7 @@ func (q *shardQueue) start(ctx context.Context) {
 		}
 		if a.err = ctx.Err(); a.err != nil {
 			a.recordFirstAttempt()
-			a.finish()
+			q.finish(a)
 			continue
 		}
 		a.deadline = time.Now().Add(routing.DefaultDeadline)
@@ -170,7 +176,7 @@ func (q *shardQueue) start(ctx context.Context) {
 		q.drain(ctx)
 		a.deadline = time.Now().Add(routing.DefaultDeadline)
 		a.retry(ctx, a.batches, false)
-		a.finish()
+		q.finish(a)
 	}
 }
 
@@ -204,14 +210,14 @@ func (a *mergedAppend) start(ctx context.Context, local routing.Replica) {
 // completeOldest drains all appends in flight instead.
 func (q *shardQueue) completeOldest(ctx context.Context) {
 	a := q.inFlight[0]
-	if a.mustRetry() {
+	if a.mustRetry() || a.metMove() {
 		q.drain(ctx)
 		return
 	}
 	q.inFlight[0] = nil
 	q.inFlight = q.inFlight[1:]
 	a.recordFirstAttempt()
-	a.finish()
+	q.finish(a)
 }
 
 // drain waits for all appends in flight, and then retries, in order, the batches that failed but can still be stored.
@@ -228,10 +234,11 @@ func (q *shardQueue) drain(ctx context.Context) {
 		case a.mustRetry():
 			retried = true
 			a.retry(ctx, a.batches, !routing.IsDefiniteFailure(reason.Of(a.err).Reason))
-		case retried && len(gaps) > 0:
+		case a.metMove(), retried && len(gaps) > 0:
+			retried = true
 			a.retry(ctx, gaps, false)
 		}
-		a.finish()
+		q.finish(a)
 	}
 	q.inFlight = q.inFlight[:0]
 }
@@ -241,12 +248,17 @@ func (a *mergedAppend) mustRetry() bool {
 	return a.err != nil && routing.Decide(reason.Of(a.err).Reason, true) == routing.Retry
 }
 
+// metMove reports whether the first attempt was rejected, as a whole or in part, because a partition is moving.
+func (a *mergedAppend) metMove() bool {
+	return isMoved(a.err) || slices.ContainsFunc(a.results, func(r shard.AppendResult) bool { return r.Reason == reason.Moved })
+}
+
 // recordFirstAttempt records the outcome of the first attempt in the batches. It returns the batches that were rejected
-// because an earlier batch is missing. A retry of those batches can succeed once the missing batch is stored.
+// because of a move or because an earlier batch is missing. A retry of those batches in order can succeed.
 func (a *mergedAppend) recordFirstAttempt() (gaps []*partitionBatch) {
 	a.setOutcome(a.results, a.err)
 	for _, p := range a.batches {
-		if r := p.result.Reason; r == reason.OutOfOrderSequence || r == reason.UnknownProducer {
+		if r := p.result.Reason; r == reason.OutOfOrderSequence || r == reason.UnknownProducer || r == reason.Moved {
 			gaps = append(gaps, p)
 		}
 	}
@@ -254,8 +266,9 @@ func (a *mergedAppend) recordFirstAttempt() (gaps []*partitionBatch) {
 }
 
 // finish notifies the merged requests that the append is complete.
-func (a *mergedAppend) finish() {
+func (q *shardQueue) finish(a *mergedAppend) {
 	for _, r := range a.queued {
 		r.write.pendingShards.Done()
+		q.unfinished.Done()
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -63,6 +64,7 @@ type NodeStatus struct {
 // ShardStatus describes a shard according to its most up-to-date replica.
 type ShardStatus struct {
 	Number     uint32
+	State      client.ShardState
 	Leader     string // node id, or "" if unknown
 	MostRecent replica.Status
 	Replicas   []ReplicaStatus
@@ -227,7 +229,7 @@ type shardReplica struct {
 // shardStatus queries the assigned replicas of every shard, and then any other replicas that their responses mention. A
 // replica that is being removed may still be the leader.
 func (b *Broker) shardStatus(ctx context.Context, view *fsm.View) []ShardStatus {
-	shards := view.Shards()
+	shards := listedShards(view)
 	statuses := make([]map[string]*replica.Status, len(shards)) // by shard index and queried replica id
 	var assigned, others []shardReplica
 	for i, sh := range shards {
@@ -254,8 +256,27 @@ func (b *Broker) shardStatus(ctx context.Context, view *fsm.View) []ShardStatus 
 	out := make([]ShardStatus, len(shards))
 	for i, sh := range shards {
 		out[i] = describeShard(sh, statuses[i])
+		out[i].State = shardStates[view.ShardState(sh.Number)]
 	}
 	return out
+}
+
+var shardStates = map[fsm.ShardState]client.ShardState{
+	fsm.ShardStarting: client.ShardStarting, fsm.ShardActive: client.ShardActive, fsm.ShardDraining: client.ShardDraining,
+}
+
+// listedShards returns the shards that a status lists. It includes a starting shard that has no replica yet, because
+// clients would otherwise report that shard as missing.
+func listedShards(view *fsm.View) []*fsm.Shard {
+	var shards []*fsm.Shard
+	for _, number := range view.ShardNumbers() {
+		if sh, ok := view.Shard(number); ok {
+			shards = append(shards, sh)
+		} else if view.ShardState(number) == fsm.ShardStarting {
+			shards = append(shards, &fsm.Shard{Number: number})
+		}
+	}
+	return shards
 }
 
 // queryReplicas stores the status of each replica in statuses, or nil if the replica does not respond. It sends one

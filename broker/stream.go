@@ -19,6 +19,9 @@ import (
 // streamWindow limits how many requests of a stream may await their responses.
 const streamWindow = 1024
 
+// maxRoutes limits the partitions for which a stream remembers the queue.
+const maxRoutes = 1 << 16
+
 // StreamResult is the result of one request of a stream.
 type StreamResult struct {
 	ID      uint64
@@ -74,12 +77,13 @@ func (w *streamWrite) result() StreamResult {
 
 // WriteStream processes the requests of a stream concurrently, and sends their results in request order. Within a
 // partition, the records of one producer epoch are stored in the order of their arrival, even across retries. The same
-// holds for records without a producer id. See shardQueue.
+// holds for records without a producer id, and while the partition moves. See shardQueue and pipeline.route.
 func (b *Broker) WriteStream(ctx context.Context, s WriteStream) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	p := &pipeline{
 		b: b, traced: b.tracer.Enabled() || trace.SpanContextFromContext(ctx).IsValid(), queues: make(map[uint32]*shardQueue), results: make(chan *streamWrite, streamWindow),
+		routes: make(map[uint64]*shardQueue),
 	}
 	sendResult := make(chan error, 1)
 	go func() { // joined below
@@ -101,6 +105,7 @@ func (b *Broker) WriteStream(ctx context.Context, s WriteStream) error {
 type pipeline struct {
 	b       *Broker
 	queues  map[uint32]*shardQueue // used only by receive
+	routes  map[uint64]*shardQueue // the queue of each partition's latest batch; used only by receive
 	results chan *streamWrite      // in request order
 	wg      sync.WaitGroup         // the queues' goroutines
 	traced  bool                   // requests may be traced even if they carry no trace context
@@ -144,7 +149,30 @@ func (p *pipeline) start(ctx context.Context, w *streamWrite) {
 	requests := p.b.groupByShard(w.planned)
 	w.pendingShards.Add(len(requests))
 	for _, r := range requests {
-		p.queue(ctx, r.shard).push(queuedAppend{r, w})
+		q := p.queue(ctx, r.shard)
+		p.route(r.batches, q)
+		q.push(queuedAppend{r, w})
+	}
+}
+
+// route notes that batches go to a queue. If a partition has moved, route first waits for its former queue, because
+// queues run concurrently and the new batches could otherwise overtake the earlier ones.
+func (p *pipeline) route(batches []*partitionBatch, q *shardQueue) {
+	if len(p.routes) >= maxRoutes {
+		for _, other := range p.queues {
+			other.unfinished.Wait()
+		}
+		clear(p.routes)
+	}
+	for _, batch := range batches {
+		former := p.routes[batch.batch.PartitionID]
+		if former == q {
+			continue
+		}
+		if former != nil {
+			former.unfinished.Wait()
+		}
+		p.routes[batch.batch.PartitionID] = q
 	}
 }
 

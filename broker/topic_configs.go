@@ -24,6 +24,9 @@ func (b *Broker) TopicConfigs(ctx context.Context, t *fsm.Topic) (configs []Topi
 	}
 	for _, key := range t.ConfigKeys() {
 		c := TopicConfig{Name: key, Default: b.DefaultTopicConfig(key)}
+		if implied, ok := t.ImpliedConfig(key); ok {
+			c.Default = implied
+		}
 		if c.Value, c.Explicit = t.Config[key]; !c.Explicit {
 			c.Value = c.Default
 		}

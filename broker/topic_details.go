@@ -111,11 +111,11 @@ func (b *Broker) PartitionDetails(ctx context.Context, ids []uint64) []Partition
 	ctx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
 	defer cancel()
 	usage := b.queryUsage(ctx, b.usageQueriesFor(ids))
-	view, reported := b.meta.View(), usage.byPartition()
+	view, reported, responses := b.meta.View(), usage.byPartition(), usage.responses()
 	out := make([]PartitionDetails, 0, len(ids))
 	for p := range partitionsOf(view, ids) {
 		d := PartitionDetails{Partition: p, Replicas: replicaNodes(view, p.Shard)}
-		if s := usage[p.Shard]; s != nil {
+		if s := responses[p.ID]; s != nil {
 			if d.Leader = s.leader; s.reported {
 				u := reported[p.ID]
 				d.setEnds(u.Bounds())

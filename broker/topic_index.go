@@ -132,11 +132,9 @@ func (t *topicTable) sizes(usage usageByShard) []topicSize {
 	for i, bytes := range t.bucketBytes {
 		sizes[i] = topicSize{bytes, bytes}
 	}
-	for _, s := range usage {
-		for _, u := range s.partitions {
-			if p, ok := t.partitions[u.PartitionID]; ok {
-				sizes[p.row].retained += u.RetainedBytes - p.bucketBytes
-			}
+	for id, u := range usage.byPartition() { // both shards of a move may report a partition
+		if p, ok := t.partitions[id]; ok {
+			sizes[p.row].retained += u.RetainedBytes - p.bucketBytes
 		}
 	}
 	return sizes

@@ -122,7 +122,7 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 		p := ref.partition
 		out[i] = Bounds{Start: p.LogStart, End: p.LogStart}
 		out[i].raise(routing.ManifestBounds(p), r.isolation)
-		local, ok := r.b.router.Local(p.Shard)
+		local, ok := r.b.holder(p)
 		if ok {
 			out[i].raise(local.Bounds(p.ID), r.isolation)
 		}
@@ -137,8 +137,8 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 	queryCtx, cancel := context.WithTimeout(ctx, boundsTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for number, bounds := range queries {
-		wg.Go(func() { r.b.confirmBounds(queryCtx, number, bounds, r.isolation) })
+	for _, bounds := range queries {
+		wg.Go(func() { r.b.confirmBounds(queryCtx, bounds, r.isolation) })
 	}
 	wg.Wait()
 	return out, ctx.Err()
@@ -146,7 +146,7 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 
 // confirmBounds queries a shard's leader for the ends of partitions. A failed query leaves its bounds
 // unconfirmed.
-func (b *Broker) confirmBounds(ctx context.Context, number uint32, bounds map[*fsm.Partition]*Bounds, isolation Isolation) {
+func (b *Broker) confirmBounds(ctx context.Context, bounds map[*fsm.Partition]*Bounds, isolation Isolation) {
 	confirm := func(p *fsm.Partition, ends shard.Bounds) {
 		bounds[p].raise(b.watermarks.Raise(p.ID, ends), isolation)
 		bounds[p].Confirmed = true
@@ -156,12 +156,13 @@ func (b *Broker) confirmBounds(ctx context.Context, number uint32, bounds map[*f
 		for p := range bounds {
 			query.add(p, false)
 		}
-		if usage := b.queryUsage(ctx, query); usage[number].reported {
-			byID := usage.byPartition()
-			for p := range bounds {
+		usage := b.queryUsage(ctx, query)
+		byID, responses := usage.byPartition(), usage.responses()
+		for p := range bounds {
+			if s := responses[p.ID]; s != nil && s.reported {
 				confirm(p, byID[p.ID].Bounds())
+				delete(bounds, p)
 			}
-			return
 		}
 	}
 	var eg errgroup.Group
@@ -247,6 +248,7 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64,
 		out.Offset = max(out.Offset, end)
 	}
 	r.b.auth.Charge(ctx, access.ConsumeBytes, len(out.Batches))
+	r.b.cfg.Meter.CountOut(ref.partition.ID, len(out.Batches))
 	return out, nil
 }
 
@@ -310,6 +312,9 @@ func (r *TopicReader) Await(ctx context.Context, numbers []int32, offsets []int6
 		for i, id := range w.ids {
 			if r.isolation.End(w.replica.Bounds(id)) > w.offsets[i] {
 				return nil
+			}
+			if !w.replica.Holds(id) { // new records may go to another shard
+				d = min(d, minPollInterval)
 			}
 		}
 	}

@@ -131,6 +131,9 @@ func (b *Broker) shardTransactions(ctx context.Context, number uint32, q shard.T
 		leader = t.NodeID
 		return err
 	})
+	if err != nil && reason.Of(err).Reason == reason.Moved { // the handover of the selected id is stuck
+		err = routing.NoLeader(number, err)
+	}
 	return page, leader, err
 }
 
@@ -181,13 +184,15 @@ func (s *transactionSurvey) collect(ctx context.Context, q shard.TransactionQuer
 		}
 		return facts[id]
 	}
+	seen := make(map[shard.Part]bool) // both shards of a move may list a part
 	for _, page := range pages {
 		for i := range page.States {
 			factsOf(page.States[i].ID).state = &page.States[i]
 		}
 		for _, p := range page.Parts {
-			f := factsOf(p.ID)
-			f.parts = append(f.parts, p)
+			if f := factsOf(p.ID); !seen[p.Part] {
+				f.parts, seen[p.Part] = append(f.parts, p), true
+			}
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(facts)) {
@@ -207,7 +212,7 @@ func (s *transactionSurvey) queryShards(ctx context.Context, q shard.Transaction
 		err    error
 	}
 	var responses []response
-	for number := range s.view.NumShards() {
+	for _, number := range s.view.ShardsIn(fsm.ShardActive, fsm.ShardDraining) {
 		if s.failed[number] == nil {
 			responses = append(responses, response{shard: number})
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -81,6 +82,10 @@ func (b *Broker) InspectTransaction(ctx context.Context, id string) (*Transactio
 	}
 	s := &transactionSurvey{view: b.meta.View(), scope: b.auth.Scope(ctx), query: b.shardTransactions}
 	found, _ := s.collect(ctx, shard.TransactionQuery{ID: id})
+	if latest := b.meta.View(); new(slots.MovedBetween(s.view, latest)).Has(txn.RoutingKey(id)) { // both shards may have missed it
+		s.view, s.failed = latest, nil
+		found, _ = s.collect(ctx, shard.TransactionQuery{ID: id})
+	}
 	switch {
 	case len(found) > 0:
 		return &TransactionDetails{TransactionInfo: found[0], UnavailableShards: s.unavailableShards(), TimeMs: time.Now().UnixMilli()}, nil

@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 // Gaps says why figures are absent from a result. Both lists are sorted.
@@ -28,6 +29,17 @@ func (q usageQueries) add(p *fsm.Partition, pendingOnly bool) {
 	q[p.Shard] = shard.UsageQuery{PartitionIDs: append(q[p.Shard].PartitionIDs, p.ID), PendingOnly: pendingOnly}
 }
 
+// regroup returns the same queries for the shards that a view names.
+func (q usageQueries) regroup(view *fsm.View) usageQueries {
+	out := make(usageQueries, len(q))
+	for _, query := range q {
+		for p := range partitionsOf(view, query.PartitionIDs) {
+			out.add(p, query.PendingOnly)
+		}
+	}
+	return out
+}
+
 // shardUsage is the response of a shard's leader to a usage query.
 type shardUsage struct {
 	// leader is "" if no leader responded.
@@ -35,30 +47,48 @@ type shardUsage struct {
 	// reported is false if no leader responded, or if the leader runs an older release.
 	reported   bool
 	partitions []shard.Usage
+	// queried holds the ids that the query named. moved means that one of them was not in the shard.
+	queried []uint64
+	moved   bool
 }
 
 // usageByShard holds the result of each query, by shard number.
 type usageByShard map[uint32]*shardUsage
 
-// queryUsage sends the queries to the leaders concurrently, and waits at most routing.QueryTimeout.
+// queryUsage sends the queries to the leaders concurrently, and waits at most routing.QueryTimeout. If partitions
+// have moved, the result is by their new shards.
 func (b *Broker) queryUsage(ctx context.Context, queries usageQueries) usageByShard {
 	ctx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
 	defer cancel()
+	for {
+		results, moved := b.queryShards(ctx, queries), false
+		for _, result := range results {
+			moved = moved || result.moved
+		}
+		if !moved || pause.For(ctx, readRetryDelay) != nil {
+			return results
+		}
+		queries = queries.regroup(b.meta.View())
+	}
+}
+
+func (b *Broker) queryShards(ctx context.Context, queries usageQueries) usageByShard {
 	results := make(usageByShard, len(queries))
 	var wg sync.WaitGroup
 	for number, q := range queries {
-		result := new(shardUsage)
+		result := &shardUsage{queried: q.PartitionIDs}
 		results[number] = result
 		wg.Go(func() {
 			// A failure leaves the result empty, which the caller reports as a gap.
-			_ = b.router.OnLeader(ctx, routing.Call{Shard: number, Idempotent: true, Read: true}, func(ctx context.Context, t routing.Target) error {
+			err := b.router.OnLeader(ctx, routing.Call{Shard: number, Idempotent: true, Read: true}, func(ctx context.Context, t routing.Target) error {
 				partitions, err := t.Usage(ctx, q)
 				if err != nil && !errors.Is(err, routing.ErrNoUsage) {
 					return err
 				}
-				*result = shardUsage{leader: t.NodeID, reported: err == nil, partitions: partitions}
+				result.leader, result.reported, result.partitions = t.NodeID, err == nil, partitions
 				return nil
 			})
+			result.moved = isMoved(err)
 		})
 	}
 	wg.Wait()
@@ -80,6 +110,18 @@ func (u usageByShard) byPartition() map[uint64]shard.Usage {
 	for _, s := range u {
 		for _, p := range s.partitions {
 			out[p.PartitionID] = p
+		}
+	}
+	return out
+}
+
+// responses returns the response that covers each queried partition, by partition id. The latest view cannot tell,
+// because a partition may have moved since.
+func (u usageByShard) responses() map[uint64]*shardUsage {
+	out := make(map[uint64]*shardUsage)
+	for _, s := range u {
+		for _, id := range s.queried {
+			out[id] = s
 		}
 	}
 	return out

@@ -11,8 +11,8 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
-// Admin manages topics, consumer groups, nodes, users, ACLs and quotas. It is safe for concurrent use and does not need
-// to be closed.
+// Admin manages topics, consumer groups, schemas, nodes, users, ACLs and quotas. It is safe for concurrent use and does
+// not need to be closed.
 //
 // Operations that are not idempotent, such as CreateTopic, are retried only if they certainly had no effect. If such an
 // operation fails with [ErrOutcomeUnknown] or a lost connection, check whether it took effect before you retry it.
@@ -45,6 +45,8 @@ type Partition struct {
 	ID uint64
 	// Shard is the Raft group that replicates the partition.
 	Shard uint32
+	// Pinned is true if the balancer may not move the partition; see [Admin.PinPartitions].
+	Pinned bool
 	// Leader is the ID of the node that leads the shard, or empty if the leader is unknown.
 	Leader string
 	// Replicas lists the nodes that hold a replica of the shard.
@@ -90,7 +92,7 @@ func topicFrom(t *streamhousev1.Topic) Topic {
 	out := Topic{Name: t.GetName(), ID: uuidFrom(t.GetUuid()), Created: time.UnixMilli(t.GetCreatedMs()), Config: t.GetConfig(), CompactionHeld: t.GetCompactionHeld()}
 	for _, p := range t.GetPartitions() {
 		out.Partitions = append(out.Partitions, Partition{
-			Number: p.GetPartition(), ID: p.GetId(), Shard: p.GetShard(), Leader: p.GetLeader(), Replicas: p.GetReplicas(),
+			Number: p.GetPartition(), ID: p.GetId(), Shard: p.GetShard(), Leader: p.GetLeader(), Replicas: p.GetReplicas(), Pinned: p.GetPinned(),
 			LogStartOffset: p.GetLogStartOffset(), UploadedEndOffset: p.GetUploadedEndOffset(),
 			Segments: p.GetSegments(), SegmentBytes: p.GetSegmentBytes(), Compaction: compactionFrom(p.GetCompaction()),
 		})

@@ -70,10 +70,25 @@ type Node struct {
 	Report NodeReport
 }
 
+// ShardState is the lifecycle state of a shard.
+type ShardState string
+
+// The states of a shard.
+const (
+	// ShardStarting means that the shard was added and does not have all of its replicas yet. It holds no partitions.
+	ShardStarting ShardState = "starting"
+	// ShardActive means that the shard serves its partitions and can receive more.
+	ShardActive ShardState = "active"
+	// ShardDraining means that the shard's partitions are moving to other shards. It is retired once it is empty.
+	ShardDraining ShardState = "draining"
+)
+
 // Shard describes a shard, the Raft group that replicates a set of partitions.
 type Shard struct {
-	// Number is the shard number, starting at 0.
+	// Number is the shard number, starting at 0. The number of a retired shard is never used again, so there may be gaps.
 	Number uint32
+	// State is empty if the responding node runs a version in which all shards are active.
+	State ShardState
 	// Leader is the ID of the leading node, or empty if the leader is unknown.
 	Leader string
 	// Term is the Raft term, which increases with every election.
@@ -114,7 +129,7 @@ func (a *Admin) ClusterStatus(ctx context.Context) (Cluster, error) {
 	}
 	for _, s := range res.GetShards() {
 		shard := Shard{
-			Number: s.GetShard(), Leader: s.GetLeader(), Term: s.GetTerm(), CommitIndex: s.GetCommitIndex(),
+			Number: s.GetShard(), State: ShardState(s.GetState()), Leader: s.GetLeader(), Term: s.GetTerm(), CommitIndex: s.GetCommitIndex(),
 			UploadBacklogBytes: s.GetUploadBacklogBytes(), LogBytes: s.GetLogBytes(),
 		}
 		for _, r := range s.GetReplicas() {

@@ -120,7 +120,7 @@ type ACL struct {
 	User string
 	// Host is the client's IP address. An empty string or "*" matches any address.
 	Host string
-	// ResourceType is "topic", "group" or "cluster".
+	// ResourceType is "topic", "group", "cluster", "transactional-id" or "subject".
 	ResourceType string
 	// Name is the name of the resource, or "*" for all resources of the type. It is not needed for the type "cluster".
 	Name string

@@ -92,11 +92,14 @@ type api struct {
 	streamhousev1.StreamHouseServiceClient
 	streamhousev1.ClusterServiceClient
 	streamhousev1.SecurityServiceClient
+	streamhousev1.SchemaServiceClient
+	streamhousev1.ScalingServiceClient
 }
 
 func (n *conn) api() api {
 	return api{
 		streamhousev1.NewStreamHouseServiceClient(n.grpc), streamhousev1.NewClusterServiceClient(n.grpc), streamhousev1.NewSecurityServiceClient(n.grpc),
+		streamhousev1.NewSchemaServiceClient(n.grpc), streamhousev1.NewScalingServiceClient(n.grpc),
 	}
 }
 

@@ -35,9 +35,14 @@ const (
 	ErrTopicExists Reason = "TOPIC_EXISTS"
 	// ErrNodeNotFound means that the cluster has no node with this ID.
 	ErrNodeNotFound Reason = "NODE_NOT_FOUND"
+	// ErrCannotMove means that the state of the cluster does not allow a move, or that a move was canceled.
+	ErrCannotMove Reason = "CANNOT_MOVE"
 	// ErrRecordTooLarge means that a record exceeds the topic's max.message.bytes, a limit of the node, or the size of
 	// the producer's buffer.
 	ErrRecordTooLarge Reason = "RECORD_TOO_LARGE"
+	// ErrInvalidRecord means that a record failed the topic's schema validation, so its whole batch was rejected.
+	// Error.Metadata["index"] is the position of that record in the batch.
+	ErrInvalidRecord Reason = "INVALID_RECORD"
 	// ErrOffsetOutOfRange means that the offset is below the log start offset or above the high watermark.
 	ErrOffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE"
 	// ErrNoLeader means that no leader was available before the deadline. Nothing was written.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -215,7 +216,7 @@ func (p *Producer) appendLocked(ctx context.Context, meta *topicMeta, q *queue, 
 	return q.open
 }
 
-// topicLocked returns the state of a topic, and creates queues for any new partitions.
+// topicLocked returns the state of a topic, creates queues for any new partitions, and notes which partitions have moved.
 func (p *Producer) topicLocked(meta *topicMeta) *producerTopic {
 	t := p.topics[meta.name]
 	if t == nil {
@@ -226,6 +227,11 @@ func (p *Producer) topicLocked(meta *topicMeta) *producerTopic {
 		return t
 	}
 	t.meta = meta
+	for i, q := range t.queues[:min(len(t.queues), len(meta.shards))] {
+		if meta.shards[i] != cmp.Or(q.successor, q.sender).shard {
+			q.retargetLocked(p.senderLocked(meta.shards[i]))
+		}
+	}
 	for i := len(t.queues); i < len(meta.shards); i++ {
 		t.queues = append(t.queues, &queue{
 			topic: meta.name, partition: int32(i), producerID: -1, sender: p.senderLocked(meta.shards[i]),

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 
@@ -142,6 +143,27 @@ func TestProduceFollowsLeader(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return p.ProduceSync(t.Context(), &client.Record{Topic: "t"}) == nil && second.Load() > 1
 	}, time.Minute, 10*time.Millisecond, "the producer should switch once the previous leader reports forwarding")
+}
+
+// The former shard keeps its leader, so the producer reaches the new one only by giving the partition to another sender.
+func TestProduceFollowsMove(t *testing.T) {
+	f := newFixture(t, 1)
+	var second atomic.Int32
+	f.nodes[1].Before = onWrite(func() error { second.Add(1); return nil })
+	var s resultRecorder
+	p, n := f.producer(t, smallBatches), 0
+	require.Eventually(t, func() bool {
+		for range 20 {
+			assert.NoError(t, p.Produce(t.Context(), &client.Record{Topic: "t", Value: []byte(strconv.Itoa(n))}, s.promise))
+			if n++; n == 30 {
+				f.cluster.Move("t", 0, 7, 1)
+			}
+		}
+		return second.Load() > 10
+	}, time.Minute, 10*time.Millisecond)
+	require.NoError(t, p.Flush(t.Context()))
+	require.Equal(t, numbers(n), f.cluster.Values("t", 0))
+	require.Equal(t, numbers(n), s.acked)
 }
 
 // Only the rejected batch fails. The node rejects later batches because of the gap in the sequence numbers, and the

@@ -16,6 +16,8 @@ type queue struct {
 	partition int32
 	sender    *sender
 	active    bool // the queue is in sender.active
+	// successor is the sender of the shard to which the partition has moved, or nil. See sender.handOver.
+	successor *sender
 
 	open   *batch // the batch that accepts new records
 	sealed []*batch

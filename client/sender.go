@@ -97,7 +97,7 @@ func (s *sender) addLocked(q *queue) {
 func (s *sender) run() {
 	ctx := s.p.ctx
 	for ctx.Err() == nil {
-		if s.idle() {
+		if s.handOver(); s.idle() {
 			select {
 			case <-s.wakeup:
 			case <-ctx.Done():
@@ -199,6 +199,9 @@ func (s *sender) send(stream produceStream, node *conn, receiveErr <-chan error,
 		s.recycle()
 		step := s.next(time.Now())
 		s.finishAll(step.failed)
+		if step.handOver {
+			s.handOver()
+		}
 		if step.batch != nil {
 			idleSince = time.Time{}
 			if err := stream.Send(s.request(step.batch)); err != nil {
@@ -281,6 +284,8 @@ type step struct {
 	wait   time.Duration
 	idle   bool
 	failed []result
+	// handOver means that a queue is ready for the sender of its new shard.
+	handOver bool
 }
 
 // next chooses the next step and deactivates empty queues.
@@ -304,6 +309,10 @@ func (s *sender) next(now time.Time) step {
 			continue
 		}
 		st.wait = min(st.wait, max(left, watchdogInterval)) // watch handles batches that expire in flight
+		if q.successor != nil {
+			st.handOver = st.handOver || q.inFlight == 0
+			continue
+		}
 		if !s.readyLocked(q, now, &st.wait) {
 			continue
 		}
@@ -325,7 +334,7 @@ func (s *sender) next(now time.Time) step {
 		s.inFlight = append(s.inFlight, b)
 		// Rotate the queues so that they are served round-robin.
 		s.active = append(s.active[i+1:], s.active[:i+1]...)
-		return step{batch: b, failed: st.failed}
+		return step{batch: b, failed: st.failed, handOver: st.handOver}
 	}
 	return st
 }

@@ -32,7 +32,8 @@ func (m *mutation) initCluster(c *metav1.InitCluster) *Rejection {
 	m.objectStore = c.GetObjectStore()
 	m.createdMs = c.GetTimeMs()
 	m.featureLevel = 1
-	m.shards = make([]*Shard, c.GetShards())
+	m.shards, m.layout = make([]*Shard, c.GetShards()), newLayout(c.GetShards())
+	m.scaling = Scaling{}.with(c.GetScaling())
 	// Enable authentication as part of the first command. At FeatureLevelAccess, a node that does not support
 	// authentication cannot register.
 	if mode := c.GetSecurityMode(); enablesAuth(mode) {

@@ -18,6 +18,13 @@ var configDescriptions = map[string]string{
 	ConfigMinCompactionLag:    "How long after its upload a record is safe from compaction.",
 	ConfigSegmentMs:           "The longest time for which a few uncompacted records wait for more before they are compacted.",
 	configTimestampDifference: "The default of message.timestamp.before.max.ms and message.timestamp.after.max.ms.",
+
+	ConfigSchemaValidation:     "How records are validated against the schema registry: off, observe (only count), id (the schema ID) or payload (the ID and the data).",
+	ConfigKeyValidation:        "Whether keys are validated against the schema registry. Unless schema.validation is set, true validates their schema IDs.",
+	ConfigValueValidation:      "Whether values are validated against the schema registry. Unless schema.validation is set, true validates their schema IDs.",
+	ConfigKeySubjectStrategy:   "The strategy that names the subject under which the schema of a validated key must be registered.",
+	ConfigValueSubjectStrategy: "The strategy that names the subject under which the schema of a validated value must be registered.",
+	ConfigSchemaContext:        "The schema context in which the subjects and the schema IDs of validated records are looked up.",
 }
 
 // ConfigDescription explains a topic config to a user.

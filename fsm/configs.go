@@ -57,8 +57,10 @@ type configBounds struct {
 	lowest, highest int64
 	unlimited       bool
 	choices         []string
-	// defaultValue is set only for inertConfigs and compactionConfigs. A value must have the same type as the default.
+	// defaultValue is set for inertConfigs, compactionConfigs and schemaConfigs. Unless parse is set, a value must have
+	// the same type as the default.
 	defaultValue *string
+	parse        kafkaParser
 }
 
 // configs lists the topic configs that this binary knows, with the ranges that the gRPC API accepts. The ranges for
@@ -120,6 +122,7 @@ func init() {
 	for _, c := range slices.Concat(inertConfigs, compactionConfigs) {
 		configs[c[0]] = configBounds{defaultValue: &c[1]}
 	}
+	maps.Copy(configs, schemaConfigs)
 }
 
 // ConfigDefault returns the default value of a topic config, or "" if the default is a setting of the node.
@@ -177,8 +180,8 @@ func (t *Topic) ConfigKeys() []string {
 	return keys
 }
 
-// NormalizeConfig converts sizes and durations with units, such as 7d or 10GB, to the plain numbers that are stored. It
-// leaves other values unchanged, for ValidateConfig to check.
+// NormalizeConfig converts values to the form that is stored, such as 7d or 10GB to plain numbers. It leaves invalid
+// values unchanged, for ValidateConfig to check.
 func NormalizeConfig(config map[string]string) map[string]string {
 	out := make(map[string]string, len(config))
 	for key, value := range config {
@@ -186,7 +189,11 @@ func NormalizeConfig(config map[string]string) map[string]string {
 		if strings.HasPrefix(strings.TrimSpace(value), "-") {
 			continue
 		}
-		switch {
+		switch parse := configs[key].parse; {
+		case parse != nil:
+			if stored, expected := parse(value); expected == "" {
+				out[key] = stored
+			}
 		case strings.HasSuffix(key, ".ms"):
 			if d, err := units.ParseDurationIn(value, time.Millisecond); err == nil && d >= time.Millisecond {
 				out[key] = strconv.FormatInt(d.Milliseconds(), 10)
@@ -227,6 +234,12 @@ func checkConfigValue(known map[string]configBounds, key, value string) error {
 		return err
 	}
 	b := known[key]
+	if b.parse != nil {
+		if _, expected := b.parse(value); expected != "" {
+			return fmt.Errorf("%s: got %s; must be %s", key, quoteShort(value), expected)
+		}
+		return nil
+	}
 	if b.defaultValue != nil {
 		return checkInertValue(key, value, *b.defaultValue)
 	}

@@ -4,11 +4,12 @@ import (
 	"fmt"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 10
+const FeatureLevel = 12
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -48,6 +49,12 @@ const FeatureLevelMerges = 9
 // FeatureLevelTransactions is the first level with transactions and conditional appends.
 const FeatureLevelTransactions = 10
 
+// FeatureLevelSchemas is the first level with the schema registry, and with ACLs on its subjects.
+const FeatureLevelSchemas = 11
+
+// FeatureLevelMoves is the first level at which shards can be added and retired, and partitions and slots can move.
+const FeatureLevelMoves = 12
+
 // checkFeatureLevel rejects metadata of an unsupported level. This binary would silently drop the fields that it does
 // not know.
 func checkFeatureLevel(level uint32) error {
@@ -70,6 +77,9 @@ func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {
 	}
 	if m.featureLevel < FeatureLevelMerges && level >= FeatureLevelMerges {
 		m.holdCompaction()
+	}
+	if m.featureLevel < FeatureLevelSchemas && level >= FeatureLevelSchemas && m.recoveryID != "" {
+		m.schemas = schemas.StartAfterRecovery()
 	}
 	m.featureLevel = level
 	m.numberNodes()

@@ -73,6 +73,9 @@ func kafkaParserOf(key string) kafkaParser {
 	if parse := kafkaConfigs[key]; parse != nil {
 		return parse
 	}
+	if parse := configs[key].parse; parse != nil {
+		return parse
+	}
 	defaultValue := configs[key].defaultValue
 	if defaultValue == nil {
 		return nil
@@ -168,6 +171,8 @@ func parseCleanupPolicy(value string) (stored, expected string) {
 // is allowed only after all nodes are upgraded.
 func ConfigValueLevel(key, value string) uint32 {
 	switch {
+	case enablesValidation(key, value): // an older node would accept every record
+		return FeatureLevelSchemas
 	case key == ConfigConditionalAppend && value == "true": // an older leader would ignore the header
 		return FeatureLevelTransactions
 	case value == "0" && (key == ConfigRetentionMs || key == ConfigRetentionBytes || key == ConfigMaxMessageBytes),

@@ -110,6 +110,9 @@ func (m *mutation) setNodeState(c *metav1.SetNodeState) *Rejection {
 	if !ok {
 		return nodeNotFound(c.GetNodeId())
 	}
+	if c.GetForShrink() && m.scaling.ShrinkTo == "" {
+		return wrongState("node %s stays in the cluster, because the shrink was canceled", known.ID)
+	}
 	switch c.GetState() {
 	case metav1.NodeState_NODE_STATE_ACTIVE:
 	case metav1.NodeState_NODE_STATE_DRAINING, metav1.NodeState_NODE_STATE_DECOMMISSIONING:

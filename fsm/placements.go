@@ -3,17 +3,18 @@ package fsm
 import (
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/benbjohnson/immutable"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
 // Kafka clients cache a leader epoch for each topic name and partition number, and ignore metadata with a lower epoch.
 // The epoch is derived from the Raft term of the partition's shard, and terms differ between shards. When a topic is
 // recreated, each partition therefore goes to the same shard as its predecessor. A shard's term never decreases, so
-// neither does the epoch.
-//
-// The alternative would be an epoch offset for each partition. That would require the terms of all shards whenever a
-// topic is deleted, and the offset could overflow.
+// neither does the epoch. The partition also inherits its predecessor's epoch offset. If the shard has been retired
+// since, its last term is known, and the offset is raised as in a move.
 
 // Limits on the retained placements. When a limit is exceeded, the oldest placement is evicted. Like all limits in
 // Apply, these can change only with a new feature level.
@@ -22,10 +23,16 @@ const (
 	maxPlacementPartitions = MaxTotalPartitions
 )
 
-// placement lists the shards of a deleted topic, by partition number.
+// home is the shard of a partition and its epoch offset there.
+type home struct {
+	shard       uint32
+	epochOffset int32
+}
+
+// placement lists the homes of a deleted topic's partitions, by partition number.
 type placement struct {
 	topic  string
-	shards []uint32
+	shards []home
 	// sequence orders placements by the time of the deletion.
 	sequence uint64
 }
@@ -46,7 +53,7 @@ func newPlacements() placements {
 }
 
 // shards returns the shards of the deleted topic with this name, by partition number, or nil if there is none.
-func (ps *placements) shards(topic string) []uint32 {
+func (ps *placements) shards(topic string) []home {
 	if p, ok := ps.byTopic.Get(topic); ok {
 		return p.shards
 	}
@@ -55,7 +62,7 @@ func (ps *placements) shards(topic string) []uint32 {
 
 // add records the shards of a deleted topic. If an earlier topic of that name had more partitions, the shards of the
 // extra partitions are retained.
-func (ps *placements) add(topic string, shards []uint32) {
+func (ps *placements) add(topic string, shards []home) {
 	if earlier := ps.shards(topic); len(earlier) > len(shards) {
 		shards = append(shards, earlier[len(shards):]...)
 	}
@@ -88,6 +95,37 @@ func (ps *placements) all() iter.Seq[*placement] {
 	}
 }
 
+func (p *placement) item() *metav1.PlacementItem {
+	item := &metav1.PlacementItem{Topic: p.topic}
+	hasOffsets := slices.ContainsFunc(p.shards, func(h home) bool { return h.epochOffset != 0 })
+	for _, h := range p.shards {
+		item.Shards = append(item.Shards, h.shard)
+		if hasOffsets {
+			item.EpochOffsets = append(item.EpochOffsets, h.epochOffset)
+		}
+	}
+	return item
+}
+
+func (ps *placements) restore(item *metav1.PlacementItem) {
+	homes := make([]home, len(item.GetShards()))
+	for i, shard := range item.GetShards() {
+		if homes[i].shard = shard; i < len(item.GetEpochOffsets()) {
+			homes[i].epochOffset = item.GetEpochOffsets()[i]
+		}
+	}
+	ps.add(item.GetTopic(), homes)
+}
+
+// inherit returns the home of a partition whose predecessor had the given one. fallback is the shard to use if that of
+// the predecessor is retired.
+func (v *View) inherit(previous home, fallback uint32) home {
+	if s := v.shardInfo(previous.shard); s.state == ShardRetired {
+		return home{shard: fallback, epochOffset: raiseEpochOffset(previous.epochOffset, s.finalTerm, 0)}
+	}
+	return previous
+}
+
 // NumPlacements returns the number of deleted topics whose shards the view retains.
 func (v *View) NumPlacements() int { return v.placements.byTopic.Len() }
 
@@ -96,9 +134,9 @@ func (v *View) checkPlacements() error {
 		if err := ValidateName(p.topic); err != nil {
 			return fmt.Errorf("placement: %w", err)
 		}
-		for number, shard := range p.shards {
-			if shard >= v.NumShards() {
-				return fmt.Errorf("placement of topic %s: partition %d has shard %d, but there are only %d shards", p.topic, number, shard, v.NumShards())
+		for number, h := range p.shards {
+			if h.shard >= v.NumShards() {
+				return fmt.Errorf("placement of topic %s: partition %d has shard %d, but there are only %d shards", p.topic, number, h.shard, v.NumShards())
 			}
 		}
 	}

@@ -47,12 +47,12 @@ func TestPlacementsRequireFeatureLevel(t *testing.T) {
 func TestOldestPlacementsAreEvicted(t *testing.T) {
 	ps := newPlacements()
 	for i := range maxPlacementPartitions/MaxPartitions + 1 {
-		ps.add(fmt.Sprint("large-", i), make([]uint32, MaxPartitions))
+		ps.add(fmt.Sprint("large-", i), make([]home, MaxPartitions))
 	}
 	require.Nil(t, ps.shards("large-0"))
 	require.Len(t, ps.shards("large-1"), MaxPartitions)
 	for i := range maxPlacements + 1 {
-		ps.add(fmt.Sprint("small-", i), []uint32{1})
+		ps.add(fmt.Sprint("small-", i), []home{{shard: 1}})
 	}
 	require.Nil(t, ps.shards("small-0"))
 	require.Len(t, ps.shards("small-1"), 1)
@@ -62,8 +62,8 @@ func TestOldestPlacementsAreEvicted(t *testing.T) {
 func TestLeaderEpochDoesNotOverflow(t *testing.T) {
 	for _, year := range []int{1999, 2027, 2090, 2200} {
 		v := &View{recoveryID: ulid.MustNew(ulid.Timestamp(time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)), nil).String()}
-		require.Positive(t, v.LeaderEpoch(2), year)
-		require.Greater(t, v.LeaderEpoch(3), v.LeaderEpoch(2), year)
-		require.EqualValues(t, math.MaxInt32, v.LeaderEpoch(1<<40), year)
+		require.Positive(t, v.LeaderEpoch(&Partition{}, 2), year)
+		require.Greater(t, v.LeaderEpoch(&Partition{}, 3), v.LeaderEpoch(&Partition{}, 2), year)
+		require.EqualValues(t, math.MaxInt32, v.LeaderEpoch(&Partition{}, 1<<40), year)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
 
 const (
@@ -44,7 +45,8 @@ type Recovery struct {
 	// readable or not, or empty if there is none.
 	Base     *View
 	BaseName string
-	// ClusterID, ClusterName, Shards and CreatedMs describe the cluster. Base must belong to the same cluster.
+	// ClusterID, ClusterName, Shards and CreatedMs describe the cluster as it was created. Base must belong to the same
+	// cluster, and may have more shards.
 	ClusterID, ClusterName string
 	Shards                 uint32
 	CreatedMs              int64
@@ -53,6 +55,10 @@ type Recovery struct {
 	// Objects lists all segment objects in the bucket. Objects that are not in Base must include their footers, and
 	// so must those that ListedFootersNeeded returns.
 	Objects []FoundObject
+	// Schemas is the schema registry that the bucket holds. It may be nil. LostSchemaChanges is the number of changes
+	// whose backups are missing or corrupt.
+	Schemas           *schemas.State
+	LostSchemaChanges int64
 }
 
 // Recover rebuilds the metadata of a cluster. The result has no nodes, and each partition resumes at the end of its
@@ -112,6 +118,9 @@ func (v *View) hasSecurityMode() bool {
 type rebuild struct {
 	in   *Recovery
 	base *View
+	// layout is the layout of the recovered cluster, and active lists its active shards.
+	layout layout
+	active []uint32
 	// stored holds the objects in the bucket, by name.
 	stored     map[string]*FoundObject
 	topics     map[[16]byte]*Topic
@@ -153,8 +162,8 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 	}
 	if rb.base == nil {
 		rb.base = emptyView()
-	} else if rb.base.clusterID != r.ClusterID || rb.base.NumShards() != r.Shards {
-		return nil, fmt.Errorf("metadata backup %s belongs to cluster %s with %d shards; expected cluster %s with %d shards",
+	} else if rb.base.clusterID != r.ClusterID || rb.base.NumShards() < r.Shards {
+		return nil, fmt.Errorf("metadata backup %s belongs to cluster %s with %d shards; expected cluster %s with at least %d shards",
 			r.BaseName, rb.base.clusterID, rb.base.NumShards(), r.ClusterID, r.Shards)
 	}
 	if err := checkFeatureLevel(rb.base.featureLevel); err != nil {
@@ -166,7 +175,11 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 	if r.Shards < 1 || r.Shards > MaxShards {
 		return nil, fmt.Errorf("invalid shard count %d: must be between 1 and %d", r.Shards, MaxShards)
 	}
+	rb.recoverLayout()
 	rb.nextPartitionID, rb.featureLevel = rb.base.nextPartition, max(rb.base.featureLevel, FeatureLevelRecovery)
+	if r.Schemas != nil && r.Schemas.Revision() > 0 || r.LostSchemaChanges > 0 {
+		rb.featureLevel = max(rb.featureLevel, FeatureLevelSchemas)
+	}
 	for t := range rb.base.Topics() {
 		known := *t
 		known.PartitionIDs = slices.Clone(t.PartitionIDs)
@@ -211,7 +224,7 @@ func (rb *rebuild) addObject(o *FoundObject) {
 		uuid, r := parseUUID(s.GetTopicUuid())
 		p, known := rb.partitions[id]
 		switch {
-		case r != nil || ValidateName(s.GetTopic()) != nil || s.GetPartition() >= MaxPartitions || o.Footer.GetShard() >= rb.in.Shards:
+		case r != nil || ValidateName(s.GetTopic()) != nil || s.GetPartition() >= MaxPartitions || o.Footer.GetShard() >= MaxShards:
 			rb.result.skip(o, "its footer names an invalid topic or partition")
 			rb.inDoubt[o.Name] = true
 			continue
@@ -245,7 +258,7 @@ func (rb *rebuild) notePartition(o *FoundObject, uuid [16]byte, s *metav1.Footer
 	t.lowestID = min(t.lowestID, id)
 	number := int32(s.GetPartition())
 	if _, ok := t.partitions[number]; !ok {
-		t.partitions[number] = freshPartition{id: id, shard: o.Footer.GetShard()}
+		t.partitions[number] = freshPartition{id: id, shard: rb.freshShard(id, o.Footer.GetShard())}
 	}
 }
 
@@ -303,7 +316,7 @@ func (rb *rebuild) addFreshPartitions(t *Topic, f *freshTopic) {
 		}
 		p, found := f.partitions[int32(i)]
 		if !found {
-			p = freshPartition{id: rb.nextPartitionID, shard: uint32(rb.nextPartitionID % uint64(rb.in.Shards))}
+			p = freshPartition{id: rb.nextPartitionID, shard: rb.anyShard(rb.nextPartitionID)}
 			rb.nextPartitionID++
 		}
 		t.PartitionIDs[i] = p.id
@@ -318,11 +331,17 @@ func (rb *rebuild) view() (*View, error) {
 		index: 1, clusterID: rb.in.ClusterID, clusterName: rb.in.ClusterName, objectStore: rb.in.ObjectStore,
 		createdMs: rb.in.CreatedMs, featureLevel: rb.featureLevel,
 		nextProducerID: max(rb.base.nextProducerID+recoveryIDGap, rb.in.TimeMs*idsPerMs), nextPartition: rb.nextPartitionID,
-		lastNodeNumber: rb.base.lastNodeNumber, recoveryID: rb.in.ID, recoveredFrom: rb.in.BaseName, shards: make([]*Shard, rb.in.Shards),
+		lastNodeNumber: rb.base.lastNodeNumber, recoveryID: rb.in.ID, recoveredFrom: rb.in.BaseName, shards: make([]*Shard, len(rb.layout.shards)),
+		layout: rb.layout, scaling: rb.base.scaling,
 	}
+	b.v.scaling.ShrinkTo = "" // The node no longer exists.
+	rb.skipMissedMoves(b)
 	b.v.firstProducerID = b.v.nextProducerID
 	b.v.securityModeUnknown = rb.featureLevel >= FeatureLevelAccess && !rb.base.hasSecurityMode()
 	b.access, b.groupConfigs = rb.base.access, rb.base.groupConfigs
+	if rb.featureLevel >= FeatureLevelSchemas {
+		b.schemas = cmp.Or(rb.in.Schemas, b.schemas).Recovered(rb.in.TimeMs, rb.in.LostSchemaChanges)
+	}
 	live := make(map[string]uint32)
 	for uuid, t := range rb.topics {
 		if rb.base.featureLevel < FeatureLevelMerges && rb.featureLevel >= FeatureLevelMerges {

@@ -18,25 +18,8 @@ import (
 // ErrSnapshotCorrupt, ErrSnapshotVersion or ErrFeatureLevel. An error from r is wrapped too. Existing Views are not
 // affected.
 func (s *State) Restore(r io.Reader) error {
-	prefix := make([]byte, snapshotPrefixBytes)
-	if _, err := io.ReadFull(r, prefix); err != nil {
-		return corrupt("prefix: %w", err)
-	}
-	if string(prefix[:len(snapshotMagic)]) != snapshotMagic {
-		return corrupt("missing magic number %s", snapshotMagic)
-	}
-	if v := prefix[len(snapshotMagic)]; v != snapshotVersion {
-		return fmt.Errorf("%w: got version %d; this binary reads version %d", ErrSnapshotVersion, v, snapshotVersion)
-	}
-	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
-		zstd.WithDecoderMaxWindow(snapshotWindowBytes))
-	if err != nil {
-		return corrupt("decompress: %w", err)
-	}
-	defer z.Close()
-	sr := &snapshotReader{r: z, crc: crc32.Checksum(prefix, castagnoli)}
 	b := newViewBuilder()
-	if err := sr.read(b); err != nil {
+	if err := readFramed(r, snapshotMagic, func(sr *snapshotReader) error { return sr.read(b) }); err != nil {
 		return err
 	}
 	v := b.view()
@@ -45,6 +28,27 @@ func (s *State) Restore(r io.Reader) error {
 	}
 	s.view = v
 	return nil
+}
+
+// readFramed verifies the prefix of a snapshot or a schema backup, and calls read with the decompressed messages.
+func readFramed(r io.Reader, magic string, read func(*snapshotReader) error) error {
+	prefix := make([]byte, snapshotPrefixBytes)
+	if _, err := io.ReadFull(r, prefix); err != nil {
+		return corrupt("prefix: %w", err)
+	}
+	if string(prefix[:len(magic)]) != magic {
+		return corrupt("missing magic number %s", magic)
+	}
+	if v := prefix[len(magic)]; v != snapshotVersion {
+		return fmt.Errorf("%w: got version %d; this binary reads version %d", ErrSnapshotVersion, v, snapshotVersion)
+	}
+	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+		zstd.WithDecoderMaxWindow(snapshotWindowBytes))
+	if err != nil {
+		return corrupt("decompress: %w", err)
+	}
+	defer z.Close()
+	return read(&snapshotReader{r: z, crc: crc32.Checksum(prefix, castagnoli)})
 }
 
 func corrupt(format string, args ...any) error {

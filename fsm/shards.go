@@ -49,6 +49,9 @@ func (m *mutation) createShard(c *metav1.CreateShard) *Rejection {
 	if number >= m.NumShards() {
 		return invalid("shard", "got %d; must be below the shard count %d", number, m.NumShards())
 	}
+	if m.ShardState(number) == ShardRetired {
+		return shardNotFound(number)
+	}
 	id := c.GetReplica().GetReplicaId()
 	version := uint64(1)
 	if s, ok := m.Shard(number); ok {

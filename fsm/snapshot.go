@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/protobuf/proto"
@@ -32,7 +33,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // WriteSnapshot streams a view to w. It may run concurrently with State.Apply.
 func WriteSnapshot(v *View, w io.Writer) error {
-	prefix := append([]byte(snapshotMagic), snapshotVersion)
+	return writeFramed(w, snapshotMagic, func(sw *snapshotWriter) { sw.view(v) })
+}
+
+// writeFramed writes the prefix of a snapshot or a schema backup, and compresses the messages that write adds.
+func writeFramed(w io.Writer, magic string, write func(*snapshotWriter)) error {
+	prefix := append([]byte(magic), snapshotVersion)
 	if _, err := w.Write(prefix); err != nil {
 		return err
 	}
@@ -41,7 +47,7 @@ func WriteSnapshot(v *View, w io.Writer) error {
 		return fmt.Errorf("compress: %w", err)
 	}
 	sw := &snapshotWriter{w: z, crc: crc32.Checksum(prefix, castagnoli)}
-	sw.view(v)
+	write(sw)
 	return cmp.Or(sw.err, z.Close()) // Report the first error.
 }
 
@@ -89,6 +95,7 @@ func (sw *snapshotWriter) view(v *View) {
 	sw.header(v)
 	sw.nodes(v)
 	sw.shards(v)
+	sw.layout(v)
 	sw.topics(v)
 	sw.deletedTopics(v)
 	sw.placements(v)
@@ -97,6 +104,9 @@ func (sw *snapshotWriter) view(v *View) {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Access{Access: c}})
 	}
 	sw.groupConfigs(v)
+	for item := range v.schemas.Items() {
+		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Schema{Schema: item}})
+	}
 	sw.end()
 }
 
@@ -118,6 +128,7 @@ func (sw *snapshotWriter) header(v *View) {
 		LastNodeNumber:  v.lastNodeNumber,
 
 		SecurityModeUnknown: v.securityModeUnknown,
+		Scaling:             v.scaling.proto(),
 	})
 }
 
@@ -146,6 +157,16 @@ func (sw *snapshotWriter) shards(v *View) {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Shard{Shard: &metav1.ShardItem{
 			Shard: s.Number, Replicas: s.Replicas, Version: s.Version, InitialReplicaId: s.Initial,
 		}}})
+	}
+}
+
+func (sw *snapshotWriter) layout(v *View) {
+	if v.featureLevel < FeatureLevelMoves {
+		return // The layout is the initial one, and older releases reject the item.
+	}
+	sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Layout{Layout: v.layoutItem()}})
+	for _, mv := range slices.Concat(v.moves.open, v.moves.closed) {
+		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Move{Move: mv.item()}})
 	}
 }
 
@@ -179,6 +200,10 @@ func (sw *snapshotWriter) partition(p *Partition) {
 		TombstonesEndOffset: p.Tombstones.End,
 		TombstonesSinceMs:   p.Tombstones.SinceMs,
 		TombstonesExpired:   p.Tombstones.Expired,
+
+		EpochOffset: p.epochOffset,
+		MovedMs:     p.MovedMs,
+		Pinned:      p.Pinned,
 	}
 	rest := p.Segments
 	for {
@@ -205,7 +230,7 @@ func (sw *snapshotWriter) deletedTopics(v *View) {
 
 func (sw *snapshotWriter) placements(v *View) {
 	for p := range v.placements.all() {
-		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Placement{Placement: &metav1.PlacementItem{Topic: p.topic, Shards: p.shards}}})
+		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Placement{Placement: p.item()}})
 	}
 }
 

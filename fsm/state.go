@@ -70,12 +70,6 @@ func (m *mutation) apply(cmd *metav1.Command) (*Rejection, error) {
 		return m.setNodeState(c.SetNodeState), nil
 	case *metav1.Command_RemoveNode:
 		return m.removeNode(c.RemoveNode), nil
-	case *metav1.Command_CreateShard:
-		return m.createShard(c.CreateShard), nil
-	case *metav1.Command_SetShardReplicas:
-		return m.setShardReplicas(c.SetShardReplicas), nil
-	case *metav1.Command_NoteReplica:
-		return m.noteReplica(c.NoteReplica), nil
 	case *metav1.Command_CreateTopic:
 		return m.createTopic(c.CreateTopic), nil
 	case *metav1.Command_AlterTopic:
@@ -109,8 +103,40 @@ func (m *mutation) apply(cmd *metav1.Command) (*Rejection, error) {
 		return m.changeAccess(c.ChangeAccess), nil
 	case *metav1.Command_AlterGroupConfig:
 		return m.alterGroupConfig(c.AlterGroupConfig), nil
+	case *metav1.Command_ChangeSchemas:
+		return m.changeSchemas(c.ChangeSchemas), nil
+	case *metav1.Command_SchemasSaved:
+		return m.schemasSaved(c.SchemasSaved), nil
 	case *metav1.Command_Batch:
 		return nil, m.batch(c.Batch)
+	default:
+		return m.applyToShards(cmd)
+	}
+}
+
+// applyToShards applies the commands that change the shards and what they own.
+func (m *mutation) applyToShards(cmd *metav1.Command) (*Rejection, error) {
+	switch c := cmd.GetCommand().(type) {
+	case *metav1.Command_CreateShard:
+		return m.createShard(c.CreateShard), nil
+	case *metav1.Command_SetShardReplicas:
+		return m.setShardReplicas(c.SetShardReplicas), nil
+	case *metav1.Command_NoteReplica:
+		return m.noteReplica(c.NoteReplica), nil
+	case *metav1.Command_AddShard:
+		return m.addShard(c.AddShard), nil
+	case *metav1.Command_SetShardState:
+		return m.setShardState(c.SetShardState), nil
+	case *metav1.Command_SetScaling:
+		return m.setScaling(c.SetScaling), nil
+	case *metav1.Command_StartMove:
+		return m.startMove(c.StartMove), nil
+	case *metav1.Command_FinishMove:
+		return m.finishMove(c.FinishMove), nil
+	case *metav1.Command_CancelMove:
+		return m.cancelMove(c.CancelMove), nil
+	case *metav1.Command_PinPartitions:
+		return m.pinPartitions(c.PinPartitions), nil
 	default:
 		return nil, fmt.Errorf("%w: %T", ErrUnknownCommand, c)
 	}

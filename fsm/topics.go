@@ -62,7 +62,7 @@ func (m *mutation) setTopic(t *Topic) {
 }
 
 // addPartitions grows a topic to n partitions. The topic must not be in a View yet. New partitions are assigned to
-// shards round robin. If a deleted topic of the same name had a partition with the same number, that partition's shard
+// shards round robin, in placementOrder. If a deleted topic of the same name had a partition with the same number, that partition's shard
 // is reused instead.
 func (m *mutation) addPartitions(t *Topic, n int) *Rejection {
 	if total := m.partitions.Len() + n - len(t.PartitionIDs); total > MaxTotalPartitions {
@@ -74,19 +74,23 @@ func (m *mutation) addPartitions(t *Topic, n int) *Rejection {
 	if n >= len(previous) {
 		m.placements.remove(t.Name)
 	}
-	for len(ids) < n {
+	order, shards := m.placementOrder(), m.layout.edit()
+	for i := 0; len(ids) < n; i++ {
 		id := m.nextPartition
 		m.nextPartition++
-		shard := uint32(id % uint64(m.NumShards()))
+		h := home{shard: order[i%len(order)]}
 		if len(ids) < len(previous) {
-			shard = previous[len(ids)]
+			h = m.inherit(previous[len(ids)], h.shard)
 		}
+		shards[h.shard].partitions++
 		m.journal.partitions.add(m.index, id)
 		m.partitions = m.partitions.Set(id, &Partition{
 			ID:        id,
 			TopicUUID: t.UUID,
-			Shard:     shard,
+			Shard:     h.shard,
 			Number:    int32(len(ids)),
+
+			epochOffset: h.epochOffset,
 		})
 		ids = append(ids, id)
 	}
@@ -147,20 +151,18 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	if t.Name != c.GetName() {
 		return invalid("name", "the UUID belongs to topic %s", t.Name)
 	}
-	pending := make([]uint32, 0, m.NumShards())
-	for number := range m.NumShards() {
-		pending = append(pending, number)
-	}
-	shards := make([]uint32, len(t.PartitionIDs))
+	homes, shards := make([]home, len(t.PartitionIDs)), m.layout.edit()
 	for number, id := range t.PartitionIDs {
 		p, _ := m.Partition(id)
-		shards[number] = p.Shard
+		homes[number] = home{shard: p.Shard, epochOffset: p.epochOffset}
+		shards[p.Shard].partitions--
 		m.releaseSegments(p.Segments, c.GetTimeMs())
 		m.partitions = m.partitions.Delete(id)
 	}
 	if m.featureLevel >= FeatureLevelKafkaRules {
-		m.placements.add(t.Name, shards)
+		m.placements.add(t.Name, homes)
 	}
+	m.pruneMoves(c.GetTimeMs())
 	m.journal.topics.add(m.index, t.Name)
 	m.topics = m.topics.Delete(t.Name)
 	m.topicsByUUID = m.topicsByUUID.Delete(string(uuid[:]))
@@ -168,7 +170,7 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 		UUID:          uuid,
 		Name:          t.Name,
 		PartitionIDs:  t.PartitionIDs,
-		PendingShards: pending,
+		PendingShards: m.ShardNumbers(),
 		DeletedMs:     c.GetTimeMs(),
 	})
 	return nil
@@ -187,12 +189,17 @@ func (m *mutation) purgeTopic(c *metav1.PurgeTopic) *Rejection {
 		}
 		return nil
 	}
-	t := *known
-	t.PendingShards = slices.DeleteFunc(slices.Clone(known.PendingShards), func(n uint32) bool { return n == c.GetShard() })
-	if len(t.PendingShards) == 0 {
-		m.deleted = m.deleted.Delete(string(uuid[:]))
-		return nil
-	}
-	m.deleted = m.deleted.Set(string(uuid[:]), &t)
+	m.notePurged(known, c.GetShard())
 	return nil
+}
+
+// notePurged stops a tombstone from waiting for a shard.
+func (m *mutation) notePurged(known *DeletedTopic, shard uint32) {
+	t := *known
+	t.PendingShards = slices.DeleteFunc(slices.Clone(known.PendingShards), func(n uint32) bool { return n == shard })
+	if len(t.PendingShards) == 0 {
+		m.deleted = m.deleted.Delete(string(t.UUID[:]))
+		return
+	}
+	m.deleted = m.deleted.Set(string(t.UUID[:]), &t)
 }

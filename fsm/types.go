@@ -89,7 +89,12 @@ type Partition struct {
 	CompactedEnd int64
 	CompactedMs  int64
 	Tombstones   Tombstones
+	// MovedMs is when the partition last moved to another shard, or 0.
+	MovedMs int64
+	// Pinned excludes the partition from the balancer's moves.
+	Pinned bool
 
+	epochOffset  int32 // see View.LeaderEpoch
 	segmentBytes int64
 }
 

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"hash/fnv"
 	"iter"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 	"github.com/benbjohnson/immutable"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
 
 // View is the state as of one log index. It is immutable and safe for concurrent use. Holding a View retains only the
@@ -31,7 +31,11 @@ type View struct {
 	securityModeUnknown bool
 
 	nodes  []*Node  // sorted by id
-	shards []*Shard // by number; nil if the shard is not created yet
+	shards []*Shard // by number; nil if the shard is retired or not created yet
+
+	layout  layout
+	moves   moves
+	scaling Scaling
 
 	topics       *immutable.SortedMap[string, *Topic]
 	topicsByUUID *immutable.Map[string, *Topic]
@@ -44,7 +48,8 @@ type View struct {
 	unused  *immutable.SortedMap[string, struct{}] // objects without live segments
 	dropped *immutable.SortedMap[string, int64]    // objects marked for deletion, with the time of marking in Unix milliseconds
 
-	access *access.State
+	access  *access.State
+	schemas *schemas.State
 
 	groupConfigs *groupConfigs
 }
@@ -96,7 +101,8 @@ func (v *View) RecoveryID() string { return v.recoveryID }
 // RecoveredFrom returns the name of the newest metadata backup at the time of the recovery, or "" if there was none.
 func (v *View) RecoveredFrom() string { return v.recoveredFrom }
 
-// NumShards returns the number of shards, including those not yet created. It is 0 until InitCluster is applied.
+// NumShards returns how many shard numbers have been used, including those of retired shards; see ShardNumbers. It is 0
+// until InitCluster is applied.
 func (v *View) NumShards() uint32 { return uint32(len(v.shards)) }
 
 // Node returns a node by its id.
@@ -115,7 +121,7 @@ func (v *View) nodeIndex(id string) (int, bool) {
 // Nodes returns all nodes, sorted by id. The caller owns the slice.
 func (v *View) Nodes() []*Node { return slices.Clone(v.nodes) }
 
-// Shard returns a shard, or false if it has not been created.
+// Shard returns a shard, or false if it is retired or has not been created.
 func (v *View) Shard(number uint32) (*Shard, bool) {
 	if int64(number) >= int64(len(v.shards)) || v.shards[number] == nil {
 		return nil, false
@@ -123,7 +129,7 @@ func (v *View) Shard(number uint32) (*Shard, bool) {
 	return v.shards[number], true
 }
 
-// Shards returns the shards that have been created, sorted by number. The caller owns the slice.
+// Shards returns the shards that have been created and are not retired, sorted by number. The caller owns the slice.
 func (v *View) Shards() []*Shard {
 	all := make([]*Shard, 0, len(v.shards))
 	for _, s := range v.shards {
@@ -132,17 +138,6 @@ func (v *View) Shards() []*Shard {
 		}
 	}
 	return all
-}
-
-// GroupShard returns the shard that hosts a consumer group. It returns false until InitCluster is applied, for example
-// on a replica that has just started and has not heard from a leader yet.
-func (v *View) GroupShard(group string) (number uint32, ok bool) {
-	if len(v.shards) == 0 {
-		return 0, false
-	}
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(group)) // A hash never fails.
-	return h.Sum32() % GroupSlots % uint32(len(v.shards)), true
 }
 
 // Topic returns a topic by its name.
@@ -273,7 +268,8 @@ func (v *View) SameTopics(o *View) bool {
 	return v.SamePlacement(o) && v.topics == o.topics && v.deleted == o.deleted
 }
 
-// SamePlacement reports whether two views have the same cluster id, nodes and desired replicas. It takes constant time.
+// SamePlacement reports whether two views have the same cluster id, nodes, shard states and desired replicas, and no
+// move has finished between them. It takes constant time.
 func (v *View) SamePlacement(o *View) bool {
 	return v.clusterID == o.clusterID && sameSlice(v.nodes, o.nodes) && sameSlice(v.shards, o.shards)
 }

@@ -8,6 +8,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
 
 // viewBuilder builds a View from the items of a snapshot. The caller verifies the result with View.Check.
@@ -22,6 +23,7 @@ type viewBuilder struct {
 	dropped      *immutable.SortedMapBuilder[string, int64]
 	placements   placements
 	access       *access.State
+	schemas      *schemas.State
 	groupConfigs *groupConfigs
 
 	lastPartition *Partition        // the most recent partition; later items may add segments to it
@@ -40,6 +42,7 @@ func newViewBuilder() *viewBuilder {
 		placements:   newPlacements(),
 		names:        make(map[string]string),
 		access:       access.New(),
+		schemas:      schemas.New(),
 		groupConfigs: newGroupConfigs(),
 	}
 }
@@ -54,9 +57,13 @@ func (b *viewBuilder) view() *View {
 	v.unused = b.unused.Map()
 	v.dropped = b.dropped.Map()
 	v.access = b.access
+	v.schemas = b.schemas
 	v.placements = b.placements
 	v.journal = journal{origin: new(byte)}
 	v.groupConfigs = b.groupConfigs
+	for number, count := range v.countPartitions() {
+		v.layout.shards[number].partitions = count
+	}
 	return &v
 }
 
@@ -82,6 +89,8 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 		lastNodeNumber:  h.GetLastNodeNumber(),
 
 		securityModeUnknown: h.GetSecurityModeUnknown(),
+		layout:              newLayout(h.GetShards()),
+		scaling:             Scaling{}.with(h.GetScaling()),
 	}
 	if h.GetShards() > 0 {
 		b.v.shards = make([]*Shard, h.GetShards())
@@ -102,7 +111,12 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 	case *metav1.SnapshotItem_DeletedTopic:
 		return b.deletedTopic(it.DeletedTopic)
 	case *metav1.SnapshotItem_Placement:
-		b.placements.add(it.Placement.GetTopic(), it.Placement.GetShards())
+		b.placements.restore(it.Placement)
+		return nil
+	case *metav1.SnapshotItem_Layout:
+		return b.layout(it.Layout)
+	case *metav1.SnapshotItem_Move:
+		b.move(it.Move)
 		return nil
 	case *metav1.SnapshotItem_DroppedObject:
 		b.dropped.Set(it.DroppedObject.GetObject(), it.DroppedObject.GetDroppedMs())
@@ -118,6 +132,9 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 		return nil
 	case *metav1.SnapshotItem_Access:
 		b.access, err = b.access.Apply(it.Access)
+		return err
+	case *metav1.SnapshotItem_Schema:
+		b.schemas, err = b.schemas.Restore(it.Schema)
 		return err
 	case *metav1.SnapshotItem_GroupConfig:
 		return b.groupConfig(it.GroupConfig)
@@ -222,6 +239,9 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 		CompactedEnd: p.GetCompactedEndOffset(),
 		CompactedMs:  p.GetCompactedMs(),
 		Tombstones:   Tombstones{End: p.GetTombstonesEndOffset(), SinceMs: p.GetTombstonesSinceMs(), Expired: p.GetTombstonesExpired()},
+		MovedMs:      p.GetMovedMs(),
+		Pinned:       p.GetPinned(),
+		epochOffset:  p.GetEpochOffset(),
 	}
 	b.partitions.Set(b.lastPartition.ID, b.lastPartition)
 	return nil

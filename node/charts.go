@@ -23,16 +23,8 @@ func (n *Node) leads(shard uint32) bool {
 
 func (n *Node) ledPartitions() (count int) {
 	view := n.group.View()
-	led := make([]bool, view.NumShards())
-	for shard := range view.NumShards() {
-		led[shard] = n.leads(shard)
-	}
-	for t := range view.Topics() {
-		for _, id := range t.PartitionIDs {
-			if p, ok := view.Partition(id); ok && led[p.Shard] {
-				count++
-			}
-		}
+	for _, shard := range n.ledShards() {
+		count += view.ShardPartitions(shard)
 	}
 	return count
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/hashicorp/memberlist"
+	"google.golang.org/grpc"
 
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -27,6 +28,16 @@ type Env struct {
 	Disk raftlog.Disk
 	// Logs receives the node's log output.
 	Logs io.Writer
+	// Intercept wraps the RPCs that the node serves for other nodes.
+	Intercept grpc.UnaryServerInterceptor
+}
+
+// interceptOptions returns the server options that install Intercept, if it is set.
+func (e *Env) interceptOptions() []grpc.ServerOption {
+	if e.Intercept == nil {
+		return nil
+	}
+	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(e.Intercept)}
 }
 
 func (e *Env) setDefaults() {

@@ -124,7 +124,7 @@ func (s *httpServer) routes() http.Handler {
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("POST /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
-	return mux
+	return withRegistryHint(mux)
 }
 
 func serveIndex(w http.ResponseWriter, _ *http.Request) {

@@ -17,7 +17,8 @@ import (
 // newAPI returns the HTTP API. Until startAPI runs, it reports what the node is waiting for.
 func (n *Node) newAPI() *httpapi.Server {
 	return httpapi.New(httpapi.Config{
-		NodeID: n.cfg.NodeID, Version: observability.Build().Version, Auth: n.auth, Hosts: n.cfg.HTTPHosts, MaxRequestBytes: n.cfg.MaxRequestBytes,
+		NodeID: n.cfg.NodeID, Version: observability.Build().Version, Revision: observability.Build().Revision,
+		Auth: n.auth, Hosts: n.cfg.HTTPHosts, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		CallerOf: func(r *http.Request) auth.Caller { return callerOf(r.Context().Value(connKey{}).(net.Conn)) },
 		WaitingFor: func() string {
 			if dependency := n.waitingFor.Load(); dependency != nil {
@@ -45,11 +46,11 @@ func (n *Node) startAPI(ctx context.Context, st *stack, clientServer *clientgrpc
 	})
 }
 
-// withAPI serves the API and the console, and passes all other requests to next. The console's files are public,
-// because they contain no data. If api is nil, withAPI returns next.
+// withAPI serves the API, the schema registry and the console, and passes all other requests to next. The console's
+// files are public, because they contain no data. api may be nil.
 func withAPI(api, next http.Handler) http.Handler {
 	if api == nil {
-		return next
+		return withoutAPI(next)
 	}
 	files := observability.WithWriteDeadline(console.Handler(), writeTimeout)
 	redirect := observability.WithWriteDeadline(http.RedirectHandler(console.Prefix, http.StatusFound), writeTimeout)
@@ -61,8 +62,35 @@ func withAPI(api, next http.Handler) http.Handler {
 			files.ServeHTTP(w, r)
 		case path+"/" == console.Prefix, path == "/" && r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html"):
 			redirect.ServeHTTP(w, r)
+		case httpapi.IsRegistryRequest(r):
+			api.ServeHTTP(w, r)
 		default:
 			next.ServeHTTP(w, r)
 		}
+	})
+}
+
+// withoutAPI tells the clients of the schema registry which flag is missing, and passes all other requests to next.
+func withoutAPI(next http.Handler) http.Handler {
+	disabled := observability.WithWriteDeadline(httpapi.RegistryNotFound("this node does not serve the schema registry; start it with --http-api"), writeTimeout)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/" && httpapi.IsRegistryRequest(r) {
+			disabled.ServeHTTP(w, r)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// withRegistryHint responds to an unknown path in the schema registry's format if the client expects that. Such a client
+// usually has the URL of another registry, whose routes were below a prefix.
+func withRegistryHint(mux *http.ServeMux) http.Handler {
+	hint := observability.WithWriteDeadline(httpapi.RegistryNotFound("unknown path; with --http-api, the schema registry's routes are at the root, such as /subjects"), writeTimeout)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, pattern := mux.Handler(r); pattern == "" && httpapi.IsRegistryClient(r) {
+			hint.ServeHTTP(w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
 	})
 }

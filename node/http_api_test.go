@@ -16,6 +16,13 @@ func TestAPIIsOffByDefault(t *testing.T) {
 	}
 	_, body, _ := httpGet(t, url, "text/html")
 	require.Contains(t, body, "/metrics")
+	_, body, _ = httpGet(t, url, "application/json")
+	require.Contains(t, body, "/metrics")
+	status, body, _ := httpGet(t, url+"/subjects", "")
+	require.Equal(t, http.StatusNotFound, status)
+	require.Contains(t, body, "start it with --http-api")
+	_, body, _ = httpGet(t, url+"/registry/subjects", "application/vnd.schemaregistry.v1+json")
+	require.Contains(t, body, "routes are at the root")
 }
 
 func TestAPIReportsWhatTheNodeWaitsFor(t *testing.T) {
@@ -37,6 +44,9 @@ func TestAPIReportsWhatTheNodeWaitsFor(t *testing.T) {
 	require.Contains(t, strings.ToLower(body), "<!doctype html>", "a browser is redirected to the console")
 	_, body, _ = httpGet(t, url, "*/*")
 	require.Contains(t, body, "/metrics")
-	status, _, _ = httpGet(t, url+"/subjects", "")
-	require.Equal(t, http.StatusNotFound, status)
+	_, body, _ = httpGet(t, url, "application/vnd.schemaregistry.v1+json")
+	require.Equal(t, "{}", body)
+	status, body, _ = httpGet(t, url+"/subjects", "")
+	require.Equal(t, http.StatusInternalServerError, status)
+	require.Contains(t, body, "node n1 is starting: waiting for")
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/kafka"
 	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/scrub"
+	"github.com/streamhouse/streamhouse/cluster/balancer"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/changes"
 	"github.com/streamhouse/streamhouse/cluster/controller"
@@ -84,6 +85,8 @@ type Node struct {
 	store          *object.Monitor
 	bucketNoRetry  object.Bucket // the object store without retries
 	reporter       *host.Reporter
+	meter          balancer.Meter
+	balancer       *balancer.Balancer
 	listeners      map[string]string       // advertised client addresses, by listener name
 	kafka          map[string]net.Listener // Kafka listeners, by listener name
 	grpc           net.Listener

@@ -49,13 +49,16 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.startCluster,
 		n.startMetadata,
 		n.startEvents,
+		n.startSchemaBackups,
 		n.startShards,
 		n.startSampler,
+		n.newBalancer,
 		n.startBroker,
 		n.startKafka,
 		n.startGRPC,
 		n.startCheckpoints,
 		n.startController,
+		n.startBalancer,
 		n.startScrubber,
 		n.startMerger,
 		n.startMember,
@@ -276,7 +279,7 @@ func (n *Node) startCluster(ctx context.Context, _ *stack) error {
 func (n *Node) bootstrapConfig() bootstrap.Config {
 	return bootstrap.Config{
 		NodeID: n.cfg.NodeID, ClusterName: n.cfg.ClusterName, DataDir: n.cfg.DataDir, ObjectStore: n.cfg.ObjectStore,
-		Shards: n.cfg.Shards, SecurityMode: n.cfg.InitialSecurity, BootstrapExpect: n.cfg.BootstrapExpect, Listeners: n.listeners,
+		Shards: n.cfg.Shards, AutoShards: n.cfg.AutoShards, SecurityMode: n.cfg.InitialSecurity, BootstrapExpect: n.cfg.BootstrapExpect, Listeners: n.listeners,
 		Identity: n.identity, Gossip: n.gossip, Peers: n.peers, Bucket: n.bucket,
 		OnWait: func(dependency string) { n.waitingFor.Store(&dependency) }, Logger: n.log.With("logger", "node"),
 	}

@@ -18,6 +18,7 @@ import (
 	clientgrpc "github.com/streamhouse/streamhouse/broker/grpc"
 	"github.com/streamhouse/streamhouse/broker/host"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/controller"
@@ -45,6 +46,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		Groups:    &recovery.GroupBackups{Bucket: n.bucket, Grace: n.cfg.ObjectGrace, Logger: n.log},
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
+		OnAppend: n.meter.CountIn,
 	})
 	st.push("shards", serve(ctx, "shards", n.fatal, n.shards.Run).stop)
 	n.newMerger()
@@ -63,12 +65,15 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	}
 	n.broker, err = broker.New(broker.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: metadata.Commands{Proposer: n.group}, Auth: n.auth, Router: router,
+		Registry:    registry.New(registry.Config{Metadata: n.group, Auth: n.auth, Registerer: n.reg}),
 		History:     prefetch.New(n.blockCache),
 		Segments:    segment.NewReader(object.RangeReader{Getter: n.bucket}, lagIndexCacheBytes),
 		Status:      n.groups.Status,
 		FreshNodes:  n.freshNodes,
 		ObjectStore: object.Redact(n.cfg.ObjectStore),
 		Report:      n.reporter.Report,
+		Balance:     n.balancer.Report,
+		Meter:       &n.meter,
 		Events:      &n.events,
 		MergePolicy: n.mergePolicy(),
 		BucketPrice: n.cfg.ObjectStorePrice,
@@ -110,12 +115,12 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
 		Lag: n.broker.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
-		Events: &n.events, Sampler: n.sampler,
+		Events: &n.events, Sampler: n.sampler, Balancer: n.balancer,
 	})
 	if err != nil {
 		return err
 	}
-	nodeServer := grpc.NewServer(append(nodeServerOptions(), peerServer.Options()...)...)
+	nodeServer := grpc.NewServer(slices.Concat(nodeServerOptions(), peerServer.Options(), n.env.interceptOptions())...)
 	peerServer.Register(nodeServer)
 	n.serveGRPC(ctx, st, "node gRPC server", nodeServer, nodeGracePeriod, func() bool { return false }, n.transport.RPCListener())
 	st.push("node polls", func() error { peerServer.EndPolls(); return nil })
@@ -216,6 +221,14 @@ func (n *Node) startCheckpoints(ctx context.Context, st *stack) error {
 	}
 	n.checkpointer = c
 	st.push("metadata checkpoints", serve(ctx, "metadata checkpoints", n.fatal, c.Run).stop)
+	return nil
+}
+
+// startSchemaBackups starts saving the schema registry to the object store while this node leads the metadata group. It
+// stops after the shards, because their uploads wait for it.
+func (n *Node) startSchemaBackups(ctx context.Context, st *stack) error {
+	saver := recovery.NewSchemaSaver(recovery.SchemaSaverConfig{Metadata: n.group, Bucket: n.bucket, Logger: n.log, Registerer: n.reg})
+	st.push("schema backups", serve(ctx, "schema backups", n.fatal, saver.Run).stop)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // Flush implements routing.Replica. It uploads nothing itself, but calls Shard.OnFlush.
@@ -32,4 +33,19 @@ func (r *Replica) Producers(partitionIDs []uint64) map[uint64][]shard.ProducerIn
 		}
 	}
 	return found
+}
+
+// HasBatch reports whether Appends holds a batch with the same producer, epoch and sequence numbers.
+func (r *Replica) HasBatch(partitionID uint64, b record.Batch) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, batches := range r.Appends {
+		for _, a := range batches {
+			if d := a.Data; a.PartitionID == partitionID && d.ProducerID() == b.ProducerID() && d.ProducerEpoch() == b.ProducerEpoch() &&
+				d.BaseSequence() == b.BaseSequence() && d.NumRecords() == b.NumRecords() {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -2,6 +2,7 @@ package brokertest
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -23,6 +24,7 @@ type Log struct {
 
 	transactional bool // set by Cluster.Script
 	uploaded      int64
+	forgotten     bool // the partition has moved away
 }
 
 // Shard is a fake shard. It holds the records that its leader has stored and the high watermark of each replica.
@@ -47,6 +49,8 @@ type Shard struct {
 	// GroupTopics maps each subscribed topic to its partition ids.
 	GroupTopics   map[string][]uint64
 	RejectReasons map[uint64]reason.Reason // rejects appends to a partition with the given reason
+	// Away holds the partitions that are leaving the shard, have left it, or are arriving.
+	Away map[uint64]bool
 	// TransferTargets lists the targets of requested leader transfers.
 	TransferTargets []string
 	// BeforeAppend is called at the start of each append, without holding the lock. It may be nil.
@@ -62,7 +66,7 @@ func NewShard(leader string) *Shard {
 	return &Shard{
 		Logs: make(map[uint64]*Log), LeaderID: leader, Applied: make(map[string]int64), LocalLogStart: make(map[string]int64),
 		changed: make(chan struct{}), Committed: make(map[string][]group.Offset),
-		Members: make(map[string]*group.Group), RejectReasons: make(map[uint64]reason.Reason),
+		Members: make(map[string]*group.Group), RejectReasons: make(map[uint64]reason.Reason), Away: make(map[uint64]bool),
 	}
 }
 
@@ -172,6 +176,9 @@ func (r *Replica) Append(ctx context.Context, batches []shard.AppendBatch, durab
 	if err := r.checkLocked(); err != nil {
 		return nil, err
 	}
+	if err := r.checkHeldLocked(batches); err != nil {
+		return nil, err
+	}
 	r.Appends = append(r.Appends, batches)
 	r.Durable = append(r.Durable, durable)
 	results := make([]shard.AppendResult, len(batches))
@@ -206,6 +213,9 @@ func (s *Shard) storeLocked(id uint64, b record.Batch) int64 {
 // BeginAppend implements routing.Replica. It stores the batches immediately.
 func (r *Replica) BeginAppend(ctx context.Context, batches []shard.AppendBatch, durable bool) (func(context.Context) ([]shard.AppendResult, error), error) {
 	results, err := r.Append(context.WithoutCancel(ctx), batches, durable)
+	if errors.Is(err, shard.ErrMoved) {
+		return nil, err
+	}
 	return func(context.Context) ([]shard.AppendResult, error) { return results, err }, nil
 }
 
@@ -223,6 +233,9 @@ func (r *Replica) LeaderHighWatermark(id uint64) (int64, error) {
 	defer r.mu.Unlock()
 	if err := r.checkLocked(); err != nil {
 		return 0, err
+	}
+	if r.Away[id] {
+		return 0, shard.ErrMoved
 	}
 	return r.highWatermarkLocked(id), nil
 }
@@ -262,10 +275,13 @@ func (r *Replica) AppliedIndex() uint64 {
 func (r *Replica) WaitHighWatermark(ctx context.Context, id uint64, atLeast int64) error {
 	for {
 		r.mu.Lock()
-		reached, changed := r.highWatermarkLocked(id) >= atLeast, r.changed
+		reached, away, changed := r.highWatermarkLocked(id) >= atLeast, r.Away[id], r.changed
 		r.mu.Unlock()
 		if reached {
 			return nil
+		}
+		if away {
+			return shard.ErrMoved
 		}
 		select {
 		case <-changed:
@@ -279,7 +295,7 @@ func (r *Replica) WaitHighWatermark(ctx context.Context, id uint64, atLeast int6
 func (r *Replica) Read(_ context.Context, id uint64, offset int64, maxBytes int) ([]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if offset < r.LocalLogStart[r.Node] {
+	if offset < r.LocalLogStart[r.Node] || r.Logs[id] != nil && r.Logs[id].forgotten {
 		return nil, shard.ErrBelowLocalLogStart
 	}
 	return readFrom(r.Logs[id], offset, r.highWatermarkLocked(id), maxBytes), nil

@@ -62,3 +62,6 @@ func (r *Replica) WaitBounds(ctx context.Context, id uint64, reached func(shard.
 	}
 	return nil
 }
+
+// HandOver implements routing.MoveLeader. The fake replicas take part in no moves.
+func (*Replica) HandOver(context.Context, []byte) (uint64, error) { return 0, shard.ErrMoved }

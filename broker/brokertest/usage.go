@@ -20,7 +20,7 @@ func (r *Replica) Usage(_ context.Context, q shard.UsageQuery) (usage []shard.Us
 		return nil, err
 	}
 	for id, l := range r.Logs {
-		if len(q.PartitionIDs) > 0 && !slices.Contains(q.PartitionIDs, id) {
+		if r.Away[id] || len(q.PartitionIDs) > 0 && !slices.Contains(q.PartitionIDs, id) {
 			continue
 		}
 		var bytes int64

@@ -11,6 +11,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -58,6 +59,8 @@ type Source struct {
 	MaxValueBytes int
 	// Isolation is broker.ReadCommitted or broker.ReadUncommitted.
 	Isolation broker.Isolation
+	// Decode adds the JSON of the keys and values that name a schema, and makes a filter match that JSON too.
+	Decode bool
 }
 
 // Position says where a read starts. By default, that is the start of the log, or its end if Backward is set.
@@ -73,6 +76,7 @@ type scope struct {
 	Source
 	browser *Browser
 	reader  *broker.TopicReader
+	schemas *registry.Decoder // nil unless Decode is set
 }
 
 func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
@@ -84,7 +88,11 @@ func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
 	if src.Partition != AllPartitions {
 		err = reader.Require(ctx, src.Partition)
 	}
-	return &scope{Source: src, browser: b, reader: reader}, err
+	s := &scope{Source: src, browser: b, reader: reader}
+	if src.Decode {
+		s.schemas = b.broker.Registry().NewDecoder(reader.Topic().SchemaContext(), src.Topic)
+	}
+	return s, err
 }
 
 // partitions returns the numbers of the partitions in ascending order.
@@ -139,6 +147,9 @@ func (s *scope) locate(ctx context.Context, at Position) (offsets []int64, bound
 
 // lanes returns a lane for each partition, which runs from its offset to one of its bounds.
 func (s *scope) lanes(offsets []int64, bounds []broker.Bounds, backward bool) []*lane {
+	if s.schemas != nil { // the new bounds may include records with new schemas
+		s.schemas.Reset()
+	}
 	lanes := make([]*lane, len(offsets))
 	for i, number := range s.partitions() {
 		l := &lane{scope: s, partition: number, backward: backward, from: offsets[i], to: bounds[i].End}

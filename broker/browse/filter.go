@@ -3,20 +3,23 @@ package browse
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json"
 	"slices"
 
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // Filter selects the records that meet all of its conditions. The zero Filter selects every record.
 type Filter struct {
-	// Key is the exact key, or nil for any key.
+	// Key is the exact key, or nil for any key. A decoded key also matches by its JSON, or by its content if it is a string.
 	Key []byte
 	// HeaderKey is the name of a header that the record must have, or empty. HeaderValue is the exact value of that
 	// header, or nil for any value.
 	HeaderKey   string
 	HeaderValue []byte
-	// Text must occur in the key, in the value, or in the name or the value of a header. ASCII case is ignored.
+	// Text must occur in the key, in the value, or in the name or the value of a header. ASCII case is ignored. It
+	// may also occur in the JSON of a decoded key or value.
 	Text string
 }
 
@@ -25,6 +28,8 @@ type matcher struct {
 	Filter
 	text    []byte // Text in lower case
 	lowered []byte // reused for the field that is being searched
+	// decodeKey and decodeValue are nil unless the request decodes records.
+	decodeKey, decodeValue func(*record.Record) *registry.Decoded
 }
 
 func newMatcher(f Filter) *matcher {
@@ -32,14 +37,35 @@ func newMatcher(f Filter) *matcher {
 }
 
 func (m *matcher) matches(r *record.Record) bool {
-	if m.Key != nil && (r.Key == nil || !bytes.Equal(r.Key, m.Key)) {
+	if m.Key != nil && (r.Key == nil || !bytes.Equal(r.Key, m.Key) && !m.isDecodedKey(r)) {
 		return false
 	}
 	if m.HeaderKey != "" && !slices.ContainsFunc(r.Headers, m.isHeader) {
 		return false
 	}
 	return len(m.text) == 0 || m.hasText(r.Value) || m.hasText(r.Key) ||
-		slices.ContainsFunc(r.Headers, func(h record.Header) bool { return m.hasText([]byte(h.Key)) || m.hasText(h.Value) })
+		slices.ContainsFunc(r.Headers, func(h record.Header) bool { return m.hasText([]byte(h.Key)) || m.hasText(h.Value) }) ||
+		m.hasDecodedText(m.decodeValue, r) || m.hasDecodedText(m.decodeKey, r)
+}
+
+func (m *matcher) isDecodedKey(r *record.Record) bool {
+	if m.decodeKey == nil {
+		return false
+	}
+	d := m.decodeKey(r)
+	if d == nil || len(d.JSON) == 0 {
+		return false
+	}
+	var content string
+	return bytes.Equal(d.JSON, m.Key) || d.JSON[0] == '"' && json.Unmarshal(d.JSON, &content) == nil && content == string(m.Key)
+}
+
+func (m *matcher) hasDecodedText(decode func(*record.Record) *registry.Decoded, r *record.Record) bool {
+	if decode == nil {
+		return false
+	}
+	d := decode(r)
+	return d != nil && m.hasText(d.JSON)
 }
 
 func (m *matcher) isHeader(h record.Header) bool {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -103,7 +104,7 @@ func (l *lane) next(ctx context.Context, s step) ([]Record, error) {
 		if len(out) == s.maxRecords || s.accept != nil && !s.accept(r) {
 			return false
 		}
-		copied := newRecord(l.partition, r, l.MaxValueBytes)
+		copied := l.export(ctx, r)
 		if size += copied.cost(); size > s.maxBytes && len(out) > 0 {
 			return false
 		}
@@ -133,7 +134,7 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 	var kept []Record
 	keptBytes, windowBytes, dropped := 0, 0, false
 	keep := func(r *record.Record) bool {
-		kept = append(kept, newRecord(l.partition, r, l.MaxValueBytes))
+		kept = append(kept, l.export(ctx, r))
 		keptBytes += kept[len(kept)-1].cost()
 		for len(kept) > s.maxRecords || keptBytes > s.maxBytes && len(kept) > 1 {
 			keptBytes -= kept[0].cost()
@@ -203,6 +204,10 @@ func (l *lane) decode(ctx context.Context, f broker.TopicRead, s step, visit fun
 	defer l.browser.decoders.release()
 	got := readResult{next: min(f.Offset, l.to), logStart: f.LogStart}
 	var current record.Record // declared once, because it escapes
+	if l.schemas != nil {
+		s.matcher.decodeKey = func(r *record.Record) *registry.Decoded { return l.decodeKey(ctx, r) }
+		s.matcher.decodeValue = func(r *record.Record) *registry.Decoded { return l.decodeValue(ctx, r) }
+	}
 	for rest := f.Batches; len(rest) > 0 && got.next < l.to; {
 		var batch record.Batch
 		if batch, rest, err = record.ParseStored(rest); err != nil {

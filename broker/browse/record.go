@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"unicode/utf8"
 
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -24,6 +25,8 @@ type Record struct {
 	SizeBytes int
 	// Truncated means that a part of the record was left out because of Source.MaxValueBytes.
 	Truncated bool
+	// DecodedKey and DecodedValue are nil unless Source.Decode is set and the key or the value names a schema.
+	DecodedKey, DecodedValue *registry.Decoded
 }
 
 // newRecord copies r out of its batch, so that a few small records do not keep large batches in memory.
@@ -67,5 +70,5 @@ func contentBytes(r *record.Record) int {
 
 // cost returns how much of MaxPageBytes the record takes.
 func (r *Record) cost() int {
-	return recordOverheadBytes + contentBytes(&r.Record) + len(r.Headers)*headerOverheadBytes
+	return recordOverheadBytes + contentBytes(&r.Record) + len(r.Headers)*headerOverheadBytes + decodedCost(r.DecodedKey) + decodedCost(r.DecodedValue)
 }

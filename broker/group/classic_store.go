@@ -20,6 +20,12 @@ func (s classicStore) Ready() error {
 	return nil
 }
 
+// Tenure implements classic.Store.
+func (s classicStore) Tenure(name string) (uint64, error) {
+	custody := s.custody(name)
+	return custody.Move, custody.Check()
+}
+
 // SaveClassic implements classic.Store.
 func (s classicStore) SaveClassic(ctx context.Context, name string, state *classic.State) error {
 	if s.view().FeatureLevel() < fsm.FeatureLevelClassicGroups {

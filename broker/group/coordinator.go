@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/broker/group/classic"
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
 )
@@ -34,7 +35,7 @@ type Log interface {
 	Read(f func(r *Registry))
 }
 
-// Coordinator runs on a shard's leader and coordinates the consumer groups whose names hash to that shard. It is safe
+// Coordinator runs on a shard's leader and coordinates the consumer groups in the slots of that shard. It is safe
 // for concurrent use.
 type Coordinator struct {
 	log      Log
@@ -48,6 +49,7 @@ type Coordinator struct {
 	limitLoggedMs atomic.Int64
 	history       rebalanceHistory
 	events        *events.Log
+	tracker       slots.Tracker
 }
 
 // NewCoordinator returns a coordinator for the groups of a log.
@@ -60,6 +62,7 @@ func NewCoordinator(log Log, view func() *fsm.View, retention time.Duration, log
 
 // ResetSessions starts a new session for every member. Call it when this replica becomes the leader.
 func (c *Coordinator) ResetSessions() {
+	c.tracker.Update(c.slotTable, func(*slots.Set) {}) // all slots are reset below
 	c.sessions.reset(c.members(), time.Now().Add(inheritedGrace))
 	c.history.reset() // another leader may have rebalanced the groups in the meantime
 	c.classic.Start()
@@ -77,6 +80,7 @@ func (c *Coordinator) RunSessions(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+		c.FollowMoves()
 		var removals errgroup.Group
 		removals.SetLimit(maxConcurrentRemovals)
 		for _, m := range c.sessions.expired(c.members(), time.Now()) {
@@ -97,7 +101,7 @@ func (c *Coordinator) RunGroup(ctx context.Context, cmd Command) (Result, error)
 	if err := cmd.check(); err != nil {
 		return Result{}, err
 	}
-	if err := c.log.Ready(); err != nil {
+	if err := c.ready(cmd.Group); err != nil {
 		return Result{}, err
 	}
 	if err := c.checkFeatureLevel(); err != nil {
@@ -200,18 +204,21 @@ func (c *Coordinator) checkUnchanged(name string, h *Heartbeat) (result Result, 
 				h.Topics[topic] = ids
 			}
 		}
-		if g != nil {
+		if g != nil && r.Slots.Check(name) == nil {
 			result, ok = g.membership.CheckUnchanged(*h)
 		}
 	})
 	return result, ok
 }
 
-// members returns the members of all groups in this replica's applied state.
+// members returns the members of all groups that the shard holds in this replica's applied state.
 func (c *Coordinator) members() []knownMember {
 	var all []knownMember
 	c.log.Read(func(r *Registry) {
 		for name, g := range r.groups {
+			if r.Slots.Check(name) != nil {
+				continue
+			}
 			for id, m := range g.membership.members {
 				all = append(all, knownMember{memberKey{name, id}, m.spec, len(m.revoking) > 0})
 			}
@@ -231,7 +238,7 @@ func (c *Coordinator) remove(ctx context.Context, m knownMember) {
 	}
 	_, err := c.proposeWithCause(attemptCtx, Command{Group: m.key.group, Leave: &Leave{MemberID: m.key.member, Epoch: -1}}, cause)
 	if err != nil && !errors.Is(err, ErrUnknownMember) {
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && !isMoved(err) {
 			c.logger.Warn("failed to remove a group member whose session expired; retrying", "group", m.key.group, "member", m.key.member, "error", err)
 		}
 		return
@@ -243,7 +250,7 @@ func (c *Coordinator) remove(ctx context.Context, m knownMember) {
 // and succeeds. The sequence is ignored while the cluster may contain nodes that do not support commit sequences.
 func (c *Coordinator) CommitOffsets(ctx context.Context, name string, by Committer, offsets []Offset) error {
 	commit := Commit{Group: name, Committer: by, Offsets: offsets}
-	if err := c.log.Ready(); err != nil {
+	if err := c.ready(name); err != nil {
 		return err // a previous leader's state may include members that have left
 	}
 	if state := (classicStore{c}).LoadClassic(name); by.MemberID == "" && state != nil && len(state.Members) > 0 {
@@ -279,16 +286,24 @@ func (c *Coordinator) Offsets(_ context.Context, name string, ids []uint64) (off
 	if err := c.log.Ready(); err != nil {
 		return nil, err
 	}
-	c.log.Read(func(r *Registry) { offsets = r.Offsets(name, ids) })
-	return slices.DeleteFunc(offsets, func(o Offset) bool { return o.Offset < 0 }), nil
+	err = c.readGroup(name, func(r *Registry) { offsets = r.Offsets(name, ids) })
+	return slices.DeleteFunc(offsets, func(o Offset) bool { return o.Offset < 0 }), err
 }
 
-// Groups returns the named groups, or all groups sorted by name if names is empty. It omits groups that do not exist.
-func (c *Coordinator) Groups(_ context.Context, names []string) (groups []NamedState, err error) {
+// Groups returns the named groups, or all groups sorted by name if names is empty. It omits groups that do not exist,
+// and fails if a named group is moving or has moved.
+func (c *Coordinator) Groups(ctx context.Context, names []string) (groups []NamedState, err error) {
+	if len(names) == 0 {
+		slots.AwaitSettled(ctx, c.slotTable)
+	}
 	if err := c.log.Ready(); err != nil {
 		return nil, err
 	}
 	c.log.Read(func(r *Registry) {
+		if slices.ContainsFunc(names, func(name string) bool { return r.Slots.Check(name) != nil }) {
+			err = slots.ErrMoved
+			return
+		}
 		if len(names) == 0 {
 			names = r.Names()
 		}
@@ -298,7 +313,7 @@ func (c *Coordinator) Groups(_ context.Context, names []string) (groups []NamedS
 			}
 		}
 	})
-	return groups, nil
+	return groups, err
 }
 
 // Progress returns the position of every group in each partition that has a committed offset or an owner. It returns

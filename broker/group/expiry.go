@@ -154,7 +154,7 @@ func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
 	var names []string
 	c.log.Read(func(r *Registry) {
 		for name, g := range r.groups {
-			if (g.kafkaExpiry || g.empty()) && len(r.pending[name]) == 0 {
+			if (g.kafkaExpiry || g.empty()) && len(r.pending[name]) == 0 && r.Slots.Check(name) == nil {
 				names = append(names, name)
 			}
 		}
@@ -180,7 +180,7 @@ func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
 		}
 		cmd.Group = name
 		deletions.Go(func() error {
-			if _, err := c.propose(ctx, cmd); err != nil && ctx.Err() == nil {
+			if _, err := c.propose(ctx, cmd); err != nil && ctx.Err() == nil && !isMoved(err) {
 				c.logger.Warn("failed to delete the expired offsets of a group; retrying", "group", name, "error", err)
 			}
 			return nil

@@ -27,7 +27,7 @@ func (c *Coordinator) checkKafkaWrite(name string) error {
 	if err := ValidateKafkaName(name); err != nil {
 		return reason.Invalid("group", "%s", err)
 	}
-	if err := c.log.Ready(); err != nil {
+	if err := c.ready(name); err != nil {
 		return err
 	}
 	if err := ValidateName(name); err != nil && !c.kafkaRulesEnabled() {

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -223,7 +224,7 @@ func truncate(text string, limit int) string {
 // classic.ErrFencedInstance if both ids are set and another member holds the instance id.
 func (c *Coordinator) findConsumer(name, memberID string, instanceID *string) (found Member, err error) {
 	err = ErrUnknownMember
-	c.log.Read(func(r *Registry) {
+	moved := c.readGroup(name, func(r *Registry) {
 		g := r.groups[name]
 		if g == nil {
 			return
@@ -240,7 +241,7 @@ func (c *Coordinator) findConsumer(name, memberID string, instanceID *string) (f
 			found, err = m.state(), nil
 		}
 	})
-	return found, err
+	return found, cmp.Or(moved, err)
 }
 
 // LeaveConsumer removes a member of the consumer protocol. If temporary is set, a static member keeps its partitions

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"unicode/utf16"
 
@@ -59,11 +60,12 @@ func (c *Coordinator) committer(name string, by classic.MemberRef) (Committer, e
 	}
 	err := c.classic.CheckCommit(name, by)
 	if err != nil && reason.Of(err).Reason == reason.UnknownMember && by.Generation >= 0 && c.kafkaRulesEnabled() {
-		c.log.Read(func(r *Registry) {
+		moved := c.readGroup(name, func(r *Registry) {
 			if !r.Has(name) {
 				err = ErrMemberOfNoGroup
 			}
 		})
+		err = cmp.Or(moved, err)
 	}
 	return Committer{}, err
 }
@@ -109,7 +111,7 @@ func (c *Coordinator) FetchUnstable(name string, by Committer) (offsets []Offset
 	if err := c.log.Ready(); err != nil {
 		return nil, nil, err
 	}
-	c.log.Read(func(r *Registry) {
+	moved := c.readGroup(name, func(r *Registry) {
 		if g := r.groups[name]; g != nil && by.MemberID != "" && by.Epoch >= 0 && g.membership.epoch > 0 && g.classic == nil {
 			if m := g.membership.members[by.MemberID]; m == nil {
 				err = ErrUnknownMember
@@ -121,7 +123,7 @@ func (c *Coordinator) FetchUnstable(name string, by Committer) (offsets []Offset
 			offsets, unstable = r.Offsets(name, nil), r.Unstable(name)
 		}
 	})
-	return offsets, unstable, err
+	return offsets, unstable, cmp.Or(moved, err)
 }
 
 // Subscriptions returns a function that reports whether any current member of a group subscribes to a topic. It returns
@@ -149,7 +151,7 @@ func (c *Coordinator) Subscriptions(ctx context.Context, name string) (subscribe
 
 // DeleteOffsets deletes committed offsets of a group.
 func (c *Coordinator) DeleteOffsets(ctx context.Context, name string, ids []uint64) error {
-	if err := c.log.Ready(); err != nil || len(ids) == 0 {
+	if err := c.ready(name); err != nil || len(ids) == 0 {
 		return err
 	}
 	if c.view().FeatureLevel() < fsm.FeatureLevelClassicGroups {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/streamhouse/streamhouse/broker/group/classic"
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -34,6 +35,9 @@ var (
 // Registry is the replicated state of the groups that a shard coordinates: their members and committed offsets. The
 // state depends only on the applied commands. It is not safe for concurrent use.
 type Registry struct {
+	// Slots says which groups the shard holds. The shard must not apply commands to the others.
+	Slots slots.Source
+
 	groups  map[string]*groupEntry
 	offsets int  // total across all groups
 	size    Size // total across all groups

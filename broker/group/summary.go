@@ -95,7 +95,8 @@ func (c *Coordinator) Positions(names ...string) ([]Positions, error) {
 	if err := c.log.Ready(); err != nil {
 		return nil, err
 	}
-	if len(names) == 0 {
+	named := len(names) > 0
+	if !named {
 		c.log.Read(func(r *Registry) { names = slices.Collect(maps.Keys(r.groups)) })
 	}
 	all, view := make([]Positions, 0, len(names)), c.view()
@@ -104,11 +105,16 @@ func (c *Coordinator) Positions(names ...string) ([]Positions, error) {
 		var topics []string
 		var generation *classic.State // immutable, so it is decoded without the lock
 		// The shard applies no entries during a Read, so each Read copies only one group.
+		var moved error
 		c.log.Read(func(r *Registry) {
+			moved = r.Slots.Check(name)
 			if g := r.groups[name]; g != nil {
 				p, topics, generation = g.positions(name), g.membership.Topics(), g.classic
 			}
 		})
+		if named && moved != nil {
+			return nil, moved
+		}
 		if p.Partitions != nil {
 			p.addUnstarted(view, slices.AppendSeq(topics, maps.Keys((&State{Classic: generation}).Subscribed())))
 			all = append(all, p)

@@ -27,7 +27,7 @@ func (s *clusterService) GetClusterStatus(ctx context.Context, _ *streamhousev1.
 	}
 	res := &streamhousev1.GetClusterStatusResponse{
 		ClusterId: c.View.ClusterID(), ClusterName: c.View.ClusterName(), NodeId: c.NodeID, MetadataLeader: c.MetadataLeader,
-		ObjectStore: c.ObjectStore, FeatureLevel: c.View.FeatureLevel(), WantedShards: c.View.NumShards(),
+		ObjectStore: c.ObjectStore, FeatureLevel: c.View.FeatureLevel(), WantedShards: uint32(len(c.View.ShardNumbers())),
 		JoiningNodes: c.JoiningNodes, Outdated: c.Outdated, MetadataVoters: uint32(c.MetadataVoters),
 	}
 	if c.WaitsFor != "" {
@@ -55,7 +55,7 @@ var nodeStates = map[fsm.NodeState]streamhousev1.NodeState{
 
 func shardToProto(s *broker.ShardStatus) *streamhousev1.ShardStatus {
 	out := &streamhousev1.ShardStatus{
-		Shard: s.Number, Leader: s.Leader, Term: s.MostRecent.Term, CommitIndex: s.MostRecent.CommitIndex,
+		Shard: s.Number, State: string(s.State), Leader: s.Leader, Term: s.MostRecent.Term, CommitIndex: s.MostRecent.CommitIndex,
 		UploadBacklogBytes: s.MostRecent.UploadBacklogBytes, LogBytes: s.MostRecent.LogBytes,
 	}
 	for _, r := range s.Replicas {

@@ -1,6 +1,8 @@
 package grpc
 
 import (
+	"maps"
+
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
@@ -21,6 +23,16 @@ var (
 		streamhousev1.StreamHouseService_ConsumeStream_FullMethodName:        true,
 	}
 )
+
+// largeResponseMethods returns the methods whose responses count toward the in-flight limit.
+func largeResponseMethods() map[string]bool {
+	methods := maps.Clone(readMethods)
+	methods[streamhousev1.SchemaService_ListSubjects_FullMethodName] = true
+	methods[streamhousev1.SchemaService_ListSchemaVersions_FullMethodName] = true
+	methods[streamhousev1.SchemaService_GetSchema_FullMethodName] = true
+	methods[streamhousev1.SchemaService_GetSchemaSettings_FullMethodName] = true
+	return methods
+}
 
 // isConsumer reports whether a method's failures are counted as consumer errors.
 func isConsumer(method string) bool {

@@ -70,7 +70,7 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	g := grpcserver.NewGuard(grpcserver.Config{
 		Name: "rpc", Callers: "clients", MaxInflightBytes: cfg.MaxInflightBytes, MaxRequestBytes: cfg.MaxRequestBytes,
-		Deadline: routing.DefaultDeadline, LargeResponses: readMethods, Redact: cfg.Broker.Auth().Redact, Logger: cfg.Logger, Registerer: cfg.Registerer,
+		Deadline: routing.DefaultDeadline, LargeResponses: largeResponseMethods(), Redact: cfg.Broker.Auth().Redact, Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	counter := &errorCounter{broker: cfg.Broker}
 	admit := &admission{auth: cfg.Broker.Auth(), undecided: newSlots(maxUndecided), unauthenticated: newSlots(maxUnauthenticated)}
@@ -114,7 +114,11 @@ func (s *Server) Idle() bool { return s.guard.Idle() }
 func (s *Server) Register(r reflection.GRPCServer) {
 	r.RegisterService(s.errorCounter.service(*s.admission.service(*s.guard.Service(streamhousev1.StreamHouseService_ServiceDesc))), s.service)
 	r.RegisterService(s.admission.service(streamhousev1.ClusterService_ServiceDesc), &clusterService{broker: s.service.broker})
+	r.RegisterService(s.admission.service(streamhousev1.ScalingService_ServiceDesc), &scalingService{broker: s.service.broker})
 	r.RegisterService(s.admission.service(streamhousev1.SecurityService_ServiceDesc), &securityService{admin: s.admission.auth.Admin()})
+	if schemas := s.service.broker.Registry(); schemas != nil {
+		r.RegisterService(s.admission.service(streamhousev1.SchemaService_ServiceDesc), &schemaService{registry: schemas})
+	}
 	reflection.Register(r)
 }
 

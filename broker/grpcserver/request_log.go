@@ -51,8 +51,8 @@ func (l *requestLog) finish(ctx context.Context, method string, started time.Tim
 func (l *requestLog) logFailure(ctx context.Context, method string, req any, err error) {
 	st, _ := status.FromError(ToStatus(err))
 	level := LevelOf(st.Code())
-	if reason.Of(err).Reason == reason.NotLeader {
-		level = slog.LevelDebug // the forwarding node retries with the new leader
+	if why := reason.Of(err).Reason; why == reason.NotLeader || why == reason.Moved {
+		level = slog.LevelDebug // the forwarding node retries with the new leader or shard
 	}
 	if !l.log.Enabled(ctx, level) {
 		return

@@ -92,8 +92,9 @@ func (l StopImpact) None() bool { return !l.Metadata && len(l.Shards) == 0 }
 // no earlier one. As in the controller, a replica is lagging if it has not applied the log up to its shard's index in
 // committed.
 //
-// A Raft group that is already unavailable does not appear in any StopImpact.
+// A Raft group that is already unavailable does not appear in any StopImpact. Starting shards are ignored.
 func Assess(c client.Cluster, committed Commits) Report {
+	c = withoutStartingShards(c)
 	r := Report{Metadata: assessMetadata(c), StopImpacts: make(map[string]StopImpact, len(c.Nodes))}
 	alive := make(map[string]bool, len(c.Nodes))
 	for _, n := range c.Nodes {
@@ -111,6 +112,15 @@ func Assess(c client.Cluster, committed Commits) Report {
 	}
 	r.State, r.Problems = findProblems(c, &r, committed, alive)
 	return r
+}
+
+// withoutStartingShards removes the starting shards from a status. They hold no data and serve no requests, so their
+// missing leaders and replicas are not a problem.
+func withoutStartingShards(c client.Cluster) client.Cluster {
+	serving := slices.DeleteFunc(slices.Clone(c.Shards), func(s client.Shard) bool { return s.State == client.ShardStarting })
+	c.WantedShards -= len(c.Shards) - len(serving)
+	c.Shards = serving
+	return c
 }
 
 func assessMetadata(c client.Cluster) Metadata {

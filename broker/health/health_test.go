@@ -40,6 +40,21 @@ func nodeDown(i int) func(*client.Cluster) {
 	}
 }
 
+// withStartingShards adds a shard that has no replica yet, and one that has only its first voter.
+func withStartingShards(c *client.Cluster) {
+	c.Shards = append(c.Shards, client.Shard{Number: 5, State: client.ShardStarting}, client.Shard{
+		Number: 6, State: client.ShardStarting, Leader: "n1", Replicas: []client.Replica{{Node: "n1", Role: "voter", AppliedIndex: 1}},
+	})
+	c.WantedShards = len(c.Shards)
+}
+
+func TestStartingShardsAreNoProblem(t *testing.T) {
+	c := cluster(withStartingShards)
+	require.Empty(t, health.Assess(c, health.CommitsOf(c)).Problems)
+	c.Shards = c.Shards[1:]
+	require.Equal(t, []string{"only 1 of 2 shards exist"}, health.Assess(c, health.CommitsOf(c)).Problems)
+}
+
 func withApplied(shard, i int, index uint64) func(*client.Cluster) {
 	return func(c *client.Cluster) { c.Shards[shard].Replicas[i].AppliedIndex = index }
 }

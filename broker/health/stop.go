@@ -111,7 +111,7 @@ func reasonToStay(c client.Cluster, committed Commits) string {
 		groups = append(groups, "the metadata group")
 	}
 	var shards []uint32
-	for _, s := range c.Shards {
+	for _, s := range withoutStartingShards(c).Shards {
 		if neededForQuorum(s, c.AskedNode, committed[s.Number], alive) {
 			shards = append(shards, s.Number)
 		}

@@ -36,6 +36,7 @@ func TestAwaitStop(t *testing.T) {
 	}{
 		"healthy":                           {cluster: cluster(), wantReason: "no Raft group needs it"},
 		"the node itself is lagging":        {cluster: cluster(withApplied(1, 0, 5)), wantReason: "no Raft group needs it"},
+		"shards are starting":               {cluster: cluster(withStartingShards), wantReason: "no Raft group needs it"},
 		"one node":                          {cluster: cluster(keepNodes(1)), wantReason: "fewer than 3 nodes"},
 		"two nodes":                         {cluster: cluster(keepNodes(2)), wantReason: "fewer than 3 nodes"},
 		"removed":                           {cluster: cluster(unlisted, withRole(0, 0, "wished"), withRole(1, 0, "wished")), wantReason: "not a member"},

@@ -29,16 +29,14 @@ import (
 )
 
 // Metadata is the host's interface to the metadata group, implemented by *metadata.Group.
-type Metadata interface {
-	shard.Metadata
-	// Watch returns a channel that is closed at the next change of View.
-	Watch() <-chan struct{}
-}
+type Metadata = shard.Metadata
 
 // Config configures a Host.
 type Config struct {
 	// MetricsTopics selects the topics that have their own series.
 	MetricsTopics topiclabel.Filter
+	// OnAppend is called for each batch that this node commits as a leader. It may be nil, and must not block.
+	OnAppend func(partitionID uint64, bytes int)
 	// NodeID is the id of this node.
 	NodeID string
 	// Dir holds a directory for each replica: <dir>/<shard>/<ULID of the replica>.
@@ -84,6 +82,8 @@ type Host struct {
 	metrics *shard.Metrics
 	// leaders carries the requests that shards send to each other for transactions. Run sets it.
 	leaders shard.Leaders
+	// discarded holds the retired shards of which this node has no files left. Only Run uses it.
+	discarded map[uint32]bool
 
 	mu      sync.RWMutex
 	running map[uint32]*runningReplica
@@ -109,9 +109,11 @@ func New(cfg Config) *Host {
 		cfg:     cfg,
 		log:     log.With("logger", "shards"),
 		budget:  shard.NewBudget(cfg.Dir, cfg.LogMaxBytes, cfg.DiskMinFree),
-		metrics: shard.NewMetrics(cfg.Registerer).WithTopics(cfg.MetricsTopics),
+		metrics: shard.NewMetrics(cfg.Registerer).WithTopics(cfg.MetricsTopics).OnAppend(cfg.OnAppend),
 		running: make(map[uint32]*runningReplica),
 		reopen:  make(map[uint32]string),
+
+		discarded: make(map[uint32]bool),
 	}
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(newShardsCollector(h))
@@ -224,17 +226,18 @@ func (h *Host) HandOver(ctx context.Context) {
 
 func (h *Host) dir(number uint32, replicaID string) string {
 	_, id, _ := strings.Cut(replicaID, "/")
-	return filepath.Join(h.cfg.Dir, strconv.FormatUint(uint64(number), 10), id)
+	return filepath.Join(h.shardDir(number), id)
+}
+
+func (h *Host) shardDir(number uint32) string {
+	return filepath.Join(h.cfg.Dir, strconv.FormatUint(uint64(number), 10))
 }
 
 func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shard.Config {
-	shards := int64(max(view.NumShards(), 1))
-	// LogMaxBytes applies to the whole node, so each shard must truncate its log well before the total reaches that
-	// limit.
-	share := max(h.cfg.LogMaxBytes/(4*shards), 1)
+	checkpointBytes, retainBytes := h.logLimits(view)
 	settings := h.cfg.Settings
-	settings.CheckpointBytes = min(settings.CheckpointBytes, share)
-	settings.TailBytes /= shards // initial share; shareMemory adjusts it
+	settings.CheckpointBytes = checkpointBytes
+	settings.TailBytes /= h.replicaCount(view) // initial share; shareMemory adjusts it
 	return shard.Config{
 		Shard:     number,
 		ClusterID: view.ClusterID(),
@@ -244,7 +247,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 		Replica: replica.Config{
 			Dir: h.dir(number, replicaID), Group: transport.Shard(number), ID: replicaID, Addr: h.cfg.RaftAddr,
 			Store: replica.WAL, Transport: h.cfg.Transport, Timeouts: h.cfg.Timeouts, Logger: h.cfg.Logger,
-			Fatal: h.cfg.Fatal, Reopen: func(error) { h.reopenLater(number, replicaID) }, RetainBytes: min(settings.LogRetainBytes, share), LogCacheBytes: max(settings.TailBytes, minLogCacheBytes),
+			Fatal: h.cfg.Fatal, Reopen: func(error) { h.reopenLater(number, replicaID) }, RetainBytes: retainBytes, LogCacheBytes: max(settings.TailBytes, minLogCacheBytes),
 			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events,
 		},
 		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,

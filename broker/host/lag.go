@@ -33,6 +33,8 @@ type scrapedReplica interface {
 	LeaderBounds(partitionID uint64) (shard.Bounds, error)
 	// Bounds returns the ends of a partition on this replica.
 	Bounds(partitionID uint64) shard.Bounds
+	// Holds reports whether the partition is neither leaving this replica nor still arriving.
+	Holds(partitionID uint64) bool
 	// AppliedIndex returns the last Raft index that this replica has applied.
 	AppliedIndex() uint64
 }
@@ -100,12 +102,13 @@ func (m *watermarkLookup) find(ctx context.Context, p *fsm.Partition) (int64, bo
 		caughtUp = m.isCaughtUp(ctx, p.Shard, local, leader)
 		m.caughtUp[p.Shard] = caughtUp
 	}
-	if !caughtUp {
+	holds := local.Holds(p.ID) // otherwise the replica's end is outdated or 0, which would hide the lag
+	if !caughtUp || !holds {
 		if watermark, ok := m.query(ctx, p, leader); ok {
 			return watermark, true
 		}
 	}
-	return local.Bounds(p.ID).DataEnd, true
+	return local.Bounds(p.ID).DataEnd, holds
 }
 
 // isCaughtUp reports whether the local replica reaches the leader's applied index within lagCatchUpTimeout.

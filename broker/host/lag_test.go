@@ -115,3 +115,20 @@ func TestScrapeSendsOneRequestPerShard(t *testing.T) {
 		require.Zero(t, f.Peers["n3"].Count("GetReplica"), "n3 is not the leader")
 	})
 }
+
+// The end of a replica that a partition has not reached yet would make the lag 0.
+func TestScrapeOmitsPartitionBetweenShards(t *testing.T) {
+	f := brokertest.NewCluster(t, true)
+	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
+	f.Meta.FinishUpgrade(t)
+	f.Store(t, id, "0", "1")
+	f.Fence(t, id)()
+	arrived := f.Shards[1].Logs[id]
+	f.Shards[1].Logs[id], f.Shards[1].Away[id] = nil, true
+	_, known := newTestLookup(f, routing.NewWatermarks()).get(t.Context(), partition(t, f, id))
+	require.False(t, known)
+
+	f.Shards[1].Logs[id], f.Shards[1].Away[id] = arrived, false
+	watermark, _ := newTestLookup(f, routing.NewWatermarks()).get(t.Context(), partition(t, f, id))
+	require.EqualValues(t, 2, watermark)
+}

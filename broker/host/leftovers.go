@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"strconv"
 	"sync"
 	"time"
 
@@ -71,7 +69,7 @@ func (h *Host) isObsolete(ctx context.Context, view *fsm.View, l leftover) bool 
 func (h *Host) leftovers(view *fsm.View) ([]leftover, error) {
 	var found []leftover
 	for _, sh := range view.Shards() {
-		names, err := replica.List(filepath.Join(h.cfg.Dir, strconv.FormatUint(uint64(sh.Number), 10)))
+		names, err := replica.List(h.shardDir(sh.Number))
 		if err != nil {
 			return nil, err
 		}

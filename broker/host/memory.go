@@ -24,7 +24,7 @@ type memoryUse struct {
 
 // initialUse returns the memoryUse of a replica that was just opened, which corresponds to an even share of the memory.
 func (h *Host) initialUse() memoryUse {
-	return memoryUse{recent: float64(h.cfg.TailBytes) / float64(max(h.cfg.Metadata.View().NumShards(), 1))}
+	return memoryUse{recent: float64(h.cfg.TailBytes) / float64(h.replicaCount(h.cfg.Metadata.View()))}
 }
 
 // shareMemory divides TailBytes among the replicas in proportion to their recent writes. Only Run calls it.

@@ -79,6 +79,9 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 	c.watermarks.Sync(c.host.cfg.Metadata.View)
 	lookup := newWatermarkLookup(c.host, c.watermarks)
 	for _, sh := range c.host.All() {
+		if lookup.view.ShardState(sh.Number()) == fsm.ShardStarting {
+			continue // The shard serves nothing yet, so alerts must neither report it nor count its leader.
+		}
 		label := strconv.FormatUint(uint64(sh.Number()), 10)
 		leads := 0.0
 		if sh.Replica().IsLeader() {

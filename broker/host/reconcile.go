@@ -20,6 +20,8 @@ import (
 func (h *Host) reconcile(ctx context.Context) {
 	h.metrics.SyncTopics(h.cfg.Metadata.View)
 	view := h.cfg.Metadata.View()
+	h.discardRetired(view)
+	h.shareLog(view)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, sh := range view.Shards() {

@@ -2,6 +2,9 @@ package host
 
 import (
 	"context"
+	"fmt"
+	"sync"
+	"time"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -16,6 +19,8 @@ type Replicas struct {
 	metadata *replica.Replica
 	shards   *Host
 	view     func() *fsm.View
+	// flushedAt maps a shard number to the time at which uploadBeforeShrink last uploaded its records.
+	flushedAt sync.Map
 }
 
 var _ routing.RaftGroups = (*Replicas)(nil)
@@ -62,8 +67,36 @@ func (r *Replicas) ChangeMembership(ctx context.Context, g transport.Group, chan
 			return 0, reason.New(reason.NodeNotFound, "the cluster has no node %q", fsm.NodeOf(replicaID))
 		}
 		addr = node.RaftAddr
+	} else if err := r.uploadBeforeShrink(ctx, g); err != nil {
+		return 0, err
 	}
 	return rep.ChangeMembership(ctx, change, replicaID, addr, previousIndex)
+}
+
+// shrinkStepInterval is the longest time between two removals of replicas that count as consecutive steps of a shrink.
+const shrinkStepInterval = 30 * time.Second
+
+// uploadBeforeShrink uploads a shard's records before a shrink to this node removes a replica, so that they do not
+// depend on a single disk. It does not delay the step from two voters to one if it has preceded the step before,
+// because a group with two voters is unavailable if either of them stops.
+func (r *Replicas) uploadBeforeShrink(ctx context.Context, g transport.Group) error {
+	view := r.view()
+	number, isShard := g.Shard()
+	if !isShard || view.Scaling().ShrinkTo != r.shards.cfg.NodeID {
+		return nil
+	}
+	sh, running := r.shards.Get(number)
+	if !running {
+		return nil
+	}
+	if at, ok := r.flushedAt.Load(number); ok && time.Since(at.(time.Time)) < shrinkStepInterval && len(sh.Replica().Status().Servers) == 2 {
+		return nil
+	}
+	if err := sh.FlushAll(ctx); err != nil {
+		return fmt.Errorf("upload the records of shard %d before removing its replicas: %w", number, err)
+	}
+	r.flushedAt.Store(number, time.Now())
+	return nil
 }
 
 // TransferLeadership implements routing.RaftGroups.

@@ -20,7 +20,7 @@ type SecurityMode struct {
 type ACL struct {
 	User         string `json:"user" example:"billing" doc:"The user name, * for every authenticated user, or ANONYMOUS."`
 	Host         string `json:"host,omitzero" example:"*" doc:"The client's IP address. The default is *, which matches any address."`
-	ResourceType string `json:"resource_type" enum:"topic,group,cluster,transactional-id" doc:"The type of the resource."`
+	ResourceType string `json:"resource_type" enum:"topic,group,cluster,transactional-id,subject" doc:"The type of the resource."`
 	Name         string `json:"name,omitzero" example:"invoices" doc:"The name of the resource, or * for all names. The cluster needs no name."`
 	Prefix       bool   `json:"prefix,omitzero" doc:"Whether the ACL applies to every name that starts with name."`
 	Operation    string `json:"operation" enum:"all,read,write,create,delete,alter,describe,describe-configs,alter-configs,cluster-action,idempotent-write" doc:"The operation."`

@@ -39,6 +39,8 @@ func rawBody(ctx context.Context) (body []byte, contentType string) {
 // bodyLimit returns the largest body that the route accepts, and how many times it counts toward the in-flight limit.
 func (x *exchange) bodyLimit() (limit, weight int) {
 	switch {
+	case x.route.registry && x.route.hasBody:
+		return maxRegistryBodyBytes, registryBodyWeight
 	case x.route.RawBody != nil:
 		return x.s.cfg.MaxRequestBytes, 1
 	case x.route.hasBody && !auth.Methods[x.route.method()].AllowAnonymous:
@@ -71,7 +73,7 @@ func (x *exchange) readBody() error {
 		return err
 	}
 	x.body, x.bodyRead = bytes.TrimPrefix(body, byteOrderMark), true
-	if rest := bytes.TrimSpace(x.body); !x.route.hasBody && len(rest) > 0 && string(rest) != "{}" {
+	if rest := bytes.TrimSpace(x.body); !x.route.hasBody && !x.route.registry && len(rest) > 0 && string(rest) != "{}" {
 		return reason.Invalid("body", "this route does not accept a body")
 	}
 	return nil

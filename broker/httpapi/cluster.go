@@ -69,7 +69,8 @@ type StopImpact struct {
 
 // Shard describes a Raft group that replicates partitions.
 type Shard struct {
-	Shard              uint32    `json:"shard" doc:"The shard's number."`
+	Shard              uint32    `json:"shard" doc:"The shard's number. The numbers of removed shards are not reused, so they can have gaps."`
+	State              string    `json:"state" enum:"starting,active,draining" doc:"A starting shard has no partitions yet. A draining shard is removed once it is empty."`
 	Leader             string    `json:"leader,omitzero" example:"n1" doc:"The leading node, if one is known."`
 	Term               uint64    `json:"term" doc:"The Raft term, which increases with every election."`
 	Partitions         int       `json:"partitions" doc:"The number of partitions in the shard."`
@@ -176,7 +177,7 @@ func newShards(h *broker.ClusterHealth) []Shard {
 	shards := make([]Shard, len(h.Shards))
 	for i, sh := range h.Shards {
 		shards[i] = Shard{
-			Shard: sh.Number, Leader: sh.Leader, Term: sh.MostRecent.Term, Partitions: h.ShardPartitions[sh.Number],
+			Shard: sh.Number, State: string(sh.State), Leader: sh.Leader, Term: sh.MostRecent.Term, Partitions: h.ShardPartitions[sh.Number],
 			UploadBacklogBytes: sh.MostRecent.UploadBacklogBytes, LogBytes: sh.MostRecent.LogBytes,
 		}
 		for _, r := range sh.Replicas {

@@ -27,6 +27,8 @@ type exchange struct {
 	peer    auth.Caller // the client as its connection identifies it
 	caller  auth.Caller // peer with the request's token or session
 	session *session    // nil unless the caller is identified by a session cookie
+	// loginErr is the error of a failed HTTP Basic login.
+	loginErr error
 
 	body     []byte
 	bodyRead bool
@@ -52,7 +54,7 @@ func exchangeOf(ctx context.Context) *exchange { return ctx.Value(exchangeKey{})
 func (x *exchange) serve(ctx context.Context, handler func(context.Context) error) {
 	defer x.writeDeadline.detach()
 	started := time.Now()
-	x.identify()
+	x.identify(ctx)
 	ctx = auth.WithCall(context.WithValue(ctx, exchangeKey{}, x), x.caller, x.route.method())
 	ctx, span := x.startSpan(ctx)
 	err := x.run(ctx, handler)
@@ -65,9 +67,13 @@ func (x *exchange) serve(ctx context.Context, handler func(context.Context) erro
 
 // identify determines the caller. A token takes precedence over a session, and a session over a certificate. A cookie
 // without a valid session is ignored, so that it cannot lock a user out.
-func (x *exchange) identify() {
+func (x *exchange) identify(ctx context.Context) {
 	x.peer = x.s.cfg.CallerOf(x.r)
 	if x.caller = x.peer.WithHeader(x.r.Header.Get("Authorization")); x.caller != x.peer {
+		return
+	}
+	if x.route.registry {
+		x.loginErr = x.logInBasic(ctx)
 		return
 	}
 	if x.session = x.s.sessions.find(x.sessionID()); x.session != nil {
@@ -129,9 +135,14 @@ func (x *exchange) admit(ctx context.Context) error {
 		return s.errStarting()
 	case x.route.ReturnsRecords && s.backend.Responses.Full():
 		return inflight.ErrResponseLimit
+	case x.loginErr != nil:
+		return x.loginErr
 	}
 	if err := x.authenticate(ctx); err != nil {
 		if x.hasIgnoredAuthorization() && reason.Of(err).Reason == reason.Unauthenticated {
+			if x.route.registry {
+				return errNotBasicOrBearer
+			}
 			return errNotBearer
 		}
 		return err

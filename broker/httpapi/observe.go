@@ -29,12 +29,12 @@ func (x *exchange) startSpan(ctx context.Context) (context.Context, trace.Span) 
 // query, which can contain the data that a user searches for.
 func (x *exchange) observe(ctx context.Context, span trace.Span, took time.Duration, err error) {
 	if span.IsRecording() {
-		span.SetAttributes(semconv.HTTPRequestMethodKey.String(x.r.Method), semconv.HTTPRoute(basePath+x.route.Path), semconv.HTTPResponseStatusCode(x.status))
+		span.SetAttributes(semconv.HTTPRequestMethodKey.String(x.r.Method), semconv.HTTPRoute(x.route.fullPath()), semconv.HTTPResponseStatusCode(x.status))
 	}
 	tracing.End(span, err)
-	x.s.metrics.requests.WithLabelValues(x.route.ID, strconv.Itoa(x.status)).Inc()
+	x.s.metrics.requests.WithLabelValues(x.route.operation(), strconv.Itoa(x.status)).Inc()
 	if !x.route.streams {
-		tracing.Observe(x.s.metrics.duration.WithLabelValues(x.route.ID), took.Seconds(), span.SpanContext())
+		tracing.Observe(x.s.metrics.duration.WithLabelValues(x.route.operation()), took.Seconds(), span.SpanContext())
 	}
 
 	e, level := reason.Of(err), slog.LevelDebug
@@ -45,7 +45,7 @@ func (x *exchange) observe(ctx context.Context, span trace.Span, took time.Durat
 		return
 	}
 	attrs := []slog.Attr{slog.String("method", x.route.method()), slog.Int("status", x.status), slog.Duration("took", took)}
-	for _, name := range []string{"topic", "group"} {
+	for _, name := range []string{"topic", "group", "subject"} {
 		if value := x.r.PathValue(name); value != "" {
 			attrs = append(attrs, slog.String(name, grpcserver.TruncateName(value)))
 		}

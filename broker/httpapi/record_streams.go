@@ -39,10 +39,10 @@ type SearchDone struct {
 
 // FilterParams select the records that meet all given conditions.
 type FilterParams struct {
-	Key       string `query:"key" doc:"The exact key."`
+	Key       string `query:"key" doc:"The exact key. With decode, it may also be the JSON of a key, or the content of a key that decodes to a string."`
 	KeyBase64 string `query:"key_base64" doc:"The exact key as base64, instead of key."`
 	Header    string `query:"header" doc:"The name of a header that the record must have, optionally followed by = and its exact value."`
-	Text      string `query:"text" doc:"A substring of the key, the value or a header. ASCII case is ignored."`
+	Text      string `query:"text" doc:"A substring of the key, the value or a header, or of their JSON with decode. ASCII case is ignored."`
 }
 
 func (p FilterParams) filter() (f browse.Filter, err error) {

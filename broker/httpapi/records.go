@@ -8,6 +8,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/browse"
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -22,7 +23,20 @@ type Record struct {
 	ValueBase64 []byte   `json:"value_base64,omitzero" doc:"The value, if it is not valid UTF-8."`
 	Headers     []Header `json:"headers" doc:"The headers in their original order."`
 	SizeBytes   int      `json:"size_bytes" doc:"The size of the key, the value and the headers before truncation."`
-	Truncated   bool     `json:"truncated,omitzero" doc:"Whether max_value_bytes has shortened the key, the value or the headers."`
+	Truncated   bool     `json:"truncated,omitzero" doc:"Whether max_value_bytes has shortened the key, the value, their JSON or the headers."`
+
+	KeyDecoded   *DecodedField `json:"key_decoded,omitzero" doc:"The decoded key. It is present only with decode, and if the key names a schema."`
+	ValueDecoded *DecodedField `json:"value_decoded,omitzero" doc:"The decoded value. It is present only with decode, and if the value names a schema."`
+}
+
+// DecodedField is a key or a value that names a schema. It has either JSON or an error.
+type DecodedField struct {
+	SchemaID int32  `json:"schema_id,omitzero" example:"1" doc:"The schema's ID. It is absent if the record names the schema by an unknown GUID, or in a malformed header."`
+	Type     string `json:"type,omitzero" enum:"AVRO,PROTOBUF,JSON" doc:"The schema's language. It is absent if the schema does not exist, or the caller may not read it."`
+	Subject  string `json:"subject,omitzero" example:"orders-value" doc:"A subject that has the schema and that the caller may read. The topic's own subject is preferred."`
+	Version  int32  `json:"version,omitzero" example:"1" doc:"The version of that subject."`
+	JSON     string `json:"json,omitzero" example:"{\"id\":9007199254740993}" doc:"The content as JSON text. It is a string so that a client's parser cannot round 64-bit integers, and so that max_value_bytes can truncate it."`
+	Error    string `json:"error,omitzero" doc:"Why the data could not be decoded. Binary data can also look like a schema ID by accident."`
 }
 
 // Header is a name and a value that are attached to a record.
@@ -46,10 +60,11 @@ type SourceParams struct {
 	Topic         string `path:"topic" example:"orders" doc:"The topic's name."`
 	MaxValueBytes int    `query:"max_value_bytes" minimum:"0" doc:"Truncates each key, value and header to this size, and keeps 100 headers of a record. 0 means no limit."`
 	Isolation     string `query:"isolation" enum:"read_committed,read_uncommitted" default:"read_committed" doc:"read_committed omits aborted records, and stops before the oldest open transaction. read_uncommitted returns those records too."`
+	Decode        bool   `query:"decode" doc:"Adds key_decoded and value_decoded to the records that name a schema of the registry."`
 }
 
 func (p SourceParams) source(partition Optional[int32]) browse.Source {
-	src := browse.Source{Topic: p.Topic, Partition: browse.AllPartitions, MaxValueBytes: p.MaxValueBytes}
+	src := browse.Source{Topic: p.Topic, Partition: browse.AllPartitions, MaxValueBytes: p.MaxValueBytes, Decode: p.Decode}
 	if p.Isolation == "read_uncommitted" {
 		src.Isolation = broker.ReadUncommitted
 	}
@@ -136,7 +151,7 @@ func recordsOf(records []browse.Record) []Record {
 func recordOf(r *browse.Record) Record {
 	out := Record{
 		Partition: r.Partition, Offset: Offset(r.Offset), TimestampMs: r.TimestampMs, Headers: make([]Header, len(r.Headers)),
-		SizeBytes: r.SizeBytes, Truncated: r.Truncated,
+		SizeBytes: r.SizeBytes, Truncated: r.Truncated, KeyDecoded: decodedFieldOf(r.DecodedKey), ValueDecoded: decodedFieldOf(r.DecodedValue),
 	}
 	out.Key, out.KeyBase64 = textOrBinary(r.Key)
 	out.Value, out.ValueBase64 = textOrBinary(r.Value)
@@ -145,6 +160,13 @@ func recordOf(r *browse.Record) Record {
 		out.Headers[i].Value, out.Headers[i].ValueBase64 = textOrBinary(h.Value)
 	}
 	return out
+}
+
+func decodedFieldOf(d *registry.Decoded) *DecodedField {
+	if d == nil {
+		return nil
+	}
+	return &DecodedField{SchemaID: d.ID, Type: string(d.Type), Subject: d.Subject, Version: d.Version, JSON: string(d.JSON), Error: d.Problem}
 }
 
 // textOrBinary returns b as text if it is valid UTF-8, and as bytes otherwise. For nil it returns neither.

@@ -105,6 +105,9 @@ func (x *exchange) writeError(err error) {
 		return
 	}
 	status, h := statusOf(err), x.w.Header()
+	if x.route.registry {
+		status, text = encodeRegistryError(err)
+	}
 	if delay, ok := grpcserver.RetryDelay(reason.Of(err).Reason); ok {
 		h.Set("Retry-After", strconv.Itoa(int(math.Ceil(delay.Seconds()))))
 	}
@@ -131,7 +134,7 @@ var gzipWriters = sync.Pool{New: func() any {
 // writeJSON writes a complete response. It ignores write errors, which mean that the client is gone.
 func (x *exchange) writeJSON(status int, text []byte) {
 	h := x.w.Header()
-	h.Set("Content-Type", mediaJSON)
+	h.Set("Content-Type", x.mediaType())
 	if len(text) >= minGzipBytes && len(text) <= maxGzipBytes && x.r.Method == http.MethodGet && acceptsGzip(x.r) {
 		h.Set("Content-Encoding", "gzip")
 		text = compress(text)

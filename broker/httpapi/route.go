@@ -35,10 +35,33 @@ type route struct {
 	streams bool
 	// hasBody is set for a route that takes a body.
 	hasBody bool
+	// registry is set for a Confluent-compatible route of the schema registry. Its Path is relative to the root.
+	registry bool
 }
 
 // method returns the route's key in auth.Methods.
-func (r *route) method() string { return auth.HTTPAPI + r.ID }
+func (r *route) method() string {
+	if r.registry {
+		return auth.HTTPRegistry + r.ID
+	}
+	return auth.HTTPAPI + r.ID
+}
+
+// operation returns the route's name in the metrics.
+func (r *route) operation() string {
+	if r.registry {
+		return "registry/" + r.ID
+	}
+	return r.ID
+}
+
+// fullPath returns the route's path from the root.
+func (r *route) fullPath() string {
+	if r.registry {
+		return r.Path
+	}
+	return basePath + r.Path
+}
 
 // noContent is the response type of a route that responds with status 204. Its handler may return a nil pointer.
 type noContent struct{}

@@ -34,8 +34,8 @@ const (
 
 // Config configures a Server. Auth, CallerOf and WaitingFor are required.
 type Config struct {
-	NodeID, Version string
-	Auth            *auth.Authorizer
+	NodeID, Version, Revision string
+	Auth                      *auth.Authorizer
 	// CallerOf identifies the client of a request's connection.
 	CallerOf func(*http.Request) auth.Caller
 	// WaitingFor describes what the node is waiting for before it calls Start. It may return an empty string.
@@ -102,9 +102,12 @@ func New(cfg Config) *Server {
 	s.registerAccess()
 	s.registerTopics()
 	s.registerRecords()
+	s.registerSubjects()
 	s.registerGroups()
 	s.registerTransactions()
 	s.registerCluster()
+	s.registerMoves()
+	s.registerBalance()
 	s.registerCharts()
 	s.registerOpenAPI()
 	s.mux.HandleFunc("/", s.serveUnknown)
@@ -147,13 +150,17 @@ func (s *Server) enter() error {
 	return nil
 }
 
-// ServeHTTP implements http.Handler for the paths below Root.
+// ServeHTTP implements http.Handler for the paths below Root, and for the requests that IsRegistryRequest selects.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
 	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")
+	if IsRegistryRequest(r) {
+		s.serveRegistry(w, r)
+		return
+	}
 	if p := r.URL.EscapedPath(); p != path.Clean(p) { // the mux would redirect to another resource
 		s.reject(w, r, errUnknownPath(r))
 		return
@@ -186,7 +193,7 @@ func errUnknownPath(r *http.Request) error {
 
 // reject responds to a request that has no route.
 func (s *Server) reject(w http.ResponseWriter, r *http.Request, err error) {
-	x := newExchange(s, &route{}, w, r)
+	x := newExchange(s, &route{registry: IsRegistryRequest(r)}, w, r)
 	x.writeError(err)
 	s.metrics.requests.WithLabelValues("unknown", strconv.Itoa(x.status)).Inc()
 }

@@ -62,6 +62,7 @@ type TopicList struct {
 type Partition struct {
 	Partition         int32    `json:"partition" doc:"The partition's number."`
 	Shard             uint32   `json:"shard" doc:"The shard that stores the partition."`
+	Pinned            bool     `json:"pinned,omitzero" doc:"True if the balancer may not move the partition to another shard."`
 	Leader            string   `json:"leader,omitzero" example:"n1" doc:"The node that leads the shard. It is absent if no leader responded."`
 	Replicas          []string `json:"replicas" doc:"The nodes that are assigned a replica of the shard."`
 	LogStartOffset    Offset   `json:"log_start_offset" doc:"The first offset that has not been deleted."`
@@ -249,7 +250,7 @@ func (s *Server) listPartitions(ctx context.Context, in *listPartitionsInput) (*
 	out := &PartitionList{Page: page}
 	for _, p := range s.broker.PartitionDetails(ctx, ids) {
 		out.Partitions = append(out.Partitions, Partition{
-			Partition: p.Number, Shard: p.Shard, Leader: p.Leader, Replicas: p.Replicas,
+			Partition: p.Number, Shard: p.Shard, Pinned: p.Pinned, Leader: p.Leader, Replicas: p.Replicas,
 			LogStartOffset: Offset(p.LogStart), HighWatermark: (*Offset)(p.HighWatermark), UploadedEndOffset: Offset(p.UploadedEnd),
 			LastStableOffset: (*Offset)(p.LastStable), LogEndOffset: (*Offset)(p.LogEnd),
 			BucketBytes: p.SegmentBytes(), Segments: len(p.Segments), SizeBytes: p.RetainedBytes,

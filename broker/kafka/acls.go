@@ -102,6 +102,8 @@ func (c *requestContext) deleteACLs(ctx context.Context, r *kmsg.DeleteACLsReque
 	return res, nil
 }
 
+// matchingACLs returns the ACLs that match a filter. It omits those on subjects, because Kafka has no such resource type:
+// a client could not decode them, and a tool that synchronizes ACLs would delete them.
 func matchingACLs(s *access.State, f *kmsg.DeleteACLsRequestFilter) (found []access.ACL) {
 	host := f.Host
 	if host != nil {
@@ -111,7 +113,7 @@ func matchingACLs(s *access.State, f *kmsg.DeleteACLsRequestFilter) (found []acc
 	}
 	for _, a := range s.ACLs() {
 		k := aclToKafka(a)
-		if matchesString(f.Principal, k.Principal) && matchesString(host, k.Host) && matchesACLName(f, &k) &&
+		if a.Type != access.Subjects && matchesString(f.Principal, k.Principal) && matchesString(host, k.Host) && matchesACLName(f, &k) &&
 			(f.ResourceType == kmsg.ACLResourceTypeAny || f.ResourceType == k.ResourceType) &&
 			(f.Operation == kmsg.ACLOperationAny || f.Operation == k.Operation) &&
 			(f.PermissionType == kmsg.ACLPermissionTypeAny || f.PermissionType == k.PermissionType) {

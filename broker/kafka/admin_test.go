@@ -152,21 +152,6 @@ func TestElectLeadersReportsOnlyLeaderlessPartitions(t *testing.T) {
 	}
 }
 
-func TestOnlyNoOpReassignmentSucceeds(t *testing.T) {
-	f := newAdminFixture(t)
-	f.Meta.CreateTopic(t, "t", 2, nil)
-	reassign := func(replicas ...int32) int16 {
-		r := &kmsg.AlterPartitionAssignmentsRequest{Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
-			Topic: "t", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: 1, Replicas: replicas}},
-		}}}
-		return roundTrip(t, f.dial(t), r, &kmsg.AlterPartitionAssignmentsResponse{}).Topics[0].Partitions[0].ErrorCode
-	}
-	require.Zero(t, reassign(2, 3, 1))
-	require.Equal(t, codeInvalidReplicaAssignment, reassign(2))
-	require.Equal(t, codeInvalidReplicaAssignment, reassign(3, 1, 2))
-	require.Equal(t, codeNoReassignmentInProgress, reassign())
-}
-
 func TestLogDirListsOnlyLocalReplicas(t *testing.T) {
 	f := newAdminFixture(t)
 	f.Meta.CreateTopic(t, "t", 2, nil)

@@ -103,7 +103,7 @@ func codeOf(err error) int16 {
 	switch e := reason.Of(err); e.Reason {
 	case reason.TopicNotFound, reason.PartitionNotFound:
 		return codeUnknownTopicOrPartition
-	case reason.NoLeader, reason.NotLeader, reason.ReplicaNotReady, reason.ShardNotFound, reason.ShuttingDown:
+	case reason.NoLeader, reason.NotLeader, reason.ReplicaNotReady, reason.ShardNotFound, reason.ShuttingDown, reason.Moved:
 		return codeNotLeader
 	case reason.OutcomeUnknown, reason.DeadlineExceeded, reason.Canceled:
 		return codeRequestTimedOut
@@ -118,7 +118,7 @@ func codeOf(err error) int16 {
 		return codeNotLeader
 	case reason.PermissionDenied:
 		return authorizationCode(access.ResourceType(e.Metadata["resource_type"]))
-	case reason.CorruptBatch:
+	case reason.CorruptBatch, reason.InvalidRecord:
 		return codeInvalidRecord
 	case reason.RecordTooLarge, reason.RequestTooLarge:
 		return codeMessageTooLarge

@@ -132,7 +132,7 @@ func TestDescribeConfigsMergesRepeatedResources(t *testing.T) {
 		}
 		got = append(got, out)
 	}
-	kafkaKeys := slices.DeleteFunc(fsm.ConfigKeys(), func(key string) bool { return key == fsm.ConfigConditionalAppend })
+	kafkaKeys := slices.DeleteFunc(fsm.ConfigKeys(), fsm.IsExtensionConfig)
 	require.Equal(t, []result{
 		{"1", 0, kafkaKeys},
 		{"1", 0, []string{"broker.id"}},

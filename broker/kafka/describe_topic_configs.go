@@ -37,6 +37,13 @@ var topicConfigInfos = map[string]topicConfigInfo{
 
 	fsm.ConfigConditionalAppend: {boolConfig, ""},
 
+	fsm.ConfigSchemaValidation:     {stringConfig, ""},
+	fsm.ConfigKeyValidation:        {boolConfig, ""},
+	fsm.ConfigValueValidation:      {boolConfig, ""},
+	fsm.ConfigKeySubjectStrategy:   {stringConfig, ""},
+	fsm.ConfigValueSubjectStrategy: {stringConfig, ""},
+	fsm.ConfigSchemaContext:        {stringConfig, ""},
+
 	fsm.ConfigDeleteRetention:  {longConfig, "log.cleaner.delete.retention.ms"},
 	fsm.ConfigMaxCompactionLag: {longConfig, "log.cleaner.max.compaction.lag.ms"},
 	fsm.ConfigMinDirtyRatio:    {doubleConfig, "log.cleaner.min.cleanable.ratio"},
@@ -78,10 +85,10 @@ var topicConfigInfos = map[string]topicConfigInfo{
 // listedTopicConfigs returns the keys of the configs that Kafka clients see. A config that Apache Kafka lacks is listed
 // only if the topic sets it, so that tools can copy all configs of an ordinary topic to Kafka.
 func listedTopicConfigs(t *fsm.Topic) []string {
-	if _, set := t.Config[fsm.ConfigConditionalAppend]; set {
-		return t.ConfigKeys()
-	}
-	return slices.DeleteFunc(slices.Clone(t.ConfigKeys()), func(key string) bool { return key == fsm.ConfigConditionalAppend })
+	return slices.DeleteFunc(slices.Clone(t.ConfigKeys()), func(key string) bool {
+		_, set := t.Config[key]
+		return !set && fsm.IsExtensionConfig(key)
+	})
 }
 
 // topicConfig returns the value that a topic sets, or else the default.

@@ -50,7 +50,7 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 		return nil, badFrame("failed to decode request %s, version %d: %s", r.key.Name(), r.version, err)
 	}
 	if produce, ok := req.(*kmsg.ProduceRequest); ok {
-		ctx, cancel := context.WithTimeout(ctx, produceStartTimeout(produce))
+		ctx, cancel := context.WithTimeout(ctx, rc.produceStartTimeout(produce))
 		defer cancel()
 		rc.unresolved = &c.unresolved
 		return &pendingRequest{request: *r, respond: rc.produce(ctx, produce)}, nil

@@ -8,22 +8,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/group/classic"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// A group's coordinator is the leader of its shard, so the coordinator moves with every leader transfer. Some clients,
-// such as kafka-go, look for the new coordinator only after a heartbeat has failed. If a commit fails with
-// NOT_COORDINATOR, they report the error to the application. A node that recently coordinated a group therefore
-// forwards the group's requests to the new coordinator.
+// A group's coordinator is the leader of its shard, so the coordinator moves with every leader transfer and with the
+// group's slot. Some clients, such as kafka-go, look for the new coordinator only after a heartbeat has failed. If a
+// commit fails with NOT_COORDINATOR, they report the error to the application. A node that recently coordinated a
+// group therefore forwards the group's requests to the new coordinator.
 //
 // Heartbeats are forwarded for a shorter time than other requests. As a result, a member sees its first NOT_COORDINATOR
 // in a heartbeat response, which every client handles silently, and its commits still succeed while it moves to the new
 // coordinator.
 const (
 	// heartbeatForwardWindow and commitForwardWindow are measured from the last request that this node served as the
-	// shard's coordinator.
+	// slot's coordinator.
 	heartbeatForwardWindow = 30 * time.Second
 	commitForwardWindow    = 2 * time.Minute
 	// forwardTimeout limits the wait for a new coordinator. It is below the 5 s that kafka-go waits for a response.
@@ -33,62 +35,62 @@ const (
 	redirectDelay = 3500 * time.Millisecond
 )
 
-// forwarding remembers the shards whose groups this node has coordinated recently. The zero value is ready for use, and
+// forwarding remembers the slots whose groups this node has coordinated recently. The zero value is ready for use, and
 // it is safe for concurrent use.
 type forwarding struct {
 	mu      sync.Mutex
-	shards  map[uint32]coordinatorActivity // guarded by mu
+	slots   map[uint32]coordinatorActivity // guarded by mu
 	leaving bool                           // guarded by mu; the node is shutting down
 }
 
-// coordinatorActivity records when this node last served a request as a shard's coordinator, and when it last served or
-// forwarded a classic heartbeat for that shard.
+// coordinatorActivity records when this node last served a request as a slot's coordinator, and when it last served or
+// forwarded a classic heartbeat for that slot.
 type coordinatorActivity struct{ lastServed, lastHeartbeat time.Time }
 
 // record notes a successfully served request. local is true if this node served it, and false if this node forwarded
 // it.
-func (f *forwarding) record(shard uint32, key kmsg.Key, local bool) {
+func (f *forwarding) record(slot uint32, key kmsg.Key, local bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.shards == nil {
-		f.shards = make(map[uint32]coordinatorActivity)
+	if f.slots == nil {
+		f.slots = make(map[uint32]coordinatorActivity)
 	}
-	c, now := f.shards[shard], time.Now()
+	c, now := f.slots[slot], time.Now()
 	if local {
 		c.lastServed = now
 	}
 	if key == kmsg.Heartbeat {
 		c.lastHeartbeat = now
 	}
-	f.shards[shard] = c
+	f.slots[slot] = c
 }
 
-// shouldForward reports whether a request for a group in the shard should be forwarded.
-func (f *forwarding) shouldForward(shard uint32, key kmsg.Key) bool {
+// shouldForward reports whether a request for a group in the slot should be forwarded.
+func (f *forwarding) shouldForward(slot uint32, key kmsg.Key) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	since := time.Since(f.shards[shard].lastServed)
+	since := time.Since(f.slots[slot].lastServed)
 	if key == kmsg.Heartbeat || key == kmsg.ConsumerGroupHeartbeat {
 		return since < heartbeatForwardWindow && !f.leaving
 	}
 	return since < commitForwardWindow
 }
 
-// stop stops forwarding requests for a shard.
-func (f *forwarding) stop(shard uint32) {
+// stop stops forwarding requests for a slot.
+func (f *forwarding) stop(slot uint32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.shards, shard)
+	delete(f.slots, slot)
 }
 
-// leave stops forwarding heartbeats. It returns the time of the latest classic heartbeat among the shards for which
+// leave stops forwarding heartbeats. It returns the time of the latest classic heartbeat among the slots for which
 // moved returns true.
-func (f *forwarding) leave(moved func(shard uint32) bool) (last time.Time) {
+func (f *forwarding) leave(moved func(slot uint32) bool) (last time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.leaving = true
-	for shard, c := range f.shards {
-		if c.lastHeartbeat.After(last) && moved(shard) {
+	for slot, c := range f.slots {
+		if c.lastHeartbeat.After(last) && moved(slot) {
 			last = c.lastHeartbeat
 		}
 	}
@@ -100,7 +102,7 @@ func (f *forwarding) leave(moved func(shard uint32) bool) (last time.Time) {
 // forwards their commits in the meantime. It returns immediately if no member of a classic group has sent a heartbeat
 // recently.
 func (s *Server) RedirectMembers(ctx context.Context) {
-	last := s.forwarding.leave(func(shard uint32) bool { return !s.broker.Leads(shard) })
+	last := s.forwarding.leave(func(slot uint32) bool { return !s.broker.Coordinates(slot) })
 	if left := time.Until(last.Add(redirectDelay)); left > 0 {
 		_ = pause.For(ctx, left) // the shutdown continues in either case
 	}
@@ -130,13 +132,13 @@ func forwardedGroup(req kmsg.Request) (name string, ok bool) {
 	}
 }
 
-// forwardedShard returns the shard of a request's group, and reports whether the request can be forwarded.
-func (s *Server) forwardedShard(req kmsg.Request) (shard uint32, ok bool) {
+// forwardedSlot returns the slot of a request's group, and reports whether the request can be forwarded.
+func forwardedSlot(req kmsg.Request) (slot uint32, ok bool) {
 	name, ok := forwardedGroup(req)
 	if !ok {
 		return 0, false
 	}
-	return s.broker.View().GroupShard(name)
+	return fsm.SlotOf(name), true
 }
 
 // responseCodes returns all error codes in the response to a request that can be forwarded.
@@ -171,27 +173,27 @@ func responseCodes(res kmsg.Response) (codes []int16) {
 // route handles a request on this node, or forwards it if the coordinator of its group has recently moved to another
 // node.
 func (c *requestContext) route(ctx context.Context, a api, req kmsg.Request) (kmsg.Response, error) {
-	shard, ok := c.forwardedShard(req)
+	slot, ok := forwardedSlot(req)
 	if !ok {
 		return a.handle(c, ctx, req)
 	}
 	key := kmsg.Key(req.Key())
-	res, err := c.handleAsCoordinator(ctx, shard, a, req)
+	res, err := c.handleAsCoordinator(ctx, slot, a, req)
 	if err == nil {
-		c.forwarding.record(shard, key, true)
+		c.forwarding.record(slot, key, true)
 		return res, nil
 	}
-	if c.forwarding.shouldForward(shard, key) {
-		forwarded, err := c.forward(ctx, shard, a, req)
+	if c.forwarding.shouldForward(slot, key) {
+		forwarded, err := c.forward(ctx, slot, a, req)
 		if err == nil {
 			c.forwardMetrics.succeeded.Inc()
 			return forwarded, nil
 		}
 		c.forwardMetrics.failed.Inc()
-		c.log.Debug("failed to forward a request to the new group coordinator", "request", key.Name(), "shard", shard, "error", err)
+		c.log.Debug("failed to forward a request to the new group coordinator", "request", key.Name(), "slot", slot, "error", err)
 		// This node may be partitioned from the others. Stop forwarding, so that later requests fail fast and their
 		// clients look for the new coordinator.
-		c.forwarding.stop(shard)
+		c.forwarding.stop(slot)
 	}
 	if res != nil {
 		return res, nil
@@ -199,11 +201,11 @@ func (c *requestContext) route(ctx context.Context, a api, req kmsg.Request) (km
 	return a.handle(c, ctx, req) // builds the error response for this request type
 }
 
-// handleAsCoordinator handles a request if this node leads the shard, and otherwise returns NO_LEADER. If the node
+// handleAsCoordinator handles a request if this node leads the slot's shard, and otherwise returns NOT_LEADER. If the node
 // loses leadership while handling the request, it returns the handler's response together with that error.
-func (c *requestContext) handleAsCoordinator(ctx context.Context, shard uint32, a api, req kmsg.Request) (kmsg.Response, error) {
-	if !c.broker.Leads(shard) {
-		return nil, routing.NoLeader(shard, nil)
+func (c *requestContext) handleAsCoordinator(ctx context.Context, slot uint32, a api, req kmsg.Request) (kmsg.Response, error) {
+	if !c.broker.Coordinates(slot) {
+		return nil, classic.ErrNotCoordinator
 	}
 	res, err := a.handle(c, ctx, req)
 	if err != nil {
@@ -213,8 +215,8 @@ func (c *requestContext) handleAsCoordinator(ctx context.Context, shard uint32, 
 		// A coordinator that cannot write, for example because its disk is full, also returns these two codes. They
 		// indicate a move only if this node no longer leads the shard.
 		unavailable := code == codeCoordinatorLoading || code == codeCoordinatorNotAvailable
-		if code == codeNotCoordinator || unavailable && !c.broker.Leads(shard) {
-			return res, routing.NoLeader(shard, nil)
+		if code == codeNotCoordinator || unavailable && !c.broker.Coordinates(slot) {
+			return res, classic.ErrNotCoordinator
 		}
 	}
 	return res, nil
@@ -222,18 +224,18 @@ func (c *requestContext) handleAsCoordinator(ctx context.Context, shard uint32, 
 
 // forward sends a request to the current coordinator, and waits for one if a leader transfer is in progress. Every
 // forwarded request type is safe to retry.
-func (c *requestContext) forward(ctx context.Context, shard uint32, a api, req kmsg.Request) (res kmsg.Response, err error) {
+func (c *requestContext) forward(ctx context.Context, slot uint32, a api, req kmsg.Request) (res kmsg.Response, err error) {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	err = c.broker.OnLeaderNode(ctx, shard, func(ctx context.Context, nodeID string) (err error) {
+	err = c.broker.OnCoordinatorNode(ctx, slot, func(ctx context.Context, nodeID string) (err error) {
 		local := nodeID == c.cfg.NodeID
 		if local {
-			res, err = c.handleAsCoordinator(ctx, shard, a, req)
+			res, err = c.handleAsCoordinator(ctx, slot, a, req)
 		} else {
 			res, err = c.forwardTo(ctx, nodeID, req)
 		}
 		if err == nil {
-			c.forwarding.record(shard, kmsg.Key(req.Key()), local)
+			c.forwarding.record(slot, kmsg.Key(req.Key()), local)
 		}
 		return err
 	})
@@ -262,14 +264,14 @@ func (s *Server) ServeForwarded(ctx context.Context, r routing.KafkaRequest) ([]
 	if err := req.ReadFrom(r.Body); err != nil {
 		return nil, reason.Invalid("body", "failed to decode request %s: %s", kmsg.NameForKey(r.Key), err)
 	}
-	shard, ok := s.forwardedShard(req)
+	slot, ok := forwardedSlot(req)
 	if !ok {
 		return nil, reason.Invalid("key", "request %s cannot be forwarded", kmsg.NameForKey(r.Key))
 	}
 	id := &identity{caller: auth.ForwardedCaller(r.User, r.Host)}
 	ctx = auth.WithCall(ctx, id.caller, auth.Kafka+kmsg.NameForKey(r.Key))
 	c := &requestContext{Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id}
-	res, err := c.handleAsCoordinator(ctx, shard, a, req)
+	res, err := c.handleAsCoordinator(ctx, slot, a, req)
 	if err != nil {
 		return nil, err
 	}

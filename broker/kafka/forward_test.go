@@ -19,7 +19,7 @@ import (
 func TestHeartbeatForwardingEndsBeforeCommitForwarding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f forwarding
-		require.False(t, f.shouldForward(2, kmsg.OffsetCommit), "this node has never coordinated the shard")
+		require.False(t, f.shouldForward(2, kmsg.OffsetCommit), "this node has never coordinated the slot")
 		f.record(2, kmsg.OffsetCommit, true)
 		require.False(t, f.shouldForward(3, kmsg.OffsetCommit))
 
@@ -37,7 +37,7 @@ func TestHeartbeatForwardingEndsBeforeCommitForwarding(t *testing.T) {
 	})
 }
 
-func TestLeavingNodeWaitsOnlyForMembersOfMovedShards(t *testing.T) {
+func TestLeavingNodeWaitsOnlyForMembersOfMovedSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f forwarding
 		first := time.Now()
@@ -46,7 +46,7 @@ func TestLeavingNodeWaitsOnlyForMembersOfMovedShards(t *testing.T) {
 		f.record(0, kmsg.OffsetCommit, true)
 		f.record(1, kmsg.Heartbeat, true)
 
-		require.Equal(t, first, f.leave(func(shard uint32) bool { return shard == 0 }))
+		require.Equal(t, first, f.leave(func(slot uint32) bool { return slot == 0 }))
 		require.False(t, f.shouldForward(0, kmsg.Heartbeat))
 		require.True(t, f.shouldForward(0, kmsg.OffsetCommit))
 	})

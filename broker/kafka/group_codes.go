@@ -32,7 +32,7 @@ func groupCode(err error) int16 {
 		return codeFencedInstance
 	}
 	switch e := reason.Of(err); e.Reason {
-	case reason.NoLeader, reason.NotLeader, reason.ShardNotFound, reason.ShuttingDown, reason.Unauthenticated, reason.Canceled:
+	case reason.NoLeader, reason.NotLeader, reason.Moved, reason.ShardNotFound, reason.ShuttingDown, reason.Unauthenticated, reason.Canceled:
 		return codeNotCoordinator
 	case reason.ReplicaNotReady, reason.OutcomeUnknown, reason.DeadlineExceeded, reason.FeatureLevelTooLow, reason.DiskFull, reason.LogFull,
 		reason.TooManyInflightBytes:

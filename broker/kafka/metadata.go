@@ -154,10 +154,11 @@ func (c *requestContext) describeTopic(t *broker.TopicInfo, nodes map[string]end
 		}
 		// Tools treat the first replica as the preferred leader. The cluster balances leaders automatically, so list
 		// the current leader first.
-		if index := slices.Index(d.Replicas, d.Leader); index > 0 {
-			d.Replicas = slices.Concat(d.Replicas[index:], d.Replicas[:index])
-		} else if index < 0 && d.Leader >= 0 { // the leader's replica is about to be removed
-			d.Replicas, d.ISR = slices.Insert(d.Replicas, 0, d.Leader), slices.Insert(d.ISR, 0, d.Leader)
+		if d.Leader >= 0 {
+			if !slices.Contains(d.Replicas, d.Leader) {
+				d.ISR = slices.Insert(d.ISR, 0, d.Leader)
+			}
+			d.Replicas = withLeaderFirst(d.Replicas, d.Leader)
 		}
 		out.Partitions = append(out.Partitions, d)
 	}

@@ -23,7 +23,7 @@ const maxExplainedPartitions = 1000
 type producedBatch struct {
 	response *kmsg.ProduceResponseTopicPartition
 	position trackedBatch
-	// follows is set if the batch directly follows an unresolved batch.
+	// follows is set if the batch directly follows an unresolved batch, or may follow one on another connection.
 	follows bool
 }
 
@@ -75,12 +75,24 @@ func produceTimeout(r *kmsg.ProduceRequest) time.Duration {
 }
 
 // produceStartTimeout limits how long a request may delay the later requests of its connection before its writes start.
-func produceStartTimeout(r *kmsg.ProduceRequest) time.Duration {
-	if r.TransactionID == nil {
-		return lookupTimeout
+func (c *requestContext) produceStartTimeout(r *kmsg.ProduceRequest) time.Duration {
+	timeout := lookupTimeout
+	if r.TransactionID != nil {
+		timeout = min(produceTimeout(r), broker.JoinTransactionTimeout)
 	}
-	return min(produceTimeout(r), broker.JoinTransactionTimeout)
+	view := c.broker.View()
+	for i := range r.Topics {
+		if t, ok := view.Topic(r.Topics[i].Topic); ok {
+			if _, validates := t.SchemaValidation(); validates {
+				return timeout + min(produceTimeout(r), maxValidationTime)
+			}
+		}
+	}
+	return timeout
 }
+
+// maxValidationTime limits the additional time that a request gets if it writes to a topic with schema validation.
+const maxValidationTime = 10 * time.Second
 
 func (c *requestContext) beginWrites(ctx context.Context, r *kmsg.ProduceRequest, writes []broker.PartitionWrite) (wait func(context.Context)) {
 	if r.TransactionID == nil {
@@ -92,7 +104,7 @@ func (c *requestContext) beginWrites(ctx context.Context, r *kmsg.ProduceRequest
 // planProduce adds every partition of a request to the response, and returns a write for each partition that contains
 // exactly one well-formed batch.
 func (c *requestContext) planProduce(ctx context.Context, r *kmsg.ProduceRequest, res *kmsg.ProduceResponse) (writes []broker.PartitionWrite, batches []producedBatch) {
-	malformedCount, transactions := 0, c.transactionsEnabled()
+	malformedCount, transactions, view := 0, c.transactionsEnabled(), c.broker.View()
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		topic := kmsg.NewProduceResponseTopic()
@@ -116,6 +128,7 @@ func (c *requestContext) planProduce(ctx context.Context, r *kmsg.ProduceRequest
 			}
 			w := broker.Write{Topic: t.Topic, Partition: p.Partition, Batches: p.Records, Rules: shard.KafkaRules}
 			position, follows := c.unresolved.track(t.Topic, p.Partition, p.Records)
+			follows = follows || mayFollowAcrossMove(view, t.Topic, p.Partition, p.Records)
 			// In the second transaction protocol, every transaction starts at sequence 0. A batch with another sequence
 			// must not create the producer's state, or the transaction could commit without its first records.
 			if follows || r.Version >= produceV2Version && record.Batch(p.Records).Transactional() {

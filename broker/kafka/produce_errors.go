@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -75,6 +76,11 @@ func setProduceError(p *kmsg.ProduceResponseTopicPartition, r *kmsg.ProduceReque
 		}
 		for _, r := range invalid.Records { // lets clients distinguish the invalid records from the rest of the batch
 			p.ErrorRecords = append(p.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: r.Index, ErrorMessage: new(r.String())})
+		}
+	}
+	if invalid, ok := errors.AsType[*registry.InvalidRecordsError](w.Err); ok {
+		for _, r := range invalid.Records {
+			p.ErrorRecords = append(p.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: r.Index, ErrorMessage: &r.Message})
 		}
 	}
 	switch {

@@ -4,7 +4,9 @@ import (
 	"hash/maphash"
 	"math"
 	"sync"
+	"time"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -78,4 +80,21 @@ func (u *unresolvedBatches) resolve(t trackedBatch) {
 	if u.next[t.key] == t.next {
 		delete(u.next, t.key)
 	}
+}
+
+// moveGrace is how long after a move the former leader may still have a producer's first batch unresolved.
+const moveGrace = 5 * time.Second
+
+// mayFollowAcrossMove reports whether a batch may follow an unresolved batch on the connection to another node. A client
+// that learns of a move sends new batches to the new leader while the former leader still holds earlier ones. The price
+// of this guess is that a producer whose state has expired is delayed until moveGrace has passed.
+func mayFollowAcrossMove(view *fsm.View, topic string, partition int32, b record.Batch) bool {
+	isRecent := func(ms int64) bool { return time.Since(time.UnixMilli(ms)).Abs() < moveGrace }
+	closed := view.ClosedMoves()
+	if b.ProducerID() < 0 || b.BaseSequence() == 0 || len(closed) == 0 || !isRecent(closed[len(closed)-1].ClosedMs) {
+		return false
+	}
+	id, _ := view.PartitionID(topic, partition)
+	p, ok := view.Partition(id)
+	return ok && isRecent(p.MovedMs)
 }

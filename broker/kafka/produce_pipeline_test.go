@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -25,4 +27,22 @@ func TestRejectedBatchLeavesPredecessorUnresolved(t *testing.T) {
 	var rules shard.Rules
 	s.Set(func() { rules = s.Appends[0][0].Rules })
 	require.Equal(t, shard.KafkaPipelinedRules, rules)
+}
+
+// Just after a move, the producer's first batch may be waiting at the former leader, where this node cannot see it.
+func TestBatchAfterMoveCannotStartProducerLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := brokertest.NewCluster(t, true)
+		ids := f.Meta.CreateTopic(t, "t", 2, nil).PartitionIDs
+		f.Meta.FinishUpgrade(t)
+		f.Fence(t, ids[1])()
+		follows := func(partition, sequence int32) bool {
+			return mayFollowAcrossMove(f.Meta.View(), "t", partition, sequencedBatch(t, sequence))
+		}
+		require.True(t, follows(1, 2))
+		require.False(t, follows(1, 0), "a first batch has no predecessor")
+		require.False(t, follows(0, 2), "the partition has not moved")
+		<-time.After(moveGrace)
+		require.False(t, follows(1, 2))
+	})
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"fmt"
 	"net"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -238,7 +239,7 @@ func TestDescribeTopicConfigs(t *testing.T) {
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t", ConfigNames: []string{}},
 	}}
 	configs := roundTrip(t, a.conn, req, &kmsg.DescribeConfigsResponse{}).Resources[0].Configs
-	require.Len(t, configs, len(fsm.ConfigKeys())+1)
+	require.Len(t, configs, len(slices.DeleteFunc(fsm.ConfigKeys(), fsm.IsExtensionConfig))+2)
 	for _, config := range configs {
 		require.NotZero(t, config.ConfigType, config.Name)
 		require.NotEmpty(t, *config.Documentation, config.Name)

@@ -48,7 +48,7 @@ func transactionCode(err error, r kmsg.Request) int16 {
 		return groupCode(err)
 	case reason.PermissionDenied, reason.PartitionNotFound, reason.ConcurrentTransactions, reason.TransactionNotFound:
 		return codeOf(err)
-	case reason.NoLeader, reason.NotLeader, reason.ShardNotFound, reason.ShuttingDown:
+	case reason.NoLeader, reason.NotLeader, reason.Moved, reason.ShardNotFound, reason.ShuttingDown:
 		return codeNotCoordinator
 	case reason.ReplicaNotReady, reason.TooManyTransactions:
 		return codeCoordinatorLoading

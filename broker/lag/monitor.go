@@ -129,7 +129,7 @@ func (m *Monitor) sample(ctx context.Context) {
 
 // positions returns the positions of all groups that this node coordinates.
 func (m *Monitor) positions() (all []group.Positions) {
-	for number := range m.cfg.View().NumShards() {
+	for _, number := range m.cfg.View().SlotShards() {
 		if c, err := m.cfg.Coordinator(number); err == nil {
 			groups, _ := c.Positions() // fails on a follower
 			all = append(all, groups...)

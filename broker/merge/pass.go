@@ -78,10 +78,12 @@ func (p *pass) partitions() map[uint64]bool {
 	return ids
 }
 
-// isCurrent reports whether the partition still exists, and its topic has the config with which the pass started.
+// isCurrent reports whether the partition is still in its shard, and its topic has the config with which the pass started.
+// After a move, the leader of the new shard starts its own pass.
 func (c *compactor) isCurrent(view *fsm.View) bool {
 	t, ok := view.TopicByUUID(c.TopicUUID)
-	return ok && *rulesOf(t) == *c.rules
+	p, found := view.Partition(c.ID)
+	return ok && found && p.Shard == c.Shard && *rulesOf(t) == *c.rules
 }
 
 // chunk is the share of one partition in a job of a pass.

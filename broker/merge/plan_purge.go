@@ -19,6 +19,8 @@ type objectUsage struct {
 	dataBytes, overheadBytes, trimmedBytes int64
 	// firstIndexPosition is the lowest position of a listed segment's index.
 	firstIndexPosition int64
+	// shared is nil unless other shards have segments in the object too. The other fields then describe this shard's share.
+	shared *sharedObject
 
 	bytes, deadBytes, deadSinceMs int64
 }
@@ -32,8 +34,13 @@ func (s *Shard) countSegment(p partition, seg *fsm.Segment) {
 		o = &objectUsage{name: seg.Object, firstIndexPosition: math.MaxInt64}
 		s.objects[seg.Object] = o
 	}
+	o.count(p.rules.name, p.Partition, seg)
+}
+
+// count adds a listed segment.
+func (o *objectUsage) count(topic string, p *fsm.Partition, seg *fsm.Segment) {
 	o.dataBytes += int64(seg.SizeBytes)
-	o.overheadBytes += int64(seg.IndexBytes) + footerBytes + int64(len(p.rules.name))
+	o.overheadBytes += int64(seg.IndexBytes) + footerBytes + int64(len(topic))
 	o.firstIndexPosition = min(o.firstIndexPosition, int64(seg.IndexPosition))
 	if seg.BaseOffset < p.LogStart {
 		share := float64(p.LogStart-seg.BaseOffset) / float64(seg.EndOffset-seg.BaseOffset)
@@ -64,8 +71,14 @@ func (s *Shard) findPurges(view *fsm.View, nowMs int64) {
 	var settled []*objectUsage
 	var settledBytes int64
 	for _, o := range s.objects {
-		o.measure(view, nowMs)
-		s.Objects++
+		if o.shared == nil {
+			o.measure(view, nowMs)
+		} else {
+			o.measureShare(view, nowMs)
+		}
+		if o.shared == nil || o.shared.firstShard == s.Number {
+			s.Objects++
+		}
 		s.LiveBytes += o.bytes - o.deadBytes
 		if o.deadBytes == 0 {
 			continue

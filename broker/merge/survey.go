@@ -43,7 +43,8 @@ func (b *Backlog) add(sinceMs int64) {
 }
 
 // Shard describes what a shard stores in the bucket, and what is due. It does not count the objects that the manifest no
-// longer lists, which only await their deletion.
+// longer lists, which only await their deletion. An object with segments of several shards counts for the one with the
+// lowest number, and its bytes are divided among them.
 type Shard struct {
 	Number            uint32
 	Objects, Segments int
@@ -73,7 +74,8 @@ type compaction struct {
 	Compaction
 }
 
-// Survey returns the shards that have partitions, ordered by number. It takes time in proportion to their segments.
+// Survey returns the shards that have partitions, ordered by number. It takes time in proportion to their segments, or
+// to all segments once a partition has moved.
 func (p Policy) Survey(view *fsm.View, now time.Time, scope Scope) []*Shard {
 	shards := make(map[uint32]*Shard)
 	for t := range view.Topics() {
@@ -94,6 +96,7 @@ func (p Policy) Survey(view *fsm.View, now time.Time, scope Scope) []*Shard {
 			s.addPartition(partition{part, rules}, now.UnixMilli())
 		}
 	}
+	findSharedObjects(view, shards)
 	for _, s := range shards {
 		s.findPurges(view, now.UnixMilli())
 	}

@@ -28,15 +28,6 @@ type LagMonitor interface {
 	Report(ctx context.Context, shard uint32, name string) (lag.Report, error)
 }
 
-// Probe sends probes to the leader of a shard, and returns one result for each.
-func (r *Router) Probe(ctx context.Context, shard uint32, probes []lag.Probe) (results []lag.ProbeResult, err error) {
-	err = r.OnLeader(ctx, Call{Shard: shard, Idempotent: true, Read: true, AttemptTimeout: QueryTimeout}, func(ctx context.Context, t Target) (err error) {
-		results, err = t.Probe(ctx, probes)
-		return err
-	})
-	return results, err
-}
-
 // Probe implements Leader.
 func (l local) Probe(ctx context.Context, probes []lag.Probe) ([]lag.ProbeResult, error) {
 	return lag.ServeProbes(ctx, l, probes)

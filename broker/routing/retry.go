@@ -84,6 +84,9 @@ func NoLeader(shard uint32, cause error) *reason.Error {
 // Call describes a request to OnLeader.
 type Call struct {
 	Shard uint32
+	// Locate makes the request follow a partition or a slot that moves to another shard. If it is nil, a MOVED error ends
+	// the call.
+	Locate Locator
 	// Idempotent means that the request is safe to retry.
 	Idempotent bool
 	// Read means that the request writes nothing, so its outcome is never unknown.
@@ -113,6 +116,9 @@ func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.C
 	hint := ""
 	delay := minRetryDelay
 	for {
+		if number := r.locate(call); number != call.Shard {
+			call.Shard, hint, delay = number, "", minRetryDelay
+		}
 		known := r.knownLeader(call.Shard)
 		err := r.attempt(ctx, call, hint, maybeWritten, attempt)
 		if err == nil {
@@ -120,7 +126,11 @@ func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.C
 		}
 		lastErr := reason.Of(err)
 		hint = r.leaders.recordFailure(call.Shard, lastErr)
-		switch Decide(lastErr.Reason, call.Idempotent) {
+		decision := Decide(lastErr.Reason, call.Idempotent)
+		if lastErr.Reason == reason.Moved && call.Locate != nil {
+			decision = Retry
+		}
+		switch decision {
 		case Unknown:
 			return OutcomeUnknown(lastErr)
 		case Fail:
@@ -131,11 +141,14 @@ func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.C
 		case Retry:
 			maybeWritten = maybeWritten || !call.Read && !IsDefiniteFailure(lastErr.Reason)
 		}
+		if r.locate(call) != call.Shard {
+			continue
+		}
 		if hint != "" && delay == minRetryDelay {
 			delay *= 2 // follow the first hint without a delay
 			continue
 		}
-		if r.awaitLeader(ctx, call.Shard, known, delay/2+rand.N(delay)) != nil {
+		if r.awaitLeader(ctx, call, known, delay/2+rand.N(delay)) != nil {
 			return finalError(ctx, call.Shard, maybeWritten, lastErr)
 		}
 		delay = min(2*delay, maxRetryDelay)
@@ -147,7 +160,7 @@ func (r *Router) attempt(ctx context.Context, call Call, hint string, maybeWritt
 	if err != nil {
 		return err
 	}
-	t.MaybeWritten = maybeWritten
+	t.Shard, t.MaybeWritten = call.Shard, maybeWritten
 	if call.AttemptTimeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, call.AttemptTimeout)
@@ -166,9 +179,9 @@ func (r *Router) knownLeader(shard uint32) string {
 	return id
 }
 
-// awaitLeader waits for d, or until the local replica learns of a leader other than known, so that a request resumes as
-// soon as leadership has moved. It returns ctx's error if ctx is done first.
-func (r *Router) awaitLeader(ctx context.Context, shard uint32, known string, d time.Duration) error {
+// awaitLeader waits for d, or until the local replica learns of a leader other than known, or the call belongs to another
+// shard, so that a request resumes as soon as possible. It returns ctx's error if ctx is done first.
+func (r *Router) awaitLeader(ctx context.Context, call Call, known string, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	tick := time.NewTicker(leaderPollInterval)
@@ -176,7 +189,7 @@ func (r *Router) awaitLeader(ctx context.Context, shard uint32, known string, d 
 	for {
 		select {
 		case <-tick.C:
-			if id := r.knownLeader(shard); id != "" && id != known {
+			if id := r.knownLeader(call.Shard); id != "" && id != known || r.locate(call) != call.Shard {
 				return nil
 			}
 		case <-timer.C:
@@ -196,7 +209,7 @@ func finalError(ctx context.Context, shard uint32, maybeWritten bool, lastErr *r
 		return &reason.Error{Reason: reason.Canceled, Message: "the caller canceled the request", Cause: lastErr}
 	}
 	switch lastErr.Reason {
-	case reason.NotLeader, reason.ReplicaNotReady, reason.DeadlineExceeded, reason.Canceled, reason.ShardNotFound:
+	case reason.NotLeader, reason.ReplicaNotReady, reason.DeadlineExceeded, reason.Canceled, reason.ShardNotFound, reason.Moved:
 		return NoLeader(shard, lastErr)
 	default:
 		return lastErr

@@ -71,6 +71,8 @@ func New(cfg Config) (*Router, error) {
 type Target struct {
 	Leader
 	NodeID string
+	// Shard differs from that of the call if the call has followed a move.
+	Shard uint32
 	// MaybeWritten means that an earlier attempt of this request may have been applied.
 	MaybeWritten bool
 }

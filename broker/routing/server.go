@@ -68,6 +68,8 @@ type ServerConfig struct {
 	Report func(ctx context.Context) *NodeReport
 	// Lag describes the consumer groups that this node coordinates. If it is nil, those requests are not implemented.
 	Lag LagMonitor
+	// Balancer describes the load. If it is nil, those requests are not implemented.
+	Balancer Balancer
 	// Events holds this node's recent events. It may be nil.
 	Events *events.Log
 	// Sampler holds this node's samples for the charts. If nil, the node has none.

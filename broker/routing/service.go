@@ -108,6 +108,9 @@ func (s *service) Fetch(ctx context.Context, req *nodev1.FetchRequest) (*nodev1.
 	if res.BelowLocal = errors.Is(err, shard.ErrBelowLocalLogStart); err != nil && !res.GetBelowLocal() {
 		return nil, err
 	}
+	if res.GetBelowLocal() && !local.Holds(id) { // the records may be in the log of another shard
+		return nil, shard.ErrMoved
+	}
 	if req.GetCommitted() {
 		to := ends.LastStable
 		if !res.GetBelowLocal() {
@@ -115,6 +118,9 @@ func (s *service) Fetch(ctx context.Context, req *nodev1.FetchRequest) (*nodev1.
 			res.RecordBatches, to = res.GetRecordBatches()[:batches.Bytes], batches.End
 		}
 		aborted := local.Aborted(id, offset, to)
+		if aborted.LastStable < ends.LastStable { // the partition has started to return, which discards the ranges
+			return nil, shard.ErrMoved
+		}
 		res.Aborted, res.AbortedCompleteFrom = rangesToProto(aborted.Ranges), aborted.CompleteFrom
 	}
 	return res, nil

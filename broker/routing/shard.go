@@ -18,7 +18,7 @@ type Writer interface {
 	LedTerm() uint64
 	// Append stores batches. Any error other than shard.ErrUnknownOutcome means that nothing was written.
 	Append(ctx context.Context, batches []shard.AppendBatch, durable bool) ([]shard.AppendResult, error)
-	// BeginAppend starts an Append, and uses ctx only for tracing. Appends are stored in the order in which they were
+	// BeginAppend starts an Append, and blocks only for a move. Appends are stored in the order in which they were
 	// started, but an append may succeed although an earlier one failed. The caller must call wait exactly once, and
 	// must not modify the batches until wait returns.
 	BeginAppend(ctx context.Context, batches []shard.AppendBatch, durable bool) (wait func(context.Context) ([]shard.AppendResult, error), err error)
@@ -35,6 +35,8 @@ type Writer interface {
 type Reader interface {
 	// HighWatermark returns the high watermark that this replica has applied.
 	HighWatermark(partitionID uint64) int64
+	// Holds reports whether the partition is neither moving nor gone in this replica's applied state.
+	Holds(partitionID uint64) bool
 	// LocalStart returns the first offset that Read can return, or the high watermark if this replica stores no records.
 	LocalStart(partitionID uint64) int64
 	// WaitHighWatermark blocks until this replica's high watermark reaches atLeast or ctx is done.
@@ -56,6 +58,7 @@ type Replica interface {
 	Reader
 	GroupLeader
 	TransactionReplica
+	MoveLeader
 	// AppliedIndex returns the last Raft index that this replica has applied.
 	AppliedIndex() uint64
 	// InSync returns the ids of the in-sync replicas, including this one. It returns nil on a follower.
@@ -63,6 +66,8 @@ type Replica interface {
 	// Producers returns the idempotent producers of partitions from this replica's applied state. It also works on
 	// followers.
 	Producers(partitionIDs []uint64) map[uint64][]shard.ProducerInfo
+	// HasBatch reports whether the replica has applied an earlier attempt of an idempotent batch.
+	HasBatch(partitionID uint64, b record.Batch) bool
 	// Usage returns the sizes of partitions. It fails unless this replica is the leader.
 	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
 	// AppliedProgress returns the progress of all consumer groups from this replica's applied state. It also works on
@@ -105,6 +110,7 @@ type Leader interface {
 	TransferLeadership(ctx context.Context, replicaID string) error
 	GroupLeader
 	TransactionLeader
+	MoveLeader
 }
 
 // GroupLeader coordinates the consumer groups of a shard.

@@ -8,6 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -46,6 +47,9 @@ var _ shard.Leaders = (*Router)(nil)
 // RunTransaction implements shard.Leaders.
 func (r *Router) RunTransaction(ctx context.Context, number uint32, req shard.TransactionRequest) (result txn.Result, err error) {
 	c := Call{Shard: number, Idempotent: true, Read: req.Op == txn.OpVerify, AttemptTimeout: coordinatorAttemptTimeout}
+	if len(req.Writes) == 0 { // writes belong to one shard, so the caller must send them elsewhere after a move
+		c.Locate = GroupShard(txn.RoutingKey(req.ID))
+	}
 	err = r.OnLeader(ctx, c, func(ctx context.Context, t Target) (err error) {
 		result, err = t.RunTransaction(ctx, req)
 		return err
@@ -63,7 +67,17 @@ func (r *Router) WriteMarker(ctx context.Context, number uint32, m txn.Marker) e
 // AwaitTransactions implements shard.Leaders. Attempts have no timeout of their own, because every attempt waits for
 // newer transactions than the previous one.
 func (r *Router) AwaitTransactions(ctx context.Context, number uint32, stage shard.Stage, id string) error {
-	return r.OnLeader(ctx, Call{Shard: number, Idempotent: true, Read: true}, func(ctx context.Context, t Target) error {
+	c := Call{Shard: number, Idempotent: true, Read: true, Locate: GroupShard(txn.RoutingKey(id))}
+	if id == "" {
+		// A retired shard has nothing left to wait for, and no leader to say so. Any other shard responds in its place.
+		c.Locate = func(v *fsm.View) (uint32, bool) {
+			if v.ShardState(number) == fsm.ShardRetired {
+				return v.SlotShard(0)
+			}
+			return number, true
+		}
+	}
+	return r.OnLeader(ctx, c, func(ctx context.Context, t Target) error {
 		return t.AwaitTransactions(ctx, stage, id)
 	})
 }

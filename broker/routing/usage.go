@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -13,6 +14,18 @@ import (
 
 // ErrNoUsage means that the node runs a release that does not report the usage of partitions.
 var ErrNoUsage = errors.New("the node's release does not report the usage of partitions")
+
+// Usage implements Leader. It fails with MOVED unless the shard holds all partitions that the query names, because a
+// partition that is missing from the result counts as empty.
+func (l local) Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error) {
+	isElsewhere := func(id uint64) bool { return !l.Holds(id) }
+	moving := slices.ContainsFunc(q.PartitionIDs, isElsewhere)
+	usage, err := l.Replica.Usage(ctx, q)
+	if err == nil && (moving || slices.ContainsFunc(q.PartitionIDs, isElsewhere)) {
+		return nil, shard.ErrMoved
+	}
+	return usage, err
+}
 
 // Usage implements Leader.
 func (r *remote) Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error) {

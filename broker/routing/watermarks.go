@@ -84,6 +84,11 @@ func WithLeaderTimeout(ctx context.Context) (context.Context, context.CancelFunc
 	return context.WithTimeout(ctx, LeaderTimeout)
 }
 
+// ReadOf returns the call for a read of a partition, which follows the partition if it moves.
+func ReadOf(p *fsm.Partition, attemptTimeout time.Duration) Call {
+	return Call{Shard: p.Shard, Locate: PartitionShard(p.ID), Idempotent: true, Read: true, AttemptTimeout: attemptTimeout}
+}
+
 // HighWatermark queries the shard's leader for a partition's high watermark, which includes every record acknowledged
 // before the call.
 func (r *Router) HighWatermark(ctx context.Context, p *fsm.Partition) (int64, error) {
@@ -95,7 +100,7 @@ func (r *Router) HighWatermark(ctx context.Context, p *fsm.Partition) (int64, er
 func (r *Router) Ends(ctx context.Context, p *fsm.Partition) (ends shard.Bounds, err error) {
 	ctx, cancel := WithLeaderTimeout(ctx)
 	defer cancel()
-	err = r.OnLeader(ctx, Call{Shard: p.Shard, Idempotent: true, Read: true, AttemptTimeout: QueryTimeout}, func(ctx context.Context, t Target) (err error) {
+	err = r.OnLeader(ctx, ReadOf(p, QueryTimeout), func(ctx context.Context, t Target) (err error) {
 		ends, err = t.Ends(ctx, p.ID)
 		return err
 	})
@@ -105,7 +110,7 @@ func (r *Router) Ends(ctx context.Context, p *fsm.Partition) (ends shard.Bounds,
 // RecentEnds returns ends that may be slightly stale. They come from the local replica, or else from a query to the
 // leader within the last second. They are never below those of the uploaded records.
 func (r *Router) RecentEnds(ctx context.Context, marks *Watermarks, p *fsm.Partition) shard.Bounds {
-	if local, ok := r.Local(p.Shard); ok {
+	if local, ok := r.Local(p.Shard); ok && local.Holds(p.ID) {
 		return MaxBounds(local.Bounds(p.ID), ManifestBounds(p))
 	}
 	value, fresh := marks.Get(p.ID)

@@ -18,6 +18,6 @@ func (s *Scrubber) recordCorruptReplica(r LocalReplica, replicaID string, cause 
 }
 
 // recordObject records an event about an object. format takes the object's name.
-func (s *Scrubber) recordObject(severity events.Severity, shard uint32, format, name string) {
-	s.cfg.Events.Record(events.Event{Kind: events.KindRepair, Severity: severity, Shards: []uint32{shard}, Message: fmt.Sprintf(format, name)})
+func (s *Scrubber) recordObject(severity events.Severity, shards []uint32, format, name string) {
+	s.cfg.Events.Record(events.Event{Kind: events.KindRepair, Severity: severity, Shards: shards, Message: fmt.Sprintf(format, name)})
 }

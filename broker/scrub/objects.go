@@ -28,10 +28,10 @@ const (
 // errManifestMismatch means that an object lacks a segment that the manifest lists.
 var errManifestMismatch = errors.New("object does not match the manifest")
 
-// listing holds the manifest's segments for one object. All of them belong to the same shard.
+// listing holds the manifest's segments for one object.
 type listing struct {
-	shard   uint32
 	entries []*metav1.SegmentEntry
+	shares  []share // the same segments, by shard
 }
 
 // manifestListings returns the listing of each object for which want returns true.
@@ -49,7 +49,7 @@ func manifestListings(view *fsm.View, want func(p *fsm.Partition, object string)
 					continue
 				}
 				l := found[name]
-				l.shard, l.entries = p.Shard, append(l.entries, p.Segments[i].Ref(id).GetEntry())
+				l.add(p, p.Segments[i].Ref(id).GetEntry())
 				found[name] = l
 			}
 		}
@@ -71,7 +71,7 @@ func (s *Scrubber) checkObjects(ctx context.Context, leads map[uint32]bool) {
 			s.setObjectCorrupt(name, true)
 			s.metrics.corrupt.WithLabelValues("object").Inc()
 			s.log.Error("object is corrupt or missing", "object", name, "error", err)
-			s.recordObject(events.Error, l.shard, "Object %s in the bucket is corrupt or missing. The leader of its shard tries to repair it.", name)
+			s.recordObject(events.Error, l.shards(), "Object %s in the bucket is corrupt or missing. The leader of its shard tries to repair it.", name)
 		default:
 			s.setObjectCorrupt(name, false)
 		}
@@ -166,15 +166,11 @@ func (s *Scrubber) toRecheck() (isOld map[string]bool) {
 //
 // It returns false after an error that would also affect other objects, such as an object store that rejects writes.
 func (s *Scrubber) repairObject(ctx context.Context, name string, l listing) (proceed bool) {
-	err := s.replicaError(l.shard)
-	segments := 0
-	if err == nil {
-		segments, err = s.cfg.Rewrite(ctx, l.shard, name, l.entries)
-	}
+	segments, err := s.rewrite(ctx, name, l)
 	if segments > 0 {
 		s.metrics.rewritten.Inc()
 		s.log.Warn("repaired a corrupt object from the log", "object", name, "segments", segments, "of", len(l.entries))
-		s.recordObject(events.Info, l.shard, "Records of the corrupt object %s were written to a new object from the local log.", name)
+		s.recordObject(events.Info, l.shards(), "Records of the corrupt object %s were written to a new object from the local log.", name)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -196,7 +192,7 @@ func (s *Scrubber) repairObject(ctx context.Context, name string, l listing) (pr
 	if n := s.corruptObjects[name]; n != nil && !n.logged {
 		n.logged = true
 		s.log.Error("cannot fully repair a corrupt object from the log of this node; restore an earlier version of the object", "object", name, "error", err)
-		s.recordObject(events.Error, l.shard, "Object %s cannot be fully repaired from the local log. Restore an earlier version of it.", name)
+		s.recordObject(events.Error, l.shards(), "Object %s cannot be fully repaired from the local log. Restore an earlier version of it.", name)
 	}
 	return true
 }

@@ -61,6 +61,9 @@ func downgradeRules(level uint32, batches []AppendBatch) []AppendBatch {
 // rejection reason.
 func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches []AppendBatch, durable bool) (wait func(context.Context) ([]AppendResult, error), err error) {
 	view := s.cfg.Metadata.View()
+	if err := s.checkHere(view, batches); err != nil {
+		return nil, err
+	}
 	if !slices.ContainsFunc(batches, func(b AppendBatch) bool { return s.rejectReason(view, &b) != reason.None }) {
 		return s.appendChecked(ctx, start, downgradeRules(view.FeatureLevel(), batches), durable)
 	}

@@ -18,8 +18,10 @@ import (
 // manifest.
 //
 // Any error other than ErrUnknownOutcome means that nothing was written. Examples are *NotLeaderError, ErrLogFull,
-// ErrDiskFull, ErrClosed and the context's error.
+// ErrDiskFull, *MovedError, ErrClosed and the context's error. After a failover, a single batch can also be rejected
+// with the reason MOVED.
 func (s *Shard) Append(ctx context.Context, batches []AppendBatch, durable bool) ([]AppendResult, error) {
+	s.proposer.awaitHolds(ctx, batches) // an arriving partition does not know its open parts
 	if err := s.awaitPreviousParts(ctx, batches); err != nil {
 		return nil, err
 	}
@@ -30,8 +32,9 @@ func (s *Shard) Append(ctx context.Context, batches []AppendBatch, durable bool)
 	return wait(ctx)
 }
 
-// BeginAppend starts an Append and returns a function that waits for the result. ctx is used only for tracing. The
-// caller must call wait exactly once, and must not modify the batches until wait has returned.
+// BeginAppend starts an Append and returns a function that waits for the result. The caller must call wait exactly
+// once, and must not modify the batches until wait has returned. BeginAppend blocks only while one of the partitions is
+// moving, and at most for about holdTimeout.
 //
 // Appends are stored in the order in which they were started, but an append can succeed even though an earlier one
 // failed. The errors are the same as for Append. If BeginAppend itself fails, nothing was written.
@@ -46,7 +49,12 @@ func (s *Shard) BeginAppend(ctx context.Context, batches []AppendBatch, durable 
 	if err := s.cfg.Budget.Check(); err != nil {
 		return nil, err
 	}
-	return s.appendAdmitted(ctx, start, batches, durable)
+	wait, err = s.appendAdmitted(ctx, start, batches, durable)
+	if errors.Is(err, ErrMoved) {
+		s.proposer.awaitHolds(ctx, batches)
+		wait, err = s.appendAdmitted(ctx, start, batches, durable)
+	}
+	return wait, err
 }
 
 // appendChecked queues batches that have passed the checks of BeginAppend. start is the time at which BeginAppend was
@@ -109,7 +117,7 @@ func (s *Shard) waitDurable(ctx context.Context, batches []AppendBatch, results 
 		case reason.None:
 			end = r.BaseOffset + int64(batches[i].Data.NumRecords())
 		case reason.DuplicateSequence: // the batch was stored earlier, but its offset is no longer known
-			end = s.HighWatermark(batches[i].PartitionID)
+			end = s.storedEnd(batches[i].PartitionID)
 		default:
 			continue
 		}

@@ -20,6 +20,12 @@ const (
 // errStateReplaced means that a snapshot from the leader replaced the state during a checkpoint.
 var errStateReplaced = errors.New("state was replaced by the leader's snapshot")
 
+// SetLogLimits changes the log size that triggers a checkpoint, and how much of the log a checkpoint keeps.
+func (s *Shard) SetLogLimits(checkpointBytes, retainBytes int64) {
+	s.checkpointBytes.Store(checkpointBytes)
+	s.replica.SetRetainBytes(retainBytes)
+}
+
 // runCheckpoints takes a checkpoint whenever the local log has grown too large, or records are about to expire. It runs
 // on every replica.
 func (s *Shard) runCheckpoints(ctx context.Context) {
@@ -28,8 +34,8 @@ func (s *Shard) runCheckpoints(ctx context.Context) {
 	var warnedAt time.Time
 	for pause.For(ctx, checkpointTick) == nil {
 		start := time.Now()
-		bytes := s.replica.LogBytes()
-		tooLarge := bytes > s.cfg.CheckpointBytes && bytes-retainedBytes >= s.cfg.CheckpointBytes/4
+		bytes, limit := s.replica.LogBytes(), s.checkpointBytes.Load()
+		tooLarge := bytes > limit && bytes-retainedBytes >= limit/4
 		expiring := !tooLarge && pace.allows(start) && s.expiryNeedsCheckpoint()
 		if expiring {
 			// A failed write of the snapshot would stop the node, which is worse than keeping the records for longer.
@@ -45,7 +51,7 @@ func (s *Shard) runCheckpoints(ctx context.Context) {
 			retainedBytes = min(retainedBytes, bytes)
 			continue
 		}
-		growth, err := s.checkpoint(ctx, s.cfg.CheckpointBytes)
+		growth, err := s.checkpoint(ctx, limit)
 		if err != nil {
 			if ctx.Err() == nil {
 				s.log.Warn("failed to checkpoint the shard; retrying", "error", err, "log_bytes", bytes)
@@ -147,7 +153,12 @@ func (s *Shard) pin(ctx context.Context, l *local, sn *snapshot) error {
 		ends[p.GetPartitionId()] = p.GetNextOffset()
 	}
 	s.fsm.mu.RLock()
-	unpinned, err := s.unpinnedLocked(sn.index, func(id uint64, _ *partition) int64 { return ends[id] })
+	unpinned, err := s.unpinnedLocked(sn.index, func(id uint64, p *partition) int64 {
+		if p.restartedAt > sn.index {
+			return 0
+		}
+		return ends[id]
+	})
 	s.fsm.mu.RUnlock()
 	loadedRuns := make(map[uint64]memRun)
 	if err == nil {
@@ -166,7 +177,7 @@ func (s *Shard) pin(ctx context.Context, l *local, sn *snapshot) error {
 		return err
 	}
 	for id, run := range loadedRuns {
-		if p := s.fsm.state.partitions[id]; p != nil { // nil if the partition was dropped in the meantime
+		if p := s.fsm.state.partitions[id]; p != nil && p.restartedAt <= sn.index { // otherwise the batches were discarded in the meantime
 			l.pinned[id] = append(l.pinned[id], run...)
 			l.unpin(id, p.uploaded)
 		}

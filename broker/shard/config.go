@@ -52,7 +52,7 @@ type Config struct {
 	Uploads Uploader
 	// Groups backs up committed offsets to the object store. If it is nil, they are not backed up.
 	Groups GroupBackups
-	// Leaders reaches the other shards that take part in a transaction. It may be nil if there are no other shards.
+	// Leaders reaches the other shards that take part in a transaction or a move. It may be nil if there are no other shards.
 	Leaders Leaders
 	// Budget limits the disk usage of the node's logs.
 	Budget *Budget
@@ -94,6 +94,8 @@ func segmentBytes(retainBytes, checkpointBytes int64) int {
 type Metadata interface {
 	// View returns the state that this node has applied. It never blocks.
 	View() *fsm.View
+	// Watch returns a channel that is closed at the next change of View.
+	Watch() <-chan struct{}
 	// Barrier blocks until View reflects everything that was committed before the call, or until ctx is done.
 	Barrier(ctx context.Context) error
 	// Propose applies a command through the metadata leader. After any error other than *fsm.Rejection, the outcome is

@@ -8,9 +8,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 const (
@@ -23,12 +25,14 @@ const (
 // Leaders sends requests to the leaders of shards, on this node or others. *routing.Router implements it. Its methods
 // retry until they succeed or fail permanently, or until ctx is done. Implementations must be safe for concurrent use.
 type Leaders interface {
-	// RunTransaction calls Shard.RunTransaction on the leader.
+	// RunTransaction calls Shard.RunTransaction on the leader. It follows the transactional id if that has left the shard.
 	RunTransaction(ctx context.Context, shard uint32, r TransactionRequest) (txn.Result, error)
 	// WriteMarker calls Shard.WriteMarker on the leader.
 	WriteMarker(ctx context.Context, shard uint32, m txn.Marker) error
 	// AwaitTransactions calls Shard.AwaitTransactions on the leader.
 	AwaitTransactions(ctx context.Context, shard uint32, stage Stage, id string) error
+	// HandOver calls Shard.HandOver on the leader.
+	HandOver(ctx context.Context, shard uint32, entry []byte) (term uint64, err error)
 }
 
 // onlyShard implements Leaders for a shard that is the only one in its cluster.
@@ -44,6 +48,10 @@ func (o onlyShard) WriteMarker(ctx context.Context, _ uint32, m txn.Marker) erro
 
 func (o onlyShard) AwaitTransactions(ctx context.Context, _ uint32, stage Stage, id string) error {
 	return o.s.AwaitTransactions(ctx, stage, id)
+}
+
+func (o onlyShard) HandOver(context.Context, uint32, []byte) (uint64, error) {
+	return 0, reason.New(reason.CannotMove, "the cluster has only one shard")
 }
 
 // splitParticipants groups participants by shard, and omits deleted partitions. unknown holds the participants that are
@@ -93,19 +101,24 @@ func (s *Shard) deliver(ctx context.Context, m txn.Marker) error {
 	}
 }
 
+// deliverTo delivers a marker to a shard. If participants move to another shard meanwhile, it starts over.
 func (s *Shard) deliverTo(ctx context.Context, number uint32, m txn.Marker) error {
-	for attempt := 0; ; attempt++ {
+	for delay, warned := minMoveBackoff, false; ; delay = min(2*delay, deliveryRetryDelay) {
 		attemptCtx, cancel := context.WithTimeout(ctx, deliveryTimeout)
 		err := s.leaders.WriteMarker(attemptCtx, number, m)
 		cancel()
 		if err == nil {
 			return nil
 		}
-		if attempt == 0 && ctx.Err() == nil {
+		if !warned && ctx.Err() == nil && reason.Of(err).Reason != reason.Moved {
+			warned, delay = true, deliveryRetryDelay
 			s.log.Warn("failed to deliver a transaction marker; retrying", "transactional_id", m.ID, "to_shard", number, "error", err)
 		}
-		if err := pause.For(ctx, deliveryRetryDelay); err != nil {
+		if err := pause.For(ctx, delay); err != nil {
 			return err
+		}
+		if byShard, _ := splitParticipants(s.cfg.Metadata.View(), m.Participants); byShard[number].Len() < m.Len() {
+			return s.deliver(ctx, m)
 		}
 	}
 }
@@ -117,7 +130,8 @@ type Stage int32
 const (
 	// StageDelivered means that the markers of the decisions that the shard coordinates have reached all participants.
 	StageDelivered Stage = 1
-	// StageUploaded means that the markers in the shard's partitions are in the object store.
+	// StageUploaded means that the markers in the shard's partitions, and in those that have left it, are in the object
+	// store.
 	StageUploaded Stage = 2
 	// StageFlushed is like StageUploaded, but does not wait for the upload interval.
 	StageFlushed Stage = 3
@@ -140,6 +154,8 @@ func (s *Shard) AwaitTransactions(ctx context.Context, stage Stage, id string) e
 	for id, p := range s.fsm.state.partitions {
 		if p.txns != nil && p.uploaded < p.next {
 			ends = append(ends, uploadedEnd{id, p.next})
+		} else if p.custody.leftAt > 0 {
+			ends = append(ends, uploadedEnd{id, p.custody.leftAt})
 		}
 	}
 	s.fsm.mu.RUnlock()
@@ -149,12 +165,8 @@ func (s *Shard) AwaitTransactions(ctx context.Context, stage Stage, id string) e
 		interval = stagePollInterval
 	}
 	for {
-		s.fsm.mu.RLock()
-		ends = slices.DeleteFunc(ends, func(e uploadedEnd) bool {
-			p := s.fsm.state.partitions[e.partitionID]
-			return p == nil || p.uploaded >= e.end
-		})
-		s.fsm.mu.RUnlock()
+		view := s.cfg.Metadata.View() // the uploaded ends of the shard say nothing about a partition that has moved
+		ends = slices.DeleteFunc(ends, func(e uploadedEnd) bool { return inManifest(view, []uploadedEnd{e}) })
 		if len(ends) == 0 {
 			return nil
 		}
@@ -172,14 +184,32 @@ func (s *Shard) AwaitTransactions(ctx context.Context, stage Stage, id string) e
 func (s *Shard) awaitOutputs(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.UploadInterval+time.Minute)
 	defer cancel()
-	for _, stage := range []Stage{StageDelivered, StageUploaded} {
-		shards, ctx := errgroup.WithContext(ctx)
-		for number := range s.cfg.Metadata.View().NumShards() {
-			shards.Go(func() error { return s.leaders.AwaitTransactions(ctx, number, stage, "") })
-		}
-		if err := shards.Wait(); err != nil {
+	// If a slot moves between the responses of two shards, neither may have seen its decisions, so it is asked for again.
+	view := s.cfg.Metadata.View()
+	for unchecked := slots.All(); unchecked != (slots.Set{}); {
+		shards := slices.DeleteFunc(view.SlotShards(), func(number uint32) bool {
+			return !slices.ContainsFunc(view.SlotsOf(number), func(slot uint32) bool { return unchecked[slot] })
+		})
+		if err := s.awaitStage(ctx, shards, StageDelivered); err != nil {
 			return err
 		}
+		if err := s.cfg.Metadata.Barrier(ctx); err != nil {
+			return err
+		}
+		latest := s.cfg.Metadata.View()
+		for slot, moved := range slots.MovedBetween(view, latest) {
+			unchecked[slot] = unchecked[slot] && moved
+		}
+		view = latest
 	}
-	return nil
+	// The view is newer than the markers, so it has every shard that stored one. A retired shard has nothing left to upload.
+	return s.awaitStage(ctx, view.ShardsIn(fsm.ShardActive, fsm.ShardDraining), StageUploaded)
+}
+
+func (s *Shard) awaitStage(ctx context.Context, numbers []uint32, stage Stage) error {
+	shards, ctx := errgroup.WithContext(ctx)
+	for _, number := range numbers {
+		shards.Go(func() error { return s.leaders.AwaitTransactions(ctx, number, stage, "") })
+	}
+	return shards.Wait()
 }

@@ -1,6 +1,10 @@
 package shard
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/streamhouse/streamhouse/storage/record"
+)
 
 // ProducerInfo is the state of an idempotent producer in one partition.
 type ProducerInfo struct {
@@ -35,4 +39,12 @@ func (s *Shard) Producers(partitionIDs []uint64) map[uint64][]ProducerInfo {
 		})
 	}
 	return found
+}
+
+// HasBatch reports whether this replica has applied a batch with the same producer, epoch and sequence numbers, so that
+// appending b would store nothing.
+func (s *Shard) HasBatch(partitionID uint64, b record.Batch) bool {
+	s.fsm.mu.RLock()
+	defer s.fsm.mu.RUnlock()
+	return s.fsm.state.producers.check(producerKey{partitionID, b.ProducerID()}, b.ProducerEpoch(), b.BaseSequence(), b.NumRecords()).Duplicate
 }

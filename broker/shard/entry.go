@@ -59,6 +59,7 @@ const (
 	kindSeed           entryKind = 7
 	kindNumberedCommit           = entryKind(group.KindNumberedCommit)
 	kindSteps          entryKind = 9
+	kindMove           entryKind = 10
 )
 
 var (
@@ -111,6 +112,12 @@ func appendHeader(dst []byte, kind entryKind, timeMs int64) []byte {
 	dst = append(dst, entryVersion, byte(kind))
 	return binary.BigEndian.AppendUint64(dst, uint64(timeMs))
 }
+
+// hasPrefix reports whether a protobuf precedes the batches of an entry.
+func (k entryKind) hasPrefix() bool { return k == kindSteps || k == kindMove }
+
+// hasBatches reports whether an entry can contain record batches.
+func (k entryKind) hasBatches() bool { return k == kindAppend || k.hasPrefix() }
 
 // entrySize returns the number of bytes that the batches occupy in an append entry.
 func entrySize(batches []AppendBatch) int {
@@ -166,7 +173,7 @@ func entryHeader(data []byte) (kind entryKind, timeMs int64, body []byte, err er
 		return 0, 0, nil, fmt.Errorf("%w: version %d", errEntryVersion, data[0])
 	}
 	kind = entryKind(data[1])
-	if kind < kindAppend || kind > kindSteps {
+	if kind < kindAppend || kind > kindMove {
 		return 0, 0, nil, fmt.Errorf("%w: kind %d", errEntryVersion, data[1])
 	}
 	return kind, int64(binary.BigEndian.Uint64(data[2:])), data[entryHeaderBytes:], nil

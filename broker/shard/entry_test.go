@@ -48,7 +48,7 @@ func TestEntryWithUnknownVersion(t *testing.T) {
 	data[0] = entryVersion + 1
 	_, _, _, err := entryHeader(data)
 	require.ErrorIs(t, err, errEntryVersion)
-	data[0], data[1] = entryVersion, byte(kindSteps+1)
+	data[0], data[1] = entryVersion, byte(kindMove+1)
 	_, _, _, err = entryHeader(data)
 	require.ErrorIs(t, err, errEntryVersion)
 }
@@ -104,7 +104,7 @@ func FuzzEntry(f *testing.F) {
 			if cmd, err := group.DecodeCommand(body); err == nil {
 				_, _ = group.NewRegistry().Apply(timeMs, cmd) // the command may be rejected, but must not panic
 			}
-		case kindSteps:
+		case kindSteps, kindMove:
 			requireAppliedOrRejected(t, nil, data)
 		case kindSeed:
 			if seed, err := decodeSeed(body); err == nil {

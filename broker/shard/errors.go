@@ -34,6 +34,8 @@ var (
 	ErrCompacted = errors.New("compacted segments cannot be rebuilt from the log")
 	// ErrBehind means that this replica has not yet applied the entry that contains the offset.
 	ErrBehind = errors.New("offset has not been applied on this replica yet")
+	// ErrMoved means that a partition or a slot is moving, or belongs to another shard. Nothing was written.
+	ErrMoved = reason.Sentinel(reason.Moved, "the partition or consumer group is moving to another shard")
 	// ErrClosed means that the shard is stopping. Nothing was written.
 	ErrClosed = reason.Sentinel(reason.ShuttingDown, "shard is closed")
 )
@@ -58,6 +60,18 @@ func (e *NotLeaderError) Error() string {
 	}
 	return fmt.Sprintf("shard %d is led by %s", e.Shard, e.Leader)
 }
+
+// MovedError is an ErrMoved that names the partitions of a request that the shard does not serve. None of the request's
+// batches was written.
+type MovedError struct{ PartitionIDs []uint64 }
+
+// Error implements error.
+func (e *MovedError) Error() string {
+	return fmt.Sprintf("partition id %d is moving to another shard", e.PartitionIDs[0])
+}
+
+// Unwrap returns ErrMoved.
+func (e *MovedError) Unwrap() error { return ErrMoved }
 
 func entryError(shard uint32, index uint64, err error) error {
 	return fmt.Errorf("shard %d, log index %d: %w", shard, index, err)

@@ -92,7 +92,7 @@ func (b snapshotBatches) after(includesBatches, isNewest bool) snapshotBatches {
 // recordTime returns the timestamp of an entry that holds records. It implements raftlog.Config.RecordTime.
 func recordTime(data []byte) (unixMs int64, ok bool) {
 	kind, timeMs, _, err := entryHeader(data)
-	return timeMs, err == nil && (kind == kindAppend || kind == kindSteps)
+	return timeMs, err == nil && kind.hasBatches()
 }
 
 // OldestRecordAge returns the age of the oldest record in this replica's log or among its pinned batches, or 0 if there

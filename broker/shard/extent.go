@@ -85,7 +85,7 @@ func (x extents) find(partitionID uint64, offset, highWatermark int64, maxBytes 
 func (s *Shard) readExtents(partitionID uint64, offset int64, maxBytes int) []byte {
 	var list []extent
 	s.fsm.mu.RLock()
-	if _, inMemory := s.fsm.local.tail.runs[partitionID].from(offset); !inMemory {
+	if _, inMemory := s.fsm.local.tail.runs[partitionID].from(offset); !inMemory && !s.fsm.state.partitions[partitionID].in(arriving) {
 		list = s.fsm.local.extents.find(partitionID, offset, s.fsm.highWatermarkLocked(partitionID), maxBytes)
 	}
 	s.fsm.mu.RUnlock()

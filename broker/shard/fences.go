@@ -70,9 +70,13 @@ func (fs *fences) removeOldest() {
 	delete(fs.byKey, fenceKey{f.ID, f.Producer.ID})
 }
 
-func (fs *fences) items() (items []*metav1.ShardSnapshotItem) {
+// items returns the fences that were raised at or after a time.
+func (fs *fences) items(sinceMs int64) (items []*metav1.ShardSnapshotItem) {
 	for el := fs.order.Front(); el != nil; el = el.Next() {
 		f := el.Value.(*fence)
+		if f.timeMs < sinceMs {
+			continue
+		}
 		items = append(items, &metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_Fence{Fence: &metav1.ShardFence{Transaction: f.Proto(), TimeMs: f.timeMs}}})
 	}
 	return items

@@ -24,9 +24,11 @@ type applyResult struct {
 	// steps has one element for each step of an entry of kindSteps.
 	steps []txn.Outcome
 	group group.Result
-	// rejection is the reason why a consumer group command was rejected, or nil.
+	// rejection is the reason why a consumer group command or a step of a move was rejected, or nil.
 	rejection error
-	err       error
+	// isMove is set for an entry of kindMove.
+	isMove bool
+	err    error
 }
 
 // replicaFSM adapts the state machine to raft.FSM. It applies entries to the state and maintains the index that readers
@@ -38,6 +40,8 @@ type replicaFSM struct {
 	replicaID string
 	// wake receives a non-blocking signal after each applied entry.
 	wake chan struct{}
+	// transferAdded receives a non-blocking signal after the first entry of a move.
+	transferAdded chan struct{}
 
 	// appliedBytes is the size of the batches applied since the replica was opened.
 	appliedBytes atomic.Int64
@@ -72,6 +76,7 @@ func newReplicaFSM(shard uint32, tailBytes int64, fatal func(error)) *replicaFSM
 		shard:            shard,
 		fatal:            fatal,
 		wake:             make(chan struct{}, 1),
+		transferAdded:    make(chan struct{}, 1),
 		state:            newState(),
 		local:            newLocal(tailBytes),
 		waiters:          make(map[uint64]chan struct{}),
@@ -99,10 +104,7 @@ func (f *replicaFSM) Apply(l *raft.Log) any {
 		f.applyErr = res.err
 		f.fatal(res.err)
 	}
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	signal(f.wake)
 	return res
 }
 

@@ -24,9 +24,12 @@ func (groupMachine) applyLocked(f *replicaFSM, l *raft.Log, kind entryKind, body
 	} else {
 		cmd.Commit = &group.Commit{}
 		*cmd.Commit, err = group.DecodeCommit(group.Kind(kind), body)
+		cmd.Group = cmd.Commit.Group
 	}
 	switch {
 	case err != nil:
+	case !f.state.holdsGroup(cmd.Group):
+		res.rejection = ErrMoved
 	case cmd.Commit != nil:
 		res.rejection = f.applyCommitLocked(l.Term, cmd.Commit)
 	default:
@@ -41,6 +44,7 @@ func (groupMachine) items(s *state) []*metav1.ShardSnapshotItem { return s.group
 func (groupMachine) restorer(s *state) func(*metav1.ShardSnapshotItem) (bool, error) {
 	rs := group.NewRestorer()
 	s.groups = rs.Registry()
+	s.groups.Slots = s.slotSource()
 	return rs.Add
 }
 

@@ -27,4 +27,4 @@ type machine interface {
 }
 
 // machines lists the hosted state machines, in the order of their items in a snapshot.
-var machines = []machine{groupMachine{}, transactionMachine{}}
+var machines = []machine{groupMachine{}, transactionMachine{}, moveMachine{}}

@@ -26,6 +26,8 @@ type Metrics struct {
 
 	segments     *segmentCollector
 	transactions *transactionMetrics
+	movePause    prometheus.Histogram
+	onAppend     func(partitionID uint64, bytes int) // may be nil
 }
 
 // topicMetrics caches the series of one topic, which avoids a label lookup for each batch.
@@ -46,6 +48,10 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
 		}, []string{"topic"}),
 		segments: newSegmentCollector(),
+		movePause: f.NewHistogram(prometheus.HistogramOpts{
+			Name: "streamhouse_move_pause_seconds", Help: "Time for which a move stopped the writes at its source shard, in seconds.",
+			Buckets: prometheus.ExponentialBuckets(0.004, 2, 13),
+		}),
 	}
 	m.transactions = newTransactionMetrics(reg, m)
 	if reg != nil {
@@ -61,6 +67,13 @@ func (m *Metrics) WithTopics(filter topiclabel.Filter) *Metrics {
 	if !filter.All() {
 		m.addLocked(topiclabel.Other)
 	}
+	return m
+}
+
+// OnAppend makes a leader call f for each batch that it has committed, and returns m. It must be called before m is
+// used. f may be nil, and must not block.
+func (m *Metrics) OnAppend(f func(partitionID uint64, bytes int)) *Metrics {
+	m.onAppend = f
 	return m
 }
 
@@ -110,6 +123,9 @@ func monotonicNow() time.Duration { return time.Since(processStart) }
 // countCommitted adds a committed batch to the size metrics.
 func (c *batchCounts) countCommitted() {
 	c.series.sizes.add(c.records, c.payload)
+	if c.onAppend != nil {
+		c.onAppend(c.partitionID, c.bytes)
+	}
 }
 
 // observeLatency records the latency of an acknowledged request, with its trace as an exemplar.
@@ -157,6 +173,10 @@ type batchCounts struct {
 	series  *topicMetrics
 	records int32
 	payload int64
+
+	onAppend    func(partitionID uint64, bytes int)
+	partitionID uint64
+	bytes       int
 }
 
 // countBatches returns the counts of the batches. It reuses the capacity of counts if that is sufficient.
@@ -169,7 +189,7 @@ func (m *Metrics) countBatches(counts []batchCounts, batches []AppendBatch) []ba
 		if i == 0 || b.Topic != batches[i-1].Topic {
 			series = m.seriesFor(b.Topic)
 		}
-		counts = append(counts, batchCounts{series, b.Data.NumRecords(), b.PayloadBytes})
+		counts = append(counts, batchCounts{series, b.Data.NumRecords(), b.PayloadBytes, m.onAppend, b.PartitionID, len(b.Data)})
 	}
 	return counts
 }

@@ -65,9 +65,11 @@ func (c *segmentCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(c.writes, prometheus.CounterValue, n.writes, labels...)
 		ch <- prometheus.MustNewConstMetric(c.flushes, prometheus.CounterValue, n.flushes, labels...)
 	}
+	seen := make(map[uint64]bool) // a partition that moves during the scrape is listed by both shards
 	for _, f := range sources {
 		for _, p := range f() {
-			if filter.Label(p.topic) != topiclabel.Other {
+			if filter.Label(p.topic) != topiclabel.Other && !seen[p.id] {
+				seen[p.id] = true
 				collect(p.id, p.topic, strconv.Itoa(int(p.number)))
 			}
 		}

@@ -48,10 +48,11 @@ func (p *partition) openPart(producerID int64) *part {
 	return nil
 }
 
-// bounds returns the ends of the partition. p may be nil.
+// bounds returns the ends of the partition. p may be nil. An arriving partition appears to be empty, because it does not
+// know yet which of its records are aborted.
 func (p *partition) bounds() Bounds {
 	switch {
-	case p == nil:
+	case p == nil || p.in(arriving):
 		return Bounds{}
 	case p.txns == nil:
 		return Bounds{HighWatermark: p.next, LastStable: p.next, DataEnd: p.next}
@@ -107,7 +108,7 @@ func (s *state) addToTransaction(p *partition, base int64, ref *txn.Ref) {
 func (s *state) appendMarker(partitionID uint64, m *txn.Marker, b record.Batch) AppendResult {
 	p := s.partitions[partitionID]
 	open := p.openPart(m.Producer.ID)
-	if open == nil || open.Ref != m.Ref {
+	if open == nil || open.Ref != m.Ref || !p.in(held) {
 		return AppendResult{Duplicate: true}
 	}
 	base := s.assignOffsets(p, b)
@@ -155,6 +156,10 @@ func partitionFromProto(in *metav1.ShardPartition) (*partition, error) {
 	if p.uploaded < 0 || p.uploaded > p.next {
 		return nil, fmt.Errorf("partition id %d has invalid offsets: uploaded end %d, next %d", in.GetPartitionId(), p.uploaded, p.next)
 	}
+	var err error
+	if p.custody, err = custodyFromProto(in.GetCustody()); err != nil {
+		return nil, fmt.Errorf("partition id %d: %w", in.GetPartitionId(), err)
+	}
 	saved := in.GetTransactions()
 	if saved == nil {
 		return p, nil
@@ -179,7 +184,5 @@ func partitionFromProto(in *metav1.ShardPartition) (*partition, error) {
 // addPartition adds a partition from a snapshot or a seed entry.
 func (s *state) addPartition(id uint64, p *partition) {
 	s.partitions[id] = p
-	if p.txns != nil {
-		s.openParts += len(p.txns.open)
-	}
+	s.openParts += p.countedParts()
 }

@@ -3,6 +3,7 @@ package shard
 import (
 	"container/list"
 	"math"
+	"slices"
 
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -150,11 +151,11 @@ func (ps *producers) removeOldest(nowMs int64, inTransaction func(producerKey) b
 }
 
 // drop removes the producers of the given partitions.
-func (ps *producers) drop(gone map[uint64]bool) {
+func (ps *producers) drop(partitions map[uint64]bool) {
 	var next *list.Element
 	for el := ps.order.Front(); el != nil; el = next {
 		next = el.Next()
-		if gone[el.Value.(*producerState).key.partitionID] {
+		if partitions[el.Value.(*producerState).key.partitionID] {
 			ps.remove(el)
 		}
 	}
@@ -163,6 +164,34 @@ func (ps *producers) drop(gone map[uint64]bool) {
 func (ps *producers) remove(el *list.Element) {
 	ps.order.Remove(el)
 	delete(ps.byKey, el.Value.(*producerState).key)
+}
+
+// clone returns a copy of the selected producers, least recently active first.
+func (ps *producers) clone(selected func(producerKey) bool) (states []producerState) {
+	for el := ps.order.Front(); el != nil; el = el.Next() {
+		if p := *el.Value.(*producerState); selected(p.key) {
+			p.batches = slices.Clone(p.batches)
+			states = append(states, p)
+		}
+	}
+	return states
+}
+
+// merge adds the producers of partitions that have arrived, which are sorted by their last write. Each is placed by that
+// time, so that idle ones do not cause active ones to be evicted.
+func (ps *producers) merge(states []producerState, nowMs int64) {
+	older := ps.order.Back()
+	for _, p := range slices.Backward(states) {
+		p.timeMs = min(p.timeMs, nowMs) // the clock of the other shard may be ahead
+		for older != nil && older.Value.(*producerState).timeMs > p.timeMs {
+			older = older.Prev()
+		}
+		if older == nil {
+			ps.byKey[p.key] = ps.order.PushFront(&p)
+		} else {
+			ps.byKey[p.key] = ps.order.InsertAfter(&p, older)
+		}
+	}
 }
 
 // restore adds p as the most recently active producer.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	metrics "github.com/hashicorp/go-metrics/compat"
@@ -32,9 +33,10 @@ const (
 	enqueueTimeout = 10 * time.Second
 )
 
-// request is one Append call or one step of a transaction in the proposer.
+// request is one Append call, or one step of a transaction or a move, in the proposer.
 type request struct {
 	step       *metav1.ShardStep // nil for an Append call
+	entry      []byte            // set for a step of a move, which has an entry of its own
 	outcome    txn.Outcome       // the result of the step
 	batches    []AppendBatch
 	counts     []batchCounts  // copied for the metrics, because the caller may reuse batches before the entry commits
@@ -79,17 +81,20 @@ type proposer struct {
 	queue  []*request
 	closed bool
 	wake   chan struct{}
+	// holds has the partitions whose batches are not queued, because they are moving. holding is set if it has any.
+	holds   map[uint64]*hold
+	holding atomic.Bool
 }
 
 func newProposer(apply func([]byte, time.Duration) raft.ApplyFuture, nowMs func() int64, m *Metrics, t tracing.Tracer) *proposer {
-	return &proposer{apply: apply, nowMs: nowMs, metrics: m, tracer: t, wake: make(chan struct{}, 1)}
+	return &proposer{apply: apply, nowMs: nowMs, metrics: m, tracer: t, wake: make(chan struct{}, 1), holds: make(map[uint64]*hold)}
 }
 
 // begin queues the batches. Batches are stored in the order of the begin calls.
 func (p *proposer) begin(batches []AppendBatch, span trace.Span) (*request, error) {
 	r := &request{span: span, batches: batches, bytes: entrySize(batches), done: make(chan struct{})}
 	r.counts = p.metrics.countBatches(r.single[:0], batches)
-	return r, p.enqueue(r)
+	return r, p.enqueue(r, batches)
 }
 
 // beginStep queues a step. batches holds its writes, followed by its control batches.
@@ -102,7 +107,7 @@ func (p *proposer) beginStep(st *step, batches []AppendBatch) (*request, error) 
 	}
 	r.bytes = len(encoded) + entrySize(batches)
 	r.counts = p.metrics.countBatches(r.single[:0], batches[:st.writes])
-	return r, p.enqueue(r)
+	return r, p.enqueue(r, batches[:st.writes])
 }
 
 // wait returns the results of a request. If ctx is done while the request is still queued, wait withdraws it and
@@ -124,17 +129,18 @@ func (p *proposer) wait(ctx context.Context, r *request) ([]AppendResult, error)
 	}
 }
 
-func (p *proposer) enqueue(r *request) error {
+// enqueue fails with a *MovedError if one of the request's writes is in a hold.
+func (p *proposer) enqueue(r *request, writes []AppendBatch) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return ErrClosed
 	}
-	p.queue = append(p.queue, r)
-	select {
-	case p.wake <- struct{}{}:
-	default:
+	if ids := p.heldLocked(writes); len(ids) > 0 {
+		return newMovedError(ids)
 	}
+	p.queue = append(p.queue, r)
+	signal(p.wake)
 	return nil
 }
 
@@ -154,8 +160,12 @@ func (p *proposer) withdraw(r *request) bool {
 func (p *proposer) take() (data []byte, reqs []*request, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if len(p.queue) > 0 && p.queue[0].entry != nil {
+		reqs, p.queue = p.queue[:1:1], p.queue[1:]
+		return reqs[0].entry, reqs, nil
+	}
 	n, bytes := 0, 0
-	for n < len(p.queue) && (n == 0 || bytes+p.queue[n].bytes <= MaxEntryBytes) {
+	for n < len(p.queue) && p.queue[n].entry == nil && (n == 0 || bytes+p.queue[n].bytes <= MaxEntryBytes) {
 		bytes += p.queue[n].bytes
 		n++
 	}
@@ -271,10 +281,11 @@ func (e inflightEntry) complete() {
 	res, _ := e.future.Response().(applyResult)
 	at := 0
 	for _, r := range e.reqs {
-		if res.err != nil || at+len(r.batches) > len(res.results) || r.step != nil && len(res.steps) == 0 {
+		if res.err != nil || at+len(r.batches) > len(res.results) || r.step != nil && len(res.steps) == 0 || r.entry != nil && !res.isMove {
 			r.finish(nil, errors.Join(ErrUnknownOutcome, res.err))
 			continue
 		}
+		r.outcome.Rejection = res.rejection
 		if r.step != nil {
 			r.outcome, res.steps = res.steps[0], res.steps[1:]
 		}

@@ -10,7 +10,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/buffers"
+	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -29,8 +31,15 @@ func (s *Shard) HighWatermark(partitionID uint64) int64 {
 }
 
 func (f *replicaFSM) highWatermarkLocked(partitionID uint64) int64 {
-	if p := f.state.partitions[partitionID]; p != nil {
-		return p.next
+	return f.state.partitions[partitionID].bounds().HighWatermark
+}
+
+// storedEnd returns an offset after all records that this replica has stored in a partition, even if it has moved since.
+func (s *Shard) storedEnd(partitionID uint64) int64 {
+	s.fsm.mu.RLock()
+	defer s.fsm.mu.RUnlock()
+	if p := s.fsm.state.partitions[partitionID]; p != nil {
+		return max(p.next, p.custody.leftAt)
 	}
 	return 0
 }
@@ -61,20 +70,20 @@ func (s *Shard) firstLocalOffsetLocked(partitionID uint64) int64 {
 
 // LeaderHighWatermark returns a high watermark that includes every record acknowledged before the call. It returns
 // *NotLeaderError on a follower, and ErrNotReady on a leader that has not yet applied the entries of previous leaders.
+// From the fence of a move on, it returns ErrMoved.
 func (s *Shard) LeaderHighWatermark(partitionID uint64) (int64, error) {
-	if err := s.checkLeader(); err != nil {
-		return 0, err
-	}
-	return s.HighWatermark(partitionID), nil
+	ends, err := s.LeaderBounds(partitionID)
+	return ends.HighWatermark, err
 }
 
 // WaitHighWatermark blocks until the partition's high watermark on this replica reaches atLeast, or until ctx is done.
+// It fails with ErrMoved if the partition moves first.
 func (s *Shard) WaitHighWatermark(ctx context.Context, partitionID uint64, atLeast int64) error {
-	return s.wait(ctx, partitionID, func(p *partition) bool { return p.next >= atLeast })
+	return s.wait(ctx, partitionID, func(p *partition) bool { return p.bounds().HighWatermark >= atLeast })
 }
 
 // Watch sends a non-blocking signal to changed whenever the high watermark or uploaded end of one of the partitions
-// advances on this replica, and when this replica loses leadership. Calling stop ends the signals.
+// advances on this replica, at each step of a move, and when this replica loses leadership. Calling stop ends the signals.
 func (s *Shard) Watch(partitionIDs []uint64, changed chan<- struct{}) (stop func()) {
 	s.fsm.mu.Lock()
 	defer s.fsm.mu.Unlock()
@@ -93,11 +102,25 @@ func (s *Shard) Watch(partitionIDs []uint64, changed chan<- struct{}) (stop func
 	}
 }
 
-// waitUploaded blocks until the partition is uploaded up to offset end.
+// waitUploaded blocks until the partition is uploaded up to offset end. If the partition has taken part in a move, its
+// uploaded end proves nothing, because the source gives up pending batches that the destination has yet to upload.
 func (s *Shard) waitUploaded(ctx context.Context, partitionID uint64, end int64) error {
-	return s.wait(ctx, partitionID, func(p *partition) bool { return p.uploaded >= end })
+	moved := false
+	err := s.wait(ctx, partitionID, func(p *partition) bool {
+		moved = p.custody.move > 0
+		return p.uploaded >= end || !p.in(held)
+	})
+	if err != nil || !moved {
+		return err
+	}
+	view, err := s.awaitView(ctx, func(v *fsm.View) bool { return inManifest(v, []uploadedEnd{{partitionID, end}}) })
+	if err == nil && view.PartitionDeleted(partitionID) {
+		err = reason.New(reason.PartitionNotFound, "the topic was deleted")
+	}
+	return err
 }
 
+// wait blocks until reached returns true. It fails with ErrMoved if the shard does not hold the partition.
 func (s *Shard) wait(ctx context.Context, partitionID uint64, reached func(*partition) bool) error {
 	for {
 		s.fsm.mu.Lock()
@@ -108,6 +131,10 @@ func (s *Shard) wait(ctx context.Context, partitionID uint64, reached func(*part
 		if reached(p) {
 			s.fsm.mu.Unlock()
 			return nil
+		}
+		if !p.in(held) {
+			s.fsm.mu.Unlock()
+			return ErrMoved
 		}
 		changed := s.fsm.changedLocked(partitionID)
 		s.fsm.mu.Unlock()
@@ -125,7 +152,8 @@ func (s *Shard) wait(ctx context.Context, partitionID uint64, reached func(*part
 // It returns up to maxBytes, but always at least one batch. The caller owns the result.
 //
 // Read returns no data if offset is the high watermark, ErrBehind if it is above the high watermark, and
-// ErrBelowLocalLogStart if this replica no longer stores it or if it has been compacted.
+// ErrBelowLocalLogStart if this replica no longer stores it or if it has been compacted. If the partition is moving or
+// has gone, ErrMoved replaces ErrBehind.
 func (s *Shard) Read(ctx context.Context, partitionID uint64, offset int64, maxBytes int) ([]byte, error) {
 	if data := s.readExtents(partitionID, offset, maxBytes); data != nil {
 		return data, nil
@@ -162,11 +190,16 @@ func (s *Shard) readOnce(ctx context.Context, partitionID uint64, offset int64, 
 	s.fsm.mu.RLock()
 	hw := s.fsm.highWatermarkLocked(partitionID)
 	if offset >= hw {
+		moved := !s.fsm.state.holdsPartition(partitionID)
 		s.fsm.mu.RUnlock()
-		if offset > hw {
+		switch {
+		case moved:
+			return nil, ErrMoved
+		case offset > hw:
 			return nil, ErrBehind
+		default:
+			return nil, nil
 		}
-		return nil, nil
 	}
 	batches := s.fsm.memoryLocked(partitionID, offset, maxBytes)
 	from, inLog := s.fsm.cursorLocked(partitionID, offset, s.replica.FirstIndex())
@@ -191,7 +224,7 @@ func (f *replicaFSM) memoryLocked(partitionID uint64, offset int64, maxBytes int
 	if !ok {
 		run, ok = f.local.pinned[partitionID].from(offset)
 	}
-	if !ok {
+	if !ok || f.state.partitions[partitionID].in(arriving) {
 		return nil
 	}
 	n, bytes := 1, len(run[0].data)
@@ -289,10 +322,10 @@ func (s *Shard) scan(ctx context.Context, r logRange, cursors map[uint64]*cursor
 
 func (s *Shard) scanEntry(local *local, l *raft.Log, cursors map[uint64]*cursor, fn func(uint64, memBatch) error) error {
 	kind, _, body, err := entryHeader(l.Data)
-	if err != nil || kind != kindAppend && kind != kindSteps {
+	if err != nil || !kind.hasBatches() {
 		return err
 	}
-	if kind == kindSteps {
+	if kind.hasPrefix() {
 		if _, body, err = splitSteps(body); err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 
@@ -18,7 +17,7 @@ import (
 //
 //  1. Log seed entries that set the next offset of each partition to its end in the manifest.
 //  2. Log an abort marker for each transaction that the uploaded segments leave unfinished.
-//  3. Log the committed offsets of consumer groups from their backup in the object store.
+//  3. Log the committed offsets of consumer groups from their backups in the object store.
 //  4. Back up these offsets under the new recovery id.
 //  5. Log a final seed entry that marks the restore as done.
 //
@@ -129,7 +128,7 @@ func (s *Shard) restoreOnce(ctx context.Context, logged *bool) error {
 		}
 		*logged = true
 	}
-	if err := s.backUpRestoredGroups(ctx, view.RecoveryID()); err != nil {
+	if err := s.backUpRestoredGroups(ctx, view); err != nil {
 		return err
 	}
 	if err := s.proposeSeed(ctx, &metav1.ShardSeed{RecoveryId: view.RecoveryID(), Done: true}); err != nil {
@@ -173,27 +172,32 @@ func (s *Shard) proposeSeed(ctx context.Context, seed *metav1.ShardSeed) error {
 	return err
 }
 
-// restoreGroups logs the committed offsets from the backup in the object store. It lowers offsets that point to lost
-// records; see clampOffsets.
+// restoreGroups logs the committed offsets of the shard's slots from the backups in the object store, whichever shards
+// wrote them. It lowers offsets that point to lost records; see clampOffsets.
 func (s *Shard) restoreGroups(ctx context.Context, view *fsm.View) (offsets int, err error) {
-	if s.cfg.Groups == nil {
+	owned := view.SlotsOf(s.cfg.Shard)
+	if s.cfg.Groups == nil || len(owned) == 0 {
 		return 0, nil
 	}
-	var saved *decodedSnapshot
-	epochStarts, found, err := s.cfg.Groups.Load(ctx, s.cfg.ClusterID, s.cfg.Shard, view.RecoveryID(), func(data []byte) error {
-		var err error
-		saved, err = readSnapshot(bytes.NewReader(data), s.cfg.Shard)
-		return err
-	})
-	if err != nil || !found {
+	saved, err := s.cfg.Groups.Load(ctx, view, owned, parseGroupBackup)
+	if err != nil {
 		return 0, err
 	}
-	for _, name := range saved.state.groups.Names() {
-		kept := clampOffsets(view, epochStarts, saved.state.groups.Offsets(name, nil))
-		if err := s.RestoreGroup(ctx, name, kept, saved.state.groups.HadMembers(name)); err != nil {
-			return offsets, err
+	for _, slot := range saved {
+		rs := group.NewRestorer()
+		for _, item := range slot.Offsets {
+			if _, err := rs.Add(item); err != nil {
+				return offsets, err
+			}
 		}
-		offsets += len(kept)
+		groups := rs.Registry()
+		for _, name := range groups.Names() {
+			kept := clampOffsets(view, slot.EpochStarts, groups.Offsets(name, nil))
+			if err := s.RestoreGroup(ctx, name, kept, groups.HadMembers(name)); err != nil {
+				return offsets, err
+			}
+			offsets += len(kept)
+		}
 	}
 	return offsets, nil
 }
@@ -202,11 +206,14 @@ func (s *Shard) restoreGroups(ctx context.Context, view *fsm.View) (offsets int,
 // soon, the next recovery must start from these offsets and not from the backup of the previous recovery epoch. Offsets
 // in the older backup may be beyond the recovered end of a partition, so consumer groups would skip records that were
 // written after the recovery.
-func (s *Shard) backUpRestoredGroups(ctx context.Context, recoveryID string) error {
-	if s.cfg.Groups == nil {
+//
+// A shard without slots has no offsets. Skipping its backup lets a shard that is added long after the recovery start
+// while the object store is unavailable.
+func (s *Shard) backUpRestoredGroups(ctx context.Context, view *fsm.View) error {
+	if s.cfg.Groups == nil || len(view.SlotsOf(s.cfg.Shard)) == 0 {
 		return nil
 	}
-	_, err := s.backUpGroups(ctx, recoveryID, 0)
+	_, err := s.backUpGroups(ctx, view.RecoveryID(), 0)
 	return err
 }
 

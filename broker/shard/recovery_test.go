@@ -16,6 +16,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/group"
+	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -55,16 +56,23 @@ func (g *fakeGroupBackups) Save(_ context.Context, _ string, _ uint32, recoveryI
 	return nil
 }
 
-func (g *fakeGroupBackups) Load(_ context.Context, _ string, _ uint32, _ string, parse func([]byte) error) ([]*fsm.View, bool, error) {
+func (*fakeGroupBackups) Prune(context.Context, *fsm.View, uint32, uint64) error { return nil }
+
+func (*fakeGroupBackups) HasNewest(context.Context, *fsm.View, uint32, []uint32, recovery.ParseGroups) (bool, error) {
+	return false, nil
+}
+
+func (g *fakeGroupBackups) Load(_ context.Context, _ *fsm.View, _ []uint32, parse recovery.ParseGroups) ([]recovery.SavedSlot, error) {
 	g.loads.Add(1)
 	if g.loadFailures.Add(-1) >= 0 {
-		return nil, false, errors.New("503")
+		return nil, errors.New("503")
 	}
 	data := g.data.Load()
 	if data == nil {
-		return nil, false, nil
+		return nil, nil
 	}
-	return nil, true, parse(*data)
+	items, err := parse(0, *data)
+	return []recovery.SavedSlot{{Offsets: items}}, err
 }
 
 // recoverCluster rebuilds the metadata from its manifest and the uploaded objects.

@@ -18,7 +18,8 @@ import (
 const repairTimeout = 5 * time.Minute
 
 // RepairObject replaces segments of a corrupt object with copies rebuilt from the local log. It works on any replica,
-// because applied entries are committed and identical everywhere. The steps are:
+// because applied entries are committed and identical everywhere. The partitions of the segments must belong to one
+// shard. That may be another shard, if they have moved away. The steps are:
 //
 //  1. Read the batches of each listed segment that the local log still contains completely. Skip the segments that
 //     compaction may have filtered, because their copies would bring removed records back. Also skip those
@@ -83,8 +84,12 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	if err := s.cfg.Uploads.Put(ctx, replacement, obj.Body(), obj.SizeBytes); err != nil {
 		return 0, fmt.Errorf("put object %s: %w", replacement, err)
 	}
+	owner := s.cfg.Shard
+	if p, ok := s.cfg.Metadata.View().Partition(obj.Segments[0].GetPartitionId()); ok {
+		owner = p.Shard
+	}
 	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, replacement, &metav1.Command{Command: &metav1.Command_ReplaceSegments{ReplaceSegments: &metav1.ReplaceSegments{
-		Object: name, Replacement: replacement, ReplacementBytes: uint64(obj.SizeBytes), Shard: s.cfg.Shard, Segments: obj.Segments,
+		Object: name, Replacement: replacement, ReplacementBytes: uint64(obj.SizeBytes), Shard: owner, Segments: obj.Segments,
 	}}})
 	if err != nil {
 		return 0, err

@@ -177,7 +177,7 @@ func (s *Shard) awaitPreviousPart(ctx context.Context, partitionID uint64, ref t
 		defer cancel()
 		return s.wait(ctx, partitionID, func(p *partition) bool {
 			open := p.openPart(ref.Producer.ID)
-			return open == nil || open.Ref != previous
+			return open == nil || open.Ref != previous || !p.in(held)
 		}) == nil
 	}
 	if closedWithin(blockedReportDelay) {

@@ -40,10 +40,16 @@ type Shard struct {
 	readyTerm      atomic.Uint64
 	durableWaiters atomic.Int64
 	uploadNow      chan struct{}
-	tracer         tracing.Tracer
-	durableTraces  waitingTraces
-	stopping       chan struct{} // closed when the shard starts to shut down
-	stopOnce       sync.Once
+	backups        groupBackupState
+	// adopted is set when a move has brought records that the next upload must not delay.
+	adopted       atomic.Bool
+	tracer        tracing.Tracer
+	durableTraces waitingTraces
+	stopping      chan struct{} // closed when the shard starts to shut down
+	stopOnce      sync.Once
+
+	// checkpointBytes replaces Config.CheckpointBytes; see SetLogLimits.
+	checkpointBytes atomic.Int64
 }
 
 // Open opens the replica's files, which must exist, and starts Raft. If files are missing or corrupt, it returns the
@@ -60,6 +66,7 @@ func Open(cfg Config) (*Shard, error) {
 		cfg:       cfg,
 		log:       cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "shard", "shard", cfg.Shard),
 		uploadNow: make(chan struct{}, 1),
+		backups:   groupBackupState{wake: make(chan struct{}, 1)},
 		stopping:  make(chan struct{}),
 		tracer:    tracing.New(cfg.TracerProvider),
 	}
@@ -81,6 +88,7 @@ func Open(cfg Config) (*Shard, error) {
 		return nil, err
 	}
 	s.replica = rep
+	s.checkpointBytes.Store(cfg.CheckpointBytes)
 	s.proposer = newProposer(rep.Raft().Apply, s.nowMs, cfg.Metrics, s.tracer)
 	cfg.Budget.register(cfg.Shard, rep.LogBytes)
 	return s, nil

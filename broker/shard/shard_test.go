@@ -36,9 +36,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // metadata is a fake metadata group that applies commands without Raft.
 type metadata struct {
-	mu    sync.Mutex
-	state *fsm.State
-	index uint64
+	mu      sync.Mutex
+	state   *fsm.State
+	index   uint64
+	changed chan struct{} // nil until Watch is called
 
 	unavailable atomic.Bool // makes barriers time out
 
@@ -62,6 +63,15 @@ func (m *metadata) View() *fsm.View {
 	return m.state.View()
 }
 
+func (m *metadata) Watch() <-chan struct{} {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.changed == nil {
+		m.changed = make(chan struct{})
+	}
+	return m.changed
+}
+
 func (m *metadata) Barrier(context.Context) error {
 	if m.unavailable.Load() {
 		return context.DeadlineExceeded
@@ -79,6 +89,10 @@ func (m *metadata) Propose(_ context.Context, cmd *metav1.Command) (*metav1.Resu
 	}
 	m.index++
 	res, err := m.state.Apply(m.index, cmd)
+	if m.changed != nil {
+		close(m.changed)
+		m.changed = nil
+	}
 	if m.after != nil {
 		err = errors.Join(err, m.after(cmd))
 	}

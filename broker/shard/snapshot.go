@@ -80,14 +80,10 @@ func newSnapshot(shard uint32, index uint64, s *state) *snapshot {
 	for _, id := range slices.Sorted(maps.Keys(s.partitions)) {
 		p := s.partitions[id]
 		sn.partitions = append(sn.partitions, &metav1.ShardPartition{
-			PartitionId: id, NextOffset: p.next, UploadedEndOffset: p.uploaded, Transactions: p.txns.proto(),
+			PartitionId: id, NextOffset: p.next, UploadedEndOffset: p.uploaded, Transactions: p.txns.proto(), Custody: p.custody.proto(),
 		})
 	}
-	for el := s.producers.order.Front(); el != nil; el = el.Next() {
-		p := *el.Value.(*producerState)
-		p.batches = slices.Clone(p.batches)
-		sn.producers = append(sn.producers, p)
-	}
+	sn.producers = s.producers.clone(func(producerKey) bool { return true })
 	return sn
 }
 
@@ -96,13 +92,13 @@ func newSnapshot(shard uint32, index uint64, s *state) *snapshot {
 // uploaded yet.
 //
 // Advancing an uploaded end is safe, because the entry that advanced it follows the snapshot in the log, and applying
-// that entry again has no effect. A partition that was dropped after the snapshot counts as fully uploaded, because its
-// batches are no longer needed.
+// that entry again has no effect. A partition that was dropped or restarted by a move after the snapshot counts as fully
+// uploaded, because its batches are no longer needed.
 func (sn *snapshot) refresh(later *state, pinned map[uint64]memRun) (pending int64) {
 	clear(sn.pinned)
 	for _, p := range sn.partitions {
 		current := later.partitions[p.GetPartitionId()]
-		if current == nil || current.uploaded >= p.GetNextOffset() {
+		if current == nil || current.restartedAt > sn.index || current.uploaded >= p.GetNextOffset() {
 			p.UploadedEndOffset = p.GetNextOffset()
 			continue
 		}

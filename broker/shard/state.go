@@ -3,6 +3,7 @@ package shard
 import (
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -22,6 +23,9 @@ type state struct {
 	transactions    *txn.Registry
 	fences          *fences
 	dropped         map[uint64]int64
+	// slots and transfers describe the moves that the shard has taken part in. transfers is indexed by the id of the move.
+	slots     [fsm.GroupSlots]custody
+	transfers map[uint64]*transfer
 	// openParts is the number of open parts in all partitions.
 	openParts int
 	// pendingBytes is the size of the batches that are not uploaded yet.
@@ -42,7 +46,11 @@ type partition struct {
 	// from the backlog, and how long the oldest batch has waited.
 	pending []pendingRun
 	// txns is nil if the partition has never had a transactional record.
-	txns *partitionTransactions
+	txns    *partitionTransactions
+	custody custody
+	// restartedAt is the index of the last entry at which a move discarded the partition's records. Snapshots omit it,
+	// because only a checkpoint that is in progress needs it.
+	restartedAt uint64
 }
 
 // pendingRun is the size and age of the batches in the offset range [base, end).
@@ -62,14 +70,17 @@ type pendingRun struct {
 const pendingRunBytes = 256 << 10
 
 func newState() *state {
-	return &state{
+	s := &state{
 		partitions:   make(map[uint64]*partition),
 		producers:    newProducers(),
 		groups:       group.NewRegistry(),
 		transactions: txn.NewRegistry(),
 		fences:       newFences(),
 		dropped:      make(map[uint64]int64),
+		transfers:    make(map[uint64]*transfer),
 	}
+	s.groups.Slots, s.transactions.Slots = s.slotSource(), s.slotSource()
+	return s
 }
 
 // tick advances the state machine's clock to the timestamp of an entry. It then removes expired producers and forgets
@@ -100,6 +111,9 @@ func (s *state) append(batch *AppendBatch) AppendResult {
 		return AppendResult{Reason: reason.PartitionNotFound}
 	}
 	p := s.partitions[batch.PartitionID]
+	if !p.in(held) {
+		return AppendResult{Reason: reason.Moved}
+	}
 	if p == nil {
 		p = &partition{}
 	}
@@ -196,27 +210,30 @@ func (p *partition) takePending() int64 {
 	return taken
 }
 
+// forgetPending removes a partition's batches from the upload backlog.
+func (s *state) forgetPending(p *partition) {
+	p.uploaded = p.next
+	s.pendingBytes -= p.takePending()
+}
+
 // drop removes the partitions of deleted topics, together with their producers and committed offsets.
 func (s *state) drop(ids []uint64) {
-	gone := make(map[uint64]bool, len(ids))
+	deleted := make(map[uint64]bool, len(ids))
 	for _, id := range ids {
-		gone[id] = true
+		deleted[id] = true
 		s.dropped[id] = s.timeMs
 		if p := s.partitions[id]; p != nil {
-			p.uploaded = p.next // removes the partition from the upload backlog
-			s.pendingBytes -= p.takePending()
-			if p.txns != nil {
-				s.openParts -= len(p.txns.open)
-			}
+			s.forgetPending(p)
+			s.openParts -= p.countedParts()
 			delete(s.partitions, id)
 		}
 	}
-	s.producers.drop(gone)
-	s.groups.Drop(gone)
+	s.producers.drop(deleted)
+	s.groups.Drop(deleted)
 }
 
 // isDropped reports whether the partition was dropped because its topic was deleted.
 func (s *state) isDropped(partitionID uint64) bool {
-	_, gone := s.dropped[partitionID]
-	return gone
+	_, ok := s.dropped[partitionID]
+	return ok
 }

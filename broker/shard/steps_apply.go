@@ -60,15 +60,19 @@ func (a *stepsApplier) skipUntil(position int) {
 
 func (a *stepsApplier) applyStep(st *step) (o txn.Outcome) {
 	switch {
+	case st.command != nil && !a.holdsCommand(st), st.pending != nil && !a.state.holdsGroup(st.pending.Group):
+		o.Rejection = ErrMoved
 	case st.command != nil:
 		o = a.state.transactions.Apply(a.state.entryMs, st.command, func() error { return a.prepare(st) })
 		a.observer.decided(a.entry.Term, o.Decision)
 		if d, m := o.Decision, st.marker; d != nil && m != nil && d.Ref == m.Ref && d.Commit == m.Commit {
-			a.mark(st)
-			a.state.transactions.Delivered(m)
+			a.state.transactions.Delivered(&txn.Marker{Ref: m.Ref, Commit: m.Commit, Participants: a.mark(st)})
 		}
 	case st.marker != nil:
-		a.mark(st)
+		// The coordinator forgets a decision once it is delivered, so a participant that has moved is not a success.
+		if a.mark(st).Len() < st.marker.Len() {
+			o.Rejection = ErrMoved
+		}
 	case a.state.fences.covers(st.pending.Transaction):
 		o.Rejection = txn.ErrFenced
 	default:
@@ -98,9 +102,11 @@ func (a *stepsApplier) prepare(st *step) error {
 	return err
 }
 
-// mark closes the parts that the step's marker names, and fences the transaction whether or not it has any.
-func (a *stepsApplier) mark(st *step) {
+// mark closes the parts that the step's marker names, and fences the transaction whether or not it has any. It
+// returns the participants that the shard holds, because it changes no others.
+func (a *stepsApplier) mark(st *step) (marked txn.Participants) {
 	m := st.marker
+	marked = a.state.heldOf(m.Participants)
 	a.state.fences.raise(m.Ref, a.state.timeMs)
 	a.skipUntil(st.position + st.writes)
 	open := a.state.openParts
@@ -109,7 +115,7 @@ func (a *stepsApplier) mark(st *step) {
 		a.visit(a.state.appendMarker(b.PartitionID, m, b.Data))
 	}
 	closed := open - a.state.openParts
-	for _, name := range m.Groups {
+	for _, name := range marked.Groups {
 		offsets := a.state.groups.PendingOffsets(name, m.Ref)
 		closed += min(len(offsets), 1)
 		counted := a.countCommitLocked(a.entry.Term, name, offsets)
@@ -120,4 +126,5 @@ func (a *stepsApplier) mark(st *step) {
 		}
 	}
 	a.observer.marked(a.entry.Term, m, closed)
+	return marked
 }

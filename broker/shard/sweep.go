@@ -55,13 +55,16 @@ func (s *Shard) reportPurged(ctx context.Context, topics []*fsm.DeletedTopic) er
 	return nil
 }
 
-// sweepTick is the interval at which the leader checks for deleted topics.
+// sweepTick is the interval at which the leader checks for deleted topics, and whether a draining shard is empty.
 const sweepTick = time.Second
 
 func (s *Shard) runSweeps(ctx context.Context) {
 	for pause.For(ctx, sweepTick) == nil {
 		if err := s.sweepDeleted(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("failed to drop the partitions of deleted topics; retrying", "error", err)
+		}
+		if err := s.retireIfDrained(ctx); err != nil && ctx.Err() == nil {
+			s.log.Warn("failed to retire the drained shard; retrying", "error", err)
 		}
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 const (
@@ -43,7 +45,8 @@ type TransactionPage struct {
 }
 
 // Transactions returns the first page of the selected transactional ids. It fails unless this replica is the leader.
-func (s *Shard) Transactions(_ context.Context, q TransactionQuery) (TransactionPage, error) {
+func (s *Shard) Transactions(ctx context.Context, q TransactionQuery) (TransactionPage, error) {
+	s.transactions.AwaitSettled(ctx)
 	states, err := s.coordinatedStates(q)
 	if err != nil {
 		return TransactionPage{}, err
@@ -56,7 +59,8 @@ func (s *Shard) coordinatedStates(q TransactionQuery) ([]txn.State, error) {
 		return s.transactions.List(!q.Idle)
 	}
 	state, err := s.transactions.Describe(q.ID)
-	if errors.Is(err, txn.ErrNotFound) {
+	// Every shard is asked for its parts of the id, including those that have coordinated it in the past.
+	if errors.Is(err, txn.ErrNotFound) || errors.Is(err, slots.ErrMoved) && s.slotTable()[fsm.SlotOf(txn.RoutingKey(q.ID))].Phase == gone {
 		return nil, nil
 	}
 	return []txn.State{state}, err

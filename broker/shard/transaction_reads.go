@@ -35,7 +35,13 @@ func (s *Shard) LeaderBounds(partitionID uint64) (Bounds, error) {
 	if err := s.checkLeader(); err != nil {
 		return Bounds{}, err
 	}
-	return s.Bounds(partitionID), nil
+	s.fsm.mu.RLock()
+	defer s.fsm.mu.RUnlock()
+	p := s.fsm.state.partitions[partitionID]
+	if !p.in(held) {
+		return Bounds{}, ErrMoved
+	}
+	return p.bounds(), nil
 }
 
 // WaitBounds blocks until reached returns true for the ends of a partition on this replica, or until ctx is done.
@@ -79,7 +85,7 @@ func (s *Shard) Aborted(partitionID uint64, from, to int64) Aborted {
 func (s *Shard) OpenTransaction(partitionID uint64, producerID int64) (txn.Ref, bool) {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
-	if open := s.fsm.state.partitions[partitionID].openPart(producerID); open != nil {
+	if open := s.fsm.state.partitions[partitionID].openPart(producerID); open != nil && s.fsm.state.holdsPartition(partitionID) {
 		return open.Ref, true
 	}
 	return txn.Ref{}, false
@@ -106,7 +112,7 @@ func (s *Shard) OpenParts(partitionIDs []uint64) (parts []Part) {
 		partitionIDs = slices.Sorted(maps.Keys(st.partitions))
 	}
 	for _, id := range partitionIDs {
-		if p := st.partitions[id]; p != nil && p.txns != nil {
+		if p := st.partitions[id]; p != nil && p.countedParts() > 0 {
 			for _, o := range p.txns.open {
 				parts = append(parts, Part{Ref: o.Ref, PartitionID: id, FirstOffset: o.first, SinceMs: o.sinceMs})
 			}

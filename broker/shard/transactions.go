@@ -2,6 +2,7 @@ package shard
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -25,7 +26,7 @@ func (transactionMachine) applyLocked(f *replicaFSM, l *raft.Log, _ entryKind, b
 }
 
 func (transactionMachine) items(s *state) []*metav1.ShardSnapshotItem {
-	return append(s.transactions.Items(), s.fences.items()...)
+	return append(s.transactions.Items(), s.fences.items(math.MinInt64)...)
 }
 
 func (transactionMachine) restorer(s *state) func(*metav1.ShardSnapshotItem) (bool, error) {
@@ -61,6 +62,10 @@ func (s *Shard) TransactionCoordinator() *txn.Coordinator { return s.transaction
 // RunTransaction executes a request on the coordinator. Every request is safe to retry.
 func (s *Shard) RunTransaction(ctx context.Context, r TransactionRequest) (txn.Result, error) {
 	if err := s.checkTransactionRequest(&r); err != nil {
+		return txn.Result{}, err
+	}
+	s.proposer.awaitHolds(ctx, r.Writes)
+	if err := s.checkHere(s.cfg.Metadata.View(), r.Writes); err != nil {
 		return txn.Result{}, err
 	}
 	if err := s.awaitPreviousParts(ctx, r.Writes); err != nil {
@@ -136,7 +141,7 @@ func (s *Shard) proposeCommand(ctx context.Context, cmd *txn.Command, writes []A
 }
 
 // WriteMarker applies a marker to partitions and consumer groups of this shard. It succeeds even if they have no open
-// part of the transaction, so it is safe to retry.
+// part of the transaction, so it is safe to retry. It fails with ErrMoved unless the shard holds all of them.
 func (s *Shard) WriteMarker(ctx context.Context, m txn.Marker) error {
 	if err := s.checkLeader(); err != nil {
 		return err
@@ -144,8 +149,17 @@ func (s *Shard) WriteMarker(ctx context.Context, m txn.Marker) error {
 	if err := txn.ValidateID(m.ID); err != nil {
 		return reason.Invalid("transactional_id", "%s", err)
 	}
-	_, err := s.proposeStep(ctx, &step{marker: &m}, nil)
-	return err
+	s.fsm.mu.RLock()
+	here := s.fsm.state.heldOf(m.Participants)
+	s.fsm.mu.RUnlock()
+	if here.Len() < m.Len() { // the sender retries often, which should not grow the log
+		return ErrMoved
+	}
+	o, err := s.proposeStep(ctx, &step{marker: &m}, nil)
+	if err != nil {
+		return err
+	}
+	return o.Rejection
 }
 
 // CommitPending stores the offsets that a Kafka client commits within a transaction. p must come from

@@ -173,15 +173,16 @@ func TestFullLogDoesNotPreventAnEnd(t *testing.T) {
 	require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2, DataEnd: 1}, n.shard.Bounds(id))
 }
 
-// recordedBackups records how many bytes of its shard were pending whenever a backup was saved.
+// recordedBackups records the end of partition 1 in the manifest whenever a backup was saved.
 type recordedBackups struct {
 	GroupBackups
-	shard   *Shard
-	pending []int64
+	shard *Shard
+	ends  []int64
 }
 
 func (r *recordedBackups) Save(context.Context, string, uint32, string, uint64, []byte) error {
-	r.pending = append(r.pending, r.shard.PendingBytes())
+	p, _ := r.shard.cfg.Metadata.View().Partition(1)
+	r.ends = append(r.ends, p.NextBase())
 	return nil
 }
 
@@ -204,5 +205,5 @@ func TestOffsetBackupWaitsForTheOutputs(t *testing.T) {
 	require.NoError(t, n.shard.AwaitTransactions(t.Context(), StageFlushed, ""))
 	_, err = n.shard.backUpGroups(t.Context(), "", 0)
 	require.NoError(t, err)
-	require.Equal(t, []int64{0}, backups.pending)
+	require.Equal(t, []int64{2}, backups.ends, "the record and its marker")
 }

@@ -61,7 +61,7 @@ type plannedObject struct {
 // it cannot log the uploads of the previous leader. Each upload has these steps:
 //
 //  1. Collect the pending batches of every partition, starting at its uploaded end.
-//  2. Write them to one or more objects.
+//  2. Wait until the bucket holds their schemas, and write them to one or more objects.
 //  3. Commit the segments of each object to the manifest in the metadata group.
 //  4. Log an Uploaded entry, which advances the uploaded ends on all replicas.
 //
@@ -74,8 +74,8 @@ func (s *Shard) runUploader(ctx context.Context) error {
 	}
 	ticker := time.NewTicker(uploadTick)
 	defer ticker.Stop()
-	// Records inherited from the previous leader are uploaded immediately, because a write with acks=durable may still
-	// be waiting for them on that node.
+	// Records inherited from the previous leader or from another shard are uploaded immediately, because a write with
+	// acks=durable may still be waiting for them on that node.
 	inherited := true
 	intervalStart := time.Now() // start of the current upload interval
 	backoff := minUploadBackoff
@@ -90,6 +90,7 @@ func (s *Shard) runUploader(ctx context.Context) error {
 			}
 		case <-s.fsm.wake:
 		}
+		inherited = s.adopted.Swap(false) || inherited
 		pending := s.PendingBytes()
 		if pending == 0 {
 			intervalStart, inherited = time.Now(), false
@@ -109,7 +110,7 @@ func (s *Shard) runUploader(ctx context.Context) error {
 			}
 			backoff = min(2*backoff, maxUploadBackoff)
 		default:
-			intervalStart, backoff, inherited = start, minUploadBackoff, false
+			intervalStart, backoff, inherited = start, minUploadBackoff, inherited && pending >= s.cfg.UploadBytes
 		}
 	}
 }
@@ -117,7 +118,7 @@ func (s *Shard) runUploader(ctx context.Context) error {
 // uploadThreshold returns the backlog size that triggers an immediate upload. When a checkpoint is due, the threshold
 // is capped at what a snapshot may include, so that the backlog cannot block truncation.
 func (s *Shard) uploadThreshold() int64 {
-	if s.replica.LogBytes() > s.cfg.CheckpointBytes {
+	if s.replica.LogBytes() > s.checkpointBytes.Load() {
 		return min(s.cfg.UploadBytes, maxPinnedBytes)
 	}
 	return s.cfg.UploadBytes
@@ -181,7 +182,10 @@ func (s *Shard) logUploaded(ctx context.Context, ends []uploadedEnd) error {
 // the links, because it contains the same records.
 func (s *Shard) uploadOnce(ctx context.Context) error {
 	c, err := s.collectPending(ctx)
-	if err != nil {
+	if err != nil || len(c.runs) == 0 {
+		return err
+	}
+	if err := s.awaitSchemas(ctx); err != nil {
 		return err
 	}
 	links := s.durableTraces.take()
@@ -198,7 +202,10 @@ func (s *Shard) uploadOnce(ctx context.Context) error {
 // order, so that each run is contiguous and starts at its partition's uploaded end.
 func (s *Shard) collectPending(ctx context.Context) (cut, error) {
 	view := s.cfg.Metadata.View()
-	known := func(id uint64) bool { _, ok := view.Partition(id); return ok }
+	known := func(id uint64) bool { // the manifest would reject the segments of a partition that has moved
+		p, ok := view.Partition(id)
+		return ok && p.Shard == s.cfg.Shard && s.fsm.state.partitions[id].uploadsHere()
+	}
 	endOffset := func(id uint64, p *partition) int64 {
 		if !known(id) {
 			return 0
@@ -311,7 +318,7 @@ func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Ob
 			s.cfg.Metrics.countSegments(s.cfg.Metadata.View(), seg.GetPartitionId(), 0, 1)
 		case metav1.SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE:
 			stale = append(stale, seg.GetPartitionId())
-		default: // the partition was deleted; the sweep will drop it
+		default: // the partition was deleted or has moved
 		}
 	}
 	if len(stale) > 0 {

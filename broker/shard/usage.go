@@ -43,7 +43,7 @@ func (u Usage) Bounds() Bounds {
 	return Bounds{HighWatermark: u.HighWatermark, LastStable: u.HighWatermark - u.Unstable, DataEnd: u.HighWatermark - u.AfterData}
 }
 
-// Usage returns the usage of the selected partitions, except for those that never had a record. Like
+// Usage returns the usage of the selected partitions, except for those that never had a record or are in another shard. Like
 // LeaderHighWatermark, it fails unless this replica is the leader. It reads neither the log nor the object store.
 func (s *Shard) Usage(_ context.Context, q UsageQuery) ([]Usage, error) {
 	if err := s.checkLeader(); err != nil {
@@ -56,7 +56,7 @@ func (s *Shard) Usage(_ context.Context, q UsageQuery) ([]Usage, error) {
 	view := s.cfg.Metadata.View()
 	var out []Usage
 	add := func(id uint64, p *partition) {
-		if p == nil || q.PendingOnly && len(p.pending) == 0 {
+		if p == nil || !p.uploadsHere() || q.PendingOnly && len(p.pending) == 0 {
 			return
 		}
 		manifest, ok := view.Partition(id)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/streamhouse/streamhouse/broker/slots"
 )
 
 // HoldTimeout is how long a request waits for the markers of an earlier transaction before it fails with ErrConcurrent.
@@ -25,7 +27,7 @@ type Log interface {
 	Deliver(ctx context.Context, m Marker) error
 }
 
-// Coordinator runs on a shard's leader and coordinates the transactional ids that hash to that shard. It is safe for
+// Coordinator runs on a shard's leader and coordinates the transactional ids in the slots of that shard. It is safe for
 // concurrent use.
 type Coordinator struct {
 	log    Log
@@ -49,9 +51,19 @@ func (c *Coordinator) ready() (*term, error) {
 	return nil, ErrNotReady
 }
 
-func (c *Coordinator) get(id string) (s State, ok bool) {
-	c.log.Read(func(r *Registry) { s, ok = r.Get(id) })
-	return s, ok
+// get returns the state of a transactional id. It fails unless the shard holds the id in the same applied state, so an
+// id that has moved never looks unknown.
+func (c *Coordinator) get(t *term, id string) (s State, exists bool, err error) {
+	key := RoutingKey(id)
+	var custody slots.Custody
+	c.log.Read(func(r *Registry) {
+		s, exists = r.Get(id)
+		custody = r.Slots.Of(key)
+	})
+	if err := c.follow(t, key, custody); err != nil {
+		return State{}, false, err
+	}
+	return s, exists, nil
 }
 
 // Do executes a command from a client or from another node. Every command is safe to retry.
@@ -68,7 +80,10 @@ func (c *Coordinator) DoWith(ctx context.Context, cmd Command, propose func(cont
 	if err != nil {
 		return Result{}, err
 	}
-	s, exists := c.get(cmd.ID)
+	s, exists, err := c.get(t, cmd.ID)
+	if err != nil {
+		return Result{}, err
+	}
 	if err := t.bind(&cmd, &s); err != nil {
 		return Result{}, err
 	}
@@ -114,7 +129,7 @@ func (t *term) bind(cmd *Command, s *State) error {
 	if cmd.Op == OpEnd && !cmd.BumpEpoch && !s.Open && s.Number > 0 {
 		cmd.Number-- // the request repeats the one that ended the last transaction
 	}
-	return t.connections.admit(cmd.ID, cmd.Origin)
+	return t.connections.admit(cmd.ID, RoutingKey(cmd.ID), cmd.Origin)
 }
 
 // execute logs a command and starts to deliver the decision that it makes.
@@ -141,7 +156,7 @@ func (c *Coordinator) decided(t *term, d *Decision) {
 	if d.Cause != CauseClient {
 		c.logger.Info("aborted a transaction", "transactional_id", d.ID, "producer_id", d.Producer.ID, "epoch", d.Producer.Epoch, "cause", d.Cause.String())
 	}
-	s, _ := c.get(d.ID)
+	s, _, _ := c.get(t, d.ID) // if the id is moving, the shard that holds it next delivers the decision
 	for i := range s.Undelivered {
 		c.deliver(t, &s.Undelivered[i])
 	}
@@ -149,9 +164,9 @@ func (c *Coordinator) decided(t *term, d *Decision) {
 
 // hold waits until the selected decisions of an id are delivered, but at most for HoldTimeout.
 func (c *Coordinator) hold(ctx context.Context, t *term, id string, selected func(*Decision) bool) error {
-	s, _ := c.get(id)
+	s, _, err := c.get(t, id)
 	if len(s.Undelivered) == 0 {
-		return nil
+		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, HoldTimeout, ErrConcurrent)
 	defer cancel()
@@ -178,31 +193,43 @@ func (c *Coordinator) await(ctx context.Context, t *term, states []State, select
 }
 
 // AwaitDeliveries waits until the decisions that were made before the call have reached their participants. If id is
-// not empty, it waits only for the decisions of that transactional id.
+// not empty, it waits only for the decisions of that transactional id. Otherwise it fails while a slot is arriving,
+// whose decisions are unknown. It cannot know about the slots that have left, so the caller must check for moves.
 func (c *Coordinator) AwaitDeliveries(ctx context.Context, id string) error {
 	t, err := c.ready()
 	if err != nil {
 		return err
 	}
 	var states []State
-	c.log.Read(func(r *Registry) {
-		if id == "" {
-			states = r.Active()
-		} else if s, ok := r.Get(id); ok {
-			states = []State{s}
-		}
-	})
+	if id == "" {
+		c.log.Read(func(r *Registry) {
+			if states = r.Active(); new(r.Slots.Table()).In(slots.Arriving) != (slots.Set{}) {
+				err = ErrNotReady
+			}
+		})
+	} else {
+		states = make([]State, 1)
+		states[0], _, err = c.get(t, id)
+	}
+	if err != nil {
+		return err
+	}
 	return c.await(ctx, t, states, func(*Decision) bool { return true })
 }
 
 // AdmitOffsets applies the connection rule to a transactional offset commit for a consumer group of this shard. The
 // caller must get the name of the transaction from its coordinator before the call, for the reason given at bind.
-func (c *Coordinator) AdmitOffsets(id string, o Origin) error {
+func (c *Coordinator) AdmitOffsets(id, group string, o Origin) error {
 	t, err := c.ready()
 	if err != nil {
 		return err
 	}
-	return t.offsetConnections.admit(id, o)
+	var custody slots.Custody
+	c.log.Read(func(r *Registry) { custody = r.Slots.Of(group) })
+	if err := c.follow(t, group, custody); err != nil {
+		return err
+	}
+	return t.offsetConnections.admit(id, group, o)
 }
 
 // Describe returns the state of a transactional id. Its Undelivered field omits the decisions that have been delivered
@@ -212,7 +239,10 @@ func (c *Coordinator) Describe(id string) (State, error) {
 	if err != nil {
 		return State{}, err
 	}
-	s, ok := c.get(id)
+	s, ok, err := c.get(t, id)
+	if err != nil {
+		return State{}, err
+	}
 	if !ok {
 		return State{}, ErrNotFound
 	}

@@ -124,7 +124,8 @@ func (l *testLeader) do(op Op, commit bool, ids ...uint64) error {
 
 func (l *testLeader) state() State {
 	synctest.Wait()
-	s, _ := l.get(testID)
+	var s State
+	l.Read(func(r *Registry) { s, _ = r.Get(testID) })
 	return s
 }
 

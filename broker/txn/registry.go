@@ -3,6 +3,7 @@ package txn
 import (
 	"slices"
 
+	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -20,6 +21,9 @@ const (
 // Registry is the replicated state of the transactional ids that a shard coordinates. It depends only on the applied
 // commands. It is not safe for concurrent use.
 type Registry struct {
+	// Slots says which transactional ids the shard holds. The shard must not apply commands to the others.
+	Slots slots.Source
+
 	ids map[string]*State
 	// active holds the ids that have an open transaction or undelivered markers.
 	active map[string]*State

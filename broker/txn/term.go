@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/streamhouse/streamhouse/broker/slots"
 )
 
 const (
@@ -31,6 +33,7 @@ type term struct {
 	// connections applies to the transactional ids that the shard coordinates, and offsetConnections to those that
 	// commit offsets to its consumer groups.
 	connections, offsetConnections *connections
+	tracker                        slots.Tracker
 	// ended is closed when the term ends.
 	ended <-chan struct{}
 	// spawn runs a function in the background, unless the term has ended. The caller must hold mu.
@@ -54,6 +57,7 @@ func (c *Coordinator) Lead(ctx context.Context) (run func()) {
 		connections: newConnections(now), offsetConnections: newConnections(now), ended: ctx.Done(),
 		deliveries: make(map[Ref]chan struct{}), deadlines: make(map[Ref]time.Time),
 	}
+	t.tracker.Update(c.slotTable, func(*slots.Set) {}) // the start of the term covers earlier arrivals
 	t.spawn = func(f func(context.Context)) {
 		if ctx.Err() == nil {
 			workers.Go(func() { f(ctx) })
@@ -89,9 +93,20 @@ func inheritedDeadline(s *State, now time.Time) time.Time {
 	return now.Add(max(left, min(failoverGrace, left+failoverGrace)))
 }
 
-// active returns the ids with work left. They are sorted, so that a simulation is repeatable.
+// firstDeadline returns the deadline of a transaction that the term has not seen before. One that has arrived from
+// another shard gets the same grace period as an inherited one.
+func (t *term) firstDeadline(s *State, now time.Time) time.Time {
+	if time.UnixMilli(s.StartedMs).Before(t.connections.arrival(RoutingKey(s.ID))) {
+		return inheritedDeadline(s, now)
+	}
+	return now.Add(remaining(s, now))
+}
+
+// active returns the ids with work left that the shard holds. They are sorted, so that a simulation is repeatable.
 func (c *Coordinator) active() (states []State) {
-	c.log.Read(func(r *Registry) { states = r.Active() })
+	c.log.Read(func(r *Registry) {
+		states = slices.DeleteFunc(r.Active(), func(s State) bool { return !r.holds(s.ID) })
+	})
 	slices.SortFunc(states, func(a, b State) int { return strings.Compare(a.ID, b.ID) })
 	return states
 }
@@ -123,7 +138,9 @@ func (c *Coordinator) run(ctx context.Context, t *term) {
 func (c *Coordinator) dueCommands(t *term, now time.Time) (commands []Command) {
 	finished := t.finishedDeliveries() // before the state is read, so that it includes no decision that is newer
 	deadlines := make(map[Ref]time.Time)
-	for _, s := range c.active() {
+	states := c.active()
+	c.noteArrivals(t)
+	for _, s := range states {
 		for i := range s.Undelivered {
 			c.deliver(t, &s.Undelivered[i])
 			delete(finished, s.Undelivered[i].Ref)
@@ -132,7 +149,7 @@ func (c *Coordinator) dueCommands(t *term, now time.Time) (commands []Command) {
 		if s.Open {
 			deadline, ok := t.deadlines[s.Ref]
 			if !ok {
-				deadline = now.Add(remaining(&s, now))
+				deadline = t.firstDeadline(&s, now)
 			}
 			if deadlines[s.Ref] = deadline; !now.Before(deadline) {
 				cmd.Op = OpTimeOut
@@ -159,7 +176,7 @@ func (c *Coordinator) expiryCommands(now time.Time) (commands []Command) {
 			if _, generated := GroupOf(s.ID); generated {
 				retention = generatedIDRetention
 			}
-			return !s.active() && now.Sub(time.UnixMilli(s.UsedMs)) > retention
+			return !s.active() && r.holds(s.ID) && now.Sub(time.UnixMilli(s.UsedMs)) > retention
 		})
 	})
 	for i := range idle {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
@@ -138,6 +139,15 @@ func (c *Cluster) addressesLocked() []*streamhousev1.NodeAddress {
 }
 
 func (n *Node) idLocked() string { return "n" + strconv.Itoa(slices.Index(n.c.nodes, n)+1) }
+
+// Move puts partition p of the named topic into a shard that a node leads. Nodes are numbered as for [Cluster.Lead].
+func (c *Cluster) Move(name string, p int, shard uint32, node int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := c.topics[name]
+	t.info = proto.CloneOf(t.info) // a response that is being sent may use the previous value
+	t.info.Partitions[p].Shard, t.info.Partitions[p].Leader = shard, "n"+strconv.Itoa(node+1)
+}
 
 // Lead makes a node the leader of partition p of the named topic. Nodes are numbered from 0 in start order.
 func (c *Cluster) Lead(name string, p, node int) {

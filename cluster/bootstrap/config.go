@@ -8,13 +8,16 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// Config holds what a node needs to bootstrap or join a cluster. All fields except BootstrapExpect are required.
+// Config holds what a node needs to bootstrap or join a cluster. All fields except AutoShards and BootstrapExpect are
+// required.
 type Config struct {
 	NodeID, ClusterName string
 	// DataDir is the node's data directory, and ObjectStore is the URL of the object store.
 	DataDir, ObjectStore string
 	// Shards is the number of shards of a new cluster.
 	Shards int
+	// AutoShards lets a new cluster add shards as nodes join.
+	AutoShards bool
 	// SecurityMode is the security mode of a new cluster.
 	SecurityMode string
 	// BootstrapExpect is the number of fresh nodes that bootstrap a cluster together. If it is 0, the node only joins.

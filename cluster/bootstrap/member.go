@@ -71,6 +71,7 @@ func (m *Member) initCluster(ctx context.Context) error {
 			ObjectStore:  m.cfg.ObjectStore,
 			TimeMs:       time.Now().UnixMilli(),
 			SecurityMode: m.cfg.SecurityMode,
+			Scaling:      &metav1.SetScaling{AutoShards: &m.cfg.AutoShards, Balance: fsm.BalanceOn},
 		}}})
 		cancel()
 		if ctx.Err() != nil {

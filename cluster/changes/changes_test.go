@@ -125,7 +125,7 @@ func TestChangesMissedDuringAPartitionAreNotRecorded(t *testing.T) {
 		}
 		var wg sync.WaitGroup
 		t.Cleanup(wg.Wait)
-		wg.Go(func() { RecordMetadata(t.Context(), meta, &log) })
+		wg.Go(func() { RecordMetadata(t.Context(), meta, &log, NewMetrics(nil)) })
 		synctest.Wait()
 
 		cutAt := time.Now()

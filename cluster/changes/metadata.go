@@ -31,10 +31,10 @@ type Metadata interface {
 	CurrentAt() time.Time
 }
 
-// RecordMetadata records the changes of nodes, replicas and the feature level until ctx is done. It skips the changes
-// that the node applies while it catches up, at startup or after it was cut off or frozen. They would get the wrong
-// time, and the other nodes have recorded them.
-func RecordMetadata(ctx context.Context, meta Metadata, log *events.Log) {
+// RecordMetadata records the changes of nodes, shards, replicas, moves and the feature level until ctx is done. It skips
+// the changes that the node applies while it catches up, at startup or after it was cut off or frozen. They would get
+// the wrong time, and the other nodes have recorded them.
+func RecordMetadata(ctx context.Context, meta Metadata, log *events.Log, metrics *Metrics) {
 	tick := time.NewTicker(contactCheckInterval)
 	defer tick.Stop()
 	var before *fsm.View
@@ -49,6 +49,7 @@ func RecordMetadata(ctx context.Context, meta Metadata, log *events.Log) {
 		}
 		after := meta.View()
 		recordChanges(log, before, after)
+		recordMoves(log, metrics, before, after)
 		before = after
 		if at := meta.CurrentAt(); at.After(currentAt) {
 			currentAt = at
@@ -72,9 +73,11 @@ func recordChanges(log *events.Log, before, after *fsm.View) {
 			Message: fmt.Sprintf("The cluster switched to feature level %d, which all of its nodes support.", level),
 		}))
 	}
+	recordShrink(log, before, after)
 	if after.SamePlacement(before) {
 		return
 	}
+	recordShards(log, before, after)
 	recordNodes(log, before, after)
 	if after.NumTopics() > 0 { // a new cluster places all of its replicas, but has nothing to copy
 		recordReplicas(log, before, after, "The cluster placed a new replica of "+events.ShardList+" on node %s, which catches up from the leader.")
@@ -122,7 +125,7 @@ func recordNodes(log *events.Log, before, after *fsm.View) {
 func recordReplicas(log *events.Log, without, with *fsm.View, format string) {
 	for _, sh := range with.Shards() {
 		other, ok := without.Shard(sh.Number)
-		if !ok || other == sh {
+		if !ok || other == sh || with.ShardState(sh.Number) == fsm.ShardStarting {
 			continue
 		}
 		for _, r := range sh.Replicas {

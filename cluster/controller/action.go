@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // Action is one reconciliation step: a Propose, a ChangeMembership or a Transfer. String describes it in one line.
@@ -43,6 +44,20 @@ func (p *Propose) String() string {
 		return fmt.Sprintf("switch to feature level %d", c.SetFeatureLevel.GetLevel())
 	case *metav1.Command_RemoveNode:
 		return "remove node " + c.RemoveNode.GetNodeId()
+	case *metav1.Command_SetNodeState:
+		return "decommission node " + c.SetNodeState.GetNodeId()
+	case *metav1.Command_SetScaling:
+		return "end the shrink"
+	case *metav1.Command_AddShard:
+		return fmt.Sprintf("add shard %d", c.AddShard.GetShard())
+	case *metav1.Command_SetShardState:
+		verb := map[fsm.ShardState]string{fsm.ShardActive: "activate", fsm.ShardDraining: "drain", fsm.ShardRetired: "retire"}[c.SetShardState.GetState()]
+		return fmt.Sprintf("%s shard %d", verb, c.SetShardState.GetShard())
+	case *metav1.Command_StartMove:
+		mv := c.StartMove
+		return fmt.Sprintf("move %d partitions and %d slots from shard %d to shard %d", len(mv.GetPartitionIds()), len(mv.GetSlots()), mv.GetFromShard(), mv.GetToShard())
+	case *metav1.Command_CancelMove:
+		return fmt.Sprintf("cancel move %d", c.CancelMove.GetMove())
 	default:
 		return fmt.Sprintf("propose %T", c)
 	}
@@ -94,6 +109,8 @@ type Transfer struct {
 	// ForBalance is set if the only purpose of the transfer is load balancing. After a balancing transfer, the group's
 	// leadership is not moved for balance again until minLeaderTenure has elapsed.
 	ForBalance bool
+	// Then is a transfer that is executed only after this one has succeeded. It may be nil.
+	Then *Transfer
 }
 
 func (t *Transfer) kind() string { return "transfer" }

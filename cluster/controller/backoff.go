@@ -35,9 +35,8 @@ func (b backoff) expire() {
 
 // backoffKey identifies an action across retries. It omits replica ids, which are generated for each attempt.
 func backoffKey(a Action) string {
-	if p, ok := a.(*Propose); ok {
-		return fmt.Sprintf("%T %d %d %s", p.Command.GetCommand(), p.Command.GetCreateShard().GetShard(),
-			p.Command.GetSetShardReplicas().GetShard(), p.Command.GetRemoveNode().GetNodeId())
+	if p, ok := a.(*Propose); ok && (p.Command.GetCreateShard() != nil || p.Command.GetSetShardReplicas() != nil) {
+		return fmt.Sprintf("%T %d %d", p.Command.GetCommand(), p.Command.GetCreateShard().GetShard(), p.Command.GetSetShardReplicas().GetShard())
 	}
 	return a.String()
 }

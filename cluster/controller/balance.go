@@ -2,19 +2,13 @@ package controller
 
 import (
 	"slices"
-	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
-const (
-	// minImbalance is the smallest difference in replica or leader count between two nodes that triggers a move. With a
-	// value below 2, replicas and leaders would move back and forth forever.
-	minImbalance = 2
-	// minLeaderTenure is how long a replica must have been the leader before its leadership is transferred for load
-	// balancing.
-	minLeaderTenure = 5 * time.Second
-)
+// minImbalance is the smallest difference in the count of replicas, leaders or slots that triggers a move. With a value
+// below 2, they would move back and forth forever.
+const minImbalance = 2
 
 // move is a candidate for moving one replica of a shard to another node.
 type move struct {
@@ -35,17 +29,15 @@ func (m *move) better(other *move) bool {
 }
 
 // balanceReplicas adds a replica on a less loaded node, or in a zone that the shard does not use yet. The shard then
-// has a surplus replica, which removeDesiredReplica removes later. Only one shard moves at a time, and only while all
-// shards are stable.
+// has a surplus replica, which removeDesiredReplica removes later. Only one replica moves at a time. Shards that are
+// not stable are skipped, so that one stuck shard does not keep the others from using a new node.
 func (p *planner) balanceReplicas() {
-	for n := range p.view.NumShards() {
-		if !p.stable(GroupID(n)) {
-			return
-		}
+	if slices.ContainsFunc(p.view.Shards(), p.replicaIsMoving) {
+		return
 	}
 	var best *move
 	for _, s := range p.view.Shards() {
-		if len(s.Replicas) > replicationFactor || !p.fullyHealthy(s) {
+		if !p.mayBalance(s) || !p.fullyHealthy(s) {
 			continue
 		}
 		for _, n := range p.view.Nodes() {
@@ -59,6 +51,23 @@ func (p *planner) balanceReplicas() {
 	}
 	p.load[best.to]++
 	p.proposeReplicas(best.shard, append(slices.Clip(best.shard.Replicas), p.newReplica(best.to)))
+}
+
+// replicaIsMoving reports whether a shard has a surplus replica, and is able to finish the move.
+func (p *planner) replicaIsMoving(s *fsm.Shard) bool {
+	healthy := 0
+	for _, r := range s.Replicas {
+		if p.shouldKeep(r) && p.observed.Alive[r.GetNodeId()] {
+			healthy++
+		}
+	}
+	return healthy > replicationFactor && p.observed.group(GroupID(s.Number)).Known()
+}
+
+// mayBalance reports whether a shard's replicas or leadership may be moved for balance. A shard that takes part in a
+// move of partitions is left alone, because a change of leader would extend the pause of their producers.
+func (p *planner) mayBalance(s *fsm.Shard) bool {
+	return p.stable(GroupID(s.Number)) && p.view.ShardState(s.Number) == fsm.ShardActive && !p.isMoving(s.Number)
 }
 
 func (p *planner) fullyHealthy(s *fsm.Shard) bool {
@@ -94,35 +103,4 @@ func (p *planner) moveTo(s *fsm.Shard, to *fsm.Node) *move {
 		}
 	}
 	return best
-}
-
-// spreadLeaders transfers the leadership of one shard to a node that leads at least minImbalance fewer shards than the
-// current leader's node. It picks the largest imbalance, and breaks ties in favor of the longest-serving leader.
-func (p *planner) spreadLeaders() {
-	leads := p.leaderCounts()
-	var best *Transfer
-	var bestGap int
-	var bestTenure time.Duration
-	for _, s := range p.view.Shards() {
-		id := GroupID(s.Number)
-		g := p.observed.group(id)
-		if !p.stable(id) || g.LedFor < minLeaderTenure {
-			continue
-		}
-		healthy := p.healthyVoter(s)
-		for _, srv := range g.voters() {
-			nodeID := fsm.NodeOf(srv.ReplicaID)
-			gap := leads[fsm.NodeOf(g.Leader)] - leads[nodeID]
-			if gap < minImbalance || !healthy(srv.ReplicaID) || !p.nodeUsable(nodeID) {
-				continue
-			}
-			if gap > bestGap || gap == bestGap && g.LedFor > bestTenure {
-				best = &Transfer{Group: id, Leader: g.Leader, To: srv.ReplicaID, ForBalance: true}
-				bestGap, bestTenure = gap, g.LedFor
-			}
-		}
-	}
-	if best != nil {
-		p.add(best.Group, best)
-	}
 }

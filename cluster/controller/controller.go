@@ -139,8 +139,8 @@ func (c *Controller) pass(ctx context.Context) (*fsm.View, time.Duration) {
 	return view, max(idleTick, time.Duration(len(o.Groups))*idlePerGroup)
 }
 
-// waitForChange waits up to d for a change in the nodes, the desired replicas or the gossip members. It ignores other
-// metadata changes, such as commits of uploaded segments.
+// waitForChange waits up to d for a change in the nodes, the desired replicas, the scaling settings or the gossip
+// members. It ignores other metadata changes, such as commits of uploaded segments.
 func (c *Controller) waitForChange(ctx context.Context, seenView *fsm.View, gossipChanged <-chan struct{}, d time.Duration) {
 	timeout := time.After(minPassInterval + d)
 	for {
@@ -149,7 +149,7 @@ func (c *Controller) waitForChange(ctx context.Context, seenView *fsm.View, goss
 			return
 		}
 		changed := c.cfg.Metadata.Watch()
-		if !c.cfg.Metadata.View().SamePlacement(seenView) {
+		if view := c.cfg.Metadata.View(); !view.SamePlacement(seenView) || view.Scaling() != seenView.Scaling() {
 			return
 		}
 		select {

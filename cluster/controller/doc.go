@@ -5,6 +5,10 @@
 // replicas if there are enough nodes. It replaces replicas that are lost or down for too long, moves replicas off
 // draining nodes, balances replicas and leaders, and applies retention. Its janitor deletes unreferenced objects.
 //
+// It also follows the scaling settings. It adds shards as nodes join or on request, empties draining shards by starting
+// moves, evens out the slots, cancels moves that are stuck, and shrinks the cluster to one node. The shards carry out the
+// moves, and a draining shard retires itself.
+//
 // The metadata lists the desired replicas of a shard, and the Raft configuration lists the actual ones. The controller
 // first changes the desired replicas, and then updates the configuration one server at a time: a replica is added as a
 // non-voter, catches up, and is promoted. Each change is conditional on the observed configuration index. The

@@ -14,10 +14,10 @@ import (
 func CheckDrain(view *fsm.View, nodeID string, alive func(nodeID string) bool) error {
 	node, ok := view.Node(nodeID)
 	if !ok {
-		return &fsm.Rejection{
-			Reason:  reason.NodeNotFound,
-			Message: fmt.Sprintf("node %q does not exist", nodeID),
-		}
+		return nodeNotFound(nodeID)
+	}
+	if target := view.Scaling().ShrinkTo; target != "" {
+		return cannotPlace("cannot drain node %s while the cluster is shrinking to node %s", nodeID, target)
 	}
 	var others []*fsm.Node
 	for _, n := range view.Nodes() {

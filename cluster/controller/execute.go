@@ -31,6 +31,18 @@ func (c *Controller) executeAll(ctx context.Context, actions []Action) bool {
 	var mu sync.Mutex // guards succeeded, the backoff and the observer
 	var wg sync.WaitGroup
 	succeeded := false
+	run := func(a Action) bool {
+		err := c.execute(ctx, a)
+		mu.Lock()
+		defer mu.Unlock()
+		succeeded = succeeded || err == nil
+		c.backoff.record(backoffKey(a), err)
+		if t, ok := a.(*Transfer); ok && t.ForBalance {
+			c.observer.resetTenure(t.Group)
+		}
+		c.reportAction(ctx, a, err)
+		return err == nil
+	}
 	slots := make(chan struct{}, maxConcurrentActions)
 	for _, a := range actions {
 		if p, ok := a.(*Propose); ok && p.Command.GetSetFeatureLevel() != nil {
@@ -49,15 +61,13 @@ func (c *Controller) executeAll(ctx context.Context, actions []Action) bool {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			err := c.execute(ctx, a)
-			mu.Lock()
-			defer mu.Unlock()
-			succeeded = succeeded || err == nil
-			c.backoff.record(backoffKey(a), err)
-			if t, ok := a.(*Transfer); ok && t.ForBalance {
-				c.observer.resetTenure(t.Group)
+			for run(a) {
+				t, ok := a.(*Transfer)
+				if !ok || t.Then == nil {
+					return
+				}
+				a = t.Then
 			}
-			c.reportAction(ctx, a, err)
 		})
 	}
 	wg.Wait()

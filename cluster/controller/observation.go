@@ -59,6 +59,13 @@ type Observation struct {
 	Alive map[string]bool
 	// DeadFor is how long the controller has observed each node that is not in Alive to be down.
 	DeadFor map[string]time.Duration
+	// AliveFor is how long the controller has observed each node in Alive to be up.
+	AliveFor map[string]time.Duration
+	// MoveAge is how long the controller has observed each move in its current state. Unlike the times in a move, it is
+	// not affected by differences between clocks.
+	MoveAge map[uint64]time.Duration
+	// NowMs is the time to put into commands, in Unix milliseconds.
+	NowMs int64
 	// Groups holds the Raft groups whose leader responded, by id.
 	Groups map[GroupID]*Group
 	// ReplaceAfter is how long a node must be down before its replicas are replaced.

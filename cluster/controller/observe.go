@@ -1,7 +1,9 @@
 package controller
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -36,21 +38,45 @@ type leaderTenure struct {
 	since  time.Time
 }
 
+type nodeLiveness struct {
+	nodeID string
+	alive  bool
+}
+
+type moveState struct {
+	id    uint64
+	state fsm.MoveState
+}
+
+// firstSeen records since when each state has been observed without interruption.
+type firstSeen[K comparable] map[K]time.Time
+
+// update returns the times for the current states, and omits all others.
+func (f firstSeen[K]) update(current []K) firstSeen[K] {
+	now, next := time.Now(), make(firstSeen[K], len(current))
+	for _, state := range current {
+		next[state] = cmp.Or(f[state], now)
+	}
+	return next
+}
+
 // observer collects the state of the nodes and Raft groups. It is not safe for concurrent use.
 type observer struct {
-	cfg       *Config
-	deadSince map[string]time.Time
-	groups    map[GroupID]leaderTenure
+	cfg    *Config
+	nodes  firstSeen[nodeLiveness]
+	moves  firstSeen[moveState]
+	groups map[GroupID]leaderTenure
 }
 
 func newObserver(cfg *Config) *observer {
-	return &observer{cfg: cfg, deadSince: make(map[string]time.Time), groups: make(map[GroupID]leaderTenure)}
+	return &observer{cfg: cfg, groups: make(map[GroupID]leaderTenure)}
 }
 
 // reset discards all earlier observations. They are stale after a period in which this node was not the metadata
 // leader.
 func (ob *observer) reset() {
-	clear(ob.deadSince)
+	clear(ob.nodes)
+	clear(ob.moves)
 	clear(ob.groups)
 }
 
@@ -59,11 +85,18 @@ func (ob *observer) observe(ctx context.Context, view *fsm.View) *Observation {
 	o := &Observation{
 		Alive:        make(map[string]bool),
 		DeadFor:      make(map[string]time.Duration),
+		AliveFor:     make(map[string]time.Duration),
+		MoveAge:      make(map[uint64]time.Duration),
+		NowMs:        time.Now().UnixMilli(),
 		Groups:       make(map[GroupID]*Group),
 		ReplaceAfter: ob.cfg.ReplaceAfter,
 		NewReplicaID: func(nodeID string) string { return nodeID + "/" + ulid.Make().String() },
 	}
 	ob.observeNodes(view, o)
+	ob.observeMoves(view, o)
+	maps.DeleteFunc(ob.groups, func(id GroupID, _ leaderTenure) bool {
+		return id != Metadata && view.ShardState(uint32(id)) == fsm.ShardRetired
+	})
 	candidates := map[GroupID][]string{Metadata: {ob.cfg.NodeID}}
 	for _, s := range view.Shards() {
 		if s.Initial == "" {
@@ -90,24 +123,28 @@ func (ob *observer) observe(ctx context.Context, view *fsm.View) *Observation {
 }
 
 func (ob *observer) observeNodes(view *fsm.View, o *Observation) {
-	now := time.Now()
-	known := make(map[string]bool)
+	var states []nodeLiveness
 	for _, n := range view.Nodes() {
-		known[n.ID] = true
-		if n.ID == ob.cfg.NodeID || ob.cfg.Gossip.IncarnationAlive(n.ID, n.Incarnation) {
-			o.Alive[n.ID] = true
-			delete(ob.deadSince, n.ID)
-			continue
-		}
-		if _, ok := ob.deadSince[n.ID]; !ok {
-			ob.deadSince[n.ID] = now
-		}
-		o.DeadFor[n.ID] = now.Sub(ob.deadSince[n.ID])
+		states = append(states, nodeLiveness{n.ID, n.ID == ob.cfg.NodeID || ob.cfg.Gossip.IncarnationAlive(n.ID, n.Incarnation)})
 	}
-	for id := range ob.deadSince {
-		if !known[id] {
-			delete(ob.deadSince, id)
+	ob.nodes = ob.nodes.update(states)
+	for s, since := range ob.nodes {
+		if s.alive {
+			o.Alive[s.nodeID], o.AliveFor[s.nodeID] = true, time.Since(since)
+		} else {
+			o.DeadFor[s.nodeID] = time.Since(since)
 		}
+	}
+}
+
+func (ob *observer) observeMoves(view *fsm.View, o *Observation) {
+	var states []moveState
+	for _, mv := range slices.Concat(view.OpenMoves(), view.ClosedMoves()) {
+		states = append(states, moveState{mv.ID, mv.State})
+	}
+	ob.moves = ob.moves.update(states)
+	for s, since := range ob.moves {
+		o.MoveAge[s.id] = time.Since(since)
 	}
 }
 

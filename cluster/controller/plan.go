@@ -41,14 +41,27 @@ func (p *planner) plan() []Action {
 		return nil
 	}
 	p.raiseFeatureLevel()
-	p.planMetadata()
-	p.createShards()
-	for _, s := range p.view.Shards() {
-		p.planShard(s)
+	if target, ok := p.shrinkTarget(); ok {
+		p.createShards()
+		p.planShrink(target)
+	} else {
+		p.planMetadata()
+		p.createShards()
+		for _, s := range p.view.Shards() {
+			p.planShard(s)
+		}
+		p.balanceReplicas()
+		p.spreadLeaders()
+		p.removeNodes()
+		p.abandonShrink()
 	}
-	p.balanceReplicas()
-	p.spreadLeaders()
-	p.removeNodes()
+	if p.view.CheckMoves() == nil {
+		p.cancelStuckMoves()
+		if !p.planShardCount() {
+			p.emptyDrainingShards()
+			p.balanceSlots()
+		}
+	}
 	return p.actions
 }
 
@@ -115,8 +128,8 @@ func countMembers(view *fsm.View) int {
 }
 
 // pickNode returns the best node for another replica, excluding the nodes in taken, or false if there is none. It
-// prefers the least used zone, then the least loaded node.
-func (p *planner) pickNode(taken map[string]bool) (string, bool) {
+// prefers the least used zone, then the least loaded node, then the node with the fewest leads, which may be nil.
+func (p *planner) pickNode(taken map[string]bool, leads map[string]int) (string, bool) {
 	zones := p.zonesOf(taken)
 	var candidates []*fsm.Node
 	for _, n := range p.view.Nodes() {
@@ -131,6 +144,7 @@ func (p *planner) pickNode(taken map[string]bool) (string, bool) {
 		return cmp.Or(
 			cmp.Compare(zones[a.Zone], zones[b.Zone]),
 			cmp.Compare(p.load[a.ID], p.load[b.ID]),
+			cmp.Compare(leads[a.ID], leads[b.ID]),
 			cmp.Compare(a.ID, b.ID),
 		)
 	}).ID, true

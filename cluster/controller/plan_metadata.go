@@ -115,13 +115,14 @@ func (p *planner) retainedVoters(g *Group) map[string]bool {
 }
 
 // nonVotersToCheck returns the metadata non-voters whose progress matters: the candidates for promotion if there are
-// too few voters, and the replicas of removed nodes, which should apply their own removal.
+// too few voters, the target of a shrink, and the replicas of removed nodes, which should apply their own removal.
 func (p *planner) nonVotersToCheck(g *Group) []string {
 	tooFewVoters := len(p.retainedVoters(g)) < desiredVoters(countMembers(p.view))
 	var ids []string
 	for _, s := range g.Servers {
 		_, known := p.view.Node(fsm.NodeOf(s.ReplicaID))
-		if !s.Voter && (!known || tooFewVoters && p.canPromote(s)) {
+		wanted := tooFewVoters || fsm.NodeOf(s.ReplicaID) == p.view.Scaling().ShrinkTo
+		if !s.Voter && (!known || wanted && p.canPromote(s)) {
 			ids = append(ids, s.ReplicaID)
 		}
 	}

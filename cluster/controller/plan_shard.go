@@ -24,7 +24,7 @@ func (p *planner) createShards() {
 		p.busy[0] = true // This makes the next pass run soon.
 		return
 	}
-	for n := range p.view.NumShards() {
+	for _, n := range p.view.ShardNumbers() {
 		s, ok := p.view.Shard(n)
 		if ok && !p.isBootstrapStuck(s) {
 			continue
@@ -33,7 +33,7 @@ func (p *planner) createShards() {
 		if ok {
 			taken[fsm.NodeOf(s.Initial)] = !p.nodeUsable(fsm.NodeOf(s.Initial))
 		}
-		nodeID, found := p.pickNode(taken)
+		nodeID, found := p.pickNode(taken, p.leaderCounts())
 		if !found {
 			continue
 		}
@@ -48,9 +48,11 @@ func (p *planner) createShards() {
 // replica's node has been down for too long.
 func (p *planner) isBootstrapStuck(s *fsm.Shard) bool {
 	r, ok := s.Replica(s.Initial)
-	if !ok {
-		return false
-	}
+	return ok && p.hasFailed(r)
+}
+
+// hasFailed reports whether a replica of a new shard is not worth waiting for.
+func (p *planner) hasFailed(r *metav1.Replica) bool {
 	dead := !p.observed.Alive[r.GetNodeId()] && p.observed.DeadFor[r.GetNodeId()] >= min(initialReplicaTimeout, p.observed.ReplaceAfter)
 	return isLost(r) || dead
 }
@@ -170,7 +172,7 @@ func (p *planner) addDesiredReplicas(s *fsm.Shard) bool {
 	}
 	desired := slices.Clone(s.Replicas)
 	for healthy < min(replicationFactor, countMembers(p.view)) && len(desired) < fsm.MaxReplicas {
-		nodeID, ok := p.pickNode(taken)
+		nodeID, ok := p.pickNode(taken, nil)
 		if !ok {
 			break
 		}

@@ -420,9 +420,9 @@ func TestLeaderSpreadHasHysteresis(t *testing.T) {
 	require.Empty(t, s.converge(), "a gap of one is tolerated")
 
 	lead(s, "n1", "n1", "n1", "n2")
-	s.groups[0].LedFor = time.Second
+	s.groups[0].LedFor = swapGrace
 	s.groups[1].LedFor = time.Minute
-	s.groups[2].LedFor = time.Second
+	s.groups[2].LedFor = swapGrace
 	require.Equal(t, []string{"shard 1: transfer from " + replicaOn(s, 1, "n1") + " to " + replicaOn(s, 1, "n3")}, s.converge(),
 		"the longest-serving leader moves")
 

@@ -29,7 +29,12 @@ type sim struct {
 	level uint32
 	// frozen holds the nodes that neither start replicas nor catch up.
 	frozen map[string]bool
-	steps  []string
+	// aliveFor is how long the live nodes have been up, and moveAge is how long each move has been in its state.
+	aliveFor time.Duration
+	moveAge  map[uint64]time.Duration
+	// movesHang keeps the shards from finishing moves.
+	movesHang bool
+	steps     []string
 }
 
 func newSim(t *testing.T, shards uint32) *sim {
@@ -37,6 +42,7 @@ func newSim(t *testing.T, shards uint32) *sim {
 	s := &sim{
 		t: t, state: fsm.New(), down: make(map[string]time.Duration), groups: make(map[GroupID]*Group),
 		unresponsive: make(map[GroupID]bool), frozen: make(map[string]bool), level: 1,
+		aliveFor: time.Hour, moveAge: make(map[uint64]time.Duration),
 	}
 	s.apply(&metav1.Command{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
 		ClusterId: "C", ClusterName: "c", Shards: shards,
@@ -119,9 +125,29 @@ func (s *sim) hasMajority(id GroupID) bool {
 	return live > len(voters)/2
 }
 
-// tick lets nodes start their replicas, groups elect leaders, and non-voters catch up.
+// runShards lets the shards finish their moves, and retire if they are draining and empty.
+func (s *sim) runShards() {
+	s.t.Helper()
+	if s.movesHang {
+		return
+	}
+	for _, mv := range s.view().OpenMoves() {
+		s.apply(&metav1.Command{Command: &metav1.Command_FinishMove{FinishMove: &metav1.FinishMove{Move: mv.ID, FromTerm: 1, ToTerm: 1}}})
+	}
+	for _, number := range s.view().ShardsIn(fsm.ShardDraining) {
+		if s.view().ShardPartitions(number)+len(s.view().SlotsOf(number)) == 0 {
+			s.apply(fsm.ShardStateCommand(number, fsm.ShardRetired, 1))
+		}
+	}
+}
+
+// tick lets nodes start their replicas, groups elect leaders, non-voters catch up, and shards finish their moves.
 func (s *sim) tick() {
 	s.t.Helper()
+	s.runShards()
+	for _, number := range s.view().ShardsIn(fsm.ShardRetired) {
+		delete(s.groups, GroupID(number))
+	}
 	for _, sh := range s.view().Shards() {
 		for _, r := range sh.Replicas {
 			_, down := s.down[r.GetNodeId()]
@@ -162,7 +188,7 @@ func (s *sim) tick() {
 func (s *sim) observe() *Observation {
 	o := &Observation{
 		Alive: make(map[string]bool), DeadFor: make(map[string]time.Duration), Groups: make(map[GroupID]*Group),
-		ReplaceAfter: 10 * time.Minute,
+		AliveFor: make(map[string]time.Duration), MoveAge: s.moveAge, ReplaceAfter: 10 * time.Minute,
 		NewReplicaID: func(nodeID string) string {
 			s.lastReplicaNumber++
 			return fmt.Sprintf("%s/r%03d", nodeID, s.lastReplicaNumber)
@@ -172,7 +198,7 @@ func (s *sim) observe() *Observation {
 		if d, ok := s.down[n.ID]; ok {
 			o.DeadFor[n.ID] = d
 		} else {
-			o.Alive[n.ID] = true
+			o.Alive[n.ID], o.AliveFor[n.ID] = true, s.aliveFor
 		}
 	}
 	for id, g := range s.groups {
@@ -196,16 +222,19 @@ func (s *sim) step() bool {
 		switch a := a.(type) {
 		case *Propose:
 			s.apply(a.Command)
+			delete(s.moveAge, a.Command.GetCancelMove().GetMove())
 		case *ChangeMembership:
 			require.False(s.t, changed[a.Group], "two changes of %s at once", a.Group)
 			changed[a.Group] = true
 			s.change(a)
 		case *Transfer:
-			g := s.groups[a.Group]
-			require.Equal(s.t, g.Leader, a.Leader)
-			v, ok := g.server(a.To)
-			require.True(s.t, ok && v.Voter && s.live(a.Group, a.To), "%s", a)
-			g.Leader = a.To
+			for ; a != nil; a = a.Then {
+				g := s.groups[a.Group]
+				require.Equal(s.t, g.Leader, a.Leader)
+				v, ok := g.server(a.To)
+				require.True(s.t, ok && v.Voter && s.live(a.Group, a.To), "%s", a)
+				g.Leader = a.To
+			}
 		}
 	}
 	return len(actions) > 0

@@ -319,7 +319,7 @@ func TestMetrics(t *testing.T) {
 # HELP streamhouse_partitions_total Number of partitions of a topic, according to this node's metadata.
 # TYPE streamhouse_partitions_total gauge
 streamhouse_partitions_total{topic="logs"} 4
-# HELP streamhouse_shards Number of shards in the cluster, with or without a leader, according to this node's metadata.
+# HELP streamhouse_shards Number of active and draining shards, with or without a leader, according to this node's metadata.
 # TYPE streamhouse_shards gauge
 streamhouse_shards 6
 # HELP streamhouse_topics_total Number of topics in the cluster, according to this node's metadata.

@@ -3,8 +3,13 @@ package metadata
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 )
+
+var stateLabels = map[fsm.ShardState]string{
+	fsm.ShardStarting: "starting", fsm.ShardActive: "active", fsm.ShardDraining: "draining", fsm.ShardRetired: "retired",
+}
 
 // collector reads the metadata at scrape time.
 type collector struct {
@@ -12,6 +17,8 @@ type collector struct {
 	filter     topiclabel.Filter
 	topics     *prometheus.Desc
 	shards     *prometheus.Desc
+	states     *prometheus.Desc
+	openMoves  *prometheus.Desc
 	nodes      *prometheus.Desc
 	partitions *prometheus.Desc
 	applied    *prometheus.Desc
@@ -31,7 +38,11 @@ func RegisterMetrics(reg prometheus.Registerer, group func() *Group, filter topi
 		topics: prometheus.NewDesc("streamhouse_topics_total",
 			"Number of topics in the cluster, according to this node's metadata.", nil, nil),
 		shards: prometheus.NewDesc("streamhouse_shards",
-			"Number of shards in the cluster, with or without a leader, according to this node's metadata.", nil, nil),
+			"Number of active and draining shards, with or without a leader, according to this node's metadata.", nil, nil),
+		states: prometheus.NewDesc("streamhouse_shards_by_state",
+			"Number of shards in each state, according to this node's metadata.", []string{"state"}, nil),
+		openMoves: prometheus.NewDesc("streamhouse_moves_open",
+			"Number of moves between shards that are in progress, according to this node's metadata.", nil, nil),
 		nodes: prometheus.NewDesc("streamhouse_nodes_registered",
 			"Number of registered nodes, alive or not, according to this node's metadata.", nil, nil),
 		partitions: prometheus.NewDesc("streamhouse_partitions_total",
@@ -54,6 +65,8 @@ func RegisterMetrics(reg prometheus.Registerer, group func() *Group, filter topi
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.topics
 	ch <- c.shards
+	ch <- c.states
+	ch <- c.openMoves
 	ch <- c.nodes
 	ch <- c.partitions
 	ch <- c.applied
@@ -81,7 +94,11 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		isLeader = 1
 	}
 	gauge(c.topics, float64(v.NumTopics()))
-	gauge(c.shards, float64(v.NumShards()))
+	gauge(c.shards, float64(len(v.ShardsIn(fsm.ShardActive, fsm.ShardDraining))))
+	for state, label := range stateLabels {
+		ch <- prometheus.MustNewConstMetric(c.states, prometheus.GaugeValue, float64(len(v.ShardsIn(state))), label)
+	}
+	gauge(c.openMoves, float64(len(v.OpenMoves())))
 	gauge(c.nodes, float64(len(v.Nodes())))
 	gauge(c.applied, float64(v.Index()))
 	gauge(c.commit, float64(r.CommitIndex()))

@@ -22,6 +22,8 @@ const (
 	attemptTimeout = 5 * time.Second
 	// enqueueTimeout limits the wait for Raft to accept a command.
 	enqueueTimeout = 2 * time.Second
+	// announceTimeout limits the wait for Raft to accept the entry of announceCommit.
+	announceTimeout = 50 * time.Millisecond
 	// maxCommandBytes limits the size of one command.
 	maxCommandBytes = 4 << 20
 
@@ -174,6 +176,9 @@ func (g *Group) ProposeLocal(ctx context.Context, cmd []byte) (index uint64, res
 	if err != nil {
 		return 0, nil, err
 	}
+	if isAwaited(&c) {
+		g.announceCommit()
+	}
 	switch v := f.Response().(type) {
 	case *metav1.Result:
 		raw, err := proto.Marshal(v)
@@ -186,6 +191,17 @@ func (g *Group) ProposeLocal(ctx context.Context, cmd []byte) (index uint64, res
 	default:
 		return 0, nil, fmt.Errorf("%w: applied without a result", ErrOutcomeUnknown)
 	}
+}
+
+// isAwaited reports whether clients wait until other nodes have applied a command.
+func isAwaited(c *metav1.Command) bool {
+	return c.GetStartMove() != nil || c.GetFinishMove() != nil || c.GetCancelMove() != nil || c.GetChangeSchemas() != nil
+}
+
+// announceCommit makes the followers apply the committed entries now. They learn of a commit only with the next entry,
+// or after Raft's commit timeout, so announceCommit appends an empty entry.
+func (g *Group) announceCommit() {
+	_ = g.replica.Raft().Barrier(announceTimeout) // If it fails, the followers only learn of the commit later.
 }
 
 // await waits for a Raft future until ctx is done.

@@ -104,16 +104,26 @@ func isUnusable(err error) bool {
 // minBackups is the minimum number of backups that are kept.
 const minBackups = 3
 
-// removeOld deletes the backups that are older than the grace period, except for the newest minBackups.
+// oldBackups returns the backups that are older than the grace period, except for the newest minBackups.
+func oldBackups(all []backup, grace time.Duration, now time.Time) []backup {
+	n := 0
+	for n+minBackups < len(all) && now.Sub(all[n].ModTime) > grace {
+		n++
+	}
+	return all[:n]
+}
+
+// removeOld deletes the old backups under a prefix.
 func removeOld(ctx context.Context, b object.Bucket, prefix string, grace time.Duration, now time.Time) error {
 	all, err := listBackups(ctx, b, prefix)
 	if err != nil {
 		return err
 	}
+	return removeBackups(ctx, b, oldBackups(all, grace, now))
+}
+
+func removeBackups(ctx context.Context, b object.Bucket, all []backup) error {
 	for i := range all {
-		if i+minBackups >= len(all) || now.Sub(all[i].ModTime) <= grace {
-			return nil
-		}
 		if err := b.Delete(ctx, all[i].Name); err != nil {
 			return fmt.Errorf("delete %s: %w", all[i].Name, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
@@ -15,80 +16,87 @@ type GroupBackups struct {
 	Bucket object.Bucket
 	// Grace is the minimum time for which a backup is kept.
 	Grace time.Duration
-	// Logger reports corrupt backups and failed deletions. It may be nil.
+	// Logger reports corrupt backups. It may be nil.
 	Logger *slog.Logger
+
+	// prunedShards is the number of retired shards when none of them was last found to have a backup.
+	prunedShards atomic.Int64
 }
 
-// Save writes a backup of a shard's consumer groups as of a log index, and deletes old backups. A failed deletion is
-// only logged, because a later Save retries it.
+// Save writes a backup of a shard's consumer groups as of a log index.
 func (g *GroupBackups) Save(ctx context.Context, clusterID string, shard uint32, recoveryID string, index uint64, data []byte) error {
 	if err := CheckSuperseded(ctx, g.Bucket, clusterID, recoveryID); err != nil {
 		return err
 	}
-	prefix := groupsPrefix(clusterID, shard)
-	if err := put(ctx, g.Bucket, newPosition(recoveryID, index).name(prefix), data); err != nil {
-		return err
-	}
+	return put(ctx, g.Bucket, newPosition(recoveryID, index).name(groupsPrefix(clusterID, shard)), data)
+}
+
+// Prune deletes the old backups of a shard that precede its backup at index. The caller must know that they do not have
+// the newest copy of a slot that has left the shard; see HasNewest. Prune also deletes the backups of retired
+// shards.
+//
+// After a recovery, any shard may need the backups that any other shard wrote before it. They are therefore kept until
+// all shards with slots have restored and saved their offsets.
+func (g *GroupBackups) Prune(ctx context.Context, view *fsm.View, shard uint32, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if err := removeOld(ctx, g.Bucket, prefix, g.Grace, time.Now()); err != nil && g.Logger != nil {
-		g.Logger.Warn("failed to delete old consumer group backups; retrying after the next backup", "shard", shard, "error", err)
+	all, err := listBackups(ctx, g.Bucket, groupsPrefix(view.ClusterID(), shard))
+	if err != nil {
+		return err
 	}
-	return nil
+	epoch := epochOf(view.RecoveryID())
+	old := slices.DeleteFunc(oldBackups(all, g.Grace, time.Now()), func(b backup) bool { return b.epoch == epoch && b.index > index || b.epoch > epoch })
+	if len(old) > 0 && old[0].epoch < epoch {
+		if restored, err := g.allRestored(ctx, view); !restored {
+			return err
+		}
+	}
+	if err := removeBackups(ctx, g.Bucket, old); err != nil {
+		return err
+	}
+	return g.pruneRetired(ctx, view)
 }
 
-// Load calls parse with the newest backup that predates the recovery recoveryID. If parse fails, Load falls back to
-// older backups. It reports whether parse accepted a backup.
-//
-// It also returns the initial metadata of each recovery epoch after that backup, up to and including recoveryID, oldest
-// first. The caller needs the end offsets at which each epoch started, because later offsets may have been reassigned
-// to different records. An element is nil if that metadata is corrupt or missing.
-func (g *GroupBackups) Load(ctx context.Context, clusterID string, shard uint32, recoveryID string, parse func([]byte) error) (initial []*fsm.View, found bool, err error) {
-	all, err := listBackups(ctx, g.Bucket, groupsPrefix(clusterID, shard))
+// pruneRetired deletes the backups of retired shards once they are older than Grace. A shard retires only after later
+// owners have saved all of its slots.
+func (g *GroupBackups) pruneRetired(ctx context.Context, view *fsm.View) error {
+	retired := view.ShardsIn(fsm.ShardRetired)
+	if int64(len(retired)) == g.prunedShards.Load() {
+		return nil
+	}
+	if view.RecoveryID() != "" {
+		if restored, err := g.allRestored(ctx, view); !restored {
+			return err
+		}
+	}
+	byEpoch, err := g.list(ctx, view.ClusterID())
 	if err != nil {
-		return nil, false, err
+		return err
 	}
-	for _, s := range slices.Backward(all) {
-		if s.epoch >= epochOf(recoveryID) {
-			continue
-		}
-		data, err := get(ctx, g.Bucket, s.Name, maxMetaBytes)
-		if err != nil && !isUnusable(err) {
-			return nil, false, err
-		}
-		if err == nil {
-			err = parse(data)
-		}
-		if err == nil {
-			initial, err := g.initialViews(ctx, clusterID, s.epoch, recoveryID)
-			return initial, err == nil, err
-		}
-		if g.Logger != nil {
-			g.Logger.Error("consumer group backup is corrupt; falling back to an older one, so groups may consume records again",
-				"object", s.Name, "shard", shard, "error", err)
+	var left []backup
+	for epoch, byShard := range byEpoch {
+		for _, shard := range retired {
+			if epoch <= epochOf(view.RecoveryID()) {
+				left = append(left, byShard[shard]...)
+			}
 		}
 	}
-	return nil, false, nil
+	if len(left) == 0 {
+		g.prunedShards.Store(int64(len(retired)))
+	}
+	return removeBackups(ctx, g.Bucket, slices.DeleteFunc(left, func(b backup) bool { return time.Since(b.ModTime) <= g.Grace }))
 }
 
-// initialViews returns the initial metadata of each recovery epoch after afterEpoch, up to and including recoveryID.
-func (g *GroupBackups) initialViews(ctx context.Context, clusterID, afterEpoch, recoveryID string) ([]*fsm.View, error) {
-	recoveries, err := readEpochs(ctx, g.Bucket, clusterID)
-	if err != nil {
-		return nil, err
+// allRestored reports whether every shard with slots has a backup in the current recovery epoch. A shard that has given
+// its slots away must have been restored first.
+func (g *GroupBackups) allRestored(ctx context.Context, view *fsm.View) (bool, error) {
+	byEpoch, err := g.list(ctx, view.ClusterID())
+	current := byEpoch[epochOf(view.RecoveryID())]
+	return err == nil && !slices.ContainsFunc(view.SlotShards(), func(shard uint32) bool { return current[shard] == nil }), err
+}
+
+func (g *GroupBackups) logError(msg string, args ...any) {
+	if g.Logger != nil {
+		g.Logger.Error(msg, args...)
 	}
-	ids := slices.DeleteFunc(recoveries.allClaimed, func(id string) bool { return id <= afterEpoch || id >= recoveryID })
-	var initial []*fsm.View
-	for _, id := range append(ids, recoveryID) {
-		v, err := readView(ctx, g.Bucket, recoveryName(clusterID, id))
-		if err != nil && !isUnusable(err) {
-			return nil, err
-		}
-		if err != nil && g.Logger != nil {
-			g.Logger.Error("initial metadata of a recovery is corrupt or missing; consumer groups with older offsets will consume all records again",
-				"recovery", id, "error", err)
-		}
-		initial = append(initial, v)
-	}
-	return initial, nil
 }

@@ -3,58 +3,41 @@ package recovery
 import (
 	"bytes"
 	"context"
-	"errors"
 	"log/slog"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
 func TestGroups(t *testing.T) {
-	b := object.NewMemory()
 	var logged bytes.Buffer
-	g := &GroupBackups{Bucket: b, Grace: time.Hour, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
-	load := func(recoveryID string, bad ...string) (string, bool) {
-		var got string
-		_, found, err := g.Load(t.Context(), "C", 1, recoveryID, func(data []byte) error {
-			if slices.Contains(bad, string(data)) {
-				return errors.New("corrupt")
-			}
-			got = string(data)
-			return nil
-		})
-		require.NoError(t, err)
-		return got, found
+	b := newBackedUpSlot(t)
+	b.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+	b.m.checkpoint(b.bucket)
+	p := mustPlan(t, b.bucket)
+	require.NoError(t, p.Execute(t.Context(), b.bucket))
+	save := func(recoveryID string, index uint64, data string) {
+		require.NoError(t, b.Save(t.Context(), "C", 0, recoveryID, index, []byte(data)))
 	}
-	m := newFakeMetadata(t)
-	m.checkpoint(b)
-	p := mustPlan(t, b)
-	require.NoError(t, p.Execute(t.Context(), b))
-	epoch := p.View.RecoveryID()
-	_, found := load(epoch)
-	require.False(t, found)
-	require.NoError(t, g.Save(t.Context(), "C", 1, "", 5, []byte("old")))
-	require.NoError(t, g.Save(t.Context(), "C", 1, "", 20, []byte("new")))
-	require.NoError(t, g.Save(t.Context(), "C", 1, "", 3, []byte("from a deposed leader")))
-	require.NoError(t, g.Save(t.Context(), "C", 2, "", 30, []byte("another shard")))
-	got, _ := load(epoch)
-	require.Equal(t, "new", got)
+	require.Zero(t, b.load(p.View))
+	save("", 5, "0 0 1")
+	save("", 20, "0 0 2")
+	save("", 3, "0 0 3") // from a deposed leader
+	require.NoError(t, b.Save(t.Context(), "C", 1, "", 30, []byte("0 0 0")))
+	require.EqualValues(t, 2, b.load(p.View))
 	require.Empty(t, logged.String())
-	got, _ = load(epoch, "new")
-	require.Equal(t, "old", got)
+	save("", 21, "corrupt")
+	require.EqualValues(t, 2, b.load(p.View))
 	require.Equal(t, 1, strings.Count(logged.String(), "is corrupt"), logged.String())
-	require.NoError(t, g.Save(t.Context(), "C", 1, epoch, 2, []byte("current epoch")))
-	got, _ = load(epoch)
-	require.Equal(t, "new", got, "a recovery ignores backups that were written after it")
-	require.NoError(t, g.Save(t.Context(), "C", 1, "", 99, []byte("first epoch, too late")))
-	got, _ = load(ulid.MustNew(ulid.Now()+1, ulid.DefaultEntropy()).String())
-	require.Equal(t, "current epoch", got)
+	save(p.View.RecoveryID(), 2, "0 0 4")
+	require.EqualValues(t, 2, b.load(p.View), "a recovery ignores backups that were written after it")
+	save("", 99, "0 0 5") // too late
+	require.EqualValues(t, 4, b.load(mustPlan(t, b.bucket).View))
 }
 
 // Load returns the initial metadata of each later recovery epoch, which holds the partitions' end offsets at that time.
@@ -64,25 +47,26 @@ func TestLoadReturnsLaterEpochs(t *testing.T) {
 	var logged bytes.Buffer
 	g := &GroupBackups{Bucket: b, Grace: time.Hour, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
 	m.upload(b, 0, 5)
-	require.NoError(t, g.Save(t.Context(), "C", 1, "", 5, []byte("offsets")))
+	require.NoError(t, g.Save(t.Context(), "C", 0, "", 5, []byte("0 0 1")))
 	m.checkpoint(b)
 	require.NoError(t, mustPlan(t, b).Execute(t.Context(), b)) // never claimed
 	var epochIDs []string
+	var views []*fsm.View
 	for i := range 3 {
 		m.upload(b, int64(5+i), 1)
 		m.checkpoint(b)
 		require.NoError(t, mustPlan(t, b).Execute(t.Context(), b))
 		m = claimRecovery(t, b, "n1")
-		epochIDs = append(epochIDs, m.View().RecoveryID())
+		epochIDs, views = append(epochIDs, m.View().RecoveryID()), append(views, m.View())
 	}
 	m.upload(b, 8, 10)
-	ends := func(recoveryID string) []int64 {
+	ends := func(view *fsm.View) []int64 {
 		t.Helper()
-		initial, found, err := g.Load(t.Context(), "C", 1, recoveryID, func([]byte) error { return nil })
+		saved, err := g.Load(t.Context(), view, view.SlotsOf(0), parseSlotState)
 		require.NoError(t, err)
-		require.True(t, found)
+		require.Len(t, saved, 1)
 		var ends []int64
-		for _, v := range initial {
+		for _, v := range saved[0].EpochStarts {
 			if v == nil {
 				ends = append(ends, -1)
 				continue
@@ -93,11 +77,11 @@ func TestLoadReturnsLaterEpochs(t *testing.T) {
 		}
 		return ends
 	}
-	require.Equal(t, []int64{6, 7, 8}, ends(epochIDs[2]))
-	require.Equal(t, []int64{6}, ends(epochIDs[0]))
+	require.Equal(t, []int64{6, 7, 8}, ends(views[2]))
+	require.Equal(t, []int64{6}, ends(views[0]))
 	require.Empty(t, logged.String())
 	require.NoError(t, b.Delete(t.Context(), recoveryName("C", epochIDs[1])))
-	require.Equal(t, []int64{6, -1, 8}, ends(epochIDs[2]))
+	require.Equal(t, []int64{6, -1, 8}, ends(views[2]))
 	require.Contains(t, logged.String(), epochIDs[1])
 	b.Before = func(_ context.Context, _, name string) error {
 		if strings.HasSuffix(name, epochIDs[0]+metaSuffix) {
@@ -105,6 +89,6 @@ func TestLoadReturnsLaterEpochs(t *testing.T) {
 		}
 		return nil
 	}
-	_, _, err := g.Load(t.Context(), "C", 1, epochIDs[2], func([]byte) error { return nil })
+	_, err := g.Load(t.Context(), views[2], views[2].SlotsOf(0), parseSlotState)
 	require.ErrorIs(t, err, object.ErrUnavailable, "an unavailable object store is not data loss")
 }

@@ -11,11 +11,13 @@ import (
 
 // Object names, relative to the cluster id:
 //
-//	metadata/<epoch>-<index>-<ULID>.meta        a metadata backup
-//	groups/<shard>/<epoch>-<index>-<ULID>.meta  the committed offsets of a shard's consumer groups
-//	recovery/<ULID>.meta                        the initial metadata of a recovery
-//	recovery/<ULID>.claim                       the node that starts the recovered cluster
-//	upgrade-hold                                pins the cluster's feature level
+//	metadata/<epoch>-<index>-<ULID>.meta            a metadata backup
+//	groups/<shard>/<epoch>-<index>-<ULID>.meta      the committed offsets of a shard's consumer groups
+//	schemas/full/<epoch>-<revision>-<ULID>.meta     the whole schema registry
+//	schemas/changes/<epoch>-<revision>-<ULID>.meta  changes to the schema registry, up to that revision
+//	recovery/<ULID>.meta                            the initial metadata of a recovery
+//	recovery/<ULID>.claim                           the node that starts the recovered cluster
+//	upgrade-hold                                    pins the cluster's feature level
 //
 // The epoch is the id of the most recent recovery, or firstEpoch if there was none. The index is the Raft log index,
 // which orders the backups within an epoch. The ULID makes the name unique.
@@ -37,9 +39,15 @@ func epochOf(recoveryID string) string {
 
 func metadataPrefix(clusterID string) string { return clusterID + "/metadata/" }
 
+func allGroupsPrefix(clusterID string) string { return clusterID + "/groups/" }
+
 func groupsPrefix(clusterID string, shard uint32) string {
-	return fmt.Sprintf("%s/groups/%d/", clusterID, shard)
+	return fmt.Sprintf("%s%d/", allGroupsPrefix(clusterID), shard)
 }
+
+func fullSchemasPrefix(clusterID string) string { return clusterID + "/schemas/full/" }
+
+func schemaChangesPrefix(clusterID string) string { return clusterID + "/schemas/changes/" }
 
 func recoveryPrefix(clusterID string) string { return clusterID + "/recovery/" }
 

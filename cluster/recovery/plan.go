@@ -46,9 +46,15 @@ type Plan struct {
 	LastUpload time.Time
 	// Unfinished holds the parts of transactions that the recovered cluster will abort, by partition id.
 	Unfinished map[uint64][]record.OpenPart
+	// SchemaProblems describes the backups of the schema registry that are corrupt, and the changes that are lost.
+	SchemaProblems []string
+	// LostSchemaChanges is the number of changes that were saved, but cannot be read.
+	LostSchemaChanges int64
 
 	cluster        Cluster
 	plannedListing listing
+	// newestSchemas names the newest backup of changes to the schema registry.
+	newestSchemas string
 	// oldNodes maps the nodes of the old cluster to their last known Raft addresses.
 	oldNodes map[string]string
 }
@@ -90,6 +96,9 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	r := &fsm.Recovery{
 		ID: id.String(), TimeMs: int64(id.Time()), Base: base, BaseName: p.plannedListing.base, ClusterID: c.ID, ClusterName: c.Name,
 		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Objects: objects, Epochs: recoveries.allClaimed,
+	}
+	if err := p.readSchemas(ctx, b, r, recoveries.claimed); err != nil {
+		return nil, err
 	}
 	if err := readFooters(ctx, b, r, func(name string) bool { return base == nil || !base.ObjectKnown(name) }); err != nil {
 		return nil, err
@@ -234,10 +243,12 @@ var ErrIncomplete = errors.New("the bucket is incomplete")
 func (p *Plan) CheckComplete() error {
 	missing := p.Report.Missing()
 	switch {
-	case p.Checkpoint == "" && p.Objects == 0:
+	case p.Checkpoint == "" && p.Objects == 0 && p.View.Schemas().Revision() == 0:
 		return fmt.Errorf("%w: found no metadata backup and no objects for cluster %s", ErrIncomplete, p.cluster.ID)
 	case len(missing) > 0:
 		return fmt.Errorf("%w: %d objects listed in the metadata backup are missing (first: %s)", ErrIncomplete, len(missing), missing[0])
+	case p.LostSchemaChanges > 0:
+		return fmt.Errorf("%w: %d changes to the schema registry are lost", ErrIncomplete, p.LostSchemaChanges)
 	default:
 		return nil
 	}
@@ -268,7 +279,11 @@ func (p *Plan) CheckBucketUnchanged(ctx context.Context, b object.Bucket) error 
 	if err != nil {
 		return err
 	}
-	if current := listingOf(objects, bases); current != p.plannedListing {
+	changes, err := listBackups(ctx, b, schemaChangesPrefix(p.cluster.ID))
+	if err != nil {
+		return err
+	}
+	if listingOf(objects, bases) != p.plannedListing || newestName(changes) != p.newestSchemas {
 		return fmt.Errorf("the bucket has changed since the recovery was planned: %w", ErrClusterRunning)
 	}
 	return nil

@@ -34,10 +34,13 @@ func (r *Replica) Checkpoint() error {
 	return nil
 }
 
+// SetRetainBytes replaces Config.RetainBytes, starting with the next checkpoint.
+func (r *Replica) SetRetainBytes(n int64) { r.retainBytes.Store(n) }
+
 // setTrailingLogs sets TrailingLogs so that the next truncation keeps RetainBytes of the current log.
 func (r *Replica) setTrailingLogs() error {
 	trailing := uint64(0)
-	if last, from := r.raft.LastIndex(), r.store.IndexRetaining(r.cfg.RetainBytes); from <= last {
+	if last, from := r.raft.LastIndex(), r.store.IndexRetaining(r.retainBytes.Load()); from <= last {
 		trailing = last - from + 1
 	}
 	if err := r.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing }); err != nil {

@@ -34,6 +34,7 @@ type Replica struct {
 	captured          atomic.Uint64                 // value of applied when the FSM's state was last captured for a snapshot
 	truncatable       atomic.Uint64                 // see TruncatableIndex
 	cachedFollowedAt  atomic.Pointer[time.Time]     // cached result of followedAt; see HoldsLease
+	retainBytes       atomic.Int64                  // see SetRetainBytes
 	discarding        atomic.Bool
 	discardMu         sync.Mutex    // serializes BeginDiscard
 	checkpointMu      sync.Mutex    // serializes Checkpoint
@@ -71,6 +72,7 @@ func Open(cfg Config) (*Replica, error) {
 	log = log.With("logger", "raft", "group", cfg.Group.String())
 	r := &Replica{cfg: cfg, log: log, connLost: make(chan struct{}, 1), opened: make(chan struct{}), closing: make(chan struct{})}
 	r.elections.cfg = &r.cfg
+	r.retainBytes.Store(cfg.RetainBytes)
 	if err := r.openFiles(log); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}

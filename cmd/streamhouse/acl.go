@@ -36,9 +36,9 @@ read, write, delete and alter permissions each imply describe.`,
 
 // aclFlags describes one ACL for each combination of user, operation and resource.
 type aclFlags struct {
-	users, operations, topics, groups, transactionalIDs []string
-	host                                                string
-	cluster, deny                                       bool
+	users, operations, topics, groups, transactionalIDs, subjects []string
+	host                                                          string
+	cluster, deny                                                 bool
 }
 
 func (f *aclFlags) add(cmd *cobra.Command) *cobra.Command {
@@ -48,6 +48,7 @@ func (f *aclFlags) add(cmd *cobra.Command) *cobra.Command {
 	flags.StringSliceVar(&f.topics, "topic", nil, "topic `names`; PREFIX* matches a prefix and * matches all topics")
 	flags.StringSliceVar(&f.groups, "group", nil, "consumer group `names`, with the same patterns as --topic")
 	flags.StringSliceVar(&f.transactionalIDs, "transactional-id", nil, "transactional `ids`, with the same patterns as --topic")
+	flags.StringSliceVar(&f.subjects, "subject", nil, "`subjects` of the schema registry, with the same patterns as --topic")
 	flags.BoolVar(&f.cluster, "cluster", false, "apply to the cluster itself: nodes, metrics, users and their permissions")
 	flags.StringVar(&f.host, "host", "*", "IP `address` of the client")
 	flags.BoolVar(&f.deny, "deny", false, "deny instead of allow")
@@ -55,7 +56,7 @@ func (f *aclFlags) add(cmd *cobra.Command) *cobra.Command {
 }
 
 func (f *aclFlags) acls() (all []client.ACL, err error) {
-	resources := slices.Concat(patterns("topic", f.topics), patterns("group", f.groups), patterns("transactional-id", f.transactionalIDs))
+	resources := slices.Concat(patterns("topic", f.topics), patterns("group", f.groups), patterns("transactional-id", f.transactionalIDs), patterns("subject", f.subjects))
 	if f.cluster {
 		resources = append(resources, client.ACL{ResourceType: "cluster"})
 	}
@@ -68,7 +69,7 @@ func (f *aclFlags) acls() (all []client.ACL, err error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, usagef("an ACL requires --user, --operation, and one of --topic, --group, --transactional-id or --cluster")
+		return nil, usagef("an ACL requires --user, --operation, and one of --topic, --group, --transactional-id, --subject or --cluster")
 	}
 	return all, nil
 }
@@ -107,7 +108,10 @@ func (a *app) aclAdd() *cobra.Command {
 		Short: "Add ACLs",
 		Long: `Add one ACL for each combination of user, operation and resource. A producer needs the write
 permission on its topics. A consumer needs the read permission on its topics and its group.
-A transactional producer also needs the write permission on its transactional id.`,
+A transactional producer also needs the write permission on its transactional id.
+
+The subjects TOPIC-key and TOPIC-value inherit the ACLs of their topic. Use --subject for
+other subjects, such as shared types.`,
 		Example: `  streamhouse acl add --user billing --operation read,write --topic 'logs-*'
   streamhouse acl add --user '*' --operation all --topic logs-secret --deny`,
 		Args: exactArgs(),

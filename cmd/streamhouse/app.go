@@ -97,7 +97,7 @@ with SIGABRT, which shells report as 134.`,
   streamhouse consume events
   streamhouse cluster status`,
 		a.serverCommand(), a.devCommand(), a.tlsCommand(),
-		a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(),
+		a.topicCommand(), a.partitionCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.schemaCommand(),
 		a.userCommand(), a.tokenCommand(), a.aclCommand(), a.quotaCommand(),
 		a.clusterCommand(), a.healthCommand(), a.segmentCommand(), a.benchCommand(), a.versionCommand(), a.completionCommand(),
 	)

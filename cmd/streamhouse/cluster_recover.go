@@ -40,7 +40,16 @@ type recoverJSON struct {
 	LastUploadTime          string `json:"last_upload_time,omitempty"`
 	// UsersWithoutPassword lists all users, including those who never had a password. A metadata backup does not record
 	// which users had one.
-	UsersWithoutPassword []string `json:"users_without_password"`
+	UsersWithoutPassword []string            `json:"users_without_password"`
+	Registry             recoverRegistryJSON `json:"schema_registry"`
+}
+
+type recoverRegistryJSON struct {
+	Schemas  int `json:"schemas"`
+	Versions int `json:"versions"`
+	// LostChanges counts the changes that were saved to the object store, but cannot be read.
+	LostChanges int64    `json:"lost_changes"`
+	Problems    []string `json:"problems"`
 }
 
 type recoverTopicJSON struct {
@@ -94,14 +103,15 @@ func (a *app) clusterRecover() *cobra.Command {
 		Long: `Recover a cluster from its object store after all nodes and their disks are permanently
 lost.
 
-Recovery restores uploaded records with their offsets, topics with their configs, and the
-committed offsets of consumer groups. Users are restored without their passwords. Records
-that were not uploaded are lost, and their number is unknown.
+Recovery restores uploaded records with their offsets, topics with their configs, the
+committed offsets of consumer groups, and the schema registry. Users are restored without
+their passwords. Records that were not uploaded are lost, and their number is unknown.
 
 By default the command only shows the plan. Add --execute to prepare the recovery. This
-fails if a node of the cluster is still running, or if objects listed in the newest metadata
-backup are missing. If objects are missing, first check that the object store lists all of
-its objects, and add --accept-loss only if they are permanently lost.
+fails if a node of the cluster is still running, if objects listed in the newest metadata
+backup are missing, or if saved changes to the schema registry are lost. In the last two
+cases, first check that the object store lists all of its objects, and add --accept-loss
+only if they are permanently lost.
 
 Then start new nodes with empty data directories, the same --object-store and
 --cluster-name, and --bootstrap-expect. They bootstrap the cluster from the prepared
@@ -120,7 +130,7 @@ metadata.`,
 	}
 	cmd.Flags().StringVar(&store, "object-store", "", "`URL` of the object store that the cluster used and that the new nodes will use")
 	cmd.Flags().BoolVar(&execute, "execute", false, "prepare the recovery instead of only showing the plan")
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "with --execute, continue even if objects are missing")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "with --execute, continue even if objects or changes to the schema registry are missing")
 	durationFlag(cmd.Flags(), &quietPeriod, "settle", 10*time.Second, "with --execute, wait this long and fail if the cluster writes to the object store in that time")
 	durationFlag(cmd.Flags(), &timeout, "timeout", 4*time.Hour, "maximum time to wait for the command to complete")
 	cmd.Flags().VarP(&format, "output", "o", "output format: table, json or value")
@@ -200,6 +210,10 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 		Objects: p.Objects, Records: r.Records(), LostRecords: r.LostRecords(), Topics: []recoverTopicJSON{},
 		Replaced: append([]string{}, r.Replaced...), Skipped: []recoverSkipJSON{}, Executed: executed,
 		LostRecordsIsLowerBound: true, UsersWithoutPassword: []string{},
+		Registry: recoverRegistryJSON{
+			Schemas: p.View.Schemas().NumSchemas(), Versions: p.View.Schemas().NumVersions(),
+			LostChanges: p.LostSchemaChanges, Problems: append([]string{}, p.SchemaProblems...),
+		},
 	}
 	if !p.LastUpload.IsZero() {
 		j.LastUploadTime = output.Time(p.LastUpload)
@@ -268,6 +282,18 @@ func lossText(j *recoverJSON) string {
 	return text
 }
 
+// text returns a line about the schema registry, or "" if the cluster did not use it.
+func (r recoverRegistryJSON) text() string {
+	if r.Schemas == 0 && r.LostChanges == 0 {
+		return ""
+	}
+	text := "Schema registry: " + output.Count(r.Schemas, "schema") + ", " + output.Count(r.Versions, "version")
+	if r.LostChanges > 0 {
+		text += ", " + output.Count(r.LostChanges, "lost change") + ". Records that use a lost schema cannot be decoded."
+	}
+	return text + "\n"
+}
+
 func (a *app) writeRecovery(format output.Format, j *recoverJSON) error {
 	rows := a.newTable("TOPIC", "PARTITION", "OFFSETS", "RECORDS", "NEWEST RECORD", "STATE")
 	var values []string
@@ -282,8 +308,8 @@ func (a *app) writeRecovery(format output.Format, j *recoverJSON) error {
 		if j.Checkpoint != "" {
 			backupText = "metadata backup from " + j.CheckpointTime
 		}
-		_, err := fmt.Fprintf(a.stdout, "Cluster %s (%s), %s\n%s, %d readable %s\n%s\n",
-			j.ClusterID, j.ClusterName, backupText, output.Count(j.Objects, "object"), j.Records, output.Plural(j.Records, "record"), lossText(j))
+		_, err := fmt.Fprintf(a.stdout, "Cluster %s (%s), %s\n%s, %d readable %s\n%s%s\n",
+			j.ClusterID, j.ClusterName, backupText, output.Count(j.Objects, "object"), j.Records, output.Plural(j.Records, "record"), j.Registry.text(), lossText(j))
 		if err != nil {
 			return err
 		}
@@ -314,6 +340,9 @@ func (a *app) recoveredState(t recoverTopicJSON, p recoverPartitionJSON) string 
 func (a *app) printRecoveryWarnings(j *recoverJSON) {
 	for _, d := range j.Damaged {
 		a.logf("a newer metadata backup is unreadable: %s", d)
+	}
+	for _, problem := range j.Registry.Problems {
+		a.logf("schema registry: %s", problem)
 	}
 	for _, name := range j.Replaced {
 		a.logf("topic %s was deleted and recreated; only the newer topic is recovered", name)

@@ -44,3 +44,14 @@ func TestRecoverListsAbortedTransactions(t *testing.T) {
 	require.NoError(t, a.writeRecovery(output.Table, newRecoverJSON(recovery.Cluster{}, plan, false)))
 	require.Contains(t, out.String(), "topic t, partition 2: the recovery aborts the transaction of producer id 7 from offset 5")
 }
+
+func TestRecoverReportsLostSchemaChanges(t *testing.T) {
+	plan := &recovery.Plan{View: fsm.New().View(), Report: &fsm.RecoveryReport{}, LostSchemaChanges: 2, SchemaProblems: []string{"revisions 4 to 5 are lost"}}
+	for format, want := range map[output.Format]string{output.Table: "Schema registry: 0 schemas, 0 versions, 2 lost changes", output.JSON: `"lost_changes": 2`} {
+		var out bytes.Buffer
+		a := &app{stdout: output.Pipe{W: &out}, stderr: &out}
+		require.NoError(t, a.writeRecovery(format, newRecoverJSON(recovery.Cluster{}, plan, false)))
+		require.Contains(t, out.String(), want)
+		require.Contains(t, out.String(), "schema registry: revisions 4 to 5 are lost")
+	}
+}

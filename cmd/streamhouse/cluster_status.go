@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
@@ -31,6 +33,7 @@ type statusJSON struct {
 	Health         healthJSON  `json:"health"`
 	Nodes          []nodeJSON  `json:"nodes"`
 	Shards         []shardJSON `json:"shards"`
+	OpenMoves      []moveJSON  `json:"open_moves"`
 }
 
 type healthJSON struct {
@@ -92,13 +95,14 @@ type lossJSON struct {
 }
 
 type shardJSON struct {
-	Shard              uint32        `json:"shard"`
-	Leader             string        `json:"leader"`
-	Term               uint64        `json:"term"`
-	CommitIndex        uint64        `json:"commit_index"`
-	UploadBacklogBytes int64         `json:"upload_backlog_bytes"`
-	LogBytes           int64         `json:"log_bytes"`
-	Replicas           []replicaJSON `json:"replicas"`
+	Shard              uint32            `json:"shard"`
+	State              client.ShardState `json:"state"`
+	Leader             string            `json:"leader"`
+	Term               uint64            `json:"term"`
+	CommitIndex        uint64            `json:"commit_index"`
+	UploadBacklogBytes int64             `json:"upload_backlog_bytes"`
+	LogBytes           int64             `json:"log_bytes"`
+	Replicas           []replicaJSON     `json:"replicas"`
 }
 
 type replicaJSON struct {
@@ -108,11 +112,11 @@ type replicaJSON struct {
 	AppliedIndex uint64 `json:"applied_index"`
 }
 
-func newStatusJSON(c client.Cluster, r health.Report) statusJSON {
+func newStatusJSON(c client.Cluster, r health.Report, moves []client.Move) statusJSON {
 	s := statusJSON{
 		ClusterID: c.ID, ClusterName: c.Name, ObjectStore: c.ObjectStore, AnsweredBy: c.AskedNode, MetadataLeader: c.MetadataLeader,
 		FeatureLevel: c.FeatureLevel, JoiningNodes: append([]string{}, c.JoiningNodes...),
-		Health: newHealthJSON(r, len(c.Shards)), Nodes: []nodeJSON{}, Shards: []shardJSON{},
+		Health: newHealthJSON(r, len(c.Shards)), Nodes: []nodeJSON{}, Shards: []shardJSON{}, OpenMoves: newMovesJSON(moves),
 	}
 	for _, n := range c.Nodes {
 		stop := r.StopImpacts[n.ID]
@@ -127,7 +131,7 @@ func newStatusJSON(c client.Cluster, r health.Report) statusJSON {
 	}
 	for _, sh := range c.Shards {
 		j := shardJSON{
-			Shard: sh.Number, Leader: sh.Leader, Term: sh.Term, CommitIndex: sh.CommitIndex,
+			Shard: sh.Number, State: shardState(sh), Leader: sh.Leader, Term: sh.Term, CommitIndex: sh.CommitIndex,
 			UploadBacklogBytes: sh.UploadBacklogBytes, LogBytes: sh.LogBytes, Replicas: []replicaJSON{},
 		}
 		for _, p := range sh.Replicas {
@@ -162,7 +166,8 @@ func (a *app) clusterStatus() *cobra.Command {
 		Use:   "status",
 		Short: "Show the health of the cluster, its nodes and its shards",
 		Long: `Show the state of the cluster: its leaders, the shards without a leader, lagging replicas,
-and the Raft groups that would become unavailable if a given node stopped now.
+the Raft groups that would become unavailable if a given node stopped now, the shards that
+are starting or draining, and the open moves.
 
 The cluster is "ok" when every shard accepts writes, all expected nodes and replicas are
 healthy, and any single node can be stopped. A cluster of one or two nodes cannot tolerate a
@@ -193,7 +198,7 @@ With --wait ok, the command waits until the cluster is ok, and fails after --tim
 				if cluster.AskedNode == "" && err != nil {
 					return err
 				}
-				return errors.Join(a.showStatus(c.format, cluster, report), err)
+				return errors.Join(a.showStatus(c.format, cluster, report, a.openMoves(ctx, admin, cluster)), err)
 			})
 		}),
 	}
@@ -202,11 +207,29 @@ With --wait ok, the command waits until the cluster is ok, and fails after --tim
 	return cmd
 }
 
-func (a *app) showStatus(format output.Format, c client.Cluster, r health.Report) error {
-	if format == output.Table {
-		return a.writeStatus(c, r)
+// detailTimeout limits a request whose result a command can do without.
+const detailTimeout = 5 * time.Second
+
+// openMoves returns the open moves. A failure is only logged, because the rest of the status is still useful. It does
+// not ask a node without current metadata, which might make the request wait.
+func (a *app) openMoves(ctx context.Context, admin *client.Admin, c client.Cluster) []client.Move {
+	if c.FeatureLevel < fsm.FeatureLevelMoves || c.Outdated || ctx.Err() != nil {
+		return nil
 	}
-	return output.Write(a.stdout, format, newStatusJSON(c, r), nil, mapStrings(c.Nodes, nodeID))
+	ctx, cancel := context.WithTimeout(ctx, detailTimeout)
+	defer cancel()
+	moves, err := admin.ListMoves(ctx)
+	if err != nil {
+		a.logf("failed to get the open moves: %v", clienterr.StripAddress(err))
+	}
+	return withoutClosedMoves(moves)
+}
+
+func (a *app) showStatus(format output.Format, c client.Cluster, r health.Report, moves []client.Move) error {
+	if format == output.Table {
+		return a.writeStatus(c, r, moves)
+	}
+	return output.Write(a.stdout, format, newStatusJSON(c, r, moves), nil, mapStrings(c.Nodes, nodeID))
 }
 
 // assessUntilOK polls until the cluster is ok. If ctx is done first, it returns the last status and an error.
@@ -255,7 +278,7 @@ func assess(ctx context.Context, admin *client.Admin) (client.Cluster, health.Re
 	return c, health.Assess(c, committed), nil
 }
 
-func (a *app) writeStatus(c client.Cluster, r health.Report) error {
+func (a *app) writeStatus(c client.Cluster, r health.Report, moves []client.Move) error {
 	if c.Founding != nil {
 		_, err := fmt.Fprintln(a.stdout, a.style.Bad(health.BootstrapText(*c.Founding)))
 		return err
@@ -265,7 +288,7 @@ func (a *app) writeStatus(c client.Cluster, r health.Report) error {
 		head.Add("Problem", a.style.Warn(p))
 	}
 	head.Add("Metadata", a.metadataText(r.Metadata))
-	head.Add("Shards", a.shardsText(len(c.Shards), r.Leaderless))
+	head.Add("Shards", a.shardsText(c.Shards, r.Leaderless))
 	head.Add("Lagging", a.laggingText(r.Lagging))
 	head.Add("Not uploaded", fmt.Sprintf("%s, to %s", output.Bytes(r.UploadBacklogBytes), c.ObjectStore))
 	if c.FeatureLevel > 0 {
@@ -281,7 +304,7 @@ func (a *app) writeStatus(c client.Cluster, r health.Report) error {
 			return err
 		}
 	}
-	return nil
+	return a.appendTables(a.moveRows(moves, time.Now()))
 }
 
 func (a *app) healthText(s health.State) string {
@@ -311,14 +334,17 @@ func (a *app) metadataText(m health.Metadata) string {
 	}
 }
 
-func (a *app) shardsText(shards int, leaderless []uint32) string {
-	if shards == 0 {
+func (a *app) shardsText(shards []client.Shard, leaderless []uint32) string {
+	leaders := a.style.Good("all have a leader")
+	switch {
+	case len(shards) == 0:
 		return a.style.Bad("none yet")
+	case len(leaderless) > 0:
+		leaders = a.style.Bad("no leader for " + health.FormatShards(leaderless))
+	case len(shardsIn(shards, client.ShardStarting)) > 0:
+		leaders = a.style.Good("all others have a leader")
 	}
-	if len(leaderless) == 0 {
-		return fmt.Sprintf("%d, %s", shards, a.style.Good("all have a leader"))
-	}
-	return fmt.Sprintf("%d, %s", shards, a.style.Bad("no leader for "+health.FormatShards(leaderless)))
+	return strings.Join(slices.Concat([]string{strconv.Itoa(len(shards))}, mapStrings(shardTransitions(shards), a.style.Warn), []string{leaders}), ", ")
 }
 
 // maxLaggingShown limits the number of lagging replicas that the summary lists.

@@ -54,17 +54,21 @@ type finder func(ctx context.Context, admin *client.Admin, args []string) ([]str
 
 // argumentFinders maps each command to the finders of its positional arguments.
 func argumentFinders() map[string][]finder {
-	node := []finder{findNodes}
+	node, subject := []finder{findNodes}, []finder{findSubjects}
 	return map[string][]finder{
 		"topic describe": {findTopics}, "topic alter": {findTopics}, "topic delete": {findTopics},
 		"produce": {findTopics}, "consume": {findTopics},
 		"bench produce": {findTopics}, "bench consume": {findTopics}, "bench e2e": {findTopics},
 		"group describe": {findGroups}, "group reset": {findGroups}, "group delete": {findGroups},
 		"txn describe": {findTransactions}, "txn abort": {findTransactions},
+		"schema list": subject, "schema get": subject, "schema register": subject, "schema check": subject,
+		"schema delete": subject, "schema config": subject, "schema mode": subject,
 		"cluster drain": node, "cluster undrain": node, "cluster decommission": node,
 		"cluster transfer-leader": {findShards, findReplicaNodes},
-		"cluster security":        {words("off", "observe", "enforce")},
-		"user alter":              {findUsers}, "user delete": {findUsers}, "user password": {findUsers}, "token create": {findUsers},
+		"cluster shards":          {words("auto")}, "partition cancel": {findOpenMoves},
+		"partition move": {findTopics}, "partition pin": {findTopics}, "partition unpin": {findTopics},
+		"cluster security": {words("off", "observe", "enforce")},
+		"user alter":       {findUsers}, "user delete": {findUsers}, "user password": {findUsers}, "token create": {findUsers},
 	}
 }
 
@@ -75,7 +79,8 @@ func flagFinders() map[string]finder {
 		"topic": findTopics, "group": findGroups, "partition": findPartitions, "addr": nil, "key": nil, "timeout": nil, "max": nil,
 		"output": words("table", "json", "value"), "acks": words("quorum", "durable"), "compression": words("none", "snappy", "lz4", "zstd"),
 		"from": words("beginning", "end"), "to": words("beginning", "end"), "config": nil, "unset-config": words(fsm.ConfigKeys()...),
-		"user": findUsers, "operation": words(operations...),
+		"to-shard": findShards, "to-node": findNodes, "user": findUsers, "operation": words(operations...),
+		"subject": findSubjects, "key-subject": findSubjects, "value-subject": findSubjects,
 	}
 }
 
@@ -85,6 +90,12 @@ func (a *app) registerCompletions(cmd *cobra.Command) {
 	if cmd.Runnable() && cmd.ValidArgs == nil {
 		arguments := argumentFinders()[path]
 		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			if len(args) == 1 && strings.HasSuffix(cmd.Use, " SUBJECT FILE") {
+				return nil, cobra.ShellCompDirectiveDefault
+			}
+			if len(args) > 0 && strings.HasSuffix(cmd.Use, partitionsUsage) {
+				return a.find(cmd, findPartitions, args, prefix)
+			}
 			if len(args) >= len(arguments) {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
@@ -94,6 +105,9 @@ func (a *app) registerCompletions(cmd *cobra.Command) {
 	for name, find := range flagFinders() {
 		if cmd.Flags().Lookup(name) == nil || (name == "config" && path == "server") {
 			continue
+		}
+		if name == "to" && path == "cluster shrink" {
+			find = findNodes
 		}
 		_ = cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			return a.find(cmd, find, args, prefix)
@@ -147,6 +161,11 @@ func findTopics(ctx context.Context, admin *client.Admin, _ []string) ([]string,
 	return mapStrings(topics, func(t client.TopicSummary) string { return t.Name }), err
 }
 
+func findSubjects(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
+	subjects, err := admin.ListSubjects(ctx, "", false)
+	return mapStrings(subjects, func(s client.Subject) string { return s.Latest.Subject }), err
+}
+
 func findUsers(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
 	users, err := admin.ListUsers(ctx)
 	return mapStrings(users, func(u client.User) string { return u.Name }), err
@@ -169,6 +188,11 @@ func findPartitions(ctx context.Context, admin *client.Admin, args []string) ([]
 	}
 	t, err := admin.DescribeTopic(ctx, args[0])
 	return mapStrings(t.Partitions, func(p client.Partition) string { return strconv.Itoa(int(p.Number)) }), err
+}
+
+func findOpenMoves(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
+	moves, err := admin.ListMoves(ctx)
+	return mapStrings(withoutClosedMoves(moves), moveID), err
 }
 
 func nodeID(n client.Node) string { return n.ID }

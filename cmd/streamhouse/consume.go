@@ -10,15 +10,16 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/consume"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/serde"
 )
 
 type consumeFlags struct {
 	connection
 
-	group, from, until  string
-	partition           int32
-	limit               int64
-	follow, uncommitted bool
+	group, from, until          string
+	partition                   int32
+	limit                       int64
+	follow, uncommitted, decode bool
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -33,6 +34,9 @@ With -o value (the default), it prints only the value of each record, one per li
 Without --uncommitted, it omits aborted records, and a partition ends before its oldest
 open transaction.
 
+With --decode, it prints keys and values as JSON, using the schemas that their IDs name. A
+record that cannot be decoded is printed as bytes with the reason, and reading continues.
+
 With --group, the command joins the consumer group. Several instances share the partitions,
 and each resumes from the group's committed offsets. With --group and --partition, it reads
 only that partition, and the group must have no members.
@@ -44,6 +48,7 @@ first uncommitted record. To read a limited number of records, use --max instead
   streamhouse consume events --from -10                          # the last ten
   streamhouse consume events --from 1h --until 30m -o json
   streamhouse consume events --from '2026-01-31 15:04' --partition 3 --max 10
+  streamhouse consume orders --decode | jq .total
   streamhouse consume events --group billing --follow | ./load`,
 		Args: exactArgs("TOPIC"),
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, args []string) error {
@@ -51,7 +56,7 @@ first uncommitted record. To read a limited number of records, use --max instead
 			if err != nil {
 				return err
 			}
-			return a.consume(ctx, &f.connection, j)
+			return a.consume(ctx, &f, j)
 		}),
 	}
 	f.flags(cmd, output.Value, time.Minute, "fail if no node responds for this long")
@@ -63,6 +68,7 @@ first uncommitted record. To read a limited number of records, use --max instead
 	numberFlag(fl, &f.limit, "max", "n", 0, "stop after this many records (default: no limit)")
 	fl.BoolVar(&f.follow, "follow", false, "keep waiting for new records until interrupted")
 	fl.BoolVar(&f.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions")
+	fl.BoolVar(&f.decode, "decode", false, "decode keys and values with the schema registry, and print them as JSON")
 	return cmd
 }
 
@@ -97,11 +103,20 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 	return j, nil
 }
 
-func (a *app) consume(ctx context.Context, c *connection, j *consume.Job) error {
+func (a *app) consume(ctx context.Context, c *consumeFlags, j *consume.Job) error {
 	cl, err := c.open(a)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = cl.Close() }() // all requests have completed
-	return consume.Run(ctx, cl, j, lines.NewSink(a.stdout, c.format, j.Limit, j.Group != ""), a.logf)
+	var decoder lines.Decoder
+	if c.decode {
+		decoder = serde.NewDecoder(client.NewAdmin(cl), c.timeout)
+	}
+	sink := lines.NewSink(a.stdout, c.format, j.Limit, j.Group != "", decoder)
+	err = consume.Run(ctx, cl, j, sink, a.logf)
+	if n := sink.Undecoded(); n > 0 {
+		a.logf("%s could not be decoded; the output has the bytes and the reason", output.Count(n, "record"))
+	}
+	return err
 }

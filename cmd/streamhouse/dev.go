@@ -35,7 +35,7 @@ A node that is killed stays down, and the other nodes keep running. To start it 
 Enter or send SIGUSR1 to this command. If you run the command again with the same directory,
 the cluster restarts with its data. Flags after -- are passed to every node.
 
-With --demo, the command also writes about 35 records per second to four topics, and reads
+With --demo, the command also writes about 35 records per second to five topics, and reads
 them in three consumer groups. One group lags, because it is slow on one partition.`,
 		Example: `  streamhouse dev
   streamhouse dev --demo
@@ -142,6 +142,7 @@ func (a *app) showCluster(cfg dev.Config, c *dev.Cluster, nodes []*dev.Node, wit
 		"  consume  %[1]s consume events --group billing --max 400\n"+
 		"  lag      %[1]s group describe billing\n"+
 		"  status   %[1]s cluster status\n"+
+		"  schemas  curl -s %[2]s/subjects\n"+
 		"  scrape   curl -s %[2]s/metrics", binaryName, curlArgs)
 	if withDemo {
 		a.logf("  demo     %s group describe %s", binaryName, demo.LaggingGroup)

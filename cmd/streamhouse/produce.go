@@ -16,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/serde"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/tally"
 )
 
@@ -27,6 +28,7 @@ type produceFlags struct {
 	partition, create                 int32
 	expectedOffset                    int64
 	idempotencyKey                    string
+	keySchema, valueSchema            serde.Choice
 }
 
 // The values of --input.
@@ -68,6 +70,10 @@ lines of any other JSON Lines file unchanged, keep the default, --input lines.
 
 With --input whole, the entire input is one record.
 
+With --value-subject, each value is JSON, and is encoded with a schema of that subject and
+prefixed with the schema's ID. --key-subject does the same for keys. The command stops at a
+line that does not match the schema, and names the field.
+
 With --expected-offset, all records are written as one batch, and only if the first one gets
 that offset. Otherwise nothing is written, and the error names the partition's log end
 offset. With --idempotency-key, repeating a command that succeeded succeeds again.`,
@@ -76,6 +82,7 @@ offset. With --idempotency-key, repeating a command that succeeded succeeds agai
   echo 'user-7:signed in' | streamhouse produce events --key-separator :
   streamhouse consume events -o json | streamhouse produce copy --create 3 --input json
   streamhouse produce reports --input whole -H type=json --file report.json
+  streamhouse produce orders --value-subject orders-value --file orders.jsonl
   echo paid | streamhouse produce order-7 --partition 0 --expected-offset 3`,
 		Args: exactArgs("TOPIC"),
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, args []string) error {
@@ -97,6 +104,8 @@ offset. With --idempotency-key, repeating a command that succeeded succeeds agai
 	fl.StringVar(&f.acks, "acks", "quorum", "when to acknowledge a write: `quorum` (on disk on a majority of replicas) or durable (in the object store)")
 	numberFlag(fl, &f.expectedOffset, "expected-offset", "", 0, "write only if the partition ends at this `offset`; requires --partition (default: no condition)")
 	fl.StringVar(&f.idempotencyKey, "idempotency-key", "", "`text` that identifies this writer, so that a conditional write can be repeated")
+	schemaChoiceFlags(fl, "key", &f.keySchema)
+	schemaChoiceFlags(fl, "value", &f.valueSchema)
 	f.file = "-"
 	fl.Var(onceFlag(&f.file), "file", "file to read; - is stdin")
 	cmd.MarkFlagsMutuallyExclusive("key", "key-separator")
@@ -115,6 +124,9 @@ type produceJob struct {
 	input     string
 	// condition is nil unless the write is conditional.
 	condition *client.ConditionalWrite
+	// encoders is loaded from keySchema and valueSchema once the cluster is connected.
+	keySchema, valueSchema serde.Choice
+	encoders               lines.Encoders
 	// headers are added to every record.
 	headers []client.Header
 	logf    func(format string, args ...any)
@@ -123,7 +135,7 @@ type produceJob struct {
 func (f *produceFlags) job(cmd *cobra.Command, topic string) (*produceJob, error) {
 	j := &produceJob{
 		conn: &f.connection, topic: topic, file: f.file, create: f.create, acks: client.Acks(f.acks),
-		keying: lines.KeySpec{Separator: lines.Unescape(f.separator)}, input: f.input,
+		keying: lines.KeySpec{Separator: lines.Unescape(f.separator)}, input: f.input, keySchema: f.keySchema, valueSchema: f.valueSchema,
 	}
 	if !slices.Contains([]string{inputLines, inputJSON, inputWhole}, f.input) {
 		return nil, usagef("--input %q: must be lines, json or whole", f.input)
@@ -153,6 +165,9 @@ func (f *produceFlags) job(cmd *cobra.Command, topic string) (*produceJob, error
 	if cmd.Flags().Changed("partition") {
 		j.partition = &f.partition
 	}
+	if err := f.checkSchemaFlags(cmd); err != nil {
+		return nil, err
+	}
 	var err error
 	j.condition, err = f.condition(cmd, topic)
 	return j, err
@@ -177,6 +192,9 @@ func (a *app) produce(ctx context.Context, job *produceJob) error {
 		return err
 	}
 	defer func() { _ = cl.Close() }() // all requests have completed
+	if err := job.loadSchemas(ctx, client.NewAdmin(cl)); err != nil {
+		return err
+	}
 	if err := a.checkProduce(ctx, job, client.NewAdmin(cl)); err != nil {
 		return err
 	}
@@ -299,7 +317,10 @@ func (j *produceJob) nextRecord(in *lines.Reader) (*client.Record, error) {
 // record converts a line to a record. The record shares the line's memory.
 func (j *produceJob) record(line []byte, in *lines.Reader) (*client.Record, error) {
 	if j.input == inputJSON {
-		return lines.ParseRecord(line, in.Number)
+		return j.encoders.ParseRecord(line, in.Number)
+	}
+	if j.encoders.Any() {
+		return j.encoders.Record(j.keying, line, in.Number)
 	}
 	if in.Number == 1 {
 		if warning := lines.EncodingWarning(line); warning != "" {

@@ -41,6 +41,8 @@ type partitionJSON struct {
 	HighWatermark     *int64   `json:"high_watermark,omitempty"`
 	Segments          int64    `json:"segments"`
 	SegmentBytes      int64    `json:"segment_bytes"`
+	// Pinned is omitted unless the balancer may not move the partition.
+	Pinned bool `json:"pinned,omitempty"`
 	// Compaction is omitted unless the topic has the compact policy.
 	Compaction *compactionJSON `json:"compaction,omitempty"`
 	// BlockedBy is omitted unless a transaction holds the last stable offset.
@@ -113,7 +115,11 @@ message.timestamp.before.max.ms and message.timestamp.after.max.ms reject record
 timestamp too far in the past or the future.
 
 conditional.append.enable=true lets Kafka clients name the offset that a record must get, in
-the header streamhouse-expected-offset.`,
+the header streamhouse-expected-offset.
+
+schema.validation=id rejects values that do not name a schema of the subject NAME-value, and
+schema.validation=payload also those that do not match it. observe only counts them.
+confluent.key.schema.validation=true validates keys too.`,
 		Example: `  streamhouse topic create events --partitions 12
   streamhouse topic create audit --config retention.ms=-1 --config max.message.bytes=65536
   streamhouse topic create prices --config cleanup.policy=compact`,
@@ -214,7 +220,7 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, 
 	for _, p := range t.Partitions {
 		pj := partitionJSON{
 			Partition: p.Number, ID: p.ID, Shard: p.Shard, Leader: p.Leader, Replicas: append([]string{}, p.Replicas...),
-			LogStartOffset: p.LogStartOffset, UploadedEndOffset: p.UploadedEndOffset,
+			LogStartOffset: p.LogStartOffset, UploadedEndOffset: p.UploadedEndOffset, Pinned: p.Pinned,
 			Segments: p.Segments, SegmentBytes: p.SegmentBytes, Compaction: newCompactionJSON(p.Compaction), BlockedBy: blockers[p.Number],
 		}
 		end := ""
@@ -222,7 +228,11 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, 
 			pj.HighWatermark, end = &n, fmt.Sprint(n)
 		}
 		j.Details = append(j.Details, pj)
-		rows.Add(pj.Partition, pj.Shard, a.leaderText(pj.Leader), strings.Join(pj.Replicas, ","), pj.LogStartOffset, end, pj.UploadedEndOffset, pj.Segments, output.Bytes(pj.SegmentBytes))
+		shard := fmt.Sprint(p.Shard)
+		if p.Pinned {
+			shard += " (pinned)"
+		}
+		rows.Add(pj.Partition, shard, a.leaderText(pj.Leader), strings.Join(pj.Replicas, ","), pj.LogStartOffset, end, pj.UploadedEndOffset, pj.Segments, output.Bytes(pj.SegmentBytes))
 	}
 	if f != output.Table {
 		return output.Write(a.stdout, f, j, nil, []string{j.Name})

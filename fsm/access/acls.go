@@ -34,7 +34,8 @@ const (
 	IdempotentWrite Operation = "idempotent-write"
 )
 
-// ResourceType is the type of resource that an ACL applies to. The types are the same as Kafka's.
+// ResourceType is the type of resource that an ACL applies to. All but Subjects are the same as
+// Kafka's.
 type ResourceType string
 
 // The resource types that requests use.
@@ -43,12 +44,13 @@ const (
 	Groups           ResourceType = "group"
 	Clusters         ResourceType = "cluster"
 	TransactionalIDs ResourceType = "transactional-id"
+	Subjects         ResourceType = "subject"
 )
 
 // The values that an ACL may contain.
 var (
 	operations    = []Operation{All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, IdempotentWrite}
-	resourceTypes = []ResourceType{Topics, Groups, Clusters, TransactionalIDs}
+	resourceTypes = []ResourceType{Topics, Groups, Clusters, TransactionalIDs, Subjects}
 )
 
 const (
@@ -59,6 +61,8 @@ const (
 
 	maxACLs          = 50_000
 	maxResourceBytes = 249
+	// maxSubjectBytes leaves room for a subject and its context.
+	maxSubjectBytes = 512
 )
 
 // ACL allows or denies an operation on a resource for a user.
@@ -114,7 +118,9 @@ func (a ACL) validate() error {
 		return reason.Invalid("name", "the name of the cluster resource must be %s", clusterName)
 	case a.Prefix && strings.Contains(a.Name, Wildcard):
 		return reason.Invalid("name", "invalid prefix %.64q: a prefix must not contain %s", a.Name, Wildcard)
-	case !isName(a.Name, maxResourceBytes, "._-") && a.Name != Wildcard:
+	case a.Type == Subjects && !isName(a.Name, maxSubjectBytes, "._-/:") && a.Name != Wildcard:
+		return reason.Invalid("name", "%.64q does not match [a-zA-Z0-9._/:-]{1,%d}", a.Name, maxSubjectBytes)
+	case a.Type != Subjects && !isName(a.Name, maxResourceBytes, "._-") && a.Name != Wildcard:
 		return reason.Invalid("name", "%.64q does not match [a-zA-Z0-9._-]{1,%d}", a.Name, maxResourceBytes)
 	}
 	return cmp.Or(oneOf("resource_type", a.Type, resourceTypes), oneOf("operation", a.Operation, operations))

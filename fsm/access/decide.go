@@ -3,6 +3,7 @@ package access
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -25,6 +26,9 @@ func Group(name string) Resource { return Resource{Type: Groups, Name: name} }
 
 // TransactionalID returns the resource for a transactional id.
 func TransactionalID(id string) Resource { return Resource{Type: TransactionalIDs, Name: id} }
+
+// Subject returns the resource for a subject of the schema registry. The name includes the qualifier of its context.
+func Subject(name string) Resource { return Resource{Type: Subjects, Name: name} }
 
 // AnyResource represents a resource whose name is not known yet. An operation on it is allowed if an ACL allows the
 // operation on at least one resource of the type.
@@ -61,16 +65,51 @@ func (s *State) Decide(user, host string, op Operation, r Resource) (allowed boo
 			return true, nil
 		}
 	}
-	v := verdict{user: user, host: host, op: op}
+	if r.Type == Subjects {
+		return s.decideSubject(verdict{user: user, host: host, op: op}, r)
+	}
+	v := s.collect(verdict{user: user, host: host, op: op}, r)
+	return v.result()
+}
+
+// decideSubject decides for a subject of the schema registry. The permission to write includes reading, because a
+// producer must look up the schemas with which it writes.
+func (s *State) decideSubject(v verdict, r Resource) (allowed bool, deniedBy *ACL) {
+	own := s.collectSubject(v, r)
+	if allowed, deniedBy = own.result(); allowed || deniedBy != nil || v.op != Read {
+		return allowed, deniedBy
+	}
+	v.op = Write
+	allowed, _ = s.decideSubject(v, r)
+	return allowed, nil
+}
+
+// collectSubject is collect for a subject. The subjects T-key and T-value of the default context inherit the ACLs of
+// topic T, and a deny on either resource wins.
+func (s *State) collectSubject(v verdict, r Resource) verdict {
+	own := s.collect(v, r)
+	if r.anyName && !own.allowed && own.deniedBy == nil {
+		return s.collect(v, AnyResource(Topics))
+	}
+	for _, suffix := range [...]string{"-key", "-value"} {
+		if topic, ok := strings.CutSuffix(r.Name, suffix); ok && isName(topic, maxResourceBytes, "._-") {
+			own = s.collect(own, Topic(topic))
+		}
+	}
+	return own
+}
+
+// collect adds the ACLs of a resource to a verdict.
+func (s *State) collect(v verdict, r Resource) verdict {
 	index := s.acls.index()
-	for _, principal := range [...]string{user, Wildcard} {
+	for _, principal := range [...]string{v.user, Wildcard} {
 		acls := index[aclKey{principal, r.Type}]
 		if acls == nil {
 			continue
 		}
 		v.add(acls.literal[Wildcard])
 		if r.anyName {
-			v.add(acls.allowsByHost[host])
+			v.add(acls.allowsByHost[v.host])
 			v.add(acls.allowsByHost[Wildcard])
 			continue
 		}
@@ -81,7 +120,7 @@ func (s *State) Decide(user, host string, op Operation, r Resource) (allowed boo
 			}
 		}
 	}
-	return v.allowed && v.deniedBy == nil, v.deniedBy
+	return v
 }
 
 // AdmitsAnonymous reports whether any ACL grants a permission to unauthenticated clients on a host.
@@ -99,6 +138,10 @@ type verdict struct {
 
 	allowed  bool
 	deniedBy *ACL
+}
+
+func (v *verdict) result() (allowed bool, deniedBy *ACL) {
+	return v.allowed && v.deniedBy == nil, v.deniedBy
 }
 
 func (v *verdict) add(acls []*ACL) {

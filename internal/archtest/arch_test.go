@@ -44,6 +44,7 @@ var areas = []area{
 	{"internal/iomutex", 0},
 	{"console", 0},          // static files; the application uses only the HTTP API
 	{"internal/cputime", 0}, // used by benchmarks
+	{"schema", 5},           // the schema languages, shared by the registry and the command line
 	{"storage/record", 5},   // the batch format, shared by the protocols and the log
 	{"storage/aborts", 15},  // combines the manifest with the indexes of segments
 	{"storage/", 10},
@@ -51,14 +52,17 @@ var areas = []area{
 	{"client", 10},
 	{"observability", 10},
 	{"auth", 15},
+	{"cluster/balancer", 21}, // nothing else in cluster/ may depend on it
 	{"cluster/", 20},
 	{"broker/health", 25},      // uses only the client
 	{"broker/offsetreset", 25}, // uses only the client
+	{"broker/slots", 26},
 	{"broker/txn", 27},
 	{"broker/group", 28}, // a pure state machine that shards apply
 	{"broker/charts", 28},
 	{"broker/inflight", 28},
 	{"broker/prefetch", 28},
+	{"broker/registry", 28},
 	{"broker/upload", 28},
 	{"broker/shard", 29},
 	{"broker/merge", 29},

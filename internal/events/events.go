@@ -23,6 +23,7 @@ const (
 	KindNode        Kind = "node"
 	KindRebalance   Kind = "rebalance"
 	KindRepair      Kind = "repair"
+	KindScaling     Kind = "scaling"
 	KindStorage     Kind = "storage"
 	KindTransaction Kind = "transaction"
 )

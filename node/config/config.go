@@ -50,6 +50,8 @@ type Config struct {
 	// BootstrapExpect is the number of new nodes required to bootstrap a cluster. Zero disables bootstrapping.
 	BootstrapExpect int
 	Shards          int
+	// AutoShards means that Shards is the default, so that a new cluster adds shards as nodes join.
+	AutoShards bool
 	// Rejoin lets a node that was removed from the cluster join again as a new node.
 	Rejoin bool
 
@@ -75,6 +77,8 @@ type Config struct {
 
 	ScrubBytesPerSecond int64
 	ScrubInterval       time.Duration
+
+	BalanceInterval time.Duration
 
 	TLS           certs.Settings
 	MetricsPublic bool
@@ -128,7 +132,7 @@ func (c *Config) settings() []setting {
 
 		{"grpc-addr", addr(&c.GRPCAddr), "127.0.0.1:50051", "listen address for gRPC clients"},
 		{"http-addr", addr(&c.HTTPAddr), "127.0.0.1:8080", "listen address for /metrics, /health, /live, /ready and /debug/pprof/, and for --http-api"},
-		{"http-api", boolean(&c.HTTPAPI), "false", "serve the JSON API at /api/v1/ and the console at /ui/ on --http-addr"},
+		{"http-api", boolean(&c.HTTPAPI), "false", "serve the JSON API at /api/v1/, the console at /ui/ and the schema registry on --http-addr"},
 		{"http-hosts", hosts(&c.HTTPHosts), "", "comma-separated host names, other than localhost, under which the API is reached if it needs neither TLS nor credentials"},
 		{"raft-addr", addr(&c.RaftAddr), "127.0.0.1:7000", "listen address for Raft and other node-to-node traffic"},
 		{"gossip-addr", addr(&c.GossipAddr), "127.0.0.1:7946", "listen address for gossip (TCP and UDP)"},
@@ -165,7 +169,7 @@ func (c *Config) settings() []setting {
 		{"join", list(&c.Join), "", "comma-separated gossip addresses of other nodes"},
 		{"bootstrap-expect", number(&c.BootstrapExpect, 1000), "", "bootstrap a new cluster once this many new nodes have discovered each other; 0 never bootstraps (default: 1 without --join, otherwise 0)"},
 		{"rejoin", boolean(&c.Rejoin), "false", "if this node was removed from the cluster, move its files aside and join as a new node; requires --join"},
-		{"shards", number(&c.Shards, 1024), "0", "number of shards in a new cluster; 0 means two per expected node, but at least 6"},
+		{"shards", number(&c.Shards, 1024), "0", "fixed number of shards in a new cluster; 0 means two per node, but at least 6, and more as nodes join"},
 
 		{"upload-bytes", size(&c.UploadBytes, kib, 4*gib), "64MiB", "upload a shard's records to the object store once this many bytes are pending"},
 		{"upload-interval", duration(&c.UploadInterval, 10*time.Millisecond, 24*time.Hour), "1m", "upload a shard's records once the oldest pending record is this old"},
@@ -199,6 +203,8 @@ func (c *Config) settings() []setting {
 
 		{"scrub-bytes-per-second", size(&c.ScrubBytesPerSecond, 0, tib), "8MiB", "rate at which the scrubber reads logs and objects to verify them; 0 disables scrubbing"},
 		{"scrub-interval", duration(&c.ScrubInterval, time.Second, 365*24*time.Hour), "7d", "time between the starts of two full scrubs"},
+
+		{"balance-interval", duration(&c.BalanceInterval, time.Second, 24*time.Hour), "5m", "time between two checks of the balancer; it acts on an imbalance after three checks, and leaves a moved partition in place for six"},
 
 		{"metrics-topics", topicFilter(&c.MetricsTopics), "", "topics whose full name matches this regular expression get their own metric series; the rest are aggregated as (other) (default: all topics)"},
 		{"log-format", choice(&c.LogFormat, "text", "json"), "text", "log format"},

@@ -41,7 +41,7 @@ func TestLoadDefaults(t *testing.T) {
 	require.Equal(t, Config{
 		NodeID: "n1", DataDir: "./data", ClusterName: "streamhouse",
 		GRPCAddr: "127.0.0.1:50051", HTTPAddr: "127.0.0.1:8080", RaftAddr: "127.0.0.1:7000", GossipAddr: "127.0.0.1:7946",
-		ObjectStore: "file://" + store, BootstrapExpect: 1, Shards: 6, KafkaPartitions: 1, TransactionMaxTimeout: time.Hour, TransactionConnectionRule: true,
+		ObjectStore: "file://" + store, BootstrapExpect: 1, Shards: 6, AutoShards: true, KafkaPartitions: 1, TransactionMaxTimeout: time.Hour, TransactionConnectionRule: true,
 		Settings: shard.Settings{
 			UploadBytes: 64 << 20, UploadInterval: time.Minute, GroupOffsetsRetention: 7 * 24 * time.Hour,
 			CheckpointBytes: 256 << 20, LogRetainBytes: 256 << 20, LogRetainAge: 24 * time.Hour, LogMaxBytes: 8 << 30, DiskMinFree: 1 << 30, TailBytes: 256 << 20,
@@ -51,7 +51,7 @@ func TestLoadDefaults(t *testing.T) {
 		Raft:         replica.Timeouts{Heartbeat: time.Second, Election: time.Second, Lease: 500 * time.Millisecond},
 		ReplaceAfter: 10 * time.Minute, ObjectStorePrice: 0.023, ObjectGrace: time.Hour,
 		MergeBytesPerSecond: 32 << 20, MergeMemory: 256 << 20, PurgeWithin: 24 * time.Hour,
-		ScrubBytesPerSecond: 8 << 20, ScrubInterval: 7 * 24 * time.Hour,
+		ScrubBytesPerSecond: 8 << 20, ScrubInterval: 7 * 24 * time.Hour, BalanceInterval: 5 * time.Minute,
 		InitialSecurity: "off", OIDC: auth.OIDC{Claim: "sub"}, LogFormat: "text", LogLevel: "info", TLS: certs.Settings{Mode: "off", NodeName: "node.streamhouse.streamhouse"},
 	}, c)
 }
@@ -93,6 +93,10 @@ func TestLoadSettingFormats(t *testing.T) {
 		"plain log variables": {
 			env: []string{"LOG_FORMAT=json", "LOG_LEVEL=debug", "STREAMHOUSE_LOG_LEVEL=warn"},
 			get: func(c Config) any { return c.LogFormat + " " + c.LogLevel }, want: "json warn",
+		},
+		"an explicit shard count is fixed": {
+			flags: map[string]string{"shards": "6"},
+			get:   func(c Config) any { return c.AutoShards }, want: false,
 		},
 		"shards of a large cluster": {
 			flags: map[string]string{"bootstrap-expect": "5", "object-store": store},
@@ -248,7 +252,7 @@ func TestTableIsComplete(t *testing.T) {
 			fields[rv.Type().Field(i).Name] = rv.Field(i).Addr().Pointer()
 		}
 	}
-	for _, name := range []string{"Settings", "Raft", "TLS", "OIDC", "given", "Commit"} {
+	for _, name := range []string{"Settings", "Raft", "TLS", "OIDC", "given", "Commit", "AutoShards"} {
 		require.Contains(t, fields, name)
 		delete(fields, name) // a nested struct, or not a setting
 	}

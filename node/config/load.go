@@ -170,7 +170,7 @@ func (c *Config) complete(src Sources, env map[string]string, file map[string]fi
 		c.BootstrapExpect = 1
 	}
 	if c.Shards == 0 {
-		c.Shards = max(6, 2*c.BootstrapExpect)
+		c.Shards, c.AutoShards = max(6, 2*c.BootstrapExpect), true
 	}
 	if c.ObjectStore != "" {
 		return nil

@@ -19,6 +19,8 @@ type Limits struct {
 	AllowTransactional bool
 	// AllowControl accepts a transaction marker, which only the broker may create. It requires AllowTransactional.
 	AllowControl bool
+	// Inspector may be nil.
+	Inspector Inspector
 }
 
 // MaxDecompressedBytes limits the decompressed size of a batch's records regardless of Limits, so that every batch that
@@ -127,6 +129,9 @@ func (b Batch) checkRecords(data []byte, l Limits) (Stats, error) {
 		}
 		if l.RequireKeys && v.key == nil {
 			keyless = append(keyless, i)
+		}
+		if l.Inspector != nil {
+			l.Inspector.Inspect(i, v.key, v.value, v.encodedHeaders())
 		}
 		timestampMs, ok := timestamp(base, v.timestampDelta)
 		if !ok {

@@ -26,6 +26,8 @@ type KafkaRules struct {
 	AppendTime bool
 	// MinTimestampMs and MaxTimestampMs are the inclusive range of valid timestamps. A timestamp of -1 is always valid.
 	MinTimestampMs, MaxTimestampMs int64
+	// Inspector may be nil.
+	Inspector Inspector
 }
 
 // Normalize validates a batch from Parse in the same way as an Apache Kafka broker, and returns a batch that passes
@@ -110,6 +112,9 @@ func (b Batch) validateRecords(data []byte, r *KafkaRules, badType bool) (stats 
 		}
 		if violation := r.violation(v.key, timestampMs, badType); violation != 0 {
 			invalid = invalid.add(InvalidRecord{Index: i, Violation: violation, TimestampMs: timestampMs})
+		}
+		if r.Inspector != nil {
+			r.Inspector.Inspect(i, v.key, v.value, v.encodedHeaders())
 		}
 		dense = dense && v.offsetDelta == i
 		stats.OldestMs, stats.NewestMs = min(stats.OldestMs, timestampMs), max(stats.NewestMs, timestampMs)

@@ -25,6 +25,7 @@ type recordView struct {
 	key, value     []byte
 	numHeaders     int
 	headers        cursor
+	headersStart   int // the position of the first header in headers
 }
 
 // next reads the record at c into v, except for its headers. The position in an error is relative to the start of the
@@ -52,7 +53,7 @@ func (v *recordView) next(c *cursor) error {
 		return corrupt(r.pos, "%s", r.failure)
 	}
 	c.pos += length
-	v.numHeaders, v.headers = n, r
+	v.numHeaders, v.headers, v.headersStart = n, r, r.pos
 	return nil
 }
 
@@ -67,6 +68,9 @@ func (v *recordView) header() (key, value []byte, err error) {
 	}
 	return key, value, nil
 }
+
+// encodedHeaders returns all headers of a record that has passed check.
+func (v *recordView) encodedHeaders() EncodedHeaders { return v.headers.buf[v.headersStart:] }
 
 // end checks that the record has no bytes after its headers.
 func (v *recordView) end() error {

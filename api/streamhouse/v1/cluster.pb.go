@@ -133,8 +133,8 @@ type GetClusterStatusResponse struct {
 	Founding *Founding `protobuf:"bytes,9,opt,name=founding,proto3" json:"founding,omitempty"`
 	// The nodes that gossip reports as alive but that are not registered with the cluster yet.
 	JoiningNodes []string `protobuf:"bytes,10,rep,name=joining_nodes,json=joiningNodes,proto3" json:"joining_nodes,omitempty"`
-	// The configured number of shards, or 0 if the node is too old to report it. Shortly after bootstrap, the shards
-	// field may list fewer.
+	// The number of shards that are not retired, or 0 if the node is too old to report it. Shortly after a shard is added,
+	// the shards field may list fewer.
 	WantedShards uint32 `protobuf:"varint,11,opt,name=wanted_shards,json=wantedShards,proto3" json:"wanted_shards,omitempty"`
 	// True if the responding node could not catch up with the metadata group, so this response may be stale.
 	Outdated bool `protobuf:"varint,12,opt,name=outdated,proto3" json:"outdated,omitempty"`
@@ -765,7 +765,9 @@ type ShardStatus struct {
 	// The size of the committed data that is not in the object store yet.
 	UploadBacklogBytes int64 `protobuf:"varint,6,opt,name=upload_backlog_bytes,json=uploadBacklogBytes,proto3" json:"upload_backlog_bytes,omitempty"`
 	// The size of the leader's local log.
-	LogBytes      int64 `protobuf:"varint,7,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	LogBytes int64 `protobuf:"varint,7,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	// "active", "starting" or "draining". Empty if the responding node is too old to report it.
+	State         string `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -847,6 +849,13 @@ func (x *ShardStatus) GetLogBytes() int64 {
 		return x.LogBytes
 	}
 	return 0
+}
+
+func (x *ShardStatus) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
 }
 
 // ReplicaStatus describes one replica of a shard.
@@ -1026,7 +1035,7 @@ type ClusterEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The clock of the node that saw the event first, in milliseconds since the Unix epoch.
 	TimeMs int64 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// "election", "node", "rebalance", "repair", "storage" or "transaction".
+	// "election", "node", "rebalance", "repair", "storage", "transaction" or "scaling".
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// "info", "warning" or "error".
 	Severity string `protobuf:"bytes,3,opt,name=severity,proto3" json:"severity,omitempty"`
@@ -1962,7 +1971,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xfc\x01\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x92\x02\n" +
 	"\vShardStatus\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -1970,7 +1979,8 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\breplicas\x18\x04 \x03(\v2\x1d.streamhouse.v1.ReplicaStatusR\breplicas\x12!\n" +
 	"\fcommit_index\x18\x05 \x01(\x04R\vcommitIndex\x120\n" +
 	"\x14upload_backlog_bytes\x18\x06 \x01(\x03R\x12uploadBacklogBytes\x12\x1b\n" +
-	"\tlog_bytes\x18\a \x01(\x03R\blogBytes\"\x80\x01\n" +
+	"\tlog_bytes\x18\a \x01(\x03R\blogBytes\x12\x14\n" +
+	"\x05state\x18\b \x01(\tR\x05state\"\x80\x01\n" +
 	"\rReplicaStatus\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +

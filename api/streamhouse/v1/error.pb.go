@@ -139,6 +139,20 @@ const (
 	// ABORTED: the partition does not end at the offset that a conditional write expects. Nothing was written. Metadata:
 	// partition, expected_offset, log_end_offset.
 	ErrorReason_ERROR_REASON_OFFSET_CONFLICT ErrorReason = 53
+	// NOT_FOUND: the subject, version, schema or setting does not exist in the schema registry. Metadata: error_code.
+	ErrorReason_ERROR_REASON_SCHEMA_NOT_FOUND ErrorReason = 54
+	// INVALID_ARGUMENT: the schema cannot be parsed, has an unknown reference or exceeds a limit. Metadata: error_code.
+	ErrorReason_ERROR_REASON_INVALID_SCHEMA ErrorReason = 55
+	// FAILED_PRECONDITION: the schema violates the compatibility level of the subject. Metadata: error_code.
+	ErrorReason_ERROR_REASON_INCOMPATIBLE_SCHEMA ErrorReason = 56
+	// FAILED_PRECONDITION: a mode, a reference or a limit of the schema registry prevents the change. Metadata: error_code.
+	ErrorReason_ERROR_REASON_SCHEMA_CHANGE_NOT_PERMITTED ErrorReason = 57
+	// INVALID_ARGUMENT: a record fails the schema validation of its topic. Nothing in its batch was written.
+	ErrorReason_ERROR_REASON_INVALID_RECORD ErrorReason = 58
+	// Used only between nodes: the partition or consumer group slot is moving, or belongs to another shard.
+	ErrorReason_ERROR_REASON_MOVED ErrorReason = 59
+	// FAILED_PRECONDITION: the state of a shard or of another move prevents the move or the change of a shard.
+	ErrorReason_ERROR_REASON_CANNOT_MOVE ErrorReason = 60
 )
 
 // Enum value maps for ErrorReason.
@@ -198,62 +212,76 @@ var (
 		51: "ERROR_REASON_TRANSACTION_NOT_FOUND",
 		52: "ERROR_REASON_TOO_MANY_TRANSACTIONS",
 		53: "ERROR_REASON_OFFSET_CONFLICT",
+		54: "ERROR_REASON_SCHEMA_NOT_FOUND",
+		55: "ERROR_REASON_INVALID_SCHEMA",
+		56: "ERROR_REASON_INCOMPATIBLE_SCHEMA",
+		57: "ERROR_REASON_SCHEMA_CHANGE_NOT_PERMITTED",
+		58: "ERROR_REASON_INVALID_RECORD",
+		59: "ERROR_REASON_MOVED",
+		60: "ERROR_REASON_CANNOT_MOVE",
 	}
 	ErrorReason_value = map[string]int32{
-		"ERROR_REASON_UNSPECIFIED":               0,
-		"ERROR_REASON_INVALID_FIELD":             1,
-		"ERROR_REASON_TOPIC_NOT_FOUND":           2,
-		"ERROR_REASON_PARTITION_NOT_FOUND":       3,
-		"ERROR_REASON_NODE_NOT_FOUND":            4,
-		"ERROR_REASON_SHARD_NOT_FOUND":           5,
-		"ERROR_REASON_TOPIC_EXISTS":              6,
-		"ERROR_REASON_CORRUPT_BATCH":             7,
-		"ERROR_REASON_RECORD_TOO_LARGE":          8,
-		"ERROR_REASON_REQUEST_TOO_LARGE":         9,
-		"ERROR_REASON_OFFSET_OUT_OF_RANGE":       10,
-		"ERROR_REASON_OUT_OF_ORDER_SEQUENCE":     11,
-		"ERROR_REASON_PRODUCER_FENCED":           12,
-		"ERROR_REASON_UNKNOWN_PRODUCER":          13,
-		"ERROR_REASON_DUPLICATE_SEQUENCE":        14,
-		"ERROR_REASON_NO_LEADER":                 15,
-		"ERROR_REASON_NOT_LEADER":                16,
-		"ERROR_REASON_SHUTTING_DOWN":             17,
-		"ERROR_REASON_OUTCOME_UNKNOWN":           18,
-		"ERROR_REASON_LOG_FULL":                  19,
-		"ERROR_REASON_DISK_FULL":                 20,
-		"ERROR_REASON_TOO_MANY_INFLIGHT_BYTES":   21,
-		"ERROR_REASON_OBJECT_STORE_UNAVAILABLE":  22,
-		"ERROR_REASON_CORRUPT_DATA":              23,
-		"ERROR_REASON_DEADLINE_EXCEEDED":         24,
-		"ERROR_REASON_CANNOT_PLACE_REPLICAS":     25,
-		"ERROR_REASON_REPLICA_NOT_READY":         26,
-		"ERROR_REASON_NODE_ID_IN_USE":            27,
-		"ERROR_REASON_WRONG_CLUSTER":             28,
-		"ERROR_REASON_INTERNAL":                  29,
-		"ERROR_REASON_CANCELED":                  30,
-		"ERROR_REASON_WRONG_NODE_STATE":          31,
-		"ERROR_REASON_UNKNOWN_MEMBER":            32,
-		"ERROR_REASON_FENCED_MEMBER_EPOCH":       33,
-		"ERROR_REASON_INSTANCE_ID_IN_USE":        34,
-		"ERROR_REASON_PARTITION_NOT_OWNED":       35,
-		"ERROR_REASON_GROUP_NOT_FOUND":           36,
-		"ERROR_REASON_GROUP_NOT_EMPTY":           37,
-		"ERROR_REASON_GROUP_FULL":                38,
-		"ERROR_REASON_COORDINATOR_FULL":          39,
-		"ERROR_REASON_FEATURE_LEVEL_TOO_LOW":     40,
-		"ERROR_REASON_STALE_COMMIT":              41,
-		"ERROR_REASON_UNAUTHENTICATED":           42,
-		"ERROR_REASON_PERMISSION_DENIED":         43,
-		"ERROR_REASON_USER_NOT_FOUND":            44,
-		"ERROR_REASON_TOKEN_NOT_FOUND":           45,
-		"ERROR_REASON_USER_EXISTS":               46,
-		"ERROR_REASON_NO_ADMINISTRATOR":          47,
-		"ERROR_REASON_INVALID_TRANSACTION_STATE": 48,
-		"ERROR_REASON_CONCURRENT_TRANSACTIONS":   49,
-		"ERROR_REASON_TRANSACTION_ABORTED":       50,
-		"ERROR_REASON_TRANSACTION_NOT_FOUND":     51,
-		"ERROR_REASON_TOO_MANY_TRANSACTIONS":     52,
-		"ERROR_REASON_OFFSET_CONFLICT":           53,
+		"ERROR_REASON_UNSPECIFIED":                 0,
+		"ERROR_REASON_INVALID_FIELD":               1,
+		"ERROR_REASON_TOPIC_NOT_FOUND":             2,
+		"ERROR_REASON_PARTITION_NOT_FOUND":         3,
+		"ERROR_REASON_NODE_NOT_FOUND":              4,
+		"ERROR_REASON_SHARD_NOT_FOUND":             5,
+		"ERROR_REASON_TOPIC_EXISTS":                6,
+		"ERROR_REASON_CORRUPT_BATCH":               7,
+		"ERROR_REASON_RECORD_TOO_LARGE":            8,
+		"ERROR_REASON_REQUEST_TOO_LARGE":           9,
+		"ERROR_REASON_OFFSET_OUT_OF_RANGE":         10,
+		"ERROR_REASON_OUT_OF_ORDER_SEQUENCE":       11,
+		"ERROR_REASON_PRODUCER_FENCED":             12,
+		"ERROR_REASON_UNKNOWN_PRODUCER":            13,
+		"ERROR_REASON_DUPLICATE_SEQUENCE":          14,
+		"ERROR_REASON_NO_LEADER":                   15,
+		"ERROR_REASON_NOT_LEADER":                  16,
+		"ERROR_REASON_SHUTTING_DOWN":               17,
+		"ERROR_REASON_OUTCOME_UNKNOWN":             18,
+		"ERROR_REASON_LOG_FULL":                    19,
+		"ERROR_REASON_DISK_FULL":                   20,
+		"ERROR_REASON_TOO_MANY_INFLIGHT_BYTES":     21,
+		"ERROR_REASON_OBJECT_STORE_UNAVAILABLE":    22,
+		"ERROR_REASON_CORRUPT_DATA":                23,
+		"ERROR_REASON_DEADLINE_EXCEEDED":           24,
+		"ERROR_REASON_CANNOT_PLACE_REPLICAS":       25,
+		"ERROR_REASON_REPLICA_NOT_READY":           26,
+		"ERROR_REASON_NODE_ID_IN_USE":              27,
+		"ERROR_REASON_WRONG_CLUSTER":               28,
+		"ERROR_REASON_INTERNAL":                    29,
+		"ERROR_REASON_CANCELED":                    30,
+		"ERROR_REASON_WRONG_NODE_STATE":            31,
+		"ERROR_REASON_UNKNOWN_MEMBER":              32,
+		"ERROR_REASON_FENCED_MEMBER_EPOCH":         33,
+		"ERROR_REASON_INSTANCE_ID_IN_USE":          34,
+		"ERROR_REASON_PARTITION_NOT_OWNED":         35,
+		"ERROR_REASON_GROUP_NOT_FOUND":             36,
+		"ERROR_REASON_GROUP_NOT_EMPTY":             37,
+		"ERROR_REASON_GROUP_FULL":                  38,
+		"ERROR_REASON_COORDINATOR_FULL":            39,
+		"ERROR_REASON_FEATURE_LEVEL_TOO_LOW":       40,
+		"ERROR_REASON_STALE_COMMIT":                41,
+		"ERROR_REASON_UNAUTHENTICATED":             42,
+		"ERROR_REASON_PERMISSION_DENIED":           43,
+		"ERROR_REASON_USER_NOT_FOUND":              44,
+		"ERROR_REASON_TOKEN_NOT_FOUND":             45,
+		"ERROR_REASON_USER_EXISTS":                 46,
+		"ERROR_REASON_NO_ADMINISTRATOR":            47,
+		"ERROR_REASON_INVALID_TRANSACTION_STATE":   48,
+		"ERROR_REASON_CONCURRENT_TRANSACTIONS":     49,
+		"ERROR_REASON_TRANSACTION_ABORTED":         50,
+		"ERROR_REASON_TRANSACTION_NOT_FOUND":       51,
+		"ERROR_REASON_TOO_MANY_TRANSACTIONS":       52,
+		"ERROR_REASON_OFFSET_CONFLICT":             53,
+		"ERROR_REASON_SCHEMA_NOT_FOUND":            54,
+		"ERROR_REASON_INVALID_SCHEMA":              55,
+		"ERROR_REASON_INCOMPATIBLE_SCHEMA":         56,
+		"ERROR_REASON_SCHEMA_CHANGE_NOT_PERMITTED": 57,
+		"ERROR_REASON_INVALID_RECORD":              58,
+		"ERROR_REASON_MOVED":                       59,
+		"ERROR_REASON_CANNOT_MOVE":                 60,
 	}
 )
 
@@ -368,7 +396,7 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\bmetadata\x18\x04 \x03(\v2#.streamhouse.v1.Error.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xd9\x0e\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xc8\x10\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x12 \n" +
@@ -424,7 +452,14 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	" ERROR_REASON_TRANSACTION_ABORTED\x102\x12&\n" +
 	"\"ERROR_REASON_TRANSACTION_NOT_FOUND\x103\x12&\n" +
 	"\"ERROR_REASON_TOO_MANY_TRANSACTIONS\x104\x12 \n" +
-	"\x1cERROR_REASON_OFFSET_CONFLICT\x105BEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\x1cERROR_REASON_OFFSET_CONFLICT\x105\x12!\n" +
+	"\x1dERROR_REASON_SCHEMA_NOT_FOUND\x106\x12\x1f\n" +
+	"\x1bERROR_REASON_INVALID_SCHEMA\x107\x12$\n" +
+	" ERROR_REASON_INCOMPATIBLE_SCHEMA\x108\x12,\n" +
+	"(ERROR_REASON_SCHEMA_CHANGE_NOT_PERMITTED\x109\x12\x1f\n" +
+	"\x1bERROR_REASON_INVALID_RECORD\x10:\x12\x16\n" +
+	"\x12ERROR_REASON_MOVED\x10;\x12\x1c\n" +
+	"\x18ERROR_REASON_CANNOT_MOVE\x10<BEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_error_proto_rawDescOnce sync.Once

@@ -1020,7 +1020,7 @@ type Acl struct {
 	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	// The client's IP address. An empty string or "*" matches any address.
 	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// One of "topic", "group", "cluster" or "transactional-id".
+	// One of "topic", "group", "cluster", "transactional-id" or "subject".
 	ResourceType string `protobuf:"bytes,3,opt,name=resource_type,json=resourceType,proto3" json:"resource_type,omitempty"`
 	// The name of the resource, or "*" for all resources of the type. It may be empty for the type "cluster".
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`

@@ -135,7 +135,9 @@ type Partition struct {
 	// The IDs of the nodes that hold a replica.
 	Replicas []string `protobuf:"bytes,9,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// Set if the request has include_compaction, and the topic's cleanup.policy includes "compact".
-	Compaction    *PartitionCompaction `protobuf:"bytes,10,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	Compaction *PartitionCompaction `protobuf:"bytes,10,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	// True if the balancer must not move the partition.
+	Pinned        bool `protobuf:"varint,11,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +240,13 @@ func (x *Partition) GetCompaction() *PartitionCompaction {
 		return x.Compaction
 	}
 	return nil
+}
+
+func (x *Partition) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
 }
 
 // PartitionCompaction describes how far a partition is compacted. It covers only the uploaded records. Times are in
@@ -1039,7 +1048,7 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfb\x02\n" +
 	"\tPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -1053,7 +1062,8 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"compaction\x18\n" +
 	" \x01(\v2#.streamhouse.v1.PartitionCompactionR\n" +
-	"compaction\"\xbd\x02\n" +
+	"compaction\x12\x16\n" +
+	"\x06pinned\x18\v \x01(\bR\x06pinned\"\xbd\x02\n" +
 	"\x13PartitionCompaction\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12 \n" +
 	"\vexplanation\x18\x02 \x01(\tR\vexplanation\x120\n" +

@@ -57,6 +57,9 @@ type SyncResult struct {
 type Store interface {
 	// Ready returns nil if this replica leads its shard.
 	Ready() error
+	// Tenure returns an error unless the shard holds a group. The number changes whenever the group may have been in
+	// another shard, which makes its in-memory state stale.
+	Tenure(group string) (uint64, error)
 	// SaveClassic stores a generation of a group.
 	SaveClassic(ctx context.Context, group string, s *State) error
 	// LoadClassic returns the latest generation of a group, or nil if there is none.
@@ -86,46 +89,90 @@ func NewCoordinator(s Store, log *slog.Logger) *Coordinator {
 // Start loads the latest stored generation of each group. Call it when this replica becomes the leader.
 func (c *Coordinator) Start() {
 	c.Stop()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, name := range c.store.ClassicGroups() {
-		c.groupLocked(name)
-	}
+	c.FollowMoves()
 }
 
 // Stop fails all waiting requests and drops the groups. Call it when this replica loses leadership.
 func (c *Coordinator) Stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, g := range c.groups {
-		for _, m := range g.members {
-			m.fail(ErrNotCoordinator)
-		}
+	for name, g := range c.groups {
+		c.dropLocked(name, g)
 	}
-	clear(c.groups)
 }
 
-func (c *Coordinator) groupLocked(name string) *liveGroup {
-	g := c.groups[name]
-	if g == nil {
-		g = newLiveGroup(c.store.LoadClassic(name), time.Now(), c.log.With("group", name))
-		if c.OnRebalance != nil {
-			g.onRebalance = func(s RebalanceStart) { c.OnRebalance(name, s) }
+// FollowMoves acts like Stop for the groups that have left the shard, and like Start for those that have arrived.
+func (c *Coordinator) FollowMoves() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, g := range c.groups {
+		if c.checkTenure(name, g.tenure) != nil {
+			c.dropLocked(name, g)
 		}
-		c.groups[name] = g
 	}
-	return g
+	for _, name := range c.store.ClassicGroups() {
+		_, _ = c.groupLocked(name) // fails for a group that is leaving
+	}
+}
+
+func (c *Coordinator) dropLocked(name string, g *liveGroup) {
+	for _, m := range g.members {
+		m.fail(ErrNotCoordinator)
+	}
+	delete(c.groups, name)
+}
+
+// checkTenure returns an error unless the shard has held a group ever since Store.Tenure returned tenure.
+func (c *Coordinator) checkTenure(name string, tenure uint64) error {
+	now, err := c.store.Tenure(name)
+	if err == nil && now != tenure {
+		return ErrNotCoordinator
+	}
+	return err
+}
+
+// groupLocked returns the in-memory state of a group, and loads it if necessary. It fails unless the shard holds the
+// group.
+func (c *Coordinator) groupLocked(name string) (*liveGroup, error) {
+	tenure, err := c.store.Tenure(name)
+	if g := c.groups[name]; g != nil {
+		if err == nil && g.tenure == tenure {
+			return g, nil
+		}
+		c.dropLocked(name, g)
+	}
+	if err != nil {
+		return nil, err
+	}
+	stored := c.store.LoadClassic(name)
+	if err := c.checkTenure(name, tenure); err != nil {
+		return nil, err // the group may have looked empty because it has just left
+	}
+	g := newLiveGroup(stored, time.Now(), c.log.With("group", name))
+	if g.tenure = tenure; c.OnRebalance != nil {
+		g.onRebalance = func(s RebalanceStart) { c.OnRebalance(name, s) }
+	}
+	c.groups[name] = g
+	return g, nil
+}
+
+// serveLocked is like groupLocked, but also fails unless this replica leads the shard.
+func (c *Coordinator) serveLocked(name string) (*liveGroup, error) {
+	if err := c.store.Ready(); err != nil {
+		return nil, err
+	}
+	return c.groupLocked(name)
 }
 
 // Join adds a member to a group and waits until all members have joined. If it returns ErrMemberIDRequired, the result
 // contains the new member id.
 func (c *Coordinator) Join(ctx context.Context, r *Join) (JoinResult, error) {
 	c.mu.Lock()
-	if err := c.store.Ready(); err != nil {
+	g, err := c.serveLocked(r.Group)
+	if err != nil {
 		c.mu.Unlock()
 		return JoinResult{}, err
 	}
-	g := c.groupLocked(r.Group)
 	wait, result, err := g.join(r, time.Now())
 	c.mu.Unlock()
 	if err == nil && result != nil {
@@ -164,11 +211,11 @@ func (c *Coordinator) abandon(name string, wait chan JoinResult) {
 // argument is used only if the member is the group leader.
 func (c *Coordinator) Sync(ctx context.Context, name string, by MemberRef, assignments map[string][]byte) (SyncResult, error) {
 	c.mu.Lock()
-	if err := c.store.Ready(); err != nil {
+	g, err := c.serveLocked(name)
+	if err != nil {
 		c.mu.Unlock()
 		return SyncResult{}, err
 	}
-	g := c.groupLocked(name)
 	m, err := g.check(by)
 	switch {
 	case err != nil:
@@ -261,10 +308,11 @@ func (c *Coordinator) Leave(ctx context.Context, name string, by MemberRef) erro
 func (c *Coordinator) withGroup(name string, f func(*liveGroup) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.store.Ready(); err != nil {
+	g, err := c.serveLocked(name)
+	if err != nil {
 		return err
 	}
-	return f(c.groupLocked(name))
+	return f(g)
 }
 
 // ExpireSessions removes a group's members whose sessions have expired, without waiting for the next Tick. It persists

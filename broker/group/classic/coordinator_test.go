@@ -44,6 +44,8 @@ func (s *memStore) SaveClassic(_ context.Context, group string, state *State) er
 	return nil
 }
 
+func (*memStore) Tenure(string) (uint64, error) { return 0, nil }
+
 func (s *memStore) LoadClassic(group string) *State {
 	s.mu.Lock()
 	defer s.mu.Unlock()

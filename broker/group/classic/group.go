@@ -46,6 +46,7 @@ type liveGroup struct {
 	State
 
 	log     *slog.Logger // includes the group name
+	tenure  uint64       // see Store.Tenure
 	phase   phase
 	members []*member            // in join order
 	pending map[string]time.Time // issued member ids that have not joined yet, with their expiry times

@@ -24,7 +24,11 @@ func (c *Coordinator) save(ctx context.Context, name string, g *liveGroup) error
 	if s == nil {
 		return nil // a concurrent call has persisted it
 	}
-	if stored := c.store.LoadClassic(name); len(s.Members) > 0 || stored != nil && len(stored.Members) > 0 {
+	stored := c.store.LoadClassic(name)
+	if err := c.checkTenure(name, g.tenure); err != nil {
+		return err
+	}
+	if len(s.Members) > 0 || stored != nil && len(stored.Members) > 0 {
 		if err := c.store.SaveClassic(ctx, name, s); err != nil {
 			return err
 		}
@@ -89,6 +93,9 @@ func (c *Coordinator) saveAssigned(ctx context.Context, name string, g *liveGrou
 	c.mu.Unlock()
 	if !current {
 		return nil
+	}
+	if err := c.checkTenure(name, g.tenure); err != nil {
+		return err
 	}
 	if err := c.store.SaveClassic(ctx, name, s); err != nil {
 		return err

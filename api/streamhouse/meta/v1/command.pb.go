@@ -35,7 +35,7 @@ const (
 	// The segment does not start at the partition's uploaded end offset. For ReplaceSegments and MergeSegments: the
 	// segments to be replaced have changed, or the new segment is not a valid replacement for them.
 	SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE SegmentOutcome = 3
-	// The partition is deleted or unknown.
+	// The partition is deleted or unknown, or belongs to another shard.
 	SegmentOutcome_SEGMENT_OUTCOME_NO_PARTITION SegmentOutcome = 4
 )
 
@@ -112,7 +112,16 @@ type Command struct {
 	//	*Command_MergeSegments
 	//	*Command_NoteCompaction
 	//	*Command_ExpireTombstones
+	//	*Command_ChangeSchemas
+	//	*Command_SchemasSaved
 	//	*Command_AlterGroupConfig
+	//	*Command_AddShard
+	//	*Command_SetShardState
+	//	*Command_SetScaling
+	//	*Command_StartMove
+	//	*Command_FinishMove
+	//	*Command_CancelMove
+	//	*Command_PinPartitions
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -362,10 +371,91 @@ func (x *Command) GetExpireTombstones() *ExpireTombstones {
 	return nil
 }
 
+func (x *Command) GetChangeSchemas() *ChangeSchemas {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ChangeSchemas); ok {
+			return x.ChangeSchemas
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSchemasSaved() *SchemasSaved {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SchemasSaved); ok {
+			return x.SchemasSaved
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAlterGroupConfig() *AlterGroupConfig {
 	if x != nil {
 		if x, ok := x.Command.(*Command_AlterGroupConfig); ok {
 			return x.AlterGroupConfig
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAddShard() *AddShard {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AddShard); ok {
+			return x.AddShard
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetShardState() *SetShardState {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetShardState); ok {
+			return x.SetShardState
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetScaling() *SetScaling {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetScaling); ok {
+			return x.SetScaling
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetStartMove() *StartMove {
+	if x != nil {
+		if x, ok := x.Command.(*Command_StartMove); ok {
+			return x.StartMove
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetFinishMove() *FinishMove {
+	if x != nil {
+		if x, ok := x.Command.(*Command_FinishMove); ok {
+			return x.FinishMove
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCancelMove() *CancelMove {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CancelMove); ok {
+			return x.CancelMove
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPinPartitions() *PinPartitions {
+	if x != nil {
+		if x, ok := x.Command.(*Command_PinPartitions); ok {
+			return x.PinPartitions
 		}
 	}
 	return nil
@@ -467,8 +557,44 @@ type Command_ExpireTombstones struct {
 	ExpireTombstones *ExpireTombstones `protobuf:"bytes,23,opt,name=expire_tombstones,json=expireTombstones,proto3,oneof"`
 }
 
+type Command_ChangeSchemas struct {
+	ChangeSchemas *ChangeSchemas `protobuf:"bytes,24,opt,name=change_schemas,json=changeSchemas,proto3,oneof"`
+}
+
+type Command_SchemasSaved struct {
+	SchemasSaved *SchemasSaved `protobuf:"bytes,25,opt,name=schemas_saved,json=schemasSaved,proto3,oneof"`
+}
+
 type Command_AlterGroupConfig struct {
 	AlterGroupConfig *AlterGroupConfig `protobuf:"bytes,30,opt,name=alter_group_config,json=alterGroupConfig,proto3,oneof"`
+}
+
+type Command_AddShard struct {
+	AddShard *AddShard `protobuf:"bytes,31,opt,name=add_shard,json=addShard,proto3,oneof"`
+}
+
+type Command_SetShardState struct {
+	SetShardState *SetShardState `protobuf:"bytes,32,opt,name=set_shard_state,json=setShardState,proto3,oneof"`
+}
+
+type Command_SetScaling struct {
+	SetScaling *SetScaling `protobuf:"bytes,33,opt,name=set_scaling,json=setScaling,proto3,oneof"`
+}
+
+type Command_StartMove struct {
+	StartMove *StartMove `protobuf:"bytes,34,opt,name=start_move,json=startMove,proto3,oneof"`
+}
+
+type Command_FinishMove struct {
+	FinishMove *FinishMove `protobuf:"bytes,35,opt,name=finish_move,json=finishMove,proto3,oneof"`
+}
+
+type Command_CancelMove struct {
+	CancelMove *CancelMove `protobuf:"bytes,36,opt,name=cancel_move,json=cancelMove,proto3,oneof"`
+}
+
+type Command_PinPartitions struct {
+	PinPartitions *PinPartitions `protobuf:"bytes,37,opt,name=pin_partitions,json=pinPartitions,proto3,oneof"`
 }
 
 func (*Command_InitCluster) isCommand_Command() {}
@@ -517,7 +643,25 @@ func (*Command_NoteCompaction) isCommand_Command() {}
 
 func (*Command_ExpireTombstones) isCommand_Command() {}
 
+func (*Command_ChangeSchemas) isCommand_Command() {}
+
+func (*Command_SchemasSaved) isCommand_Command() {}
+
 func (*Command_AlterGroupConfig) isCommand_Command() {}
+
+func (*Command_AddShard) isCommand_Command() {}
+
+func (*Command_SetShardState) isCommand_Command() {}
+
+func (*Command_SetScaling) isCommand_Command() {}
+
+func (*Command_StartMove) isCommand_Command() {}
+
+func (*Command_FinishMove) isCommand_Command() {}
+
+func (*Command_CancelMove) isCommand_Command() {}
+
+func (*Command_PinPartitions) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -570,13 +714,16 @@ type InitCluster struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ClusterName string                 `protobuf:"bytes,2,opt,name=cluster_name,json=clusterName,proto3" json:"cluster_name,omitempty"`
-	// The number of shards, from 1 to 1024. It also determines which shard stores each of the 64 consumer group slots:
-	// the slot number modulo shards.
+	// The number of shards, from 1 to 1024. It also determines which shard first stores each of the 64 consumer group
+	// slots: the slot number modulo shards.
 	Shards      uint32 `protobuf:"varint,3,opt,name=shards,proto3" json:"shards,omitempty"`
 	ObjectStore string `protobuf:"bytes,4,opt,name=object_store,json=objectStore,proto3" json:"object_store,omitempty"`
 	TimeMs      int64  `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// If "observe" or "enforce", the cluster starts in this security mode and at feature level 7.
-	SecurityMode  string `protobuf:"bytes,6,opt,name=security_mode,json=securityMode,proto3" json:"security_mode,omitempty"`
+	SecurityMode string `protobuf:"bytes,6,opt,name=security_mode,json=securityMode,proto3" json:"security_mode,omitempty"`
+	// The initial scaling settings. Older releases ignore them, which is harmless because no command's outcome depends on
+	// them.
+	Scaling       *SetScaling `protobuf:"bytes,7,opt,name=scaling,proto3" json:"scaling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,6 +798,13 @@ func (x *InitCluster) GetSecurityMode() string {
 		return x.SecurityMode
 	}
 	return ""
+}
+
+func (x *InitCluster) GetScaling() *SetScaling {
+	if x != nil {
+		return x.Scaling
+	}
+	return nil
 }
 
 // RegisterNode adds a node, or updates the incarnation or the addresses of a known node. A new incarnation marks all
@@ -783,9 +937,11 @@ func (x *RegisterNode) GetListeners() map[string]string {
 
 // SetNodeState sets the administrative state of a node.
 type SetNodeState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	State         NodeState              `protobuf:"varint,2,opt,name=state,proto3,enum=streamhouse.meta.v1.NodeState" json:"state,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	State  NodeState              `protobuf:"varint,2,opt,name=state,proto3,enum=streamhouse.meta.v1.NodeState" json:"state,omitempty"`
+	// If set, the command is rejected unless the cluster is shrinking. Requires feature level 12.
+	ForShrink     bool `protobuf:"varint,3,opt,name=for_shrink,json=forShrink,proto3" json:"for_shrink,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -832,6 +988,13 @@ func (x *SetNodeState) GetState() NodeState {
 		return x.State
 	}
 	return NodeState_NODE_STATE_UNSPECIFIED
+}
+
+func (x *SetNodeState) GetForShrink() bool {
+	if x != nil {
+		return x.ForShrink
+	}
+	return false
 }
 
 // RemoveNode removes a node that holds no replicas.
@@ -2061,7 +2224,12 @@ type Result struct {
 	// For DropObjects: the objects that were marked for deletion.
 	Dropped []string `protobuf:"bytes,5,rep,name=dropped,proto3" json:"dropped,omitempty"`
 	// For Batch: one result for each command, in order.
-	Results       []*Result `protobuf:"bytes,6,rep,name=results,proto3" json:"results,omitempty"`
+	Results []*Result `protobuf:"bytes,6,rep,name=results,proto3" json:"results,omitempty"`
+	// For a ChangeSchemas that registers a schema: its ID and its version in the subject.
+	SchemaId      int32 `protobuf:"varint,7,opt,name=schema_id,json=schemaId,proto3" json:"schema_id,omitempty"`
+	SchemaVersion int32 `protobuf:"varint,8,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
+	// For StartMove: the ID of the move.
+	Move          uint64 `protobuf:"varint,9,opt,name=move,proto3" json:"move,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2138,6 +2306,27 @@ func (x *Result) GetResults() []*Result {
 	return nil
 }
 
+func (x *Result) GetSchemaId() int32 {
+	if x != nil {
+		return x.SchemaId
+	}
+	return 0
+}
+
+func (x *Result) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
+func (x *Result) GetMove() uint64 {
+	if x != nil {
+		return x.Move
+	}
+	return 0
+}
+
 // Rejection says why a command was rejected.
 type Rejection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2205,7 +2394,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xaf\x0e\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xac\x13\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2233,11 +2422,24 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x05batch\x18\x14 \x01(\v2\x1a.streamhouse.meta.v1.BatchH\x00R\x05batch\x12K\n" +
 	"\x0emerge_segments\x18\x15 \x01(\v2\".streamhouse.meta.v1.MergeSegmentsH\x00R\rmergeSegments\x12N\n" +
 	"\x0fnote_compaction\x18\x16 \x01(\v2#.streamhouse.meta.v1.NoteCompactionH\x00R\x0enoteCompaction\x12T\n" +
-	"\x11expire_tombstones\x18\x17 \x01(\v2%.streamhouse.meta.v1.ExpireTombstonesH\x00R\x10expireTombstones\x12U\n" +
-	"\x12alter_group_config\x18\x1e \x01(\v2%.streamhouse.meta.v1.AlterGroupConfigH\x00R\x10alterGroupConfigB\t\n" +
+	"\x11expire_tombstones\x18\x17 \x01(\v2%.streamhouse.meta.v1.ExpireTombstonesH\x00R\x10expireTombstones\x12K\n" +
+	"\x0echange_schemas\x18\x18 \x01(\v2\".streamhouse.meta.v1.ChangeSchemasH\x00R\rchangeSchemas\x12H\n" +
+	"\rschemas_saved\x18\x19 \x01(\v2!.streamhouse.meta.v1.SchemasSavedH\x00R\fschemasSaved\x12U\n" +
+	"\x12alter_group_config\x18\x1e \x01(\v2%.streamhouse.meta.v1.AlterGroupConfigH\x00R\x10alterGroupConfig\x12<\n" +
+	"\tadd_shard\x18\x1f \x01(\v2\x1d.streamhouse.meta.v1.AddShardH\x00R\baddShard\x12L\n" +
+	"\x0fset_shard_state\x18  \x01(\v2\".streamhouse.meta.v1.SetShardStateH\x00R\rsetShardState\x12B\n" +
+	"\vset_scaling\x18! \x01(\v2\x1f.streamhouse.meta.v1.SetScalingH\x00R\n" +
+	"setScaling\x12?\n" +
+	"\n" +
+	"start_move\x18\" \x01(\v2\x1e.streamhouse.meta.v1.StartMoveH\x00R\tstartMove\x12B\n" +
+	"\vfinish_move\x18# \x01(\v2\x1f.streamhouse.meta.v1.FinishMoveH\x00R\n" +
+	"finishMove\x12B\n" +
+	"\vcancel_move\x18$ \x01(\v2\x1f.streamhouse.meta.v1.CancelMoveH\x00R\n" +
+	"cancelMove\x12K\n" +
+	"\x0epin_partitions\x18% \x01(\v2\".streamhouse.meta.v1.PinPartitionsH\x00R\rpinPartitionsB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
-	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\xc8\x01\n" +
+	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
 	"\vInitCluster\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -2245,7 +2447,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x06shards\x18\x03 \x01(\rR\x06shards\x12!\n" +
 	"\fobject_store\x18\x04 \x01(\tR\vobjectStore\x12\x17\n" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12#\n" +
-	"\rsecurity_mode\x18\x06 \x01(\tR\fsecurityMode\"\xd1\x03\n" +
+	"\rsecurity_mode\x18\x06 \x01(\tR\fsecurityMode\x129\n" +
+	"\ascaling\x18\a \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\"\xd1\x03\n" +
 	"\fRegisterNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12.\n" +
@@ -2262,10 +2465,12 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\tlisteners\x18\v \x03(\v20.streamhouse.meta.v1.RegisterNode.ListenersEntryR\tlisteners\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
 	"\fSetNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x124\n" +
-	"\x05state\x18\x02 \x01(\x0e2\x1e.streamhouse.meta.v1.NodeStateR\x05state\"G\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1e.streamhouse.meta.v1.NodeStateR\x05state\x12\x1d\n" +
+	"\n" +
+	"for_shrink\x18\x03 \x01(\bR\tforShrink\"G\n" +
 	"\n" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -2366,7 +2571,7 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"'\n" +
 	"\x0fSetFeatureLevel\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\"\xa3\x02\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\"\xfb\x02\n" +
 	"\x06Result\x12<\n" +
 	"\trejection\x18\x01 \x01(\v2\x1e.streamhouse.meta.v1.RejectionR\trejection\x12*\n" +
 	"\x11first_producer_id\x18\x02 \x01(\x03R\x0ffirstProducerId\x12\x1d\n" +
@@ -2374,7 +2579,10 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"topic_uuid\x18\x03 \x01(\fR\ttopicUuid\x12?\n" +
 	"\bsegments\x18\x04 \x03(\x0e2#.streamhouse.meta.v1.SegmentOutcomeR\bsegments\x12\x18\n" +
 	"\adropped\x18\x05 \x03(\tR\adropped\x125\n" +
-	"\aresults\x18\x06 \x03(\v2\x1b.streamhouse.meta.v1.ResultR\aresults\"S\n" +
+	"\aresults\x18\x06 \x03(\v2\x1b.streamhouse.meta.v1.ResultR\aresults\x12\x1b\n" +
+	"\tschema_id\x18\a \x01(\x05R\bschemaId\x12%\n" +
+	"\x0eschema_version\x18\b \x01(\x05R\rschemaVersion\x12\x12\n" +
+	"\x04move\x18\t \x01(\x04R\x04move\"S\n" +
 	"\tRejection\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\x05R\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
@@ -2433,10 +2641,19 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	nil,                         // 29: streamhouse.meta.v1.AlterTopic.SetConfigEntry
 	nil,                         // 30: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
 	(*ChangeAccess)(nil),        // 31: streamhouse.meta.v1.ChangeAccess
-	(NodeState)(0),              // 32: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 33: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 34: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 35: streamhouse.meta.v1.SegmentEntry
+	(*ChangeSchemas)(nil),       // 32: streamhouse.meta.v1.ChangeSchemas
+	(*SchemasSaved)(nil),        // 33: streamhouse.meta.v1.SchemasSaved
+	(*AddShard)(nil),            // 34: streamhouse.meta.v1.AddShard
+	(*SetShardState)(nil),       // 35: streamhouse.meta.v1.SetShardState
+	(*SetScaling)(nil),          // 36: streamhouse.meta.v1.SetScaling
+	(*StartMove)(nil),           // 37: streamhouse.meta.v1.StartMove
+	(*FinishMove)(nil),          // 38: streamhouse.meta.v1.FinishMove
+	(*CancelMove)(nil),          // 39: streamhouse.meta.v1.CancelMove
+	(*PinPartitions)(nil),       // 40: streamhouse.meta.v1.PinPartitions
+	(NodeState)(0),              // 41: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 42: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 43: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 44: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -2462,27 +2679,37 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	16, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
 	17, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
 	18, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
-	23, // 23: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
-	1,  // 24: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	27, // 25: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	32, // 26: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	33, // 27: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	33, // 28: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	34, // 29: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	28, // 30: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	29, // 31: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	35, // 32: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	35, // 33: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	35, // 34: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	30, // 35: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	26, // 36: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 37: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	25, // 38: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	32, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
+	33, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
+	23, // 25: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
+	34, // 26: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
+	35, // 27: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
+	36, // 28: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
+	37, // 29: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
+	38, // 30: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
+	39, // 31: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
+	40, // 32: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
+	1,  // 33: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	36, // 34: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	27, // 35: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	41, // 36: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	42, // 37: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	42, // 38: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	43, // 39: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	28, // 40: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	29, // 41: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	44, // 42: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	44, // 43: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	44, // 44: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	30, // 45: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	26, // 46: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 47: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	25, // 48: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -2491,6 +2718,8 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_access_proto_init()
+	file_streamhouse_meta_v1_move_proto_init()
+	file_streamhouse_meta_v1_schema_proto_init()
 	file_streamhouse_meta_v1_state_proto_init()
 	file_streamhouse_meta_v1_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_InitCluster)(nil),
@@ -2516,7 +2745,16 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_MergeSegments)(nil),
 		(*Command_NoteCompaction)(nil),
 		(*Command_ExpireTombstones)(nil),
+		(*Command_ChangeSchemas)(nil),
+		(*Command_SchemasSaved)(nil),
 		(*Command_AlterGroupConfig)(nil),
+		(*Command_AddShard)(nil),
+		(*Command_SetShardState)(nil),
+		(*Command_SetScaling)(nil),
+		(*Command_StartMove)(nil),
+		(*Command_FinishMove)(nil),
+		(*Command_CancelMove)(nil),
+		(*Command_PinPartitions)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

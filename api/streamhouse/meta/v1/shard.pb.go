@@ -43,6 +43,8 @@ type ShardSnapshotItem struct {
 	//	*ShardSnapshotItem_PendingCommit
 	//	*ShardSnapshotItem_TransactionalId
 	//	*ShardSnapshotItem_Fence
+	//	*ShardSnapshotItem_Slot
+	//	*ShardSnapshotItem_Transfer
 	Item          isShardSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -229,6 +231,24 @@ func (x *ShardSnapshotItem) GetFence() *ShardFence {
 	return nil
 }
 
+func (x *ShardSnapshotItem) GetSlot() *ShardSlot {
+	if x != nil {
+		if x, ok := x.Item.(*ShardSnapshotItem_Slot); ok {
+			return x.Slot
+		}
+	}
+	return nil
+}
+
+func (x *ShardSnapshotItem) GetTransfer() *ShardTransfer {
+	if x != nil {
+		if x, ok := x.Item.(*ShardSnapshotItem_Transfer); ok {
+			return x.Transfer
+		}
+	}
+	return nil
+}
+
 type isShardSnapshotItem_Item interface {
 	isShardSnapshotItem_Item()
 }
@@ -304,6 +324,15 @@ type ShardSnapshotItem_Fence struct {
 	Fence *ShardFence `protobuf:"bytes,16,opt,name=fence,proto3,oneof"`
 }
 
+type ShardSnapshotItem_Slot struct {
+	// The next two items exist from feature level 12.
+	Slot *ShardSlot `protobuf:"bytes,17,opt,name=slot,proto3,oneof"`
+}
+
+type ShardSnapshotItem_Transfer struct {
+	Transfer *ShardTransfer `protobuf:"bytes,18,opt,name=transfer,proto3,oneof"`
+}
+
 func (*ShardSnapshotItem_Header) isShardSnapshotItem_Item() {}
 
 func (*ShardSnapshotItem_Partition) isShardSnapshotItem_Item() {}
@@ -335,6 +364,10 @@ func (*ShardSnapshotItem_PendingCommit) isShardSnapshotItem_Item() {}
 func (*ShardSnapshotItem_TransactionalId) isShardSnapshotItem_Item() {}
 
 func (*ShardSnapshotItem_Fence) isShardSnapshotItem_Item() {}
+
+func (*ShardSnapshotItem_Slot) isShardSnapshotItem_Item() {}
+
+func (*ShardSnapshotItem_Transfer) isShardSnapshotItem_Item() {}
 
 // ShardLog starts a replica's index of its own Raft log. Other replicas cannot use the index, because their logs cover
 // different ranges and may have held different uncommitted entries.
@@ -618,7 +651,9 @@ type ShardPartition struct {
 	// The offset after the last record in the object store.
 	UploadedEndOffset int64 `protobuf:"varint,3,opt,name=uploaded_end_offset,json=uploadedEndOffset,proto3" json:"uploaded_end_offset,omitempty"`
 	// Set if the partition has had transactional records.
-	Transactions  *ShardPartitionTransactions `protobuf:"bytes,4,opt,name=transactions,proto3" json:"transactions,omitempty"`
+	Transactions *ShardPartitionTransactions `protobuf:"bytes,4,opt,name=transactions,proto3" json:"transactions,omitempty"`
+	// Set if the partition has taken part in a move.
+	Custody       *ShardCustody `protobuf:"bytes,5,opt,name=custody,proto3" json:"custody,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -677,6 +712,13 @@ func (x *ShardPartition) GetUploadedEndOffset() int64 {
 func (x *ShardPartition) GetTransactions() *ShardPartitionTransactions {
 	if x != nil {
 		return x.Transactions
+	}
+	return nil
+}
+
+func (x *ShardPartition) GetCustody() *ShardCustody {
+	if x != nil {
+		return x.Custody
 	}
 	return nil
 }
@@ -1179,7 +1221,7 @@ var File_streamhouse_meta_v1_shard_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/shard.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a%streamhouse/meta/v1/transaction.proto\"\xf2\b\n" +
+	"\x1fstreamhouse/meta/v1/shard.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a%streamhouse/meta/v1/transaction.proto\"\xea\t\n" +
 	"\x11ShardSnapshotItem\x12B\n" +
 	"\x06header\x18\x01 \x01(\v2(.streamhouse.meta.v1.ShardSnapshotHeaderH\x00R\x06header\x12C\n" +
 	"\tpartition\x18\x02 \x01(\v2#.streamhouse.meta.v1.ShardPartitionH\x00R\tpartition\x12@\n" +
@@ -1199,7 +1241,9 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\flog_refusals\x18\r \x01(\v2%.streamhouse.meta.v1.ShardLogRefusalsH\x00R\vlogRefusals\x12P\n" +
 	"\x0epending_commit\x18\x0e \x01(\v2'.streamhouse.meta.v1.GroupPendingCommitH\x00R\rpendingCommit\x12V\n" +
 	"\x10transactional_id\x18\x0f \x01(\v2).streamhouse.meta.v1.ShardTransactionalIdH\x00R\x0ftransactionalId\x127\n" +
-	"\x05fence\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.ShardFenceH\x00R\x05fenceB\x06\n" +
+	"\x05fence\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.ShardFenceH\x00R\x05fence\x124\n" +
+	"\x04slot\x18\x11 \x01(\v2\x1e.streamhouse.meta.v1.ShardSlotH\x00R\x04slot\x12@\n" +
+	"\btransfer\x18\x12 \x01(\v2\".streamhouse.meta.v1.ShardTransferH\x00R\btransferB\x06\n" +
 	"\x04item\"i\n" +
 	"\bShardLog\x12\x1d\n" +
 	"\n" +
@@ -1222,13 +1266,14 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\vrecovery_id\x18\x04 \x01(\tR\n" +
 	"recoveryId\x12!\n" +
 	"\fgroups_index\x18\x05 \x01(\x04R\vgroupsIndex\x12>\n" +
-	"\x1btransactional_offsets_index\x18\x06 \x01(\x04R\x19transactionalOffsetsIndex\"\xd9\x01\n" +
+	"\x1btransactional_offsets_index\x18\x06 \x01(\x04R\x19transactionalOffsetsIndex\"\x96\x02\n" +
 	"\x0eShardPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
 	"nextOffset\x12.\n" +
 	"\x13uploaded_end_offset\x18\x03 \x01(\x03R\x11uploadedEndOffset\x12S\n" +
-	"\ftransactions\x18\x04 \x01(\v2/.streamhouse.meta.v1.ShardPartitionTransactionsR\ftransactions\"\xec\x01\n" +
+	"\ftransactions\x18\x04 \x01(\v2/.streamhouse.meta.v1.ShardPartitionTransactionsR\ftransactions\x12;\n" +
+	"\acustody\x18\x05 \x01(\v2!.streamhouse.meta.v1.ShardCustodyR\acustody\"\xec\x01\n" +
 	"\rShardProducer\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x03R\n" +
@@ -1307,7 +1352,10 @@ var file_streamhouse_meta_v1_shard_proto_goTypes = []any{
 	(*GroupPendingCommit)(nil),         // 16: streamhouse.meta.v1.GroupPendingCommit
 	(*ShardTransactionalId)(nil),       // 17: streamhouse.meta.v1.ShardTransactionalId
 	(*ShardFence)(nil),                 // 18: streamhouse.meta.v1.ShardFence
-	(*ShardPartitionTransactions)(nil), // 19: streamhouse.meta.v1.ShardPartitionTransactions
+	(*ShardSlot)(nil),                  // 19: streamhouse.meta.v1.ShardSlot
+	(*ShardTransfer)(nil),              // 20: streamhouse.meta.v1.ShardTransfer
+	(*ShardPartitionTransactions)(nil), // 21: streamhouse.meta.v1.ShardPartitionTransactions
+	(*ShardCustody)(nil),               // 22: streamhouse.meta.v1.ShardCustody
 }
 var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.meta.v1.ShardSnapshotItem.header:type_name -> streamhouse.meta.v1.ShardSnapshotHeader
@@ -1326,14 +1374,17 @@ var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	16, // 13: streamhouse.meta.v1.ShardSnapshotItem.pending_commit:type_name -> streamhouse.meta.v1.GroupPendingCommit
 	17, // 14: streamhouse.meta.v1.ShardSnapshotItem.transactional_id:type_name -> streamhouse.meta.v1.ShardTransactionalId
 	18, // 15: streamhouse.meta.v1.ShardSnapshotItem.fence:type_name -> streamhouse.meta.v1.ShardFence
-	19, // 16: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
-	7,  // 17: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
-	5,  // 18: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	19, // 16: streamhouse.meta.v1.ShardSnapshotItem.slot:type_name -> streamhouse.meta.v1.ShardSlot
+	20, // 17: streamhouse.meta.v1.ShardSnapshotItem.transfer:type_name -> streamhouse.meta.v1.ShardTransfer
+	21, // 18: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
+	22, // 19: streamhouse.meta.v1.ShardPartition.custody:type_name -> streamhouse.meta.v1.ShardCustody
+	7,  // 20: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
+	5,  // 21: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_shard_proto_init() }
@@ -1342,6 +1393,7 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_group_proto_init()
+	file_streamhouse_meta_v1_move_proto_init()
 	file_streamhouse_meta_v1_transaction_proto_init()
 	file_streamhouse_meta_v1_shard_proto_msgTypes[0].OneofWrappers = []any{
 		(*ShardSnapshotItem_Header)(nil),
@@ -1360,6 +1412,8 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 		(*ShardSnapshotItem_PendingCommit)(nil),
 		(*ShardSnapshotItem_TransactionalId)(nil),
 		(*ShardSnapshotItem_Fence)(nil),
+		(*ShardSnapshotItem_Slot)(nil),
+		(*ShardSnapshotItem_Transfer)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

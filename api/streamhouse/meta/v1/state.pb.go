@@ -425,8 +425,10 @@ type SnapshotHeader struct {
 	// True if a recovery produced this metadata without a backup that has the security mode. It is set only from feature
 	// level 9 on.
 	SecurityModeUnknown bool `protobuf:"varint,15,opt,name=security_mode_unknown,json=securityModeUnknown,proto3" json:"security_mode_unknown,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The scaling settings. They are absent if they are those of a cluster that an older release created.
+	Scaling       *SetScaling `protobuf:"bytes,16,opt,name=scaling,proto3" json:"scaling,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -564,6 +566,13 @@ func (x *SnapshotHeader) GetSecurityModeUnknown() bool {
 	return false
 }
 
+func (x *SnapshotHeader) GetScaling() *SetScaling {
+	if x != nil {
+		return x.Scaling
+	}
+	return nil
+}
+
 // SnapshotItem is one of the messages that follow the header.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -578,6 +587,9 @@ type SnapshotItem struct {
 	//	*SnapshotItem_Object
 	//	*SnapshotItem_Access
 	//	*SnapshotItem_Placement
+	//	*SnapshotItem_Schema
+	//	*SnapshotItem_Layout
+	//	*SnapshotItem_Move
 	//	*SnapshotItem_GroupConfig
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
@@ -702,6 +714,33 @@ func (x *SnapshotItem) GetPlacement() *PlacementItem {
 	return nil
 }
 
+func (x *SnapshotItem) GetSchema() *SchemaItem {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Schema); ok {
+			return x.Schema
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotItem) GetLayout() *LayoutItem {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Layout); ok {
+			return x.Layout
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotItem) GetMove() *MoveItem {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Move); ok {
+			return x.Move
+		}
+	}
+	return nil
+}
+
 func (x *SnapshotItem) GetGroupConfig() *GroupConfigItem {
 	if x != nil {
 		if x, ok := x.Item.(*SnapshotItem_GroupConfig); ok {
@@ -752,6 +791,18 @@ type SnapshotItem_Placement struct {
 	Placement *PlacementItem `protobuf:"bytes,9,opt,name=placement,proto3,oneof"`
 }
 
+type SnapshotItem_Schema struct {
+	Schema *SchemaItem `protobuf:"bytes,10,opt,name=schema,proto3,oneof"`
+}
+
+type SnapshotItem_Layout struct {
+	Layout *LayoutItem `protobuf:"bytes,11,opt,name=layout,proto3,oneof"`
+}
+
+type SnapshotItem_Move struct {
+	Move *MoveItem `protobuf:"bytes,12,opt,name=move,proto3,oneof"`
+}
+
 type SnapshotItem_GroupConfig struct {
 	GroupConfig *GroupConfigItem `protobuf:"bytes,15,opt,name=group_config,json=groupConfig,proto3,oneof"`
 }
@@ -773,6 +824,12 @@ func (*SnapshotItem_Object) isSnapshotItem_Item() {}
 func (*SnapshotItem_Access) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Placement) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_Schema) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_Layout) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_Move) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_GroupConfig) isSnapshotItem_Item() {}
 
@@ -1087,7 +1144,7 @@ type PartitionItem struct {
 	LogStartOffset    int64                  `protobuf:"varint,5,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	UploadedEndOffset int64                  `protobuf:"varint,6,opt,name=uploaded_end_offset,json=uploadedEndOffset,proto3" json:"uploaded_end_offset,omitempty"`
 	Segments          []*SegmentRef          `protobuf:"bytes,7,rep,name=segments,proto3" json:"segments,omitempty"`
-	// The remaining fields describe the progress of compaction, and require feature level 9. The last pass covered the
+	// The next five fields describe the progress of compaction, and require feature level 9. The last pass covered the
 	// offsets below compacted_end_offset, and finished at compacted_ms.
 	CompactedEndOffset int64 `protobuf:"varint,8,opt,name=compacted_end_offset,json=compactedEndOffset,proto3" json:"compacted_end_offset,omitempty"`
 	CompactedMs        int64 `protobuf:"varint,9,opt,name=compacted_ms,json=compactedMs,proto3" json:"compacted_ms,omitempty"`
@@ -1095,8 +1152,12 @@ type PartitionItem struct {
 	TombstonesEndOffset int64 `protobuf:"varint,10,opt,name=tombstones_end_offset,json=tombstonesEndOffset,proto3" json:"tombstones_end_offset,omitempty"`
 	TombstonesSinceMs   int64 `protobuf:"varint,11,opt,name=tombstones_since_ms,json=tombstonesSinceMs,proto3" json:"tombstones_since_ms,omitempty"`
 	TombstonesExpired   bool  `protobuf:"varint,12,opt,name=tombstones_expired,json=tombstonesExpired,proto3" json:"tombstones_expired,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The next three fields require feature level 12. epoch_offset is added to the partition's leader epoch.
+	EpochOffset   int32 `protobuf:"zigzag32,13,opt,name=epoch_offset,json=epochOffset,proto3" json:"epoch_offset,omitempty"`
+	MovedMs       int64 `protobuf:"varint,14,opt,name=moved_ms,json=movedMs,proto3" json:"moved_ms,omitempty"`
+	Pinned        bool  `protobuf:"varint,15,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartitionItem) Reset() {
@@ -1209,6 +1270,27 @@ func (x *PartitionItem) GetTombstonesSinceMs() int64 {
 func (x *PartitionItem) GetTombstonesExpired() bool {
 	if x != nil {
 		return x.TombstonesExpired
+	}
+	return false
+}
+
+func (x *PartitionItem) GetEpochOffset() int32 {
+	if x != nil {
+		return x.EpochOffset
+	}
+	return 0
+}
+
+func (x *PartitionItem) GetMovedMs() int64 {
+	if x != nil {
+		return x.MovedMs
+	}
+	return 0
+}
+
+func (x *PartitionItem) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
 	}
 	return false
 }
@@ -1403,7 +1485,9 @@ type PlacementItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The shard of each partition, indexed by partition number.
-	Shards        []uint32 `protobuf:"varint,2,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	Shards []uint32 `protobuf:"varint,2,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	// The epoch offset of each partition, or empty if all are 0.
+	EpochOffsets  []int32 `protobuf:"zigzag32,3,rep,packed,name=epoch_offsets,json=epochOffsets,proto3" json:"epoch_offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1448,6 +1532,13 @@ func (x *PlacementItem) GetTopic() string {
 func (x *PlacementItem) GetShards() []uint32 {
 	if x != nil {
 		return x.Shards
+	}
+	return nil
+}
+
+func (x *PlacementItem) GetEpochOffsets() []int32 {
+	if x != nil {
+		return x.EpochOffsets
 	}
 	return nil
 }
@@ -1791,7 +1882,7 @@ var File_streamhouse_meta_v1_state_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/state.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\"z\n" +
+	"\x1fstreamhouse/meta/v1/state.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\"z\n" +
 	"\aReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
@@ -1820,7 +1911,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\faborted_from\x18\x02 \x01(\x03H\x01R\vabortedFrom\x88\x01\x01\x12\x19\n" +
 	"\bdata_end\x18\x03 \x01(\x03R\adataEndB\x10\n" +
 	"\x0e_unstable_fromB\x0f\n" +
-	"\r_aborted_from\"\xa9\x04\n" +
+	"\r_aborted_from\"\xe4\x04\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1840,7 +1931,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x0erecovered_from\x18\f \x01(\tR\rrecoveredFrom\x12*\n" +
 	"\x11first_producer_id\x18\r \x01(\x03R\x0ffirstProducerId\x12(\n" +
 	"\x10last_node_number\x18\x0e \x01(\x05R\x0elastNodeNumber\x122\n" +
-	"\x15security_mode_unknown\x18\x0f \x01(\bR\x13securityModeUnknown\"\xa5\x05\n" +
+	"\x15security_mode_unknown\x18\x0f \x01(\bR\x13securityModeUnknown\x129\n" +
+	"\ascaling\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\"\xd0\x06\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
@@ -1850,7 +1942,11 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x0edropped_object\x18\x06 \x01(\v2&.streamhouse.meta.v1.DroppedObjectItemH\x00R\rdroppedObject\x129\n" +
 	"\x06object\x18\a \x01(\v2\x1f.streamhouse.meta.v1.ObjectItemH\x00R\x06object\x12;\n" +
 	"\x06access\x18\b \x01(\v2!.streamhouse.meta.v1.ChangeAccessH\x00R\x06access\x12B\n" +
-	"\tplacement\x18\t \x01(\v2\".streamhouse.meta.v1.PlacementItemH\x00R\tplacement\x12I\n" +
+	"\tplacement\x18\t \x01(\v2\".streamhouse.meta.v1.PlacementItemH\x00R\tplacement\x129\n" +
+	"\x06schema\x18\n" +
+	" \x01(\v2\x1f.streamhouse.meta.v1.SchemaItemH\x00R\x06schema\x129\n" +
+	"\x06layout\x18\v \x01(\v2\x1f.streamhouse.meta.v1.LayoutItemH\x00R\x06layout\x123\n" +
+	"\x04move\x18\f \x01(\v2\x1d.streamhouse.meta.v1.MoveItemH\x00R\x04move\x12I\n" +
 	"\fgroup_config\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConfigItemH\x00R\vgroupConfigB\x06\n" +
 	"\x04item\"\xa3\x04\n" +
 	"\bNodeItem\x12\x17\n" +
@@ -1887,7 +1983,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd4\x04\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
@@ -1902,7 +1998,10 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x15tombstones_end_offset\x18\n" +
 	" \x01(\x03R\x13tombstonesEndOffset\x12.\n" +
 	"\x13tombstones_since_ms\x18\v \x01(\x03R\x11tombstonesSinceMs\x12-\n" +
-	"\x12tombstones_expired\x18\f \x01(\bR\x11tombstonesExpired\"]\n" +
+	"\x12tombstones_expired\x18\f \x01(\bR\x11tombstonesExpired\x12!\n" +
+	"\fepoch_offset\x18\r \x01(\x11R\vepochOffset\x12\x19\n" +
+	"\bmoved_ms\x18\x0e \x01(\x03R\amovedMs\x12\x16\n" +
+	"\x06pinned\x18\x0f \x01(\bR\x06pinned\"]\n" +
 	"\n" +
 	"SegmentRef\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x127\n" +
@@ -1919,10 +2018,11 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06config\x18\x02 \x03(\v20.streamhouse.meta.v1.GroupConfigItem.ConfigEntryR\x06config\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"=\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"b\n" +
 	"\rPlacementItem\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
-	"\x06shards\x18\x02 \x03(\rR\x06shards\"J\n" +
+	"\x06shards\x18\x02 \x03(\rR\x06shards\x12#\n" +
+	"\repoch_offsets\x18\x03 \x03(\x11R\fepochOffsets\"J\n" +
 	"\x11DroppedObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12\x1d\n" +
 	"\n" +
@@ -2004,35 +2104,43 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	nil,                         // 19: streamhouse.meta.v1.NodeItem.ListenersEntry
 	nil,                         // 20: streamhouse.meta.v1.TopicItem.ConfigEntry
 	nil,                         // 21: streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	(*ChangeAccess)(nil),        // 22: streamhouse.meta.v1.ChangeAccess
+	(*SetScaling)(nil),          // 22: streamhouse.meta.v1.SetScaling
+	(*ChangeAccess)(nil),        // 23: streamhouse.meta.v1.ChangeAccess
+	(*SchemaItem)(nil),          // 24: streamhouse.meta.v1.SchemaItem
+	(*LayoutItem)(nil),          // 25: streamhouse.meta.v1.LayoutItem
+	(*MoveItem)(nil),            // 26: streamhouse.meta.v1.MoveItem
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
 	4,  // 1: streamhouse.meta.v1.SegmentEntry.transactions:type_name -> streamhouse.meta.v1.SegmentTransactions
-	7,  // 2: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
-	8,  // 3: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
-	9,  // 4: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
-	10, // 5: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
-	12, // 6: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
-	15, // 7: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
-	16, // 8: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
-	22, // 9: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
-	14, // 10: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
-	13, // 11: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	0,  // 12: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	19, // 13: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
-	2,  // 14: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	20, // 15: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	11, // 16: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 17: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	21, // 18: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	18, // 19: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 20: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	22, // 2: streamhouse.meta.v1.SnapshotHeader.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	7,  // 3: streamhouse.meta.v1.SnapshotItem.node:type_name -> streamhouse.meta.v1.NodeItem
+	8,  // 4: streamhouse.meta.v1.SnapshotItem.shard:type_name -> streamhouse.meta.v1.ShardItem
+	9,  // 5: streamhouse.meta.v1.SnapshotItem.topic:type_name -> streamhouse.meta.v1.TopicItem
+	10, // 6: streamhouse.meta.v1.SnapshotItem.partition:type_name -> streamhouse.meta.v1.PartitionItem
+	12, // 7: streamhouse.meta.v1.SnapshotItem.deleted_topic:type_name -> streamhouse.meta.v1.DeletedTopicItem
+	15, // 8: streamhouse.meta.v1.SnapshotItem.dropped_object:type_name -> streamhouse.meta.v1.DroppedObjectItem
+	16, // 9: streamhouse.meta.v1.SnapshotItem.object:type_name -> streamhouse.meta.v1.ObjectItem
+	23, // 10: streamhouse.meta.v1.SnapshotItem.access:type_name -> streamhouse.meta.v1.ChangeAccess
+	14, // 11: streamhouse.meta.v1.SnapshotItem.placement:type_name -> streamhouse.meta.v1.PlacementItem
+	24, // 12: streamhouse.meta.v1.SnapshotItem.schema:type_name -> streamhouse.meta.v1.SchemaItem
+	25, // 13: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
+	26, // 14: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
+	13, // 15: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
+	0,  // 16: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
+	19, // 17: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	2,  // 18: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
+	20, // 19: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	11, // 20: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 21: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	21, // 22: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	18, // 23: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 24: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -2041,6 +2149,8 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_access_proto_init()
+	file_streamhouse_meta_v1_move_proto_init()
+	file_streamhouse_meta_v1_schema_proto_init()
 	file_streamhouse_meta_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
 	file_streamhouse_meta_v1_state_proto_msgTypes[4].OneofWrappers = []any{
 		(*SnapshotItem_Node)(nil),
@@ -2052,6 +2162,9 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_Object)(nil),
 		(*SnapshotItem_Access)(nil),
 		(*SnapshotItem_Placement)(nil),
+		(*SnapshotItem_Schema)(nil),
+		(*SnapshotItem_Layout)(nil),
+		(*SnapshotItem_Move)(nil),
 		(*SnapshotItem_GroupConfig)(nil),
 	}
 	file_streamhouse_meta_v1_state_proto_msgTypes[15].OneofWrappers = []any{}

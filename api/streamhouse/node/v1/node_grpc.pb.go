@@ -42,6 +42,9 @@ const (
 	NodeService_WriteMarker_FullMethodName        = "/streamhouse.node.v1.NodeService/WriteMarker"
 	NodeService_AwaitTransactions_FullMethodName  = "/streamhouse.node.v1.NodeService/AwaitTransactions"
 	NodeService_GetTransactions_FullMethodName    = "/streamhouse.node.v1.NodeService/GetTransactions"
+	NodeService_HandOver_FullMethodName           = "/streamhouse.node.v1.NodeService/HandOver"
+	NodeService_GetLoad_FullMethodName            = "/streamhouse.node.v1.NodeService/GetLoad"
+	NodeService_GetBalancePlan_FullMethodName     = "/streamhouse.node.v1.NodeService/GetBalancePlan"
 	NodeService_GetNodeReport_FullMethodName      = "/streamhouse.node.v1.NodeService/GetNodeReport"
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
 	NodeService_GetReplicas_FullMethodName        = "/streamhouse.node.v1.NodeService/GetReplicas"
@@ -105,6 +108,13 @@ type NodeServiceClient interface {
 	AwaitTransactions(ctx context.Context, in *AwaitTransactionsRequest, opts ...grpc.CallOption) (*AwaitTransactionsResponse, error)
 	// GetTransactions returns a page of a shard's transactional ids and open parts. It must be sent to the shard's leader.
 	GetTransactions(ctx context.Context, in *GetTransactionsRequest, opts ...grpc.CallOption) (*GetTransactionsResponse, error)
+	// HandOver stores records and state of a move in its destination. It must be sent to that shard's leader. Nodes
+	// before feature level 12 implement neither this RPC nor the next two.
+	HandOver(ctx context.Context, in *HandOverRequest, opts ...grpc.CallOption) (*HandOverResponse, error)
+	// GetLoad returns the traffic of the shards that the node leads.
+	GetLoad(ctx context.Context, in *GetLoadRequest, opts ...grpc.CallOption) (*GetLoadResponse, error)
+	// GetBalancePlan returns the balancer's view of the cluster. It must be sent to the metadata leader.
+	GetBalancePlan(ctx context.Context, in *GetBalancePlanRequest, opts ...grpc.CallOption) (*GetBalancePlanResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error)
@@ -337,6 +347,36 @@ func (c *nodeServiceClient) GetTransactions(ctx context.Context, in *GetTransact
 	return out, nil
 }
 
+func (c *nodeServiceClient) HandOver(ctx context.Context, in *HandOverRequest, opts ...grpc.CallOption) (*HandOverResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HandOverResponse)
+	err := c.cc.Invoke(ctx, NodeService_HandOver_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetLoad(ctx context.Context, in *GetLoadRequest, opts ...grpc.CallOption) (*GetLoadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetLoadResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetLoad_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetBalancePlan(ctx context.Context, in *GetBalancePlanRequest, opts ...grpc.CallOption) (*GetBalancePlanResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetBalancePlanResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetBalancePlan_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetNodeReportResponse)
@@ -488,6 +528,13 @@ type NodeServiceServer interface {
 	AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error)
 	// GetTransactions returns a page of a shard's transactional ids and open parts. It must be sent to the shard's leader.
 	GetTransactions(context.Context, *GetTransactionsRequest) (*GetTransactionsResponse, error)
+	// HandOver stores records and state of a move in its destination. It must be sent to that shard's leader. Nodes
+	// before feature level 12 implement neither this RPC nor the next two.
+	HandOver(context.Context, *HandOverRequest) (*HandOverResponse, error)
+	// GetLoad returns the traffic of the shards that the node leads.
+	GetLoad(context.Context, *GetLoadRequest) (*GetLoadResponse, error)
+	// GetBalancePlan returns the balancer's view of the cluster. It must be sent to the metadata leader.
+	GetBalancePlan(context.Context, *GetBalancePlanRequest) (*GetBalancePlanResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error)
@@ -579,6 +626,15 @@ func (UnimplementedNodeServiceServer) AwaitTransactions(context.Context, *AwaitT
 }
 func (UnimplementedNodeServiceServer) GetTransactions(context.Context, *GetTransactionsRequest) (*GetTransactionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTransactions not implemented")
+}
+func (UnimplementedNodeServiceServer) HandOver(context.Context, *HandOverRequest) (*HandOverResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HandOver not implemented")
+}
+func (UnimplementedNodeServiceServer) GetLoad(context.Context, *GetLoadRequest) (*GetLoadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetLoad not implemented")
+}
+func (UnimplementedNodeServiceServer) GetBalancePlan(context.Context, *GetBalancePlanRequest) (*GetBalancePlanResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetBalancePlan not implemented")
 }
 func (UnimplementedNodeServiceServer) GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetNodeReport not implemented")
@@ -991,6 +1047,60 @@ func _NodeService_GetTransactions_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_HandOver_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HandOverRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).HandOver(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_HandOver_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).HandOver(ctx, req.(*HandOverRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetLoad_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetLoadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetLoad(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetLoad_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetLoad(ctx, req.(*GetLoadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetBalancePlan_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetBalancePlanRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetBalancePlan(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetBalancePlan_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetBalancePlan(ctx, req.(*GetBalancePlanRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_GetNodeReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetNodeReportRequest)
 	if err := dec(in); err != nil {
@@ -1257,6 +1367,18 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetTransactions",
 			Handler:    _NodeService_GetTransactions_Handler,
+		},
+		{
+			MethodName: "HandOver",
+			Handler:    _NodeService_HandOver_Handler,
+		},
+		{
+			MethodName: "GetLoad",
+			Handler:    _NodeService_GetLoad_Handler,
+		},
+		{
+			MethodName: "GetBalancePlan",
+			Handler:    _NodeService_GetBalancePlan_Handler,
 		},
 		{
 			MethodName: "GetNodeReport",

@@ -244,7 +244,9 @@ func (r *session) deliver(ctx context.Context, records []client.Record) error {
 		if r.sink.Full() {
 			break
 		}
-		r.sink.Add(&records[i])
+		if err := r.sink.Add(ctx, &records[i]); err != nil {
+			return errors.Join(err, r.flush(ctx))
+		}
 		if r.sink.Unwritten() >= lines.BufferBytes {
 			if err := r.flush(ctx); err != nil {
 				return err

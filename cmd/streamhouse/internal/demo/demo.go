@@ -131,6 +131,11 @@ func (w *Workload) produce(ctx context.Context) {
 // produceRound writes the records of the interval that ends now. It does not wait for acknowledgements, so a shard
 // without a leader does not delay the others.
 func (w *Workload) produceRound(ctx context.Context, t topic, now time.Time) error {
+	if t.name == paymentsTopic { // a new or upgraded cluster may not accept schemas yet, so each round tries again
+		if err := w.registerSchemas(ctx); err != nil {
+			return err
+		}
+	}
 	count := int(t.rateAt(now)*produceInterval.Seconds() + rand.Float64()) // rounds without bias
 	for i := range count {
 		at := now.Add(-produceInterval * time.Duration(count-1-i) / time.Duration(count))

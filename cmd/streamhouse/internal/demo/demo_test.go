@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/schema"
+	"github.com/streamhouse/streamhouse/schema/languages"
 )
 
 // Over a day, the slow partition is always between minDelay and maxDelay behind, and its backlog does not grow.
@@ -25,6 +27,24 @@ func TestSlowPartitionStaysWithinItsDelays(t *testing.T) {
 	}
 	require.InDelta(t, minDelay, shortest, float64(10*time.Second))
 	require.InDelta(t, maxDelay, longest, float64(10*time.Second))
+}
+
+func TestPaymentsFitTheirSchemas(t *testing.T) {
+	var versions []schema.Schema
+	for _, text := range paymentSchemas {
+		parsed, err := languages.Parse(schema.Avro, schema.Source{Text: text})
+		require.NoError(t, err)
+		versions = append(versions, parsed)
+	}
+	problems, err := versions[1].CanRead(versions[0])
+	require.NoError(t, err)
+	require.Empty(t, problems)
+	g := generator{paymentIDs: []int32{1, 2}}
+	for range 100 {
+		id, payload, err := schema.Split(g.payment(time.Now()).Value, nil)
+		require.NoError(t, err)
+		require.NoError(t, versions[id.ID-1].Validate(payload))
+	}
 }
 
 func TestOrdersAreNumberedJSON(t *testing.T) {

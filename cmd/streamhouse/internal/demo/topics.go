@@ -38,6 +38,7 @@ var topics = []topic{
 	{ordersTopic, 6, oneHour, 8, 11 * time.Minute, (*generator).order},
 	{logsTopic, 3, oneHour, 20, 7 * time.Minute, (*generator).logLine},
 	{"sensor-readings", 2, oneHour, 4, 17 * time.Minute, (*generator).reading},
+	{paymentsTopic, 2, oneHour, 2, 19 * time.Minute, (*generator).payment},
 	{"inventory", 1, compacted, 2, 13 * time.Minute, (*generator).stockLevel},
 }
 
@@ -61,7 +62,8 @@ var products = []struct {
 
 // generator makes up records.
 type generator struct {
-	orders int64 // the number of orders so far
+	orders     int64   // the number of orders so far
+	paymentIDs []int32 // the IDs of paymentSchemas
 }
 
 func pick[T any](choices ...T) T { return choices[rand.N(len(choices))] }

@@ -89,7 +89,9 @@ func textOrBase64(b []byte) (text *string, encoded string) {
 	return &s, ""
 }
 
-func encodeJSON(b *bytes.Buffer, r *client.Record) {
+func encodeJSON(b *bytes.Buffer, r *client.Record) { writeJSONLine(b, newRecordJSON(r)) }
+
+func newRecordJSON(r *client.Record) recordJSON {
 	j := recordJSON{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: output.Time(r.Timestamp), TimestampMs: r.Timestamp.UnixMilli()}
 	j.Key, j.KeyBase64 = textOrBase64(r.Key)
 	j.Value, j.ValueBase64 = textOrBase64(r.Value)
@@ -98,15 +100,21 @@ func encodeJSON(b *bytes.Buffer, r *client.Record) {
 		hj.Value, hj.ValueBase64 = textOrBase64(h.Value)
 		j.Headers = append(j.Headers, hj)
 	}
+	return j
+}
+
+func writeJSONLine(b *bytes.Buffer, v any) {
 	enc := json.NewEncoder(b)
 	enc.SetEscapeHTML(false)
-	_ = enc.Encode(j) // strings and numbers always encode
+	_ = enc.Encode(v) // strings, numbers and validated JSON always encode
 }
 
 const tableLine = "%-9s  %-10s  %-24s  %-16s  %s\n"
 
-func encodeTable(b *bytes.Buffer, r *client.Record) {
-	fmt.Fprintf(b, tableLine, strconv.Itoa(int(r.Partition)), strconv.FormatInt(r.Offset, 10), output.Time(r.Timestamp), Cell(r.Key), Cell(r.Value))
+func encodeTable(b *bytes.Buffer, r *client.Record) { writeRow(b, r, Cell(r.Key), Cell(r.Value)) }
+
+func writeRow(b *bytes.Buffer, r *client.Record, key, value string) {
+	fmt.Fprintf(b, tableLine, strconv.Itoa(int(r.Partition)), strconv.FormatInt(r.Offset, 10), output.Time(r.Timestamp), key, value)
 }
 
 // Cell formats bytes for a table cell. It quotes unprintable content, and returns a dash for nil.

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/schema"
 )
 
 // noTimestampMs is the timestamp of a record that a Kafka client wrote without one.
@@ -38,22 +40,34 @@ func (e *InvalidError) Error() string { return fmt.Sprintf("line %d %s", e.Line,
 // fields topic, partition and offset describe where the record was read, and are ignored. A line is rejected if any other part
 // of it would be dropped or changed.
 func ParseRecord(line []byte, number int64) (*client.Record, error) {
+	return Encoders{}.ParseRecord(line, number)
+}
+
+// ParseRecord is like the function ParseRecord. A key or a value that has an encoder is a JSON value, as consume
+// --decode writes it.
+func (e Encoders) ParseRecord(line []byte, number int64) (*client.Record, error) {
 	line = bytes.TrimPrefix(line, []byte("\ufeff")) // concatenated files can have a byte order mark on any line
 	if len(bytes.TrimSpace(line)) == 0 {
 		return nil, ErrBlank
 	}
-	r, err := parseRecord(line)
+	r, err := e.parseRecord(line)
+	if mismatch, ok := errors.AsType[*mismatchError](err); ok {
+		return nil, &InvalidError{number, mismatch.Error()}
+	}
 	if err != nil {
 		return nil, &InvalidError{number, "is not a record in the format of consume -o json: " + err.Error()}
 	}
 	return r, nil
 }
 
-func parseRecord(line []byte) (*client.Record, error) {
+func (e Encoders) parseRecord(line []byte) (*client.Record, error) {
 	if err := checkSyntax(line); err != nil {
 		return nil, err
 	}
-	o, err := parseObject(bytes.TrimSpace(line), recordFields)
+	o, err := parseObject(bytes.TrimSpace(line), e.fields())
+	if unknownErr, ok := errors.AsType[*unknownFieldError](err); ok && slices.Contains(decodedFields, string(unknownErr.name)) {
+		return nil, errors.New("it was written by consume --decode; encode it with --value-subject and --key-subject")
+	}
 	if unknownErr, ok := errors.AsType[*unknownFieldError](err); ok {
 		return nil, fmt.Errorf("%w; use --input lines to store each line as a value", unknownErr)
 	}
@@ -67,15 +81,19 @@ func parseRecord(line []byte) (*client.Record, error) {
 		return nil, err
 	}
 	r := &client.Record{}
-	if r.Key, err = parseContent(o, "key"); err != nil {
+	if r.Key, err = parseEncoded(o, "key", e.Key); err != nil {
 		return nil, err
 	}
-	if r.Value, err = parseContent(o, "value"); err != nil {
+	if r.Value, err = parseEncoded(o, "value", e.Value); err != nil {
 		return nil, err
 	}
 	if r.Headers, err = parseHeaders(o["headers"]); err != nil {
 		return nil, err
 	}
+	// An encoded key or value starts with its ID, but a header from the original record would take precedence.
+	r.Headers = slices.DeleteFunc(r.Headers, func(h client.Header) bool {
+		return h.Key == schema.KeyHeader && encodes(o, "key", e.Key) || h.Key == schema.ValueHeader && encodes(o, "value", e.Value)
+	})
 	if r.Timestamp, err = parseTimestamp(o); err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package lines
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,7 +31,9 @@ const (
 type Sink struct {
 	flow   *output.TrackingWriter
 	encode encoder
-	limit  int64 // 0 means no limit
+	// decoding is nil unless keys and values are decoded with their schemas.
+	decoding *decoding
+	limit    int64 // 0 means no limit
 	// records and encoded count the records and bytes encoded so far. text is the output that has not been written yet.
 	records, encoded int64
 	text             bytes.Buffer
@@ -53,13 +56,18 @@ type trackedRecord struct {
 }
 
 // NewSink returns a sink for at most limit records, or any number if limit is 0. TakeProcessed returns records only if
-// track is set.
-func NewSink(w output.Pipe, format output.Format, limit int64, track bool) *Sink {
+// track is set. If decoder is nil, keys and values are written as they are.
+func NewSink(w output.Pipe, format output.Format, limit int64, track bool, decoder Decoder) *Sink {
 	encode := encoderFor(format)
+	var d *decoding
+	if decoder != nil {
+		d = &decoding{decoder: decoder, format: format}
+		encode.record = d.write
+	}
 	if output.IsTerminal(w.W) {
 		encode = encode.escaped()
 	}
-	return &Sink{flow: output.NewTrackingWriter(w), encode: encode, limit: limit, track: track, lastRead: time.Now()}
+	return &Sink{flow: output.NewTrackingWriter(w), encode: encode, decoding: d, limit: limit, track: track, lastRead: time.Now()}
 }
 
 // Full reports whether the record limit has been reached.
@@ -77,8 +85,21 @@ func (s *Sink) Begin() {
 	}
 }
 
-// Add encodes a record.
-func (s *Sink) Add(r *client.Record) {
+// Undecoded returns the number of records that were written as bytes because they could not be decoded.
+func (s *Sink) Undecoded() int64 {
+	if s.decoding == nil {
+		return 0
+	}
+	return s.decoding.failures
+}
+
+// Add encodes a record. It fails only if a schema cannot be fetched, and then adds nothing.
+func (s *Sink) Add(ctx context.Context, r *client.Record) error {
+	if s.decoding != nil {
+		if err := s.decoding.prepare(ctx, r); err != nil {
+			return err
+		}
+	}
 	before := s.text.Len()
 	s.encode.record(&s.text, r)
 	s.records++
@@ -88,6 +109,7 @@ func (s *Sink) Add(r *client.Record) {
 		w.Key, w.Value, w.Headers = nil, nil, nil
 		s.unprocessed = append(s.unprocessed, w)
 	}
+	return nil
 }
 
 // Write writes part of the buffered output. If the buffer is empty, it checks whether stdout was closed. It blocks for

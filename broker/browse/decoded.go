@@ -1,0 +1,56 @@
+package browse
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/broker/registry"
+	"github.com/streamhouse/streamhouse/schema"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// decodeKey returns nil unless the request decodes records and the key names a schema.
+func (s *scope) decodeKey(ctx context.Context, r *record.Record) *registry.Decoded {
+	if s.schemas == nil {
+		return nil
+	}
+	return s.schemas.Key(ctx, r.Key, lastHeader(r, schema.KeyHeader))
+}
+
+// decodeValue is like decodeKey, but decodes the value.
+func (s *scope) decodeValue(ctx context.Context, r *record.Record) *registry.Decoded {
+	if s.schemas == nil {
+		return nil
+	}
+	return s.schemas.Value(ctx, r.Value, lastHeader(r, schema.ValueHeader))
+}
+
+func lastHeader(r *record.Record, name string) []byte {
+	for _, h := range slices.Backward(r.Headers) {
+		if h.Key == name {
+			return h.Value
+		}
+	}
+	return nil
+}
+
+// export returns the copy of a record that the client gets. It decodes the record before it truncates it.
+func (l *lane) export(ctx context.Context, r *record.Record) Record {
+	out := newRecord(l.partition, r, l.MaxValueBytes)
+	out.DecodedKey, out.DecodedValue = l.decodeKey(ctx, r), l.decodeValue(ctx, r)
+	for _, d := range []*registry.Decoded{out.DecodedKey, out.DecodedValue} {
+		if d != nil && l.MaxValueBytes > 0 && len(d.JSON) > l.MaxValueBytes {
+			d.JSON, out.Truncated = bytes.Clone(truncate(d.JSON, l.MaxValueBytes)), true
+		}
+	}
+	return out
+}
+
+// decodedCost returns how much of MaxPageBytes a decoded key or value takes.
+func decodedCost(d *registry.Decoded) int {
+	if d == nil {
+		return 0
+	}
+	return recordOverheadBytes + len(d.Subject) + len(d.JSON) + len(d.Problem)
+}

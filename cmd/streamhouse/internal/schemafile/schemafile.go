@@ -1,0 +1,158 @@
+// Package schemafile reads schema files as editors and shells save them, and infers their type.
+package schemafile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/streamhouse/streamhouse/schema"
+)
+
+// maxFileBytes leaves room for UTF-16 and for CRLF, each of which can double the size of a schema.
+const maxFileBytes = 4 * schema.MaxTextBytes
+
+var errTooLarge = fmt.Errorf("the schema exceeds the limit of %d bytes", schema.MaxTextBytes)
+
+// Read returns the text of a file as UTF-8, with LF line endings and without a byte order mark.
+func Read(r io.Reader) (string, error) {
+	data, err := io.ReadAll(io.LimitReader(r, maxFileBytes+1))
+	if err != nil {
+		return "", err
+	}
+	if len(data) > maxFileBytes {
+		return "", errTooLarge
+	}
+	if data, err = toUTF8(data); err != nil {
+		return "", err
+	}
+	text := strings.ReplaceAll(strings.TrimLeft(string(data), "\ufeff"), "\r\n", "\n")
+	switch {
+	case len(text) > schema.MaxTextBytes:
+		return "", errTooLarge
+	case strings.TrimSpace(text) == "":
+		return "", errors.New("the file is empty")
+	default:
+		return text, checkText(text)
+	}
+}
+
+// toUTF8 converts UTF-16. Every schema starts with an ASCII character, so a zero byte reveals UTF-16 without a mark.
+func toUTF8(data []byte) ([]byte, error) {
+	starts := func(prefix string) bool { return bytes.HasPrefix(data, []byte(prefix)) }
+	switch {
+	case len(data) < 2:
+		return data, nil
+	case starts("\x00\x00\xfe\xff"), starts("\xff\xfe\x00\x00"), starts("\x00\x00\x00"), bytes.HasPrefix(data[1:], []byte("\x00\x00\x00")):
+		return nil, errors.New("the file is UTF-32 or binary; save the schema as UTF-8")
+	case starts("\xfe\xff"), data[0] == 0:
+		return fromUTF16(data, binary.BigEndian)
+	case starts("\xff\xfe"), data[1] == 0:
+		return fromUTF16(data, binary.LittleEndian)
+	default:
+		return data, nil
+	}
+}
+
+func fromUTF16(data []byte, order binary.ByteOrder) (text []byte, err error) {
+	if len(data)%2 != 0 {
+		return nil, errors.New("the file starts as UTF-16 but has an odd number of bytes; save it as UTF-8")
+	}
+	for i := 0; i < len(data); i += 2 {
+		r := rune(order.Uint16(data[i:]))
+		if utf16.IsSurrogate(r) {
+			var second rune
+			if i+2 < len(data) {
+				second = rune(order.Uint16(data[i+2:]))
+			}
+			if r = utf16.DecodeRune(r, second); r == unicode.ReplacementChar {
+				return nil, fmt.Errorf("the file is UTF-16 with an unpaired surrogate at byte %d; save it as UTF-8", i+1)
+			}
+			i += 2
+		}
+		text = utf8.AppendRune(text, r)
+	}
+	return text, nil
+}
+
+func checkText(text string) error {
+	if strings.HasPrefix(text, "Obj\x01") {
+		return errors.New("the file is an Avro data file; extract its schema with avro-tools getschema")
+	}
+	line := 1
+	for i, r := range text {
+		switch {
+		case r == '\n':
+			line++
+		case r == 0:
+			return fmt.Errorf("line %d contains a NUL character; the schema must be a text file", line)
+		case r == utf8.RuneError && !strings.HasPrefix(text[i:], string(utf8.RuneError)):
+			return fmt.Errorf("line %d is not valid UTF-8 (byte 0x%02X); save the file as UTF-8", line, text[i])
+		}
+	}
+	return nil
+}
+
+// InferType returns the type of a schema from the extension of its file, or else from its text. Both Avro and JSON Schema
+// are saved as .json, so that extension decides nothing.
+func InferType(path, text string) (schema.Type, error) {
+	switch strings.ToLower(filepath.Ext(path)) {
+	case ".avsc", ".avro":
+		return schema.Avro, nil
+	case ".proto":
+		return schema.Protobuf, nil
+	case ".avdl":
+		return "", errors.New("the file is Avro IDL; convert it with avro-tools idl2schemata")
+	}
+	var value any
+	err := json.Unmarshal([]byte(text), &value)
+	if err != nil && strings.IndexAny(strings.TrimSpace(text), `{["`) != 0 && !strings.EqualFold(filepath.Ext(path), ".json") {
+		return schema.Protobuf, nil
+	}
+	if syntaxErr, ok := errors.AsType[*json.SyntaxError](err); ok {
+		return "", fmt.Errorf("invalid JSON on line %d: %w", 1+strings.Count(text[:max(syntaxErr.Offset-1, 0)], "\n"), err)
+	}
+	if t := typeOfJSON(value); t != "" {
+		return t, nil
+	}
+	return "", errors.New("the schema could be Avro or JSON Schema; choose one with --type avro or --type json")
+}
+
+var (
+	avroTypes    = []string{"record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"}
+	jsonTypes    = []string{"object", "integer", "number"}
+	jsonKeywords = []string{"$id", "$ref", "$defs", "definitions", "properties", "oneOf", "anyOf", "allOf", "enum", "const", "title"}
+)
+
+// typeOfJSON returns "" for a schema that is valid in both languages, such as {"type":"string"}.
+func typeOfJSON(value any) schema.Type {
+	switch v := value.(type) {
+	case string, []any:
+		return schema.Avro
+	case bool:
+		return schema.JSON
+	case map[string]any:
+		name, _ := v["type"].(string)
+		switch {
+		case v["$schema"] != nil:
+			return schema.JSON
+		case slices.Contains(avroTypes, name), v["logicalType"] != nil:
+			return schema.Avro
+		case slices.Contains(jsonTypes, name), slices.ContainsFunc(jsonKeywords, func(k string) bool { return v[k] != nil }):
+			return schema.JSON
+		default:
+			return typeOfJSON(v["items"])
+		}
+	default:
+		return ""
+	}
+}

@@ -1,0 +1,84 @@
+package fsm
+
+import (
+	"io"
+	"iter"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// Schemas returns the schema registry. It returns the same pointer for as long as the registry does not change.
+func (v *View) Schemas() *schemas.State { return v.schemas }
+
+// WithoutSchemas returns a copy of the view with an empty schema registry, which has its own backups.
+func (v *View) WithoutSchemas() *View {
+	out := *v
+	out.schemas = schemas.New()
+	return &out
+}
+
+// changeSchemas applies a change to the schema registry. A rejection has no specific reason, because the proposer finds
+// the cause by applying the command to its own view.
+func (m *mutation) changeSchemas(c *metav1.ChangeSchemas) *Rejection {
+	if r := m.requireSchemas(); r != nil {
+		return r
+	}
+	next, version, err := m.schemas.Apply(c)
+	if err != nil {
+		return reject(reason.SchemaChangeNotPermitted, "%v", err)
+	}
+	m.schemas = next
+	m.result.SchemaId, m.result.SchemaVersion = version.ID, version.Number
+	return nil
+}
+
+func (m *mutation) schemasSaved(c *metav1.SchemasSaved) *Rejection {
+	if r := m.requireSchemas(); r != nil {
+		return r
+	}
+	m.schemas = m.schemas.NoteSaved(c)
+	return nil
+}
+
+func (m *mutation) requireSchemas() *Rejection {
+	if m.featureLevel < FeatureLevelSchemas {
+		return reject(reason.FeatureLevelTooLow, "the schema registry requires feature level %d", FeatureLevelSchemas)
+	}
+	return nil
+}
+
+// schemaBackupMagic starts a schema backup, which has the framing of a snapshot. The format is described in
+// docs/internals/format/schema-backup.md.
+const schemaBackupMagic = "SHSCHEM"
+
+// WriteSchemaBackup writes the items of a whole registry, or a sequence of its edits.
+func WriteSchemaBackup(w io.Writer, items iter.Seq[*metav1.SchemaItem]) error {
+	return writeFramed(w, schemaBackupMagic, func(sw *snapshotWriter) {
+		for item := range items {
+			sw.message(item)
+		}
+		sw.end()
+	})
+}
+
+// ReadSchemaBackup returns the items of a schema backup. Its errors are those of State.Restore.
+func ReadSchemaBackup(r io.Reader) (items []*metav1.SchemaItem, err error) {
+	err = readFramed(r, schemaBackupMagic, func(sr *snapshotReader) error {
+		for {
+			raw, err := sr.next()
+			if raw == nil || err != nil {
+				return err
+			}
+			item := &metav1.SchemaItem{}
+			if err := proto.Unmarshal(raw, item); err != nil {
+				return corrupt("item %d: %w", sr.items, err)
+			}
+			items = append(items, item)
+		}
+	})
+	return items, err
+}

@@ -1,0 +1,266 @@
+package schemas
+
+import (
+	"iter"
+
+	"github.com/benbjohnson/immutable"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
+
+// Schema is a stored schema. It must not be modified. Its address identifies its content, even if its ID is deleted and
+// imported again.
+type Schema struct {
+	*metav1.StoredSchema
+
+	Context string
+}
+
+// Version is one version of a subject.
+type Version struct {
+	Subject Subject
+	Number  int32
+	ID      int32
+	// Deleted is set for a version that is hidden by a soft delete. Its ID still resolves.
+	Deleted bool
+	TimeMs  int64
+}
+
+// Settings holds the mode and the config of a subject or a context. An empty field is inherited.
+type Settings struct {
+	Mode string
+	// Config is JSON.
+	Config string
+}
+
+// subjectState exists for as long as a subject has a version or a setting.
+type subjectState struct {
+	revision uint64 // the revision of the last change
+	settings Settings
+	versions *immutable.SortedMap[int32, versionState]
+	live     int // the number of versions that are not deleted
+}
+
+type versionState struct {
+	id      int32
+	deleted bool
+	timeMs  int64
+}
+
+func (v versionState) export(s Subject, number int32) Version {
+	return Version{Subject: s, Number: number, ID: v.id, Deleted: v.deleted, TimeMs: v.timeMs}
+}
+
+// contextState is never removed, so that the context's IDs are not reused.
+type contextState struct {
+	lastID   int32
+	settings Settings
+}
+
+// State is the schema registry. It is immutable and safe for concurrent use. The cost of a lookup or a change is
+// logarithmic in the number of schemas.
+type State struct {
+	counters counters
+	contexts *immutable.SortedMap[string, contextState]
+	subjects *immutable.SortedMap[string, subjectState] // by Subject.key
+	schemas  *immutable.SortedMap[string, *Schema]      // by idKey
+	unsaved  *immutable.SortedMap[uint64, *metav1.SchemaEdit]
+
+	// The remaining fields are derived from those above.
+	byHash    *immutable.SortedMap[string, *Schema]  // by hashKey and ID
+	byGUID    *immutable.SortedMap[string, *Schema]  // by GUID and idKey
+	referrers *immutable.SortedMap[string, *Schema]  // by the versionKey of the reference, and idKey
+	uses      *immutable.SortedMap[string, struct{}] // by idKey and versionKey
+
+	numVersions  int
+	storedBytes  int64
+	unsavedIDs   int64
+	unsavedBytes int64
+	// minPrinter and maxPrinter enclose the printer versions of all schemas. They are zero until a schema is added.
+	minPrinter, maxPrinter uint32
+}
+
+// counters mirrors metav1.SchemaCounters, which documents the fields.
+type counters struct {
+	revision, saved, full, settings, subjectRemoval, purge uint64
+
+	purgeMs int64
+}
+
+// New returns an empty registry.
+func New() *State {
+	return &State{
+		contexts:  immutable.NewSortedMap[string, contextState](nil),
+		subjects:  immutable.NewSortedMap[string, subjectState](nil),
+		schemas:   immutable.NewSortedMap[string, *Schema](nil),
+		unsaved:   immutable.NewSortedMap[uint64, *metav1.SchemaEdit](nil),
+		byHash:    immutable.NewSortedMap[string, *Schema](nil),
+		byGUID:    immutable.NewSortedMap[string, *Schema](nil),
+		referrers: immutable.NewSortedMap[string, *Schema](nil),
+		uses:      immutable.NewSortedMap[string, struct{}](nil),
+	}
+}
+
+// Revision returns a number that increases with every change. It is zero if the registry was never changed.
+func (s *State) Revision() uint64 { return s.counters.revision }
+
+// NumSchemas returns the number of schema IDs in all contexts.
+func (s *State) NumSchemas() int { return s.schemas.Len() }
+
+// NumVersions returns the number of versions, including those that are soft-deleted.
+func (s *State) NumVersions() int { return s.numVersions }
+
+// StoredBytes returns the size that counts toward MaxStoredBytes.
+func (s *State) StoredBytes() int64 { return s.storedBytes }
+
+// AllPrintedBy reports whether all hashes are known to come from one printer version.
+func (s *State) AllPrintedBy(printer uint32) bool {
+	return s.maxPrinter == 0 || s.minPrinter == printer && s.maxPrinter == printer
+}
+
+// Contexts iterates in order over the contexts that have ever had a schema or a setting.
+func (s *State) Contexts() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for name := range withPrefix(s.contexts, "") {
+			if !yield(name) {
+				return
+			}
+		}
+	}
+}
+
+// Settings returns the settings of a subject or a context, without those that it inherits.
+func (s *State) Settings(subject Subject) Settings {
+	if subject.Name == "" {
+		c, _ := s.contexts.Get(subject.Context)
+		return c.settings
+	}
+	state, _ := s.subjects.Get(subject.key())
+	return state.settings
+}
+
+// Schema returns a schema by its ID.
+func (s *State) Schema(context string, id int32) (*Schema, bool) {
+	return s.schemas.Get(idKey(context, id))
+}
+
+// SchemasByGUID iterates over the schemas that have a GUID, which may be in several contexts.
+func (s *State) SchemasByGUID(guid [16]byte) iter.Seq[*Schema] {
+	return values(withPrefix(s.byGUID, string(guid[:])))
+}
+
+// SchemasByHash iterates in order of their IDs over a context's schemas that have a canonical or a normalized hash.
+func (s *State) SchemasByHash(context string, hash []byte, normalized bool) iter.Seq[*Schema] {
+	return values(withPrefix(s.byHash, hashKey(context, hash, normalized)))
+}
+
+func hashKey(context string, hash []byte, normalized bool) string {
+	if normalized {
+		return context + "\x00n" + string(hash)
+	}
+	return context + "\x00c" + string(hash)
+}
+
+// Referrers iterates over the schemas that directly refer to a version.
+func (s *State) Referrers(subject Subject, version int32) iter.Seq[*Schema] {
+	return values(withPrefix(s.referrers, versionKey(subject, version)))
+}
+
+func values[V any](entries iter.Seq2[string, V]) iter.Seq[V] {
+	return func(yield func(V) bool) {
+		for _, v := range entries {
+			if !yield(v) {
+				return
+			}
+		}
+	}
+}
+
+// Uses iterates over the versions that have a schema, including deleted ones, in order of subject and version.
+func (s *State) Uses(schema *Schema) iter.Seq[Version] {
+	return func(yield func(Version) bool) {
+		for key := range withPrefix(s.uses, idKey(schema.Context, schema.GetId())) {
+			if v, _ := s.Version(subjectOfKey(key), trailingNumber(key)); !yield(v) {
+				return
+			}
+		}
+	}
+}
+
+// VersionWithID returns the newest version of a subject that has a schema ID. It prefers a version that is not deleted.
+func (s *State) VersionWithID(subject Subject, id int32) (found Version, ok bool) {
+	for key := range withPrefix(s.uses, idKey(subject.Context, id)+subject.key()) {
+		if v, _ := s.Version(subject, trailingNumber(key)); !ok || found.Deleted || !v.Deleted {
+			found, ok = v, true
+		}
+	}
+	return found, ok
+}
+
+// Subjects iterates in order over the subjects that have a version, deleted or not, and whose names start with the name
+// of prefix. An empty context in prefix matches all contexts.
+func (s *State) Subjects(prefix Subject) iter.Seq[Subject] {
+	return func(yield func(Subject) bool) {
+		for context := range s.Contexts() {
+			if prefix.Context != "" && prefix.Context != context {
+				continue
+			}
+			start := context + "\x00" + prefix.Name
+			for rest, state := range withPrefix(s.subjects, start) {
+				if state.versions.Len() > 0 && !yield(subjectOfKey(start+rest)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// CountVersions returns the number of a subject's versions that are not deleted, and the number of all of them.
+func (s *State) CountVersions(subject Subject) (live, all int) {
+	state, ok := s.subjects.Get(subject.key())
+	if !ok {
+		return 0, 0
+	}
+	return state.live, state.versions.Len()
+}
+
+// Version returns a version by its number, even if it is deleted.
+func (s *State) Version(subject Subject, number int32) (Version, bool) {
+	state, ok := s.subjects.Get(subject.key())
+	if !ok {
+		return Version{}, false
+	}
+	v, ok := state.versions.Get(number)
+	return v.export(subject, number), ok
+}
+
+// NewestFirst iterates over a subject's versions in descending order. It skips deleted versions unless withDeleted is
+// set.
+func (s *State) NewestFirst(subject Subject, withDeleted bool) iter.Seq[Version] {
+	return func(yield func(Version) bool) {
+		state, ok := s.subjects.Get(subject.key())
+		if !ok {
+			return
+		}
+		it := state.versions.Iterator()
+		for it.Last(); !it.Done(); {
+			if number, v, _ := it.Prev(); (withDeleted || !v.deleted) && !yield(v.export(subject, number)) {
+				return
+			}
+		}
+	}
+}
+
+// Latest returns a subject's highest version. It skips deleted versions unless withDeleted is set.
+func (s *State) Latest(subject Subject, withDeleted bool) (Version, bool) {
+	for v := range s.NewestFirst(subject, withDeleted) {
+		return v, true
+	}
+	return Version{}, false
+}
+
+// SchemaOf returns the schema of a version that this state has returned.
+func (s *State) SchemaOf(v Version) *Schema {
+	schema, _ := s.Schema(v.Subject.Context, v.ID)
+	return schema
+}
