@@ -7,12 +7,15 @@ import { Page } from "./components/layout";
 import { Empty, Loaded } from "./components/states";
 import { UnreachableBanner } from "./components/unreachable";
 import { AccessPage } from "./pages/access/page";
+import { BalancePage } from "./pages/balance/page";
 import { ChartsPage } from "./pages/charts";
 import { GroupPage } from "./pages/groups/group";
 import { GroupsPage } from "./pages/groups/list";
 import { LoginPage } from "./pages/login";
 import { OverviewPage } from "./pages/overview/page";
 import { RecordPage } from "./pages/records/record";
+import { SchemasPage } from "./pages/schemas/list";
+import { SubjectPage } from "./pages/schemas/subject";
 import { TopicsPage } from "./pages/topics/list";
 import { TopicPage } from "./pages/topics/topic";
 import { TransactionsPage } from "./pages/transactions/list";
@@ -91,12 +94,22 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
       if (tab === "records" && partition && offset)
         return <RecordPage topic={name} partition={partition} offset={offset} />;
       return <TopicPage key={name} name={name} tab={tab} query={query} />;
+    case "schemas": {
+      const subject = query.get("name") ?? "";
+      return name === undefined ? (
+        <SchemasPage query={query} />
+      ) : (
+        <SubjectPage key={subject} name={subject} query={query} />
+      );
+    }
     case "groups":
       return name === undefined ? <GroupsPage query={query} /> : <GroupPage key={name} name={name} />;
     case "transactions": {
       const id = query.get("id") ?? "";
       return name === undefined ? <TransactionsPage query={query} /> : <TransactionPage key={id} id={id} />;
     }
+    case "balance":
+      return <BalancePage />;
     case "charts":
       return <ChartsPage name={name} query={query} />;
     case "access":

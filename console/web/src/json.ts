@@ -41,3 +41,38 @@ export function formatJSON(text: string): Token[] | undefined {
     return { kind: /^[{[]/.test(token) ? "punctuation" : "literal", text: token.replace(/\s/g, "") };
   });
 }
+
+const schemaLineLength = 100;
+
+/**
+ * formatSchemaJSON indents the valid JSON of a schema. A short object or array stays on one line unless it contains an
+ * object, so that a simple field is one line in a diff, and a small change rarely alters the layout.
+ */
+export function formatSchemaJSON(text: string): string {
+  const tokens = text.match(tokenPattern) ?? [];
+  const spaced = (token: string): string => (token === "," || token === ":" ? `${token} ` : token);
+  const opens = (i: number): boolean => tokens[i] === "{" || tokens[i] === "[";
+  const closes = (i: number): boolean => tokens[i] === "}" || tokens[i] === "]";
+  /** shortEnd returns the index of the token that closes a container, or -1 if it needs several lines. */
+  const shortEnd = (start: number, room: number): number => {
+    for (let i = start, open = 0; i < tokens.length && room > 0; i++) {
+      room -= spaced(tokens[i] ?? "").length;
+      if (i > start && tokens[i] === "{") break;
+      if (opens(i)) open++;
+      if (closes(i) && --open === 0) return i;
+    }
+    return -1;
+  };
+  let depth = 0;
+  let inlineEnd = -1;
+  const newline = (): string => "\n" + "  ".repeat(Math.min(depth, maxDepth));
+  const parts = tokens.map((token, i) => {
+    if (i > inlineEnd && opens(i) && depth > 0) inlineEnd = shortEnd(i, schemaLineLength - 2 * depth);
+    if (i <= inlineEnd) return spaced(token);
+    if (opens(i)) depth++;
+    if (closes(i)) depth--;
+    if (opens(i) || token === ",") return token + newline();
+    return closes(i) ? newline() + token : spaced(token);
+  });
+  return parts.join("");
+}

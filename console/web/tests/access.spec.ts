@@ -173,6 +173,7 @@ test("a restricted viewer gets only the data and the buttons that it may use", a
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText([
     "Overview",
     "Topics",
+    "Schemas",
     "Groups",
     "Transactions",
   ]);

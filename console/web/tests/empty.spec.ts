@@ -20,6 +20,11 @@ test("the commands that an empty cluster shows fill it", async ({ page }) => {
       ["null", "hello"],
     ]);
 
+  await visit(page, "schemas");
+  await audit(page, "the empty list of subjects");
+  await shell((await commands.textContent()) ?? "");
+  await expect(link(page, "greetings-value")).toBeVisible();
+
   await visit(page, "groups");
   await expect(page.getByText("There are no consumer groups yet")).toBeVisible();
   const consume = (await page.getByRole("code").textContent()) ?? "";

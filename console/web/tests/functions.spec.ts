@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "@playwright/test";
 import { bytesOf, hex, hexDump, isBinary, isNull } from "../src/bytes";
+import { diffLines, fold, isChange } from "../src/diff";
 import * as format from "../src/format";
-import { formatJSON } from "../src/json";
+import { formatJSON, formatSchemaJSON } from "../src/json";
 
 /** Random is a linear congruential generator, so that a seed always gives the same input. */
 class Random {
@@ -176,4 +177,63 @@ property("numbered names exactly the given numbers", (r) => {
   );
   const sorted = numbers.toSorted((a, b) => a - b);
   assert.deepEqual(named, sorted);
+});
+
+property("a diff contains both texts, and changes as few lines as possible", (random) => {
+  const text = (): string[] => random.some(30, () => random.pick(["a", "b", "c", "d"]));
+  const [before, after] = [text(), text()];
+  const { lines, minimal } = diffLines(before, after);
+  for (const [side, want] of [
+    ["before", before],
+    ["after", after],
+  ] as const) {
+    assert.deepEqual(
+      lines.filter((line) => line[side]).map((line) => [line[side], line.text]),
+      want.map((line, i) => [i + 1, line]),
+    );
+  }
+  // common[j] is the length of the longest common subsequence with the first j lines of after.
+  let common = Array<number>(after.length + 1).fill(0);
+  for (const line of before) {
+    const next = [0];
+    after.forEach((other, j) => {
+      next.push(Math.max(next[j] ?? 0, common[j + 1] ?? 0, (common[j] ?? 0) + Number(line === other)));
+    });
+    common = next;
+  }
+  assert.ok(minimal);
+  assert.equal(lines.filter((line) => !isChange(line)).length, common.at(-1));
+});
+
+property("folding hides only unchanged lines, and counts them", (random) => {
+  const before = Array.from({ length: random.below(100) }, (_, i) => String(i));
+  const { lines } = diffLines(
+    before,
+    before.filter(() => random.below(20) > 0),
+  );
+  let at = 0;
+  for (const row of fold(lines)) {
+    if (typeof row !== "number") assert.equal(row, lines[at++]);
+    else assert.ok(!lines.slice(at, (at += row)).some(isChange));
+  }
+  assert.equal(at, lines.length);
+});
+
+test("a diff of two large, unrelated texts gives up on matching their lines", () => {
+  const text = (prefix: string): string[] => Array.from({ length: 100_000 }, (_, i) => `${prefix}${i}`);
+  const { lines, minimal } = diffLines(text("a"), text("b"));
+  assert.deepEqual([lines.length, minimal], [200_000, false]);
+});
+
+test("a schema is formatted with one field on each line, and keeps its tokens", () => {
+  const schema = '{"name":"a, {b}","fields":[{"name":"c","type":["null","long"],"default":9007199254740993},{}]}';
+  assert.deepEqual(formatSchemaJSON(schema).split("\n"), [
+    "{",
+    '  "name": "a, {b}",',
+    '  "fields": [',
+    '    {"name": "c", "type": ["null", "long"], "default": 9007199254740993},',
+    "    {}",
+    "  ]",
+    "}",
+  ]);
 });

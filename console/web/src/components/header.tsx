@@ -8,8 +8,10 @@ import { Text } from "./text";
 const sections: { path?: string; label: string; needs?: Session["actions"][number] }[] = [
   { label: "Overview" },
   { path: "topics", label: "Topics" },
+  { path: "schemas", label: "Schemas" },
   { path: "groups", label: "Groups" },
   { path: "transactions", label: "Transactions" },
+  { path: "balance", label: "Balance", needs: "describe_cluster" },
   { path: "charts", label: "Charts", needs: "describe_cluster" },
   { path: "access", label: "Access", needs: "describe_access" },
 ];

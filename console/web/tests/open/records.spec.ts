@@ -136,7 +136,9 @@ test("offsets above 2^53 stay exact", async ({ page }) => {
   await page.route(new RegExp(`/api/v1/topics/far/records\\?.*offset=${offset}`), (route) =>
     route.fulfill({ json: { records: [record], next_cursor: "", more: false } }),
   );
-  await page.route(`**/api/v1/topics/far/partitions/0/records/${offset}`, (route) => route.fulfill({ json: record }));
+  await page.route(new RegExp(`/api/v1/topics/far/partitions/0/records/${offset}\\?`), (route) =>
+    route.fulfill({ json: record }),
+  );
   await visit(page, "topics/far");
   await field(page, "Order").selectOption("From an offset");
   await field(page, "Offset").fill(offset);

@@ -11,7 +11,13 @@ import { Pager, Table, type Column } from "../../components/table";
 import { Badge, Text } from "../../components/text";
 import { useCan } from "../../session";
 
-const resourceTypes = { topic: "Topic", group: "Group", cluster: "Cluster", "transactional-id": "Transactional id" };
+const resourceTypes = {
+  topic: "Topic",
+  group: "Group",
+  cluster: "Cluster",
+  "transactional-id": "Transactional id",
+  subject: "Subject",
+};
 
 const operations = {
   read: "Read",

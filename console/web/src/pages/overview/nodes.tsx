@@ -47,7 +47,8 @@ function roleOf(shard: Shard, node: Node): Role {
 function describeShard(shard: Shard): string {
   const leader = shard.leader ? `led by ${shard.leader}` : "no leader";
   const backlog = `${bytes(shard.upload_backlog_bytes)} to upload`;
-  return `Shard ${shard.shard}: ${leader}, ${plural(shard.partitions, "partition")}, ${backlog}`;
+  const state = shard.state === "active" ? "" : ` (${shard.state})`;
+  return `Shard ${shard.shard}${state}: ${leader}, ${plural(shard.partitions, "partition")}, ${backlog}`;
 }
 
 function describeRoles(node: Node, shards: Shard[]): string {

@@ -1,11 +1,12 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { Record as LogRecord } from "../../api/schema";
+import type { DecodedField, Record as LogRecord } from "../../api/schema";
 import { bytesOf, hex, hexDump, isBinary, isNull, type Field } from "../../bytes";
 import { CopyButton, Text } from "../../components/text";
-import { bytes, dateTime, visible } from "../../format";
+import { bytes, dateTime, sentence, visible } from "../../format";
 import { formatJSON } from "../../json";
 import { href } from "../../router";
+import { languages, SubjectLink } from "../schemas/names";
 
 export const keyOf = (r: LogRecord): Field => ({ text: r.key, base64: r.key_base64 });
 
@@ -42,8 +43,18 @@ export function RecordDetail({ topic, record }: { topic: string; record: LogReco
           This is the start of a large record. <a href={link}>Open the whole record</a>.
         </p>
       )}
-      <FieldView label="Key" field={keyOf(record)} fileName={complete ? `${name}.key` : undefined} />
-      <FieldView label="Value" field={valueOf(record)} fileName={complete ? `${name}.value` : undefined} />
+      <FieldView
+        label="Key"
+        field={keyOf(record)}
+        decoded={record.key_decoded}
+        fileName={complete ? `${name}.key` : undefined}
+      />
+      <FieldView
+        label="Value"
+        field={valueOf(record)}
+        decoded={record.value_decoded}
+        fileName={complete ? `${name}.value` : undefined}
+      />
       {record.headers.length > 0 && (
         <div>
           <strong>Headers</strong>
@@ -88,23 +99,63 @@ function download(data: Uint8Array<ArrayBuffer>, fileName: string): void {
   URL.revokeObjectURL(link.href);
 }
 
-/** FieldView shows a key or a value. fileName is absent if the field may be truncated, so it cannot be saved. */
-function FieldView({ label, field, fileName }: { label: string; field: Field; fileName?: string }): VNode {
-  const { text, base64 } = field;
-  const data = useMemo(() => bytesOf({ text, base64 }), [text, base64]);
-  const json = useMemo(
-    () => (text !== undefined && data.length <= shownBytes ? formatJSON(text) : undefined),
-    [text, data],
+/** SchemaNote names the schema of a key or a value, and says why it was not decoded. */
+function SchemaNote({ decoded }: { decoded: DecodedField }): VNode {
+  const { type, schema_id: id, subject, version, error } = decoded;
+  return (
+    <p class="record-schema muted small">
+      {type && (
+        <>
+          {languages[type]}, schema ID {id}
+          {subject && (
+            <>
+              {" · "}
+              <SubjectLink subject={subject} version={version} />
+            </>
+          )}
+          {error && " · "}
+        </>
+      )}
+      {error && (
+        <>
+          <span class={type && "notable"}>Not decoded.</span> <Text>{sentence(error)}</Text>
+        </>
+      )}
+    </p>
   );
-  const views = [...(json ? ["JSON"] : []), ...(text === undefined ? [] : ["Text"]), "Hex"];
-  const [view, setView] = useState(isBinary(field) ? "Hex" : views[0]);
-  if (data.length === 0) {
+}
+
+interface FieldProps {
+  label: string;
+  field: Field;
+  decoded?: DecodedField;
+  /** It is absent if the field may be truncated, so it cannot be saved. */
+  fileName?: string;
+}
+
+/** FieldView shows a key or a value. */
+function FieldView({ label, field, decoded, fileName }: FieldProps): VNode {
+  const { text, base64 } = field;
+  const decodedText = decoded?.json;
+  const raw = useMemo(() => bytesOf({ text, base64 }), [text, base64]);
+  const decodedData = useMemo(() => bytesOf({ text: decodedText }), [decodedText]);
+  const jsonText = decodedText ?? text;
+  const json = useMemo(
+    () => (jsonText !== undefined && jsonText.length <= shownBytes ? formatJSON(jsonText) : undefined),
+    [jsonText],
+  );
+  const views = [...(decodedText ? ["Decoded"] : json ? ["JSON"] : []), ...(text === undefined ? [] : ["Text"]), "Hex"];
+  const [view, setView] = useState(isBinary(field) && !decodedText ? "Hex" : views[0]);
+  if (raw.length === 0 && !decoded) {
     return (
       <p>
         <strong>{label}</strong> <i class="muted">{isNull(field) ? "null" : "empty"}</i>
       </p>
     );
   }
+  const data = view === "Decoded" ? decodedData : raw;
+  const copied = view === "Decoded" ? decodedText : text;
+  const tokens = view === "Decoded" || view === "JSON" ? json : undefined;
   return (
     <div role="group" aria-label={label}>
       <div class="detail-head">
@@ -118,24 +169,24 @@ function FieldView({ label, field, fileName }: { label: string; field: Field; fi
             ))}
           </div>
         )}
-        {fileName && text !== undefined && <CopyButton text={text} />}
+        {fileName && copied !== undefined && <CopyButton text={copied} />}
         {fileName && (
-          <button class="quiet" onClick={() => download(data, fileName)}>
+          <button class="quiet" onClick={() => download(data, view === "Decoded" ? `${fileName}.json` : fileName)}>
             Download
           </button>
         )}
       </div>
+      {decoded && <SchemaNote decoded={decoded} />}
       <pre class={view === "Hex" ? "dump" : ""} tabIndex={0}>
-        {view === "Hex" && hexDump(data.subarray(0, shownBytes))}
-        {view === "Text" && visible(new TextDecoder("utf-8", { ignoreBOM: true }).decode(data.subarray(0, shownBytes)))}
-        {view === "JSON" &&
-          json?.map((token, i) => (
-            <span key={i} class={`json-${token.kind}`}>
-              {visible(token.text)}
-            </span>
-          ))}
+        {view === "Hex"
+          ? hexDump(data.subarray(0, shownBytes))
+          : (tokens?.map((token, i) => (
+              <span key={i} class={`json-${token.kind}`}>
+                {visible(token.text)}
+              </span>
+            )) ?? visible(new TextDecoder("utf-8", { ignoreBOM: true }).decode(data.subarray(0, shownBytes))))}
       </pre>
-      {data.length > shownBytes && (
+      {data.length > shownBytes && !tokens && (
         <p class="muted small">
           The first {bytes(shownBytes)} of {bytes(data.length)} are shown. Download it to see the rest.
         </p>

@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { Record as LogRecord } from "../../api/schema";
+import type { DecodedField, Record as LogRecord } from "../../api/schema";
 import { bytesOf, hex, isBinary, isNull, type Field } from "../../bytes";
 import { Text } from "../../components/text";
 import { dateTime, numbered, plural } from "../../format";
@@ -9,7 +9,8 @@ import { keyOf, RecordDetail, recordHref, valueOf } from "./detail";
 const previewChars = 240;
 const previewBytes = 32;
 
-function Preview({ field }: { field: Field }): VNode {
+function Preview({ field, decoded }: { field: Field; decoded?: DecodedField }): VNode {
+  if (decoded?.json) return <Text>{decoded.json.slice(0, previewChars)}</Text>;
   if (isNull(field)) return <i class="muted">null</i>;
   if (isBinary(field)) return <span class="hex">{hex(bytesOf(field).subarray(0, previewBytes))}</span>;
   return field.text ? <Text>{field.text.slice(0, previewChars)}</Text> : <i class="muted">empty</i>;
@@ -90,10 +91,10 @@ function Row({ topic, record, onExpand }: { topic: string; record: LogRecord; on
           </a>
         </td>
         <td class="data">
-          <Preview field={keyOf(record)} />
+          <Preview field={keyOf(record)} decoded={record.key_decoded} />
         </td>
         <td class="data">
-          <Preview field={valueOf(record)} />
+          <Preview field={valueOf(record)} decoded={record.value_decoded} />
         </td>
       </tr>
       {open && (

@@ -7,7 +7,7 @@ import { href } from "../../router";
 import { RecordDetail } from "./detail";
 
 export function RecordPage({ topic, partition, offset }: { topic: string; partition: string; offset: string }): VNode {
-  const params = { path: { topic, partition: Number(partition), offset } };
+  const params = { path: { topic, partition: Number(partition), offset }, query: { decode: true } };
   const record = useResource(
     [params],
     (signal) => api.GET("/topics/{topic}/partitions/{partition}/records/{offset}", { params, signal }),

@@ -31,8 +31,8 @@ export function parseSelection(query: URLSearchParams): Selection {
 /** Lists show only the start of large records. The page of a record shows all of it. */
 const previewBytes = 4096;
 
-export function commonParams(s: Selection): { partition?: number; max_value_bytes: number } {
-  return { partition: s.partition, max_value_bytes: previewBytes };
+export function commonParams(s: Selection): { partition?: number; max_value_bytes: number; decode: boolean } {
+  return { partition: s.partition, max_value_bytes: previewBytes, decode: true };
 }
 
 export function positionParams(s: Selection): { from?: "start" | "end"; offset?: string; timestamp_ms?: number } {

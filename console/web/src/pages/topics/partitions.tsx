@@ -10,6 +10,8 @@ import { Pager, Table, type Column } from "../../components/table";
 import { Badge, Text } from "../../components/text";
 import { bytes, count, plural, unknown } from "../../format";
 import { href } from "../../router";
+import { useCan } from "../../session";
+import { PlacementActions } from "./placement";
 
 export function Partitions({
   topic,
@@ -35,13 +37,29 @@ export function Partitions({
     },
     { title: "Leader", cell: (p) => (p.leader ? <Text>{p.leader}</Text> : <Badge tone="bad">No leader</Badge>) },
     { title: "Replicas", secondary: true, cell: (p) => <Text>{p.replicas.join(", ")}</Text> },
-    { title: "Shard", kind: "number", secondary: true, cell: (p) => p.shard },
+    {
+      title: "Shard",
+      kind: "number",
+      secondary: true,
+      cell: (p) => (
+        <>
+          {p.pinned && <Badge tone="neutral">pinned</Badge>} {p.shard}
+        </>
+      ),
+    },
     { title: "Start offset", kind: "number", cell: (p) => p.log_start_offset },
     { title: "Uploaded to", kind: "number", secondary: true, cell: (p) => p.uploaded_end_offset },
     { title: "End offset", kind: "number", cell: (p) => p.high_watermark ?? unknown },
     { title: "Segments", kind: "number", secondary: true, cell: (p) => count(p.segments) },
     { title: "Size", kind: "number", cell: (p) => bytes(p.size_bytes) },
   ];
+  if (useCan("alter_cluster")) {
+    columns.push({
+      title: "Actions",
+      kind: "actions",
+      cell: (p) => <PlacementActions topic={topic.name} partition={p} onChange={partitions.reload} />,
+    });
+  }
   return (
     <Card
       title={plural(topic.partitions, "partition")}

@@ -15,6 +15,7 @@ import { Records } from "../records/browser";
 import { Blockers } from "../transactions/blockers";
 import { Configs } from "./configs";
 import { Partitions } from "./partitions";
+import { TopicSchemas } from "./schemas";
 import { Usage } from "./usage";
 
 const tabs = {
@@ -82,6 +83,7 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
         </Stats>
         <Incomplete shards={t.unavailable_shards} nodes={t.missing_nodes} />
         <Blockers topics={[t.name]} />
+        <TopicSchemas topic={t} />
       </div>
       <Tabs
         label="Topic"
