@@ -1,7 +1,6 @@
 package grafana_test
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +21,9 @@ import (
 	"github.com/streamhouse/streamhouse/grafana"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
+
+// consoleWindow is the time over which the console averages a rate.
+const consoleWindow = 4 * charts.Interval
 
 // consoleUnits maps Grafana's units to the console's.
 var consoleUnits = map[string]charts.Unit{
@@ -100,22 +102,40 @@ func getCharts(ctx context.Context, n *harness.Node, path string) (*consoleChart
 	return &c, nil
 }
 
-// testConsole compares every series of the console's charts with the result of the Grafana panel over the whole test.
-func (l *liveTest) testConsole(t *testing.T, n *harness.Node) {
-	t.Helper()
-	var pending []func(context.Context) error
+// consoleView is a dashboard with a filter, as the console and Grafana request it.
+type consoleView struct {
+	dashboard grafana.Dashboard
+	filtered  bool
+	path      string
+	vars      map[string]string
+}
+
+func consoleViews() (views []consoleView) {
 	for name, d := range consoleDashboards() {
 		filters := []map[string]string{nil}
 		if name == "overview" || name == "consumer" {
 			filters = append(filters, map[string]string{"topic": "orders"}, map[string]string{"group": "billing"})
 		}
 		for _, filter := range filters {
-			pending = append(pending, func(ctx context.Context) error { return l.compareCharts(ctx, n, name, &d, filter) })
+			v := consoleView{dashboard: d, filtered: filter != nil, path: name + "?range_ms=1200000", vars: selectAll(&d)}
+			v.vars["__rate_interval"], v.vars["__range"] = consoleWindow.String(), "20m"
+			for variable, value := range filter {
+				v.vars[variable], v.path = value, v.path+"&"+variable+"="+value
+			}
+			views = append(views, v)
 		}
 	}
+	return views
+}
+
+// testConsole compares every series of the console's charts with the result of the Grafana panel over the whole test.
+// The values of quantiles and ratios are left to testConsoleRatios.
+func (l *liveTest) testConsole(t *testing.T, n *harness.Node) {
+	t.Helper()
+	pending := consoleViews()
 	harness.Eventually(t, time.Minute, "the console agrees with Prometheus", func(ctx context.Context) (problems error) {
-		pending = slices.DeleteFunc(pending, func(compare func(context.Context) error) bool {
-			err := compare(ctx)
+		pending = slices.DeleteFunc(pending, func(v consoleView) bool {
+			err := l.compareCharts(ctx, n, &v)
 			problems = errors.Join(problems, err)
 			return err == nil
 		})
@@ -123,12 +143,8 @@ func (l *liveTest) testConsole(t *testing.T, n *harness.Node) {
 	})
 }
 
-func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, name string, d *grafana.Dashboard, filter map[string]string) error {
-	vars, path := selectAll(d), name+"?range_ms=1200000"
-	vars["__rate_interval"], vars["__range"] = "20s", "20m"
-	for variable, value := range filter {
-		vars[variable], path = value, path+"&"+variable+"="+value
-	}
+func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, v *consoleView) error {
+	path, vars := v.path, v.vars
 	console, err := getCharts(ctx, n, path)
 	if err != nil {
 		return err
@@ -139,12 +155,12 @@ func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, name stri
 		return err
 	}
 	from := slices.Index(complete[""], 3)
-	if from < 0 {
+	if from < 1 {
 		return errors.New("no point has a complete window yet")
 	}
 	var problems []error
-	for i, p := range d.Panels {
-		if p.Title == "Partition leaders per node" && filter != nil {
+	for i, p := range v.dashboard.Panels {
+		if p.Title == "Partition leaders per node" && v.filtered {
 			continue // the console counts the partitions of all topics
 		}
 		got := make(map[string][]float64)
@@ -152,13 +168,15 @@ func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, name stri
 			got[s.Name] = s.Values
 		}
 		for _, q := range p.Targets {
-			want, err := l.seriesAt(ctx, console, q, vars)
+			exact := q
+			exact.Expr = exactRates(q.Expr)
+			want, err := l.seriesAt(ctx, console, exact, vars)
 			if err != nil {
 				return err
 			}
 			for legend, values := range want {
 				// The console omits a series that is always 0.
-				if err := compareSeries(&p, q.Expr, values[from:], append(got[legend], make([]float64, console.Points)...)[from:console.Points]); err != nil {
+				if err := compareSeries(&p, q.Expr, values, append(got[legend], make([]float64, console.Points)...)[:console.Points], from); err != nil {
 					problems = append(problems, fmt.Errorf("%s: %s: %s: %w", path, p.Title, legend, err))
 				}
 				delete(got, legend)
@@ -169,6 +187,16 @@ func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, name stri
 		}
 	}
 	return errors.Join(problems...)
+}
+
+var rateCall = regexp.MustCompile(`rate\(([^\[]+)\[\$__rate_interval\]\)`)
+
+// exactRates replaces each rate with the counter's increase in the window, divided by the window. Prometheus's own rate
+// misses what happens between the start of the window and the first scrape in it, and extrapolates instead. Depending on
+// the times of the scrapes, a burst then appears a sixth smaller or a ninth larger than it was.
+func exactRates(expr string) string {
+	const now, before = "last_over_time(${1}[1m])", "last_over_time(${1}[1m] offset $$__rate_interval)"
+	return rateCall.ReplaceAllString(expr, fmt.Sprintf("((%[1]s - (%[2]s or 0 * %[1]s)) / %[3]g)", now, before, consoleWindow.Seconds()))
 }
 
 var legendLabel = regexp.MustCompile(`{{(\w+)}}`)
@@ -196,19 +224,21 @@ func (l *liveTest) seriesAt(ctx context.Context, c *consoleCharts, q grafana.Tar
 	return all, nil
 }
 
-// compareSeries compares the values of an idle cluster's past. The two sides take their samples up to 2 seconds apart,
-// and Prometheus extrapolates rates, so only the gauges that have stopped changing can be equal.
-func compareSeries(p *grafana.Panel, expr string, want, got []float64) error {
+// compareSeries compares the values of an idle cluster's past, starting at the point from. The two sides take their
+// samples up to 2 seconds apart, so only the gauges that have stopped changing can be equal. Rates are compared by their
+// sums.
+func compareSeries(p *grafana.Panel, expr string, want, got []float64, from int) error {
 	w, g := want[len(want)-1], got[len(got)-1]
 	relative, absolute := 1e-6, 0.0
 	switch {
-	case strings.Contains(expr, "histogram_quantile") || strings.Contains(expr, "rate(") && strings.Contains(expr, " / "):
-		// These do not depend on the number of events, so a window with only a few events can differ widely.
-		w, g = typicalPoint(want, got)
-		relative = 0.15
+	case isRatio(expr):
+		return nil // see testConsoleRatios
 	case strings.Contains(expr, "rate("):
-		w, g, relative = mean(want), mean(got), 0.15
-		absolute = 3 / (5 * float64(len(want))) // three events
+		// An event can enter the window of one side a point earlier than that of the other. That changes the sum only
+		// at the start, so the console's sum must lie between Prometheus's sums from the two neighboring points.
+		g = sum(got[from:])
+		w = min(max(g, sum(want[from+1:])), sum(want[from-1:]))
+		relative, absolute = 0.1, 3/charts.Interval.Seconds() // three events
 		if p.FieldConfig.Defaults.Unit == "cpm" {
 			absolute *= 60
 		}
@@ -218,32 +248,14 @@ func compareSeries(p *grafana.Panel, expr string, want, got []float64) error {
 		absolute = 5 // ages keep growing
 	}
 	if math.Abs(w-g) > relative*max(w, g)+absolute {
-		return fmt.Errorf("the console has %g and Prometheus %g, from %.4g and %.4g", g, w, got, want)
+		return fmt.Errorf("the console has %g and Prometheus %g, from %.4g and %.4g", g, w, got[from:], want[from:])
 	}
 	return nil
 }
 
-func mean(values []float64) (m float64) {
+func sum(values []float64) (total float64) {
 	for _, v := range values {
-		m += v / float64(len(values))
+		total += v
 	}
-	return m
-}
-
-// typicalPoint returns the values at the point with the median relative difference, among the points that are above 0
-// on either side.
-func typicalPoint(a, b []float64) (float64, float64) {
-	var active []int
-	for i := range a {
-		if a[i] > 0 || b[i] > 0 {
-			active = append(active, i)
-		}
-	}
-	if len(active) == 0 {
-		return 0, 0
-	}
-	difference := func(i int) float64 { return math.Abs(a[i]-b[i]) / max(a[i], b[i]) }
-	slices.SortFunc(active, func(i, j int) int { return cmp.Compare(difference(i), difference(j)) })
-	median := active[(len(active)-1)/2]
-	return a[median], b[median]
+	return total
 }

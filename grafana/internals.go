@@ -5,10 +5,11 @@ func internals() Dashboard {
 	panels := raftPanels()
 	panels = append(panels, shardPanels(shardSelector)...)
 	panels = append(panels, tlsPanels()...)
+	panels = append(panels, schemaPanels()...)
 	panels = append(panels, controllerPanels()...)
 	panels = append(panels, processPanels()...)
 	return dashboard("internals", "Internals",
-		"Raft, shards, the controller and the processes. Use it to investigate a problem that another dashboard shows.",
+		"Raft, shards, the schema registry, the controller and the processes. Use it to investigate a problem that another dashboard shows.",
 		[]Variable{
 			variable("shard", "Shards of the cluster. Each shard is a Raft group.", `label_values(streamhouse_shard_leader, shard)`),
 			nodeVariable(),
@@ -119,6 +120,12 @@ func controllerPanels() []Panel {
 			style{unit: eventsPerMinute, steps: greenThen(threshold(60, "orange"), threshold(600, "red"))},
 			query{perMinute("action", "streamhouse_controller_actions_total"+nodeSelector), "{{action}}"},
 			query{perMinute("action", "streamhouse_controller_failures_total"+nodeSelector), "{{action}} failed"}),
+		graph("Moves", "Moves of partitions and consumer groups between shards per minute, by outcome and cause. Run streamhouse partition moves to see why a move was canceled.",
+			style{unit: eventsPerMinute, steps: activitySteps()},
+			query{"60 * max by (result, cause) (rate(streamhouse_moves_total[$__rate_interval]))", "{{cause}} {{result}}"}),
+		graph("Balancer: imbalance", "Traffic of the busiest node divided by the mean, at the balancer's last check. The balancer acts if it stays above 1.25. Run streamhouse cluster balance plan to see the plan.",
+			style{unit: count, steps: greenThen(threshold(1.25, "orange"), threshold(2, "red"))},
+			query{"max(streamhouse_balancer_imbalance_ratio)", "imbalance"}),
 		graph("Controller: retention", "Partitions trimmed by retention, unreferenced objects marked for deletion, and objects deleted after --object-grace, per minute.",
 			style{unit: eventsPerMinute, steps: activitySteps()},
 			query{perMinute("", "streamhouse_retention_trims_total"+nodeSelector), "trims"},

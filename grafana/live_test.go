@@ -31,18 +31,20 @@ type liveTest struct {
 
 // TestLive runs every expression against a real cluster while the cluster is under load, idle and down.
 func TestLive(t *testing.T) {
-	c := harness.StartCluster(t, harness.Options{Flags: map[string]string{
+	c := harness.NewCluster(t, harness.Options{Flags: map[string]string{
 		"shards": "3", "upload-interval": "300ms", "checkpoint-bytes": "1KiB", "log-retain-bytes": "0", "tail-bytes": "0",
 		"cache-bytes": "32MiB", "disk-min-free": "0",
-		"http-api":   "true",
-		"kafka-addr": "127.0.0.1:0", // Some metrics exist only with a Kafka listener.
+		"http-api": "true",
 		// Long timeouts keep the leaders stable on a busy machine, so that every node leads a shard and its counters
 		// keep increasing.
 		"raft-heartbeat-timeout": "5s", "raft-election-timeout": "5s", "raft-lease-timeout": "2s",
 	}})
+	kafkaAddrs := c.ListenKafka()
+	c.Start()
+	c.WaitInSync(time.Minute)
 	l := &liveTest{started: time.Now(), dashboards: grafana.All(), values: make(map[string]map[string][]string)}
 	l.Prometheus = harness.StartPrometheus(t, c, harness.PrometheusOptions{ScrapeInterval: 2 * time.Second, RuleFiles: ruleFiles(t)})
-	w := startWorkload(t, c, l.Prometheus)
+	w := startWorkload(t, c, kafkaAddrs, l.Prometheus)
 	harness.Eventually(t, time.Minute, "a request has created the series of the HTTP API", func(ctx context.Context) error {
 		_, err := getCharts(ctx, c.Nodes[1], "overview")
 		return err
@@ -58,6 +60,7 @@ func TestLive(t *testing.T) {
 	t.Run("idle", func(t *testing.T) { l.testIdle(t, lag) })
 
 	t.Run("console", func(t *testing.T) { l.testConsole(t, c.Nodes[1]) })
+	t.Run("console quantiles and ratios", func(t *testing.T) { l.testConsoleRatios(t, c.Nodes[1], w) })
 
 	c.KillAll()
 	t.Run("dead", l.testDead)
@@ -164,16 +167,16 @@ func (l *liveTest) queryNow(ctx context.Context, expr string) (model.Vector, err
 }
 
 // quietPanels lists the required panels that only need to have data. The workload has no long replay, no late responses,
-// no lasting fault, no upgrade and no transactions.
+// no lasting fault and no upgrade. Without a fault, a transaction is delayed too briefly for a scrape to see it.
 var quietPanels = []string{
-	"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics",
-	"Transactions", "Commit latency", "Open transactions", "Delayed transactions", "Transaction limits", "Oldest open transaction",
+	"Prefetching", "Hedged requests", "Rewrite errors", "Due work", "Age of deleted data", "Held topics", "Delayed transactions",
+	"Schemas: wait for the backup",
 }
 
 // allPanelsNonZero checks that each query of the required panels has been above 0 at some point.
 func (l *liveTest) allPanelsNonZero(ctx context.Context) error {
 	return l.eachTarget(func(d *grafana.Dashboard, p *grafana.Panel, q *grafana.Target) error {
-		if requiredPanels[d.UID] == nil {
+		if requiredPanels[d.UID] == nil && !strings.HasPrefix(p.Title, "Schemas: ") {
 			return nil
 		}
 		m, err := l.querySinceStart(ctx, expandVars(q.Expr, selectAll(d)))
@@ -384,8 +387,11 @@ func ruleExprs(t *testing.T, r rule) []string {
 // not predictable.
 var idleValues = map[string]map[string]float64{
 	"streamhouse-overview": {"Producer throughput": 0, "Consumer throughput": 0, "Producer latency": 0, "Error rates": 0, "Average batch size": 0},
-	"streamhouse-producer": {"Throughput by topic": 0, "Bytes by topic": 0, "Latency percentiles": 0, "Batch sizes": 0, "Error rates": 0},
-	"streamhouse-consumer": {"Throughput by topic and group": 0, "Rebalances": 0, "Error rates": 0},
+	"streamhouse-producer": {
+		"Throughput by topic": 0, "Bytes by topic": 0, "Latency percentiles": 0, "Batch sizes": 0, "Error rates": 0,
+		"Transactions": 0, "Commit latency": 0, "Open transactions": 0, "Delayed transactions": 0,
+	},
+	"streamhouse-consumer": {"Throughput by topic and group": 0, "Rebalances": 0, "Error rates": 0, "Oldest open transaction": 0},
 	"streamhouse-storage":  {"Segment writes": 0, "Uploads": 0, "Upload success rate": 1, "PUT latency": 0, "Requests": 0, "Errors": 0},
 	"streamhouse-cache":    {"Hit rate": 1, "Hits and misses": 0},
 }

@@ -14,26 +14,34 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/schema"
 )
 
 // workload generates activity for every panel. It produces records, consumes new ones in groups, reads old ones from
-// the object store, sends invalid requests, and injects object store failures.
+// the object store, runs transactions, sends invalid requests, and injects object store failures.
 type workload struct {
 	cluster   *harness.Cluster
 	consumers []*harness.Consumer
 	cancel    context.CancelFunc
 	running   sync.WaitGroup
 	producer  *client.Producer
-	joins     int // Number of calls to joinAndLeave.
+	txns      transactionLoad
+	keySchema int32 // The ID of the schema of all keys.
+	joins     int   // Number of calls to joinAndLeave.
 }
 
 // groupByTopic maps each topic to the consumer group that reads it.
 var groupByTopic = map[string]string{"orders": "workers", "clicks": "billing"}
 
-func startWorkload(t *testing.T, c *harness.Cluster, p *harness.Prometheus) *workload {
+func startWorkload(t *testing.T, c *harness.Cluster, kafkaAddrs []string, p *harness.Prometheus) *workload {
 	t.Helper()
-	w := &workload{cluster: c}
-	c.CreateTopic("orders", 3, nil)
+	w := &workload{cluster: c, txns: transactionLoad{addrs: kafkaAddrs}}
+	harness.Eventually(t, time.Minute, "the schema of the keys is registered", func(ctx context.Context) error {
+		version, err := c.Nodes[0].RegisterAvro(ctx, "orders-key", `"int"`)
+		w.keySchema = version.ID
+		return err
+	})
+	c.CreateTopic("orders", 3, map[string]string{"confluent.key.schema.validation": "true"})
 	// The topic has a dirty ratio, but that cannot exceed 1. No record is removed, so the lag of its group keeps growing.
 	c.CreateTopic("clicks", 3, map[string]string{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "1"})
 	var err error
@@ -50,9 +58,12 @@ func startWorkload(t *testing.T, c *harness.Cluster, p *harness.Prometheus) *wor
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	w.cancel = cancel
+	t.Cleanup(w.txns.close)
 	t.Cleanup(w.running.Wait)
 	t.Cleanup(cancel)
 	w.repeat(ctx, 50*time.Millisecond, w.write)
+	w.repeat(ctx, 100*time.Millisecond, w.txns.commitOrAbort)
+	w.repeat(ctx, 3*time.Second, w.txns.abandon)
 	w.repeat(ctx, 200*time.Millisecond, w.readOldRecords)
 	w.repeat(ctx, 500*time.Millisecond, w.sendInvalidRequests)
 	w.repeat(ctx, 2*time.Second, w.failUploads)
@@ -79,9 +90,32 @@ func (w *workload) repeat(ctx context.Context, every time.Duration, f func(conte
 func (w *workload) write(ctx context.Context) {
 	for topic := range groupByTopic {
 		for i := range 10 {
-			_ = w.producer.Produce(ctx, &client.Record{Topic: topic, Key: fmt.Append(nil, i), Value: make([]byte, 200)}, nil)
+			key := schema.Frame(w.keySchema, []byte{byte(2 * i)})
+			_ = w.producer.Produce(ctx, &client.Record{Topic: topic, Key: key, Value: make([]byte, 200)}, nil)
 		}
 	}
+}
+
+// burst briefly resumes a stopped workload, to give every quantile and ratio some events. It ignores failed requests,
+// because the caller repeats it until it has had that effect.
+func (w *workload) burst(ctx context.Context) error {
+	var err error
+	if w.producer, err = client.NewProducer(w.cluster.Client(client.Config{}), client.ProducerConfig{}); err != nil {
+		return err
+	}
+	w.failUploads(ctx)
+	for range 9 {
+		w.write(ctx)
+		w.txns.commitOrAbort(ctx)
+	}
+	_ = w.producer.Close(ctx)
+	for _, n := range w.cluster.Nodes { // The newest segments miss the cache, and the oldest hit it.
+		ends, _ := n.HighWatermarks(ctx, "clicks")
+		for partition, end := range ends {
+			_ = n.Read(ctx, "clicks", partition, 0, end, func(*streamhousev1.ConsumedRecord) error { return nil })
+		}
+	}
+	return nil
 }
 
 // readOldRecords reads the start of each topic from each node, with and without a group.
@@ -95,9 +129,12 @@ func (w *workload) readOldRecords(ctx context.Context) {
 	}
 }
 
-// sendInvalidRequests requests topics, partitions and offsets that do not exist.
+// sendInvalidRequests requests topics, partitions and offsets that do not exist. It also sends an incompatible schema,
+// and a key without a schema.
 func (w *workload) sendInvalidRequests(ctx context.Context) {
 	n := w.cluster.Nodes[0]
+	_, _ = n.RegisterAvro(ctx, "orders-key", `"string"`)
+	_, _ = n.Produce(ctx, &streamhousev1.ProduceRequest{Topic: "orders", Record: &streamhousev1.Record{Key: []byte("text")}})
 	for topic, group := range groupByTopic {
 		_, _ = n.Produce(ctx, &streamhousev1.ProduceRequest{Topic: "no-" + topic, Record: &streamhousev1.Record{}})
 		_, _ = n.Produce(ctx, &streamhousev1.ProduceRequest{Topic: topic, Partition: new(int32(99)), Record: &streamhousev1.Record{}})
@@ -137,6 +174,7 @@ func (w *workload) stop(t *testing.T) (lag float64) {
 	w.running.Wait()
 	require.NoError(t, w.producer.Close(t.Context()))
 	w.cluster.Proxy.Heal()
+	w.txns.abortOpen(t)
 
 	admin := client.NewAdmin(w.cluster.Client(client.Config{}))
 	total := int64(0)

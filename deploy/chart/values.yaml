@@ -1,6 +1,7 @@
 # See docs/operating/kubernetes.md for the commands that create the secrets.
 
-# Number of nodes: 1, or at least 3. A cluster cannot be scaled down to fewer than 3.
+# Number of nodes: 1, or at least 3. The chart cannot scale a cluster down to fewer than 3. Each node that you add brings
+# two shards, and the cluster balances its load over them.
 replicas: 3
 
 image:
@@ -62,7 +63,8 @@ httpAPI:
   # Serve the JSON API and the console on port 8080, and open that port to networkPolicy.clients.
   enabled: false
 
-# Additional node settings from docs/reference/configuration.md, such as {shards: 12, cache-bytes: 1GiB}.
+# Additional node settings from docs/reference/configuration.md, such as {cache-bytes: 1GiB}. Setting shards fixes the
+# number of shards of a new cluster, so that it does not grow with replicas.
 settings:
   log-format: json
 # Additional environment variables, such as OTEL_EXPORTER_OTLP_ENDPOINT.

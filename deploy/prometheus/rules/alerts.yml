@@ -251,6 +251,30 @@ groups:
           summary: "Controller actions are failing"
           description: "{{ $value | humanize }} controller actions of type {{ $labels.action }} failed in the last 10 minutes. The count has been above 2 for 10 minutes. Replicas and leaders may not be moved where they are needed."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ControllerFailing.md
+      # Every node counts all moves. The moves that one failure cancels leave the window before the alert fires.
+      - alert: MovesCanceled
+        expr: max by (job) (sum by (job, instance) (increase(streamhouse_moves_total{result="canceled"}[10m]))) > 2
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Moves between shards keep being canceled"
+          description: "{{ $value | humanize }} moves were canceled in the last 10 minutes. The count has been above 2 for 15 minutes. Each attempt can pause the producers of the moving partitions."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MovesCanceled.md
+      # Shards are added and retired one after another, so a large change is stuck only if their number stays the same.
+      # The minimum ignores a lagging node.
+      - alert: ShardChangeStuck
+        expr: |
+          min by (job, state) (streamhouse_shards_by_state{state=~"starting|draining"}) > 0
+            unless on (job)
+          changes(streamhouse_shards[5m]) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A shard stays {{ $labels.state }}"
+          description: "{{ $value | humanize }} of the cluster's shards are {{ $labels.state }}, and no shard has been added or retired for 30 minutes."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ShardChangeStuck.md
 
   - name: streamhouse-storage
     rules:
@@ -435,6 +459,31 @@ groups:
           summary: "Shard {{ $labels.shard }} is near a limit on transactions"
           description: "Shard {{ $labels.shard }} uses {{ $value | humanizePercentage }} of its limit on {{ $labels.limit }}. At the limit, it rejects new transactions."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionLimitNear.md
+
+  - name: streamhouse-schemas
+    rules:
+      # Only the metadata leader reports the time, and a new leader starts at 0. The range bridges that gap.
+      - alert: SchemasUnsaved
+        expr: max by (job) (max_over_time(streamhouse_schema_unsaved_seconds[1m])) > 30
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Schemas are not being saved to the object store"
+          description: "A change to the schema registry has waited {{ $value | humanizeDuration }} for its backup. Uploads of records and writes with acks=durable wait for it."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/SchemasUnsaved.md
+      - alert: SchemaRegistryNearlyFull
+        expr: |
+          label_replace(max by (job) (streamhouse_schema_versions) / 100000, "limit", "versions", "", "") > 0.8
+          or
+          label_replace(max by (job) (streamhouse_schema_stored_bytes) / 67108864, "limit", "bytes", "", "") > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The schema registry is nearly full"
+          description: "The schema registry uses {{ $value | humanizePercentage }} of its limit on {{ $labels.limit }}. At the limit, it rejects new versions."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/SchemaRegistryNearlyFull.md
 
   - name: streamhouse-tls
     rules:

@@ -598,6 +598,42 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="ControllerFailing",alertstate="firing"})
         exp_samples: []
 
+  - name: one failure cancels several moves, and later moves keep being canceled
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_moves_total{job="streamhouse",instance="n1:8080",node="n1",result="canceled",cause="drain"}'
+        values: '0x2 8x17 9+1x19 28x15'
+      - series: 'streamhouse_moves_total{job="streamhouse",instance="n1:8080",node="n1",result="finished",cause="drain"}'
+        values: '0+5x56'
+    promql_expr_test:
+      - eval_time: 19m
+        expr: count by (alertname) (ALERTS{alertname="MovesCanceled",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 40m
+        expr: count by (alertname) (ALERTS{alertname="MovesCanceled",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="MovesCanceled"}', value: 1}]
+      - eval_time: 52m
+        expr: count by (alertname) (ALERTS{alertname="MovesCanceled",alertstate="firing"})
+        exp_samples: []
+
+  - name: draining makes progress and then stops
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_shards_by_state{job="streamhouse",instance="n1:8080",node="n1",state="draining"}'
+        values: '0 11-1x10 1x38 0x2'
+      - series: 'streamhouse_shards{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '17 17-1x10 7x38 6x2'
+    promql_expr_test:
+      - eval_time: 40m
+        expr: count by (alertname) (ALERTS{alertname="ShardChangeStuck",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 48m
+        expr: count by (alertname) (ALERTS{alertname="ShardChangeStuck",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="ShardChangeStuck"}', value: 1}]
+      - eval_time: 52m
+        expr: count by (alertname) (ALERTS{alertname="ShardChangeStuck",alertstate="firing"})
+        exp_samples: []
+
   - name: two replicas stay diverged, and another is rebuilt
     interval: 15s
     input_series:
