@@ -22,7 +22,7 @@ SUBMODULES := integration grafana
 FUZZTIME     ?= 10s
 TEST_TIMEOUT ?= 15m
 # make simulate runs one SEED, a number of SEEDS starting at FIRST, or as many seeds as fit into BUDGET of wall time.
-# FAMILY selects the seeds of one family: log or transactions. By default both run and share the budget.
+# FAMILY selects the seeds of one family: log, transactions or moves. By default all run and share the budget.
 FAMILY       ?=
 SEED         ?= 0
 SEEDS        ?= 0
@@ -32,6 +32,7 @@ BUDGET       ?= 3m
 PARALLEL     ?= 3
 DEV_ARGS     ?=
 # Restricts make bench-compare to one part: JetStream, Kafka, Alone, Deployed or Transactions.
+# The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 PART         ?=
 
 # The monitoring tools that the tests and make observe use.
@@ -41,7 +42,7 @@ STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests bench-smoke-timed lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release integration kafka openapi applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release bench-scaling integration kafka openapi applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -77,16 +78,21 @@ main-job:
 test-long: ## Run the rest of CI: race detector, integration, Kafka clients, browser, packages, chart, simulation
 	@$(TIMED) "tools" $(MAKE) $(BIN)/versitygw $(BIN)/helm $(MONITORING)
 	@$(TIMED) "earlier releases" $(MAKE) $(RELEASED)
-	@$(MAKE) -j3 server-tests remaining-tests bench-smoke-timed
+	@$(MAKE) -j2 server-tests remaining-tests
 
 # The race detector is CPU-bound. With more parallelism, the tests would starve each other's Raft elections.
 # The packages in SEQUENTIAL start no goroutines, so the detector could find nothing in them.
-SEQUENTIAL := storage/record|fsm/access|node/config|internal/archtest|internal/lines
+SEQUENTIAL := storage/record|fsm/access|fsm/schemas|schema|node/config|internal/archtest|internal/lines|tools/mutate
+# The tests in RACE_NIGHTLY move many megabytes, which takes the detector minutes. CI runs them only without it.
+RACE_NIGHTLY := TestLargeEntries|TestBitFlip|TestFooterCacheLimitsDecodedSize|TestSnapshotLimitsPinnedBytes|TestSnapshotItemIsBounded
+RACE_NIGHTLY := $(RACE_NIGHTLY)|TestThousandReadersDoNotThrash|TestRandomHistoriesKeepWhatMustStay|TestRecoverRandomHistories
+RACE_NIGHTLY := $(RACE_NIGHTLY)|TestExpensiveInputIsLimited|TestCheckStopsAtItsLimit|TestTextAndDescriptorAreOneSchema
+RACE_NIGHTLY := $(RACE_NIGHTLY)|TestLargeClusterConvergesAndRests
 test-race:
-	$(TEST) -p 2 -parallel 1 -race -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
+	$(TEST) -p 2 -parallel 1 -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
 
-# test-long runs the next four targets concurrently. Tests of real servers mostly wait, which leaves the CPU to the race
-# detector. The last two targets start when the race detector has finished.
+# test-long runs server-tests beside remaining-tests. Tests of real servers mostly wait, which leaves the CPU to the race
+# detector.
 server-tests:
 	@$(TIMED) "integration tests" $(MAKE) integration
 	@$(TIMED) "Kafka clients" $(MAKE) kafka
@@ -102,9 +108,6 @@ remaining-tests: test-race-timed
 	@$(TIMED) "Helm chart" $(MAKE) chart
 	@$(TIMED) "Schemathesis" nice -n 10 $(MAKE) openapi
 	@$(TIMED) "browser tests" $(MAKE) browser
-
-bench-smoke-timed: test-race-timed
-	@$(TIMED) "benchmarks" nice -n 10 $(MAKE) bench-smoke
 
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
 	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' -family '$(FAMILY)' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET)
@@ -135,8 +138,8 @@ verify: generate ## Check that generated files and go.mod files are up to date
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 	@tools/fuzz.sh $(FUZZTIME)
 
-bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare, bench-merge and bench-release
-	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Release)$$' -benchtime 1x -timeout 60m -v ./benchmarks
+bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare, bench-merge, bench-release and bench-scaling
+	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
 # A published table must come from one run of this version, so other runs only print their results. Deployed and
 # Transactions have tables of their own.
@@ -151,6 +154,10 @@ bench-merge: $(BIN)/versitygw ## Run the merge policy for weeks on a virtual clo
 bench-release: $(BIN)/versitygw $(RELEASED) ## Compare the performance of this version with the latest release
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkRelease$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
+bench-scaling: $(BIN)/versitygw ## Measure moves, the balancer and a growing cluster, and update the performance page; PART selects a part
+	@tools/kafkaclients.sh java mvn
+	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkScaling$$/($(value PART))' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,-update-docs)
+
 bench-smoke: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Run each benchmark briefly to check that it still works
 	@dirs=$$(grep -rl --include='*_test.go' --exclude-dir=integration '^func Benchmark' . | xargs -r -n1 dirname | sort -u); \
 	if [ -n "$$dirs" ]; then set -x; $(TEST) -run '^$$' -bench . -benchtime 1x -short -timeout $(TEST_TIMEOUT) $$dirs; fi
@@ -164,12 +171,13 @@ kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare resp
 	@tools/kafkaclients.sh
 	cd integration && $(TEST) -parallel 1 -timeout 30m ./kafka
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./kafka/matrix
+	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./schemas
 
 openapi: $(BIN)/versitygw $(BIN)/schemathesis ## Test the HTTP API with requests that Schemathesis generates from its OpenAPI document
 	cd integration && $(TEST) -count=1 -timeout 1h ./openapi
 
-applications: $(BIN)/versitygw ## Run Kafka Streams, Connect, Spring Kafka, Flink, Debezium and MirrorMaker 2 with node kills (needs Linux and PostgreSQL)
-	@tools/kafkaclients.sh java mvn
+applications: $(BIN)/versitygw $(RELEASED) ## Run Kafka Streams, Connect, Spring Kafka, Flink, Debezium and MirrorMaker 2 with node kills (needs Linux and PostgreSQL)
+	@tools/kafkaclients.sh java mvn python3
 	cd integration && $(TEST) -v -tags nightly -count=1 -timeout 2h ./kafka/applications
 
 bench-kafka: $(BIN)/versitygw ## Run the Kafka listener benchmarks, including a comparison with the Go client
@@ -201,14 +209,17 @@ nightly: $(MONITORING) $(RELEASED) $(BIN)/helm $(STORES) $(BIN)/weed $(BIN)/sche
 	@tools/kafkaclients.sh rapidjson-dev
 	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 STREAMHOUSE_RACE=1 $(GO) test -tags "nightly $$tag" -race -count=1 -timeout 4h \
 	$$($(GO) list -tags nightly ./... | grep -v /kafka/applications)
+	$(MAKE) test-race RACE_NIGHTLY=
 	$(MAKE) applications
 	$(MAKE) simulate SEEDS=10000
 	$(MAKE) mutants
 	$(MAKE) fuzz FUZZTIME=5m
+	$(MAKE) bench-smoke
 	$(MAKE) bench
 	$(MAKE) bench-compare PART=.
 	$(MAKE) bench-merge
 	$(MAKE) bench-release
+	$(MAKE) bench-scaling
 
 clean: ## Remove bin/; cluster data is kept
 	rm -rf $(BIN)

@@ -94,6 +94,10 @@ func TestEveryAlertHasScenario(t *testing.T) {
 	// Their thresholds are ages and counts, which alertSpeedup does not scale. TestOperatorFindsAndAbortsTransactions
 	// covers their conditions.
 	covered = append(covered, "TransactionMarkersUndelivered", "TransactionOverdue", "TransactionTimeoutsHigh", "TransactionLimitNear")
+	// Their thresholds are not scaled either. TestMetricsAreExact covers their metrics, also during a failing backup.
+	covered = append(covered, "SchemasUnsaved", "SchemaRegistryNearlyFull")
+	// The timeouts of moves are not scaled. TestShardsAreAddedAndRetired covers their metrics.
+	covered = append(covered, "MovesCanceled", "ShardChangeStuck")
 	require.ElementsMatch(t, slices.Collect(maps.Keys(readAlerts(t))), covered)
 }
 

@@ -74,7 +74,7 @@ func TestTopicsSurviveRepeatedKills(t *testing.T) {
 		}
 		for _, n := range c.Nodes {
 			_, err := consume(callContext(t), n, names[1], 0, 0, 0)
-			require.Equal(t, "TOPIC_NOT_FOUND", harness.Reason(err), "a deleted topic must stay deleted")
+			require.Equal(t, "TOPIC_NOT_FOUND", harness.Reason(err), "a deleted topic must stay deleted, but %s returned %v", n.ID, err)
 		}
 	}
 	for _, l := range ledgers {

@@ -38,7 +38,12 @@ func startLoadGroup(t *testing.T, l *load) *loadGroup {
 	var wg sync.WaitGroup
 	for i := range loadMembers {
 		member := fmt.Sprintf("member-%d", i)
-		r, err := client.NewConsumer(l.c.Client(client.Config{}), client.ConsumerConfig{
+		logger := history.MembershipLossLogger(func() {
+			for p := range l.cfg.partitions {
+				l.h.Release(groupName, member, history.Partition{Topic: loadTopic, Number: p})
+			}
+		})
+		r, err := client.NewConsumer(l.c.Client(client.Config{Logger: logger}), client.ConsumerConfig{
 			Group: groupName, Topics: []string{loadTopic}, SessionTimeout: 6 * time.Second, ManualCommit: true,
 			OnAssigned: g.recordOwner(member, l.h.Grant), OnRevoked: g.recordOwner(member, l.h.Release), OnLost: g.recordOwner(member, l.h.Release),
 		})

@@ -99,8 +99,23 @@ func startLoad(t *testing.T, c *harness.Cluster, cfg loadConfig) *load {
 	}
 	l.group = startLoadGroup(t, l)
 	l.stopObservers = l.startObservers()
-	l.waitMore(int64(4 * cfg.partitions)) // a topic's first record would fail immediately if no node were reachable
+	l.waitProducing(len(producers))
+	l.waitMore(int64(4 * cfg.partitions))
 	return l
+}
+
+// waitProducing waits until each producer has had a callback for each partition. Faults must not start earlier, because
+// Produce fetches the metadata for a producer's first record, and fails immediately if no node is reachable.
+func (l *load) waitProducing(producers int) {
+	l.t.Helper()
+	harness.Eventually(l.t, syncTimeout, "every producer writes to every partition", func(context.Context) error {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if len(l.callbacks) < producers*int(l.cfg.partitions) {
+			return fmt.Errorf("only these have had callbacks: %v", l.callbacks)
+		}
+		return nil
+	})
 }
 
 // produce writes numbered records to all partitions until the returned function is called.

@@ -3,6 +3,7 @@ package integration_test
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/schema"
 )
 
 // scrapeTimeout limits how long Prometheus may take to report an expected value.
@@ -170,6 +172,7 @@ func TestMetricsAreExact(t *testing.T) {
 		{"connections", w.checkConnections},
 		{"drained node", w.checkDrain},
 		{"killed nodes", func(p *harness.Prometheus) { w.checkKills(p, start) }},
+		{"schema registry", w.checkSchemaRegistry},
 		{"JSON logs", func(*harness.Prometheus) { requireJSONLogs(w.t, c) }},
 	} {
 		ok := t.Run(step.name, func(t *testing.T) {
@@ -304,4 +307,63 @@ func (w *workload) checkDrain(p *harness.Prometheus) {
 		expectation{"streamhouse_consumer_lag", "count(count by (node) (streamhouse_consumer_lag))", 1},
 		expectation{"streamhouse_agents_active", "count(streamhouse_agents_active == 4)", 4})
 	requireExpectations(w.t, p, rows)
+}
+
+// checkSchemaRegistry registers schemas while their backup fails, and then writes valid and invalid records.
+func (w *workload) checkSchemaRegistry(p *harness.Prometheus) {
+	w.t.Helper()
+	n := w.c.ShardLeader(0)
+	onAllNodes := func(metric, condition string) expectation {
+		return expectation{metric, fmt.Sprintf("count(%s %s)", metric, condition), float64(len(w.c.Nodes))}
+	}
+	w.c.CreateTopic("typed", 1, map[string]string{"schema.validation": "payload"})
+	w.c.Proxy.Inject(harness.ProxyFault{Methods: []string{http.MethodPut}, Key: "schemas/", Status: http.StatusForbidden})
+	for _, r := range []struct {
+		subject, text string
+		accepted      bool
+	}{
+		{"typed-value", `"int"`, true},
+		{"typed-value", `"int"`, true},
+		{"other", `"string"`, true},
+		{"typed-key", `"string"`, true},
+		{"typed-value", `"string"`, false},
+		{"typed-value", `{`, false},
+	} {
+		_, err := n.RegisterAvro(callContext(w.t), r.subject, r.text)
+		require.Equal(w.t, r.accepted, err == nil, "%v: %v", r, err)
+	}
+	requireExpectations(w.t, p, []expectation{
+		onAllNodes("streamhouse_schema_unsaved_changes", "== 3"),
+		{"streamhouse_schema_unsaved_seconds", "count(streamhouse_schema_unsaved_seconds > 0)", 1},
+		{"streamhouse_schema_backup_errors_total", "sum(streamhouse_schema_backup_errors_total) > bool 0", 1},
+		{"streamhouse_schema_backups_total", "sum(streamhouse_schema_backups_total)", 0},
+	})
+	w.c.Proxy.Heal()
+
+	for value, want := range map[string]string{
+		string(schema.Frame(1, []byte{2})): "", string(schema.Frame(1, nil)): "INVALID_RECORD", "text": "INVALID_RECORD",
+		string(schema.Frame(2, nil)): "INVALID_RECORD", string(schema.Frame(3, nil)): "INVALID_RECORD",
+	} {
+		_, err := produce(callContext(w.t), n, "typed", 0, value, streamhousev1.Acks_ACKS_QUORUM)
+		require.Equal(w.t, want, harness.Reason(err), "%q: %v", value, err)
+	}
+	requireExpectations(w.t, p, slices.Concat(
+		expectSums("streamhouse_schema_registrations_total", map[string]float64{
+			`result="created"`: 3, `result="existing"`: 1, `result="incompatible"`: 1, `result="invalid"`: 1,
+		}),
+		expectSums("streamhouse_schema_validations_total", map[string]float64{
+			`topic="typed",result="valid"`: 1, `topic="typed",result="invalid_payload"`: 1, `topic="typed",result="no_schema_id"`: 1,
+			`topic="typed",result="wrong_subject"`: 1, `topic="typed",result="unknown_id"`: 1,
+		}),
+		[]expectation{
+			{"streamhouse_producer_errors_total", `sum(streamhouse_producer_errors_total{topic="typed",error_type="invalid"})`, 4},
+			{"streamhouse_schema_backups_total", "sum(streamhouse_schema_backups_total) > bool 0", 1},
+			{"streamhouse_schema_cache_bytes", fmt.Sprintf("streamhouse_schema_cache_bytes{node=%q} > bool 0", n.ID), 1},
+			onAllNodes("streamhouse_schemas", "== 2"),
+			onAllNodes("streamhouse_schema_versions", "== 3"),
+			onAllNodes("streamhouse_schema_stored_bytes", "> 0 < 4096"),
+			onAllNodes("streamhouse_schema_unsaved_changes", "== 0"),
+			onAllNodes("streamhouse_schema_unsaved_seconds", "== 0"),
+		},
+	))
 }

@@ -42,6 +42,9 @@ type routeProbe struct {
 const (
 	createProbeUser  = `POST /users {"name":"{user}"}`
 	writeProbeRecord = `POST /topics/{topic}/records {"records":[{"value":"v","partition":0}]}`
+
+	probeVersion         = `{"schema":"\"string\""}`
+	registerProbeVersion = "POST /subjects/versions?subject={topic} " + probeVersion
 )
 
 // routeProbes has a probe for each route of the OpenAPI document.
@@ -94,6 +97,15 @@ var routeProbes = map[string]routeProbe{
 	"GET /transactions/describe": {query: "id={topic}"},
 	"POST /transactions/abort":   {body: `{"id":"{topic}"}`, failure: "INVALID_TRANSACTION_STATE"},
 
+	// The subject has the same name as the topic, and so inherits nothing from it.
+	"GET /subjects":           {before: []string{registerProbeVersion}},
+	"PATCH /subjects":         {query: "subject={topic}", body: `{"compatibility":"NONE"}`, before: []string{`PATCH /subjects?subject={topic} {"compatibility":"FULL"}`}},
+	"DELETE /subjects":        {query: "subject={topic}", before: []string{registerProbeVersion}},
+	"GET /subjects/describe":  {query: "subject={topic}", before: []string{registerProbeVersion}},
+	"GET /subjects/versions":  {query: "subject={topic}", before: []string{registerProbeVersion}},
+	"POST /subjects/versions": {query: "subject={topic}", body: probeVersion, before: []string{"DELETE /subjects?subject={topic}"}},
+	"POST /subjects/check":    {query: "subject={topic}", body: probeVersion, unaudited: true},
+
 	"GET /cluster":                            {},
 	"GET /cluster/events":                     {},
 	"GET /cluster/storage":                    {},
@@ -101,6 +113,14 @@ var routeProbes = map[string]routeProbe{
 	"POST /cluster/nodes/{node}/undrain":      {},
 	"POST /cluster/nodes/{node}/decommission": {failure: "CANNOT_PLACE_REPLICAS", unaudited: true},
 	"PUT /cluster/shards/{shard}/leader":      {body: `{"node":"{node}"}`},
+
+	"GET /cluster/moves":                {},
+	"POST /cluster/moves":               {body: `{"topic":"{topic}","node":"{node}"}`, unaudited: true}, // the only node leads every shard
+	"POST /cluster/moves/{move}/cancel": {failure: "CANNOT_MOVE"},
+	"PATCH /cluster/pins":               {body: `{"topic":"{topic}","pinned":true}`},
+	"GET /cluster/balance":              {},
+	"PUT /cluster/balance/mode":         {body: `{"mode":"plan"}`},
+	"PUT /cluster/shard-count":          {body: `{"auto":true}`},
 
 	"GET /charts/{dashboard}": {otherQuery: "topic={topic}&group={group}"},
 }
@@ -173,7 +193,7 @@ func newRouteProbe(n *harness.Node, admin *client.Admin, route string) probe {
 		t.Helper()
 		parameters := []string{
 			"{topic}", probeResource, "{group}", probeResource, "{user}", "probe", "{node}", n.ID,
-			"{partition}", "0", "{offset}", "0", "{shard}", "0", "{dashboard}", "overview",
+			"{partition}", "0", "{offset}", "0", "{shard}", "0", "{move}", "999", "{dashboard}", "overview",
 		}
 		if strings.Contains(route, "{id}") || strings.Contains(p.body, "{secret}") {
 			secret := createAppToken(t, admin)
@@ -205,11 +225,18 @@ func newRouteProbe(n *harness.Node, admin *client.Admin, route string) probe {
 // a stream, it reads only the first line.
 func sendRoute(t *testing.T, n *harness.Node, tlsConfig *tls.Config, request string) string {
 	t.Helper()
+	return sendHTTP(t, n, tlsConfig, "/api/v1", request)
+}
+
+// sendHTTP is like sendRoute for a path below any prefix.
+func sendHTTP(t *testing.T, n *harness.Node, tlsConfig *tls.Config, prefix, request string) string {
+	t.Helper()
 	method, rest, _ := strings.Cut(request, " ")
 	path, body, _ := strings.Cut(rest, " ")
-	req, err := http.NewRequestWithContext(callContext(t), method, n.URL("/api/v1"+path), strings.NewReader(body))
+	req, err := http.NewRequestWithContext(callContext(t), method, n.URL(prefix+path), strings.NewReader(body))
 	require.NoError(t, err)
 	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Accept", "application/json, text/event-stream")
 	res, err := (&http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}).RoundTrip(req)
 	require.NoError(t, err)
 	defer func() { _ = res.Body.Close() }()
@@ -223,7 +250,7 @@ func sendRoute(t *testing.T, n *harness.Node, tlsConfig *tls.Config, request str
 	return fmt.Sprintf("%d %s", res.StatusCode, text)
 }
 
-// No route reveals the name of a topic, a consumer group or a transactional id to a user that may not describe it.
+// No route reveals the name of a topic, a consumer group, a transactional id or a subject to a user that may not see it.
 func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 	t.Parallel()
 	c, admin := startEnforcingCluster(t, 1, fastUploadFlags(map[string]string{"http-api": "true"}))
@@ -245,14 +272,17 @@ func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 	}
 	require.NoError(t, admin.AddACLs(callContext(t),
 		allowACL("alice", "describe", "cluster", ""), allowACL("alice", "all", "topic", "logs"), allowACL("alice", "all", "group", "readers"),
-		allowACL("alice", "all", "transactional-id", "logs")))
+		allowACL("alice", "all", "transactional-id", "logs"), allowACL("alice", "all", "subject", "logs")))
+	for _, subject := range []string{"logs", "hidden-topic-value"} {
+		require.Regexp(t, `^200 `, sendRoute(t, n, harness.ClientTLS(), "POST /subjects/versions?subject="+subject+" "+probeVersion))
+	}
 	createTransactionalID(t, n, "logs")
 	createTransactionalID(t, n, "hidden-transaction")
 
 	fill := strings.NewReplacer("{topic}", "logs", "{group}", "readers", "{partition}", "0", "{offset}", "0", "{dashboard}", "consumer").Replace
 	hidden := regexp.MustCompile(`hidden-(topic|group|transaction)`)
 	harness.Eventually(t, syncTimeout, "an administrator sees the hidden names", func(context.Context) error {
-		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/transactions?all=true", "/cluster/events", "/charts/consumer"} {
+		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/transactions?all=true", "/subjects", "/cluster/events", "/charts/consumer"} {
 			if !hidden.MatchString(sendRoute(t, n, harness.ClientTLS(), "GET "+path)) { //nolint:contextcheck // the request has its own timeout
 				return fmt.Errorf("%s does not show them", path)
 			}

@@ -37,7 +37,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// probeResource is the name of the topic, the consumer group and the transactional id that all probes use.
+// probeResource is the name of the topic, the consumer group, the transactional id and the subject that all probes use.
 const probeResource = "logs-secret"
 
 // probe sends one request with the given client credentials, and returns the response as text.
@@ -49,7 +49,7 @@ var (
 )
 
 // Every method that a node serves has an entry in auth.Methods, and requires exactly the permissions in that entry.
-// TestEveryHTTPRouteRequiresItsPermissions covers the routes of the HTTP API.
+// TestEveryHTTPRouteRequiresItsPermissions and TestEveryRegistryRouteRequiresItsPermissions cover the HTTP routes.
 func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Enforce: true, Flags: fastUploadFlags(nil)})
@@ -66,7 +66,7 @@ func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	maps.Copy(probes, kafkaProbes(t, kafka))
 	maps.Copy(probes, nativeTransactionProbes(n))
 	probes[auth.HTTPMetrics], probes[auth.HTTPDebug] = []probe{httpProbe(n.URL("/metrics"))}, []probe{httpProbe(n.URL("/debug/pprof/cmdline"))}
-	checkProbes(t, c, probes, func(method string) bool { return !isHTTPRoute(method) })
+	checkProbes(t, c, probes, func(method string) bool { return !isHTTPRoute(method) && !isRegistryRoute(method) })
 }
 
 // checkProbes requires a probe for exactly the selected entries of auth.Methods, and checks each probe against its
@@ -107,7 +107,7 @@ func checkRule(t *testing.T, method string, rule auth.Method, sendAs func(*tls.C
 		}
 	}
 	resourceName := func(kind access.ResourceType, name string) string {
-		return map[access.ResourceType]string{access.Topics: name, access.Groups: name, access.TransactionalIDs: name}[kind]
+		return map[access.ResourceType]string{access.Topics: name, access.Groups: name, access.TransactionalIDs: name, access.Subjects: name}[kind]
 	}
 	requiredACLs := func(user string) (acls []client.ACL) {
 		for _, r := range rule.Permissions {
@@ -133,11 +133,12 @@ func checkRule(t *testing.T, method string, rule auth.Method, sendAs func(*tls.C
 	}
 	for _, r := range rule.Permissions {
 		denied := probeResource
-		if strings.Contains(method, "InitProducer") { // this request does not name a topic
+		if strings.Contains(method, "InitProducer") || strings.Contains(method, "GetGlobal") { // these requests name no resource
 			denied = "*"
 		}
 		response := sendAs(alice, allowACL("alice", "all", "topic", "logs-*"), allowACL("alice", "all", "group", "logs-*"), allowACL("alice", "all", "cluster", ""),
-			allowACL("alice", "all", "transactional-id", "logs-*"), denyACL("alice", "create", "cluster", ""), denyACL("alice", string(r.Operation), string(r.Type), resourceName(r.Type, denied)))
+			allowACL("alice", "all", "transactional-id", "logs-*"), allowACL("alice", "all", "subject", "logs-*"),
+			denyACL("alice", "create", "cluster", ""), denyACL("alice", string(r.Operation), string(r.Type), resourceName(r.Type, denied)))
 		if !filtersList || strings.Contains(response, probeResource) {
 			require.Regexp(t, deniedText, response, "%s without %v", method, r)
 		}
@@ -209,7 +210,7 @@ func grpcProbes(t *testing.T, n *harness.Node) map[string][]probe {
 var grpcFields = []string{
 	`"name":"X"`, `"topic":"X"`, `"topics":["X"]`, `"group":"X"`, `"partitions":1`, `"set_config":{"retention.ms":"-1"}`, `"record":{}`, `"records":[{}]`,
 	`"record_batches":"AAAA"`, `"batch":{"topic":"X","records":[{}]}`, `"latest":true`, `"latest":{}`, `"member_id":"m"`, `"member_epoch":9`, `"sequence":1`,
-	`"transactional_id":"X"`,
+	`"transactional_id":"X"`, `"subject":"X"`, `"scope":"X"`,
 }
 
 func grpcProbe(n *harness.Node, name string, m protoreflect.MethodDescriptor) probe {
@@ -222,6 +223,11 @@ func grpcProbe(n *harness.Node, name string, m protoreflect.MethodDescriptor) pr
 		require.NoError(t, parse(strings.Join(slices.DeleteFunc(slices.Clone(grpcFields), func(f string) bool { return parse(f) != nil }), ",")))
 		if m.Name() == "ListTransactions" { // the probes' transactional id is idle, so it matches no topic
 			require.NoError(t, parse(`"all":true`))
+		}
+		if m.Name() == "ListSubjects" { // an earlier probe may have deleted the subject
+			_, err := streamhousev1.NewSchemaServiceClient(n.Conn).RegisterSchema(callContext(t),
+				&streamhousev1.RegisterSchemaRequest{Subject: probeResource, Schema: &streamhousev1.Schema{Text: `"int"`}})
+			require.NoError(t, err)
 		}
 		conn := harness.Dial(t, n.GRPCAddr, credentials.NewTLS(tlsConfig)).Conn
 		defer func() { _ = conn.Close() }()

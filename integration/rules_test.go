@@ -96,6 +96,9 @@ func TestRulesPassPromtool(t *testing.T) {
 	require.Len(t, rules, 2)
 	tests, err := filepath.Glob(deployPath(t, "prometheus", "rules", "tests", "*_test.yml"))
 	require.NoError(t, err)
+	if !harness.Nightly() { // A whole day takes longer to evaluate than all other tests together.
+		tests = slices.DeleteFunc(tests, func(path string) bool { return filepath.Base(path) == "healthyday_test.yml" })
+	}
 	require.NotEmpty(t, tests)
 	requireTool(t, "promtool", "check", "config", deployPath(t, "prometheus", "prometheus.yml"))
 	requireTool(t, "promtool", append([]string{"check", "rules"}, rules...)...)

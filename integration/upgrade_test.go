@@ -71,6 +71,9 @@ func TestUpgradeFromReleases(t *testing.T) {
 			u.restart(t, last, harness.Binary(t))
 			require.Equal(t, r.featureLevel, u.Status().GetFeatureLevel(), "the feature level must not rise while the upgrade is held")
 			transactions.requireRejected(t)
+			admin, order := client.NewAdmin(u.Client(client.Config{})), client.Schema{Text: numberedSchema(0)}
+			_, err = admin.RegisterSchema(callContext(t), "orders-value", order, false)
+			require.ErrorIs(t, err, client.ErrFeatureLevelTooLow)
 
 			// The release opens logs and snapshots that the new version wrote, and follows a metadata leader of the new version.
 			second.Stop()
@@ -85,6 +88,8 @@ func TestUpgradeFromReleases(t *testing.T) {
 				u.finishWithWaitingClient(t, newListener)
 			}
 			transactions.runNative(t)
+			registered, err := admin.RegisterSchema(callContext(t), "orders-value", order, false)
+			require.NoError(t, err)
 			u.check(t)
 			for _, l := range u.loads {
 				l.stop(t)
@@ -99,6 +104,9 @@ func TestUpgradeFromReleases(t *testing.T) {
 			u.WaitInSync(syncTimeout)
 			transactions.runKafka(t, u.kafkaAddrs, plaintext...)
 			transactions.verify(t)
+			stored, err := admin.GetSchema(callContext(t), client.SchemaQuery{ID: registered.ID})
+			require.NoError(t, err)
+			require.Equal(t, order.Text, stored.Schema.Text)
 			for _, l := range u.loads {
 				l.verify(t)
 			}

@@ -32,8 +32,7 @@ func BenchmarkCompare(b *testing.B) {
 	b.Run("Deployed/read-back", compareReadBack)
 	b.Run("Deployed/zones", compareZones)
 	firstTransactions := len(report.results)
-	b.Run("Transactions/Kafka=defaults", func(b *testing.B) { compareTransactionsWithKafka(b, false) })
-	b.Run("Transactions/Kafka=tuned", func(b *testing.B) { compareTransactionsWithKafka(b, true) })
+	b.Run("Transactions/Kafka", compareTransactionsWithKafka)
 	b.Run("Transactions/plain-writes", compareWithPlainWrites)
 	b.Run("Transactions/isolation", compareIsolationLevels)
 	b.Run("Transactions/release", compareWithoutTransactions)
@@ -95,6 +94,13 @@ func quiesce(b *testing.B, clusters ...*harness.Cluster) {
 // runRounds runs both workloads in alternating rounds and reports the ratio of our median to theirs.
 func (d *comparison) runRounds(b *testing.B, label, unit string, want *target, ours, theirs func() float64) {
 	b.Helper()
+	d.runNRounds(b, 5, label, unit, want, ours, theirs)
+}
+
+// runNRounds is like runRounds with a given number of rounds. The speed of the machine drifts by more than 10% within
+// seconds, so a target near 1 needs many short rounds. With an even number, each side runs first equally often.
+func (d *comparison) runNRounds(b *testing.B, rounds int, label, unit string, want *target, ours, theirs func() float64) {
+	b.Helper()
 	var ourResults, theirResults []float64
 	run := func(results *[]float64, load func() float64) func() {
 		return func() {
@@ -103,7 +109,7 @@ func (d *comparison) runRounds(b *testing.B, label, unit string, want *target, o
 		}
 	}
 	for b.Loop() {
-		alternate(fullOrShort(5, 1), run(&ourResults, profiled(b, d.clusters[0], ours)), run(&theirResults, theirs))
+		alternate(fullOrShort(rounds, 1), run(&ourResults, profiled(b, d.clusters[0], ours)), run(&theirResults, theirs))
 	}
 	addRatio(b, d.baselineName+": "+label, unit, want, ourResults, theirResults)
 }

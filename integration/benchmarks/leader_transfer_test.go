@@ -48,11 +48,17 @@ func (s *ackGaps) observe(r *client.Record, err error) {
 // awaitAll waits until each partition has acknowledged a record that was produced after the call.
 func (s *ackGaps) awaitAll(b *testing.B) {
 	b.Helper()
+	s.awaitFirst(b, transferPartitions)
+}
+
+// awaitFirst is like awaitAll for a topic with fewer partitions.
+func (s *ackGaps) awaitFirst(b *testing.B, partitions int) {
+	b.Helper()
 	now := time.Now()
 	harness.Eventually(b, time.Minute, "all partitions accept records", func(context.Context) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if p := slices.IndexFunc(s.lastProducedAt[:], now.After); p >= 0 {
+		if p := slices.IndexFunc(s.lastProducedAt[:partitions], now.After); p >= 0 {
 			return fmt.Errorf("partition %d has not acknowledged a new record", p)
 		}
 		return nil

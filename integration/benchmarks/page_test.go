@@ -19,7 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
-var updateDocs = flag.Bool("update-docs", false, "write the tables of BenchmarkCompare into docs/concepts/performance.md")
+var updateDocs = flag.Bool("update-docs", false, "write the tables of BenchmarkCompare and BenchmarkScaling into docs/concepts/performance.md")
 
 // writeComparisonTable replaces the table of the comparisons with other systems, unless there are no results.
 func writeComparisonTable(b *testing.B, results []result) {
@@ -43,8 +43,13 @@ func writePartTable(b *testing.B, part string, results []result) {
 	if len(results) == 0 {
 		return
 	}
+	text := fmt.Sprintf("%s, Apache Kafka %s.\n\n%s", describeRun(b), kafka.Version(), tableWithTargets(results))
+	replaceSection(b, strings.ToLower(part), "make bench-compare PART="+part, text)
+}
+
+// tableWithTargets formats results as a Markdown table.
+func tableWithTargets(results []result) string {
 	var table strings.Builder
-	fmt.Fprintf(&table, "%s, Apache Kafka %s.\n\n", describeRun(b), kafka.Version())
 	table.WriteString("| Workload | Medians | Result | Target |\n| --- | --- | --- | --- |\n")
 	for _, r := range results {
 		want := r.target.String()
@@ -53,7 +58,7 @@ func writePartTable(b *testing.B, part string, results []result) {
 		}
 		fmt.Fprintf(&table, "| %s | %s | %s | %s |\n", r.label, r.medians, r.formatValue(), want)
 	}
-	replaceSection(b, strings.ToLower(part), "make bench-compare PART="+part, table.String())
+	return table.String()
 }
 
 func (r result) formatValue() string { return strings.TrimSpace(formatValue(r.value) + " " + r.unit) }
@@ -83,7 +88,18 @@ func describeRun(b *testing.B) string {
 	return fmt.Sprintf("%s: %d cores of %s, Linux %s, %s; an fsync of 4 KiB takes %s ms.\nStreamHouse at commit %s",
 		time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), cpuModel(b), unix.ByteSliceToString(name.Release[:]),
 		commandOutput(b, "findmnt", "--noheadings", "--output", "FSTYPE", "--target", dir), formatValue(fsyncMs(b, dir)),
-		commandOutput(b, "git", "describe", "--always", "--dirty", "--exclude", "*"))
+		describeCommit(b))
+}
+
+// describeCommit returns the current commit, with a suffix if files have changed. Changes to the manual do not count,
+// because the previous benchmark may just have written its table.
+func describeCommit(b *testing.B) string {
+	b.Helper()
+	commit := commandOutput(b, "git", "rev-parse", "--short", "HEAD")
+	if commandOutput(b, "git", "diff", "--name-only", "HEAD", "--", ":/", ":(top,exclude)docs") != "" {
+		commit += "-dirty"
+	}
+	return commit
 }
 
 // commandOutput runs a command and returns its output as a single line.

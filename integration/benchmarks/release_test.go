@@ -87,3 +87,14 @@ func startWithBinary(b *testing.B, binary string, extraFlags map[string]string) 
 	spreadLeaders(b, c, 12)
 	return c, addrs
 }
+
+// medianOfPasses returns a function that reads several times, because one pass is too short for a stable result.
+func medianOfPasses(read func() float64) func() float64 {
+	return func() float64 {
+		rates := make([]float64, fullOrShort(5, 1))
+		for i := range rates {
+			rates[i] = read()
+		}
+		return median(rates)
+	}
+}

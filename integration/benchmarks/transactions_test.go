@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
@@ -25,6 +27,24 @@ const (
 	transactionPartitions  = 12
 	transactionRecordBytes = 100
 )
+
+const (
+	// kafkaWarmUp is how long Apache Kafka runs transactions before they are measured. Its rate keeps rising for thousands
+	// of transactions, while the JIT compilers of three JVMs share the cores with the brokers.
+	kafkaWarmUp = 140 * time.Second
+	// shortRounds is the number of rounds in the comparisons of StreamHouse with itself.
+	shortRounds = 24
+)
+
+// tunedForKafka holds the client options that shorten the waits after CONCURRENT_TRANSACTIONS.
+var tunedForKafka = []kgo.Opt{
+	// The default is 20 ms. Kafka is limited by the CPU, so a backoff of 1 ms mostly adds rejected requests.
+	kgo.ConcurrentTransactionsBackoff(5 * time.Millisecond),
+	// In the second protocol version, a broker rejects a write after it has retried for 100 ms. The client then waits
+	// for new metadata, which it requests at most every 5 s by default.
+	kgo.MetadataMinAge(10 * time.Millisecond),
+	kgo.RetryBackoffFn(func(int) time.Duration { return 5 * time.Millisecond }),
+}
 
 // kafkaProtocols holds the client options for both versions of Kafka's transaction protocol.
 func kafkaProtocols() [2][]kgo.Opt {
@@ -71,6 +91,13 @@ func newTransactionalProducers(b *testing.B, addrs []string, n int, opts ...kgo.
 	return p
 }
 
+// close closes the clients, so that they do not load the cluster during later measurements.
+func (p *transactionalProducers) close() {
+	for _, cl := range p.clients {
+		cl.Close()
+	}
+}
+
 // OnBrokerWrite implements kgo.HookBrokerWrite.
 func (p *transactionalProducers) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
 	if key == int16(kmsg.AddPartitionsToTxn) {
@@ -115,44 +142,51 @@ func (p *transactionalProducers) run(duration time.Duration) (perSecond, commitM
 	return float64(len(all)) / time.Since(start).Seconds(), median(all)
 }
 
-// compareTransactionsWithKafka compares both protocol versions of StreamHouse with the better one of Apache Kafka.
-//
-// Kafka rejects the start of a transaction while the previous one is completing. In the first protocol version the
-// client then waits 20 ms, and in the second the broker does. If tuned is set, both backoffs are 1 ms instead, and the
-// results have no targets.
-func compareTransactionsWithKafka(b *testing.B, tuned bool) {
+// compareTransactionsWithKafka compares StreamHouse with Apache Kafka, first with default clients and then with tuned
+// ones. Both use the same brokers, so that the warm-up can be as long as possible.
+func compareTransactionsWithKafka(b *testing.B) {
 	b.Helper()
 	if testing.Short() {
 		b.Log("skipped with -short, because the comparison takes minutes")
 		return
 	}
-	name, want := "Apache Kafka, defaults", func(t *target) *target { return t }
-	var settings []string
-	var tuning []kgo.Opt
-	if tuned {
-		name, want = "Apache Kafka, backoffs of 1 ms", func(*target) *target { return nil }
-		settings, tuning = []string{"add.partitions.to.txn.retry.backoff.ms=1"}, []kgo.Opt{kgo.ConcurrentTransactionsBackoff(time.Millisecond)}
-	}
 	c, ourAddrs := newComparedCluster(b, nil)
 	spreadLeaders(b, c, transactionPartitions)
-	theirAddrs := kafka.Start(b, settings...)
+	theirAddrs := kafka.Start(b)
 	createKafkaTopic(b, kafkaClient(b, theirAddrs), topicName, transactionPartitions)
+	for _, protocol := range kafkaProtocols() {
+		p := newTransactionalProducers(b, theirAddrs, 16, slices.Concat(protocol, tunedForKafka)...)
+		p.run(kafkaWarmUp / 2)
+		p.close()
+	}
+	compareTransactionRates(b, "Apache Kafka, defaults", ourAddrs, theirAddrs, nil)
+	compareTransactionRates(b, "Apache Kafka, tuned clients", ourAddrs, theirAddrs, tunedForKafka)
+}
 
+// compareTransactionRates compares both protocol versions of StreamHouse with the better one of Apache Kafka. The
+// targets apply only without tuning.
+func compareTransactionRates(b *testing.B, name string, ourAddrs, theirAddrs []string, tuning []kgo.Opt) {
+	b.Helper()
+	want := func(t *target) *target {
+		if tuning != nil {
+			return nil
+		}
+		return t
+	}
 	type side struct {
 		*transactionalProducers
 		rates, commitMs []float64
 	}
 	for _, load := range []struct {
 		producers int
-		warmUp    time.Duration // for each protocol version, so that the JIT compiles Kafka's hot paths
 		rate      *target
-	}{{16, 25 * time.Second, atLeast(3)}, {1, 2 * time.Second, atLeast(4)}} {
+	}{{16, atLeast(3)}, {1, atLeast(4)}} {
 		var ours, theirs [2]side
 		for v, protocol := range kafkaProtocols() {
 			opts := slices.Concat(protocol, tuning)
 			ours[v].transactionalProducers = newTransactionalProducers(b, ourAddrs, load.producers, opts...)
 			theirs[v].transactionalProducers = newTransactionalProducers(b, theirAddrs, load.producers, opts...)
-			theirs[v].run(load.warmUp)
+			theirs[v].run(roundDuration() / 2)
 		}
 		round := func(sides *[2]side) func() {
 			return func() {
@@ -164,6 +198,9 @@ func compareTransactionsWithKafka(b *testing.B, tuned bool) {
 			}
 		}
 		alternate(5, round(&ours), round(&theirs))
+		for _, s := range slices.Concat(ours[:], theirs[:]) {
+			s.close()
+		}
 		for _, s := range []side{ours[1], theirs[1]} { // a client may run its first transaction in the first version
 			require.Less(b, s.enlists.Load(), s.commits.Load()/4, "the clients must use the second protocol version")
 		}
@@ -201,9 +238,9 @@ func compareWithPlainWrites(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			p50 := func(f func() error) func() float64 {
 				latencies(b, fullOrShort(50, 1), f)
-				return func() float64 { return median(latencies(b, fullOrShort(200, 3), f)) }
+				return func() float64 { return median(latencies(b, fullOrShort(40, 3), f)) }
 			}
-			d.runRounds(b, label+", p50", "ms", want, p50(transact), p50(write))
+			d.runNRounds(b, shortRounds, label+", p50", "ms", want, p50(transact), p50(write))
 		})
 	}
 	cl := c.Client(client.Config{})
@@ -211,12 +248,12 @@ func compareWithPlainWrites(b *testing.B) {
 	plainNative, err := client.NewProducer(cl, client.ProducerConfig{Linger: -1, Partitioner: client.Manual})
 	require.NoError(b, err)
 	defer func() { require.NoError(b, plainNative.Close(b.Context())) }()
-	atomicNative, err := client.NewAtomicProducer(cl, client.AtomicProducerConfig{TransactionalID: "native", Partitioner: client.Manual})
+	atomicNative, err := client.NewAtomicProducer(cl, client.AtomicProducerConfig{TransactionalID: remoteTransactionalID(b, plainKafka), Partitioner: client.Manual})
 	require.NoError(b, err)
 	for _, partitions := range []int{1, transactionPartitions} {
 		shape := map[bool]string{true: "one partition", false: fmt.Sprint(partitions, " partitions")}[partitions == 1]
 		for v, protocol := range kafkaProtocols() {
-			p := newTransactionalProducers(b, addrs, 1, append(protocol, noLinger)...)
+			p := newTransactionalProducers(b, addrs, 1, append(protocol, noLinger, kgo.TransactionalID(remoteTransactionalID(b, plainKafka)))...)
 			compare(fmt.Sprintf("partitions=%d/protocol=%d", partitions, v+1), fmt.Sprintf("%s, Kafka protocol version %d", shape, v+1), atMost(4),
 				func() error { _, err := p.transact(p.clients[0], partitions); return err },
 				func() error { return plainKafka.ProduceSync(b.Context(), kafkaRecords(partitions)...).FirstErr() })
@@ -225,6 +262,31 @@ func compareWithPlainWrites(b *testing.B) {
 			func() error { return atomicNative.Produce(b.Context(), nativeRecords(partitions)...) },
 			func() error { return plainNative.ProduceSync(b.Context(), nativeRecords(partitions)...) })
 	}
+}
+
+// remoteTransactionalID returns a new transactional id whose coordinator is not the leader of partition 0. That is the
+// common case, and the slower one: within one shard, a transaction needs fewer entries and no requests between nodes.
+func remoteTransactionalID(b *testing.B, cl *kgo.Client) (id string) {
+	b.Helper()
+	harness.Eventually(b, time.Minute, "another node coordinates the transactional id", func(ctx context.Context) error {
+		id = rand.Text()
+		metadata, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(topicName)}}}).RequestWith(ctx, cl)
+		if err != nil {
+			return err
+		}
+		found, err := (&kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKeys: []string{id}}).RequestWith(ctx, cl)
+		if err != nil {
+			return err
+		}
+		coordinator := found.Coordinators[0]
+		if !slices.ContainsFunc(metadata.Topics[0].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Partition == 0 && p.Leader >= 0 && p.Leader != coordinator.NodeID
+		}) {
+			return fmt.Errorf("partition 0 has no leader other than node %d", coordinator.NodeID)
+		}
+		return kerr.ErrorForCode(coordinator.ErrorCode)
+	})
+	return id
 }
 
 // compareIsolationLevels compares committed with uncommitted reads of a topic that transactions wrote.
@@ -247,32 +309,21 @@ func compareIsolationLevels(b *testing.B) {
 	d := comparison{clusters: []*harness.Cluster{c}, baselineName: "committed vs. uncommitted reads"}
 	b.Run("kafka", func(b *testing.B) {
 		read := func(level kgo.IsolationLevel) func() float64 {
-			return medianOfPasses(func() float64 { return kafkaConsume(b, addrs, comparedRecords(), kgo.FetchIsolationLevel(level)) })
+			return func() float64 { return kafkaConsume(b, addrs, comparedRecords(), kgo.FetchIsolationLevel(level)) }
 		}
-		d.runRounds(b, "Kafka client", "MB/s", atLeast(0.95), read(kgo.ReadCommitted()), read(kgo.ReadUncommitted()))
+		d.runNRounds(b, shortRounds, "Kafka client", "MB/s", atLeast(0.95), read(kgo.ReadCommitted()), read(kgo.ReadUncommitted()))
 	})
 	b.Run("grpc", func(b *testing.B) {
 		cl := c.Client(client.Config{})
 		read := func(isolation client.Isolation) func() float64 {
-			return medianOfPasses(func() float64 {
+			return func() float64 {
 				start := time.Now()
 				consumeRecords(b, cl, client.ConsumerConfig{Topics: []string{topicName}, Isolation: isolation}, comparedRecords())
 				return float64(comparedRecords()<<10) / time.Since(start).Seconds() / 1e6
-			})
+			}
 		}
-		d.runRounds(b, "Go client", "MB/s", atLeast(0.95), read(client.ReadCommitted), read(client.ReadUncommitted))
+		d.runNRounds(b, shortRounds, "Go client", "MB/s", atLeast(0.95), read(client.ReadCommitted), read(client.ReadUncommitted))
 	})
-}
-
-// medianOfPasses returns a function that reads several times, because one pass is too short for a stable result.
-func medianOfPasses(read func() float64) func() float64 {
-	return func() float64 {
-		rates := make([]float64, fullOrShort(5, 1))
-		for i := range rates {
-			rates[i] = read()
-		}
-		return median(rates)
-	}
 }
 
 // compareWithoutTransactions checks that records outside transactions are as fast as in the latest release, which has
@@ -283,20 +334,35 @@ func compareWithoutTransactions(b *testing.B) {
 		b.Log("skipped with -short, because BenchmarkRelease runs the same workloads")
 		return
 	}
-	d := comparison{baselineName: "no transactions, vs. the latest release"}
-	var addrs [2][]string
-	for i, binary := range []string{"", harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse"))} {
-		var c *harness.Cluster
-		c, addrs[i] = startWithBinary(b, binary, map[string]string{"tail-bytes": "2GiB"})
-		d.clusters = append(d.clusters, c)
-		kafkaWriters(addrs[i], noLinger)(b, options{window: 5000, recordBytes: 1 << 10}).fill(int(comparedRecords()))
-	}
-	d.ours, d.theirs = kafkaWriters(addrs[0], noLinger), kafkaWriters(addrs[1], noLinger)
-	b.Run("consume", func(b *testing.B) {
-		read := func(addrs []string) func() float64 {
-			return medianOfPasses(func() float64 { return kafkaConsume(b, addrs, comparedRecords()) })
+	start := func(b *testing.B, extraFlags map[string]string) (d comparison, addrs [2][]string) {
+		b.Helper()
+		d.baselineName = "no transactions, vs. the latest release"
+		for i, binary := range []string{"", harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse"))} {
+			var c *harness.Cluster
+			c, addrs[i] = startWithBinary(b, binary, extraFlags)
+			d.clusters = append(d.clusters, c)
 		}
-		d.runRounds(b, "consume from memory", "MB/s", atLeast(0.97), read(addrs[0]), read(addrs[1]))
+		d.ours, d.theirs = kafkaWriters(addrs[0], noLinger), kafkaWriters(addrs[1], noLinger)
+		return d, addrs
+	}
+	o := options{window: 5000, recordBytes: 1 << 10}
+	b.Run("consume", func(b *testing.B) {
+		d, addrs := start(b, map[string]string{"tail-bytes": "2GiB"})
+		d.ours(b, o).fill(int(comparedRecords()))
+		d.theirs(b, o).fill(int(comparedRecords()))
+		read := func(addrs []string) func() float64 {
+			return func() float64 { return kafkaConsume(b, addrs, comparedRecords()) }
+		}
+		d.runNRounds(b, shortRounds, "consume from memory", "MB/s", atLeast(0.97), read(addrs[0]), read(addrs[1]))
 	})
-	d.compareThroughput(b, options{window: 5000, recordBytes: 1 << 10}, atLeast(0.97))
+	// These clusters have the default --tail-bytes. With a large one, the heaps would grow during the whole measurement.
+	b.Run("produce", func(b *testing.B) {
+		d, _ := start(b, nil)
+		ours, theirs := d.writers(b, o)
+		alternate(2, func() { ours.saturate(roundDuration()) }, func() { theirs.saturate(roundDuration()) })
+		rate := func(w *writer) func() float64 {
+			return func() float64 { return w.saturate(roundDuration() / 2) }
+		}
+		d.runNRounds(b, 16, "produce, 5000 records of 1 KiB in flight", "records/s", atLeast(0.97), rate(ours), rate(theirs))
+	})
 }

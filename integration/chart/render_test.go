@@ -50,6 +50,13 @@ func TestValuesConfigureNode(t *testing.T) {
 	require.Subset(t, environ(t, &r.statefulSet(t).Spec.Template.Spec.Containers[0], ""), []string{"GOMEMLIMIT=9216MiB", "GOGC=200"})
 }
 
+func TestShardsGrowWithTheNodesByDefault(t *testing.T) {
+	require.True(t, nodeConfig(t, render(t, chartDir, "secrets", "replicas=9")).AutoShards)
+	fixed := nodeConfig(t, render(t, chartDir, "secrets", "settings.shards=12"))
+	require.False(t, fixed.AutoShards)
+	require.Equal(t, 12, fixed.Shards)
+}
+
 func TestValuesForGoogleAndAzure(t *testing.T) {
 	r := render(t, chartDir, "secrets", "objectStore.url=gs://logs/prod", "objectStore.googleKeySecret=gcs")
 	require.Equal(t, "gs://logs/prod", nodeConfig(t, r).ObjectStore)

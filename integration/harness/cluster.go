@@ -37,6 +37,8 @@ type Options struct {
 	Hosts bool
 	// DataDir, if set, returns the data directory for a node.
 	DataDir func(node string) string
+	// ObjectDir, if set, is the directory in which the S3 server stores its objects.
+	ObjectDir string
 }
 
 // Cluster consists of StreamHouse nodes, an S3 server, and a proxy between the nodes and that server.
@@ -66,7 +68,7 @@ func NewCluster(tb testing.TB, opts Options) *Cluster {
 	}
 	c := &Cluster{t: tb, opts: opts, dir: tb.TempDir(), logDir: logDir(tb)}
 	c.writeUserFiles()
-	c.Gateway = StartGateway(tb)
+	c.Gateway = startGateway(tb, opts.ObjectDir)
 	c.Gateway.CreateBucket(tb, Bucket)
 	proxyAddr := FreeAddr(tb)
 	if opts.Network {

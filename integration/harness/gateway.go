@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,12 +32,18 @@ type Gateway struct {
 // StartGateway starts an S3 server on a free loopback port and waits until it is healthy.
 func StartGateway(tb testing.TB) *Gateway {
 	tb.Helper()
+	return startGateway(tb, "")
+}
+
+// startGateway starts an S3 server that stores its objects in dir, or in a temporary directory if dir is empty.
+func startGateway(tb testing.TB, dir string) *Gateway {
+	tb.Helper()
 	addr := FreeAddr(tb)
 	g := &Gateway{addr: addr, client: s3Client("http://" + addr)}
 	g.proc = Start(tb, Command{
 		Name:    "versitygw",
 		Path:    ToolPath(tb, "versitygw"),
-		Args:    []string{"--port", addr, "--health", "/health", "--quiet", "posix", tb.TempDir()},
+		Args:    []string{"--port", addr, "--health", "/health", "--quiet", "posix", cmp.Or(dir, tb.TempDir())},
 		Env:     []string{"ROOT_ACCESS_KEY=" + accessKey, "ROOT_SECRET_KEY=" + secretKey},
 		LogPath: filepath.Join(logDir(tb), "versitygw.log"),
 	})

@@ -3,17 +3,23 @@
 package kafka_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
 // Kafka's own command-line tools work against a healthy cluster and report it as healthy.
@@ -68,5 +74,20 @@ func TestKafkaAdminTools(t *testing.T) {
 	assert.Contains(t, tool(reassign, "--verify", plan(partitions[0][2])), "is completed")
 	out, err := exec.CommandContext(t.Context(), script, command(reassign, bootstrap, c.addrs[0], "--execute", plan(partitions[0][1]))...).CombinedOutput()
 	require.Error(t, err)
-	assert.Contains(t, string(out), "the replicas must remain")
+	assert.Contains(t, string(out), "no active shard has the replicas")
+
+	// The replica list of a partition with another leader moves the partition to a shard of that leader.
+	other := slices.IndexFunc(partitions, func(p []string) bool { return p[1] != partitions[0][1] })
+	require.Positive(t, other, description)
+	throttled := command(reassign, bootstrap, c.addrs[0], "--execute", "--throttle=1000000", plan(partitions[other][2]))
+	out, err = exec.CommandContext(t.Context(), script, throttled...).CombinedOutput()
+	require.Error(t, err)
+	assert.Contains(t, string(out), "cannot be changed dynamically")
+	assert.Contains(t, tool(reassign, "--execute", plan(partitions[other][2])), "Successfully started")
+	harness.Eventually(t, time.Minute, "the reassignment is complete", func(context.Context) error {
+		if out := tool(reassign, "--verify", plan(partitions[other][2])); !strings.Contains(out, "is completed") {
+			return errors.New(out)
+		}
+		return nil
+	})
 }

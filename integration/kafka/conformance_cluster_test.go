@@ -130,6 +130,8 @@ func placementExchanges() []exchange {
 		{name: "reassign to the same replicas", run: reassign(0, slices.Clone)},
 		{name: "reassign an unknown partition", run: reassign(99, slices.Clone)},
 		{name: "reassign to an unknown broker", run: reassign(0, func(r []int32) []int32 { return []int32{r[0], r[1], 99} })},
+		{name: "reassign to a repeated broker", run: reassign(0, func(r []int32) []int32 { return []int32{r[0], r[1], r[1]} })},
+		{name: "reassign to no replicas", run: reassign(0, func([]int32) []int32 { return []int32{} })},
 		{name: "reassign to fewer replicas without allowing a replication factor change", run: reassign(0, func(r []int32) []int32 { return r[:2] })},
 		{name: "cancel a nonexistent reassignment", run: reassign(0, func([]int32) []int32 { return nil })},
 		{name: "list reassignments", req: fixedRequest(&kmsg.ListPartitionReassignmentsRequest{TimeoutMillis: 10_000})},

@@ -19,6 +19,8 @@ EXISTING = {
     "id": os.environ["DISPOSABLE_TOKEN_ID"],
     "node": "n1",
     "shard": 0,
+    "move": 1,
+    "subject": "orders-value",
 }
 
 # These operations would take away what the others need, so they get resources of their own.
@@ -27,12 +29,15 @@ DISPOSABLE = {
     "AlterTopicConfigs": {"topic": "altered"},
     "DeleteTopic": {"topic": "disposable"},
     "DeleteGroup": {"group": "disposable"},
+    "AlterSubject": {"subject": "altered-value"},
+    "RegisterSchema": {"subject": "altered-value"},
+    "DeleteSubject": {"subject": "disposable-value"},
     "DeleteUser": {"user": "disposable"},
 }
 
 # Schemathesis also takes values from examples and responses. These names are always replaced, so that it cannot delete
 # the shared resources or revoke its own credentials.
-RESERVED = ("orders", "billing", ADMIN, TOKEN.split("_")[1])
+RESERVED = ("orders", "orders-value", "billing", ADMIN, TOKEN.split("_")[1])
 
 
 @schemathesis.serializer("application/jsonl", "application/x-ndjson")
@@ -63,6 +68,12 @@ def before_call(context, case, kwargs):
         case.query["id"] = TRANSACTIONAL_ID
     if steer and operation == "AbortTransaction" and isinstance(case.body, dict) and "id" in case.body:
         case.body = case.body | {"id": TRANSACTIONAL_ID}
+    if "subject" in (case.query or {}) and (steer or case.query["subject"] in RESERVED):
+        case.query["subject"] = existing["subject"]
+    if steer and operation in ("GetSubjectVersion", "DeleteSubject"):
+        cap(case.query, "version", 1, 2**31 - 1)
+    if steer and isinstance(case.body, dict) and "schema" in case.body:
+        case.body = case.body | {"type": "AVRO", "schema": '"string"', "references": []}
     if operation == "CreateSession" and case.body == {}:
         case.body = {"token": TOKEN}
     if operation == "SetQuotas" and ADMIN in ascii(case.body):

@@ -28,8 +28,9 @@ const (
 	requestsMetric = "streamhouse_http_requests_total"
 )
 
-// alwaysRejected lists the operations that would disable the cluster. Its only node must reject them with status 409.
-var alwaysRejected = []string{"DrainNode", "DecommissionNode"}
+// alwaysRejected lists the operations that the node must reject with status 409. The first two would disable the cluster,
+// which has no other node. A move finishes within milliseconds, so no generated request can cancel it in time.
+var alwaysRejected = []string{"DrainNode", "DecommissionNode", "CancelMove"}
 
 func TestGeneratedRequestsGetValidResponses(t *testing.T) {
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{
@@ -128,15 +129,18 @@ func (c *client) createResources() (env []string) {
 	c.t.Helper()
 	for _, topic := range []string{"orders", "altered", "disposable"} {
 		c.call(http.MethodPost, "/topics", `{"name":"`+topic+`","partitions":2}`, nil)
+		c.call(http.MethodPost, "/subjects/versions?subject="+topic+"-value", `{"schema":"\"string\""}`, nil)
 	}
 	c.call(http.MethodPost, "/topics/orders/records", `{"records":[
 		{"partition":0,"key":"a","value":"text","headers":[{"key":"h","value":"v"},{"key":"null"}]},
 		{"partition":0,"key_base64":"/w==","value_base64":"/wA="},
+		{"partition":0,"key_base64":"AAAAAGM=","value_base64":"AAAAAAECYQ=="},
 		{"partition":1}]}`, nil)
 	for _, name := range []string{"billing", "disposable"} {
 		c.call(http.MethodPut, "/groups/"+name+"/offsets/orders", `{"offsets":[{"partition":0,"offset":"1"}]}`, nil)
 		c.call(http.MethodPost, "/users", `{"name":"`+name+`"}`, nil)
 	}
+	c.call(http.MethodPost, "/cluster/moves", `{"topic":"altered","shard":0}`, nil)
 	var admin, disposable struct {
 		Secret string
 		Token  struct{ ID string }

@@ -119,7 +119,7 @@ func (s *sim) writeCleaned(ctx context.Context, p history.Partition, stream uint
 			Topic: p.Topic, Partition: &p.Number, Records: records,
 			Producer: &streamhousev1.ProducerSequence{ProducerId: producer.GetProducerId(), ProducerEpoch: producer.GetProducerEpoch(), BaseSequence: sequence},
 		}
-		if r.IntN(10) == 0 {
+		if r.IntN(s.durableOneIn) == 0 {
 			req.Acks = streamhousev1.Acks_ACKS_DURABLE
 		}
 		op := log.Append(req.GetAcks() == streamhousev1.Acks_ACKS_DURABLE, written...)
@@ -127,6 +127,9 @@ func (s *sim) writeCleaned(ctx context.Context, p history.Partition, stream uint
 			resp, err := nc.ProduceBatch(ctx, req)
 			if err == nil {
 				op.OK(resp.GetBatches()[0].GetBaseOffset())
+				if req.GetAcks() == streamhousev1.Acks_ACKS_DURABLE {
+					op.Uploaded(uploadedEnds(s.c.Metadata())[p])
+				}
 			}
 			return err
 		})

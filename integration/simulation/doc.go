@@ -16,6 +16,11 @@
 //
 //	make simulate FAMILY=transactions SEEDS=100
 //
+// Move runs (MovePlan) are the third family. They run one of these workloads while an operator moves partitions and
+// slots between shards, and faults strike at the steps of a move.
+//
+//	make simulate FAMILY=moves SEEDS=100
+//
 // Scripts (script_test.go) use the same cluster and checks with a fixed sequence of faults.
 // docs/internals/adr/0015-simulation.md explains what a seed does and does not determine.
 package simulation

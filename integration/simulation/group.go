@@ -1,10 +1,8 @@
 package simulation
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -19,29 +17,14 @@ const (
 	sessionTimeout = 4 * time.Second
 )
 
-// membershipLossWriter is a log writer for a consumer. Its Write method calls the function when the consumer logs that
-// it has lost its group membership.
-type membershipLossWriter func()
-
-// Write implements io.Writer.
-func (w membershipLossWriter) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("lost consumer group membership")) {
-		w()
-	}
-	return len(line), nil
-}
-
 // consume runs a member of the consumer group until the workload stops. The member polls records and commits their
 // offsets.
 func (s *sim) consume(ctx context.Context, member string, host int) error {
-	// The consumer calls OnLost only during the next Poll, which a slow commit can delay. However, the consumer logs
-	// the loss immediately, so the log writer records the release of the partitions.
-	lossWriter := membershipLossWriter(func() {
+	c, err := s.c.Client(host, history.MembershipLossLogger(func() {
 		for p := range int32(partitions) {
 			s.h.Release(s.inEpoch(group), member, topicPartition(p))
 		}
-	})
-	c, err := s.c.Client(host, slog.New(slog.NewTextHandler(lossWriter, nil)))
+	}))
 	if err != nil {
 		return err
 	}
@@ -77,6 +60,7 @@ func (s *sim) poll(ctx context.Context, consumer *client.Consumer, member string
 	records, err := consumer.Poll(pollCtx)
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		s.trace.Event(member, "poll: %v", err)
+		s.inspectError(member, history.Partition{Topic: topic, Number: -1}, err)
 	}
 	if len(records) == 0 {
 		return
@@ -107,6 +91,7 @@ func (s *sim) poll(ctx context.Context, consumer *client.Consumer, member string
 	}
 	if err != nil {
 		s.trace.Event(member, "commit: %v", err)
+		s.inspectError(member, history.Partition{Topic: topic, Number: -1}, err)
 	}
 }
 

@@ -359,12 +359,12 @@ func (n *nemesis) corruptNamedObject(ctx context.Context, name string, random ui
 
 // moveLeader requests a leader transfer through the fault's node. A rejected transfer is not an error.
 func (n *nemesis) moveLeader(ctx context.Context, f *Fault) error {
-	nc := n.s.clients[f.Node]
+	nc, shard := n.s.clients[f.Node], n.s.pickShard(f.Random)
 	reqCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := nc.cluster.TransferLeader(reqCtx, &streamhousev1.TransferLeaderRequest{
-		Shard: uint32(f.Random % 2), NodeId: n.s.c.Nodes[f.Other].ID,
+		Shard: shard, NodeId: n.s.c.Nodes[f.Other].ID,
 	})
-	n.s.trace.Event("nemesis", "transfer leadership of shard %d to n%d: %v", f.Random%2, f.Other+1, err)
+	n.s.trace.Event("nemesis", "transfer leadership of shard %d to n%d: %v", shard, f.Other+1, err)
 	return nil
 }

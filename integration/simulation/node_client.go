@@ -28,13 +28,15 @@ type nodeClient struct {
 
 	node    string
 	cluster streamhousev1.ClusterServiceClient
+	scaling streamhousev1.ScalingServiceClient
 	conn    *grpc.ClientConn
 }
 
-func newNodeClient(c *cluster.Cluster, n *cluster.Node, host int) (*nodeClient, error) {
+func newNodeClient(c *cluster.Cluster, n *cluster.Node, host int, interceptors ...grpc.UnaryClientInterceptor) (*nodeClient, error) {
 	conn, err := grpc.NewClient("passthrough:///"+n.Addr(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(c.Net.Host(cluster.ClientIP(host)).Dial),
+		grpc.WithChainUnaryInterceptor(interceptors...),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: time.Second,
@@ -44,7 +46,7 @@ func newNodeClient(c *cluster.Cluster, n *cluster.Node, host int) (*nodeClient, 
 	}
 	return &nodeClient{
 		StreamHouseServiceClient: streamhousev1.NewStreamHouseServiceClient(conn), node: n.ID,
-		cluster: streamhousev1.NewClusterServiceClient(conn), conn: conn,
+		cluster: streamhousev1.NewClusterServiceClient(conn), scaling: streamhousev1.NewScalingServiceClient(conn), conn: conn,
 	}, nil
 }
 

@@ -52,7 +52,7 @@ func (s *sim) takeInventories(ctx context.Context) error {
 			awaited = slices.Clone(stored)
 		}
 		awaited = slices.DeleteFunc(awaited, func(name string) bool { return listed[name] || !slices.Contains(stored, name) })
-		if len(awaited) == 0 && round >= 2 {
+		if round >= 2 && (len(awaited) == 0 || s.mover != nil && !s.mover.plan.AwaitJanitor) {
 			break
 		}
 		if err := pause.For(ctx, time.Second); err != nil {

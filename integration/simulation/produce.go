@@ -59,6 +59,7 @@ func (s *sim) produce(ctx context.Context, name string, host int, deliveryTimeou
 }
 
 func (s *sim) recordOutcome(op *history.Produce, name, v string, offset int64, err error) {
+	s.inspectError(name, history.Partition{Topic: topic, Number: -1}, err)
 	switch {
 	case err == nil && offset < 0:
 		op.OKWithoutOffsets()

@@ -41,6 +41,9 @@ func (s *sim) runUntilRecovery(ctx context.Context, faults []Fault, startClients
 		err = nil // the active faults were interrupted
 	}
 	<-faultCtx.Done()
+	if s.mover != nil {
+		s.mover.aimRecovery(ctx)
+	}
 
 	s.trace.Event("nemesis", "all nodes lose their disks")
 	err = errors.Join(err, newNemesis(s).crashAll(disk.LoseNone))

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/integration/simulation/cluster"
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
@@ -25,7 +27,7 @@ type Result struct {
 	Earlier []*history.History
 	// Rewrites is set only by Run.
 	Rewrites Rewrites
-	// Coverage is set only by RunTransactions.
+	// Coverage is set only by RunTransactions and RunMoves.
 	Coverage Coverage
 	// Virtual is the duration of the run on the virtual clock.
 	Virtual time.Duration
@@ -66,16 +68,31 @@ type sim struct {
 	// aim, if set, is called when a fault is due. It may delay the fault and choose its nodes.
 	aim     func(context.Context, *Fault)
 	leaders sync.Map // the id of the node that last became the leader, by Raft group
+
+	// minAcked is the number of acknowledged operations before which the workload does not stop.
+	minAcked int
+	// One in durableOneIn writes to the cleaned topics uses acks=durable.
+	durableOneIn int
+	// mover is set only in the runs of a MovePlan.
+	mover *mover
 }
 
 // Run executes a plan in the caller's synctest bubble, and stores the nodes' files in dir. It returns after all of its
 // goroutines have exited.
 func Run(plan Plan, dir string, trace *Trace) *Result {
+	return newLogRun(plan, trace).executeLogRun(dir)
+}
+
+func newLogRun(plan Plan, trace *Trace) *sim {
 	s := newSim(plan, trace)
 	s.withCleanup, s.h.UnlistedLimit = true, unlistedLimit
 	flags := mergeFlags(plan)
 	maps.Copy(flags, s.flags)
 	s.flags = flags
+	return s
+}
+
+func (s *sim) executeLogRun(dir string) *Result {
 	result := s.execute(dir, s.runWorkloadAndVerify)
 	if result.Err == nil {
 		result.Rewrites, result.Err = s.countRewrites()
@@ -91,7 +108,7 @@ func (s *sim) runWorkloadAndVerify(ctx context.Context) error {
 }
 
 func newSim(plan Plan, trace *Trace) *sim {
-	s := &sim{plan: plan, h: history.New(), trace: trace}
+	s := &sim{plan: plan, h: history.New(), trace: trace, minAcked: minAcked, durableOneIn: 10}
 	s.h.Lease = lease
 	if plan.CorruptsObjects() {
 		s.flags = scrubFlags()
@@ -163,10 +180,26 @@ func (s *sim) execute(dir string, script func(context.Context) error) *Result {
 // sequence.
 func (s *sim) rand(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(s.plan.Seed, 1000+stream)) }
 
+// pickShard returns the shard that a random number selects.
+func (s *sim) pickShard(random uint64) uint32 {
+	numbers := s.c.Metadata().ShardNumbers()
+	return numbers[random%uint64(len(numbers))]
+}
+
+// leaderOf returns the index of the node that last became the leader of a shard, or -1.
+func (s *sim) leaderOf(shard uint32) int {
+	leader, _ := s.leaders.Load(fmt.Sprintf("shard-%d", shard))
+	return slices.IndexFunc(s.c.Nodes, func(n *cluster.Node) bool { return n.ID == leader })
+}
+
 func (s *sim) stopping(ctx context.Context) bool { return s.stop.Load() || ctx.Err() != nil }
 
 func (s *sim) run(dir string, script func(context.Context) error) (err error) {
 	cfg := cluster.Config{Dir: dir, Nodes: nodes, Seed: s.plan.Seed, Logs: s.trace.logs, Flags: s.flags, Kafka: s.withTransactions}
+	var interceptors []grpc.UnaryClientInterceptor
+	if s.mover != nil {
+		cfg.Kafka, cfg.Intercept, interceptors = true, s.mover.intercept, append(interceptors, s.inspectResponse)
+	}
 	if s.c, err = cluster.Start(context.Background(), cfg); err != nil {
 		return err
 	}
@@ -179,7 +212,7 @@ func (s *sim) run(dir string, script func(context.Context) error) (err error) {
 		}
 	}()
 	for i, n := range s.c.Nodes {
-		nc, err := newNodeClient(s.c, n, 10+i)
+		nc, err := newNodeClient(s.c, n, 10+i, interceptors...)
 		if err != nil {
 			return err
 		}
@@ -189,6 +222,9 @@ func (s *sim) run(dir string, script func(context.Context) error) (err error) {
 	defer cancel()
 	if err := s.prepare(ctx); err != nil {
 		return err
+	}
+	if s.mover != nil {
+		return s.mover.run(ctx, script)
 	}
 	return script(ctx)
 }
@@ -285,6 +321,9 @@ func (s *sim) startClients(ctx context.Context) (await func() error) {
 			run("scanner "+nc.node, func() error { return s.scanRepeatedly(ctx, nc, uint64(70+i)) })
 		}
 	}
+	if s.mover != nil {
+		s.mover.startClients(ctx, &clients)
+	}
 	return clients.await
 }
 
@@ -303,7 +342,7 @@ func (s *sim) runWorkload(ctx context.Context) error {
 	if err == nil {
 		err = s.heal(ctx)
 	}
-	for err == nil && (time.Since(started) < s.plan.Duration || s.h.Acked() < minAcked) {
+	for err == nil && (time.Since(started) < s.plan.Duration || s.h.Acked() < s.minAcked) {
 		if time.Since(started) > s.plan.Duration+recoveryTimeout {
 			err = fmt.Errorf("only %d operations were acknowledged, although all faults are healed", s.h.Acked())
 			break
@@ -332,7 +371,10 @@ func (s *sim) heal(ctx context.Context) error {
 	s.c.Net.Heal()
 	s.c.Bucket.Set(cluster.HealthyBucket)
 	s.trace.Event("run", "all faults are healed")
-	return s.awaitRecovery(ctx)
+	if err := s.awaitRecovery(ctx); err != nil || s.mover == nil {
+		return err
+	}
+	return s.mover.checkHealed(ctx)
 }
 
 // errNoRecovery means that the cluster did not become healthy after all faults were healed.
@@ -363,6 +405,11 @@ func (s *sim) awaitRecovery(ctx context.Context) error {
 
 // verify reads all data back through every node twice: immediately, and again after the data has been uploaded.
 func (s *sim) verify(ctx context.Context) error {
+	if s.mover != nil {
+		if err := s.mover.settle(ctx); err != nil {
+			return err
+		}
+	}
 	if s.plan.CorruptsObjects() {
 		if err := s.forceObjectReads(ctx); err != nil {
 			return err

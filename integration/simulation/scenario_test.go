@@ -190,7 +190,10 @@ func (s *scenario) kill(node int) { s.must(s.nemesis.crash(s.c.Nodes[node], disk
 
 // awaitUpload waits until the bucket contains more object segments than oldCount.
 func (s *scenario) awaitUpload(ctx context.Context, oldCount int) {
-	for s.countSegments(ctx) <= oldCount {
+	for deadline := time.Now().Add(recoveryTimeout); s.countSegments(ctx) <= oldCount; {
+		if time.Now().After(deadline) {
+			s.must(fmt.Errorf("no object was uploaded within %s", recoveryTimeout))
+		}
 		s.must(pause.For(ctx, time.Millisecond))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/streamhouse/streamhouse/integration/simulation/bucket"
 	"github.com/streamhouse/streamhouse/integration/simulation/cluster"
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/wire"
@@ -20,8 +21,12 @@ func TestPendingUploadIsNotDeletedAsOrphan(t *testing.T) {
 	runScript(t, func(ctx context.Context, s *scenario) {
 		r := s.assignRoles(ctx)
 		before := s.countSegments(ctx)
-		s.cutLink(r.shardLeader, r.metadataLeader)
+		// An upload starts only if the metadata leader is reachable, so the link is cut while the object is on its way.
+		s.c.Bucket.Set(bucket.Behavior{Latency: 4 * time.Second})
 		s.write(ctx, r.shardLeader, 5, 500)
+		s.must(pause.For(ctx, 3*time.Second)) // longer than the upload interval
+		s.cutLink(r.shardLeader, r.metadataLeader)
+		s.c.Bucket.Set(cluster.HealthyBucket)
 		s.awaitUpload(ctx, before)
 		s.trace.Event("script", "an object is uploaded but not in the manifest")
 		s.must(pause.For(ctx, 30*time.Second)) // three grace periods

@@ -23,7 +23,7 @@ import (
 )
 
 var (
-	family       = flag.String("family", "", "run only one family of seeds: "+logFamily+" or "+transactionFamily)
+	family       = flag.String("family", "", "run only one family of seeds: "+logFamily+", "+transactionFamily+" or "+moveFamily)
 	oneSeed      = flag.Uint64("seed", 0, "run only this seed")
 	seeds        = flag.Int("seeds", 0, "number of seeds to run; 0 runs seeds until -budget is used up")
 	firstSeed    = flag.Uint64("first", 1, "the first seed")
@@ -34,7 +34,7 @@ var (
 )
 
 // The families of seeds.
-const logFamily, transactionFamily = "log", "transactions"
+const logFamily, transactionFamily, moveFamily = "log", "transactions", "moves"
 
 // regressionSeeds maps each seed that has found a real or planted bug to a description of that bug.
 var regressionSeeds = map[uint64]string{
@@ -86,11 +86,14 @@ func TestSimulation(t *testing.T) {
 		simulateLog(t, started.Add(*budget))
 	case transactionFamily:
 		simulateTransactions(t, started.Add(*budget))
+	case moveFamily:
+		simulateMoves(t, started.Add(*budget))
 	case "":
-		simulateLog(t, started.Add(*budget*2/3))
-		simulateTransactions(t, started.Add(*budget))
+		simulateLog(t, started.Add(*budget/2))
+		simulateTransactions(t, started.Add(*budget*3/4))
+		simulateMoves(t, started.Add(*budget))
 	default:
-		t.Fatalf("-family is %q; it must be %s or %s", *family, logFamily, transactionFamily)
+		t.Fatalf("-family is %q; it must be %s, %s or %s", *family, logFamily, transactionFamily, moveFamily)
 	}
 }
 

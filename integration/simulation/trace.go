@@ -20,6 +20,8 @@ type Trace struct {
 	end   time.Duration // guarded by mu; set when the run ends, after which the virtual clock is unavailable
 	// onLeader is called whenever a node logs that it became the leader of a shard.
 	onLeader func(group, node string, term uint64)
+	// onLine, if set, is called with every line that a node logs. It must not block or use the trace.
+	onLine func(line string) // guarded by mu
 	// watches holds the watches from WatchLog that have not matched a line yet.
 	watches []*logWatch // guarded by mu
 	// counts holds the number of log lines that contain each text from CountLog.
@@ -74,6 +76,13 @@ func (t *Trace) WatchLog(node, text string) <-chan struct{} {
 	return watch.done
 }
 
+// observeLog calls f with every line that a node logs from now on. f must not block or use the trace.
+func (t *Trace) observeLog(f func(line string)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.onLine = f
+}
+
 // CountLog starts to count the lines that any node logs and that contain text. The returned function reads the count.
 func (t *Trace) CountLog(text string) (count func() int) {
 	t.mu.Lock()
@@ -88,6 +97,9 @@ func (t *Trace) CountLog(text string) (count func() int) {
 
 // notifyLocked counts a line, and completes the watches that match it.
 func (t *Trace) notifyLocked(node, line string) {
+	if t.onLine != nil {
+		t.onLine(line)
+	}
 	for text := range t.counts {
 		if strings.Contains(line, text) {
 			t.counts[text]++

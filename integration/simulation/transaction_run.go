@@ -142,14 +142,22 @@ func (x *transactionRun) group() string { return x.named("billing") }
 
 // kafkaClient returns a new client with its own connections. name identifies it in the trace.
 func (x *transactionRun) kafkaClient(name string, r *rand.Rand) *kafka.Client {
+	cfg := x.kafkaConfig(name, r)
+	cfg.Late, cfg.OnLate = x.plan.Late, func() { x.count(lateDeliveries) }
+	return kafka.NewClient(cfg)
+}
+
+// kafkaConfig configures a client that delays no requests.
+func (s *sim) kafkaConfig(name string, r *rand.Rand) kafka.Config {
 	cfg := kafka.Config{
-		Dial: x.c.Net.Host(cluster.ClientIP(20)).Dial, Rand: rand.New(rand.NewPCG(r.Uint64(), 0)), Late: x.plan.Late,
-		Logf: func(format string, args ...any) { x.trace.Event(name, format, args...) }, OnLate: func() { x.count(lateDeliveries) },
+		Dial: s.c.Net.Host(cluster.ClientIP(20)).Dial, Rand: rand.New(rand.NewPCG(r.Uint64(), 0)),
+		Logf:    func(format string, args ...any) { s.trace.Event(name, format, args...) },
+		OnError: func(p history.Partition, err error) { s.inspectError(name, p, err) },
 	}
-	for _, n := range x.c.Nodes {
+	for _, n := range s.c.Nodes {
 		cfg.Brokers = append(cfg.Brokers, n.KafkaAddr())
 	}
-	return kafka.NewClient(cfg)
+	return cfg
 }
 
 // begin records the start of a transaction, and returns its name.
@@ -187,8 +195,7 @@ func (x *transactionRun) aimAtCommit(ctx context.Context, f *Fault) {
 	case <-time.After(time.Second):
 	case <-ctx.Done():
 	}
-	leader, _ := x.leaders.Load(fmt.Sprintf("shard-%d", f.Random%2))
-	if i := slices.IndexFunc(x.c.Nodes, func(n *cluster.Node) bool { return n.ID == leader }); i >= 0 && r.IntN(4) > 0 {
+	if i := x.leaderOf(x.pickShard(f.Random)); i >= 0 && r.IntN(4) > 0 {
 		f.Node, f.Other = i, (i+1+r.IntN(nodes-1))%nodes
 	}
 }
@@ -219,6 +226,9 @@ func (x *transactionRun) startClients(ctx context.Context) (await func() error) 
 	start(others, "reader1", x.readRepeatedly)
 	start(others, "reader2", x.readRepeatedly)
 	start(others, "watcher", x.watchEnds)
+	if x.mover != nil {
+		x.mover.startClients(ctx, others)
+	}
 	return func() error { return errors.Join(writers.await(), others.await()) }
 }
 
@@ -246,7 +256,16 @@ func (x *transactionRun) runWorkloadAndVerify(ctx context.Context) error {
 	if err := errors.Join(err, awaitClients()); err != nil {
 		return err
 	}
-	return x.verifyTransactions(ctx)
+	if x.mover == nil {
+		return x.verifyTransactions(ctx)
+	}
+	if err := x.mover.settle(ctx); err != nil {
+		return err
+	}
+	if err := x.verifyTransactions(ctx); err != nil {
+		return err
+	}
+	return x.takeInventories(ctx)
 }
 
 // runFaults injects the faults and heals them. It returns when the writers have also worked on a healthy cluster.

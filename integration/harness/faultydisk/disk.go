@@ -25,11 +25,13 @@ const (
 	Sync  = "fsync"
 )
 
-// Disk is a file system that can fail or delay reads, writes and fsyncs. It requires root, Linux and /dev/fuse. It is
-// safe for concurrent use.
+// Disk is a file system that can fail or delay reads, writes and fsyncs, and limit its write rate. It requires root,
+// Linux and /dev/fuse. It is safe for concurrent use.
 type Disk struct {
 	// Dir is a directory on the disk.
 	Dir string
+
+	rate rateLimit
 
 	mu    sync.Mutex
 	fault Fault // guarded by mu
@@ -204,11 +206,12 @@ func (f *faultyFile) Read(ctx context.Context, buf []byte, off int64) (fuse.Read
 	return f.LoopbackFile.Read(ctx, buf, off)
 }
 
-// Write injects any matching fault and then writes to the backing file.
+// Write injects any matching fault, waits for the rate limit, and then writes to the backing file.
 func (f *faultyFile) Write(ctx context.Context, data []byte, off int64) (uint32, syscall.Errno) {
 	if errno := f.disk.inject(ctx, Write, f.path); errno != fs.OK {
 		return 0, errno
 	}
+	<-time.After(f.disk.rate.reserve(time.Now(), len(data))) // Like a real device, the disk ignores signals.
 	return f.LoopbackFile.Write(ctx, data, off)
 }
 

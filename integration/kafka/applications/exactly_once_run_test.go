@@ -132,7 +132,7 @@ func (c *cluster) runExactlyOnce(t *testing.T, l load, app exactlyOnceApp) {
 	c.WaitInSync(timeout)
 	waitOutput(l.records)
 	if app.group != "" {
-		c.waitCommitted(t, app.group, l.records)
+		c.waitCommitted(t, app.group, "input", l.records)
 	}
 	abandoned.waitNone()
 	ends := output.waitNone()

@@ -29,17 +29,20 @@ func TestExactlyOnceStreams(t *testing.T) {
 			name := "streams-" + strconv.Itoa(worker)
 			return startJava(t, name, classPath, "Relay", c.bootstrapServers(), filepath.Join(stateDir, name), name)
 		},
-		parseNumber: func(value []byte) (int, error) {
-			var number, earlier int
-			if _, err := fmt.Sscan(string(value), &number, &earlier); err != nil {
-				return 0, err
-			}
-			if earlier != number/inputKeys {
-				return 0, fmt.Errorf("the store counted %d records with the key of %d; expected %d", earlier, number, number/inputKeys)
-			}
-			return number, nil
-		},
+		parseNumber: parseCounted,
 	})
+}
+
+// parseCounted returns the number in an output record of the Kafka Streams application, and checks the record's count.
+func parseCounted(value []byte) (int, error) {
+	var number, earlier int
+	if _, err := fmt.Sscan(string(value), &number, &earlier); err != nil {
+		return 0, err
+	}
+	if earlier != number/inputKeys {
+		return 0, fmt.Errorf("the store counted %d records with the key of %d; expected %d", earlier, number, number/inputKeys)
+	}
+	return number, nil
 }
 
 // A Flink job with an exactly-once sink is restored from its latest checkpoint after each kill. It then commits the

@@ -37,15 +37,15 @@ func testRelay(t *testing.T, start func(bootstrapServers string) *harness.Proces
 	total := c.runWithKilledNodes(t, pipeline{
 		app: start(c.bootstrapServers()), write: produceNumbers(t, c.addrs, "input"), topic: "output", parseNumber: parseDecimal,
 	})
-	c.waitCommitted(t, "relay", total)
+	c.waitCommitted(t, "relay", "input", total)
 }
 
-// waitCommitted waits until the group has committed the given number of records of the topic "input".
-func (c *cluster) waitCommitted(t *testing.T, group string, total int) {
+// waitCommitted waits until the group has committed the given number of records of the topic.
+func (c *cluster) waitCommitted(t *testing.T, group, topic string, total int) {
 	t.Helper()
 	admin := client.NewAdmin(c.Client(client.Config{}))
 	harness.Eventually(t, timeout, "the application commits all records", func(ctx context.Context) error {
-		offsets, err := admin.CommittedOffsets(ctx, group, "input")
+		offsets, err := admin.CommittedOffsets(ctx, group, topic)
 		committed := 0
 		for _, o := range offsets {
 			committed += int(o.Offset)

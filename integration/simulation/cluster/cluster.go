@@ -13,6 +13,7 @@ import (
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
+	"google.golang.org/grpc"
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -38,6 +39,8 @@ type Config struct {
 	// Kafka gives every node a Kafka listener, and its IP address as its zone. A follower serves only the Kafka
 	// clients that name its zone.
 	Kafka bool
+	// Intercept, if set, wraps the RPCs that the nodes serve for each other.
+	Intercept grpc.UnaryServerInterceptor
 }
 
 // Cluster is a running cluster. It may only be used in the synctest bubble in which it was created. It is safe for

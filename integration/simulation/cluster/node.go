@@ -87,6 +87,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	inc.node, err = node.NewWithEnv(cfg, node.Env{
 		Listen: inc.host.Listen, Dial: inc.host.Dial, Gossip: inc.host.Gossip, Bucket: n.c.Bucket, Disk: inc.disk, Logs: n.c.cfg.Logs(n.ID),
+		Intercept: n.c.cfg.Intercept,
 	})
 	if err != nil {
 		return err

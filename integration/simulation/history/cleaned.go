@@ -68,6 +68,8 @@ type Append struct {
 	base, next int64
 	durable    bool
 	ackedBase  int64
+	// missing is the number of offsets that the manifest lacked when a durable write was acknowledged.
+	missing int64
 }
 
 // Append records the start of a write, and ignores the offsets in records. The previous write must have been
@@ -83,6 +85,13 @@ func (l *CleanedLog) Append(durable bool, records ...KeyedRecord) *Append {
 	}
 	l.appends = append(l.appends, op)
 	return op
+}
+
+// Uploaded records the offset at which the manifest ended right after a durable write was acknowledged.
+func (a *Append) Uploaded(end int64) {
+	a.h.mu.Lock()
+	defer a.h.mu.Unlock()
+	a.missing = max(a.next-end, 0)
 }
 
 // OK records that the write was acknowledged, with consecutive offsets starting at base.

@@ -5,6 +5,7 @@
 //   - a high watermark that decreases;
 //   - a partition that two members of a consumer group own at the same time;
 //   - lost committed offsets, and records that a group skips;
+//   - leader epochs that decrease (LeaderEpochs), and errors that no fault explains (WrongError);
 //   - responses that are not linearizable;
 //   - gaps that neither compaction nor retention explains, and old values of deleted keys (CleanedLog);
 //   - missing and leaked objects (Inventory), and uploaded records that a recovery loses (Recover);

@@ -55,9 +55,13 @@ type History struct {
 	cleaned           map[Partition]*CleanedLog
 	inventories       []inventory
 	recovery          *Recovery // set if the history ends with a recovery
+	recoveredAt       int64     // the event of the recovery with which the history begins, or 0
 	removedTombstones int       // found by the last Check
 
 	txns transactionLog
+
+	epochs      []*epochReport
+	wrongErrors []wrongError
 }
 
 // New returns an empty history that starts now.

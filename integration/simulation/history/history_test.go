@@ -49,6 +49,10 @@ func recordValidHistory(h *History) {
 	h.Read("n1", p0, 5).Fail(errFail)
 	h.HighWatermark("n1", p0).OK(5)
 
+	h.LeaderEpochs("n1", false).Received(p0, "b", 1002)
+	h.LeaderEpochs("n2", false).Received(p0, "a", 2) // the node lags
+	h.LeaderEpochs("n2", true).Received(p0, "b", 1002)
+
 	h.Grant("g", "m1", p0)
 	h.Processed("g", p0, recs(0, "a", "b"))
 	h.Processed("g", p0, recs(1, "b", "c")) // overlaps with the previous records
@@ -96,6 +100,25 @@ func TestViolations(t *testing.T) {
 		kind Kind
 		do   func(h *History)
 	}{
+		"a node lowers an epoch": {EpochDecreased, func(h *History) {
+			h.LeaderEpochs("n1", false).Received(p0, "a", 1002)
+			h.LeaderEpochs("n1", false).Received(p0, "b", 3)
+		}},
+		"the final epoch is below that of another node": {EpochDecreased, func(h *History) {
+			h.LeaderEpochs("n1", false).Received(p0, "a", 1002)
+			h.LeaderEpochs("n2", true).Received(p0, "b", 3)
+		}},
+		"an epoch has two leaders": {TwoLeaders, func(h *History) {
+			h.LeaderEpochs("n1", false).Received(p0, "a", 3)
+			h.LeaderEpochs("n2", false).Received(p0, "b", 3)
+		}},
+		"wrong error": {WrongError, func(h *History) { h.WrongError("c", p0, errFail) }},
+		"a durable write is not uploaded": {NotDurable, func(h *History) {
+			h.AddCleanedLog(p0, Cleanup{Compacted: true})
+			op := h.CleanedLog(p0).Append(true, KeyedRecord{Key: "k", Value: "v"})
+			op.OK(0)
+			op.Uploaded(0)
+		}},
 		"last record lost": {Lost, func(h *History) {
 			recordProduce(h, "p", 0, "a", "b")
 			h.ReadBack("n1", p0, 0, 1, recs(0, "a"))
@@ -331,6 +354,18 @@ func TestConcurrentOffsetFetches(t *testing.T) {
 }
 
 // A record whose write has an unknown outcome may first appear after the final read through one of the nodes.
+func TestWatermarkMayCoverWritesThatARecoveryDiscards(t *testing.T) {
+	for highWatermark, want := range map[int64][]Kind{3: nil, 4: {NotLinearizable}} {
+		h := New()
+		recordProduce(h, "p", 0, "a")
+		h.Produce("p", p0, "b", "c").Unknown(errFail)
+		h.Produce("q", p0, "d").Fail(errFail)
+		recordRead(h, "n1", 0, highWatermark, "a")
+		h.Recover(Recovery{Ends: map[Partition]int64{p0: 1}})
+		require.Equal(t, want, violationKinds(h))
+	}
+}
+
 func TestLateRecord(t *testing.T) {
 	h := New()
 	h.Produce("p", p0, "a").Unknown(errFail)

@@ -167,13 +167,23 @@ func (c *checker) checkLogsLinearizable() {
 	logs := quiet.logs()
 	ops := make(map[Partition][]*logOp)
 	filled := make(map[Partition]map[int64]bool)
+	unlocated := make(map[Partition]int)
 	for p, l := range logs {
-		ops[p], filled[p] = appendsOf(l)
+		ops[p], filled[p], unlocated[p] = appendsOf(l)
 	}
 	for _, r := range c.h.reads {
-		if r.outcome == succeeded {
-			ops[r.partition] = append(ops[r.partition], c.readOp(r))
+		if r.outcome != succeeded {
+			continue
 		}
+		op := c.readOp(r)
+		if c.h.recovery != nil {
+			// A history that ends with a recovery has no final read. A high watermark may therefore cover writes that
+			// were neither acknowledged nor read, and whose offsets stay unknown.
+			for n := unlocated[r.partition]; n > 0 && op.atLeast > 0 && !filled[r.partition][op.atLeast-1]; n-- {
+				op.atLeast--
+			}
+		}
+		ops[r.partition] = append(ops[r.partition], op)
 	}
 	for _, p := range sortedPartitions(ops) {
 		list := make([]porcupine.Operation, 0, len(ops[p]))
@@ -186,15 +196,18 @@ func (c *checker) checkLogsLinearizable() {
 	}
 }
 
-// appendsOf returns the appends that took effect, and the offsets that they filled.
-func appendsOf(l *partitionLog) ([]*logOp, map[int64]bool) {
-	var ops []*logOp
-	filled := make(map[int64]bool)
+// appendsOf returns the appends that took effect, and the offsets that they filled. unlocated counts the records that may
+// have been written at unknown offsets.
+func appendsOf(l *partitionLog) (ops []*logOp, filled map[int64]bool, unlocated int) {
+	filled = make(map[int64]bool)
 	for _, a := range l.appends {
 		base := a.base
 		if base < 0 {
 			offsets := l.offsets[a.values[0]]
 			if len(offsets) != 1 {
+				if a.outcome != failed {
+					unlocated += len(a.values)
+				}
 				continue // the append had no effect, or its offsets are ambiguous
 			}
 			base = offsets[0]
@@ -207,7 +220,7 @@ func appendsOf(l *partitionLog) ([]*logOp, map[int64]bool) {
 		}
 		ops = append(ops, op)
 	}
-	return ops, filled
+	return ops, filled, unlocated
 }
 
 func (c *checker) readOp(r *Read) *logOp {

@@ -54,6 +54,8 @@ func (h *History) Recover(r Recovery) *History {
 		l.appends = slices.DeleteFunc(slices.Clone(old.appends), func(op *Append) bool { return op.base >= r.Ends[p] })
 		next.cleaned[p] = l
 	}
+	next.epochs = slices.Clone(h.epochs)
+	next.recoveredAt = at
 	h.inheritTransactions(next, &r)
 	return next
 }
@@ -73,6 +75,17 @@ func (c *checker) checkRecovery() {
 		for _, op := range c.h.cleaned[p].appends {
 			if op.durable && op.outcome == succeeded && op.next > r.Ends[p] {
 				c.report(Lost, p, "offset %d was acknowledged as durable at %s, but the recovered partition ends at %d", op.next-1, c.h.timeOf(op.end), r.Ends[p])
+			}
+		}
+	}
+}
+
+// checkDurableAcks checks that a recovery would have kept each durable write from the moment of its acknowledgement.
+func (c *checker) checkDurableAcks() {
+	for _, p := range sortedPartitions(c.h.cleaned) {
+		for _, op := range c.h.cleaned[p].appends {
+			if op.missing > 0 {
+				c.report(NotDurable, p, "offset %d was acknowledged as durable at %s, but the manifest ended at %d", op.next-1, c.h.timeOf(op.end), op.next-op.missing)
 			}
 		}
 	}

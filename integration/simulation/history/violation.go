@@ -31,6 +31,9 @@ const (
 	Zombie             Kind = "ZOMBIE"              // a fenced producer has committed a transaction
 	Hanging            Kind = "HANGING"             // a transaction holds back the last stable offset for too long
 	Lagging            Kind = "LAGGING"             // a reader that has read everything still has lag
+	EpochDecreased     Kind = "EPOCH DECREASED"     // the leader epoch of a partition decreased
+	WrongError         Kind = "WRONG ERROR"         // a client got an error that no fault explains
+	NotDurable         Kind = "NOT DURABLE"         // a write was acknowledged as durable before its upload
 	Misuse             Kind = "MISUSE"              // the test violated the rules of History
 )
 
@@ -94,6 +97,9 @@ func (h *History) Check() []Violation {
 	c.checkSkipped()
 	c.checkTransactions()
 	c.checkLeaders()
+	c.checkEpochs()
+	c.checkWrongErrors()
+	c.checkDurableAcks()
 	c.checkLinearizable()
 	return c.violations
 }

@@ -36,6 +36,9 @@ type Config struct {
 	// these requests are delivered only after some later ones. OnLate is then called, from any goroutine.
 	Late   float64
 	OnLate func()
+	// OnError is called with each error code that a broker returns for a partition, even if the client then retries. The
+	// partition's number is -1 if the error concerns its topic.
+	OnError func(history.Partition, error)
 }
 
 // Client routes and retries requests. It is not safe for concurrent use.
@@ -116,11 +119,9 @@ func (c *Client) resolve(ctx context.Context, route any) (string, error) {
 			c.routes[route] = address(found.Host, found.Port)
 		}
 	case history.Partition:
-		resp, err := c.send(ctx, via, &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: &route.Topic}}})
-		if err != nil {
+		if _, err := c.Metadata(ctx, via, route.Topic); err != nil {
 			return "", err
 		}
-		c.noteLeaders(resp.(*kmsg.MetadataResponse))
 	}
 	if addr, ok := c.routes[route]; ok {
 		return addr, nil
@@ -128,16 +129,39 @@ func (c *Client) resolve(ctx context.Context, route any) (string, error) {
 	return "", fmt.Errorf("%s knows no leader for %v", via, route)
 }
 
-func (c *Client) noteLeaders(resp *kmsg.MetadataResponse) {
+// Leadership is a partition's leader according to one broker.
+type Leadership struct {
+	Partition history.Partition
+	Addr      string
+	Epoch     int32
+}
+
+// Metadata asks a broker once for the leaders of topics, and updates the client's routes. The result omits the partitions
+// that have no leader.
+func (c *Client) Metadata(ctx context.Context, addr string, topics ...string) (leaders []Leadership, _ error) {
+	req := &kmsg.MetadataRequest{Version: 9}
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	raw, err := c.send(ctx, addr, req)
+	if err != nil {
+		return nil, err
+	}
+	resp := raw.(*kmsg.MetadataResponse)
 	for _, t := range resp.Topics {
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+			c.cfg.OnError(history.Partition{Topic: *t.Topic, Number: -1}, err)
+		}
 		for _, p := range t.Partitions {
 			for _, b := range resp.Brokers {
 				if b.NodeID == p.Leader {
-					c.routes[history.Partition{Topic: *t.Topic, Number: p.Partition}] = address(b.Host, b.Port)
+					l := Leadership{history.Partition{Topic: *t.Topic, Number: p.Partition}, address(b.Host, b.Port), p.LeaderEpoch}
+					c.routes[l.Partition], leaders = l.Addr, append(leaders, l)
 				}
 			}
 		}
 	}
+	return leaders, nil
 }
 
 func address(host string, port int32) string { return net.JoinHostPort(host, strconv.Itoa(int(port))) }
@@ -156,6 +180,9 @@ func call[R kmsg.Response](ctx context.Context, c *Client, route any, req kmsg.R
 				resp = raw.(R)
 				if err = kerr.ErrorForCode(code(resp)); err == nil {
 					return resp, nil
+				}
+				if p, ok := route.(history.Partition); ok {
+					c.cfg.OnError(p, err)
 				}
 			}
 			c.cfg.Logf("%s to %s: %v", kmsg.NameForKey(req.Key()), addr, err)

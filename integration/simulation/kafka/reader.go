@@ -48,7 +48,7 @@ func (c *Client) Fetch(ctx context.Context, addr string, p history.Partition, fr
 		err = kerr.ErrorForCode(got.ErrorCode)
 	}
 	if err != nil {
-		delete(c.routes, p)
+		c.dropRoute(p, err)
 		return Page{}, err
 	}
 	page, err := filter(got, from)
@@ -56,6 +56,14 @@ func (c *Client) Fetch(ctx context.Context, addr string, p history.Partition, fr
 		return Page{}, fmt.Errorf("%w: fetch %s from offset %d on %s: %w", ErrProtocol, p, from, addr, err)
 	}
 	return page, nil
+}
+
+// dropRoute reports an error code, and makes the client look up the partition's leader again.
+func (c *Client) dropRoute(p history.Partition, err error) {
+	if _, ok := errors.AsType[*kerr.Error](err); ok {
+		c.cfg.OnError(p, err)
+	}
+	delete(c.routes, p)
 }
 
 // filter removes markers and aborted batches with the algorithm of the Java consumer. A producer counts as aborted from
@@ -109,7 +117,7 @@ func (c *Client) Ends(ctx context.Context, addr string, p history.Partition) (la
 			ends, err = append(ends, got.Offset), kerr.ErrorForCode(got.ErrorCode)
 		}
 		if err != nil {
-			delete(c.routes, p)
+			c.dropRoute(p, err)
 			return 0, 0, err
 		}
 	}

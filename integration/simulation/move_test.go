@@ -1,0 +1,119 @@
+package simulation
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// moveRegressionSeeds is like regressionSeeds, for move runs.
+var moveRegressionSeeds = map[uint64]string{
+	286: "a high watermark covered writes that a recovery discarded before anyone had seen them, which the checker must allow",
+	673: "a starting shard lost the disk of its only voter, and could never be activated or retired",
+}
+
+// minMoveCoverage is like minCoverage, for move runs.
+var minMoveCoverage = []struct {
+	event   string
+	perSeed float64
+}{
+	{finishedMoves, 2},
+	{copyingMoves, 1},
+	{slotMoves, 0.4},
+	{drainMoves, 0.04},
+	{canceledMoves, 0.3},
+	{fenceTimeouts, 0.005},
+	{deletedMoves, 0.08},
+	{addedShards, 0.04},
+	{retiredShards, 0.04},
+	{lateHandOvers, 0.3},
+	{lateFinishes, 0.15},
+	{midMoveRecovery, 0.02},
+	{epochChanges, 10},
+	{commits, 4},
+	{merges, 1},
+	{compactions, 0.4},
+}
+
+// minSeedsForCrashes is the number of seeds from which every role must have crashed after every step.
+const minSeedsForCrashes = 400
+
+func simulateMoves(t *testing.T, deadline time.Time) {
+	t.Helper()
+	var mu sync.Mutex
+	var virtual time.Duration
+	total := make(Coverage)
+	seedsRun, took := runSeeds(t, moveFamily, chosenSeeds(moveRegressionSeeds, deadline), func(t *testing.T, seed uint64) {
+		t.Helper()
+		plan := NewMovePlan(seed)
+		description := fmt.Sprintf("%s\nto repeat: make simulate FAMILY=%s SEED=%d", plan, moveFamily, seed)
+		result := runAndCheck(t, fmt.Sprintf("moves-%d", seed), description, new(searchCounts), func(dir string, trace *Trace) *Result {
+			return RunMoves(plan, dir, trace)
+		})
+		t.Logf("%s, faults: %v, %v", result.Virtual.Round(time.Millisecond), plan.Kinds(), result.Coverage)
+		mu.Lock()
+		defer mu.Unlock()
+		virtual += result.Virtual
+		for event, n := range result.Coverage {
+			total[event] += n
+		}
+	})
+	n := float64(max(seedsRun, 1))
+	fmt.Printf("\nmoves: %d seeds in %s, %.2f s of wall time and %.1f s of virtual time each\n", seedsRun, took.Round(time.Second), took.Seconds()/n, virtual.Seconds()/n)
+	printMoveCoverage(total)
+	if seedsRun > 1 {
+		require.Positive(t, total[finishedMoves], "no move has finished")
+	}
+	for _, c := range minMoveCoverage {
+		if seedsRun >= minSeedsForCoverage {
+			require.GreaterOrEqual(t, float64(total[c.event]), c.perSeed*n, "too few %s", c.event)
+		}
+	}
+	for _, step := range moveSteps {
+		for _, role := range moveRoles {
+			if seedsRun >= minSeedsForCrashes {
+				require.Positive(t, total[crashEvent(step, role)], "no %s", crashEvent(step, role))
+			}
+		}
+	}
+}
+
+func printMoveCoverage(total Coverage) {
+	var counts, crashes []string
+	for _, c := range minMoveCoverage {
+		counts = append(counts, fmt.Sprintf("%d %s", total[c.event], c.event))
+	}
+	for _, step := range moveSteps {
+		var byRole []string
+		for _, role := range moveRoles {
+			byRole = append(byRole, fmt.Sprint(total[crashEvent(step, role)]))
+		}
+		crashes = append(crashes, step.name+" "+strings.Join(byRole, "/"))
+	}
+	fmt.Printf("moves: %s\nmoves: crashes of the %s by step: %s\n", strings.Join(counts, ", "), strings.Join(moveRoles, "/"), strings.Join(crashes, ", "))
+}
+
+func TestMovePlansAreDeterministicAndValid(t *testing.T) {
+	drawn := make(map[Kind]bool)
+	for seed := range uint64(1000) {
+		p := NewMovePlan(seed)
+		require.Equal(t, p, NewMovePlan(seed), "a seed must determine the plan")
+		require.NotEmpty(t, p.Faults, "%s", p)
+		losses := 0
+		for _, f := range p.Faults {
+			drawn[f.Kind] = true
+			require.NotEqual(t, f.Node, f.Other)
+			if f.Kind.losesReplica() {
+				losses++
+			}
+		}
+		require.LessOrEqual(t, losses, 1, "%s", p)
+	}
+	for _, kind := range moveKinds {
+		require.True(t, drawn[kind], "%s must occur", kind)
+	}
+}
