@@ -137,6 +137,14 @@ func droppedShardUploads(t *testing.T, env *alertEnv) func() {
 	return removeFault
 }
 
+// startLatencyCluster starts a node for slowStore. That scenario cannot share the store cluster, whose logs may fill up
+// completely. A node with a full log rejects writes to all shards immediately, so no write or upload would be slow.
+func startLatencyCluster(t *testing.T) *alertEnv {
+	t.Helper()
+	flags := fastUploadFlags(map[string]string{"upload-interval": "200ms"})
+	return &alertEnv{c: harness.StartCluster(t, harness.Options{Nodes: 1, Flags: flags})}
+}
+
 // slowStore delays every PUT beyond the thresholds of both latency alerts, while producers write with acks=durable.
 func slowStore(t *testing.T, env *alertEnv) func() {
 	t.Helper()

@@ -53,8 +53,8 @@ var alertClusters = []alertCluster{
 		{[]string{"ConsumerLagHigh", "ConsumerLagSecondsHigh"}, deadConsumer},
 		{[]string{"ConsumerRebalancesHigh"}, flappingMember},
 		{[]string{"S3ErrorRatioHigh", "UploadBacklogHigh", "LogFilling"}, droppedShardUploads},
-		{[]string{"S3LatencyHigh", "ProduceLatencyHigh"}, slowStore},
 	}}},
+	{"latency", startLatencyCluster, nil, [][]alertScenario{{{[]string{"S3LatencyHigh", "ProduceLatencyHigh"}, slowStore}}}},
 	{"expiry", startExpiryCluster, nil, [][]alertScenario{{{[]string{"LogExpiryLate"}, recordNotUploaded}}}},
 	{"disk", startDiskCluster, nil, [][]alertScenario{{
 		{[]string{"CertificateExpiring", "CertificateAboutToExpire", "CertificateReloadFailing", "CertificateLacksHost"}, failedRenewal},
