@@ -64,6 +64,15 @@ func checkFeatureLevel(level uint32) error {
 	return nil
 }
 
+// FeatureLevelCommand returns the command that raises the cluster to a level. It carries this view's scaling settings,
+// because a replica that applied InitCluster with an older release lacks them. The cluster would otherwise scale
+// differently depending on which node is the controller.
+func (v *View) FeatureLevelCommand(level uint32) *metav1.Command {
+	return &metav1.Command{Command: &metav1.Command_SetFeatureLevel{
+		SetFeatureLevel: &metav1.SetFeatureLevel{Level: level, Scaling: v.Scaling().proto()},
+	}}
+}
+
 // setFeatureLevel enables newer commands once every node supports them. The level never decreases.
 func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {
 	level := c.GetLevel()
@@ -80,6 +89,9 @@ func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {
 	}
 	if m.featureLevel < FeatureLevelSchemas && level >= FeatureLevelSchemas && m.recoveryID != "" {
 		m.schemas = schemas.StartAfterRecovery()
+	}
+	if m.featureLevel < FeatureLevelMoves && level >= FeatureLevelMoves {
+		m.scaling = m.scaling.with(c.GetScaling())
 	}
 	m.featureLevel = level
 	m.numberNodes()

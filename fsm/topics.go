@@ -62,8 +62,8 @@ func (m *mutation) setTopic(t *Topic) {
 }
 
 // addPartitions grows a topic to n partitions. The topic must not be in a View yet. New partitions are assigned to
-// shards round robin, in placementOrder. If a deleted topic of the same name had a partition with the same number, that partition's shard
-// is reused instead.
+// shards round robin, in placementOrder. If a deleted topic of the same name had a partition with the same number, that
+// partition's shard is reused instead.
 func (m *mutation) addPartitions(t *Topic, n int) *Rejection {
 	if total := m.partitions.Len() + n - len(t.PartitionIDs); total > MaxTotalPartitions {
 		return invalid("partitions", "the cluster would have %d partitions; the limit is %d", total, MaxTotalPartitions)

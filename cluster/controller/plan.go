@@ -77,9 +77,7 @@ func (p *planner) raiseFeatureLevel() {
 		level = min(level, n.FeatureLevel)
 	}
 	if level > p.view.FeatureLevel() {
-		p.actions = append(p.actions, &Propose{Command: &metav1.Command{Command: &metav1.Command_SetFeatureLevel{
-			SetFeatureLevel: &metav1.SetFeatureLevel{Level: level},
-		}}})
+		p.actions = append(p.actions, &Propose{Command: p.view.FeatureLevelCommand(level)})
 	}
 }
 

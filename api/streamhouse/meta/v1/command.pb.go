@@ -721,8 +721,7 @@ type InitCluster struct {
 	TimeMs      int64  `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// If "observe" or "enforce", the cluster starts in this security mode and at feature level 7.
 	SecurityMode string `protobuf:"bytes,6,opt,name=security_mode,json=securityMode,proto3" json:"security_mode,omitempty"`
-	// The initial scaling settings. Older releases ignore them, which is harmless because no command's outcome depends on
-	// them.
+	// The initial scaling settings. Older releases ignore them, so SetFeatureLevel repeats them before they take effect.
 	Scaling       *SetScaling `protobuf:"bytes,7,opt,name=scaling,proto3" json:"scaling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2167,8 +2166,10 @@ func (x *AlterGroupConfig) GetReplace() bool {
 
 // SetFeatureLevel switches the cluster to a feature level.
 type SetFeatureLevel struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Level         uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Level uint32                 `protobuf:"varint,1,opt,name=level,proto3" json:"level,omitempty"`
+	// The proposer's scaling settings, which every replica adopts when the cluster reaches feature level 12.
+	Scaling       *SetScaling `protobuf:"bytes,2,opt,name=scaling,proto3" json:"scaling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2208,6 +2209,13 @@ func (x *SetFeatureLevel) GetLevel() uint32 {
 		return x.Level
 	}
 	return 0
+}
+
+func (x *SetFeatureLevel) GetScaling() *SetScaling {
+	if x != nil {
+		return x.Scaling
+	}
+	return nil
 }
 
 // Result is the outcome of a command. It is not persisted.
@@ -2569,9 +2577,10 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\areplace\x18\x04 \x01(\bR\areplace\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"'\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"b\n" +
 	"\x0fSetFeatureLevel\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\"\xfb\x02\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\x129\n" +
+	"\ascaling\x18\x02 \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\"\xfb\x02\n" +
 	"\x06Result\x12<\n" +
 	"\trejection\x18\x01 \x01(\v2\x1e.streamhouse.meta.v1.RejectionR\trejection\x12*\n" +
 	"\x11first_producer_id\x18\x02 \x01(\x03R\x0ffirstProducerId\x12\x1d\n" +
@@ -2702,14 +2711,15 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	44, // 43: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
 	44, // 44: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
 	30, // 45: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	26, // 46: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 47: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	25, // 48: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	36, // 46: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	26, // 47: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 48: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	25, // 49: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
