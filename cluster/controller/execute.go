@@ -45,7 +45,7 @@ func (c *Controller) executeAll(ctx context.Context, actions []Action) bool {
 	}
 	slots := make(chan struct{}, maxConcurrentActions)
 	for _, a := range actions {
-		if p, ok := a.(*Propose); ok && p.Command.GetSetFeatureLevel() != nil {
+		if p, ok := a.(*Propose); ok && p.Command.GetSetFeatureLevel() != nil && !c.isBootstrapping() {
 			select {
 			case c.levelRaises <- p:
 			default: // The previous raise is still in flight.

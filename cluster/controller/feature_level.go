@@ -30,6 +30,14 @@ func (c *Controller) runLevelRaises(ctx context.Context) {
 	}
 }
 
+// isBootstrapping reports whether the cluster is new and has no shards yet. Such a cluster has no upgrade to hold, so its
+// level is raised without reading the object store. Its first clients would otherwise be told to finish an upgrade for as
+// long as that read takes.
+func (c *Controller) isBootstrapping() bool {
+	view := c.cfg.Metadata.View()
+	return len(view.Shards()) == 0 && view.RecoveryID() == ""
+}
+
 // errUpgradeHeld means that an operator has put the upgrade on hold. It does not count as a failure.
 var errUpgradeHeld = errors.New("the upgrade is on hold")
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -30,12 +31,29 @@ func TestFeatureLevelIsRaised(t *testing.T) {
 	require.Equal(t, uint32(fsm.FeatureLevel), s.view().FeatureLevel())
 }
 
-// The level does not change while the upgrade is on hold. If reading the hold hangs, other actions are not delayed.
-func TestHeldFeatureLevel(t *testing.T) {
+func TestNewClusterDoesNotWaitForTheObjectStoreToRaiseItsLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSim(t, 2)
 		s.level = fsm.FeatureLevel
 		s.join("n1")
+		f := newFakeCluster(s)
+		startController(t, f, func(c *Config) {
+			c.UpgradeHeld = func(ctx context.Context) (bool, error) { <-ctx.Done(); return false, ctx.Err() }
+		})
+		advance(time.Second)
+		f.check(func(s *sim) { require.EqualValues(t, fsm.FeatureLevel, s.view().FeatureLevel()) })
+	})
+}
+
+// The level does not change while the upgrade is on hold. If reading the hold hangs, other actions are not delayed.
+func TestHeldFeatureLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := boot(t, 2, "n1")
+		s.level = fsm.FeatureLevel
+		n, _ := s.view().Node("n1")
+		s.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+			NodeId: n.ID, Incarnation: n.Incarnation, MetadataReplicaId: n.MetadataReplicaID, RaftAddr: n.RaftAddr, FeatureLevel: s.level,
+		}}})
 		f := newFakeCluster(s)
 		holds := make(chan bool)
 		startController(t, f, func(c *Config) {
