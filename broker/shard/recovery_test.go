@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -258,6 +259,23 @@ func TestRestoredGroupsAreBackedUpFirst(t *testing.T) {
 	decoded, err := readSnapshot(bytes.NewReader(groups.byRecovery["01T"]), n.shard.cfg.Shard)
 	require.NoError(t, err)
 	require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 5}}, decoded.state.groups.Offsets("g", nil))
+}
+
+// A shard that is added to a recovered cluster has no offsets to restore, so it does not wait for the object store.
+func TestShardAddedAfterRecoveryStartsDuringOutage(t *testing.T) {
+	t.Parallel()
+	first := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
+	first.recoverCluster("01U")
+	first.metadata.do(t, &metav1.Command{Command: &metav1.Command_AddShard{AddShard: &metav1.AddShard{Shard: 1}}})
+	groups := &fakeGroupBackups{}
+	groups.unavailable.Store(true)
+	added := newIdleNode(t, "n2", first.metadata, first.bucket, func(c *Config) {
+		c.Shard, c.Replica.Group, c.Groups = 1, transport.Shard(1), groups
+	})
+	added.start()
+	require.NoError(t, added.shard.Replica().Bootstrap())
+	require.Eventually(t, func() bool { return added.shard.checkLeader() == nil }, 20*time.Second, 5*time.Millisecond)
+	require.Zero(t, groups.loads.Load())
 }
 
 func TestSeedIsAppliedOnce(t *testing.T) {
