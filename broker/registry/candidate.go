@@ -60,9 +60,10 @@ func References(s *Schema) []Reference {
 type candidate struct {
 	*Input
 
-	parsed     schema.Schema
-	references []*metav1.SchemaReference
-	normalize  bool
+	parsed       schema.Schema
+	references   []*metav1.SchemaReference
+	dependencies []schema.Dependency
+	normalize    bool
 	// text is what the registry would store, and canonical is its canonical form. They differ only for an import.
 	text, canonical               string
 	canonicalHash, normalizedHash []byte
@@ -99,11 +100,10 @@ func (r *Registry) parseCandidate(ctx context.Context, state *schemas.State, con
 		return err
 	}
 	return r.checking.do(ctx, func() error {
-		source := schema.Source{Text: c.Text, Lenient: lenient}
-		if source.Dependencies, err = dependencies(state, context, string(c.Type), c.references); err != nil {
+		if c.dependencies, err = dependencies(state, context, string(c.Type), c.references); err != nil {
 			return err
 		}
-		return c.parse(source)
+		return c.parse(schema.Source{Text: c.Text, Lenient: lenient, Dependencies: c.dependencies})
 	})
 }
 
@@ -163,8 +163,7 @@ func contentHash(t schema.Type, text string, refs []*metav1.SchemaReference) []b
 
 // identity encodes references and strings without ambiguity.
 func identity(refs []*metav1.SchemaReference, parts ...string) []byte {
-	byName := func(a, b *metav1.SchemaReference) int { return strings.Compare(a.GetName(), b.GetName()) }
-	for _, ref := range slices.SortedStableFunc(slices.Values(refs), byName) {
+	for _, ref := range sortedByName(refs) {
 		parts = append(parts, ref.GetName(), ref.GetContext(), ref.GetSubject(), string(binary.BigEndian.AppendUint32(nil, uint32(ref.GetVersion()))))
 	}
 	var b []byte
@@ -172,6 +171,10 @@ func identity(refs []*metav1.SchemaReference, parts ...string) []byte {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(part))), part...)
 	}
 	return b
+}
+
+func sortedByName(refs []*metav1.SchemaReference) []*metav1.SchemaReference {
+	return slices.SortedStableFunc(slices.Values(refs), func(a, b *metav1.SchemaReference) int { return strings.Compare(a.GetName(), b.GetName()) })
 }
 
 // hash returns the hash by which the candidate is compared with stored schemas.
@@ -204,7 +207,12 @@ func (c *candidate) stored(metadata *SchemaMetadata, rules *RuleSet) (*metav1.St
 	if s.RuleSet, err = encodeJSON("rule set", rules); err != nil {
 		return nil, err
 	}
-	guid := md5.Sum(identity(c.references, s.GetType(), c.canonical, s.GetMetadata(), s.GetRuleSet())) //nolint:gosec // see the import
+	// A GUID is valid in all contexts, and the same reference can stand for a different schema in each of them.
+	parts := []string{s.GetType(), c.canonical, s.GetMetadata(), s.GetRuleSet()}
+	for _, d := range c.dependencies {
+		parts = append(parts, d.Text)
+	}
+	guid := md5.Sum(identity(c.references, parts...)) //nolint:gosec // see the import
 	s.Guid = guid[:]
 	return s, nil
 }

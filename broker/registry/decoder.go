@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/streamhouse/streamhouse/auth"
@@ -149,7 +150,11 @@ func (d *Decoder) find(ctx context.Context, use schemaUse) (found resolution, ce
 	var candidates []*Schema
 	if use.id.HasGUID {
 		for s := range state.SchemasByGUID(use.id.GUID) {
-			candidates, certain = append(candidates, s), true
+			at := len(candidates)
+			if s.Context == use.hint.Context { // An imported GUID may have different dependencies in each context.
+				at = 0
+			}
+			candidates, certain = slices.Insert(candidates, at, s), true
 		}
 	} else if s, sure := findID(state, use.hint, use.id.ID); s != nil {
 		candidates, certain = []*Schema{s}, sure

@@ -17,13 +17,16 @@ func (r *Registry) SchemaByID(ctx context.Context, hint Subject, id int32) (*Sch
 	if s, certain := findID(state, hint, id); certain && r.seemsReadable(ctx, s) {
 		return s, r.authorizeSchema(ctx, state, s, schema.Identifier{ID: id})
 	}
-	return currentOrLocal(ctx, r, func(state *schemas.State) (*Schema, error) {
-		s, _ := findID(state, hint, id)
-		if s == nil {
-			return nil, CodeSchemaNotFound.Errorf("schema %d not found", id)
-		}
-		return s, r.authorizeSchema(ctx, state, s, schema.Identifier{ID: id})
-	})
+	// Clients cache the response forever, so a stale state must not guess the context.
+	state, err := r.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s, _ := findID(state, hint, id)
+	if s == nil {
+		return nil, CodeSchemaNotFound.Errorf("schema %d not found", id)
+	}
+	return s, r.authorizeSchema(ctx, state, s, schema.Identifier{ID: id})
 }
 
 // inTopicContext moves a subject of the form T-key or T-value from the default context to the one that topic T names.

@@ -81,33 +81,46 @@ func (r *Registry) Dependencies(s *Schema) ([]schema.Dependency, error) {
 }
 
 func dependencies(state *schemas.State, context, schemaType string, refs []*metav1.SchemaReference) ([]schema.Dependency, error) {
-	w := dependencyWalk{state: state, schemaType: schemaType, seen: make(map[string]bool)}
+	w := dependencyWalk{state: state, schemaType: schemaType, bound: make(map[string]binding), seen: make(map[string]bool)}
 	err := w.visit(context, refs)
 	return w.found, err
 }
 
 // dependencyWalk collects dependencies depth first. It visits each name once, so that a schema to which many others
-// refer costs no more than any other. If one name stands for several versions, the first one wins.
+// refer costs no more than any other. If one name stands for several versions, a schema's own reference wins over those
+// of its dependencies. The order of the references has no effect, because it is not part of a schema's identity.
 type dependencyWalk struct {
 	state      *schemas.State
 	schemaType string
+	bound      map[string]binding
 	seen       map[string]bool
 	found      []schema.Dependency
 	bytes      int
 }
 
+// binding is the version that a name stands for.
+type binding struct {
+	subject Subject
+	version int32
+}
+
 func (w *dependencyWalk) visit(context string, refs []*metav1.SchemaReference) error {
 	for _, ref := range refs {
+		if _, ok := w.bound[ref.GetName()]; !ok {
+			w.bound[ref.GetName()] = binding{schemas.ReferencedSubject(context, ref), ref.GetVersion()}
+		}
+	}
+	for _, ref := range sortedByName(refs) {
 		if w.seen[ref.GetName()] {
 			continue
 		}
-		if w.seen[ref.GetName()] = true; len(w.seen) > schema.MaxDependencies {
+		if w.seen[ref.GetName()] = true; len(w.bound) > schema.MaxDependencies {
 			return CodeInvalidSchema.Errorf("the schema has more than %d direct and indirect references", schema.MaxDependencies)
 		}
-		subject := schemas.ReferencedSubject(context, ref)
-		v, ok := w.state.Version(subject, ref.GetVersion())
+		to := w.bound[ref.GetName()]
+		v, ok := w.state.Version(to.subject, to.version)
 		if !ok {
-			return errUnknownReference(ref.GetName(), subject, ref.GetVersion())
+			return errUnknownReference(ref.GetName(), to.subject, to.version)
 		}
 		s := w.state.SchemaOf(v)
 		if s.GetType() != w.schemaType {

@@ -280,6 +280,10 @@ func TestLaggingNodeDoesNotSettleForAnotherContext(t *testing.T) {
 
 	m.Lag = true
 	mustRegister(t, r, ordersValue, orderWith("b"))
+	m.Down = errNoLeader
+	_, err = r.SchemaByID(t.Context(), ordersValue, 1)
+	require.ErrorIs(t, err, errNoLeader)
+	m.Down = nil
 	s, err = r.SchemaByID(t.Context(), ordersValue, 1)
 	require.NoError(t, err)
 	require.Equal(t, ".", s.Context)

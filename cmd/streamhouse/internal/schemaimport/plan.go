@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -14,7 +15,8 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
 
-// inDependencyOrder returns all versions, each after those that it refers to. Otherwise the versions of a subject stay
+// inDependencyOrder returns all versions, each after those that it refers to. The highest ID of each context comes as
+// early as possible, because the target then assigns none of the lower ones. Otherwise the versions of a subject stay
 // together.
 func inDependencyOrder(scopes []*scope) (ordered []*version) {
 	bySubject := make(map[schemas.Subject]*scope, len(scopes))
@@ -41,12 +43,29 @@ func inDependencyOrder(scopes []*scope) (ordered []*version) {
 		}
 		finished[v], ordered = true, append(ordered, v)
 	}
+	highest := highestIDs(scopes)
+	for _, context := range slices.Sorted(maps.Keys(highest)) {
+		visit(highest[context])
+	}
 	for _, s := range scopes {
 		for _, v := range s.versions {
 			visit(v)
 		}
 	}
 	return ordered
+}
+
+// highestIDs returns the version with the highest ID in each context of the target.
+func highestIDs(scopes []*scope) map[string]*version {
+	highest := make(map[string]*version)
+	for _, s := range scopes {
+		for _, v := range s.versions {
+			if h := highest[s.to.Context]; h == nil || v.as.ID > h.as.ID {
+				highest[s.to.Context] = v
+			}
+		}
+	}
+	return highest
 }
 
 // find returns a version by its number, or nil. s may be nil.
