@@ -61,6 +61,9 @@ func (p *Plan) readSchemas(ctx context.Context, b object.Bucket, r *fsm.Recovery
 			sr.skipTo(all[len(all)-1].position)
 		}
 	}
+	if r.Base != nil {
+		sr.compareWithBase(r.Base)
+	}
 	r.Schemas, r.LostSchemaChanges = sr.state, sr.lost
 	p.SchemaProblems, p.LostSchemaChanges = sr.problems, sr.lost
 	return nil
@@ -156,6 +159,17 @@ func (sr *schemaReader) readChanges(ctx context.Context, group []backup) error {
 		}
 	}
 	return nil
+}
+
+// compareWithBase reports the changes as lost that a metadata backup knows to be saved, and that were not found. The
+// number of lost changes does not limit the IDs that they assigned, because an import can skip any number of IDs.
+func (sr *schemaReader) compareWithBase(base *fsm.View) {
+	if saved := base.Schemas().SavedRevision(); saved > 0 {
+		sr.skipTo(position{epoch: epochOf(base.RecoveryID()), index: saved})
+	}
+	if sr.lost > 0 {
+		sr.state = sr.state.WithIDsOf(base.Schemas())
+	}
 }
 
 // skipTo reports the changes up to a position as lost, unless they have been applied.

@@ -61,13 +61,16 @@ func (c *schemaCluster) change(subject string, change *metav1.ChangeSchemas) {
 }
 
 // register adds a subject whose schema has the same text as its name, and returns the ID.
-func (c *schemaCluster) register(name string) int32 {
+func (c *schemaCluster) register(name string) int32 { return c.registerAs(name, 0).ID }
+
+// registerAs is like register, but imports the schema if id is not zero, and gives it references.
+func (c *schemaCluster) registerAs(name string, id int32, refs ...*metav1.SchemaReference) schemas.Version {
 	hash := sha256.Sum256([]byte(name))
 	c.change(name, &metav1.ChangeSchemas{Change: &metav1.ChangeSchemas_Register{Register: &metav1.RegisterSchema{Schema: &metav1.StoredSchema{
-		Guid: hash[:16], CompressedText: []byte(name), CanonicalHash: hash[:], NormalizedHash: hash[:],
+		Id: id, References: refs, Guid: hash[:16], CompressedText: []byte(name), CanonicalHash: hash[:], NormalizedHash: hash[:],
 	}}}})
 	v, _ := c.View().Schemas().Latest(schemas.Subject{Context: ".", Name: name}, false)
-	return v.ID
+	return v
 }
 
 func (c *schemaCluster) registerAndSave(names ...string) {
@@ -176,6 +179,38 @@ func TestCorruptSchemaChangesAreReported(t *testing.T) {
 		require.Contains(t, p.SchemaProblems, fmt.Sprintf("revisions %d to %[1]d of the schema registry are lost", i+1))
 		require.Equal(t, want, subjectsOf(c.View()))
 	}
+}
+
+func TestMissingNewestSchemaChangesAreReported(t *testing.T) {
+	const importedID = 5 * schemas.MaxUnsaved
+	for kept := range 2 {
+		c := newSchemaCluster(t)
+		c.registerAndSave("a")
+		c.registerAs("imported", importedID)
+		require.NoError(t, c.saver.saveChanges(t.Context()))
+		c.register("unsaved")
+		c.checkpoint(c.bucket)
+		require.NoError(t, mustPlan(t, c.bucket).CheckComplete())
+		for _, name := range names(t, c.bucket, "/schemas/changes/")[kept:] {
+			require.NoError(t, c.bucket.Delete(t.Context(), name))
+		}
+		p := c.recover()
+		require.ErrorIs(t, p.CheckComplete(), ErrIncomplete)
+		require.EqualValues(t, 2-kept, p.LostSchemaChanges)
+		require.Greater(t, c.register("new"), int32(importedID))
+		c.checkpoint(c.bucket)
+		require.NoError(t, mustPlan(t, c.bucket).CheckComplete(), "an accepted loss is not reported again")
+	}
+}
+
+func TestLostReferencedVersionKeepsItsNumber(t *testing.T) {
+	c := newSchemaCluster(t)
+	c.registerAndSave("customer")
+	c.registerAs("order", 0, &metav1.SchemaReference{Name: "Customer", Subject: "customer", Version: 1})
+	require.NoError(t, c.saver.saveChanges(t.Context()))
+	c.corrupt(names(t, c.bucket, "/schemas/changes/")[0])
+	c.recover()
+	require.EqualValues(t, 2, c.registerAs("customer", 0).Number)
 }
 
 func TestOverlappingSchemaChanges(t *testing.T) {

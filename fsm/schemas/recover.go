@@ -11,6 +11,23 @@ import (
 // registry continues above every revision that was lost.
 const revisionsPerMs = 1 << 10
 
+// Summary returns a state that has only the saved revision and the highest ID of each context. It tells a recovery what
+// the registry's backups must contain, and its size does not depend on the number of schemas.
+func (s *State) Summary() *State {
+	summary := New().WithIDsOf(s)
+	summary.counters.revision, summary.counters.saved = s.counters.saved, s.counters.saved
+	return summary
+}
+
+// WithIDsOf returns a state that assigns none of the IDs that another state has used.
+func (s *State) WithIDsOf(other *State) *State {
+	next := *s
+	for context := range other.Contexts() {
+		next.edit(&metav1.SchemaEdit{Context: context, LastId: other.LastID(context)})
+	}
+	return &next
+}
+
 // Recovered returns the state from which a recovered cluster starts. s is what the bucket held, and missing is the
 // number of changes that are known to be lost. Running producers remember the IDs that were lost, so none of them is
 // assigned again.

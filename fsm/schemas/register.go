@@ -126,10 +126,13 @@ func (s *State) findVersion(subject Subject, id, wanted int32) (number int32, do
 		return v.Number, true, nil
 	}
 	latest, _ := s.Latest(subject, true)
-	if latest.Number == math.MaxInt32 {
-		return 0, false, fmt.Errorf("%w: subject %q has used the highest version", ErrFull, subject)
+	for number = latest.Number; number < math.MaxInt32; number++ {
+		// A recovery can lose a version to which a surviving schema refers. Reusing its number would change that schema.
+		if isEmpty(s.Referrers(subject, number+1)) {
+			return number + 1, false, nil
+		}
 	}
-	return latest.Number + 1, false, nil
+	return 0, false, fmt.Errorf("%w: subject %q has used the highest version", ErrFull, subject)
 }
 
 // referencesChangedSince reports whether a referenced version may stand for another schema than at a revision. That
