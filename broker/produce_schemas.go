@@ -33,19 +33,28 @@ func (b *Broker) endValidation(planned *plannedWrite, ref partitionRef, batch re
 	counts, err := planned.validator.End()
 	if err != nil && batch.ProducerID() >= 0 {
 		number := ref.partition.Shard
-		// These checks come before the lookup, because they mean that all earlier batches are applied.
-		_, holds := b.holder(ref.partition)
-		leads := holds && b.Leads(number)
+		// This check comes before the lookup, because it means that all acknowledged batches are applied.
+		leads := b.leadsWithLease(ref.partition)
 		if local, ok := b.router.Local(number); ok && local.HasBatch(ref.partition.ID, batch) {
 			return nil
 		}
 		// A Kafka client does not remember that an attempt may have succeeded, so only the leader may reject its batch.
-		if _, holds = b.holder(ref.partition); planned.rules != shard.NativeRules && (!leads || !holds) {
+		if planned.rules != shard.NativeRules && (!leads || !b.leadsWithLease(ref.partition)) {
 			return &shard.NotLeaderError{Shard: number}
 		}
 	}
 	b.metrics.countValidated(b.metrics.addTopic(ref.topic.Name, b.meta.View), counts)
 	return err
+}
+
+// leadsWithLease reports whether this node leads a partition, and no other leader or shard can have stored its batches.
+func (b *Broker) leadsWithLease(p *fsm.Partition) bool {
+	local, ok := b.router.Local(p.Shard)
+	if !ok {
+		return false
+	}
+	_, err := local.LeaderBounds(p.ID)
+	return err == nil
 }
 
 // withRequestIndexes converts the indexes in a validation error from positions in the batch of one partition to

@@ -87,6 +87,15 @@ func TestOnlyTheLeaderRejectsAnIdempotentKafkaBatch(t *testing.T) {
 	}
 }
 
+// A successor may have committed an earlier attempt that the former leader has not applied.
+func TestLeaderWithoutLeaseDoesNotRejectAnIdempotentKafkaBatch(t *testing.T) {
+	f, _ := newValidationFixture(t)
+	f.setValidation(t, "id")
+	f.Shards[0].Set(func() { f.Shards[0].LeaseExpired = true })
+	w := Write{Batches: brokertest.RawBatch(t, record.BuilderConfig{ProducerID: 1}, "text")}
+	brokertest.RequireReason(t, reason.NotLeader, f.writeAsKafka(t, PartitionWrite{Write: w})[0].Err)
+}
+
 func TestRetryOfAStoredBatchPassesValidation(t *testing.T) {
 	f, _ := newValidationFixture(t)
 	write := func(sequence int32) error {

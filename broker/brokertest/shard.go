@@ -49,6 +49,8 @@ type Shard struct {
 	// GroupTopics maps each subscribed topic to its partition ids.
 	GroupTopics   map[string][]uint64
 	RejectReasons map[uint64]reason.Reason // rejects appends to a partition with the given reason
+	// LeaseExpired makes the leader reject requests, although it still believes that it leads.
+	LeaseExpired bool
 	// Away holds the partitions that are leaving the shard, have left it, or are arriving.
 	Away map[uint64]bool
 	// TransferTargets lists the targets of requested leader transfers.
@@ -57,6 +59,8 @@ type Shard struct {
 	BeforeAppend func(context.Context) error
 	// AfterSearch is called after each search by timestamp, without holding the lock. It may be nil.
 	AfterSearch func()
+	// OnTransaction, if set, responds to RunTransaction and makes AwaitTransactions succeed.
+	OnTransaction func(shard.TransactionRequest) error
 	// OnFlush is called by each Flush on the leader, without holding the lock. It may be nil.
 	OnFlush func(ctx context.Context, partitionID uint64, end int64) error
 }
@@ -146,7 +150,7 @@ func (r *Replica) Watch(_ []uint64, changed chan<- struct{}) (stop func()) {
 func (r *Replica) GroupCoordinator() *group.Coordinator { return r.KafkaGroups }
 
 func (r *Replica) checkLocked() error {
-	if fsm.NodeOf(r.LeaderID) != r.Node {
+	if fsm.NodeOf(r.LeaderID) != r.Node || r.LeaseExpired {
 		return &shard.NotLeaderError{Leader: r.LeaderID}
 	}
 	return nil

@@ -14,7 +14,10 @@ import (
 var errNoTransactions = errors.New("the fake shard does not run transactions")
 
 // RunTransaction implements routing.Replica.
-func (*Replica) RunTransaction(context.Context, shard.TransactionRequest) (txn.Result, error) {
+func (r *Replica) RunTransaction(_ context.Context, req shard.TransactionRequest) (txn.Result, error) {
+	if r.OnTransaction != nil {
+		return txn.Result{}, r.OnTransaction(req)
+	}
 	return txn.Result{}, errNoTransactions
 }
 
@@ -22,7 +25,10 @@ func (*Replica) RunTransaction(context.Context, shard.TransactionRequest) (txn.R
 func (*Replica) WriteMarker(context.Context, txn.Marker) error { return errNoTransactions }
 
 // AwaitTransactions implements routing.Replica.
-func (*Replica) AwaitTransactions(context.Context, shard.Stage, string) error {
+func (r *Replica) AwaitTransactions(context.Context, shard.Stage, string) error {
+	if r.OnTransaction != nil {
+		return nil
+	}
 	return errNoTransactions
 }
 
