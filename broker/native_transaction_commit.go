@@ -82,7 +82,7 @@ func (b *Broker) tryCommit(ctx context.Context, p *plannedTransaction) (result t
 			return result, undecided, err
 		}
 		request.Writes = wireBatches(inline)
-		if result, err = b.decideNative(ctx, request); err == nil {
+		if result, err = b.decideNative(ctx, p, request); err == nil {
 			return result, false, nil
 		}
 		undecided = undecided || !routing.IsDefiniteFailure(reason.Of(err).Reason)
@@ -109,8 +109,14 @@ func (b *Broker) appendParts(ctx context.Context, batches []*partitionBatch) err
 
 // decideNative sends an OpCommit. The router reports any rejection of a retry as an unknown outcome, but an abort is
 // final for all attempts.
-func (b *Broker) decideNative(ctx context.Context, r shard.TransactionRequest) (txn.Result, error) {
-	result, err := b.runTransaction(ctx, r)
+//
+// A request with writes must go to the planned shard, even if the coordinator is known to have left it. Another shard
+// with stale metadata would take their partitions for new ones, and commit records that nobody can read.
+func (b *Broker) decideNative(ctx context.Context, p *plannedTransaction, r shard.TransactionRequest) (txn.Result, error) {
+	if err := b.addProducerID(ctx, &r.Command); err != nil {
+		return txn.Result{}, err
+	}
+	result, err := b.router.RunTransaction(ctx, p.coordinator, r)
 	if rejection := lastRejection(err); rejection != nil && rejection.Reason == reason.TransactionAborted {
 		return result, rejection
 	}
@@ -136,7 +142,7 @@ func (b *Broker) abortNative(ctx context.Context, p *plannedTransaction, cause e
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), nativeAbortTimeout)
 	defer cancel()
 	if err = cause; cause == nil || reason.Of(cause).Reason != reason.TransactionAborted {
-		result, err = b.decideNative(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpCommit, Ref: p.Ref, Participants: p.participants()}})
+		result, err = b.decideNative(ctx, p, shard.TransactionRequest{Command: txn.Command{Op: txn.OpCommit, Ref: p.Ref, Participants: p.participants()}})
 		if err == nil {
 			return result, nil
 		}
@@ -217,16 +223,26 @@ func (b *Broker) awaitFlushed(ctx context.Context, p *plannedTransaction) error 
 		}
 	}
 	view := b.meta.View()
-	for current := range partitionsOf(view, p.partitions) {
-		if planned, ok := p.view.Partition(current.ID); current.MovedMs != 0 && (!ok || hasMoved(planned, current)) {
-			if _, err := b.router.Ends(ctx, current); err != nil { // waits until the new shard has installed the partition
-				return err
-			}
-		}
+	if err := b.awaitInstalled(ctx, view, p.partitions); err != nil {
+		return err
 	}
 	shards, ctx := errgroup.WithContext(ctx)
 	for _, number := range slices.Sorted(maps.Keys(groupIDsByShard(view, p.partitions))) {
 		shards.Go(func() error { return b.router.AwaitTransactions(ctx, number, shard.StageFlushed, "") })
 	}
 	return shards.Wait()
+}
+
+// awaitInstalled waits until the partitions that have ever moved are open in their shards. Before that, a shard does not
+// know that they have markers to upload. Even a move from before this attempt counts, because an earlier attempt may have
+// written the markers.
+func (b *Broker) awaitInstalled(ctx context.Context, view *fsm.View, ids []uint64) error {
+	partitions, ctx := errgroup.WithContext(ctx)
+	partitions.SetLimit(listConcurrency)
+	for p := range partitionsOf(view, ids) {
+		if p.MovedMs != 0 {
+			partitions.Go(func() error { _, err := b.router.Ends(ctx, p); return err })
+		}
+	}
+	return partitions.Wait()
 }

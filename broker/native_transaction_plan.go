@@ -7,7 +7,6 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/txn"
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -48,8 +47,6 @@ type plannedTransaction struct {
 	coordinator uint32
 	// partitions holds the ids of the partitions that the transaction writes to.
 	partitions []uint64
-	// view is the metadata from before the first write.
-	view *fsm.View
 	// write has exactly one batch for each partition, which starts at sequence 0. Every attempt therefore has the same
 	// sequences, on any node and with any timestamps, and a partition recognizes it by the only batch of the epoch.
 	write   plannedWrite
@@ -75,7 +72,6 @@ func (b *Broker) planTransaction(ctx context.Context, p *plannedTransaction, t *
 	if len(t.Writes) > txn.MaxParticipants {
 		return txn.ErrTooManyParticipants
 	}
-	p.view = b.meta.View()
 	if t.Abort {
 		b.planAbort(ctx, p, t.Writes)
 		return nil

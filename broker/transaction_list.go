@@ -131,7 +131,10 @@ func (b *Broker) shardTransactions(ctx context.Context, number uint32, q shard.T
 		leader = t.NodeID
 		return err
 	})
-	if err != nil && reason.Of(err).Reason == reason.Moved { // the handover of the selected id is stuck
+	if err != nil && b.meta.View().ShardState(number) == fsm.ShardRetired { // it was empty, and is not unavailable
+		return shard.TransactionPage{}, "", nil
+	}
+	if isMoved(err) { // the handover of the selected id is stuck
 		err = routing.NoLeader(number, err)
 	}
 	return page, leader, err

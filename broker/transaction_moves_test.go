@@ -1,0 +1,69 @@
+//nolint:thelper // The functions that are passed to withMoves are tests, whose failures must report their own lines.
+package broker
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+// planInShardZero plans a transaction that writes to partition 0 of topic t, and whose coordinator is shard 0.
+func (f *fixture) planInShardZero(t *testing.T) *plannedTransaction {
+	t.Helper()
+	for i := 0; ; i++ {
+		id := fmt.Sprint("id", i)
+		if number, _ := f.Meta.View().GroupShard(txn.RoutingKey(id)); number != 0 {
+			continue
+		}
+		p := &plannedTransaction{}
+		t.Cleanup(p.write.release)
+		require.NoError(t, f.planTransaction(t.Context(), p, &NativeTransaction{
+			Producer: NativeProducer{TransactionalID: id, ID: 1}, Writes: []TransactionWrite{{Topic: "t", Records: records("a")}},
+		}))
+		return p
+	}
+}
+
+// moveInMetadata opens and finishes a move without involving the shards.
+func (f *fixture) moveInMetadata(t *testing.T, mv fsm.Move) {
+	t.Helper()
+	id := f.Meta.MustApply(t, fsm.StartMoveCommand(mv, 1)).GetMove()
+	f.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_FinishMove{FinishMove: &metav1.FinishMove{Move: id, FromTerm: 1, ToTerm: 1, TimeMs: 1}}})
+}
+
+func TestTransactionsDuringMoves(t *testing.T) {
+	withMoves(t, "inline writes do not follow the coordinator", func(t *testing.T, f *fixture, ids []uint64) {
+		p := f.planInShardZero(t)
+		f.moveInMetadata(t, fsm.Move{From: 0, To: 1, Slots: f.Meta.View().SlotsOf(0)})
+		f.Shards[0].OnTransaction = func(shard.TransactionRequest) error { return shard.ErrMoved }
+		f.Shards[1].OnTransaction = func(r shard.TransactionRequest) error { assert.Empty(t, r.Writes); return nil }
+		_, _, err := f.tryCommit(t.Context(), p)
+		require.NoError(t, err)
+		require.Contains(t, f.Shards[0].Logs, ids[0])
+	})
+	withMoves(t, "a durable retry waits for an arriving partition", func(t *testing.T, f *fixture, ids []uint64) {
+		to, start := f.Shards[1], time.Now()
+		to.Away[ids[0]], to.OnTransaction = true, func(shard.TransactionRequest) error { return nil }
+		f.moveInMetadata(t, fsm.Move{From: 0, To: 1, Partitions: ids[:1]})
+		time.AfterFunc(fenceTime, func() { to.Set(func() { delete(to.Away, ids[0]) }) })
+		require.NoError(t, f.awaitFlushed(t.Context(), f.planInShardZero(t)))
+		require.GreaterOrEqual(t, time.Since(start), fenceTime)
+	})
+	withMoves(t, "a shard that retires during a listing is not unavailable", func(t *testing.T, f *fixture, _ []uint64) {
+		f.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_AddShard{AddShard: &metav1.AddShard{Shard: 2}}})
+		f.Meta.MustApply(t, fsm.ShardStateCommand(2, fsm.ShardDraining, 0))
+		_, _, err := f.shardTransactions(t.Context(), 2, shard.TransactionQuery{})
+		require.Error(t, err)
+		f.Meta.MustApply(t, fsm.ShardStateCommand(2, fsm.ShardRetired, 1))
+		_, _, err = f.shardTransactions(t.Context(), 2, shard.TransactionQuery{})
+		require.NoError(t, err)
+	})
+}
