@@ -41,7 +41,9 @@ func (b *Broker) ListLocalTransactions(ctx context.Context) ([]txn.State, error)
 			}
 			continue
 		}
-		local.TransactionCoordinator().AwaitSettled(ctx)
+		if err := local.TransactionCoordinator().AwaitSettled(ctx); err != nil {
+			return nil, err
+		}
 		states, err := local.TransactionCoordinator().List(false)
 		if err != nil {
 			return nil, err

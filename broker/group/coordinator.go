@@ -291,10 +291,11 @@ func (c *Coordinator) Offsets(_ context.Context, name string, ids []uint64) (off
 }
 
 // Groups returns the named groups, or all groups sorted by name if names is empty. It omits groups that do not exist,
-// and fails if a named group is moving or has moved.
+// and fails if a named group is moving or has moved. If the list of all groups may be incomplete, Groups returns it
+// together with slots.ErrArriving.
 func (c *Coordinator) Groups(ctx context.Context, names []string) (groups []NamedState, err error) {
 	if len(names) == 0 {
-		slots.AwaitSettled(ctx, c.slotTable)
+		err = slots.AwaitSettled(ctx, c.slotTable)
 	}
 	if err := c.log.Ready(); err != nil {
 		return nil, err

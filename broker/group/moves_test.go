@@ -70,6 +70,19 @@ func TestGroupThatIsNotHeldNeverLooksEmpty(t *testing.T) {
 	}
 }
 
+func TestListIsIncompleteWhileASlotArrives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newKafkaFixture(t, fsm.FeatureLevel)
+		require.NoError(t, f.CommitOffsets(t.Context(), "other", Committer{}, []Offset{{PartitionID: f.createTopic("t", 1)[0]}}))
+		for phase, want := range map[slots.Phase]error{slots.Leaving: nil, slots.Arriving: slots.ErrArriving} {
+			f.setCustody(1, phase)
+			groups, err := f.Groups(t.Context(), nil)
+			require.ErrorIs(t, err, want)
+			require.Len(t, groups, 1)
+		}
+	})
+}
+
 func TestSessionsStartOverAfterAMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = 45 * time.Second

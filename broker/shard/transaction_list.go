@@ -46,7 +46,10 @@ type TransactionPage struct {
 
 // Transactions returns the first page of the selected transactional ids. It fails unless this replica is the leader.
 func (s *Shard) Transactions(ctx context.Context, q TransactionQuery) (TransactionPage, error) {
-	s.transactions.AwaitSettled(ctx)
+	// A query for one id fails only if the slot of that id is moving.
+	if err := s.transactions.AwaitSettled(ctx); err != nil && q.ID == "" {
+		return TransactionPage{}, err
+	}
 	states, err := s.coordinatedStates(q)
 	if err != nil {
 		return TransactionPage{}, err

@@ -18,6 +18,10 @@ import (
 // ErrMoved means that the shard does not hold the slot of a key. Nothing has changed.
 var ErrMoved = reason.Sentinel(reason.Moved, "the coordinator is moving or has moved to another shard")
 
+// ErrArriving means that the shard cannot list its keys yet, because it lacks some that their former shard may already
+// have forgotten.
+var ErrArriving = reason.Sentinel(reason.ReplicaNotReady, "the coordinator is loading consumer groups and transactional ids from another shard")
+
 // Phase says whether a shard serves a slot.
 type Phase = metav1.ShardPhase
 
@@ -150,14 +154,15 @@ const (
 	settlePoll    = 5 * time.Millisecond
 )
 
-// AwaitSettled waits briefly until no slot is leaving or arriving, and returns the last table that it has read. During
-// a handover, a listing of all shards could otherwise find a key in both shards or in neither.
-func AwaitSettled(ctx context.Context, read func() Table) Table {
-	deadline := time.Now().Add(settleTimeout)
-	for {
-		t := read()
-		if t.In(Leaving, Arriving) == (Set{}) || time.Now().After(deadline) || pause.For(ctx, settlePoll) != nil {
-			return t
-		}
+// AwaitSettled waits briefly until no slot is leaving or arriving. During a handover, a listing of all shards could
+// otherwise find a key in both shards or in neither. It returns ErrArriving if the shard's list may still be incomplete.
+func AwaitSettled(ctx context.Context, read func() Table) error {
+	t, deadline := read(), time.Now().Add(settleTimeout)
+	for t.In(Leaving, Arriving) != (Set{}) && time.Now().Before(deadline) && pause.For(ctx, settlePoll) == nil {
+		t = read()
 	}
+	if t.In(Arriving) != (Set{}) {
+		return ErrArriving
+	}
+	return nil
 }

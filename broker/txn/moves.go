@@ -83,4 +83,6 @@ func (c *Coordinator) FollowMoves() {
 }
 
 // AwaitSettled waits briefly until no slot is being handed over. Call it before List; see slots.AwaitSettled.
-func (c *Coordinator) AwaitSettled(ctx context.Context) { slots.AwaitSettled(ctx, c.slotTable) }
+func (c *Coordinator) AwaitSettled(ctx context.Context) error {
+	return slots.AwaitSettled(ctx, c.slotTable)
+}

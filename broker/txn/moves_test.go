@@ -53,6 +53,7 @@ func TestIDThatIsNotHeldNeverLooksUnknown(t *testing.T) {
 			require.ErrorIs(l.t, l.AdmitOffsets("another id", testID, Origin{}), slots.ErrMoved)
 		}
 		require.ErrorIs(l.t, l.AwaitDeliveries(l.t.Context(), ""), ErrNotReady, "an arriving slot may have undelivered decisions")
+		require.ErrorIs(l.t, l.AwaitSettled(l.t.Context()), slots.ErrArriving)
 		l.Read(func(r *Registry) { require.Zero(l.t, r.participantBytes+len(r.active)+r.Len()) })
 	})
 }
