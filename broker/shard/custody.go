@@ -57,6 +57,13 @@ func (p *partition) in(ph phase) bool {
 // uploadsHere reports whether the shard is responsible for the partition's pending batches.
 func (p *partition) uploadsHere() bool { return p.in(held) || p.in(leaving) }
 
+// lacksAbortedRanges reports whether the partition has arrived with batches that its source has uploaded since the copy,
+// and whose aborted ranges the source has dropped. They must not be uploaded again. The manifest would reject the object,
+// but a recovery could still choose it, and would then expose aborted records.
+func (p *partition) lacksAbortedRanges() bool {
+	return p != nil && p.txns != nil && p.uploaded < p.txns.completeFrom
+}
+
 // countedParts returns the partition's contribution to state.openParts. A partition that has gone keeps its open parts
 // only so that its last stable offset does not change.
 func (p *partition) countedParts() int {

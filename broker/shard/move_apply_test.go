@@ -88,7 +88,7 @@ func TestCompleteStateIsNotReplaced(t *testing.T) {
 // requireSafeToLog checks that a replica can apply every request that HandOver accepts, and can then write a snapshot.
 func requireSafeToLog(tb testing.TB, earlier [][]byte, body []byte) {
 	tb.Helper()
-	if checkHandOver(body) != nil {
+	if _, err := checkHandOver(body); err != nil {
 		return
 	}
 	m := newTestFSM(tb)
@@ -105,7 +105,8 @@ func TestCorruptHandOverIsRejected(t *testing.T) {
 	entries, rng := arrivalEntries(t)[:3], rand.New(rand.NewPCG(1, 0))
 	for i, entry := range entries {
 		body := entry[entryHeaderBytes:]
-		require.NoError(t, checkHandOver(body))
+		_, err := checkHandOver(body)
+		require.NoError(t, err)
 		for n := range body {
 			requireSafeToLog(t, entries[:i], body[:n])
 			changed := slices.Clone(body)

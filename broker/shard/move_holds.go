@@ -9,7 +9,7 @@ import (
 )
 
 // holdTimeout limits how long a request waits for the outcome of a move. A move normally needs a few commits after its
-// fence. If it takes longer, a leader has failed, and the other partitions of the client should not wait for it.
+// fence. If it takes longer, a leader has failed, and the other partitions of a Kafka request should not wait for it.
 const holdTimeout = time.Second
 
 // hold makes the requests for the partitions of a move wait until the outcome is applied. Apply would reject them, but a

@@ -135,9 +135,7 @@ func (src *source) uploadBacklog(ctx context.Context) error {
 	for _, id := range src.move.Partitions {
 		if p := src.fsm.state.partitions[id]; p != nil {
 			ends = append(ends, uploadedEnd{id, p.next})
-			for _, run := range p.pending {
-				pending += run.bytes
-			}
+			pending += p.pendingBytes()
 		}
 	}
 	src.fsm.mu.RUnlock()

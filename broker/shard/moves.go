@@ -2,6 +2,7 @@ package shard
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -22,6 +23,9 @@ const (
 	minMoveBackoff = 5 * time.Millisecond
 	maxMoveBackoff = 250 * time.Millisecond
 )
+
+// cutOffTimeout is how long the metadata group may take to respond before a leader considers itself cut off from it.
+const cutOffTimeout = 2 * time.Second
 
 // runMoves starts a goroutine for each move that this shard must drive or settle, while this replica is the leader.
 func (s *Shard) runMoves(ctx context.Context) {
@@ -93,14 +97,49 @@ func (s *Shard) runMove(ctx context.Context, id uint64) {
 	if t, ok := s.transfer(id); ok {
 		s.proposer.startHold(h, t.partitions, t.incoming)
 	}
+	watchCtx, stop := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() { s.resignIfCutOff(watchCtx, id) })
 	t, opened := s.settleMove(ctx, id, h)
 	s.proposer.endHold(h)
+	stop()
 	if opened && len(t.partitions) > 0 {
 		// The source may have uploaded more since it sent the batches. Writes with acks=durable that it has stored are
 		// still waiting for the rest.
 		_ = s.logUploaded(ctx, s.manifestEnds(t.partitions)) // otherwise the next upload finds out
 		s.adopted.Store(true)
 		signal(s.uploadNow)
+	}
+}
+
+// resignIfCutOff transfers the leadership if a fence lasts too long and this node cannot reach the metadata group,
+// because another replica may be able to learn the outcome of the move. If the metadata group itself is down, the
+// successors cannot either. Each leader therefore waits for at least the age of the move, so transfers become rare.
+func (s *Shard) resignIfCutOff(ctx context.Context, id uint64) {
+	for {
+		wait := fenceTimeout
+		if t, ok := s.transfer(id); ok {
+			wait = max(wait, time.Since(time.UnixMilli(t.sinceMs)))
+		}
+		if pause.For(ctx, wait) != nil {
+			return
+		}
+		if t, ok := s.transfer(id); !ok || t.incoming && !t.staged.complete() {
+			continue // no client waits for this shard
+		}
+		probeCtx, cancel := context.WithTimeout(ctx, cutOffTimeout)
+		err := s.cfg.Metadata.Barrier(probeCtx)
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			continue
+		}
+		s.log.Warn("failed to read the outcome of a move; transferring the leadership", "move", id, "error", err)
+		transferCtx, cancel := context.WithTimeout(ctx, commitTimeout)
+		if err := s.replica.HandOver(transferCtx); err != nil && ctx.Err() == nil {
+			s.log.Warn("failed to transfer the leadership during a move; retrying", "move", id, "error", err)
+		}
+		cancel()
 	}
 }
 
@@ -215,8 +254,13 @@ func (s *Shard) HandOver(ctx context.Context, body []byte) (term uint64, err err
 	if err := s.checkLeader(); err != nil {
 		return 0, err
 	}
-	if err := checkHandOver(body); err != nil {
+	id, err := checkHandOver(body)
+	if err != nil {
 		return 0, reason.Invalid("entry", "%s", err)
+	}
+	// A leader that does not learn of the start of a move would not learn of its outcome, so the source must not fence.
+	if _, err := s.awaitView(ctx, func(v *fsm.View) bool { return v.LastMoveID() >= id }); err != nil {
+		return 0, fmt.Errorf("wait for move %d in the metadata of node %s: %w", id, s.cfg.NodeID, err)
 	}
 	if err := s.cfg.Budget.Check(); err != nil {
 		return 0, err
@@ -226,20 +270,21 @@ func (s *Shard) HandOver(ctx context.Context, body []byte) (term uint64, err err
 }
 
 // checkHandOver verifies an entry before it is logged, because an entry that cannot be applied stops every replica.
-func checkHandOver(body []byte) error {
+// It returns the id of the move.
+func checkHandOver(body []byte) (uint64, error) {
 	m, batches, err := decodeMove(body)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if m.GetOp() != opCopy {
-		return errEntryCorrupt
+		return 0, errEntryCorrupt
 	}
 	for i := range batches {
 		if _, _, err := record.Parse(batches[i].Data); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return nil
+	return m.GetMove(), nil
 }
 
 // retireIfDrained retires this shard if it is draining and nothing depends on it any more.

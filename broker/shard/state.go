@@ -210,6 +210,14 @@ func (p *partition) takePending() int64 {
 	return taken
 }
 
+// pendingBytes returns the partition's contribution to state.pendingBytes.
+func (p *partition) pendingBytes() (bytes int64) {
+	for _, run := range p.pending {
+		bytes += run.bytes
+	}
+	return bytes
+}
+
 // forgetPending removes a partition's batches from the upload backlog.
 func (s *state) forgetPending(p *partition) {
 	p.uploaded = p.next

@@ -141,7 +141,8 @@ func (s *Shard) proposeCommand(ctx context.Context, cmd *txn.Command, writes []A
 }
 
 // WriteMarker applies a marker to partitions and consumer groups of this shard. It succeeds even if they have no open
-// part of the transaction, so it is safe to retry. It fails with ErrMoved unless the shard holds all of them.
+// part of the transaction, so it is safe to retry. It fails with ErrMoved unless the shard holds all of them, but it
+// still marks those that the shard holds, so that their readers do not wait for the move.
 func (s *Shard) WriteMarker(ctx context.Context, m txn.Marker) error {
 	if err := s.checkLeader(); err != nil {
 		return err
@@ -151,8 +152,9 @@ func (s *Shard) WriteMarker(ctx context.Context, m txn.Marker) error {
 	}
 	s.fsm.mu.RLock()
 	here := s.fsm.state.heldOf(m.Participants)
+	futile := here.Len() < m.Len() && !s.fsm.state.hasOpenPart(m.Ref, here)
 	s.fsm.mu.RUnlock()
-	if here.Len() < m.Len() { // the sender retries often, which should not grow the log
+	if futile { // the sender retries often, which should not grow the log
 		return ErrMoved
 	}
 	o, err := s.proposeStep(ctx, &step{marker: &m}, nil)
@@ -160,6 +162,14 @@ func (s *Shard) WriteMarker(ctx context.Context, m txn.Marker) error {
 		return err
 	}
 	return o.Rejection
+}
+
+// hasOpenPart reports whether a transaction has records or offsets in one of the participants that await its marker.
+func (s *state) hasOpenPart(ref txn.Ref, in txn.Participants) bool {
+	return slices.ContainsFunc(in.Partitions, func(id uint64) bool {
+		open := s.partitions[id].openPart(ref.Producer.ID)
+		return open != nil && open.Ref == ref
+	}) || slices.ContainsFunc(in.Groups, func(name string) bool { return len(s.groups.PendingOffsets(name, ref)) > 0 })
 }
 
 // CommitPending stores the offsets that a Kafka client commits within a transaction. p must come from

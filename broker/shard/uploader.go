@@ -49,6 +49,8 @@ type Uploader interface {
 type cut struct {
 	runs         map[uint64]memRun
 	transactions map[uint64]*segment.Transactions
+	// outdated lists the partitions that were skipped because their uploaded ends must catch up with the manifest.
+	outdated []uint64
 }
 
 // plannedObject lists the partitions whose pending batches will share one object.
@@ -91,7 +93,7 @@ func (s *Shard) runUploader(ctx context.Context) error {
 		case <-s.fsm.wake:
 		}
 		inherited = s.adopted.Swap(false) || inherited
-		pending := s.PendingBytes()
+		pending := s.uploadableBytes()
 		if pending == 0 {
 			intervalStart, inherited = time.Now(), false
 			continue
@@ -113,6 +115,22 @@ func (s *Shard) runUploader(ctx context.Context) error {
 			intervalStart, backoff, inherited = start, minUploadBackoff, inherited && pending >= s.cfg.UploadBytes
 		}
 	}
+}
+
+// uploadableBytes is like PendingBytes, but omits arriving partitions. No upload can reduce their backlog, so it would
+// trigger one small upload after another.
+func (s *Shard) uploadableBytes() int64 {
+	s.fsm.mu.RLock()
+	defer s.fsm.mu.RUnlock()
+	bytes := s.fsm.state.pendingBytes
+	for _, t := range s.fsm.state.transfers {
+		for _, id := range t.partitions {
+			if p := s.fsm.state.partitions[id]; p.in(arriving) {
+				bytes -= p.pendingBytes()
+			}
+		}
+	}
+	return bytes
 }
 
 // uploadThreshold returns the backlog size that triggers an immediate upload. When a checkpoint is due, the threshold
@@ -182,6 +200,9 @@ func (s *Shard) logUploaded(ctx context.Context, ends []uploadedEnd) error {
 // the links, because it contains the same records.
 func (s *Shard) uploadOnce(ctx context.Context) error {
 	c, err := s.collectPending(ctx)
+	if err == nil {
+		err = s.logUploaded(ctx, s.manifestEnds(c.outdated))
+	}
 	if err != nil || len(c.runs) == 0 {
 		return err
 	}
@@ -204,7 +225,8 @@ func (s *Shard) collectPending(ctx context.Context) (cut, error) {
 	view := s.cfg.Metadata.View()
 	known := func(id uint64) bool { // the manifest would reject the segments of a partition that has moved
 		p, ok := view.Partition(id)
-		return ok && p.Shard == s.cfg.Shard && s.fsm.state.partitions[id].uploadsHere()
+		local := s.fsm.state.partitions[id]
+		return ok && p.Shard == s.cfg.Shard && local.uploadsHere() && !local.lacksAbortedRanges()
 	}
 	endOffset := func(id uint64, p *partition) int64 {
 		if !known(id) {
@@ -216,7 +238,9 @@ func (s *Shard) collectPending(ctx context.Context) (cut, error) {
 	c := cut{runs: runs, transactions: make(map[uint64]*segment.Transactions)}
 	s.fsm.mu.RLock()
 	for id, p := range s.fsm.state.partitions {
-		if p.txns != nil && p.uploaded < p.next {
+		if p.lacksAbortedRanges() {
+			c.outdated = append(c.outdated, id)
+		} else if p.txns != nil && p.uploaded < p.next {
 			c.transactions[id] = p.transactionsAtCut()
 		}
 	}
