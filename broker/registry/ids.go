@@ -67,7 +67,7 @@ func findID(state *schemas.State, hint Subject, id int32) (s *Schema, certain bo
 	return s, certain
 }
 
-// SchemasByGUID returns the schemas that have a GUID and that the caller may read. They have the same content, but may
+// SchemasByGUID returns the schemas that have a GUID and that the caller may read. They have the same text, but may
 // be in different contexts. The result is not empty unless there is an error.
 func (r *Registry) SchemasByGUID(ctx context.Context, guid [16]byte) ([]*Schema, error) {
 	state, err := r.current(ctx)

@@ -197,16 +197,18 @@ func TestSchemaImportRestoresTheModeAndResumes(t *testing.T) {
 
 func TestRegistrationDuringSchemaImportTakesNoIDOfTheSource(t *testing.T) {
 	s, source := newRegistryShell(t), newOldRegistry()
-	source.add(sourceVersion{Subject: "zones", Version: 1, ID: 22, Schema: `"string"`})
+	source.add(sourceVersion{Subject: "zones", Version: 1, ID: 2, Schema: `"bytes"`})
+	source.add(sourceVersion{Subject: "zones", Version: 2, ID: 22, Schema: `"string"`})
 	url := source.start(t)
 	var imports atomic.Int32
 	s.before.Store(new(func(method string) error {
-		if method == "RegisterSchema" && imports.Add(1) == 2 {
+		if method == "RegisterSchema" && imports.Add(1) == 3 {
 			return status.Error(codes.Internal, "injected")
 		}
 		return nil
 	}))
 	require.Equal(t, exitFailed, s.run("", "schema", "import", url).code)
+	require.Equal(t, "2", s.register("zones", `"bytes"`), "the first subject is complete")
 	require.Equal(t, "23", s.register("clicks", `"long"`))
 	require.Equal(t, 4, s.importFrom(exitOK, url).Imported)
 }

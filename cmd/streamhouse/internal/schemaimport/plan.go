@@ -46,6 +46,9 @@ func inDependencyOrder(scopes []*scope) (ordered []*version) {
 	highest := highestIDs(scopes)
 	for _, context := range slices.Sorted(maps.Keys(highest)) {
 		visit(highest[context])
+		for _, v := range highest[context].scope.versions { // A producer could register a missing version as the latest.
+			visit(v)
+		}
 	}
 	for _, s := range scopes {
 		for _, v := range s.versions {
