@@ -14,8 +14,8 @@ import (
 // Schemas returns the schema registry. It returns the same pointer for as long as the registry does not change.
 func (v *View) Schemas() *schemas.State { return v.schemas }
 
-// WithoutSchemas returns a copy of the view with only a summary of the schema registry, which has its own backups.
-func (v *View) WithoutSchemas() *View {
+// WithSchemaSummary returns a copy of the view with only a summary of the schema registry, which has its own backups.
+func (v *View) WithSchemaSummary() *View {
 	out := *v
 	out.schemas = v.schemas.Summary()
 	return &out

@@ -167,7 +167,7 @@ func (c *Checkpointer) write(ctx context.Context) error {
 		return err
 	}
 	var data bytes.Buffer
-	if err := fsm.WriteSnapshot(v.WithoutPasswords().WithoutSchemas(), &data); err != nil {
+	if err := fsm.WriteSnapshot(v.WithoutPasswords().WithSchemaSummary(), &data); err != nil {
 		return fmt.Errorf("encode metadata backup: %w", err)
 	}
 	prefix := metadataPrefix(v.ClusterID())
