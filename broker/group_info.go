@@ -93,6 +93,9 @@ func (b *Broker) Groups(ctx context.Context) ([]GroupSummary, error) {
 	byName := make(map[string]GroupSummary)
 	for range listAttempts {
 		err = b.collectGroups(ctx, view, byName)
+		if view.CheckMoves() == nil {
+			b.catchUp(ctx) // a source may have released a slot before this node has learned that the move is finished
+		}
 		latest := b.meta.View()
 		if slots.MovedBetween(view, latest) == (slots.Set{}) {
 			break

@@ -110,9 +110,12 @@ func (b *Broker) appendParts(ctx context.Context, batches []*partitionBatch) err
 // decideNative sends an OpCommit. The router reports any rejection of a retry as an unknown outcome, but an abort is
 // final for all attempts.
 //
-// A request with writes must go to the planned shard, even if the coordinator is known to have left it. Another shard
+// A request with writes goes only to the planned shard, and fails with MOVED if the coordinator has left it. Another shard
 // with stale metadata would take their partitions for new ones, and commit records that nobody can read.
 func (b *Broker) decideNative(ctx context.Context, p *plannedTransaction, r shard.TransactionRequest) (txn.Result, error) {
+	if current, _ := b.meta.View().GroupShard(txn.RoutingKey(p.ID)); len(r.Writes) > 0 && current != p.coordinator {
+		return txn.Result{}, shard.ErrMoved // the planned shard may be retired, and would then never respond
+	}
 	if err := b.addProducerID(ctx, &r.Command); err != nil {
 		return txn.Result{}, err
 	}

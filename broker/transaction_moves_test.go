@@ -43,7 +43,7 @@ func TestTransactionsDuringMoves(t *testing.T) {
 	withMoves(t, "inline writes do not follow the coordinator", func(t *testing.T, f *fixture, ids []uint64) {
 		p := f.planInShardZero(t)
 		f.moveInMetadata(t, fsm.Move{From: 0, To: 1, Slots: f.Meta.View().SlotsOf(0)})
-		f.Shards[0].OnTransaction = func(shard.TransactionRequest) error { return shard.ErrMoved }
+		f.Shards[0].OnTransaction = func(shard.TransactionRequest) error { return shard.ErrNotReady }
 		f.Shards[1].OnTransaction = func(r shard.TransactionRequest) error { assert.Empty(t, r.Writes); return nil }
 		_, _, err := f.tryCommit(t.Context(), p)
 		require.NoError(t, err)

@@ -115,17 +115,15 @@ func (s *Shard) runMove(ctx context.Context, id uint64) {
 
 // resignIfCutOff transfers the leadership if a fence lasts too long and this node cannot reach the metadata group,
 // because another replica may be able to learn the outcome of the move. If the metadata group itself is down, the
-// successors cannot either. Each leader therefore waits for at least the age of the move, so transfers become rare.
+// successors cannot either. A new leader therefore waits for at least the age of the move, so transfers become rare.
 func (s *Shard) resignIfCutOff(ctx context.Context, id uint64) {
-	for {
-		wait := fenceTimeout
-		if t, ok := s.transfer(id); ok {
-			wait = max(wait, time.Since(time.UnixMilli(t.sinceMs)))
-		}
-		if pause.For(ctx, wait) != nil {
-			return
-		}
-		if t, ok := s.transfer(id); !ok || t.incoming && !t.staged.complete() {
+	wait := fenceTimeout
+	if t, ok := s.transfer(id); ok {
+		wait = max(wait, time.Since(time.UnixMilli(t.sinceMs)))
+	}
+	for pause.For(ctx, wait) == nil {
+		// Listings wait for arriving slots even before the fence.
+		if t, ok := s.transfer(id); !ok || t.incoming && !t.staged.complete() && len(t.slots) == 0 {
 			continue // no client waits for this shard
 		}
 		probeCtx, cancel := context.WithTimeout(ctx, cutOffTimeout)
@@ -140,6 +138,7 @@ func (s *Shard) resignIfCutOff(ctx context.Context, id uint64) {
 			s.log.Warn("failed to transfer the leadership during a move; retrying", "move", id, "error", err)
 		}
 		cancel()
+		wait *= 2
 	}
 }
 

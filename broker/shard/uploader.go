@@ -200,7 +200,8 @@ func (s *Shard) logUploaded(ctx context.Context, ends []uploadedEnd) error {
 // the links, because it contains the same records.
 func (s *Shard) uploadOnce(ctx context.Context) error {
 	c, err := s.collectPending(ctx)
-	if err == nil {
+	if err == nil && len(c.outdated) > 0 {
+		s.adopted.Store(true) // their remaining batches must not wait for the upload interval
 		err = s.logUploaded(ctx, s.manifestEnds(c.outdated))
 	}
 	if err != nil || len(c.runs) == 0 {
