@@ -19,7 +19,7 @@ import (
 // The command line and a Kafka admin client each move a partition, and its offsets continue in the new shard.
 func TestToolsMoveAPartition(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: map[string]string{"shards": "3"}})
+	c := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: stableLeaderFlags(nil)})
 	kafka, err := kgo.NewClient(kgo.SeedBrokers(c.ListenKafka()...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	require.NoError(t, err)
 	t.Cleanup(kafka.Close)
@@ -78,8 +78,13 @@ func TestToolsMoveAPartition(t *testing.T) {
 	})
 	requireNextOffset(2)
 
-	ongoing, err := admin.ListPartitionReassignments(t.Context(), kadm.TopicsSet{"orders": {0: {}}})
-	require.NoError(t, err)
-	require.Empty(t, ongoing)
+	// A repeated request may have started another move.
+	harness.Eventually(t, syncTimeout, "no reassignment is in progress", func(ctx context.Context) error {
+		ongoing, err := admin.ListPartitionReassignments(ctx, kadm.TopicsSet{"orders": {0: {}}})
+		if err == nil && len(ongoing) > 0 {
+			err = fmt.Errorf("in progress: %v", ongoing)
+		}
+		return err
+	})
 	require.ErrorIs(t, reassign(t.Context(), nil), kerr.NoReassignmentInProgress)
 }

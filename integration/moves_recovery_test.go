@@ -25,7 +25,7 @@ import (
 
 func TestSlotMovesAndRecovery(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Options{Flags: fastUploadFlags(nil)})
+	c := harness.NewCluster(t, harness.Options{Flags: stableLeaderFlags(nil)})
 	addrs := c.ListenKafka()
 	c.Start()
 	c.WaitInSync(syncTimeout)

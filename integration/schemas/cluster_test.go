@@ -35,7 +35,9 @@ type securedCluster struct {
 
 func startSecuredCluster(t *testing.T) *securedCluster {
 	t.Helper()
-	c := &securedCluster{Cluster: harness.NewCluster(t, harness.Options{Enforce: true, Flags: map[string]string{"http-api": "true"}})}
+	// The clients compete with the nodes for the processors. During an election, a wrong password would not get status 401.
+	flags := map[string]string{"http-api": "true", "raft-heartbeat-timeout": "5s", "raft-election-timeout": "5s", "raft-lease-timeout": "5s"}
+	c := &securedCluster{Cluster: harness.NewCluster(t, harness.Options{Enforce: true, Flags: flags})}
 	c.brokers = c.ListenKafka()
 	c.Start()
 	c.WaitInSync(timeout)
