@@ -9,7 +9,7 @@ import (
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 12
+const FeatureLevel = 13
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -54,6 +54,11 @@ const FeatureLevelSchemas = 11
 
 // FeatureLevelMoves is the first level at which shards can be added and retired, and partitions and slots can move.
 const FeatureLevelMoves = 12
+
+// FeatureLevelSafeguards is the first level at which the state machines check what earlier levels left to the proposer
+// or to the client, such as the safety of a decommission and the first sequence of a producer.
+// docs/reference/compatibility.md lists what changes at this level.
+const FeatureLevelSafeguards = 13
 
 // checkFeatureLevel rejects metadata of an unsupported level. This binary would silently drop the fields that it does
 // not know.
