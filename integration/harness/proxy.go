@@ -31,6 +31,12 @@ type ProxyFault struct {
 	Delay time.Duration
 	// Status is returned as an S3 error without forwarding the request.
 	Status int
+	// Page is the status of a web page that is returned without forwarding the request, as by a gateway that is under
+	// maintenance. A redirect leads to a page with the status 200 on the same proxy.
+	Page int
+	// Truncate forwards the request and returns only the first half of the response body. The Content-Length header
+	// matches that half, so HTTP itself reports no error.
+	Truncate bool
 	// Drop closes the connection without forwarding the request.
 	Drop bool
 	// Hang blocks the request until the fault is removed or the client disconnects, and then closes the connection
@@ -191,6 +197,10 @@ func (p *Proxy) holdAndForward(r *http.Request, removed <-chan struct{}) {
 
 // ServeHTTP applies the first matching fault to a request, or forwards the request if none matches.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == maintenancePath {
+		servePage(w, r, http.StatusOK)
+		return
+	}
 	rec := p.track(w, r)
 	f := p.match(r)
 	if f == nil {
@@ -212,6 +222,10 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case f.DropResponse:
 		p.backend.ServeHTTP(httptest.NewRecorder(), r)
 		panic(http.ErrAbortHandler)
+	case f.Page != 0:
+		servePage(rec, r, f.Page)
+	case f.Truncate:
+		p.forwardTruncated(rec, r)
 	case f.Status != 0:
 		rec.Header().Set("Content-Type", "application/xml")
 		rec.WriteHeader(f.Status)
