@@ -653,9 +653,11 @@ type ShardPartition struct {
 	// Set if the partition has had transactional records.
 	Transactions *ShardPartitionTransactions `protobuf:"bytes,4,opt,name=transactions,proto3" json:"transactions,omitempty"`
 	// Set if the partition has taken part in a move.
-	Custody       *ShardCustody `protobuf:"bytes,5,opt,name=custody,proto3" json:"custody,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Custody *ShardCustody `protobuf:"bytes,5,opt,name=custody,proto3" json:"custody,omitempty"`
+	// The producers whose state has expired or was evicted, sorted by ID. It requires feature level 13.
+	ForgottenProducers []*ShardForgottenProducers `protobuf:"bytes,6,rep,name=forgotten_producers,json=forgottenProducers,proto3" json:"forgotten_producers,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ShardPartition) Reset() {
@@ -723,6 +725,75 @@ func (x *ShardPartition) GetCustody() *ShardCustody {
 	return nil
 }
 
+func (x *ShardPartition) GetForgottenProducers() []*ShardForgottenProducers {
+	if x != nil {
+		return x.ForgottenProducers
+	}
+	return nil
+}
+
+// ShardForgottenProducers is an inclusive range of producer IDs whose state a partition may have removed.
+type ShardForgottenProducers struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	FirstId int64                  `protobuf:"varint,1,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
+	LastId  int64                  `protobuf:"varint,2,opt,name=last_id,json=lastId,proto3" json:"last_id,omitempty"`
+	// The highest epoch among the removed states.
+	Epoch         int32 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardForgottenProducers) Reset() {
+	*x = ShardForgottenProducers{}
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardForgottenProducers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardForgottenProducers) ProtoMessage() {}
+
+func (x *ShardForgottenProducers) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardForgottenProducers.ProtoReflect.Descriptor instead.
+func (*ShardForgottenProducers) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ShardForgottenProducers) GetFirstId() int64 {
+	if x != nil {
+		return x.FirstId
+	}
+	return 0
+}
+
+func (x *ShardForgottenProducers) GetLastId() int64 {
+	if x != nil {
+		return x.LastId
+	}
+	return 0
+}
+
+func (x *ShardForgottenProducers) GetEpoch() int32 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 // ShardProducer is the state of one producer in one partition. A snapshot lists producers oldest first.
 type ShardProducer struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -735,13 +806,15 @@ type ShardProducer struct {
 	// The first stored sequence number of this epoch. It can be above 0 only for a Kafka producer at feature level 8 or
 	// above.
 	FirstSequence int32 `protobuf:"varint,6,opt,name=first_sequence,json=firstSequence,proto3" json:"first_sequence,omitempty"`
+	// True if a batch of the producer was stored with the sequence rules of feature level 13.
+	Tracked       bool `protobuf:"varint,7,opt,name=tracked,proto3" json:"tracked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardProducer) Reset() {
 	*x = ShardProducer{}
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -753,7 +826,7 @@ func (x *ShardProducer) String() string {
 func (*ShardProducer) ProtoMessage() {}
 
 func (x *ShardProducer) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -766,7 +839,7 @@ func (x *ShardProducer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardProducer.ProtoReflect.Descriptor instead.
 func (*ShardProducer) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ShardProducer) GetPartitionId() uint64 {
@@ -811,6 +884,13 @@ func (x *ShardProducer) GetFirstSequence() int32 {
 	return 0
 }
 
+func (x *ShardProducer) GetTracked() bool {
+	if x != nil {
+		return x.Tracked
+	}
+	return false
+}
+
 // ShardProducerBatch is a recent batch of a producer, kept to detect duplicates.
 type ShardProducerBatch struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -825,7 +905,7 @@ type ShardProducerBatch struct {
 
 func (x *ShardProducerBatch) Reset() {
 	*x = ShardProducerBatch{}
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +917,7 @@ func (x *ShardProducerBatch) String() string {
 func (*ShardProducerBatch) ProtoMessage() {}
 
 func (x *ShardProducerBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +930,7 @@ func (x *ShardProducerBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardProducerBatch.ProtoReflect.Descriptor instead.
 func (*ShardProducerBatch) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ShardProducerBatch) GetBaseSequence() int32 {
@@ -903,7 +983,7 @@ type ShardGroupOffset struct {
 
 func (x *ShardGroupOffset) Reset() {
 	*x = ShardGroupOffset{}
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +995,7 @@ func (x *ShardGroupOffset) String() string {
 func (*ShardGroupOffset) ProtoMessage() {}
 
 func (x *ShardGroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1008,7 @@ func (x *ShardGroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroupOffset.ProtoReflect.Descriptor instead.
 func (*ShardGroupOffset) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ShardGroupOffset) GetGroup() string {
@@ -1005,7 +1085,7 @@ type ShardDroppedPartition struct {
 
 func (x *ShardDroppedPartition) Reset() {
 	*x = ShardDroppedPartition{}
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1097,7 @@ func (x *ShardDroppedPartition) String() string {
 func (*ShardDroppedPartition) ProtoMessage() {}
 
 func (x *ShardDroppedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1110,7 @@ func (x *ShardDroppedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardDroppedPartition.ProtoReflect.Descriptor instead.
 func (*ShardDroppedPartition) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ShardDroppedPartition) GetPartitionId() uint64 {
@@ -1059,7 +1139,7 @@ type ShardBatch struct {
 
 func (x *ShardBatch) Reset() {
 	*x = ShardBatch{}
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1151,7 @@ func (x *ShardBatch) String() string {
 func (*ShardBatch) ProtoMessage() {}
 
 func (x *ShardBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1164,7 @@ func (x *ShardBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardBatch.ProtoReflect.Descriptor instead.
 func (*ShardBatch) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShardBatch) GetPartitionId() uint64 {
@@ -1118,7 +1198,7 @@ type ShardSnapshotEnd struct {
 
 func (x *ShardSnapshotEnd) Reset() {
 	*x = ShardSnapshotEnd{}
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1130,7 +1210,7 @@ func (x *ShardSnapshotEnd) String() string {
 func (*ShardSnapshotEnd) ProtoMessage() {}
 
 func (x *ShardSnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1143,7 +1223,7 @@ func (x *ShardSnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSnapshotEnd.ProtoReflect.Descriptor instead.
 func (*ShardSnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ShardSnapshotEnd) GetItems() uint64 {
@@ -1168,7 +1248,7 @@ type ShardSeed struct {
 
 func (x *ShardSeed) Reset() {
 	*x = ShardSeed{}
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1260,7 @@ func (x *ShardSeed) String() string {
 func (*ShardSeed) ProtoMessage() {}
 
 func (x *ShardSeed) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_shard_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1273,7 @@ func (x *ShardSeed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSeed.ProtoReflect.Descriptor instead.
 func (*ShardSeed) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_shard_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ShardSeed) GetRecoveryId() string {
@@ -1266,14 +1346,19 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\vrecovery_id\x18\x04 \x01(\tR\n" +
 	"recoveryId\x12!\n" +
 	"\fgroups_index\x18\x05 \x01(\x04R\vgroupsIndex\x12>\n" +
-	"\x1btransactional_offsets_index\x18\x06 \x01(\x04R\x19transactionalOffsetsIndex\"\x96\x02\n" +
+	"\x1btransactional_offsets_index\x18\x06 \x01(\x04R\x19transactionalOffsetsIndex\"\xf5\x02\n" +
 	"\x0eShardPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x03R\n" +
 	"nextOffset\x12.\n" +
 	"\x13uploaded_end_offset\x18\x03 \x01(\x03R\x11uploadedEndOffset\x12S\n" +
 	"\ftransactions\x18\x04 \x01(\v2/.streamhouse.meta.v1.ShardPartitionTransactionsR\ftransactions\x12;\n" +
-	"\acustody\x18\x05 \x01(\v2!.streamhouse.meta.v1.ShardCustodyR\acustody\"\xec\x01\n" +
+	"\acustody\x18\x05 \x01(\v2!.streamhouse.meta.v1.ShardCustodyR\acustody\x12]\n" +
+	"\x13forgotten_producers\x18\x06 \x03(\v2,.streamhouse.meta.v1.ShardForgottenProducersR\x12forgottenProducers\"c\n" +
+	"\x17ShardForgottenProducers\x12\x19\n" +
+	"\bfirst_id\x18\x01 \x01(\x03R\afirstId\x12\x17\n" +
+	"\alast_id\x18\x02 \x01(\x03R\x06lastId\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x05R\x05epoch\"\x86\x02\n" +
 	"\rShardProducer\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x03R\n" +
@@ -1281,7 +1366,8 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x05R\x05epoch\x12\x17\n" +
 	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12A\n" +
 	"\abatches\x18\x05 \x03(\v2'.streamhouse.meta.v1.ShardProducerBatchR\abatches\x12%\n" +
-	"\x0efirst_sequence\x18\x06 \x01(\x05R\rfirstSequence\"\x9e\x01\n" +
+	"\x0efirst_sequence\x18\x06 \x01(\x05R\rfirstSequence\x12\x18\n" +
+	"\atracked\x18\a \x01(\bR\atracked\"\x9e\x01\n" +
 	"\x12ShardProducerBatch\x12#\n" +
 	"\rbase_sequence\x18\x01 \x01(\x05R\fbaseSequence\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x05R\arecords\x12\x1f\n" +
@@ -1331,7 +1417,7 @@ func file_streamhouse_meta_v1_shard_proto_rawDescGZIP() []byte {
 	return file_streamhouse_meta_v1_shard_proto_rawDescData
 }
 
-var file_streamhouse_meta_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_streamhouse_meta_v1_shard_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_streamhouse_meta_v1_shard_proto_goTypes = []any{
 	(*ShardSnapshotItem)(nil),          // 0: streamhouse.meta.v1.ShardSnapshotItem
 	(*ShardLog)(nil),                   // 1: streamhouse.meta.v1.ShardLog
@@ -1339,52 +1425,54 @@ var file_streamhouse_meta_v1_shard_proto_goTypes = []any{
 	(*ShardLogRefusals)(nil),           // 3: streamhouse.meta.v1.ShardLogRefusals
 	(*ShardSnapshotHeader)(nil),        // 4: streamhouse.meta.v1.ShardSnapshotHeader
 	(*ShardPartition)(nil),             // 5: streamhouse.meta.v1.ShardPartition
-	(*ShardProducer)(nil),              // 6: streamhouse.meta.v1.ShardProducer
-	(*ShardProducerBatch)(nil),         // 7: streamhouse.meta.v1.ShardProducerBatch
-	(*ShardGroupOffset)(nil),           // 8: streamhouse.meta.v1.ShardGroupOffset
-	(*ShardDroppedPartition)(nil),      // 9: streamhouse.meta.v1.ShardDroppedPartition
-	(*ShardBatch)(nil),                 // 10: streamhouse.meta.v1.ShardBatch
-	(*ShardSnapshotEnd)(nil),           // 11: streamhouse.meta.v1.ShardSnapshotEnd
-	(*ShardSeed)(nil),                  // 12: streamhouse.meta.v1.ShardSeed
-	(*ShardGroup)(nil),                 // 13: streamhouse.meta.v1.ShardGroup
-	(*GroupTopic)(nil),                 // 14: streamhouse.meta.v1.GroupTopic
-	(*ShardGroupMember)(nil),           // 15: streamhouse.meta.v1.ShardGroupMember
-	(*GroupPendingCommit)(nil),         // 16: streamhouse.meta.v1.GroupPendingCommit
-	(*ShardTransactionalId)(nil),       // 17: streamhouse.meta.v1.ShardTransactionalId
-	(*ShardFence)(nil),                 // 18: streamhouse.meta.v1.ShardFence
-	(*ShardSlot)(nil),                  // 19: streamhouse.meta.v1.ShardSlot
-	(*ShardTransfer)(nil),              // 20: streamhouse.meta.v1.ShardTransfer
-	(*ShardPartitionTransactions)(nil), // 21: streamhouse.meta.v1.ShardPartitionTransactions
-	(*ShardCustody)(nil),               // 22: streamhouse.meta.v1.ShardCustody
+	(*ShardForgottenProducers)(nil),    // 6: streamhouse.meta.v1.ShardForgottenProducers
+	(*ShardProducer)(nil),              // 7: streamhouse.meta.v1.ShardProducer
+	(*ShardProducerBatch)(nil),         // 8: streamhouse.meta.v1.ShardProducerBatch
+	(*ShardGroupOffset)(nil),           // 9: streamhouse.meta.v1.ShardGroupOffset
+	(*ShardDroppedPartition)(nil),      // 10: streamhouse.meta.v1.ShardDroppedPartition
+	(*ShardBatch)(nil),                 // 11: streamhouse.meta.v1.ShardBatch
+	(*ShardSnapshotEnd)(nil),           // 12: streamhouse.meta.v1.ShardSnapshotEnd
+	(*ShardSeed)(nil),                  // 13: streamhouse.meta.v1.ShardSeed
+	(*ShardGroup)(nil),                 // 14: streamhouse.meta.v1.ShardGroup
+	(*GroupTopic)(nil),                 // 15: streamhouse.meta.v1.GroupTopic
+	(*ShardGroupMember)(nil),           // 16: streamhouse.meta.v1.ShardGroupMember
+	(*GroupPendingCommit)(nil),         // 17: streamhouse.meta.v1.GroupPendingCommit
+	(*ShardTransactionalId)(nil),       // 18: streamhouse.meta.v1.ShardTransactionalId
+	(*ShardFence)(nil),                 // 19: streamhouse.meta.v1.ShardFence
+	(*ShardSlot)(nil),                  // 20: streamhouse.meta.v1.ShardSlot
+	(*ShardTransfer)(nil),              // 21: streamhouse.meta.v1.ShardTransfer
+	(*ShardPartitionTransactions)(nil), // 22: streamhouse.meta.v1.ShardPartitionTransactions
+	(*ShardCustody)(nil),               // 23: streamhouse.meta.v1.ShardCustody
 }
 var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.meta.v1.ShardSnapshotItem.header:type_name -> streamhouse.meta.v1.ShardSnapshotHeader
 	5,  // 1: streamhouse.meta.v1.ShardSnapshotItem.partition:type_name -> streamhouse.meta.v1.ShardPartition
-	6,  // 2: streamhouse.meta.v1.ShardSnapshotItem.producer:type_name -> streamhouse.meta.v1.ShardProducer
-	8,  // 3: streamhouse.meta.v1.ShardSnapshotItem.group_offset:type_name -> streamhouse.meta.v1.ShardGroupOffset
-	9,  // 4: streamhouse.meta.v1.ShardSnapshotItem.dropped_partition:type_name -> streamhouse.meta.v1.ShardDroppedPartition
-	10, // 5: streamhouse.meta.v1.ShardSnapshotItem.batch:type_name -> streamhouse.meta.v1.ShardBatch
-	11, // 6: streamhouse.meta.v1.ShardSnapshotItem.end:type_name -> streamhouse.meta.v1.ShardSnapshotEnd
-	13, // 7: streamhouse.meta.v1.ShardSnapshotItem.group:type_name -> streamhouse.meta.v1.ShardGroup
-	14, // 8: streamhouse.meta.v1.ShardSnapshotItem.group_topic:type_name -> streamhouse.meta.v1.GroupTopic
-	15, // 9: streamhouse.meta.v1.ShardSnapshotItem.group_member:type_name -> streamhouse.meta.v1.ShardGroupMember
+	7,  // 2: streamhouse.meta.v1.ShardSnapshotItem.producer:type_name -> streamhouse.meta.v1.ShardProducer
+	9,  // 3: streamhouse.meta.v1.ShardSnapshotItem.group_offset:type_name -> streamhouse.meta.v1.ShardGroupOffset
+	10, // 4: streamhouse.meta.v1.ShardSnapshotItem.dropped_partition:type_name -> streamhouse.meta.v1.ShardDroppedPartition
+	11, // 5: streamhouse.meta.v1.ShardSnapshotItem.batch:type_name -> streamhouse.meta.v1.ShardBatch
+	12, // 6: streamhouse.meta.v1.ShardSnapshotItem.end:type_name -> streamhouse.meta.v1.ShardSnapshotEnd
+	14, // 7: streamhouse.meta.v1.ShardSnapshotItem.group:type_name -> streamhouse.meta.v1.ShardGroup
+	15, // 8: streamhouse.meta.v1.ShardSnapshotItem.group_topic:type_name -> streamhouse.meta.v1.GroupTopic
+	16, // 9: streamhouse.meta.v1.ShardSnapshotItem.group_member:type_name -> streamhouse.meta.v1.ShardGroupMember
 	1,  // 10: streamhouse.meta.v1.ShardSnapshotItem.log:type_name -> streamhouse.meta.v1.ShardLog
 	2,  // 11: streamhouse.meta.v1.ShardSnapshotItem.log_points:type_name -> streamhouse.meta.v1.ShardLogPoints
 	3,  // 12: streamhouse.meta.v1.ShardSnapshotItem.log_refusals:type_name -> streamhouse.meta.v1.ShardLogRefusals
-	16, // 13: streamhouse.meta.v1.ShardSnapshotItem.pending_commit:type_name -> streamhouse.meta.v1.GroupPendingCommit
-	17, // 14: streamhouse.meta.v1.ShardSnapshotItem.transactional_id:type_name -> streamhouse.meta.v1.ShardTransactionalId
-	18, // 15: streamhouse.meta.v1.ShardSnapshotItem.fence:type_name -> streamhouse.meta.v1.ShardFence
-	19, // 16: streamhouse.meta.v1.ShardSnapshotItem.slot:type_name -> streamhouse.meta.v1.ShardSlot
-	20, // 17: streamhouse.meta.v1.ShardSnapshotItem.transfer:type_name -> streamhouse.meta.v1.ShardTransfer
-	21, // 18: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
-	22, // 19: streamhouse.meta.v1.ShardPartition.custody:type_name -> streamhouse.meta.v1.ShardCustody
-	7,  // 20: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
-	5,  // 21: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	17, // 13: streamhouse.meta.v1.ShardSnapshotItem.pending_commit:type_name -> streamhouse.meta.v1.GroupPendingCommit
+	18, // 14: streamhouse.meta.v1.ShardSnapshotItem.transactional_id:type_name -> streamhouse.meta.v1.ShardTransactionalId
+	19, // 15: streamhouse.meta.v1.ShardSnapshotItem.fence:type_name -> streamhouse.meta.v1.ShardFence
+	20, // 16: streamhouse.meta.v1.ShardSnapshotItem.slot:type_name -> streamhouse.meta.v1.ShardSlot
+	21, // 17: streamhouse.meta.v1.ShardSnapshotItem.transfer:type_name -> streamhouse.meta.v1.ShardTransfer
+	22, // 18: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
+	23, // 19: streamhouse.meta.v1.ShardPartition.custody:type_name -> streamhouse.meta.v1.ShardCustody
+	6,  // 20: streamhouse.meta.v1.ShardPartition.forgotten_producers:type_name -> streamhouse.meta.v1.ShardForgottenProducers
+	8,  // 21: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
+	5,  // 22: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_shard_proto_init() }
@@ -1421,7 +1509,7 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_shard_proto_rawDesc), len(file_streamhouse_meta_v1_shard_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

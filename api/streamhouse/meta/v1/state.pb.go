@@ -342,7 +342,10 @@ type SegmentTransactions struct {
 	AbortedFrom *int64 `protobuf:"varint,2,opt,name=aborted_from,json=abortedFrom,proto3,oneof" json:"aborted_from,omitempty"`
 	// The offset after the partition's newest record, up to the end of the segment, that is committed or not
 	// transactional.
-	DataEnd       int64 `protobuf:"varint,3,opt,name=data_end,json=dataEnd,proto3" json:"data_end,omitempty"`
+	DataEnd int64 `protobuf:"varint,3,opt,name=data_end,json=dataEnd,proto3" json:"data_end,omitempty"`
+	// True if the partition ended with this segment at a recovery, so that its open parts are aborted. It is set only in
+	// the manifest, and requires feature level 13.
+	Abandoned     bool `protobuf:"varint,4,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,6 +401,13 @@ func (x *SegmentTransactions) GetDataEnd() int64 {
 	return 0
 }
 
+func (x *SegmentTransactions) GetAbandoned() bool {
+	if x != nil {
+		return x.Abandoned
+	}
+	return false
+}
+
 // SnapshotHeader is the first message of a snapshot of the metadata FSM.
 type SnapshotHeader struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -426,9 +436,13 @@ type SnapshotHeader struct {
 	// level 9 on.
 	SecurityModeUnknown bool `protobuf:"varint,15,opt,name=security_mode_unknown,json=securityModeUnknown,proto3" json:"security_mode_unknown,omitempty"`
 	// The scaling settings. They are absent if they are those of a cluster that an older release created.
-	Scaling       *SetScaling `protobuf:"bytes,16,opt,name=scaling,proto3" json:"scaling,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Scaling *SetScaling `protobuf:"bytes,16,opt,name=scaling,proto3" json:"scaling,omitempty"`
+	// The next producer ID at the last deletion of a topic, or at the switch to feature level 13 if that came later.
+	FreshProducerId int64 `protobuf:"varint,17,opt,name=fresh_producer_id,json=freshProducerId,proto3" json:"fresh_producer_id,omitempty"`
+	// The highest first_producer_id among the placements that were evicted.
+	EvictedFirstProducerId int64 `protobuf:"varint,18,opt,name=evicted_first_producer_id,json=evictedFirstProducerId,proto3" json:"evicted_first_producer_id,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -571,6 +585,20 @@ func (x *SnapshotHeader) GetScaling() *SetScaling {
 		return x.Scaling
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetFreshProducerId() int64 {
+	if x != nil {
+		return x.FreshProducerId
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetEvictedFirstProducerId() int64 {
+	if x != nil {
+		return x.EvictedFirstProducerId
+	}
+	return 0
 }
 
 // SnapshotItem is one of the messages that follow the header.
@@ -1057,8 +1085,10 @@ type TopicItem struct {
 	// True if the topic had the compact policy when the cluster switched to feature level 9, and no operator has enabled
 	// its compaction since.
 	CompactionHeld bool `protobuf:"varint,6,opt,name=compaction_held,json=compactionHeld,proto3" json:"compaction_held,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Producers with lower IDs may have written to a deleted topic with the same name, or below feature level 13.
+	FirstProducerId int64 `protobuf:"varint,7,opt,name=first_producer_id,json=firstProducerId,proto3" json:"first_producer_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TopicItem) Reset() {
@@ -1131,6 +1161,13 @@ func (x *TopicItem) GetCompactionHeld() bool {
 		return x.CompactionHeld
 	}
 	return false
+}
+
+func (x *TopicItem) GetFirstProducerId() int64 {
+	if x != nil {
+		return x.FirstProducerId
+	}
+	return 0
 }
 
 // PartitionItem is a partition with its first segments. Subsequent items with the same partition ID contain only
@@ -1487,9 +1524,11 @@ type PlacementItem struct {
 	// The shard of each partition, indexed by partition number.
 	Shards []uint32 `protobuf:"varint,2,rep,packed,name=shards,proto3" json:"shards,omitempty"`
 	// The epoch offset of each partition, or empty if all are 0.
-	EpochOffsets  []int32 `protobuf:"zigzag32,3,rep,packed,name=epoch_offsets,json=epochOffsets,proto3" json:"epoch_offsets,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EpochOffsets []int32 `protobuf:"zigzag32,3,rep,packed,name=epoch_offsets,json=epochOffsets,proto3" json:"epoch_offsets,omitempty"`
+	// The next producer ID when the topic was deleted, or 0 if that happened below feature level 13.
+	FirstProducerId int64 `protobuf:"varint,4,opt,name=first_producer_id,json=firstProducerId,proto3" json:"first_producer_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PlacementItem) Reset() {
@@ -1541,6 +1580,13 @@ func (x *PlacementItem) GetEpochOffsets() []int32 {
 		return x.EpochOffsets
 	}
 	return nil
+}
+
+func (x *PlacementItem) GetFirstProducerId() int64 {
+	if x != nil {
+		return x.FirstProducerId
+	}
+	return 0
 }
 
 // DroppedObjectItem is an object that is marked for deletion.
@@ -1905,13 +1951,14 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x0elast_upload_ms\x18\n" +
 	" \x01(\x03R\flastUploadMs\x12\x14\n" +
 	"\x05level\x18\v \x01(\rR\x05level\x12L\n" +
-	"\ftransactions\x18\f \x01(\v2(.streamhouse.meta.v1.SegmentTransactionsR\ftransactions\"\xa5\x01\n" +
+	"\ftransactions\x18\f \x01(\v2(.streamhouse.meta.v1.SegmentTransactionsR\ftransactions\"\xc3\x01\n" +
 	"\x13SegmentTransactions\x12(\n" +
 	"\runstable_from\x18\x01 \x01(\x03H\x00R\funstableFrom\x88\x01\x01\x12&\n" +
 	"\faborted_from\x18\x02 \x01(\x03H\x01R\vabortedFrom\x88\x01\x01\x12\x19\n" +
-	"\bdata_end\x18\x03 \x01(\x03R\adataEndB\x10\n" +
+	"\bdata_end\x18\x03 \x01(\x03R\adataEnd\x12\x1c\n" +
+	"\tabandoned\x18\x04 \x01(\bR\tabandonedB\x10\n" +
 	"\x0e_unstable_fromB\x0f\n" +
-	"\r_aborted_from\"\xe4\x04\n" +
+	"\r_aborted_from\"\xcb\x05\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1932,7 +1979,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x11first_producer_id\x18\r \x01(\x03R\x0ffirstProducerId\x12(\n" +
 	"\x10last_node_number\x18\x0e \x01(\x05R\x0elastNodeNumber\x122\n" +
 	"\x15security_mode_unknown\x18\x0f \x01(\bR\x13securityModeUnknown\x129\n" +
-	"\ascaling\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\"\xd0\x06\n" +
+	"\ascaling\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\x12*\n" +
+	"\x11fresh_producer_id\x18\x11 \x01(\x03R\x0ffreshProducerId\x129\n" +
+	"\x19evicted_first_producer_id\x18\x12 \x01(\x03R\x16evictedFirstProducerId\"\xd0\x06\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
@@ -1972,7 +2021,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x128\n" +
 	"\breplicas\x18\x02 \x03(\v2\x1c.streamhouse.meta.v1.ReplicaR\breplicas\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12,\n" +
-	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\x9f\x02\n" +
+	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\xcb\x02\n" +
 	"\tTopicItem\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12B\n" +
@@ -1980,7 +2029,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12#\n" +
 	"\rpartition_ids\x18\x05 \x03(\x04R\fpartitionIds\x12'\n" +
-	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x1a9\n" +
+	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x12*\n" +
+	"\x11first_producer_id\x18\a \x01(\x03R\x0ffirstProducerId\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd4\x04\n" +
@@ -2018,11 +2068,12 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06config\x18\x02 \x03(\v20.streamhouse.meta.v1.GroupConfigItem.ConfigEntryR\x06config\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"b\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +
 	"\rPlacementItem\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\rR\x06shards\x12#\n" +
-	"\repoch_offsets\x18\x03 \x03(\x11R\fepochOffsets\"J\n" +
+	"\repoch_offsets\x18\x03 \x03(\x11R\fepochOffsets\x12*\n" +
+	"\x11first_producer_id\x18\x04 \x01(\x03R\x0ffirstProducerId\"J\n" +
 	"\x11DroppedObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12\x1d\n" +
 	"\n" +
