@@ -37,9 +37,11 @@ type GroupCommand struct {
 	Command isGroupCommand_Command `protobuf_oneof:"command"`
 	// If true, the group and its offsets expire by Kafka's rules. It is set only together with classic, and only at
 	// feature level 8 or above.
-	KafkaRules    bool `protobuf:"varint,9,opt,name=kafka_rules,json=kafkaRules,proto3" json:"kafka_rules,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KafkaRules bool `protobuf:"varint,9,opt,name=kafka_rules,json=kafkaRules,proto3" json:"kafka_rules,omitempty"`
+	// If true, delete and forget also discard the offsets of undecided transactions. Requires feature level 13.
+	DiscardPending bool `protobuf:"varint,10,opt,name=discard_pending,json=discardPending,proto3" json:"discard_pending,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GroupCommand) Reset() {
@@ -152,6 +154,13 @@ func (x *GroupCommand) GetExpire() *GroupExpire {
 func (x *GroupCommand) GetKafkaRules() bool {
 	if x != nil {
 		return x.KafkaRules
+	}
+	return false
+}
+
+func (x *GroupCommand) GetDiscardPending() bool {
+	if x != nil {
+		return x.DiscardPending
 	}
 	return false
 }
@@ -1327,7 +1336,7 @@ var File_streamhouse_meta_v1_group_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\"\x82\x04\n" +
+	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\"\xab\x04\n" +
 	"\fGroupCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12C\n" +
 	"\theartbeat\x18\x02 \x01(\v2#.streamhouse.meta.v1.GroupHeartbeatH\x00R\theartbeat\x127\n" +
@@ -1338,7 +1347,9 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x06commit\x18\a \x01(\v2%.streamhouse.meta.v1.GroupKafkaCommitH\x00R\x06commit\x12:\n" +
 	"\x06expire\x18\b \x01(\v2 .streamhouse.meta.v1.GroupExpireH\x00R\x06expire\x12\x1f\n" +
 	"\vkafka_rules\x18\t \x01(\bR\n" +
-	"kafkaRulesB\t\n" +
+	"kafkaRules\x12'\n" +
+	"\x0fdiscard_pending\x18\n" +
+	" \x01(\bR\x0ediscardPendingB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\x10GroupKafkaCommit\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12!\n" +

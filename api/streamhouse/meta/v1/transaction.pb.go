@@ -443,10 +443,13 @@ type ShardTransactionalId struct {
 	TimeoutMs int32                `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	UsedMs    int64                `protobuf:"varint,4,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
 	// Set only while a transaction is open.
-	Open          *TransactionParticipants `protobuf:"bytes,5,opt,name=open,proto3" json:"open,omitempty"`
-	StartedMs     int64                    `protobuf:"varint,6,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
-	Undelivered   []*TransactionDecision   `protobuf:"bytes,7,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
-	Last          *TransactionDecision     `protobuf:"bytes,8,opt,name=last,proto3" json:"last,omitempty"`
+	Open        *TransactionParticipants `protobuf:"bytes,5,opt,name=open,proto3" json:"open,omitempty"`
+	StartedMs   int64                    `protobuf:"varint,6,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
+	Undelivered []*TransactionDecision   `protobuf:"bytes,7,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
+	Last        *TransactionDecision     `protobuf:"bytes,8,opt,name=last,proto3" json:"last,omitempty"`
+	// An item with this field has no others, and stands for the evicted ids. A producer id below this one may have been
+	// fenced by such an id. Requires feature level 13.
+	FencedBelow   int64 `protobuf:"varint,9,opt,name=fenced_below,json=fencedBelow,proto3" json:"fenced_below,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -535,6 +538,13 @@ func (x *ShardTransactionalId) GetLast() *TransactionDecision {
 		return x.Last
 	}
 	return nil
+}
+
+func (x *ShardTransactionalId) GetFencedBelow() int64 {
+	if x != nil {
+		return x.FencedBelow
+	}
+	return 0
 }
 
 // ShardFence is the snapshot item for the newest transaction of a producer for which the shard has applied a marker. A
@@ -1136,7 +1146,7 @@ const file_streamhouse_meta_v1_transaction_proto_rawDesc = "" +
 	"\x06marker\x18\x01 \x01(\v2&.streamhouse.meta.v1.TransactionMarkerR\x06marker\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\x05R\x05cause\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12<\n" +
-	"\x04next\x18\x04 \x01(\v2(.streamhouse.meta.v1.TransactionProducerR\x04next\"\xbe\x03\n" +
+	"\x04next\x18\x04 \x01(\v2(.streamhouse.meta.v1.TransactionProducerR\x04next\"\xe1\x03\n" +
 	"\x14ShardTransactionalId\x12=\n" +
 	"\acurrent\x18\x01 \x01(\v2#.streamhouse.meta.v1.TransactionRefR\acurrent\x12D\n" +
 	"\bprevious\x18\x02 \x01(\v2(.streamhouse.meta.v1.TransactionProducerR\bprevious\x12\x1d\n" +
@@ -1147,7 +1157,8 @@ const file_streamhouse_meta_v1_transaction_proto_rawDesc = "" +
 	"\n" +
 	"started_ms\x18\x06 \x01(\x03R\tstartedMs\x12J\n" +
 	"\vundelivered\x18\a \x03(\v2(.streamhouse.meta.v1.TransactionDecisionR\vundelivered\x12<\n" +
-	"\x04last\x18\b \x01(\v2(.streamhouse.meta.v1.TransactionDecisionR\x04last\"l\n" +
+	"\x04last\x18\b \x01(\v2(.streamhouse.meta.v1.TransactionDecisionR\x04last\x12!\n" +
+	"\ffenced_below\x18\t \x01(\x03R\vfencedBelow\"l\n" +
 	"\n" +
 	"ShardFence\x12E\n" +
 	"\vtransaction\x18\x01 \x01(\v2#.streamhouse.meta.v1.TransactionRefR\vtransaction\x12\x17\n" +
