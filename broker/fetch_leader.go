@@ -28,6 +28,8 @@ type PartitionRead struct {
 	// CurrentEpoch is the leader epoch that the client knows, and LastEpoch is the epoch of the last record that it
 	// read. Each is ignored unless it is positive.
 	CurrentEpoch, LastEpoch int32
+	// HasRack means that the client has named its zone, and thus follows redirects.
+	HasRack bool
 	// AnyReplica lets this node's replica serve the read even if it is a follower, which may lag slightly.
 	AnyReplica bool
 	// PreferredNodes are closer to the client than this node. If one of them has an in-sync replica, the leader
@@ -107,8 +109,8 @@ const (
 	// maxFollowerWait limits the wait for new records at a follower, so that the client soon learns if the follower is
 	// lagging.
 	maxFollowerWait = 2 * time.Second
-	// redirectDelay delays a redirect from a follower to the leader, because a leader of an older release sends the
-	// client straight back.
+	// redirectDelay delays a redirect from a follower to the leader, because the leader sends the client straight back
+	// if it runs an older release, or still considers the follower in sync.
 	redirectDelay = 100 * time.Millisecond
 	// tailBytes is how much a consumer at the end of the log can read without reserving memory, so that it never waits
 	// for other consumers to release memory.
@@ -136,8 +138,12 @@ func (b *Broker) ReadPartitions(ctx context.Context, reads []PartitionRead, minB
 		}
 	}
 	b.fillLeaderHints(ctx, hints)
+	redirected := false
 	for i := range reads {
-		b.redirectFromFormerReplica(&reads[i])
+		redirected = b.redirectFromFormerReplica(&reads[i]) || redirected
+	}
+	if redirected && bytes == 0 {
+		b.awaitChange(ctx, nil, min(wait, redirectDelay))
 	}
 }
 

@@ -34,13 +34,19 @@ func (p *readPass) mayLeadSoon(r *PartitionRead, err error) bool {
 		!p.Leads(r.ref.partition.Shard)
 }
 
-// redirectFromFormerReplica replaces an error with a redirect to the leader, if the client may be using this node as a
-// follower of a partition that has moved away. Older Java clients keep using a follower for five minutes after an error.
-func (b *Broker) redirectFromFormerReplica(r *PartitionRead) {
-	if !r.AnyReplica || r.LeaderID == "" || r.LeaderID == b.cfg.NodeID {
-		return
+// redirectFromFormerReplica replaces an error that names another leader with a redirect to it, if the client may be
+// using this node as a follower. It reports whether it did.
+//
+// An error does not bring such a client back, because the leader and its epoch stay the same when a replica is removed
+// or a node changes its zone. franz-go would keep using this node for 30 minutes, and older Java clients for five.
+func (b *Broker) redirectFromFormerReplica(r *PartitionRead) bool {
+	if r.LeaderID == "" || r.LeaderID == b.cfg.NodeID {
+		return false
 	}
-	if isMoved(r.Err) || reason.Of(r.Err).Reason == reason.NotLeader && r.ref.partition.MovedMs != 0 {
+	// A client that has the current epoch knows the leader, so it does not take this node for it.
+	usesFollower := r.AnyReplica || r.HasRack && r.CurrentEpoch == r.LeaderEpoch
+	if usesFollower {
 		r.ReadOutcome = ReadOutcome{Redirect: r.LeaderID, HighWatermark: -1, LastStable: -1, LogStart: r.LogStart}
 	}
+	return usesFollower
 }

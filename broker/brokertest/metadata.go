@@ -208,6 +208,13 @@ func (f *Replicas) Add(n uint32, l routing.Replica) {
 	f.replicas[n] = l
 }
 
+// Remove takes the replica of a shard from the node.
+func (f *Replicas) Remove(n uint32) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.replicas, n)
+}
+
 // SimulateRestart simulates a node that has just started and has no metadata until the next barrier.
 func (m *Metadata) SimulateRestart() {
 	m.mu.Lock()

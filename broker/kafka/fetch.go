@@ -24,7 +24,8 @@ const readCommitted = 1
 //
 // Deviations from Apache Kafka:
 //   - The replica id is ignored. Replicas do not use this protocol, so every request comes from a consumer.
-//   - A follower serves only clients in its own zone. A follower that is out of sync redirects them to the leader.
+//   - A follower serves only clients in its own zone. A follower that is out of sync redirects them to the leader,
+//     and so does a former follower. Kafka raises the leader epoch when it removes a replica.
 //   - A throttled response lists the partitions, without records. Kafka omits the partitions, which some clients treat
 //     as a protocol error.
 //   - OFFSET_OUT_OF_RANGE includes the high watermark and the log start offset.
@@ -105,7 +106,7 @@ func (c *requestContext) planReads(ctx context.Context, r *kmsg.FetchRequest, re
 				reads = append(reads, broker.PartitionRead{
 					Topic: name, TopicID: t.TopicID, Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: int(p.PartitionMaxBytes),
 					CurrentEpoch: p.CurrentLeaderEpoch, LastEpoch: p.LastFetchedEpoch, AnyReplica: inZone, PreferredNodes: zoneNodes,
-					Committed: r.IsolationLevel == readCommitted,
+					Committed: r.IsolationLevel == readCommitted, HasRack: r.Rack != "",
 				})
 				indexes = append(indexes, [2]int{len(res.Topics), j})
 			}

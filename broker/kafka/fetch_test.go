@@ -222,6 +222,34 @@ func TestStaleFollowerRedirectsConsumers(t *testing.T) {
 	}
 }
 
+// The leader epoch does not change when a node stops being a client's follower, so an error would not move the client.
+func TestFormerFollowerRedirectsConsumers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPipeFixture(t)
+		f.Shards[0].LeaderID = "n3/r"
+		f.Store(t, f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0], "a")
+		conn := f.connect(t, false)
+		fetch := func(rack string, epoch int32) []int32 {
+			r := fetchRequest("t", 0, 0)
+			r.Rack, r.MaxWaitMillis, r.Topics[0].Partitions[0].CurrentLeaderEpoch = rack, 500, epoch
+			p := fetchOne(t, conn, r)
+			return []int32{int32(p.ErrorCode), p.PreferredReadReplica}
+		}
+		served, redirected, rejected := []int32{0, -1}, []int32{0, 3}, []int32{int32(codeNotLeader), -1}
+		epoch := rackFetch(t, conn, "", 0).CurrentLeader.LeaderEpoch
+		require.Equal(t, served, fetch("z1", epoch))
+		require.Equal(t, redirected, fetch("previous-zone", epoch))
+		require.Equal(t, rejected, fetch("z2", epoch-1), "a client with an old epoch must learn the new leader")
+
+		f.Local.Remove(0)
+		started := time.Now()
+		require.Equal(t, redirected, fetch("z1", epoch))
+		require.Positive(t, time.Since(started), "a client that the leader sends back must not spin")
+		require.Equal(t, redirected, fetch("z1", -1))
+		require.Equal(t, rejected, fetch("", epoch))
+	})
+}
+
 // Like the leader, a follower returns the first batch even if it exceeds the request's limits.
 func TestFollowerReturnsOversizedFirstBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
