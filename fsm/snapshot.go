@@ -123,6 +123,7 @@ func (sw *snapshotWriter) header(v *View) {
 		NextPartitionId: v.nextPartition,
 		CreatedMs:       v.createdMs,
 		Index:           v.index,
+		BackupIndex:     v.backupIndex,
 		RecoveryId:      v.recoveryID,
 		RecoveredFrom:   v.recoveredFrom,
 		LastNodeNumber:  v.lastNodeNumber,

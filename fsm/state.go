@@ -107,6 +107,8 @@ func (m *mutation) apply(cmd *metav1.Command) (*Rejection, error) {
 		return m.changeSchemas(c.ChangeSchemas), nil
 	case *metav1.Command_SchemasSaved:
 		return m.schemasSaved(c.SchemasSaved), nil
+	case *metav1.Command_BeginBackup:
+		return m.beginBackup(), nil
 	case *metav1.Command_Batch:
 		return nil, m.batch(c.Batch)
 	default:

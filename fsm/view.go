@@ -15,6 +15,7 @@ import (
 // memory that later changes have replaced.
 type View struct {
 	index           uint64
+	backupIndex     uint64
 	clusterID       string
 	clusterName     string
 	objectStore     string

@@ -76,6 +76,7 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 	}
 	b.v = View{
 		index:           h.GetIndex(),
+		backupIndex:     h.GetBackupIndex(),
 		clusterID:       h.GetClusterId(),
 		clusterName:     h.GetClusterName(),
 		objectStore:     h.GetObjectStore(),

@@ -114,6 +114,7 @@ type Command struct {
 	//	*Command_ExpireTombstones
 	//	*Command_ChangeSchemas
 	//	*Command_SchemasSaved
+	//	*Command_BeginBackup
 	//	*Command_AlterGroupConfig
 	//	*Command_AddShard
 	//	*Command_SetShardState
@@ -389,6 +390,15 @@ func (x *Command) GetSchemasSaved() *SchemasSaved {
 	return nil
 }
 
+func (x *Command) GetBeginBackup() *BeginBackup {
+	if x != nil {
+		if x, ok := x.Command.(*Command_BeginBackup); ok {
+			return x.BeginBackup
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAlterGroupConfig() *AlterGroupConfig {
 	if x != nil {
 		if x, ok := x.Command.(*Command_AlterGroupConfig); ok {
@@ -565,6 +575,10 @@ type Command_SchemasSaved struct {
 	SchemasSaved *SchemasSaved `protobuf:"bytes,25,opt,name=schemas_saved,json=schemasSaved,proto3,oneof"`
 }
 
+type Command_BeginBackup struct {
+	BeginBackup *BeginBackup `protobuf:"bytes,29,opt,name=begin_backup,json=beginBackup,proto3,oneof"`
+}
+
 type Command_AlterGroupConfig struct {
 	AlterGroupConfig *AlterGroupConfig `protobuf:"bytes,30,opt,name=alter_group_config,json=alterGroupConfig,proto3,oneof"`
 }
@@ -646,6 +660,8 @@ func (*Command_ExpireTombstones) isCommand_Command() {}
 func (*Command_ChangeSchemas) isCommand_Command() {}
 
 func (*Command_SchemasSaved) isCommand_Command() {}
+
+func (*Command_BeginBackup) isCommand_Command() {}
 
 func (*Command_AlterGroupConfig) isCommand_Command() {}
 
@@ -2049,6 +2065,44 @@ func (x *ForgetObjects) GetObjects() []string {
 	return nil
 }
 
+// BeginBackup records that the leader has found no newer metadata in the bucket, and is about to write a metadata
+// backup. It requires feature level 13.
+type BeginBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginBackup) Reset() {
+	*x = BeginBackup{}
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginBackup) ProtoMessage() {}
+
+func (x *BeginBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginBackup.ProtoReflect.Descriptor instead.
+func (*BeginBackup) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
+}
+
 // AllocateProducerIDs reserves a block of producer IDs.
 type AllocateProducerIDs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2059,7 +2113,7 @@ type AllocateProducerIDs struct {
 
 func (x *AllocateProducerIDs) Reset() {
 	*x = AllocateProducerIDs{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2125,7 @@ func (x *AllocateProducerIDs) String() string {
 func (*AllocateProducerIDs) ProtoMessage() {}
 
 func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2138,7 @@ func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIDs.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIDs) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AllocateProducerIDs) GetCount() uint32 {
@@ -2108,7 +2162,7 @@ type AlterGroupConfig struct {
 
 func (x *AlterGroupConfig) Reset() {
 	*x = AlterGroupConfig{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2174,7 @@ func (x *AlterGroupConfig) String() string {
 func (*AlterGroupConfig) ProtoMessage() {}
 
 func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2187,7 @@ func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterGroupConfig.ProtoReflect.Descriptor instead.
 func (*AlterGroupConfig) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AlterGroupConfig) GetGroup() string {
@@ -2176,7 +2230,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2188,7 +2242,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2201,7 +2255,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -2244,7 +2298,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2256,7 +2310,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2269,7 +2323,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Result) GetRejection() *Rejection {
@@ -2349,7 +2403,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2415,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2428,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Rejection) GetReason() int32 {
@@ -2402,7 +2456,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xac\x13\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xf3\x13\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2432,7 +2486,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x0fnote_compaction\x18\x16 \x01(\v2#.streamhouse.meta.v1.NoteCompactionH\x00R\x0enoteCompaction\x12T\n" +
 	"\x11expire_tombstones\x18\x17 \x01(\v2%.streamhouse.meta.v1.ExpireTombstonesH\x00R\x10expireTombstones\x12K\n" +
 	"\x0echange_schemas\x18\x18 \x01(\v2\".streamhouse.meta.v1.ChangeSchemasH\x00R\rchangeSchemas\x12H\n" +
-	"\rschemas_saved\x18\x19 \x01(\v2!.streamhouse.meta.v1.SchemasSavedH\x00R\fschemasSaved\x12U\n" +
+	"\rschemas_saved\x18\x19 \x01(\v2!.streamhouse.meta.v1.SchemasSavedH\x00R\fschemasSaved\x12E\n" +
+	"\fbegin_backup\x18\x1d \x01(\v2 .streamhouse.meta.v1.BeginBackupH\x00R\vbeginBackup\x12U\n" +
 	"\x12alter_group_config\x18\x1e \x01(\v2%.streamhouse.meta.v1.AlterGroupConfigH\x00R\x10alterGroupConfig\x12<\n" +
 	"\tadd_shard\x18\x1f \x01(\v2\x1d.streamhouse.meta.v1.AddShardH\x00R\baddShard\x12L\n" +
 	"\x0fset_shard_state\x18  \x01(\v2\".streamhouse.meta.v1.SetShardStateH\x00R\rsetShardState\x12B\n" +
@@ -2566,7 +2621,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\aobjects\x18\x01 \x03(\tR\aobjects\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\")\n" +
 	"\rForgetObjects\x12\x18\n" +
-	"\aobjects\x18\x01 \x03(\tR\aobjects\"+\n" +
+	"\aobjects\x18\x01 \x03(\tR\aobjects\"\r\n" +
+	"\vBeginBackup\"+\n" +
 	"\x13AllocateProducerIDs\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"\xf8\x01\n" +
 	"\x10AlterGroupConfig\x12\x14\n" +
@@ -2616,7 +2672,7 @@ func file_streamhouse_meta_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(SegmentOutcome)(0),         // 0: streamhouse.meta.v1.SegmentOutcome
 	(*Command)(nil),             // 1: streamhouse.meta.v1.Command
@@ -2640,29 +2696,30 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*TrimPartition)(nil),       // 19: streamhouse.meta.v1.TrimPartition
 	(*DropObjects)(nil),         // 20: streamhouse.meta.v1.DropObjects
 	(*ForgetObjects)(nil),       // 21: streamhouse.meta.v1.ForgetObjects
-	(*AllocateProducerIDs)(nil), // 22: streamhouse.meta.v1.AllocateProducerIDs
-	(*AlterGroupConfig)(nil),    // 23: streamhouse.meta.v1.AlterGroupConfig
-	(*SetFeatureLevel)(nil),     // 24: streamhouse.meta.v1.SetFeatureLevel
-	(*Result)(nil),              // 25: streamhouse.meta.v1.Result
-	(*Rejection)(nil),           // 26: streamhouse.meta.v1.Rejection
-	nil,                         // 27: streamhouse.meta.v1.RegisterNode.ListenersEntry
-	nil,                         // 28: streamhouse.meta.v1.CreateTopic.ConfigEntry
-	nil,                         // 29: streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	nil,                         // 30: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	(*ChangeAccess)(nil),        // 31: streamhouse.meta.v1.ChangeAccess
-	(*ChangeSchemas)(nil),       // 32: streamhouse.meta.v1.ChangeSchemas
-	(*SchemasSaved)(nil),        // 33: streamhouse.meta.v1.SchemasSaved
-	(*AddShard)(nil),            // 34: streamhouse.meta.v1.AddShard
-	(*SetShardState)(nil),       // 35: streamhouse.meta.v1.SetShardState
-	(*SetScaling)(nil),          // 36: streamhouse.meta.v1.SetScaling
-	(*StartMove)(nil),           // 37: streamhouse.meta.v1.StartMove
-	(*FinishMove)(nil),          // 38: streamhouse.meta.v1.FinishMove
-	(*CancelMove)(nil),          // 39: streamhouse.meta.v1.CancelMove
-	(*PinPartitions)(nil),       // 40: streamhouse.meta.v1.PinPartitions
-	(NodeState)(0),              // 41: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 42: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 43: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 44: streamhouse.meta.v1.SegmentEntry
+	(*BeginBackup)(nil),         // 22: streamhouse.meta.v1.BeginBackup
+	(*AllocateProducerIDs)(nil), // 23: streamhouse.meta.v1.AllocateProducerIDs
+	(*AlterGroupConfig)(nil),    // 24: streamhouse.meta.v1.AlterGroupConfig
+	(*SetFeatureLevel)(nil),     // 25: streamhouse.meta.v1.SetFeatureLevel
+	(*Result)(nil),              // 26: streamhouse.meta.v1.Result
+	(*Rejection)(nil),           // 27: streamhouse.meta.v1.Rejection
+	nil,                         // 28: streamhouse.meta.v1.RegisterNode.ListenersEntry
+	nil,                         // 29: streamhouse.meta.v1.CreateTopic.ConfigEntry
+	nil,                         // 30: streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	nil,                         // 31: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	(*ChangeAccess)(nil),        // 32: streamhouse.meta.v1.ChangeAccess
+	(*ChangeSchemas)(nil),       // 33: streamhouse.meta.v1.ChangeSchemas
+	(*SchemasSaved)(nil),        // 34: streamhouse.meta.v1.SchemasSaved
+	(*AddShard)(nil),            // 35: streamhouse.meta.v1.AddShard
+	(*SetShardState)(nil),       // 36: streamhouse.meta.v1.SetShardState
+	(*SetScaling)(nil),          // 37: streamhouse.meta.v1.SetScaling
+	(*StartMove)(nil),           // 38: streamhouse.meta.v1.StartMove
+	(*FinishMove)(nil),          // 39: streamhouse.meta.v1.FinishMove
+	(*CancelMove)(nil),          // 40: streamhouse.meta.v1.CancelMove
+	(*PinPartitions)(nil),       // 41: streamhouse.meta.v1.PinPartitions
+	(NodeState)(0),              // 42: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 43: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 44: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 45: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -2680,46 +2737,47 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	19, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
 	20, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
 	21, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
-	22, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
-	24, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
+	23, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
+	25, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
 	15, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
-	31, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
+	32, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
 	2,  // 19: streamhouse.meta.v1.Command.batch:type_name -> streamhouse.meta.v1.Batch
 	16, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
 	17, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
 	18, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
-	32, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
-	33, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
-	23, // 25: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
-	34, // 26: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
-	35, // 27: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
-	36, // 28: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
-	37, // 29: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
-	38, // 30: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
-	39, // 31: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
-	40, // 32: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
-	1,  // 33: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	36, // 34: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	27, // 35: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	41, // 36: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	42, // 37: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	42, // 38: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	43, // 39: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	28, // 40: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	29, // 41: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	44, // 42: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	44, // 43: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	44, // 44: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	30, // 45: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	36, // 46: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	26, // 47: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 48: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	25, // 49: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	33, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
+	34, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
+	22, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
+	24, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
+	35, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
+	36, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
+	37, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
+	38, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
+	39, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
+	40, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
+	41, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
+	1,  // 34: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	37, // 35: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	28, // 36: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	42, // 37: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	43, // 38: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	43, // 39: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	44, // 40: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	29, // 41: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	30, // 42: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	45, // 43: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	45, // 44: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	45, // 45: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	31, // 46: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	37, // 47: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	27, // 48: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 49: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	26, // 50: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -2757,6 +2815,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_ExpireTombstones)(nil),
 		(*Command_ChangeSchemas)(nil),
 		(*Command_SchemasSaved)(nil),
+		(*Command_BeginBackup)(nil),
 		(*Command_AlterGroupConfig)(nil),
 		(*Command_AddShard)(nil),
 		(*Command_SetShardState)(nil),
@@ -2772,7 +2831,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_command_proto_rawDesc), len(file_streamhouse_meta_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -437,6 +437,8 @@ type SnapshotHeader struct {
 	SecurityModeUnknown bool `protobuf:"varint,15,opt,name=security_mode_unknown,json=securityModeUnknown,proto3" json:"security_mode_unknown,omitempty"`
 	// The scaling settings. They are absent if they are those of a cluster that an older release created.
 	Scaling *SetScaling `protobuf:"bytes,16,opt,name=scaling,proto3" json:"scaling,omitempty"`
+	// The log index of the last BeginBackup command in this recovery epoch, or 0 if there was none.
+	BackupIndex uint64 `protobuf:"varint,20,opt,name=backup_index,json=backupIndex,proto3" json:"backup_index,omitempty"`
 	// The next producer ID at the last deletion of a topic, or at the switch to feature level 13 if that came later.
 	FreshProducerId int64 `protobuf:"varint,17,opt,name=fresh_producer_id,json=freshProducerId,proto3" json:"fresh_producer_id,omitempty"`
 	// The highest first_producer_id among the placements that were evicted.
@@ -585,6 +587,13 @@ func (x *SnapshotHeader) GetScaling() *SetScaling {
 		return x.Scaling
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetBackupIndex() uint64 {
+	if x != nil {
+		return x.BackupIndex
+	}
+	return 0
 }
 
 func (x *SnapshotHeader) GetFreshProducerId() int64 {
@@ -1958,7 +1967,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\bdata_end\x18\x03 \x01(\x03R\adataEnd\x12\x1c\n" +
 	"\tabandoned\x18\x04 \x01(\bR\tabandonedB\x10\n" +
 	"\x0e_unstable_fromB\x0f\n" +
-	"\r_aborted_from\"\xcb\x05\n" +
+	"\r_aborted_from\"\xee\x05\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1979,7 +1988,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x11first_producer_id\x18\r \x01(\x03R\x0ffirstProducerId\x12(\n" +
 	"\x10last_node_number\x18\x0e \x01(\x05R\x0elastNodeNumber\x122\n" +
 	"\x15security_mode_unknown\x18\x0f \x01(\bR\x13securityModeUnknown\x129\n" +
-	"\ascaling\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\x12*\n" +
+	"\ascaling\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\x12!\n" +
+	"\fbackup_index\x18\x14 \x01(\x04R\vbackupIndex\x12*\n" +
 	"\x11fresh_producer_id\x18\x11 \x01(\x03R\x0ffreshProducerId\x129\n" +
 	"\x19evicted_first_producer_id\x18\x12 \x01(\x03R\x16evictedFirstProducerId\"\xd0\x06\n" +
 	"\fSnapshotItem\x123\n" +
