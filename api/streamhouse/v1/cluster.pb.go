@@ -502,8 +502,10 @@ type NodeReport struct {
 	DiskTotalBytes int64 `protobuf:"varint,8,opt,name=disk_total_bytes,json=diskTotalBytes,proto3" json:"disk_total_bytes,omitempty"`
 	DiskFreeBytes  int64 `protobuf:"varint,9,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	LogBytes       int64 `protobuf:"varint,10,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The usage of the limits of the shards that the node leads. Unused limits are omitted.
+	ShardLimits   []*ShardLimit `protobuf:"bytes,11,rep,name=shard_limits,json=shardLimits,proto3" json:"shard_limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -606,6 +608,83 @@ func (x *NodeReport) GetLogBytes() int64 {
 	return 0
 }
 
+func (x *NodeReport) GetShardLimits() []*ShardLimit {
+	if x != nil {
+		return x.ShardLimits
+	}
+	return nil
+}
+
+// ShardLimit is the usage of a limit on the consumer groups or transactions of a shard.
+type ShardLimit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// What the limit counts, such as "committed offsets".
+	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Used          int64  `protobuf:"varint,3,opt,name=used,proto3" json:"used,omitempty"`
+	Limit         int64  `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardLimit) Reset() {
+	*x = ShardLimit{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardLimit) ProtoMessage() {}
+
+func (x *ShardLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardLimit.ProtoReflect.Descriptor instead.
+func (*ShardLimit) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ShardLimit) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ShardLimit) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ShardLimit) GetUsed() int64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *ShardLimit) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // MergeReport describes the merges, purges and compaction in the shards that a node leads.
 type MergeReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -624,7 +703,7 @@ type MergeReport struct {
 
 func (x *MergeReport) Reset() {
 	*x = MergeReport{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -636,7 +715,7 @@ func (x *MergeReport) String() string {
 func (*MergeReport) ProtoMessage() {}
 
 func (x *MergeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -649,7 +728,7 @@ func (x *MergeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeReport.ProtoReflect.Descriptor instead.
 func (*MergeReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MergeReport) GetDisabled() bool {
@@ -695,7 +774,7 @@ type MergeFailure struct {
 
 func (x *MergeFailure) Reset() {
 	*x = MergeFailure{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +786,7 @@ func (x *MergeFailure) String() string {
 func (*MergeFailure) ProtoMessage() {}
 
 func (x *MergeFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +799,7 @@ func (x *MergeFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeFailure.ProtoReflect.Descriptor instead.
 func (*MergeFailure) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MergeFailure) GetShard() uint32 {
@@ -774,7 +853,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +865,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -799,7 +878,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ShardStatus) GetShard() uint32 {
@@ -873,7 +952,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +964,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +977,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReplicaStatus) GetReplicaId() string {
@@ -940,7 +1019,7 @@ type ListClusterEventsRequest struct {
 
 func (x *ListClusterEventsRequest) Reset() {
 	*x = ListClusterEventsRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1031,7 @@ func (x *ListClusterEventsRequest) String() string {
 func (*ListClusterEventsRequest) ProtoMessage() {}
 
 func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1044,7 @@ func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListClusterEventsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListClusterEventsRequest) GetLimit() int32 {
@@ -988,7 +1067,7 @@ type ListClusterEventsResponse struct {
 
 func (x *ListClusterEventsResponse) Reset() {
 	*x = ListClusterEventsResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1079,7 @@ func (x *ListClusterEventsResponse) String() string {
 func (*ListClusterEventsResponse) ProtoMessage() {}
 
 func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1092,7 @@ func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListClusterEventsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListClusterEventsResponse) GetEvents() []*ClusterEvent {
@@ -1051,7 +1130,7 @@ type ClusterEvent struct {
 
 func (x *ClusterEvent) Reset() {
 	*x = ClusterEvent{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1063,7 +1142,7 @@ func (x *ClusterEvent) String() string {
 func (*ClusterEvent) ProtoMessage() {}
 
 func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1076,7 +1155,7 @@ func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterEvent.ProtoReflect.Descriptor instead.
 func (*ClusterEvent) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterEvent) GetTimeMs() int64 {
@@ -1137,7 +1216,7 @@ type GetClusterStorageRequest struct {
 
 func (x *GetClusterStorageRequest) Reset() {
 	*x = GetClusterStorageRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1228,7 @@ func (x *GetClusterStorageRequest) String() string {
 func (*GetClusterStorageRequest) ProtoMessage() {}
 
 func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1241,7 @@ func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 // GetClusterStorageResponse describes the records in the object store. The responding node computes it from its metadata
@@ -1195,7 +1274,7 @@ type GetClusterStorageResponse struct {
 
 func (x *GetClusterStorageResponse) Reset() {
 	*x = GetClusterStorageResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1286,7 @@ func (x *GetClusterStorageResponse) String() string {
 func (*GetClusterStorageResponse) ProtoMessage() {}
 
 func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1299,7 @@ func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetClusterStorageResponse) GetTimeMs() int64 {
@@ -1312,7 +1391,7 @@ type ShardStorage struct {
 
 func (x *ShardStorage) Reset() {
 	*x = ShardStorage{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1403,7 @@ func (x *ShardStorage) String() string {
 func (*ShardStorage) ProtoMessage() {}
 
 func (x *ShardStorage) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1416,7 @@ func (x *ShardStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStorage.ProtoReflect.Descriptor instead.
 func (*ShardStorage) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ShardStorage) GetShard() uint32 {
@@ -1426,7 +1505,7 @@ type DueWork struct {
 
 func (x *DueWork) Reset() {
 	*x = DueWork{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1517,7 @@ func (x *DueWork) String() string {
 func (*DueWork) ProtoMessage() {}
 
 func (x *DueWork) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1530,7 @@ func (x *DueWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueWork.ProtoReflect.Descriptor instead.
 func (*DueWork) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DueWork) GetReason() string {
@@ -1485,7 +1564,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1576,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1589,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DrainNodeRequest) GetNodeId() string {
@@ -1529,7 +1608,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +1620,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +1633,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 // UndrainNodeRequest names the node to make active again.
@@ -1567,7 +1646,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1658,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1671,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UndrainNodeRequest) GetNodeId() string {
@@ -1611,7 +1690,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +1702,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +1715,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 // DecommissionNodeRequest names the node to remove.
@@ -1649,7 +1728,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1740,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1753,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DecommissionNodeRequest) GetNodeId() string {
@@ -1693,7 +1772,7 @@ type DecommissionNodeResponse struct {
 
 func (x *DecommissionNodeResponse) Reset() {
 	*x = DecommissionNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +1784,7 @@ func (x *DecommissionNodeResponse) String() string {
 func (*DecommissionNodeResponse) ProtoMessage() {}
 
 func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,7 +1797,7 @@ func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeResponse.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 // TransferLeaderRequest names a shard and the node that should lead it.
@@ -1732,7 +1811,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1823,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1836,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint32 {
@@ -1783,7 +1862,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1874,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1887,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 // HoldUpgradeRequest is the request for HoldUpgrade.
@@ -1822,7 +1901,7 @@ type HoldUpgradeRequest struct {
 
 func (x *HoldUpgradeRequest) Reset() {
 	*x = HoldUpgradeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1913,7 @@ func (x *HoldUpgradeRequest) String() string {
 func (*HoldUpgradeRequest) ProtoMessage() {}
 
 func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1926,7 @@ func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HoldUpgradeRequest) GetHold() bool {
@@ -1868,7 +1947,7 @@ type HoldUpgradeResponse struct {
 
 func (x *HoldUpgradeResponse) Reset() {
 	*x = HoldUpgradeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +1959,7 @@ func (x *HoldUpgradeResponse) String() string {
 func (*HoldUpgradeResponse) ProtoMessage() {}
 
 func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +1972,7 @@ func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HoldUpgradeResponse) GetFeatureLevel() uint32 {
@@ -1948,7 +2027,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\tlisteners\x18\r \x03(\v2).streamhouse.v1.NodeStatus.ListenersEntryR\tlisteners\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa8\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe7\x03\n" +
 	"\n" +
 	"NodeReport\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x125\n" +
@@ -1961,7 +2040,14 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x10disk_total_bytes\x18\b \x01(\x03R\x0ediskTotalBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x18\t \x01(\x03R\rdiskFreeBytes\x12\x1b\n" +
 	"\tlog_bytes\x18\n" +
-	" \x01(\x03R\blogBytes\"\xb0\x01\n" +
+	" \x01(\x03R\blogBytes\x12=\n" +
+	"\fshard_limits\x18\v \x03(\v2\x1a.streamhouse.v1.ShardLimitR\vshardLimits\"`\n" +
+	"\n" +
+	"ShardLimit\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04used\x18\x03 \x01(\x03R\x04used\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\x03R\x05limit\"\xb0\x01\n" +
 	"\vMergeReport\x12\x1a\n" +
 	"\bdisabled\x18\x01 \x01(\bR\bdisabled\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x128\n" +
@@ -2066,7 +2152,7 @@ func file_streamhouse_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                    // 0: streamhouse.v1.NodeState
 	(*GetClusterStatusRequest)(nil),   // 1: streamhouse.v1.GetClusterStatusRequest
@@ -2074,50 +2160,52 @@ var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(*Founding)(nil),                  // 3: streamhouse.v1.Founding
 	(*NodeStatus)(nil),                // 4: streamhouse.v1.NodeStatus
 	(*NodeReport)(nil),                // 5: streamhouse.v1.NodeReport
-	(*MergeReport)(nil),               // 6: streamhouse.v1.MergeReport
-	(*MergeFailure)(nil),              // 7: streamhouse.v1.MergeFailure
-	(*ShardStatus)(nil),               // 8: streamhouse.v1.ShardStatus
-	(*ReplicaStatus)(nil),             // 9: streamhouse.v1.ReplicaStatus
-	(*ListClusterEventsRequest)(nil),  // 10: streamhouse.v1.ListClusterEventsRequest
-	(*ListClusterEventsResponse)(nil), // 11: streamhouse.v1.ListClusterEventsResponse
-	(*ClusterEvent)(nil),              // 12: streamhouse.v1.ClusterEvent
-	(*GetClusterStorageRequest)(nil),  // 13: streamhouse.v1.GetClusterStorageRequest
-	(*GetClusterStorageResponse)(nil), // 14: streamhouse.v1.GetClusterStorageResponse
-	(*ShardStorage)(nil),              // 15: streamhouse.v1.ShardStorage
-	(*DueWork)(nil),                   // 16: streamhouse.v1.DueWork
-	(*DrainNodeRequest)(nil),          // 17: streamhouse.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),         // 18: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeRequest)(nil),        // 19: streamhouse.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),       // 20: streamhouse.v1.UndrainNodeResponse
-	(*DecommissionNodeRequest)(nil),   // 21: streamhouse.v1.DecommissionNodeRequest
-	(*DecommissionNodeResponse)(nil),  // 22: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderRequest)(nil),     // 23: streamhouse.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),    // 24: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeRequest)(nil),        // 25: streamhouse.v1.HoldUpgradeRequest
-	(*HoldUpgradeResponse)(nil),       // 26: streamhouse.v1.HoldUpgradeResponse
-	nil,                               // 27: streamhouse.v1.NodeStatus.ListenersEntry
-	(ErrorReason)(0),                  // 28: streamhouse.v1.ErrorReason
+	(*ShardLimit)(nil),                // 6: streamhouse.v1.ShardLimit
+	(*MergeReport)(nil),               // 7: streamhouse.v1.MergeReport
+	(*MergeFailure)(nil),              // 8: streamhouse.v1.MergeFailure
+	(*ShardStatus)(nil),               // 9: streamhouse.v1.ShardStatus
+	(*ReplicaStatus)(nil),             // 10: streamhouse.v1.ReplicaStatus
+	(*ListClusterEventsRequest)(nil),  // 11: streamhouse.v1.ListClusterEventsRequest
+	(*ListClusterEventsResponse)(nil), // 12: streamhouse.v1.ListClusterEventsResponse
+	(*ClusterEvent)(nil),              // 13: streamhouse.v1.ClusterEvent
+	(*GetClusterStorageRequest)(nil),  // 14: streamhouse.v1.GetClusterStorageRequest
+	(*GetClusterStorageResponse)(nil), // 15: streamhouse.v1.GetClusterStorageResponse
+	(*ShardStorage)(nil),              // 16: streamhouse.v1.ShardStorage
+	(*DueWork)(nil),                   // 17: streamhouse.v1.DueWork
+	(*DrainNodeRequest)(nil),          // 18: streamhouse.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),         // 19: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeRequest)(nil),        // 20: streamhouse.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),       // 21: streamhouse.v1.UndrainNodeResponse
+	(*DecommissionNodeRequest)(nil),   // 22: streamhouse.v1.DecommissionNodeRequest
+	(*DecommissionNodeResponse)(nil),  // 23: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderRequest)(nil),     // 24: streamhouse.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),    // 25: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeRequest)(nil),        // 26: streamhouse.v1.HoldUpgradeRequest
+	(*HoldUpgradeResponse)(nil),       // 27: streamhouse.v1.HoldUpgradeResponse
+	nil,                               // 28: streamhouse.v1.NodeStatus.ListenersEntry
+	(ErrorReason)(0),                  // 29: streamhouse.v1.ErrorReason
 }
 var file_streamhouse_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.v1.GetClusterStatusResponse.nodes:type_name -> streamhouse.v1.NodeStatus
-	8,  // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
+	9,  // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
 	3,  // 2: streamhouse.v1.GetClusterStatusResponse.founding:type_name -> streamhouse.v1.Founding
 	0,  // 3: streamhouse.v1.NodeStatus.state:type_name -> streamhouse.v1.NodeState
 	5,  // 4: streamhouse.v1.NodeStatus.report:type_name -> streamhouse.v1.NodeReport
-	27, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
-	28, // 6: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
-	6,  // 7: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
-	7,  // 8: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
-	9,  // 9: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
-	12, // 10: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
-	15, // 11: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
-	16, // 12: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
-	7,  // 13: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	28, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
+	29, // 6: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
+	7,  // 7: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
+	6,  // 8: streamhouse.v1.NodeReport.shard_limits:type_name -> streamhouse.v1.ShardLimit
+	8,  // 9: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
+	10, // 10: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
+	13, // 11: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
+	16, // 12: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
+	17, // 13: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
+	8,  // 14: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_cluster_proto_init() }
@@ -2132,7 +2220,7 @@ func file_streamhouse_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_cluster_proto_rawDesc), len(file_streamhouse_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

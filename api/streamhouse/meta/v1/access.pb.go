@@ -150,7 +150,10 @@ type PutUser struct {
 	Admin    *bool                  `protobuf:"varint,2,opt,name=admin,proto3,oneof" json:"admin,omitempty"`
 	Disabled *bool                  `protobuf:"varint,3,opt,name=disabled,proto3,oneof" json:"disabled,omitempty"`
 	// If the user does not exist, it is created with this creation time. If the time is 0, the user must already exist.
-	CreatedMs     int64 `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	CreatedMs int64 `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	// If not 0, the change is rejected if the user exists and was not created with this random number, by which a retry is
+	// recognized. It requires feature level 13.
+	CreationId    uint64 `protobuf:"fixed64,5,opt,name=creation_id,json=creationId,proto3" json:"creation_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -209,6 +212,13 @@ func (x *PutUser) GetDisabled() bool {
 func (x *PutUser) GetCreatedMs() int64 {
 	if x != nil {
 		return x.CreatedMs
+	}
+	return 0
+}
+
+func (x *PutUser) GetCreationId() uint64 {
+	if x != nil {
+		return x.CreationId
 	}
 	return 0
 }
@@ -560,13 +570,15 @@ const file_streamhouse_meta_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"set_quotas\x18\t \x03(\v2\x1a.streamhouse.meta.v1.QuotaR\tsetQuotas\x12\x12\n" +
 	"\x04mode\x18\n" +
-	" \x01(\tR\x04mode\"\x8f\x01\n" +
+	" \x01(\tR\x04mode\"\xb0\x01\n" +
 	"\aPutUser\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05admin\x18\x02 \x01(\bH\x00R\x05admin\x88\x01\x01\x12\x1f\n" +
 	"\bdisabled\x18\x03 \x01(\bH\x01R\bdisabled\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x04 \x01(\x03R\tcreatedMsB\b\n" +
+	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12\x1f\n" +
+	"\vcreation_id\x18\x05 \x01(\x06R\n" +
+	"creationIdB\b\n" +
 	"\x06_adminB\v\n" +
 	"\t_disabled\"\xaf\x01\n" +
 	"\tScramKeys\x12\x12\n" +

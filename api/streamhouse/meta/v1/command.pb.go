@@ -956,7 +956,9 @@ type SetNodeState struct {
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	State  NodeState              `protobuf:"varint,2,opt,name=state,proto3,enum=streamhouse.meta.v1.NodeState" json:"state,omitempty"`
 	// If set, the command is rejected unless the cluster is shrinking. Requires feature level 12.
-	ForShrink     bool `protobuf:"varint,3,opt,name=for_shrink,json=forShrink,proto3" json:"for_shrink,omitempty"`
+	ForShrink bool `protobuf:"varint,3,opt,name=for_shrink,json=forShrink,proto3" json:"for_shrink,omitempty"`
+	// The nodes that the proposer considers down. From feature level 13, they do not count as able to take over replicas.
+	DownNodes     []string `protobuf:"bytes,4,rep,name=down_nodes,json=downNodes,proto3" json:"down_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1010,6 +1012,13 @@ func (x *SetNodeState) GetForShrink() bool {
 		return x.ForShrink
 	}
 	return false
+}
+
+func (x *SetNodeState) GetDownNodes() []string {
+	if x != nil {
+		return x.DownNodes
+	}
+	return nil
 }
 
 // RemoveNode removes a node that holds no replicas.
@@ -1330,8 +1339,11 @@ type AlterTopic struct {
 	Partitions uint32 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// If true, compaction starts for a topic that had the compact policy before feature level 9. It requires that level.
 	EnableCompaction bool `protobuf:"varint,5,opt,name=enable_compaction,json=enableCompaction,proto3" json:"enable_compaction,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// If not 0, the command is rejected unless the topic's settings have this checksum, or the command does not change
+	// them. It is ignored below feature level 13.
+	ConfigChecksum uint64 `protobuf:"fixed64,6,opt,name=config_checksum,json=configChecksum,proto3" json:"config_checksum,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AlterTopic) Reset() {
@@ -1397,6 +1409,13 @@ func (x *AlterTopic) GetEnableCompaction() bool {
 		return x.EnableCompaction
 	}
 	return false
+}
+
+func (x *AlterTopic) GetConfigChecksum() uint64 {
+	if x != nil {
+		return x.ConfigChecksum
+	}
+	return 0
 }
 
 // DeleteTopic deletes a topic.
@@ -2155,9 +2174,12 @@ type AlterGroupConfig struct {
 	SetConfig   map[string]string      `protobuf:"bytes,2,rep,name=set_config,json=setConfig,proto3" json:"set_config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	UnsetConfig []string               `protobuf:"bytes,3,rep,name=unset_config,json=unsetConfig,proto3" json:"unset_config,omitempty"`
 	// If true, all settings that are not in set_config are removed.
-	Replace       bool `protobuf:"varint,4,opt,name=replace,proto3" json:"replace,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Replace bool `protobuf:"varint,4,opt,name=replace,proto3" json:"replace,omitempty"`
+	// If not 0, the command is rejected unless the group's settings have this checksum, or the command does not change
+	// them. It is ignored below feature level 13.
+	ConfigChecksum uint64 `protobuf:"fixed64,5,opt,name=config_checksum,json=configChecksum,proto3" json:"config_checksum,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AlterGroupConfig) Reset() {
@@ -2216,6 +2238,13 @@ func (x *AlterGroupConfig) GetReplace() bool {
 		return x.Replace
 	}
 	return false
+}
+
+func (x *AlterGroupConfig) GetConfigChecksum() uint64 {
+	if x != nil {
+		return x.ConfigChecksum
+	}
+	return 0
 }
 
 // SetFeatureLevel switches the cluster to a feature level.
@@ -2528,12 +2557,14 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\tlisteners\x18\v \x03(\v20.streamhouse.meta.v1.RegisterNode.ListenersEntryR\tlisteners\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"|\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x01\n" +
 	"\fSetNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.streamhouse.meta.v1.NodeStateR\x05state\x12\x1d\n" +
 	"\n" +
-	"for_shrink\x18\x03 \x01(\bR\tforShrink\"G\n" +
+	"for_shrink\x18\x03 \x01(\bR\tforShrink\x12\x1d\n" +
+	"\n" +
+	"down_nodes\x18\x04 \x03(\tR\tdownNodes\"G\n" +
 	"\n" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -2560,7 +2591,7 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x02\n" +
 	"\n" +
 	"AlterTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12M\n" +
@@ -2570,7 +2601,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x04 \x01(\rR\n" +
 	"partitions\x12+\n" +
-	"\x11enable_compaction\x18\x05 \x01(\bR\x10enableCompaction\x1a<\n" +
+	"\x11enable_compaction\x18\x05 \x01(\bR\x10enableCompaction\x12'\n" +
+	"\x0fconfig_checksum\x18\x06 \x01(\x06R\x0econfigChecksum\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
@@ -2624,13 +2656,14 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\aobjects\x18\x01 \x03(\tR\aobjects\"\r\n" +
 	"\vBeginBackup\"+\n" +
 	"\x13AllocateProducerIDs\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count\"\xf8\x01\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"\xa1\x02\n" +
 	"\x10AlterGroupConfig\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12S\n" +
 	"\n" +
 	"set_config\x18\x02 \x03(\v24.streamhouse.meta.v1.AlterGroupConfig.SetConfigEntryR\tsetConfig\x12!\n" +
 	"\funset_config\x18\x03 \x03(\tR\vunsetConfig\x12\x18\n" +
-	"\areplace\x18\x04 \x01(\bR\areplace\x1a<\n" +
+	"\areplace\x18\x04 \x01(\bR\areplace\x12'\n" +
+	"\x0fconfig_checksum\x18\x05 \x01(\x06R\x0econfigChecksum\x1a<\n" +
 	"\x0eSetConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"b\n" +

@@ -34,6 +34,7 @@ type GroupCommand struct {
 	//	*GroupCommand_Forget
 	//	*GroupCommand_Commit
 	//	*GroupCommand_Expire
+	//	*GroupCommand_NativeCommit
 	Command isGroupCommand_Command `protobuf_oneof:"command"`
 	// If true, the group and its offsets expire by Kafka's rules. It is set only together with classic, and only at
 	// feature level 8 or above.
@@ -151,6 +152,15 @@ func (x *GroupCommand) GetExpire() *GroupExpire {
 	return nil
 }
 
+func (x *GroupCommand) GetNativeCommit() *GroupNativeCommit {
+	if x != nil {
+		if x, ok := x.Command.(*GroupCommand_NativeCommit); ok {
+			return x.NativeCommit
+		}
+	}
+	return nil
+}
+
 func (x *GroupCommand) GetKafkaRules() bool {
 	if x != nil {
 		return x.KafkaRules
@@ -201,6 +211,11 @@ type GroupCommand_Expire struct {
 	Expire *GroupExpire `protobuf:"bytes,8,opt,name=expire,proto3,oneof"`
 }
 
+type GroupCommand_NativeCommit struct {
+	// Stores the offsets of a gRPC or HTTP client in a shard that is above its limit. Requires feature level 13.
+	NativeCommit *GroupNativeCommit `protobuf:"bytes,11,opt,name=native_commit,json=nativeCommit,proto3,oneof"`
+}
+
 func (*GroupCommand_Heartbeat) isGroupCommand_Command() {}
 
 func (*GroupCommand_Leave) isGroupCommand_Command() {}
@@ -215,16 +230,20 @@ func (*GroupCommand_Commit) isGroupCommand_Command() {}
 
 func (*GroupCommand_Expire) isGroupCommand_Command() {}
 
+func (*GroupCommand_NativeCommit) isGroupCommand_Command() {}
+
 // GroupKafkaCommit atomically stores the offsets of a Kafka client.
 type GroupKafkaCommit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set only for a member of the consumer protocol (KIP-848). The coordinator validates classic members before it
 	// proposes the entry.
-	MemberId      string              `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	MemberEpoch   int32               `protobuf:"varint,2,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
-	Offsets       []*GroupKafkaOffset `protobuf:"bytes,3,rep,name=offsets,proto3" json:"offsets,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MemberId    string              `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	MemberEpoch int32               `protobuf:"varint,2,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
+	Offsets     []*GroupKafkaOffset `protobuf:"bytes,3,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	// If true, the shard's limit on offsets applies only if the commit adds a partition. Requires feature level 13.
+	LimitGrowthOnly bool `protobuf:"varint,4,opt,name=limit_growth_only,json=limitGrowthOnly,proto3" json:"limit_growth_only,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GroupKafkaCommit) Reset() {
@@ -278,6 +297,66 @@ func (x *GroupKafkaCommit) GetOffsets() []*GroupKafkaOffset {
 	return nil
 }
 
+func (x *GroupKafkaCommit) GetLimitGrowthOnly() bool {
+	if x != nil {
+		return x.LimitGrowthOnly
+	}
+	return false
+}
+
+// GroupNativeCommit wraps a commit entry, to which the shard's limit on offsets applies only if it adds a partition.
+type GroupNativeCommit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Body          []byte                 `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupNativeCommit) Reset() {
+	*x = GroupNativeCommit{}
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupNativeCommit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupNativeCommit) ProtoMessage() {}
+
+func (x *GroupNativeCommit) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupNativeCommit.ProtoReflect.Descriptor instead.
+func (*GroupNativeCommit) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *GroupNativeCommit) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *GroupNativeCommit) GetBody() []byte {
+	if x != nil {
+		return x.Body
+	}
+	return nil
+}
+
 // GroupKafkaOffset is one offset committed by a Kafka client.
 type GroupKafkaOffset struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -296,7 +375,7 @@ type GroupKafkaOffset struct {
 
 func (x *GroupKafkaOffset) Reset() {
 	*x = GroupKafkaOffset{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +387,7 @@ func (x *GroupKafkaOffset) String() string {
 func (*GroupKafkaOffset) ProtoMessage() {}
 
 func (x *GroupKafkaOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[2]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +400,7 @@ func (x *GroupKafkaOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupKafkaOffset.ProtoReflect.Descriptor instead.
 func (*GroupKafkaOffset) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *GroupKafkaOffset) GetPartitionId() uint64 {
@@ -377,7 +456,7 @@ type GroupExpire struct {
 
 func (x *GroupExpire) Reset() {
 	*x = GroupExpire{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -389,7 +468,7 @@ func (x *GroupExpire) String() string {
 func (*GroupExpire) ProtoMessage() {}
 
 func (x *GroupExpire) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,7 +481,7 @@ func (x *GroupExpire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupExpire.ProtoReflect.Descriptor instead.
 func (*GroupExpire) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupExpire) GetPartitionIds() []uint64 {
@@ -450,7 +529,7 @@ type GroupForget struct {
 
 func (x *GroupForget) Reset() {
 	*x = GroupForget{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -462,7 +541,7 @@ func (x *GroupForget) String() string {
 func (*GroupForget) ProtoMessage() {}
 
 func (x *GroupForget) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -475,7 +554,7 @@ func (x *GroupForget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupForget.ProtoReflect.Descriptor instead.
 func (*GroupForget) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GroupForget) GetPartitionIds() []uint64 {
@@ -500,7 +579,7 @@ type ClassicGroup struct {
 
 func (x *ClassicGroup) Reset() {
 	*x = ClassicGroup{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -512,7 +591,7 @@ func (x *ClassicGroup) String() string {
 func (*ClassicGroup) ProtoMessage() {}
 
 func (x *ClassicGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -525,7 +604,7 @@ func (x *ClassicGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicGroup.ProtoReflect.Descriptor instead.
 func (*ClassicGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ClassicGroup) GetGeneration() int32 {
@@ -581,7 +660,7 @@ type ClassicMember struct {
 
 func (x *ClassicMember) Reset() {
 	*x = ClassicMember{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +672,7 @@ func (x *ClassicMember) String() string {
 func (*ClassicMember) ProtoMessage() {}
 
 func (x *ClassicMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,7 +685,7 @@ func (x *ClassicMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicMember.ProtoReflect.Descriptor instead.
 func (*ClassicMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ClassicMember) GetMemberId() string {
@@ -677,7 +756,7 @@ type ClassicProtocol struct {
 
 func (x *ClassicProtocol) Reset() {
 	*x = ClassicProtocol{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -689,7 +768,7 @@ func (x *ClassicProtocol) String() string {
 func (*ClassicProtocol) ProtoMessage() {}
 
 func (x *ClassicProtocol) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -702,7 +781,7 @@ func (x *ClassicProtocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicProtocol.ProtoReflect.Descriptor instead.
 func (*ClassicProtocol) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClassicProtocol) GetName() string {
@@ -736,7 +815,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +827,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +840,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GroupHeartbeat) GetMember() *GroupMemberSpec {
@@ -824,7 +903,7 @@ type GroupMemberSpec struct {
 
 func (x *GroupMemberSpec) Reset() {
 	*x = GroupMemberSpec{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +915,7 @@ func (x *GroupMemberSpec) String() string {
 func (*GroupMemberSpec) ProtoMessage() {}
 
 func (x *GroupMemberSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +928,7 @@ func (x *GroupMemberSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMemberSpec.ProtoReflect.Descriptor instead.
 func (*GroupMemberSpec) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GroupMemberSpec) GetMemberId() string {
@@ -947,7 +1026,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1038,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1051,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -1003,7 +1082,7 @@ type GroupLeave struct {
 
 func (x *GroupLeave) Reset() {
 	*x = GroupLeave{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1094,7 @@ func (x *GroupLeave) String() string {
 func (*GroupLeave) ProtoMessage() {}
 
 func (x *GroupLeave) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1107,7 @@ func (x *GroupLeave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLeave.ProtoReflect.Descriptor instead.
 func (*GroupLeave) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GroupLeave) GetMemberId() string {
@@ -1063,7 +1142,7 @@ type GroupDelete struct {
 
 func (x *GroupDelete) Reset() {
 	*x = GroupDelete{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1154,7 @@ func (x *GroupDelete) String() string {
 func (*GroupDelete) ProtoMessage() {}
 
 func (x *GroupDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1167,7 @@ func (x *GroupDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupDelete.ProtoReflect.Descriptor instead.
 func (*GroupDelete) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupDelete) GetUnchangedSinceMs() int64 {
@@ -1121,7 +1200,7 @@ type ShardGroup struct {
 
 func (x *ShardGroup) Reset() {
 	*x = ShardGroup{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1212,7 @@ func (x *ShardGroup) String() string {
 func (*ShardGroup) ProtoMessage() {}
 
 func (x *ShardGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1225,7 @@ func (x *ShardGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroup.ProtoReflect.Descriptor instead.
 func (*ShardGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ShardGroup) GetGroup() string {
@@ -1234,7 +1313,7 @@ type ShardGroupMember struct {
 
 func (x *ShardGroupMember) Reset() {
 	*x = ShardGroupMember{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1325,7 @@ func (x *ShardGroupMember) String() string {
 func (*ShardGroupMember) ProtoMessage() {}
 
 func (x *ShardGroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1338,7 @@ func (x *ShardGroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroupMember.ProtoReflect.Descriptor instead.
 func (*ShardGroupMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ShardGroupMember) GetSpec() *GroupMemberSpec {
@@ -1336,7 +1415,7 @@ var File_streamhouse_meta_v1_group_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\"\xab\x04\n" +
+	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\"\xfa\x04\n" +
 	"\fGroupCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12C\n" +
 	"\theartbeat\x18\x02 \x01(\v2#.streamhouse.meta.v1.GroupHeartbeatH\x00R\theartbeat\x127\n" +
@@ -1345,16 +1424,21 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\aclassic\x18\x05 \x01(\v2!.streamhouse.meta.v1.ClassicGroupH\x00R\aclassic\x12:\n" +
 	"\x06forget\x18\x06 \x01(\v2 .streamhouse.meta.v1.GroupForgetH\x00R\x06forget\x12?\n" +
 	"\x06commit\x18\a \x01(\v2%.streamhouse.meta.v1.GroupKafkaCommitH\x00R\x06commit\x12:\n" +
-	"\x06expire\x18\b \x01(\v2 .streamhouse.meta.v1.GroupExpireH\x00R\x06expire\x12\x1f\n" +
+	"\x06expire\x18\b \x01(\v2 .streamhouse.meta.v1.GroupExpireH\x00R\x06expire\x12M\n" +
+	"\rnative_commit\x18\v \x01(\v2&.streamhouse.meta.v1.GroupNativeCommitH\x00R\fnativeCommit\x12\x1f\n" +
 	"\vkafka_rules\x18\t \x01(\bR\n" +
 	"kafkaRules\x12'\n" +
 	"\x0fdiscard_pending\x18\n" +
 	" \x01(\bR\x0ediscardPendingB\t\n" +
-	"\acommand\"\x93\x01\n" +
+	"\acommand\"\xbf\x01\n" +
 	"\x10GroupKafkaCommit\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12!\n" +
 	"\fmember_epoch\x18\x02 \x01(\x05R\vmemberEpoch\x12?\n" +
-	"\aoffsets\x18\x03 \x03(\v2%.streamhouse.meta.v1.GroupKafkaOffsetR\aoffsets\"\xab\x01\n" +
+	"\aoffsets\x18\x03 \x03(\v2%.streamhouse.meta.v1.GroupKafkaOffsetR\aoffsets\x12*\n" +
+	"\x11limit_growth_only\x18\x04 \x01(\bR\x0flimitGrowthOnly\";\n" +
+	"\x11GroupNativeCommit\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
+	"\x04body\x18\x02 \x01(\fR\x04body\"\xab\x01\n" +
 	"\x10GroupKafkaOffset\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
@@ -1468,46 +1552,48 @@ func file_streamhouse_meta_v1_group_proto_rawDescGZIP() []byte {
 	return file_streamhouse_meta_v1_group_proto_rawDescData
 }
 
-var file_streamhouse_meta_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_streamhouse_meta_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_streamhouse_meta_v1_group_proto_goTypes = []any{
-	(*GroupCommand)(nil),     // 0: streamhouse.meta.v1.GroupCommand
-	(*GroupKafkaCommit)(nil), // 1: streamhouse.meta.v1.GroupKafkaCommit
-	(*GroupKafkaOffset)(nil), // 2: streamhouse.meta.v1.GroupKafkaOffset
-	(*GroupExpire)(nil),      // 3: streamhouse.meta.v1.GroupExpire
-	(*GroupForget)(nil),      // 4: streamhouse.meta.v1.GroupForget
-	(*ClassicGroup)(nil),     // 5: streamhouse.meta.v1.ClassicGroup
-	(*ClassicMember)(nil),    // 6: streamhouse.meta.v1.ClassicMember
-	(*ClassicProtocol)(nil),  // 7: streamhouse.meta.v1.ClassicProtocol
-	(*GroupHeartbeat)(nil),   // 8: streamhouse.meta.v1.GroupHeartbeat
-	(*GroupMemberSpec)(nil),  // 9: streamhouse.meta.v1.GroupMemberSpec
-	(*GroupTopic)(nil),       // 10: streamhouse.meta.v1.GroupTopic
-	(*GroupLeave)(nil),       // 11: streamhouse.meta.v1.GroupLeave
-	(*GroupDelete)(nil),      // 12: streamhouse.meta.v1.GroupDelete
-	(*ShardGroup)(nil),       // 13: streamhouse.meta.v1.ShardGroup
-	(*ShardGroupMember)(nil), // 14: streamhouse.meta.v1.ShardGroupMember
+	(*GroupCommand)(nil),      // 0: streamhouse.meta.v1.GroupCommand
+	(*GroupKafkaCommit)(nil),  // 1: streamhouse.meta.v1.GroupKafkaCommit
+	(*GroupNativeCommit)(nil), // 2: streamhouse.meta.v1.GroupNativeCommit
+	(*GroupKafkaOffset)(nil),  // 3: streamhouse.meta.v1.GroupKafkaOffset
+	(*GroupExpire)(nil),       // 4: streamhouse.meta.v1.GroupExpire
+	(*GroupForget)(nil),       // 5: streamhouse.meta.v1.GroupForget
+	(*ClassicGroup)(nil),      // 6: streamhouse.meta.v1.ClassicGroup
+	(*ClassicMember)(nil),     // 7: streamhouse.meta.v1.ClassicMember
+	(*ClassicProtocol)(nil),   // 8: streamhouse.meta.v1.ClassicProtocol
+	(*GroupHeartbeat)(nil),    // 9: streamhouse.meta.v1.GroupHeartbeat
+	(*GroupMemberSpec)(nil),   // 10: streamhouse.meta.v1.GroupMemberSpec
+	(*GroupTopic)(nil),        // 11: streamhouse.meta.v1.GroupTopic
+	(*GroupLeave)(nil),        // 12: streamhouse.meta.v1.GroupLeave
+	(*GroupDelete)(nil),       // 13: streamhouse.meta.v1.GroupDelete
+	(*ShardGroup)(nil),        // 14: streamhouse.meta.v1.ShardGroup
+	(*ShardGroupMember)(nil),  // 15: streamhouse.meta.v1.ShardGroupMember
 }
 var file_streamhouse_meta_v1_group_proto_depIdxs = []int32{
-	8,  // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
-	11, // 1: streamhouse.meta.v1.GroupCommand.leave:type_name -> streamhouse.meta.v1.GroupLeave
-	12, // 2: streamhouse.meta.v1.GroupCommand.delete:type_name -> streamhouse.meta.v1.GroupDelete
-	5,  // 3: streamhouse.meta.v1.GroupCommand.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	4,  // 4: streamhouse.meta.v1.GroupCommand.forget:type_name -> streamhouse.meta.v1.GroupForget
+	9,  // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
+	12, // 1: streamhouse.meta.v1.GroupCommand.leave:type_name -> streamhouse.meta.v1.GroupLeave
+	13, // 2: streamhouse.meta.v1.GroupCommand.delete:type_name -> streamhouse.meta.v1.GroupDelete
+	6,  // 3: streamhouse.meta.v1.GroupCommand.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	5,  // 4: streamhouse.meta.v1.GroupCommand.forget:type_name -> streamhouse.meta.v1.GroupForget
 	1,  // 5: streamhouse.meta.v1.GroupCommand.commit:type_name -> streamhouse.meta.v1.GroupKafkaCommit
-	3,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
-	2,  // 7: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
-	6,  // 8: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
-	7,  // 9: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
-	9,  // 10: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	10, // 11: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	10, // 12: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	14, // 13: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
-	5,  // 14: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	9,  // 15: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	4,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
+	2,  // 7: streamhouse.meta.v1.GroupCommand.native_commit:type_name -> streamhouse.meta.v1.GroupNativeCommit
+	3,  // 8: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	7,  // 9: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
+	8,  // 10: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
+	10, // 11: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	11, // 12: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	11, // 13: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	15, // 14: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
+	6,  // 15: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	10, // 16: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_group_proto_init() }
@@ -1523,6 +1609,7 @@ func file_streamhouse_meta_v1_group_proto_init() {
 		(*GroupCommand_Forget)(nil),
 		(*GroupCommand_Commit)(nil),
 		(*GroupCommand_Expire)(nil),
+		(*GroupCommand_NativeCommit)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1530,7 +1617,7 @@ func file_streamhouse_meta_v1_group_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_group_proto_rawDesc), len(file_streamhouse_meta_v1_group_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -985,7 +985,10 @@ type ShardMove struct {
 	Slots        []uint32               `protobuf:"varint,4,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	Runs         []*ShardMoveRun        `protobuf:"bytes,5,rep,name=runs,proto3" json:"runs,omitempty"`
 	// A part of the source's state, which has the format of a shard snapshot.
-	State         *ShardMoveState `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
+	State *ShardMoveState `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`
+	// How much the partitions and slots use of each limit of a shard, by the limit's name. The destination's leader checks
+	// it before it logs the entry, and Apply ignores it.
+	Usage         map[string]int64 `protobuf:"bytes,7,rep,name=usage,proto3" json:"usage,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1058,6 +1061,13 @@ func (x *ShardMove) GetRuns() []*ShardMoveRun {
 func (x *ShardMove) GetState() *ShardMoveState {
 	if x != nil {
 		return x.State
+	}
+	return nil
+}
+
+func (x *ShardMove) GetUsage() map[string]int64 {
+	if x != nil {
+		return x.Usage
 	}
 	return nil
 }
@@ -1463,14 +1473,19 @@ const file_streamhouse_meta_v1_move_proto_rawDesc = "" +
 	"\x05state\x18\x03 \x01(\x0e2\x1e.streamhouse.meta.v1.MoveStateR\x05state\x12\x1b\n" +
 	"\tclosed_ms\x18\x04 \x01(\x03R\bclosedMs\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12!\n" +
-	"\fcopied_bytes\x18\x06 \x01(\x03R\vcopiedBytes\"\xfe\x01\n" +
+	"\fcopied_bytes\x18\x06 \x01(\x03R\vcopiedBytes\"\xf9\x02\n" +
 	"\tShardMove\x12\x12\n" +
 	"\x04move\x18\x01 \x01(\x04R\x04move\x120\n" +
 	"\x02op\x18\x02 \x01(\x0e2 .streamhouse.meta.v1.ShardMoveOpR\x02op\x12#\n" +
 	"\rpartition_ids\x18\x03 \x03(\x04R\fpartitionIds\x12\x14\n" +
 	"\x05slots\x18\x04 \x03(\rR\x05slots\x125\n" +
 	"\x04runs\x18\x05 \x03(\v2!.streamhouse.meta.v1.ShardMoveRunR\x04runs\x129\n" +
-	"\x05state\x18\x06 \x01(\v2#.streamhouse.meta.v1.ShardMoveStateR\x05state\"\x93\x01\n" +
+	"\x05state\x18\x06 \x01(\v2#.streamhouse.meta.v1.ShardMoveStateR\x05state\x12?\n" +
+	"\x05usage\x18\a \x03(\v2).streamhouse.meta.v1.ShardMove.UsageEntryR\x05usage\x1a8\n" +
+	"\n" +
+	"UsageEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x93\x01\n" +
 	"\fShardMoveRun\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vbase_offset\x18\x02 \x01(\x03R\n" +
@@ -1545,7 +1560,7 @@ func file_streamhouse_meta_v1_move_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_move_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_streamhouse_meta_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_streamhouse_meta_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_streamhouse_meta_v1_move_proto_goTypes = []any{
 	(ShardState)(0),        // 0: streamhouse.meta.v1.ShardState
 	(BalanceMode)(0),       // 1: streamhouse.meta.v1.BalanceMode
@@ -1568,6 +1583,7 @@ var file_streamhouse_meta_v1_move_proto_goTypes = []any{
 	(*ShardCustody)(nil),   // 18: streamhouse.meta.v1.ShardCustody
 	(*ShardSlot)(nil),      // 19: streamhouse.meta.v1.ShardSlot
 	(*ShardTransfer)(nil),  // 20: streamhouse.meta.v1.ShardTransfer
+	nil,                    // 21: streamhouse.meta.v1.ShardMove.UsageEntry
 }
 var file_streamhouse_meta_v1_move_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.meta.v1.SetShardState.state:type_name -> streamhouse.meta.v1.ShardState
@@ -1579,14 +1595,15 @@ var file_streamhouse_meta_v1_move_proto_depIdxs = []int32{
 	4,  // 6: streamhouse.meta.v1.ShardMove.op:type_name -> streamhouse.meta.v1.ShardMoveOp
 	16, // 7: streamhouse.meta.v1.ShardMove.runs:type_name -> streamhouse.meta.v1.ShardMoveRun
 	17, // 8: streamhouse.meta.v1.ShardMove.state:type_name -> streamhouse.meta.v1.ShardMoveState
-	5,  // 9: streamhouse.meta.v1.ShardCustody.phase:type_name -> streamhouse.meta.v1.ShardPhase
-	18, // 10: streamhouse.meta.v1.ShardSlot.custody:type_name -> streamhouse.meta.v1.ShardCustody
-	17, // 11: streamhouse.meta.v1.ShardTransfer.state:type_name -> streamhouse.meta.v1.ShardMoveState
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	21, // 9: streamhouse.meta.v1.ShardMove.usage:type_name -> streamhouse.meta.v1.ShardMove.UsageEntry
+	5,  // 10: streamhouse.meta.v1.ShardCustody.phase:type_name -> streamhouse.meta.v1.ShardPhase
+	18, // 11: streamhouse.meta.v1.ShardSlot.custody:type_name -> streamhouse.meta.v1.ShardCustody
+	17, // 12: streamhouse.meta.v1.ShardTransfer.state:type_name -> streamhouse.meta.v1.ShardMoveState
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_move_proto_init() }
@@ -1601,7 +1618,7 @@ func file_streamhouse_meta_v1_move_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_move_proto_rawDesc), len(file_streamhouse_meta_v1_move_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
