@@ -26,6 +26,9 @@ type Command struct {
 	// KafkaExpiry may be set together with Classic. It makes the group and its offsets expire by Kafka's rule; see
 	// expiry.go.
 	KafkaExpiry bool
+	// DiscardPending may be set together with Delete or DeleteOffsets. It extends the deletion to the offsets of
+	// undecided transactions, which would otherwise restore what was deleted when they commit.
+	DiscardPending bool
 }
 
 // Leave is the command that removes a member from its group; see Group.Leave.
@@ -42,7 +45,7 @@ type Delete struct{ UnchangedSinceMs int64 }
 
 // Encode returns the command in the format used in the log and between nodes.
 func (c *Command) Encode() ([]byte, error) {
-	out := &metav1.GroupCommand{Group: c.Group, KafkaRules: c.KafkaExpiry}
+	out := &metav1.GroupCommand{Group: c.Group, KafkaRules: c.KafkaExpiry, DiscardPending: c.DiscardPending}
 	switch {
 	case c.Heartbeat != nil:
 		h := c.Heartbeat
@@ -74,7 +77,7 @@ func DecodeCommand(data []byte) (Command, error) {
 	if err := proto.Unmarshal(data, in); err != nil {
 		return Command{}, reason.Invalid("command", "failed to decode: %s", err)
 	}
-	c := Command{Group: in.GetGroup(), KafkaExpiry: in.GetKafkaRules()}
+	c := Command{Group: in.GetGroup(), KafkaExpiry: in.GetKafkaRules(), DiscardPending: in.GetDiscardPending()}
 	switch cmd := in.GetCommand().(type) {
 	case *metav1.GroupCommand_Heartbeat:
 		h := cmd.Heartbeat

@@ -108,6 +108,7 @@ func (c *Coordinator) RunGroup(ctx context.Context, cmd Command) (Result, error)
 		return Result{}, err
 	}
 	if cmd.Heartbeat == nil {
+		cmd.DiscardPending = cmd.Delete != nil && cmd.Delete.UnchangedSinceMs == 0 && c.discardsPending()
 		return c.propose(ctx, cmd)
 	}
 	h := *cmd.Heartbeat

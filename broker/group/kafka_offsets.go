@@ -143,13 +143,18 @@ func (c *Coordinator) Subscriptions(ctx context.Context, name string) (subscribe
 	if err != nil {
 		return nil, err
 	}
-	if len(found) == 0 {
+	if len(found) > 0 {
+		return found[0].subscribes(), nil
+	}
+	var pending bool
+	c.log.Read(func(r *Registry) { pending = len(r.Unstable(name)) > 0 })
+	if !pending || !c.discardsPending() {
 		return nil, ErrNoGroup
 	}
-	return found[0].subscribes(), nil
+	return func(string) bool { return false }, nil
 }
 
-// DeleteOffsets deletes committed offsets of a group.
+// DeleteOffsets deletes committed and pending offsets of a group.
 func (c *Coordinator) DeleteOffsets(ctx context.Context, name string, ids []uint64) error {
 	if err := c.ready(name); err != nil || len(ids) == 0 {
 		return err
@@ -157,6 +162,6 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, name string, ids []uint
 	if c.view().FeatureLevel() < fsm.FeatureLevelClassicGroups {
 		return ErrFeatureLevel
 	}
-	_, err := c.propose(ctx, Command{Group: name, DeleteOffsets: ids})
+	_, err := c.propose(ctx, Command{Group: name, DeleteOffsets: ids, DiscardPending: c.discardsPending()})
 	return err
 }

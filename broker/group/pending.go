@@ -9,6 +9,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/group/classic"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // PendingCommit holds the offsets that a Kafka client commits within a transaction. They take effect when the marker of
@@ -153,6 +154,33 @@ func (r *Registry) EndPending(timeMs int64, name string, ref txn.Ref, commit boo
 	if r.pending[name] = others; len(others) == 0 {
 		delete(r.pending, name)
 	}
+}
+
+// deleteWithPending deletes an empty group with its committed and pending offsets. As in Kafka, a group that has only
+// pending offsets can be deleted too.
+func (r *Registry) deleteWithPending(name string) error {
+	unstable := r.Unstable(name)
+	if r.Has(name) || len(unstable) == 0 {
+		if err := r.delete(name, 0); err != nil {
+			return err
+		}
+	}
+	r.removePending(r.pending[name], unstable)
+	return nil
+}
+
+// discardPending removes partitions from the pending commits of a group.
+func (r *Registry) discardPending(name string, ids []uint64) {
+	partitions := make(map[uint64]bool, len(ids))
+	for _, id := range ids {
+		partitions[id] = true
+	}
+	r.removePending(r.pending[name], partitions)
+}
+
+// discardsPending reports whether every replica supports Command.DiscardPending.
+func (c *Coordinator) discardsPending() bool {
+	return c.view().FeatureLevel() >= fsm.FeatureLevelSafeguards
 }
 
 // removePending removes partitions from pending commits.

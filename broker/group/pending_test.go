@@ -7,6 +7,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/group/classic"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 func noneDropped(uint64) bool { return false }
@@ -85,4 +86,57 @@ func TestPendingOffsetsAreValidatedInLogOrder(t *testing.T) {
 	require.NoError(t, add("m", 2))
 	require.NoError(t, add("joined", 3), "the generation is stored only with its assignment")
 	require.NoError(t, add("", 0), "clients before KIP-447 name no member")
+}
+
+func TestDeletionDiscardsPendingOffsets(t *testing.T) {
+	deleteGroup := func(f *kafkaFixture) error {
+		_, err := f.RunGroup(t.Context(), Command{Group: "g", Delete: &Delete{}})
+		return err
+	}
+	deleteOffset := func(f *kafkaFixture) error {
+		if _, err := f.Subscriptions(t.Context(), "g"); err != nil {
+			return err
+		}
+		return f.DeleteOffsets(t.Context(), "g", []uint64{1})
+	}
+	both := map[uint64]int64{1: 70, 2: 80}
+	for name, c := range map[string]struct {
+		remove                        func(*kafkaFixture) error
+		onlyPending, member, oldLevel bool
+		err                           error
+		want                          map[uint64]int64
+	}{
+		"group":                  {remove: deleteGroup, want: map[uint64]int64{}},
+		"group without commits":  {remove: deleteGroup, onlyPending: true, want: map[uint64]int64{}},
+		"group with a member":    {remove: deleteGroup, member: true, err: ErrNotEmpty, want: both},
+		"group at an old level":  {remove: deleteGroup, oldLevel: true, want: both},
+		"offset":                 {remove: deleteOffset, want: map[uint64]int64{2: 80}},
+		"offset without commits": {remove: deleteOffset, onlyPending: true, want: map[uint64]int64{2: 80}},
+		"offset at an old level": {remove: deleteOffset, oldLevel: true, want: both},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newKafkaFixture(t, fsm.FeatureLevelSafeguards-1)
+			if !c.oldLevel {
+				f.setLevel(fsm.FeatureLevelSafeguards)
+			}
+			if !c.onlyPending {
+				require.NoError(t, f.commitAs("", -1, Offset{PartitionID: 1, Offset: 3, Kafka: true}))
+			}
+			if c.member {
+				_, err := f.registry.Apply(1, Command{Group: "g", Classic: &classic.State{Generation: 1, Members: []classic.Member{{ID: "m"}}}})
+				require.NoError(t, err)
+			}
+			require.NoError(t, f.registry.AddPending(1, pendingCommit("a", 1, 70), noneDropped))
+			require.NoError(t, f.registry.AddPending(1, pendingCommit("b", 2, 80), noneDropped))
+			require.ErrorIs(t, c.remove(f), c.err)
+
+			r := restoreRegistry(t, f.registry.Items())
+			require.Len(t, r.Unstable("g"), len(c.want))
+			r.EndPending(2, "g", txn.Ref{ID: "a"}, true)
+			r.EndPending(2, "g", txn.Ref{ID: "b"}, true)
+			require.Equal(t, c.want, storedOffsets(r))
+			require.Equal(t, len(c.want) > 0, r.Has("g"))
+			require.Zero(t, r.pendingOffsets)
+		})
+	}
 }

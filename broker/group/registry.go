@@ -138,7 +138,12 @@ func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
 		return Result{}, nil
 	case c.DeleteOffsets != nil:
 		r.deleteOffsets(c.Group, c.DeleteOffsets)
+		if c.DiscardPending {
+			r.discardPending(c.Group, c.DeleteOffsets)
+		}
 		return Result{}, nil
+	case c.DiscardPending:
+		return Result{}, r.deleteWithPending(c.Group)
 	default:
 		return Result{}, r.delete(c.Group, c.Delete.UnchangedSinceMs)
 	}
