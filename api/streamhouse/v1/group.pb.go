@@ -1177,7 +1177,8 @@ type GroupPartition struct {
 	// The text that was committed with the offset.
 	Metadata       string `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	LogStartOffset int64  `protobuf:"varint,5,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	HighWatermark  int64  `protobuf:"varint,6,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	// The offset after the last record that is committed or not transactional.
+	HighWatermark int64 `protobuf:"varint,6,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// The number of records between the committed offset and the high watermark. It is counted from the log start offset
 	// if that is higher or no offset is committed.
 	Lag int64 `protobuf:"varint,7,opt,name=lag,proto3" json:"lag,omitempty"`
@@ -1185,7 +1186,10 @@ type GroupPartition struct {
 	MemberId string `protobuf:"bytes,8,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// The age of the oldest unread record in seconds, or 0 if there is none. It is absent if the age is unknown, and in
 	// the responses of older releases.
-	LagSeconds    *float64 `protobuf:"fixed64,9,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`
+	LagSeconds *float64 `protobuf:"fixed64,9,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`
+	// The offset of the next record or transaction marker. It is absent if the partition's leader did not report it in
+	// time, and in the responses of older releases.
+	LogEndOffset  *int64 `protobuf:"varint,10,opt,name=log_end_offset,json=logEndOffset,proto3,oneof" json:"log_end_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1279,6 +1283,13 @@ func (x *GroupPartition) GetMemberId() string {
 func (x *GroupPartition) GetLagSeconds() float64 {
 	if x != nil && x.LagSeconds != nil {
 		return *x.LagSeconds
+	}
+	return 0
+}
+
+func (x *GroupPartition) GetLogEndOffset() int64 {
+	if x != nil && x.LogEndOffset != nil {
+		return *x.LogEndOffset
 	}
 	return 0
 }
@@ -1451,7 +1462,7 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\x06topics\x18\x06 \x03(\tR\x06topics\x12;\n" +
 	"\bassigned\x18\a \x03(\v2\x1f.streamhouse.v1.TopicPartitionsR\bassigned\x12;\n" +
 	"\brevoking\x18\b \x03(\v2\x1f.streamhouse.v1.TopicPartitionsR\brevoking\x12\x12\n" +
-	"\x04away\x18\t \x01(\bR\x04away\"\xc1\x02\n" +
+	"\x04away\x18\t \x01(\bR\x04away\"\xff\x02\n" +
 	"\x0eGroupPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12)\n" +
@@ -1462,8 +1473,11 @@ const file_streamhouse_v1_group_proto_rawDesc = "" +
 	"\x03lag\x18\a \x01(\x03R\x03lag\x12\x1b\n" +
 	"\tmember_id\x18\b \x01(\tR\bmemberId\x12$\n" +
 	"\vlag_seconds\x18\t \x01(\x01H\x00R\n" +
-	"lagSeconds\x88\x01\x01B\x0e\n" +
-	"\f_lag_seconds\"*\n" +
+	"lagSeconds\x88\x01\x01\x12)\n" +
+	"\x0elog_end_offset\x18\n" +
+	" \x01(\x03H\x01R\flogEndOffset\x88\x01\x01B\x0e\n" +
+	"\f_lag_secondsB\x11\n" +
+	"\x0f_log_end_offset\"*\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x15\n" +
 	"\x13DeleteGroupResponse*u\n" +
