@@ -6,17 +6,13 @@ import (
 	"encoding/binary"
 	"strconv"
 
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-const (
-	maxIdempotencyKeyBytes = 256
-	// firstKeyedProducerID is the lowest producer id that is derived from an idempotency key. The ids that InitProducer
-	// allocates are far below it.
-	firstKeyedProducerID = 1 << 62
-)
+const maxIdempotencyKeyBytes = 256
 
 // Condition makes a Write conditional. The write must consist of Records for one partition.
 type Condition struct {
@@ -84,7 +80,7 @@ func (c *Condition) keyedProducerID(records []record.Record) int64 {
 			field(header.Value)
 		}
 	}
-	return firstKeyedProducerID | int64(binary.BigEndian.Uint64(h.Sum(nil))>>2) //nolint:gosec // 62 bits fit
+	return shard.FirstKeyedProducerID | int64(binary.BigEndian.Uint64(h.Sum(nil))>>2) //nolint:gosec // 62 bits fit
 }
 
 // conflictError returns the error for a batch whose condition did not hold.

@@ -106,7 +106,7 @@ func TestKeyedProducerIDIdentifiesOneWrite(t *testing.T) {
 		id("k", 1, record.Record{Value: v, Headers: []record.Header{{Key: "h"}}}), id("k", 1, record.Record{Value: v, Headers: []record.Header{{Key: "h", Value: v}}}),
 	} {
 		require.False(t, seen[got], "write %d", i)
-		require.GreaterOrEqual(t, got, int64(firstKeyedProducerID))
+		require.GreaterOrEqual(t, got, int64(shard.FirstKeyedProducerID))
 		seen[got] = true
 	}
 }

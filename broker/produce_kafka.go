@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -39,11 +40,31 @@ func (b *Broker) planKafkaBatch(ctx context.Context, planned *plannedWrite, ref 
 	if c.AppendTime {
 		normalized.SetAppendTime(nowMs)
 	}
+	if planned.rules == shard.TrackedRules && b.mayHaveWrittenElsewhere(ctx, ref, normalized) {
+		planned.rules = shard.KafkaRules
+	}
 	planned.addBatch(ref, normalized, stats)
 	if c.ConditionalAppend {
 		planned.batches[len(planned.batches)-1].batch.ExpectedOffset, err = expectedBaseOffset(normalized)
 	}
 	return err
+}
+
+// mayHaveWrittenElsewhere reports whether the batches before this one may have been stored where the partition cannot know
+// of them: before a recovery or an upgrade, in a deleted topic with the same name, or in another cluster.
+func (b *Broker) mayHaveWrittenElsewhere(ctx context.Context, ref partitionRef, batch record.Batch) bool {
+	id, view := batch.ProducerID(), b.meta.View()
+	switch {
+	case batch.BaseSequence() == 0:
+		return false
+	case id < view.NextProducerID():
+		return id < max(view.FirstProducerID(), ref.topic.FirstProducerID)
+	}
+	// Either another cluster has allocated the id, or this node's metadata lags. Only a first batch is worth a barrier.
+	if local, ok := b.router.Local(ref.partition.Shard); !ok || local.HasProducer(ref.partition.ID, id) {
+		return false
+	}
+	return b.meta.Barrier(ctx) == nil && id >= b.meta.View().NextProducerID()
 }
 
 // kafkaBatchTooLarge returns an error that names the setting to raise.

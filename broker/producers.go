@@ -4,16 +4,26 @@ import (
 	"context"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// producerIDBlockSize is how many producer ids a node allocates from the metadata group at a time.
-const producerIDBlockSize = 1000
+const (
+	// producerIDBlockSize is how many producer ids a node allocates from the metadata group at a time.
+	producerIDBlockSize = 1000
+	// maxBlockAge is far below the time after which producers expire, so a new id is above all expired ones.
+	maxBlockAge = time.Hour
+	// renewTimeout limits the wait for a new block while the old one has ids left. After a failure, the old block is used
+	// for renewBackoff, so that producers can start while the metadata group is unavailable.
+	renewTimeout = time.Second
+	renewBackoff = 10 * time.Second
+)
 
 // producerIDs hands out ids from the block that this node has allocated. The rest of the block is discarded when the
-// node stops.
+// node stops. It is also discarded once it is stale, because a producer with an old id is allowed to start above sequence 0,
+// and can then lose its first batch.
 type producerIDs struct {
 	// allocating is held while a block is allocated. It is a channel rather than a mutex so that a waiter can be
 	// canceled.
@@ -22,25 +32,45 @@ type producerIDs struct {
 	mu   sync.Mutex
 	next int64 // guarded by mu
 	end  int64 // guarded by mu; first id after the block
+	// allocatedAt is when the block was allocated, and failedAt is when a renewal last failed. Both are guarded by mu.
+	allocatedAt, failedAt time.Time
 }
 
-func (p *producerIDs) pop() (int64, bool) {
+// pop returns the next id, unless the block is used up or should be renewed. Ids below fresh are stale.
+func (p *producerIDs) pop(fresh int64) (int64, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.next == 0 {
 		p.next++ // skip 0, because a request with id 0 asks for a new id
 	}
-	if p.next >= p.end {
+	stale := p.next < fresh || time.Since(p.allocatedAt) > maxBlockAge
+	if p.next >= p.end || stale && time.Since(p.failedAt) > renewBackoff {
 		return 0, false
 	}
 	p.next++
 	return p.next - 1, true
 }
 
-func (p *producerIDs) set(first, count int64) {
+// renew replaces the block. It returns an error only if no ids are left. The caller must hold allocating.
+func (p *producerIDs) renew(ctx context.Context, allocate func(context.Context, uint32) (int64, error)) error {
+	p.mu.Lock()
+	hasIDs := p.next < p.end
+	p.mu.Unlock()
+	if hasIDs {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), renewTimeout) // a canceled request must not start the backoff
+		defer cancel()
+	}
+	first, err := allocate(ctx, producerIDBlockSize)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.next, p.end = first, first+count
+	switch {
+	case err == nil:
+		p.next, p.end, p.allocatedAt, p.failedAt = first, first+producerIDBlockSize, time.Now(), time.Time{}
+	case hasIDs:
+		p.failedAt, err = time.Now(), nil
+	}
+	return err
 }
 
 // InitProducer returns a new producer id with epoch 0. If id identifies an existing producer, it returns that id with
@@ -83,9 +113,9 @@ func (b *Broker) checkAllocated(ctx context.Context, id int64) error {
 }
 
 func (b *Broker) newProducerID(ctx context.Context) (int64, error) {
-	p := &b.ids
+	p, fresh := &b.ids, b.meta.View().FreshProducerID()
 	for {
-		if id, ok := p.pop(); ok {
+		if id, ok := p.pop(fresh); ok {
 			return id, nil
 		}
 		select {
@@ -93,13 +123,10 @@ func (b *Broker) newProducerID(ctx context.Context) (int64, error) {
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
-		id, ok := p.pop() // another request may have allocated a block in the meantime
+		id, ok := p.pop(fresh) // another request may have allocated a block in the meantime
 		var err error
 		if !ok {
-			var first int64
-			if first, err = b.cfg.Commands.AllocateProducerIDs(ctx, producerIDBlockSize); err == nil {
-				p.set(first, producerIDBlockSize)
-			}
+			err = p.renew(ctx, b.cfg.Commands.AllocateProducerIDs)
 		}
 		<-p.allocating
 		if ok || err != nil {

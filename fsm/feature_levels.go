@@ -98,6 +98,9 @@ func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {
 	if m.featureLevel < FeatureLevelMoves && level >= FeatureLevelMoves {
 		m.scaling = m.scaling.with(c.GetScaling())
 	}
+	if m.featureLevel < FeatureLevelSafeguards && level >= FeatureLevelSafeguards {
+		m.exemptExistingProducers()
+	}
 	m.featureLevel = level
 	m.numberNodes()
 	return nil

@@ -35,6 +35,8 @@ type placement struct {
 	shards []home
 	// sequence orders placements by the time of the deletion.
 	sequence uint64
+	// firstProducerID is the next producer id at the deletion, or 0 if that was below FeatureLevelSafeguards.
+	firstProducerID int64
 }
 
 // placements holds the placements of the most recently deleted topics. A copy is independent of the original.
@@ -43,6 +45,8 @@ type placements struct {
 	bySequence *immutable.SortedMap[uint64, *placement]
 	next       uint64
 	partitions int
+	// evictedProducerID is the highest firstProducerID of an evicted placement. Any new topic may have had such a placement.
+	evictedProducerID int64
 }
 
 func newPlacements() placements {
@@ -62,18 +66,19 @@ func (ps *placements) shards(topic string) []home {
 
 // add records the shards of a deleted topic. If an earlier topic of that name had more partitions, the shards of the
 // extra partitions are retained.
-func (ps *placements) add(topic string, shards []home) {
+func (ps *placements) add(topic string, shards []home, firstProducerID int64) {
 	if earlier := ps.shards(topic); len(earlier) > len(shards) {
 		shards = append(shards, earlier[len(shards):]...)
 	}
 	ps.remove(topic)
-	p := &placement{topic: topic, shards: shards, sequence: ps.next}
+	p := &placement{topic: topic, shards: shards, sequence: ps.next, firstProducerID: firstProducerID}
 	ps.byTopic, ps.bySequence = ps.byTopic.Set(topic, p), ps.bySequence.Set(p.sequence, p)
 	ps.next++
 	ps.partitions += len(shards)
 	for ps.byTopic.Len() > maxPlacements || ps.partitions > maxPlacementPartitions {
 		_, oldest, _ := ps.bySequence.Iterator().Next()
 		ps.remove(oldest.topic)
+		ps.evictedProducerID = max(ps.evictedProducerID, oldest.firstProducerID)
 	}
 }
 
@@ -96,7 +101,7 @@ func (ps *placements) all() iter.Seq[*placement] {
 }
 
 func (p *placement) item() *metav1.PlacementItem {
-	item := &metav1.PlacementItem{Topic: p.topic}
+	item := &metav1.PlacementItem{Topic: p.topic, FirstProducerId: p.firstProducerID}
 	hasOffsets := slices.ContainsFunc(p.shards, func(h home) bool { return h.epochOffset != 0 })
 	for _, h := range p.shards {
 		item.Shards = append(item.Shards, h.shard)
@@ -114,7 +119,7 @@ func (ps *placements) restore(item *metav1.PlacementItem) {
 			homes[i].epochOffset = item.GetEpochOffsets()[i]
 		}
 	}
-	ps.add(item.GetTopic(), homes)
+	ps.add(item.GetTopic(), homes, item.GetFirstProducerId())
 }
 
 // inherit returns the home of a partition whose predecessor had the given one. fallback is the shard to use if that of

@@ -47,16 +47,17 @@ func TestPlacementsRequireFeatureLevel(t *testing.T) {
 func TestOldestPlacementsAreEvicted(t *testing.T) {
 	ps := newPlacements()
 	for i := range maxPlacementPartitions/MaxPartitions + 1 {
-		ps.add(fmt.Sprint("large-", i), make([]home, MaxPartitions))
+		ps.add(fmt.Sprint("large-", i), make([]home, MaxPartitions), 0)
 	}
 	require.Nil(t, ps.shards("large-0"))
 	require.Len(t, ps.shards("large-1"), MaxPartitions)
 	for i := range maxPlacements + 1 {
-		ps.add(fmt.Sprint("small-", i), []home{{shard: 1}})
+		ps.add(fmt.Sprint("small-", i), []home{{shard: 1}}, int64(70+i))
 	}
 	require.Nil(t, ps.shards("small-0"))
 	require.Len(t, ps.shards("small-1"), 1)
 	require.Equal(t, maxPlacements, ps.partitions)
+	require.EqualValues(t, 70, (&View{placements: ps}).firstProducerIDOf("small-0"))
 }
 
 func TestLeaderEpochDoesNotOverflow(t *testing.T) {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"math"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -19,4 +20,27 @@ func (m *mutation) allocateProducerIDs(c *metav1.AllocateProducerIDs) *Rejection
 	m.result.FirstProducerId = m.nextProducerID
 	m.nextProducerID += n
 	return nil
+}
+
+// FreshProducerID returns the lowest producer id that was allocated after the last deletion of a topic, and after the switch
+// to FeatureLevelSafeguards. No Topic.FirstProducerID is higher, so new producers should get at least this id.
+func (v *View) FreshProducerID() int64 { return v.freshProducerID }
+
+// exemptExistingProducers runs at the switch to FeatureLevelSafeguards. The shards have not recorded which states they
+// removed until now, so every existing producer may have lost its state in every existing topic.
+func (m *mutation) exemptExistingProducers() {
+	m.freshProducerID = m.nextProducerID
+	for known := range m.Topics() {
+		t := *known
+		t.FirstProducerID = m.nextProducerID
+		m.setTopic(&t)
+	}
+}
+
+// firstProducerIDOf returns the FirstProducerID for a new topic.
+func (v *View) firstProducerIDOf(name string) int64 {
+	if p, ok := v.placements.byTopic.Get(name); ok {
+		return cmp.Or(p.firstProducerID, v.freshProducerID)
+	}
+	return v.placements.evictedProducerID
 }

@@ -61,6 +61,6 @@ func (rb *rebuild) skipMissedMoves(b *viewBuilder) {
 		for i := range homes {
 			homes[i].epochOffset = raise(homes[i].epochOffset)
 		}
-		b.placements.add(p.topic, homes)
+		b.placements.add(p.topic, homes, p.firstProducerID)
 	}
 }

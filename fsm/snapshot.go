@@ -130,6 +130,9 @@ func (sw *snapshotWriter) header(v *View) {
 
 		SecurityModeUnknown: v.securityModeUnknown,
 		Scaling:             v.scaling.proto(),
+
+		FreshProducerId:        v.freshProducerID,
+		EvictedFirstProducerId: v.placements.evictedProducerID,
 	})
 }
 
@@ -175,7 +178,7 @@ func (sw *snapshotWriter) topics(v *View) {
 	for t := range v.Topics() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Topic{Topic: &metav1.TopicItem{
 			Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, PartitionIds: t.PartitionIDs,
-			CompactionHeld: t.CompactionHeld,
+			CompactionHeld: t.CompactionHeld, FirstProducerId: t.FirstProducerID,
 		}}})
 		for _, id := range t.PartitionIDs {
 			if sw.err != nil {

@@ -48,6 +48,7 @@ func (m *mutation) createTopic(c *metav1.CreateTopic) *Rejection {
 		return invalid("config", "%v", err)
 	}
 	t := &Topic{Name: c.GetName(), UUID: uuid, Config: maps.Clone(c.GetConfig()), CreatedMs: c.GetTimeMs()}
+	t.FirstProducerID = m.firstProducerIDOf(t.Name)
 	if r := m.addPartitions(t, int(c.GetPartitions())); r != nil {
 		return r
 	}
@@ -159,8 +160,11 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 		m.releaseSegments(p.Segments, c.GetTimeMs())
 		m.partitions = m.partitions.Delete(id)
 	}
+	if m.featureLevel >= FeatureLevelSafeguards {
+		m.freshProducerID = m.nextProducerID
+	}
 	if m.featureLevel >= FeatureLevelKafkaRules {
-		m.placements.add(t.Name, homes)
+		m.placements.add(t.Name, homes, m.freshProducerID)
 	}
 	m.pruneMoves(c.GetTimeMs())
 	m.journal.topics.add(m.index, t.Name)

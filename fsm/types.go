@@ -66,6 +66,9 @@ type Topic struct {
 	// CompactionHeld is set if the topic had the compact policy before FeatureLevelMerges, until an operator enables its
 	// compaction.
 	CompactionHeld bool
+	// FirstProducerID is the lowest producer id whose whole history the partitions know. A producer with a lower id may have
+	// written to a deleted topic with the same name, or may have expired below FeatureLevelSafeguards.
+	FirstProducerID int64
 }
 
 // NumPartitions returns how many partitions the topic has.

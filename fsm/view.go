@@ -22,6 +22,7 @@ type View struct {
 	createdMs       int64
 	featureLevel    uint32
 	firstProducerID int64
+	freshProducerID int64
 	nextProducerID  int64
 	nextPartition   uint64
 	recoveryID      string

@@ -83,6 +83,7 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 		createdMs:       h.GetCreatedMs(),
 		featureLevel:    h.GetFeatureLevel(),
 		firstProducerID: h.GetFirstProducerId(),
+		freshProducerID: h.GetFreshProducerId(),
 		nextProducerID:  h.GetNextProducerId(),
 		nextPartition:   h.GetNextPartitionId(),
 		recoveryID:      h.GetRecoveryId(),
@@ -93,6 +94,7 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 		layout:              newLayout(h.GetShards()),
 		scaling:             Scaling{}.with(h.GetScaling()),
 	}
+	b.placements.evictedProducerID = h.GetEvictedFirstProducerId()
 	if h.GetShards() > 0 {
 		b.v.shards = make([]*Shard, h.GetShards())
 	}
@@ -190,7 +192,7 @@ func (b *viewBuilder) topic(t *metav1.TopicItem) error {
 	}
 	topic := &Topic{
 		Name: t.GetName(), UUID: uuid, Config: t.GetConfig(), CreatedMs: t.GetCreatedMs(), PartitionIDs: t.GetPartitionIds(),
-		CompactionHeld: t.GetCompactionHeld(),
+		CompactionHeld: t.GetCompactionHeld(), FirstProducerID: t.GetFirstProducerId(),
 	}
 	b.topics.Set(topic.Name, topic)
 	b.topicsByUUID.Set(string(uuid[:]), topic)

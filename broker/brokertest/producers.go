@@ -2,6 +2,7 @@ package brokertest
 
 import (
 	"context"
+	"slices"
 
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -48,4 +49,9 @@ func (r *Replica) HasBatch(partitionID uint64, b record.Batch) bool {
 		}
 	}
 	return false
+}
+
+// HasProducer reports whether the partition has a batch of the producer.
+func (r *Replica) HasProducer(partitionID uint64, producerID int64) bool {
+	return slices.ContainsFunc(r.Producers([]uint64{partitionID})[partitionID], func(p shard.ProducerInfo) bool { return p.ID == producerID })
 }

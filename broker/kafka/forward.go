@@ -30,6 +30,9 @@ const (
 	commitForwardWindow    = 2 * time.Minute
 	// forwardTimeout limits the wait for a new coordinator. It is below the 5 s that kafka-go waits for a response.
 	forwardTimeout = 4 * time.Second
+	// probeTimeout replaces forwardTimeout from a failure until the next success. This node may be partitioned from the
+	// others, and its clients should then soon look for the new coordinator themselves.
+	probeTimeout = 500 * time.Millisecond
 	// redirectDelay is how long a member needs to send its next heartbeat and its final commit, assuming the default
 	// heartbeat interval of 3 s.
 	redirectDelay = 3500 * time.Millisecond
@@ -45,7 +48,11 @@ type forwarding struct {
 
 // coordinatorActivity records when this node last served a request as a slot's coordinator, and when it last served or
 // forwarded a classic heartbeat for that slot.
-type coordinatorActivity struct{ lastServed, lastHeartbeat time.Time }
+type coordinatorActivity struct {
+	lastServed, lastHeartbeat time.Time
+	// failed is set if the last attempt to forward a request failed.
+	failed bool
+}
 
 // record notes a successfully served request. local is true if this node served it, and false if this node forwarded
 // it.
@@ -56,6 +63,7 @@ func (f *forwarding) record(slot uint32, key kmsg.Key, local bool) {
 		f.slots = make(map[uint32]coordinatorActivity)
 	}
 	c, now := f.slots[slot], time.Now()
+	c.failed = false
 	if local {
 		c.lastServed = now
 	}
@@ -76,11 +84,24 @@ func (f *forwarding) shouldForward(slot uint32, key kmsg.Key) bool {
 	return since < commitForwardWindow
 }
 
-// stop stops forwarding requests for a slot.
-func (f *forwarding) stop(slot uint32) {
+// recordFailure notes that a request could not be forwarded.
+func (f *forwarding) recordFailure(slot uint32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.slots, slot)
+	if c, ok := f.slots[slot]; ok {
+		c.failed = true
+		f.slots[slot] = c
+	}
+}
+
+// timeout returns how long a request for a group in the slot may wait for the new coordinator.
+func (f *forwarding) timeout(slot uint32) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.slots[slot].failed {
+		return probeTimeout
+	}
+	return forwardTimeout
 }
 
 // leave stops forwarding heartbeats. It returns the time of the latest classic heartbeat among the slots for which
@@ -191,9 +212,7 @@ func (c *requestContext) route(ctx context.Context, a api, req kmsg.Request) (km
 		}
 		c.forwardMetrics.failed.Inc()
 		c.log.Debug("failed to forward a request to the new group coordinator", "request", key.Name(), "slot", slot, "error", err)
-		// This node may be partitioned from the others. Stop forwarding, so that later requests fail fast and their
-		// clients look for the new coordinator.
-		c.forwarding.stop(slot)
+		c.forwarding.recordFailure(slot)
 	}
 	if res != nil {
 		return res, nil
@@ -225,7 +244,7 @@ func (c *requestContext) handleAsCoordinator(ctx context.Context, slot uint32, a
 // forward sends a request to the current coordinator, and waits for one if a leader transfer is in progress. Every
 // forwarded request type is safe to retry.
 func (c *requestContext) forward(ctx context.Context, slot uint32, a api, req kmsg.Request) (res kmsg.Response, err error) {
-	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.forwarding.timeout(slot))
 	defer cancel()
 	err = c.broker.OnCoordinatorNode(ctx, slot, func(ctx context.Context, nodeID string) (err error) {
 		local := nodeID == c.cfg.NodeID

@@ -84,6 +84,15 @@ func TestForwardedRequestsAreCountedByResult(t *testing.T) {
 
 		peer.err = errors.New("connection reset")
 		heartbeat(codeNotCoordinator, 1, 1)
-		heartbeat(codeNotCoordinator, 1, 1) // forwarding stops after a failure
+		peer.err = nil
+		heartbeat(codeRebalanceInProgress, 2, 1) // a failure does not end forwarding
+
+		shard.Set(func() { shard.LeaderID = "" })
+		start := time.Now()
+		heartbeat(codeNotCoordinator, 2, 2)
+		require.Greater(t, time.Since(start), probeTimeout)
+		start = time.Now()
+		heartbeat(codeNotCoordinator, 2, 3)
+		require.LessOrEqual(t, time.Since(start), probeTimeout, "only the first request waits long on a node that is cut off")
 	})
 }

@@ -85,8 +85,7 @@ func setProduceError(p *kmsg.ProduceResponseTopicPartition, r *kmsg.ProduceReque
 	}
 	switch {
 	case p.ErrorCode == codeUnknownProducerID && follows:
-		// See unresolvedBatches. Some clients treat sequence errors as fatal, but all clients retry this code.
-		p.ErrorCode, p.ErrorMessage = codeNotLeader, new("an earlier batch of this producer is not stored in the partition; retry in order")
+		setRetryInOrder(p) // see unresolvedBatches
 	case p.ErrorCode == codeUnknownProducerID && w.Rules == shard.KafkaPipelinedRules:
 		p.ErrorCode, p.ErrorMessage = codeOutOfOrderSequence, new("the first batch of a transaction must have sequence 0")
 	case p.ErrorCode == codeStorageError && r.Version < produceStorageErrorVersion:
@@ -95,6 +94,13 @@ func setProduceError(p *kmsg.ProduceResponseTopicPartition, r *kmsg.ProduceReque
 	if producerRetries(p.ErrorCode) || p.ErrorCode == codeMessageTooLarge {
 		p.LogStartOffset = -1 // as in Kafka
 	}
+}
+
+// setRetryInOrder rejects a batch that has overtaken its producer's first one. Some clients treat sequence errors as fatal,
+// but all clients retry this code.
+func setRetryInOrder(p *kmsg.ProduceResponseTopicPartition) {
+	p.ErrorCode, p.LogStartOffset = codeNotLeader, -1
+	p.ErrorMessage = new("an earlier batch of this producer is not stored in the partition; retry in order")
 }
 
 // producerRetries reports whether producers resend a batch after an error code.

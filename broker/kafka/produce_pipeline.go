@@ -17,7 +17,7 @@ const maxUnresolved = 16 << 10
 // unresolvedBatches tracks the idempotent batches of one connection that are in flight or have failed with a retriable
 // error.
 //
-// A partition that has no state for a producer accepts any sequence number. That is unsafe for pipelined batches.
+// A partition that may have lost a producer's state accepts any sequence number. That is unsafe for pipelined batches.
 // Suppose that batch 1 times out and batch 2 then creates the producer's state. librdkafka concludes from the success
 // of batch 2 that batch 1 is stored, and other clients can no longer store batch 1 in order.
 //
@@ -27,6 +27,8 @@ const maxUnresolved = 16 << 10
 //
 // The zero value is ready for use, and it is safe for concurrent use.
 type unresolvedBatches struct {
+	gaps sequenceGaps
+
 	mu   sync.Mutex
 	next map[sequenceKey]int32 // the sequence after the newest unresolved batch; guarded by mu
 }
@@ -45,9 +47,9 @@ var topicSeed = maphash.MakeSeed()
 // trackedBatch is the position of a batch in its producer's sequence. The zero value represents a batch without a
 // producer id.
 type trackedBatch struct {
-	key     sequenceKey
-	next    int32
-	tracked bool
+	key        sequenceKey
+	base, next int32
+	tracked    bool
 }
 
 // track marks a batch as unresolved, and reports whether it directly follows another unresolved batch.
@@ -57,6 +59,7 @@ func (u *unresolvedBatches) track(topic string, partition int32, b record.Batch)
 	}
 	t = trackedBatch{
 		key:     sequenceKey{maphash.String(topicSeed, topic), b.ProducerID(), partition, b.ProducerEpoch()},
+		base:    b.BaseSequence(),
 		next:    (b.BaseSequence() + b.NumRecords()) & math.MaxInt32,
 		tracked: true,
 	}

@@ -68,6 +68,8 @@ type Replica interface {
 	Producers(partitionIDs []uint64) map[uint64][]shard.ProducerInfo
 	// HasBatch reports whether the replica has applied an earlier attempt of an idempotent batch.
 	HasBatch(partitionID uint64, b record.Batch) bool
+	// HasProducer reports whether the replica has the state of a producer in a partition.
+	HasProducer(partitionID uint64, producerID int64) bool
 	// Usage returns the sizes of partitions. It fails unless this replica is the leader.
 	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
 	// AppliedProgress returns the progress of all consumer groups from this replica's applied state. It also works on

@@ -44,15 +44,28 @@ func (s *Shard) rejectReason(view *fsm.View, b *AppendBatch) reason.Reason {
 	}
 }
 
-// downgradeRules downgrades the batches to NativeRules if the feature level does not guarantee that every replica
-// supports the Kafka rules. It does not modify its argument.
-func downgradeRules(level uint32, batches []AppendBatch) []AppendBatch {
-	if level >= fsm.FeatureLevelKafkaRules || !slices.ContainsFunc(batches, func(b AppendBatch) bool { return b.Rules != NativeRules }) {
+// rulesAt returns the rules with which a batch is logged at a feature level. Every replica must support them.
+func (b *AppendBatch) rulesAt(level uint32) Rules {
+	switch {
+	case level < fsm.FeatureLevelKafkaRules:
+		return NativeRules
+	case level < fsm.FeatureLevelSafeguards && b.Rules == TrackedRules:
+		return KafkaRules
+	case level >= fsm.FeatureLevelSafeguards && b.Rules == NativeRules && b.Data.ProducerID() >= FirstKeyedProducerID:
+		return TrackedRules // the write then counts toward a limit of its own
+	default:
+		return b.Rules
+	}
+}
+
+// withRulesAt returns the batches with their rules at a feature level. It does not modify its argument.
+func withRulesAt(level uint32, batches []AppendBatch) []AppendBatch {
+	if !slices.ContainsFunc(batches, func(b AppendBatch) bool { return b.Rules != b.rulesAt(level) }) {
 		return batches
 	}
 	batches = slices.Clone(batches)
 	for i := range batches {
-		batches[i].Rules = NativeRules
+		batches[i].Rules = batches[i].rulesAt(level)
 	}
 	return batches
 }
@@ -65,7 +78,7 @@ func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches
 		return nil, err
 	}
 	if !slices.ContainsFunc(batches, func(b AppendBatch) bool { return s.rejectReason(view, &b) != reason.None }) {
-		return s.appendChecked(ctx, start, downgradeRules(view.FeatureLevel(), batches), durable)
+		return s.appendChecked(ctx, start, withRulesAt(view.FeatureLevel(), batches), durable)
 	}
 	results := make([]AppendResult, len(batches))
 	var admitted []AppendBatch
@@ -78,7 +91,7 @@ func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches
 	if len(admitted) == 0 {
 		return func(context.Context) ([]AppendResult, error) { return results, nil }, nil
 	}
-	waitAdmitted, err := s.appendChecked(ctx, start, downgradeRules(view.FeatureLevel(), admitted), durable)
+	waitAdmitted, err := s.appendChecked(ctx, start, withRulesAt(view.FeatureLevel(), admitted), durable)
 	if err != nil {
 		return nil, err
 	}

@@ -17,8 +17,8 @@ type ProducerInfo struct {
 	LastTimestampMs int64
 }
 
-// Producers returns the producers of the given partitions, least recently active first. It reads the state that this
-// replica has applied, so it also works on followers.
+// Producers returns the producers of the given partitions. It reads the state that this replica has applied,
+// so it also works on followers.
 func (s *Shard) Producers(partitionIDs []uint64) map[uint64][]ProducerInfo {
 	found := make(map[uint64][]ProducerInfo, len(partitionIDs))
 	for _, id := range partitionIDs {
@@ -26,8 +26,7 @@ func (s *Shard) Producers(partitionIDs []uint64) map[uint64][]ProducerInfo {
 	}
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
-	for el := s.fsm.state.producers.order.Front(); el != nil; el = el.Next() {
-		p := el.Value.(*producerState)
+	for p := range s.fsm.state.producers.all() {
 		list, wanted := found[p.key.partitionID]
 		if !wanted {
 			continue
@@ -47,4 +46,11 @@ func (s *Shard) HasBatch(partitionID uint64, b record.Batch) bool {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
 	return s.fsm.state.producers.check(producerKey{partitionID, b.ProducerID()}, b.ProducerEpoch(), b.BaseSequence(), b.NumRecords()).Duplicate
+}
+
+// HasProducer reports whether this replica has the state of a producer in a partition.
+func (s *Shard) HasProducer(partitionID uint64, producerID int64) bool {
+	s.fsm.mu.RLock()
+	defer s.fsm.mu.RUnlock()
+	return s.fsm.state.producers.byKey[producerKey{partitionID, producerID}] != nil
 }

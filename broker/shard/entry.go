@@ -45,6 +45,9 @@ const (
 	// partition has no state for the producer, the batch must start at sequence 0, because accepting a later sequence
 	// would falsely imply that the previous batch is stored.
 	KafkaPipelinedRules
+	// TrackedRules make the partition remember if it expires or evicts the producer's state, and allow a first batch above
+	// sequence 0 only in that case. They require fsm.FeatureLevelSafeguards. This is the last value that an item can hold.
+	TrackedRules
 )
 
 type entryKind byte
@@ -198,9 +201,6 @@ func eachAppendWithRules(body []byte, fn func(i int, partitionID uint64, b recor
 		body = body[appendItemBytes:]
 		if n < record.HeaderBytes || uint64(n) > uint64(len(body)) {
 			return fmt.Errorf("%w: append item %d has invalid length %d with %d bytes remaining", errEntryCorrupt, i, n, len(body))
-		}
-		if rules > KafkaPipelinedRules {
-			return fmt.Errorf("%w: append item %d has unknown rules %d", errEntryVersion, i, rules)
 		}
 		if err := fn(i, id, record.Batch(body[:n:n]), rules); err != nil {
 			return err

@@ -249,7 +249,7 @@ func (a *moveApplier) install(t *transfer) error {
 			s.openParts += p.countedParts()
 		}
 	}
-	s.producers.merge(source.producers.clone(func(key producerKey) bool { return installed[key.partitionID] }), s.timeMs)
+	s.producers.adopt(source.producers, installed, s.timeMs)
 	s.producers.evict(s.timeMs, s.openParts, s.inTransaction)
 	for el := source.fences.order.Front(); el != nil; el = el.Next() {
 		f := el.Value.(*fence)

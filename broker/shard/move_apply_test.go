@@ -27,6 +27,7 @@ func moveEntry(tb testing.TB, m *metav1.ShardMove, batches ...AppendBatch) []byt
 func arrivalEntries(tb testing.TB) [][]byte {
 	tb.Helper()
 	source := newTestFSM(tb)
+	source.fsm.state.producers.forgotten[7] = forgottenProducers{{first: 61, last: 61}}
 	source.append(1, 7, batchConfig{n: 2, id: 3})
 	source.append(1, 7, batchConfig{n: 1, id: 3, seq: 2})
 	var state bytes.Buffer

@@ -76,12 +76,6 @@ func TestNewKafkaProducerStartsAtAnySequence(t *testing.T) {
 	require.Equal(t, AppendResult{BaseOffset: 5}, m.appendWith(KafkaRules, 2+producerRetentionMs, batchConfig{n: 1, id: 5, epoch: 2, seq: 36 + 50}), "the state of an idle producer must expire")
 }
 
-func TestUnknownRulesAreRejected(t *testing.T) {
-	m := newTestFSM(t)
-	res := m.apply(encodeAppend(1, AppendBatch{PartitionID: 7, Data: plainBatch(t, 1, "v"), Rules: KafkaPipelinedRules + 1}))
-	require.ErrorIs(t, res.err, errEntryVersion)
-}
-
 // Entries use NativeRules until every node supports the Kafka rules, because an older replica could not read them.
 func TestKafkaRulesRequireFeatureLevel(t *testing.T) {
 	t.Parallel()

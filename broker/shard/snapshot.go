@@ -81,6 +81,7 @@ func newSnapshot(shard uint32, index uint64, s *state) *snapshot {
 		p := s.partitions[id]
 		sn.partitions = append(sn.partitions, &metav1.ShardPartition{
 			PartitionId: id, NextOffset: p.next, UploadedEndOffset: p.uploaded, Transactions: p.txns.proto(), Custody: p.custody.proto(),
+			ForgottenProducers: s.producers.forgotten[id].proto(),
 		})
 	}
 	sn.producers = s.producers.clone(func(producerKey) bool { return true })
@@ -186,7 +187,7 @@ func (sn *snapshot) write(w io.Writer) error {
 func producerItem(p *producerState) *metav1.ShardProducer {
 	item := &metav1.ShardProducer{
 		PartitionId: p.key.partitionID, ProducerId: p.key.producerID, Epoch: int32(p.epoch), TimeMs: p.timeMs,
-		FirstSequence: p.firstSequence,
+		FirstSequence: p.firstSequence, Tracked: p.tracked,
 	}
 	for _, b := range p.batches {
 		item.Batches = append(item.Batches, &metav1.ShardProducerBatch{

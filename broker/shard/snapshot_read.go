@@ -151,6 +151,7 @@ func (rs *restorer) add(item *metav1.ShardSnapshotItem) error {
 			return err
 		}
 		rs.state.addPartition(it.Partition.GetPartitionId(), p)
+		return rs.state.producers.restoreForgotten(it.Partition)
 	case *metav1.ShardSnapshotItem_Producer:
 		return rs.addProducer(it.Producer)
 	case *metav1.ShardSnapshotItem_DroppedPartition:
@@ -179,6 +180,7 @@ func (rs *restorer) addProducer(item *metav1.ShardProducer) error {
 		epoch:         int16(item.GetEpoch()),
 		timeMs:        item.GetTimeMs(),
 		firstSequence: item.GetFirstSequence(),
+		tracked:       item.GetTracked(),
 	}
 	for _, b := range item.GetBatches() {
 		p.batches = append(p.batches, producerBatch{p.epoch, b.GetBaseSequence(), b.GetRecords(), b.GetBaseOffset(), b.GetMaxTimestampMs()})

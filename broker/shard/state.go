@@ -124,7 +124,7 @@ func (s *state) append(batch *AppendBatch) AppendResult {
 			return AppendResult{Reason: why}
 		}
 		res := s.producers.check(key, b.ProducerEpoch(), b.BaseSequence(), b.NumRecords())
-		if res.Reason == reason.UnknownProducer && batch.Rules == KafkaRules {
+		if res.Reason == reason.UnknownProducer && s.producers.mayResume(key, b.ProducerEpoch(), batch.Rules) {
 			res = AppendResult{}
 		}
 		if res.Reason != reason.None || res.Duplicate {
@@ -142,7 +142,9 @@ func (s *state) append(batch *AppendBatch) AppendResult {
 		if batch.Rules != NativeRules { // older versions also apply NativeRules batches and must reach the same state
 			stored.maxTimestampMs = b.MaxTimestamp()
 		}
-		s.producers.record(key, s.timeMs, stored)
+		if producer := s.producers.record(key, s.timeMs, stored); batch.Rules == TrackedRules {
+			s.producers.track(producer)
+		}
 		s.producers.evict(s.timeMs, s.openParts, s.inTransaction)
 	}
 	return AppendResult{BaseOffset: base}
