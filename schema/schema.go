@@ -3,6 +3,7 @@ package schema
 import (
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // Type names a schema language, as the REST API spells it.
@@ -57,6 +58,12 @@ type Source struct {
 	Lenient bool
 }
 
+// WithLF replaces the line endings CRLF and CR with LF. Only LF ends a comment in Protobuf, so the first comment of a
+// file with CR would hide the rest of the schema.
+func WithLF(text string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
+}
+
 // Dependency is a registered schema that another schema refers to.
 type Dependency struct {
 	// Name is the name by which the schema is referred to: a full name in Avro, an import path in Protobuf, and the URL
@@ -77,6 +84,9 @@ type Schema interface {
 	// Normalized returns a canonical text that also does not depend on an order that has no meaning, such as the order
 	// of properties or imports.
 	Normalized() string
+	// Identity returns a text that two schemas share if a lookup of one finds the other in Confluent's registry. It
+	// ignores more than the canonical text, or than the normalized one if normalize is set. It is never stored.
+	Identity(normalize bool) string
 	// Render returns the schema in a format that the REST API's format parameter names: "resolved" for Avro, and
 	// "serialized" or "ignore_extensions" for Protobuf. It reports false for a format that the language does not have.
 	Render(format string) (text string, ok bool)
@@ -97,6 +107,12 @@ type Schema interface {
 	Encode(value []byte, message string) ([]byte, error)
 	// MemorySize returns an estimate of the bytes that the parsed schema and its dependencies occupy.
 	MemorySize() int
+}
+
+// LenientReader is a Schema whose language has other rules under the compatibility policy LENIENT.
+type LenientReader interface {
+	// CanReadLeniently is CanRead with those rules.
+	CanReadLeniently(writer Schema) ([]Incompatibility, error)
 }
 
 // Incompatibility is one reason why a reader cannot read a writer's data.

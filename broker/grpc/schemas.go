@@ -203,7 +203,7 @@ func (s *schemaService) SetSchemaConfig(ctx context.Context, req *streamhousev1.
 		_, err = s.registry.DeleteConfig(ctx, subjectOf(req.GetScope()))
 		err = ignoreCode(err, registry.CodeSubjectNotFound)
 	default:
-		err = s.registry.UpdateConfig(ctx, subjectOf(req.GetScope()), *config)
+		err = s.registry.UpdateConfig(ctx, subjectOf(req.GetScope()), *config, registry.NullFields([]byte(req.GetConfigJson()))...)
 	}
 	return &streamhousev1.SetSchemaConfigResponse{}, err
 }

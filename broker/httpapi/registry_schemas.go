@@ -67,7 +67,7 @@ func (q *registryRequest) listSchemas(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	filter, latestOnly := q.filter(), q.flag("latestOnly")
+	filter, latestOnly, ruleType := q.filter(), q.flag("latestOnly"), q.query.Get("ruleType")
 	all := func(yield func(registry.Version) bool) {
 		for info := range subjects {
 			versions := info.Versions(filter)
@@ -75,7 +75,7 @@ func (q *registryRequest) listSchemas(ctx context.Context) (any, error) {
 				versions = versions[max(len(versions)-1, 0):]
 			}
 			for _, v := range versions {
-				if !yield(v) {
+				if (ruleType == "" || registry.HasRuleOfType(v.Schema, ruleType)) && !yield(v) {
 					return
 				}
 			}

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
@@ -28,11 +29,14 @@ func (q *registryRequest) getConfig(ctx context.Context) (any, error) {
 }
 
 func (q *registryRequest) setConfig(ctx context.Context) (any, error) {
-	var body limited[configUpdate]
+	var body exact[configUpdate]
 	if err := q.decodeBody(&body); err != nil {
 		return nil, err
 	}
-	update := body.value.SubjectConfig
+	update, unset := body.value.SubjectConfig, registry.NullFields(fromUTF16(q.x.body))
+	if slices.Contains(unset, "compatibility") {
+		unset = append(unset, "compatibilityLevel")
+	}
 	if level := body.value.Level; level != nil {
 		if *level == "" {
 			return nil, registry.CodeInvalidConfig.Errorf("the compatibility level is empty; it must be one of %s", registry.Levels)
@@ -40,11 +44,14 @@ func (q *registryRequest) setConfig(ctx context.Context) (any, error) {
 		*level = registry.Level(strings.ToUpper(string(*level)))
 		update.Compatibility = *level
 	}
-	if update == (registry.SubjectConfig{}) { // There is nothing to change, and clients expect a level in the response.
-		config, err := q.registry.Config(ctx, q.subject(), true)
-		return configUpdate{Level: &config.Compatibility}, err
+	if sets := update != (registry.SubjectConfig{}); sets || len(unset) > 0 {
+		if err := q.registry.UpdateConfig(ctx, q.subject(), update, unset...); sets || err != nil {
+			return body.value, err
+		}
 	}
-	return body.value, q.registry.UpdateConfig(ctx, q.subject(), update)
+	// The request has set nothing, and clients expect a level in the response.
+	config, err := q.registry.Config(ctx, q.subject(), true)
+	return configUpdate{Level: &config.Compatibility}, err
 }
 
 func (q *registryRequest) deleteConfig(ctx context.Context) (any, error) {
@@ -66,6 +73,10 @@ func (q *registryRequest) setMode(ctx context.Context) (any, error) {
 }
 
 func (q *registryRequest) deleteMode(ctx context.Context) (any, error) {
-	mode, err := q.registry.DeleteMode(ctx, q.subject())
+	remove := q.registry.DeleteMode
+	if q.flag("recursive") {
+		remove = q.registry.DeleteModes
+	}
+	mode, err := remove(ctx, q.subject())
 	return modeBody{mode}, err
 }

@@ -17,11 +17,18 @@ func (q *registryRequest) listSubjects(ctx context.Context) (any, error) {
 }
 
 func (q *registryRequest) listVersions(ctx context.Context) (any, error) {
-	versions, err := q.registry.Versions(ctx, q.subject(), q.filter())
+	filter, negate := q.filter(), q.flag("deletedAsNegative")
+	filter.Deleted = filter.Deleted || negate
+	versions, err := q.registry.Versions(ctx, q.subject(), filter)
 	if err != nil {
 		return nil, err
 	}
-	return listPage(q, slices.Values(versions), func(v registry.Version) (any, error) { return v.Number, nil })
+	return listPage(q, slices.Values(versions), func(v registry.Version) (any, error) {
+		if negate && v.Deleted {
+			return -v.Number, nil
+		}
+		return v.Number, nil
+	})
 }
 
 func (q *registryRequest) versionByNumber(ctx context.Context) (*schemaResponse, error) {

@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/md5" //nolint:gosec // A GUID is an identifier that clients expect in this form. SHA-256 decides equality.
@@ -24,14 +23,20 @@ const maxReferenceNameBytes = 1024
 // Input is a schema as a client sends it.
 type Input struct {
 	// Type is the schema language. The default is Avro.
-	Type       schema.Type
+	Type schema.Type
+	// Text may be empty in a registration, which then takes the type, the text and the references of the latest version.
 	Text       string
 	References []Reference
-	// If Metadata or RuleSet is nil, a lookup matches any, and a new version inherits that of the latest version.
+	// If Metadata or RuleSet is nil, a new version inherits that of the latest version.
 	Metadata *SchemaMetadata
 	RuleSet  *RuleSet
 	// Normalize ignores differences of order that have no meaning. A config can enable it too.
 	Normalize bool
+	// Version is the number that a registration must result in. With Latest, the schema must become the latest version,
+	// even if an earlier one has it. Zero accepts any version.
+	Version int32
+	// PropagateTags asks for the inline tags of the latest version to be copied, which is rejected if there are any.
+	PropagateTags bool
 }
 
 // Reference gives a name to a version that a schema depends on.
@@ -64,10 +69,14 @@ type candidate struct {
 	references   []*metav1.SchemaReference
 	dependencies []schema.Dependency
 	normalize    bool
+	// lenient accepts invalid names and defaults.
+	lenient bool
 	// text is what the registry would store, and canonical is its canonical form. They differ only for an import.
 	text, canonical               string
 	canonicalHash, normalizedHash []byte
 }
+
+func (in *Input) isEmpty() bool { return strings.TrimSpace(in.Text) == "" }
 
 // validate checks everything about an Input that does not depend on the state, and removes a byte order mark.
 func (in *Input) validate() error {
@@ -75,7 +84,7 @@ func (in *Input) validate() error {
 	switch {
 	case len(in.Text) > schema.MaxTextBytes:
 		return CodeTooLarge.Errorf("the schema has %d bytes; the limit is %d", len(in.Text), schema.MaxTextBytes)
-	case strings.TrimSpace(in.Text) == "":
+	case in.isEmpty():
 		return CodeInvalidSchema.Errorf("the schema is empty")
 	case strings.ContainsRune(in.Text, 0):
 		return CodeInvalidSchema.Errorf("the schema contains NUL characters; if its file is saved as UTF-16, save it as UTF-8")
@@ -91,19 +100,23 @@ func (in *Input) validate() error {
 // prepare parses an Input for a subject. If lenient is set, it accepts invalid names and defaults, and deleted
 // references.
 func (r *Registry) prepare(ctx context.Context, state *schemas.State, subject Subject, in *Input, lenient bool) (*candidate, error) {
-	c := &candidate{Input: in, normalize: in.Normalize || effectiveConfig(state, subject).normalizes()}
+	config := effectiveConfig(state, subject)
+	c := &candidate{Input: in, text: in.Text, normalize: in.Normalize || config.normalizes(), lenient: lenient || config.skipsValidation(in.Type)}
+	if in.Type == schema.Protobuf {
+		c.text = schema.WithLF(in.Text)
+	}
 	return c, r.parseCandidate(ctx, state, subject.Context, c, lenient)
 }
 
-func (r *Registry) parseCandidate(ctx context.Context, state *schemas.State, context string, c *candidate, lenient bool) (err error) {
-	if c.references, err = r.resolveReferences(ctx, state, context, c.References, lenient); err != nil {
+func (r *Registry) parseCandidate(ctx context.Context, state *schemas.State, context string, c *candidate, withDeleted bool) (err error) {
+	if c.references, err = r.resolveReferences(ctx, state, context, c.References, withDeleted); err != nil {
 		return err
 	}
 	return r.checking.do(ctx, func() error {
 		if c.dependencies, err = dependencies(state, context, string(c.Type), c.references); err != nil {
 			return err
 		}
-		return c.parse(schema.Source{Text: c.Text, Lenient: lenient, Dependencies: c.dependencies})
+		return c.parse(schema.Source{Text: c.text, Lenient: c.lenient, Dependencies: c.dependencies})
 	})
 }
 
@@ -183,15 +196,6 @@ func (c *candidate) hash() []byte {
 		return c.normalizedHash
 	}
 	return c.canonicalHash
-}
-
-// equals reports whether a parsed schema has the same text and references.
-func (c *candidate) equals(s *Schema, parsed schema.Schema) bool {
-	text := parsed.Canonical()
-	if c.normalize {
-		text = parsed.Normalized()
-	}
-	return bytes.Equal(contentHash(parsed.Type(), text, s.GetReferences()), c.hash())
 }
 
 // stored returns the candidate with the given metadata and rules in the form in which it is proposed.

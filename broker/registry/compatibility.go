@@ -35,6 +35,15 @@ func (l Level) backward() bool   { return l != None && l != Forward && l != Forw
 func (l Level) forward() bool    { return l != None && l != Backward && l != BackwardTransitive }
 func (l Level) transitive() bool { return strings.HasSuffix(string(l), "_TRANSITIVE") }
 
+// Policy selects the rules by which JSON Schemas are compared.
+type Policy string
+
+// The compatibility policies. Lenient allows adding and removing optional properties, whether or not an object is open.
+const (
+	Strict  Policy = "STRICT"
+	Lenient Policy = "LENIENT"
+)
+
 // AllVersions makes CheckCompatibility check a schema as a registration would.
 const AllVersions int32 = 0
 
@@ -60,7 +69,7 @@ func (r *Registry) CheckCompatibility(ctx context.Context, name Subject, number 
 		return nil, err
 	}
 	if notFound == nil {
-		return r.check(ctx, state, effectiveConfig(state, subject).Compatibility, c, against)
+		return r.check(ctx, state, effectiveConfig(state, subject), c, against)
 	}
 	stored, err := c.stored(contractOf(state, subject, &in))
 	if err != nil {
@@ -85,10 +94,10 @@ func (r *Registry) checkAll(ctx context.Context, state *schemas.State, subject S
 	group := config.groupOf(stored)
 	for v := range state.NewestFirst(subject, false) {
 		earlier := versionOf(state, v)
-		if group != "" && config.groupOf(earlier.Schema.StoredSchema) != group {
+		if config.groupOf(earlier.Schema.StoredSchema) != group {
 			continue
 		}
-		if problems, err := r.check(ctx, state, config.Compatibility, c, earlier); len(problems) > 0 || err != nil || !config.Compatibility.transitive() {
+		if problems, err := r.check(ctx, state, config, c, earlier); len(problems) > 0 || err != nil || !config.Compatibility.transitive() {
 			return problems, err
 		}
 	}
@@ -96,7 +105,8 @@ func (r *Registry) checkAll(ctx context.Context, state *schemas.State, subject S
 }
 
 // check compares a candidate with one version, in the directions that the level requires.
-func (r *Registry) check(ctx context.Context, state *schemas.State, level Level, c *candidate, v Version) (problems []string, err error) {
+func (r *Registry) check(ctx context.Context, state *schemas.State, config SubjectConfig, c *candidate, v Version) (problems []string, err error) {
+	level := config.Compatibility
 	if level == None {
 		return nil, nil
 	}
@@ -108,7 +118,11 @@ func (r *Registry) check(ctx context.Context, state *schemas.State, level Level,
 		return nil, err
 	}
 	compare := func(reader, writer schema.Schema, roles string) error {
-		found, err := reader.CanRead(writer)
+		canRead := reader.CanRead
+		if lenient, ok := reader.(schema.LenientReader); ok && config.CompatibilityPolicy == Lenient {
+			canRead = lenient.CanReadLeniently
+		}
+		found, err := canRead(writer)
 		for _, i := range found {
 			problems = append(problems, fmt.Sprintf("%.1000s (%s)", i, fmt.Sprintf(roles, v.Number)))
 		}

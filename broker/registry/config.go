@@ -3,12 +3,16 @@ package registry
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"slices"
 	"strings"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/schema"
 )
 
 // SubjectConfig is the config of a subject or a context. A field with the zero value is not set.
@@ -25,6 +29,13 @@ type SubjectConfig struct {
 	OverrideMetadata   *SchemaMetadata `json:"overrideMetadata,omitempty"`
 	DefaultRuleSet     *RuleSet        `json:"defaultRuleSet,omitempty"`
 	OverrideRuleSet    *RuleSet        `json:"overrideRuleSet,omitempty"`
+
+	CompatibilityPolicy Policy `json:"compatibilityPolicy,omitempty"`
+	// ValidateNewSchemas, if false, accepts Avro schemas with invalid names and defaults.
+	ValidateNewSchemas *bool `json:"validateNewSchemas,omitempty"`
+	// ValidateRules and AliasForDeks concern the execution of rules. Like the rules, they are only stored.
+	ValidateRules *bool   `json:"validateRules,omitempty"`
+	AliasForDeks  *string `json:"aliasForDeks,omitempty"`
 }
 
 // or returns c, with the fields that it does not set taken from other.
@@ -39,7 +50,56 @@ func (c SubjectConfig) or(other SubjectConfig) SubjectConfig {
 		OverrideMetadata:   cmp.Or(c.OverrideMetadata, other.OverrideMetadata),
 		DefaultRuleSet:     cmp.Or(c.DefaultRuleSet, other.DefaultRuleSet),
 		OverrideRuleSet:    cmp.Or(c.OverrideRuleSet, other.OverrideRuleSet),
+
+		CompatibilityPolicy: cmp.Or(c.CompatibilityPolicy, other.CompatibilityPolicy),
+		ValidateNewSchemas:  cmp.Or(c.ValidateNewSchemas, other.ValidateNewSchemas),
+		ValidateRules:       cmp.Or(c.ValidateRules, other.ValidateRules),
+		AliasForDeks:        cmp.Or(c.AliasForDeks, other.AliasForDeks),
 	}
+}
+
+// NullFields returns the names of the fields that are null in the JSON object of a config update, which removes them.
+func NullFields(object []byte) (names []string) {
+	var fields map[string]*json.RawMessage
+	_ = json.Unmarshal(object, &fields) // The caller reports malformed JSON when it decodes the update.
+	for name, value := range fields {
+		if value == nil {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// withoutFields returns a stored config without the fields that have the given names in JSON.
+func withoutFields(stored string, names []string) (SubjectConfig, error) {
+	fields := *decodeJSON[map[string]json.RawMessage](cmp.Or(stored, "{}"))
+	for _, name := range names {
+		delete(fields, name)
+	}
+	stored, err := encodeJSON("config", fields)
+	return *decodeJSON[SubjectConfig](cmp.Or(stored, "{}")), err
+}
+
+// checkFeatureLevel rejects the fields that a node of an earlier release would ignore, and drop with its next update.
+func (c SubjectConfig) checkFeatureLevel(view *fsm.View) error {
+	if view.FeatureLevel() >= fsm.FeatureLevelSafeguards || c.CompatibilityPolicy == "" && c.ValidateNewSchemas == nil &&
+		c.ValidateRules == nil && c.AliasForDeks == nil && mergeRuleSets(c.DefaultRuleSet, c.OverrideRuleSet).EnableAt == "" {
+		return nil
+	}
+	return reason.New(reason.FeatureLevelTooLow,
+		"the fields compatibilityPolicy, validateNewSchemas, validateRules, aliasForDeks and enableAt require feature level %d, but the cluster is at level %d; finish the upgrade first",
+		fsm.FeatureLevelSafeguards, view.FeatureLevel())
+}
+
+// hasContract reports whether the config adds metadata or rules to new versions.
+func (c SubjectConfig) hasContract() bool {
+	return c.DefaultMetadata != nil || c.OverrideMetadata != nil || c.DefaultRuleSet != nil || c.OverrideRuleSet != nil
+}
+
+// skipsValidation reports whether new schemas of a type are parsed leniently. The lenient parsers of Protobuf and JSON
+// Schema discard what they cannot interpret, so they are never used for new schemas.
+func (c SubjectConfig) skipsValidation(t schema.Type) bool {
+	return t == schema.Avro && c.ValidateNewSchemas != nil && !*c.ValidateNewSchemas
 }
 
 func (c SubjectConfig) normalizes() bool { return c.Normalize != nil && *c.Normalize }
@@ -52,10 +112,14 @@ func (c SubjectConfig) groupOf(s *metav1.StoredSchema) string {
 	return decodeJSON[SchemaMetadata](s.GetMetadata()).Properties[*c.CompatibilityGroup]
 }
 
-// validate checks a config for a scope, and converts its level to upper case.
+// validate checks a config for a scope, and converts its level and its policy to upper case.
 func (c *SubjectConfig) validate(scope Subject) error {
 	if c.Compatibility = Level(strings.ToUpper(string(c.Compatibility))); c.Compatibility != "" && !slices.Contains(Levels, c.Compatibility) {
 		return CodeInvalidConfig.Errorf("invalid compatibility level %.64q: must be one of %s", c.Compatibility, Levels)
+	}
+	c.CompatibilityPolicy = Policy(strings.ToUpper(string(c.CompatibilityPolicy)))
+	if !slices.Contains([]Policy{"", Strict, Lenient}, c.CompatibilityPolicy) {
+		return CodeInvalidConfig.Errorf("unsupported compatibility policy %.64q: must be %s or %s", c.CompatibilityPolicy, Strict, Lenient)
 	}
 	if c.Alias != nil && *c.Alias != "" {
 		if target := schemas.ParseSubject(*c.Alias, scope.Context); target.Name == "" || target.Validate() != nil {
@@ -156,12 +220,13 @@ func ownConfig(state *schemas.State, scope Subject) (SubjectConfig, error) {
 	}
 }
 
-// UpdateConfig sets the fields of a config that are set in update, and keeps the others.
-func (r *Registry) UpdateConfig(ctx context.Context, scope Subject, update SubjectConfig) error {
+// UpdateConfig sets the fields of a config that are set in update. Of the others, it removes those whose names in JSON
+// are in unset, and keeps the rest.
+func (r *Registry) UpdateConfig(ctx context.Context, scope Subject, update SubjectConfig, unset ...string) error {
 	if err := update.validate(scope); err != nil {
 		return err
 	}
-	if confirmed, err := r.confirmLevel(ctx, scope, update); confirmed || err != nil {
+	if confirmed, err := r.confirmLevel(ctx, scope, update, unset); confirmed || err != nil {
 		return err
 	}
 	if err := r.authorizeSettings(ctx, scope); err != nil {
@@ -169,7 +234,11 @@ func (r *Registry) UpdateConfig(ctx context.Context, scope Subject, update Subje
 	}
 	var stored string
 	err := r.changeSettings(ctx, scope, func(state *schemas.State, settings *schemas.Settings) (err error) {
-		config := update.or(configOf(state, scope))
+		kept, err := withoutFields(settings.Config, unset)
+		if err := cmp.Or(err, update.checkFeatureLevel(r.meta.View())); err != nil {
+			return err
+		}
+		config := update.or(kept)
 		if config.Alias != nil && *config.Alias == "" {
 			config.Alias = nil
 		}
@@ -185,7 +254,7 @@ func (r *Registry) UpdateConfig(ctx context.Context, scope Subject, update Subje
 // confirmLevel reports whether a producer, who may not change configs, only asks for the level that applies already.
 // KafkaJS sends such a request after its first registration. Nothing is stored, so the subject keeps inheriting its
 // level.
-func (r *Registry) confirmLevel(ctx context.Context, scope Subject, update SubjectConfig) (bool, error) {
+func (r *Registry) confirmLevel(ctx context.Context, scope Subject, update SubjectConfig, unset []string) (bool, error) {
 	if err := validateScope(scope); err != nil {
 		return false, err
 	}
@@ -194,7 +263,10 @@ func (r *Registry) confirmLevel(ctx context.Context, scope Subject, update Subje
 		return false, nil
 	}
 	state, err := r.current(ctx)
-	return err == nil && effectiveConfig(state, scope).Compatibility == update.Compatibility, err
+	if err != nil || len(unset) > 0 && state.Settings(scope).Config != "" {
+		return false, err
+	}
+	return effectiveConfig(state, scope).Compatibility == update.Compatibility, nil
 }
 
 // DeleteConfig removes the config of a subject or a context, and returns it.

@@ -10,8 +10,8 @@ import (
 // maxContractBytes limits the JSON of a schema's metadata, of its rule set, and of a config.
 const maxContractBytes = 64 << 10
 
-// SchemaMetadata annotates a schema. The registry stores it, and interprets only the property that a config names as
-// its compatibility group.
+// SchemaMetadata annotates a schema. The registry stores it, and interprets only reservedProperty,
+// versionProperty and the property that a config names as its compatibility group.
 type SchemaMetadata struct {
 	Tags       map[string][]string `json:"tags,omitempty"`
 	Properties map[string]string   `json:"properties,omitempty"`
@@ -23,6 +23,8 @@ type RuleSet struct {
 	MigrationRules []Rule `json:"migrationRules,omitempty"`
 	DomainRules    []Rule `json:"domainRules,omitempty"`
 	EncodingRules  []Rule `json:"encodingRules,omitempty"`
+	// EnableAt names where the rules are executed.
+	EnableAt string `json:"enableAt,omitempty"`
 }
 
 // Rule is a JSON object with a name.
@@ -38,6 +40,9 @@ func (r Rule) name() string {
 func (s *RuleSet) validate() error {
 	if s == nil {
 		return nil
+	}
+	if places := []string{"ALL", "CLIENT", "GATEWAY", "SERVER", "NONE"}; s.EnableAt != "" && !slices.Contains(places, s.EnableAt) {
+		return CodeInvalidRuleSet.Errorf("invalid enableAt %.64q: must be one of %s", s.EnableAt, places)
 	}
 	dataModes := []string{"WRITE", "READ", "WRITEREAD"}
 	return cmp.Or(
@@ -68,6 +73,12 @@ func (r Rule) validateChoice(field string, choices []string) error {
 		return CodeInvalidRuleSet.Errorf("rule %.64q has the invalid %s %.64q: must be one of %s", r.name(), field, value, choices)
 	}
 	return nil
+}
+
+// HasRuleOfType reports whether one of the rules of a stored schema has a type, such as ENCRYPT.
+func HasRuleOfType(s *Schema, ruleType string) bool {
+	set := mergeRuleSets(decodeJSON[RuleSet](s.GetRuleSet()))
+	return slices.ContainsFunc(slices.Concat(set.MigrationRules, set.DomainRules, set.EncodingRules), func(r Rule) bool { return r["type"] == ruleType })
 }
 
 // mergeMetadata combines layers of metadata, any of which may be nil. A later layer overrides properties, and adds to
@@ -103,6 +114,7 @@ func mergeRuleSets(layers ...*RuleSet) *RuleSet {
 			merged.MigrationRules = merge(merged.MigrationRules, s.MigrationRules)
 			merged.DomainRules = merge(merged.DomainRules, s.DomainRules)
 			merged.EncodingRules = merge(merged.EncodingRules, s.EncodingRules)
+			merged.EnableAt = cmp.Or(s.EnableAt, merged.EnableAt)
 		}
 	}
 	return merged

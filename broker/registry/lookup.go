@@ -1,7 +1,10 @@
 package registry
 
 import (
+	"bytes"
 	"context"
+	"regexp"
+	"sync"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
@@ -31,7 +34,7 @@ func (r *Registry) Lookup(ctx context.Context, name Subject, in Input, withDelet
 		if err != nil {
 			return Version{}, err
 		}
-		v, err := r.find(ctx, state, subject, c, withDeleted)
+		v, err := r.find(ctx, state, subject, c, withDeleted, newMatcher(state, subject, &in, false))
 		if err != nil {
 			return Version{}, err
 		}
@@ -46,43 +49,74 @@ func errSchemaNotInSubject(subject Subject) error {
 	return CodeSchemaNotFound.Errorf("schema not found in subject %q", subject)
 }
 
-// find returns the newest version of a subject that has the candidate's schema, or nil. It prefers a version that is not
-// deleted. Metadata and rules must match only if the request has them.
-func (r *Registry) find(ctx context.Context, state *schemas.State, subject Subject, c *candidate, withDeleted bool) (*Version, error) {
-	want, err := c.stored(contractOf(state, subject, c.Input))
-	if err != nil {
-		return nil, err
-	}
+// find returns the version of a subject that has the candidate's schema and that matches best, or nil. It prefers a
+// version that is not deleted, and among equal matches the newest.
+//
+// Equivalent spellings are tried only after the candidate's own, because a subject can have a version for each of them.
+func (r *Registry) find(ctx context.Context, state *schemas.State, subject Subject, c *candidate, withDeleted bool, rate matcher) (*Version, error) {
 	var best *Version
-	consider := func(v schemas.Version, s *Schema) {
-		switch {
-		case v.Deleted && !withDeleted:
-		case c.Metadata != nil && s.GetMetadata() != want.GetMetadata(), c.RuleSet != nil && s.GetRuleSet() != want.GetRuleSet():
-		case best == nil, best.Deleted && !v.Deleted, best.Deleted == v.Deleted && v.Number > best.Number:
-			best = &Version{v, s}
+	var bestMatch match
+	consider := func(v Version) {
+		switch m := rate(v); {
+		case m == noMatch, v.Deleted && !withDeleted:
+		case best == nil, best.Deleted && !v.Deleted, best.Deleted == v.Deleted && (m > bestMatch || m == bestMatch && v.Number > best.Number):
+			best, bestMatch = &v, m
 		}
 	}
-	for s := range state.SchemasByHash(subject.Context, c.hash(), c.normalize) {
-		if v, ok := state.VersionWithID(subject, s.GetId()); ok {
-			consider(v, s)
+	byHash := func(hash []byte, normalized bool) {
+		for s := range state.SchemasByHash(subject.Context, hash, normalized) {
+			if v, ok := state.VersionWithID(subject, s.GetId()); ok {
+				consider(Version{v, s})
+			}
 		}
 	}
-	if best != nil || state.AllPrintedBy(schema.PrinterVersion) {
+	byHash(c.hash(), c.normalize)
+	if best == nil && c.Type == schema.Avro { // Avro's identity ignores all that normalization does.
+		byHash(c.normalizedHash, true)
+	}
+	if best != nil {
 		return best, nil
 	}
-	// The hash of a schema that another release has printed says nothing, so the schema is printed again.
+	err := r.visitUnindexed(ctx, state, subject, c, withDeleted, consider)
+	return best, err
+}
+
+// decimalNumber finds a number with a fraction or an exponent in JSON without white space.
+var decimalNumber = regexp.MustCompile(`[:,\[]-?\d+[.eE]`)
+
+// visitUnindexed visits the versions that are equivalent to a candidate although their hashes differ. It parses only
+// those for which that is possible:
+//
+//   - The version has references and the candidate has none. Java's Avro serializer writes the referenced types out, and
+//     Protobuf serializers differ in whether they list the built-in imports.
+//   - The candidate is a JSON Schema with a number that has several notations.
+//   - Another release has printed the version.
+func (r *Registry) visitUnindexed(ctx context.Context, state *schemas.State, subject Subject, c *candidate, withDeleted bool, visit func(Version)) error {
+	hasDecimals := c.Type == schema.JSON && decimalNumber.MatchString(c.canonical)
+	if len(c.references) > 0 && !hasDecimals && state.AllPrintedBy(schema.PrinterVersion) {
+		return nil
+	}
+	want := sync.OnceValue(func() string { return c.parsed.Identity(c.normalize) })
 	for v := range state.NewestFirst(subject, withDeleted) {
 		s := state.SchemaOf(v)
-		if s.GetPrinter() == schema.PrinterVersion || s.GetType() != want.GetType() {
+		inlined := len(c.references) == 0 && len(s.GetReferences()) > 0
+		respelled := (hasDecimals || s.GetPrinter() != schema.PrinterVersion) && bytes.Equal(identity(c.references), identity(s.GetReferences()))
+		if s.GetType() != string(c.Type) || !inlined && !respelled {
 			continue
 		}
 		parsed, err := r.parsedIn(ctx, state, s)
-		if err != nil {
-			return nil, err
+		if err == nil {
+			err = r.checking.do(ctx, func() error {
+				if parsed.Identity(c.normalize) == want() {
+					visit(Version{v, s})
+				}
+				return nil
+			})
 		}
-		if c.equals(s, parsed) {
-			consider(v, s)
+		// A version whose reference was lost in a recovery must not block its subject.
+		if code, _ := CodeOf(err); err != nil && code != CodeInvalidSchema {
+			return err
 		}
 	}
-	return best, nil
+	return nil
 }

@@ -138,3 +138,22 @@ func (r *Registry) DeleteMode(ctx context.Context, scope Subject) (previous Mode
 	})
 	return previous, r.auth.AuditChange(ctx, err, "delete the schema mode of %s", describe(scope))
 }
+
+// DeleteModes is like DeleteMode, but for a context it also removes the modes of its subjects, and succeeds if the
+// context has no mode. If it fails, it may have removed some of them.
+func (r *Registry) DeleteModes(ctx context.Context, scope Subject) (Mode, error) {
+	failed := func(err error) bool {
+		code, _ := CodeOf(err)
+		return err != nil && code != CodeSubjectNotFound
+	}
+	previous, err := r.DeleteMode(ctx, scope)
+	if scope.Name != "" || failed(err) {
+		return previous, err
+	}
+	for _, subject := range r.local().SubjectsWithMode(scope.Context) {
+		if _, err := r.DeleteMode(ctx, subject); failed(err) {
+			return previous, err
+		}
+	}
+	return previous, nil
+}

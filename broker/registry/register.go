@@ -17,8 +17,14 @@ func (r *Registry) Register(ctx context.Context, name Subject, in Input) (v Vers
 	if err := r.authorize(ctx, access.Write, name); err != nil {
 		return v, err
 	}
-	if err := in.validate(); err != nil {
-		return v, err
+	if in.Version < Latest {
+		return v, CodeInvalidVersion.Errorf("invalid version %d: must be positive, 0 or -1", in.Version)
+	}
+	// completeInput validates an input that takes its schema from the subject.
+	if !in.isEmpty() {
+		if err := in.validate(); err != nil {
+			return v, err
+		}
 	}
 	// Most requests come from a producer that has just started, and whose schema exists.
 	subject, missing := name, false
@@ -47,30 +53,37 @@ func (r *Registry) findRegistered(ctx context.Context, state *schemas.State, sub
 	if mode == Import {
 		return nil, nil, CodeNotPermitted.Errorf("subject %q is in mode %s, so the request must have a schema ID", subject, mode)
 	}
-	c, err := r.prepare(ctx, state, subject, in, false)
+	rate, inherits := registrationMatcher(state, subject, in), in.isEmpty()
+	in, err := completeInput(state, subject, *in)
 	if err != nil {
-		return r.findImported(ctx, state, subject, in, err)
+		return nil, nil, err
 	}
-	existing, err := r.find(ctx, state, subject, c, false)
+	c, err := r.prepare(ctx, state, subject, in, inherits)
+	if err != nil {
+		if c = r.findImported(ctx, state, subject, in, err); c == nil {
+			return nil, nil, err
+		}
+	}
+	existing, err := r.find(ctx, state, subject, c, false, rate)
 	if existing != nil || err != nil {
 		return existing, nil, err
 	}
-	return nil, c, checkWritable(state, subject)
+	return nil, c, cmp.Or(checkWritable(state, subject), checkPropagation(state, subject, in))
 }
 
 // findImported looks for a schema that only a lenient parser accepts, because its producers must keep working after it
-// has been imported. If the subject does not have the schema, findImported returns strictErr.
-func (r *Registry) findImported(ctx context.Context, state *schemas.State, subject Subject, in *Input, strictErr error) (*Version, *candidate, error) {
+// has been imported. It returns the candidate, or nil if the subject does not have the schema.
+func (r *Registry) findImported(ctx context.Context, state *schemas.State, subject Subject, in *Input, strictErr error) *candidate {
 	live, _ := state.CountVersions(subject)
 	if code, _ := CodeOf(strictErr); code != CodeInvalidSchema || live == 0 {
-		return nil, nil, strictErr
+		return nil
 	}
 	if c, err := r.prepare(ctx, state, subject, in, true); err == nil {
-		if existing, _ := r.find(ctx, state, subject, c, false); existing != nil {
-			return existing, nil, nil
+		if existing, _ := r.find(ctx, state, subject, c, false, func(Version) match { return matchesGiven }); existing != nil {
+			return c
 		}
 	}
-	return nil, nil, strictErr
+	return nil
 }
 
 func (r *Registry) addVersion(ctx context.Context, subject Subject, in *Input) (v Version, created bool, err error) {
@@ -81,7 +94,7 @@ func (r *Registry) addVersion(ctx context.Context, subject Subject, in *Input) (
 		if existing, c, err = r.findRegistered(ctx, state, subject, in); existing != nil || err != nil {
 			return nil, err
 		}
-		if stored, err = c.stored(contractOf(state, subject, in)); err != nil {
+		if stored, err = c.nextVersion(state, subject); err != nil {
 			return nil, err
 		}
 		problems, err := r.checkAll(ctx, state, subject, c, stored)
@@ -101,18 +114,6 @@ func (r *Registry) addVersion(ctx context.Context, subject Subject, in *Input) (
 		return v, false, err
 	}
 	return r.registered(subject, stored, result), true, nil
-}
-
-// contractOf returns the metadata and the rules that a new version gets: those of the request, or else those of the
-// latest version, between the defaults and the overrides of the config.
-func contractOf(state *schemas.State, subject Subject, in *Input) (*SchemaMetadata, *RuleSet) {
-	metadata, rules := in.Metadata, in.RuleSet
-	if latest, ok := state.Latest(subject, false); ok {
-		s := state.SchemaOf(latest)
-		metadata, rules = cmp.Or(metadata, decodeJSON[SchemaMetadata](s.GetMetadata())), cmp.Or(rules, decodeJSON[RuleSet](s.GetRuleSet()))
-	}
-	config := effectiveConfig(state, subject)
-	return mergeMetadata(config.DefaultMetadata, metadata, config.OverrideMetadata), mergeRuleSets(config.DefaultRuleSet, rules, config.OverrideRuleSet)
 }
 
 func registerCommand(c *candidate, stored *metav1.StoredSchema, version int32) *metav1.ChangeSchemas {
@@ -181,7 +182,7 @@ func (r *Registry) Import(ctx context.Context, name Subject, in Input, as Import
 }
 
 func (r *Registry) prepareImport(ctx context.Context, state *schemas.State, subject Subject, in *Input) (*candidate, error) {
-	c := &candidate{Input: in}
+	c := &candidate{Input: in, text: in.Text, lenient: true}
 	if err := r.parseCandidate(ctx, state, subject.Context, c, true); err != nil {
 		return nil, err
 	}

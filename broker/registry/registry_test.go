@@ -209,6 +209,14 @@ func TestChangesWaitForUpgrade(t *testing.T) {
 	require.Equal(t, reason.FeatureLevelTooLow, reason.Of(err).Reason)
 }
 
+func TestNewerConfigFieldsWaitForUpgrade(t *testing.T) {
+	m := brokertest.NewMetadata(t)
+	m.SetFeatureLevel(t, fsm.FeatureLevelSafeguards-1)
+	require.NoError(t, newNode(m).UpdateConfig(t.Context(), ordersValue, registry.SubjectConfig{Normalize: new(true)}))
+	err := newNode(m).UpdateConfig(t.Context(), ordersValue, registry.SubjectConfig{CompatibilityPolicy: registry.Lenient})
+	require.Equal(t, reason.FeatureLevelTooLow, reason.Of(err).Reason)
+}
+
 func TestImportedSchemaKeepsItsTextAndItsProducers(t *testing.T) {
 	r := newNode(newUpgradedMetadata(t))
 	old := registry.Input{Text: `{"type": "record", "name": "Order", "fields": [{"name": "unit-price", "type": "int", "default": "none"}]}`}

@@ -135,6 +135,12 @@ func (s *State) findVersion(subject Subject, id, wanted int32) (number int32, do
 	return 0, false, fmt.Errorf("%w: subject %q has used the highest version", ErrFull, subject)
 }
 
+// NextVersion returns the number that the next version of a subject gets.
+func (s *State) NextVersion(subject Subject) (int32, error) {
+	number, _, err := s.findVersion(subject, 0, 0)
+	return number, err
+}
+
 // referencesChangedSince reports whether a referenced version may stand for another schema than at a revision. That
 // requires a permanent delete, so the common changes to a referenced subject cause no conflict.
 func (s *State) referencesChangedSince(c *metav1.ChangeSchemas) bool {

@@ -215,6 +215,17 @@ func (s *State) Subjects(prefix Subject) iter.Seq[Subject] {
 	}
 }
 
+// SubjectsWithMode returns the subjects of a context that have a mode of their own, even if they have no version.
+func (s *State) SubjectsWithMode(context string) (subjects []Subject) {
+	start := context + "\x00"
+	for rest := range withPrefix(s.subjects, start) {
+		if subject := subjectOfKey(start + rest); subject.Name != "" && s.Settings(subject).Mode != "" {
+			subjects = append(subjects, subject)
+		}
+	}
+	return subjects
+}
+
 // CountVersions returns the number of a subject's versions that are not deleted, and the number of all of them.
 func (s *State) CountVersions(subject Subject) (live, all int) {
 	state, ok := s.subjects.Get(subject.key())

@@ -5,11 +5,13 @@ package schemas_test
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -140,6 +142,11 @@ func (c *avroComparison) compareValue(s schema.Schema, java *javaResult) {
 		return
 	}
 	c.counts["values"]++
+	// Java's library writes the length of a top-level bytes value, which Confluent's serializers omit.
+	if strings.HasPrefix(strings.TrimPrefix(s.Canonical(), `{"type":`), `"bytes"`) {
+		_, n := binary.Varint(java.Payload)
+		java.Payload, java.Blocked = java.Payload[n:], java.Blocked[n:]
+	}
 	inputs := [][]byte{[]byte(java.JSON)}
 	for _, payload := range [][]byte{java.Payload, java.Blocked} {
 		decoded, err := s.Decode(payload, 1<<20)

@@ -80,6 +80,14 @@ func (s *parsed) Canonical() string { return s.canonical }
 
 func (s *parsed) Normalized() string { return printSchema(s.root, s.imported, true) }
 
+// Identity follows Java's Schema.equals, which ignores the order of properties and aliases, and whether a type is
+// imported or written out.
+func (s *parsed) Identity(bool) string { return printSchema(s.root, nil, true) }
+
+// isRaw reports whether a payload is the value itself. Confluent's serializers omit the length if the whole schema has
+// the type bytes.
+func (s *parsed) isRaw() bool { return s.root.kind == kindBytes }
+
 func (s *parsed) Render(format string) (string, bool) {
 	if format != "resolved" {
 		return "", false

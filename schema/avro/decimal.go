@@ -55,16 +55,39 @@ func isDecimal(text string) bool {
 	return len(text) <= maxDecimalBytes && decimalSyntax.MatchString(text)
 }
 
+// wholeNumber is like integer, but also accepts notations such as 1.0 and 1e3, in which data frames export integers. It
+// never rounds.
+func (v *value) wholeNumber(bits int) (int64, bool) {
+	const maxZeros = 18 // of a long
+	if v == nil || v.kind != jsonNumber || !isDecimal(v.text) {
+		return 0, false
+	}
+	parts := decimalSyntax.FindStringSubmatch(v.text)
+	digits, zeros := significantDigits(parts)
+	if digits == "" || zeros < 0 || zeros > maxZeros {
+		return 0, digits == ""
+	}
+	i, err := strconv.ParseInt(parts[1]+digits+strings.Repeat("0", zeros), 10, bits)
+	return i, err == nil
+}
+
+// significantDigits returns the digits of a match of decimalSyntax without the zeros at either end, and the power of ten
+// by which they are multiplied.
+func significantDigits(parts []string) (digits string, power int) {
+	exponent, _ := strconv.Atoi(parts[4]) // A missing exponent is 0.
+	all := strings.TrimLeft(parts[2]+parts[3], "0")
+	digits = strings.TrimRight(all, "0")
+	return digits, exponent - len(parts[3]) + len(all) - len(digits)
+}
+
 // decimalBytes converts a number to the bytes of the decimal type n. It never rounds.
 func decimalBytes(n *node, v *value) ([]byte, error) {
 	parts := decimalSyntax.FindStringSubmatch(v.text)
 	if parts == nil {
 		return nil, fmt.Errorf("the exponent of %s is too large for a decimal", v)
 	}
-	exponent, _ := strconv.Atoi(parts[4]) // A missing exponent is 0.
-	all := strings.TrimLeft(parts[2]+parts[3], "0")
-	digits := strings.TrimRight(all, "0")
-	zeros := exponent + n.scale - len(parts[3]) + len(all) - len(digits)
+	digits, zeros := significantDigits(parts)
+	zeros += n.scale
 	i := new(big.Int)
 	if digits != "" {
 		if zeros < 0 {

@@ -22,7 +22,12 @@ func (s *parsed) Decode(payload []byte, maxBytes int) ([]byte, error) {
 		return nil, err
 	}
 	d := decoder{data: payload, limit: maxBytes, out: make([]byte, 0, max(0, min(maxBytes, 2*len(payload)+64)))}
-	if d.value(s.root, 0); !d.fits(0) {
+	if s.isRaw() {
+		d.bytes(s.root, payload)
+	} else {
+		d.value(s.root, 0)
+	}
+	if !d.fits(0) {
 		return nil, d.err
 	}
 	return d.out, nil

@@ -37,6 +37,10 @@ func (s *parsed) Encode(json []byte, _ string) ([]byte, error) {
 	if err := e.value(s.root, v, 0); err != nil {
 		return nil, err
 	}
+	if s.isRaw() {
+		_, lengthBytes := binary.Varint(e.out)
+		return e.out[lengthBytes:], nil
+	}
 	// A payload that exceeds the limits of Validate could not be read back.
 	if err := s.Validate(e.out); err != nil {
 		return nil, err
@@ -202,7 +206,9 @@ func (e *encoder) union(n *node, v *value, depth int) error {
 				return errTooComplexToEncode
 			}
 			matches := branch.jsonKind() == v.kind
-			if !matches && !hasSecondForm(branch, v) || usual != (matches || e.inDefault) {
+			// A number such as 1.0 becomes an integer only if no other branch accepts it.
+			converted := matches && (branch.kind == kindInt || branch.kind == kindLong) && v.kind == jsonNumber && strings.ContainsAny(v.text, ".eE")
+			if !matches && !hasSecondForm(branch, v) || usual != (matches && !converted || e.inDefault) {
 				continue
 			}
 			if try(i, v, matches || branch.logical != logicalNone) {
@@ -226,6 +232,9 @@ func hasSecondForm(n *node, v *value) bool {
 
 func (e *encoder) integer(n *node, v *value) error {
 	i, ok := v.integer(n.bits())
+	if !ok && !e.inDefault {
+		i, ok = v.wholeNumber(n.bits())
+	}
 	if !ok {
 		if v.kind != jsonString || n.logical == logicalNone || e.inDefault {
 			return mismatch(n, v)
@@ -306,7 +315,7 @@ func latin1Bytes(text string) ([]byte, error) {
 func durationBytes(v *value) ([]byte, error) {
 	var b []byte
 	for _, part := range durationParts {
-		i, ok := v.get(part).integer(64)
+		i, ok := v.get(part).wholeNumber(64)
 		if !ok || i < 0 || i > math.MaxUint32 || len(v.items) != len(durationParts) {
 			return nil, fmt.Errorf("a duration must have exactly the members %q, each from 0 to %d", durationParts, uint32(math.MaxUint32))
 		}

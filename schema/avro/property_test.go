@@ -108,6 +108,20 @@ func TestPrintedFormsDescribeTheSameSchema(t *testing.T) {
 	})
 }
 
+func TestEveryNotationOfALongIsExact(t *testing.T) {
+	t.Parallel()
+	s := mustParse(t, `"long"`)
+	rapid.Check(t, func(t *rapid.T) {
+		i, zeros := rapid.Int64().Draw(t, "i"), rapid.IntRange(1, 30).Draw(t, "zeros")
+		text := fmt.Sprintf("%d.%0*d", i, zeros, 0)
+		payload, err := s.Encode([]byte(text), "")
+		require.NoError(t, err)
+		require.Equal(t, long(i), string(payload))
+		_, err = s.Encode([]byte(text+"1"), "")
+		require.Error(t, err)
+	})
+}
+
 // requireStableForms checks that the registry gets the same forms from a text that it has stored.
 func requireStableForms(t testingT, s schema.Schema) {
 	t.Helper()

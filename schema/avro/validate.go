@@ -21,6 +21,9 @@ const (
 var errValueTooDeep = fmt.Errorf("the value is nested more than %d levels deep", maxValueDepth)
 
 func (s *parsed) Validate(payload []byte) error {
+	if s.isRaw() {
+		return nil
+	}
 	v := validator{data: payload, records: maxValueDepth + maxRecordsPerByte*len(payload), emptyItems: maxEmptyItems}
 	pos := v.skip(s.root, 0, 0)
 	if pos < 0 {

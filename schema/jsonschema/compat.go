@@ -14,18 +14,38 @@ const (
 	maxEquivalenceDepth = 50_000
 )
 
+var _ schema.LenientReader = (*parsed)(nil)
+
 func (s *parsed) CanRead(writer schema.Schema) ([]schema.Incompatibility, error) {
+	return s.canRead(writer, policy{})
+}
+
+func (s *parsed) CanReadLeniently(writer schema.Schema) ([]schema.Incompatibility, error) {
+	return s.canRead(writer, policy{lenient: true})
+}
+
+func (s *parsed) canRead(writer schema.Schema, p policy) ([]schema.Incompatibility, error) {
 	other, ok := writer.(*parsed)
 	if !ok {
 		return nil, fmt.Errorf("the writer's schema has type %s, and the reader's has type %s", writer.Type(), schema.JSON)
 	}
-	return check(s.root, other.root, false)
+	return check(s.root, other.root, p)
 }
 
-// check compares two schemas. If exact is set, it makes none of the exceptions that the package's comment lists.
-func check(reader, writer *node, exact bool) ([]schema.Incompatibility, error) {
+// policy selects the exceptions that a check makes.
+type policy struct {
+	// exact makes none of the exceptions that the package's comment lists, and overrides lenient.
+	exact bool
+	// lenient also ignores the properties that only one schema declares, and whether an object is open.
+	lenient bool
+}
+
+func (p policy) ignoresContentModel() bool { return p.lenient && !p.exact }
+
+// check compares two schemas.
+func check(reader, writer *node, p policy) ([]schema.Incompatibility, error) {
 	c := &checker{
-		steps: schema.MaxCheckSteps, exact: exact, ids: map[*node]int{}, closures: map[closureKey]*node{},
+		steps: schema.MaxCheckSteps, policy: p, ids: map[*node]int{}, closures: map[closureKey]*node{},
 		accepted: memo[question]{results: map[question]outcome{}}, equivalent: memo[[2]*node]{results: map[[2]*node]outcome{}},
 		reported: map[question]bool{}, lists: map[**node]int{},
 	}
@@ -40,10 +60,11 @@ func check(reader, writer *node, exact bool) ([]schema.Incompatibility, error) {
 // checker proves that a reader accepts all values of a writer. Each of its comparisons returns true only with a proof.
 // Unless the checker is quiet, a comparison that returns false has reported why.
 type checker struct {
+	policy
+
 	steps int
 	depth int
 	quiet bool
-	exact bool
 
 	ids        map[*node]int
 	lists      map[**node]int

@@ -136,7 +136,7 @@ func (c *checker) compareProperty(reader *node, found shape, inReader, inWriter 
 	switch {
 	case inReader && inWriter:
 		return c.accepts(reader, found, at)
-	case c.wouldAccept(reader, found):
+	case c.ignoresContentModel(), c.wouldAccept(reader, found):
 		return true
 	case inReader && len(found.nodes) == 0:
 		return c.report("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", at,
@@ -181,6 +181,13 @@ func (c *checker) compareUndeclared(wanted *objectRules, writer *objectSummary, 
 		}
 	}
 	if wanted.additional == nil || covered(wanted.additional, func(w *objectRules) []*node { return w.schemasExcept(patterns) }) {
+		return ok
+	}
+	// The values of a map are compared under every policy.
+	isMap := func(o *objectRules) bool {
+		return o.additional != nil && o.additional != nothing && o.additional.signature != 0
+	}
+	if c.ignoresContentModel() && (!isMap(wanted) || !slices.ContainsFunc(writers, isMap)) {
 		return ok
 	}
 	here := at.child("additionalProperties").about(at)

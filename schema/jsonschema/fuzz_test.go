@@ -57,7 +57,7 @@ func FuzzCanRead(f *testing.F) {
 		findings, err := reader.CanRead(writer)
 		require.True(t, err == nil || errors.Is(err, schema.ErrTooComplex), err)
 		require.LessOrEqual(t, len(findings), schema.MaxIncompatibilities)
-		findings, err = check(reader.(*parsed).root, writer.(*parsed).root, true)
+		findings, err = check(reader.(*parsed).root, writer.(*parsed).root, policy{exact: true})
 		if err == nil && len(findings) == 0 && writer.Validate(payload) == nil {
 			err := reader.Validate(payload)
 			require.True(t, err == nil || errors.Is(err, schema.ErrCannotValidate), err)

@@ -178,7 +178,7 @@ func checkSoundness(t *testing.T, readerText, writerText string) int {
 	// The generator draws no defaults. The other exceptions need these keywords, and are then switched off.
 	exact := strings.Contains(readerText, `"oneOf"`) ||
 		strings.Contains(readerText, `"required"`) && strings.Contains(readerText, `"properties"`)
-	findings, err := check(reader.(*parsed).root, writer.(*parsed).root, exact)
+	findings, err := check(reader.(*parsed).root, writer.(*parsed).root, policy{exact: exact})
 	require.NoError(t, err)
 	if len(findings) > 0 {
 		require.NotEqual(t, readerText, writerText)

@@ -90,6 +90,13 @@ func (p *parsed) Canonical() string { return p.canonical }
 
 func (p *parsed) Normalized() string { return p.normalized }
 
+func (p *parsed) Identity(normalize bool) string {
+	if normalize {
+		return p.normalized
+	}
+	return p.canonical
+}
+
 func (p *parsed) MemorySize() int { return p.memorySize }
 
 func (p *parsed) Render(format string) (string, bool) {

@@ -35,7 +35,7 @@ func Read(r io.Reader) (string, error) {
 	if data, err = toUTF8(data); err != nil {
 		return "", err
 	}
-	text := strings.ReplaceAll(strings.TrimLeft(string(data), "\ufeff"), "\r\n", "\n")
+	text := schema.WithLF(strings.TrimLeft(string(data), "\ufeff"))
 	switch {
 	case len(text) > schema.MaxTextBytes:
 		return "", errTooLarge

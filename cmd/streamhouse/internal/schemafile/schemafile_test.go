@@ -23,7 +23,7 @@ func inUTF16(text string, order binary.AppendByteOrder) string {
 
 func TestReadAcceptsFilesAsPeopleSaveThem(t *testing.T) {
 	const want = "{\n  \"doc\": \"é \U0001F600 \uFFFD\"\n}\n"
-	for _, text := range []string{want, "\ufeff" + want, strings.ReplaceAll(want, "\n", "\r\n")} {
+	for _, text := range []string{want, "\ufeff" + want, strings.ReplaceAll(want, "\n", "\r\n"), strings.ReplaceAll(want, "\n", "\r")} {
 		for _, file := range []string{text, inUTF16(text, binary.LittleEndian), inUTF16(text, binary.BigEndian)} {
 			got, err := Read(strings.NewReader(file))
 			require.NoError(t, err)
