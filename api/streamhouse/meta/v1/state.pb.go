@@ -214,7 +214,10 @@ type SegmentEntry struct {
 	// How often the segment's records have been merged with other segments.
 	Level uint32 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`
 	// Set if the partition had transactional records when the segment was uploaded. It requires feature level 10.
-	Transactions  *SegmentTransactions `protobuf:"bytes,12,opt,name=transactions,proto3" json:"transactions,omitempty"`
+	Transactions *SegmentTransactions `protobuf:"bytes,12,opt,name=transactions,proto3" json:"transactions,omitempty"`
+	// How much lower max_timestamp_ms would be without the markers of transactions. It is zero in a segment that was
+	// written below feature level 13.
+	MarkerLeadMs  int64 `protobuf:"varint,13,opt,name=marker_lead_ms,json=markerLeadMs,proto3" json:"marker_lead_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -331,6 +334,13 @@ func (x *SegmentEntry) GetTransactions() *SegmentTransactions {
 		return x.Transactions
 	}
 	return nil
+}
+
+func (x *SegmentEntry) GetMarkerLeadMs() int64 {
+	if x != nil {
+		return x.MarkerLeadMs
+	}
+	return 0
 }
 
 // SegmentTransactions summarizes the transactions that the index of a segment lists.
@@ -1942,7 +1952,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x127\n" +
-	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\xd0\x03\n" +
+	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\xf6\x03\n" +
 	"\fSegmentEntry\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vbase_offset\x18\x02 \x01(\x03R\n" +
@@ -1960,7 +1970,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x0elast_upload_ms\x18\n" +
 	" \x01(\x03R\flastUploadMs\x12\x14\n" +
 	"\x05level\x18\v \x01(\rR\x05level\x12L\n" +
-	"\ftransactions\x18\f \x01(\v2(.streamhouse.meta.v1.SegmentTransactionsR\ftransactions\"\xc3\x01\n" +
+	"\ftransactions\x18\f \x01(\v2(.streamhouse.meta.v1.SegmentTransactionsR\ftransactions\x12$\n" +
+	"\x0emarker_lead_ms\x18\r \x01(\x03R\fmarkerLeadMs\"\xc3\x01\n" +
 	"\x13SegmentTransactions\x12(\n" +
 	"\runstable_from\x18\x01 \x01(\x03H\x00R\funstableFrom\x88\x01\x01\x12&\n" +
 	"\faborted_from\x18\x02 \x01(\x03H\x01R\vabortedFrom\x88\x01\x01\x12\x19\n" +
