@@ -14,7 +14,7 @@ TEST  := $(GO) test -vet=off -p 3 -parallel 3
 TIMED := $(CURDIR)/tools/timed.sh
 BIN   := $(CURDIR)/bin
 # The releases that this version stays compatible with (docs/reference/compatibility.md), and their binaries.
-RELEASES := ea003af 2072b31
+RELEASES := ea003af 2072b31 25736e3d
 RELEASED := $(RELEASES:%=$(BIN)/released/%/streamhouse)
 # Separate Go modules, which keep test dependencies out of the product's go.mod.
 SUBMODULES := integration grafana
@@ -26,14 +26,17 @@ TEST_TIMEOUT ?= 15m
 FAMILY       ?=
 SEED         ?= 0
 SEEDS        ?= 0
-FIRST        ?= 1
 BUDGET       ?= 3m
+# The first seed is derived from the commit, so each commit explores new seeds, and a repeated run starts with the same ones.
+FIRST        ?= $(shell commit=$$(git rev-parse HEAD 2>/dev/null || echo 0) && echo $$((0x$${commit:0:7} + 1)))
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
 PARALLEL     ?= 3
 DEV_ARGS     ?=
 # Restricts make bench-compare to one part: JetStream, Kafka, Alone, Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 PART         ?=
+# If empty, make bench-compare and make bench-scaling leave the performance page unchanged.
+PUBLISH      ?= -update-docs
 
 # The monitoring tools that the tests and make observe use.
 MONITORING := $(BIN)/prometheus $(BIN)/alertmanager $(BIN)/amtool
@@ -42,7 +45,7 @@ STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-long test-race server-tests test-race-timed remaining-tests lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release bench-scaling integration kafka openapi applications bench-kafka faults stores stores-suite chart dashboards mutants nightly clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-race lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release bench-scaling integration kafka combined openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -75,11 +78,6 @@ test-unit:
 main-job:
 	cd integration && $(TEST) -timeout $(TEST_TIMEOUT) ./mainjob
 
-test-long: ## Run the rest of CI: race detector, integration, Kafka clients, browser, packages, chart, simulation
-	@$(TIMED) "tools" $(MAKE) $(BIN)/versitygw $(BIN)/helm $(MONITORING)
-	@$(TIMED) "earlier releases" $(MAKE) $(RELEASED)
-	@$(MAKE) -j2 server-tests remaining-tests
-
 # The race detector is CPU-bound. With more parallelism, the tests would starve each other's Raft elections.
 # The packages in SEQUENTIAL start no goroutines, so the detector could find nothing in them.
 SEQUENTIAL := storage/record|fsm/access|fsm/schemas|schema|node/config|internal/archtest|internal/lines|tools/mutate
@@ -91,25 +89,8 @@ RACE_NIGHTLY := $(RACE_NIGHTLY)|TestLargeClusterConvergesAndRests
 test-race:
 	$(TEST) -p 2 -parallel 1 -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
 
-# test-long runs server-tests beside remaining-tests. Tests of real servers mostly wait, which leaves the CPU to the race
-# detector.
-server-tests:
-	@$(TIMED) "integration tests" $(MAKE) integration
-	@$(TIMED) "Kafka clients" $(MAKE) kafka
-
-test-race-timed:
-	@$(TIMED) "race detector" $(MAKE) test-race
-
-remaining-tests: test-race-timed
-	@$(TIMED) "dashboards" nice -n 10 $(MAKE) dashboards
-	@$(TIMED) "simulated clusters" nice -n 15 $(MAKE) simulate BUDGET=2m
-	@$(TIMED) "object stores" $(MAKE) stores-suite
-	@$(TIMED) "packages" $(MAKE) packages
-	@$(TIMED) "Helm chart" $(MAKE) chart
-	@$(TIMED) "Schemathesis" nice -n 10 $(MAKE) openapi
-	@$(TIMED) "browser tests" $(MAKE) browser
-
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
+	@[ $(SEED) != 0 ] || echo "simulating from FIRST=$(FIRST)"
 	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' -family '$(FAMILY)' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET)
 
 lint: $(BIN)/golangci-lint $(BIN)/buf $(BIN)/linters/.installed ## Run all linters, and check the protobufs for breaking changes since each release
@@ -130,10 +111,13 @@ generate: $(BIN)/buf $(BIN)/protoc-gen-go $(BIN)/protoc-gen-go-grpc ## Generate 
 	cd grafana && $(GO) test -count=1 -run TestDashboardsAreGenerated -update .
 	$(MAKE) console
 
-verify: generate ## Check that generated files and go.mod files are up to date
+# The work tree is compared with itself instead of with the last commit, so uncommitted work does not fail the check.
+TREE_CHECKSUMS = git ls-files -z --cached --others --exclude-standard | { xargs -0 cksum 2>/dev/null || true; }
+verify: ## Check that generated files and go.mod files are up to date
+	@before=$$($(TREE_CHECKSUMS)) && $(MAKE) generate && { diff <(echo "$$before") <($(TREE_CHECKSUMS)) || \
+	{ echo "these generated files were out of date; commit their new versions"; exit 1; }; }
 	$(GO) mod tidy -diff
 	@for m in $(SUBMODULES); do (cd $$m && $(GO) mod tidy -diff); done
-	@git diff --exit-code -- api console/dist docs cmd/streamhouse/testdata grafana/dashboards || { echo "run make generate and commit"; exit 1; }
 
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 	@tools/fuzz.sh $(FUZZTIME)
@@ -145,7 +129,7 @@ bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-com
 # Transactions have tables of their own.
 bench-compare: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Compare with JetStream and Kafka, and update the performance page; PART selects a part
 	@tools/kafkaclients.sh java mvn
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(filter-out Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,-update-docs)
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(filter-out Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-merge: $(BIN)/versitygw ## Run the merge policy for weeks on a virtual clock, then merge and compact with real nodes
 	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./broker/merge
@@ -156,7 +140,7 @@ bench-release: $(BIN)/versitygw $(RELEASED) ## Compare the performance of this v
 
 bench-scaling: $(BIN)/versitygw ## Measure moves, the balancer and a growing cluster, and update the performance page; PART selects a part
 	@tools/kafkaclients.sh java mvn
-	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkScaling$$/($(value PART))' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,-update-docs)
+	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkScaling$$/($(value PART))' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-smoke: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Run each benchmark briefly to check that it still works
 	@dirs=$$(grep -rl --include='*_test.go' --exclude-dir=integration '^func Benchmark' . | xargs -r -n1 dirname | sort -u); \
@@ -165,13 +149,17 @@ bench-smoke: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Run each benchma
 
 integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration tests, with real nodes and a real S3 server
 	@tools/kafkaclients.sh kcat curl jq
-	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$$tag" -parallel $(PARALLEL) -timeout 40m . ./harness/... ./simulation/...
+	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$$tag" -parallel $(PARALLEL) -timeout 40m . ./harness/...
 
 kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare responses with Apache Kafka
 	@tools/kafkaclients.sh
 	cd integration && $(TEST) -parallel 1 -timeout 30m ./kafka
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./kafka/matrix
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./schemas
+
+combined: $(BIN)/versitygw ## Run three Kafka clients together under moves and faults; set STREAMHOUSE_COMBINED_DURATION for a longer run
+	@tools/kafkaclients.sh java mvn python3
+	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -v -tags "$$tag" -count=1 -timeout 24h ./combined
 
 openapi: $(BIN)/versitygw $(BIN)/schemathesis ## Test the HTTP API with requests that Schemathesis generates from its OpenAPI document
 	cd integration && $(TEST) -count=1 -timeout 1h ./openapi
@@ -183,9 +171,9 @@ applications: $(BIN)/versitygw $(RELEASED) ## Run Kafka Streams, Connect, Spring
 bench-kafka: $(BIN)/versitygw ## Run the Kafka listener benchmarks, including a comparison with the Go client
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkKafka' -benchtime 1x -timeout 60m -v ./benchmarks
 
+FAULT_TESTS = ^($(shell grep -ho '^func Test[A-Za-z0-9]*' integration/fault_*_test.go integration/nemesis_test.go | sed 's/^func //' | paste -sd '|' -))$$
 faults: $(BIN)/versitygw ## Run only the long fault tests: kills, pauses, network partitions, full disks, power cuts
-	cd integration && tag=$$(../tools/faults.sh) && names=$$(grep -ho '^func Test[A-Za-z0-9]*' fault_*_test.go nemesis_test.go | sed 's/^func //' | paste -sd '|' -) && \
-	STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "nightly $$tag" -count=1 -timeout 3h -run "^($$names)$$" .
+	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "nightly $$tag" -count=1 -timeout 3h -run '$(FAULT_TESTS)' .
 
 stores: stores-suite ## Run the acceptance suite, the end-to-end test and recovery on S3, Google Cloud Storage and Azure
 	cd integration && $(TEST) -tags emulators -timeout $(TEST_TIMEOUT) ./mainjob
@@ -202,24 +190,6 @@ dashboards: $(BIN)/versitygw $(BIN)/prometheus ## Run the queries of all dashboa
 
 mutants: ## Plant one bug at a time, and check that a test fails
 	$(GO) run ./tools/mutate
-
-# The applications run separately, because Apache Kafka uses fixed ports and other packages also start it.
-nightly: $(MONITORING) $(RELEASED) $(BIN)/helm $(STORES) $(BIN)/weed $(BIN)/schemathesis ## Run the slow tests: hours of faults, servers with the race detector, mutants, fuzzing, benchmarks
-	@tools/kafkaclients.sh
-	@tools/kafkaclients.sh rapidjson-dev
-	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 STREAMHOUSE_RACE=1 $(GO) test -tags "nightly $$tag" -race -count=1 -timeout 4h \
-	$$($(GO) list -tags nightly ./... | grep -v /kafka/applications)
-	$(MAKE) test-race RACE_NIGHTLY=
-	$(MAKE) applications
-	$(MAKE) simulate SEEDS=10000
-	$(MAKE) mutants
-	$(MAKE) fuzz FUZZTIME=5m
-	$(MAKE) bench-smoke
-	$(MAKE) bench
-	$(MAKE) bench-compare PART=.
-	$(MAKE) bench-merge
-	$(MAKE) bench-release
-	$(MAKE) bench-scaling
 
 clean: ## Remove bin/; cluster data is kept
 	rm -rf $(BIN)
@@ -267,12 +237,18 @@ $(BIN)/.schemathesis-$(SCHEMATHESIS_VERSION)-$(HYPOTHESIS_VERSION): tools/schema
 	tools/schemathesis.sh $(BIN)
 	@touch $@
 
-$(BIN)/weed: $(BIN)/.seaweedfs-$(SEAWEEDFS_VERSION)
-$(BIN)/.seaweedfs-$(SEAWEEDFS_VERSION):
-	@rm -rf $(BIN)/.seaweedfs-* $(BIN)/seaweedfs
-	micromamba create --quiet --yes --prefix $(BIN)/seaweedfs --channel conda-forge "seaweedfs==$(SEAWEEDFS_VERSION:v%=%)"
-	ln -sf seaweedfs/bin/weed $(BIN)/weed
-	@touch $@
+# $(call conda-tool,NAME,PACKAGE,VERSION) installs bin/NAME from conda-forge.
+define conda-tool
+$(BIN)/$(1): $(BIN)/.$(2)-$(3)
+$(BIN)/.$(2)-$(3):
+	@rm -rf $(BIN)/.$(2)-* $(BIN)/$(2)
+	micromamba create --quiet --yes --prefix $(BIN)/$(2) --channel conda-forge "$(2)=$(3:v%=%)"
+	ln -sf $(2)/bin/$(1) $(BIN)/$(1)
+	@touch $$@
+endef
+
+$(eval $(call conda-tool,minio,minio-server,$(MINIO_VERSION)))
+$(eval $(call conda-tool,weed,seaweedfs,$(SEAWEEDFS_VERSION)))
 
 $(BIN)/released/%/streamhouse: tools/released.sh
 	tools/released.sh $* $(@D)
@@ -290,3 +266,4 @@ $(eval $(call tool,versitygw,github.com/versity/versitygw/cmd/versitygw,$(VERSIT
 
 include tools/console.mk
 include tools/release.mk
+include tools/stages.mk

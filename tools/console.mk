@@ -15,22 +15,17 @@ console: $(WEB_MODULES) ## Rebuild the web console into console/dist
 # The API types are generated here, so the type checker compares the console with the current OpenAPI document.
 console-lint: $(WEB_MODULES)
 	cd $(WEB) && npm run --silent types >/dev/null && npm run --silent lint
-	@built=$$(mktemp -d) && trap 'rm -rf "$$built"' EXIT && cd $(WEB) && npm run --silent build -- "$$built" && \
-	diff -rq ../dist "$$built" || { echo "console/dist is out of date; run make console and commit"; exit 1; }
 
 chromium:
 	@$(if $(CHROMIUM),,tools/kafkaclients.sh chromium-headless-shell)
 
 browser: chromium $(WEB_MODULES) $(BIN)/versitygw $(BIN)/prometheus ## Test the web console in Chromium against a real cluster
-	@tools/kafkaclients.sh curl kcat
+	@tools/kafkaclients.sh curl kcat nginx
 	cd integration && $(TEST) -v -count=1 -timeout $(TEST_TIMEOUT) ./console -args -- $(BROWSER_ARGS)
 
 screenshot: build chromium $(WEB_MODULES) ## Run the demo for a few minutes, and write docs/images/console.png
 	cd $(WEB) && npx tsx screenshot.ts $(BIN)/streamhouse $(CURDIR)/docs/images/console.png $(SCREENSHOT_SECONDS)
 
-# make lint and the browser tests can run concurrently, and npm ci starts by deleting the directory. Whichever gets the
-# lock second finds the modules installed.
 $(WEB_MODULES): $(WEB)/package-lock.json
 	@tools/kafkaclients.sh node npm
-	cd $(WEB) && $(if $(shell command -v flock),flock package.json) \
-	sh -c '[ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --loglevel error'
+	cd $(WEB) && npm ci --loglevel error

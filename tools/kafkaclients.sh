@@ -8,7 +8,7 @@ for program; do
   command -v "$program" >/dev/null || missing+=("${packages[$program]:-$program}")
 done
 if [ ${#missing[@]} -gt 0 ]; then
-  # Several steps of CI install packages concurrently. Unlike install, update cannot wait for its lock.
+  # Another process may be installing packages. Unlike install, update cannot wait for its lock.
   for attempt in {1..12}; do
     apt-get update -qq && break
     [ "$attempt" -lt 12 ] || exit 1

@@ -8,10 +8,11 @@ PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
 VERSITYGW_VERSION          := v1.8.0
 ALERTMANAGER_VERSION       := v0.31.1
 HELM_VERSION               := v4.2.0
-# The emulators of Google Cloud Storage and Azure Blob Storage, and a second S3 server from conda-forge.
+# The emulators of Google Cloud Storage and Azure Blob Storage, and two more S3 servers from conda-forge.
 FAKE_GCS_SERVER_VERSION    := v1.56.1
 AZURITE_VERSION            := v3.37.0
 SEAWEEDFS_VERSION          := v4.18
+MINIO_VERSION              := v2025.01.20
 # The benchmarks compare StreamHouse with JetStream.
 NATS_SERVER_VERSION        := v2.15.3
 # Used only if Debian's package is unavailable.

@@ -1,0 +1,65 @@
+# The stages of CI and of the nightly run, as TARGET:BUDGET. A budget ends a stage that hangs. It allows for empty caches on
+# two cores, and is not a speed target.
+#
+# Stages never overlap. A compiler or the race detector beside a real cluster starves its nodes, and the test then fails
+# without a bug. The stages that need the CPU come first, because they report the most common mistakes soonest.
+LONG_STAGES := test-race:30m simulate-briefly:15m integration:45m kafka:40m combined:15m dashboards:15m browser:20m
+CI_STAGES   := test:20m verify:15m lint:30m $(LONG_STAGES)
+
+NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
+	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h nightly-faults:3h nightly-kafka:2h applications:2h \
+	bench-smoke:30m bench:1h bench-compare:1h bench-merge:1h bench-release:1h bench-scaling:1h
+
+# Restricts make nightly to the named stages, as in STAGES="chart mutants".
+STAGES ?=
+nightly-stage = $(or $(filter $(1):%,$(NIGHTLY_STAGES)),$(error "$(1)" is not a stage; the stages and their budgets are $(NIGHTLY_STAGES)))
+
+# Runs the long versions of the tests, against servers that are built with the race detector.
+NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 STREAMHOUSE_RACE=1 $(GO) test -vet=off -tags "nightly $$tag" -race -p 1 -count=1 -timeout 115m
+
+.PHONY: ci test-long simulate-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
+
+ci: ## Run what CI runs: test, verify, lint and test-long
+	@tools/stages.sh $(CI_STAGES)
+
+test-long: ## Run the race detector, simulated clusters, and the tests with real servers, Kafka clients and a browser
+	@tools/stages.sh $(LONG_STAGES)
+
+simulate-briefly:
+	cd integration && $(TEST) -skip '^TestSimulation$$' ./simulation/...
+	@$(MAKE) simulate BUDGET=90s
+
+nightly: ## Run the slow tests and the benchmarks, and print a table of the stages; STAGES selects some
+	@PUBLISH= tools/stages.sh $(if $(STAGES),$(foreach s,$(STAGES),$(call nightly-stage,$(s))),$(NIGHTLY_STAGES))
+
+nightly-stores: $(STORES) $(BIN)/weed $(BIN)/minio
+	cd integration && $(TEST) -tags nightly -p 1 -count=1 -timeout 25m ./stores ./mainjob
+
+nightly-openapi:
+	STREAMHOUSE_NIGHTLY=1 $(MAKE) openapi
+
+nightly-unit:
+	$(TEST) -tags nightly -timeout 30m ./cluster/balancer
+	$(MAKE) test-race RACE_NIGHTLY=
+
+nightly-simulation:
+	$(MAKE) simulate BUDGET=20m
+	cd integration && $(NIGHTLY_TEST) ./simulation/...
+
+nightly-fuzz:
+	$(MAKE) fuzz FUZZTIME=20s
+
+nightly-combined:
+	STREAMHOUSE_NIGHTLY=1 $(MAKE) combined
+
+nightly-integration: $(MONITORING) $(BIN)/versitygw $(RELEASED)
+	@tools/kafkaclients.sh kcat curl jq
+	cd integration && $(NIGHTLY_TEST) -skip '$(FAULT_TESTS)' . ./harness/...
+
+nightly-faults:
+	STREAMHOUSE_RACE=1 $(MAKE) faults
+
+nightly-kafka: $(BIN)/versitygw
+	@tools/kafkaclients.sh
+	@tools/kafkaclients.sh rapidjson-dev
+	cd integration && $(NIGHTLY_TEST) ./kafka ./kafka/matrix ./schemas
