@@ -25,7 +25,7 @@ import (
 const (
 	movingTopic      = "moving"
 	movingPartitions = 3
-	// Each of the six writers sends a record to every partition in this interval, so that they send 1,000 records/s
+	// Each writer sends a record to every partition in this interval, so that they send about 1,000 records/s
 	// together. The transactional writers send ten times as many, ten times less often.
 	movingInterval = 18 * time.Millisecond
 	movingTxnSize  = 10
@@ -71,11 +71,17 @@ func (s *sequenceCheck) fail(err error) {
 
 // movingLoad is the writers and readers of movingTopic. No call of any of them may fail.
 type movingLoad struct {
-	t       *testing.T
-	stop    chan struct{}
-	writers errgroup.Group
-	written map[string]*int // the number of values in each partition, by writer; valid once the writers have stopped
-	checks  map[string]*sequenceCheck
+	t        *testing.T
+	interval time.Duration
+	stop     chan struct{}
+	writers  errgroup.Group
+	written  map[string]*int // the number of values in each partition, by writer; valid once the writers have stopped
+	checks   map[string]*sequenceCheck
+}
+
+func newMovingLoad(t *testing.T, interval time.Duration) *movingLoad {
+	t.Helper()
+	return &movingLoad{t: t, interval: interval, stop: make(chan struct{}), written: make(map[string]*int), checks: make(map[string]*sequenceCheck)}
 }
 
 // startWriter calls write with the number of the first of size values for each partition, until the load stops.
@@ -83,7 +89,7 @@ func (l *movingLoad) startWriter(name string, size int, write func(first int) er
 	n := new(int)
 	l.written[name] = n
 	l.writers.Go(func() error {
-		tick := time.NewTicker(time.Duration(size) * movingInterval)
+		tick := time.NewTicker(time.Duration(size) * l.interval)
 		defer tick.Stop()
 		for {
 			if err := write(*n); err != nil {
@@ -271,7 +277,7 @@ func testClientsFollowMoves(t *testing.T, c *harness.Cluster, addrs []string) {
 	for _, p := range c.CreateTopic(movingTopic, movingPartitions, nil).GetPartitions() {
 		shards = append(shards, p.GetShard())
 	}
-	l := &movingLoad{t: t, stop: make(chan struct{}), written: make(map[string]*int), checks: make(map[string]*sequenceCheck)}
+	l := newMovingLoad(t, movingInterval)
 	l.startGoClients(c.Client(client.Config{}))
 	for i, r := range releases {
 		l.startReleasedClients(r, c.Nodes[i%len(c.Nodes)].GRPCAddr)

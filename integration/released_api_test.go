@@ -98,7 +98,7 @@ func TestReleasedKafkaVersionsRemain(t *testing.T) {
 		return versions
 	}
 	now := supportedVersions(t, harness.Binary(t))
-	for _, r := range kafkaReleases() {
+	for _, r := range releasesWith(release.servesKafka) {
 		t.Run(r.commit, func(t *testing.T) {
 			for key, before := range supportedVersions(t, r.binary(t)) {
 				name := kmsg.NameForKey(key)

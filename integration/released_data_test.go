@@ -77,7 +77,7 @@ func TestReleasedDataIsReadable(t *testing.T) {
 // release's binary to write a fresh copy of the data.
 func TestReleasedKafkaDataIsReadable(t *testing.T) {
 	t.Parallel()
-	for _, r := range kafkaReleases() {
+	for _, r := range releasesWith(release.servesKafka) {
 		path := filepath.Join("testdata", "released", r.commit+".zip")
 		if r.commit == *addRelease {
 			require.NoFileExists(t, path, "the data of a release must never change")
@@ -87,24 +87,24 @@ func TestReleasedKafkaDataIsReadable(t *testing.T) {
 		require.NoError(t, err)
 		t.Run(r.commit+"/committed", func(t *testing.T) {
 			t.Parallel()
-			openReleasedData(t, checkedIn, false)
+			openReleasedData(t, r, checkedIn, false)
 		})
 		t.Run(r.commit+"/fresh", func(t *testing.T) {
 			t.Parallel()
-			openReleasedData(t, writeReleasedData(t, r, harness.FreeAddr(t)), true)
+			openReleasedData(t, r, writeReleasedData(t, r, harness.FreeAddr(t)), true)
 		})
 		t.Run(r.commit+"/recovered", func(t *testing.T) {
 			t.Parallel()
-			recoverReleasedData(t, checkedIn)
+			recoverReleasedData(t, r, checkedIn)
 		})
 	}
 }
 
 // openReleasedData starts this version on a release's data directory and bucket, and checks that the release's clients
 // can resume.
-func openReleasedData(t *testing.T, archive []byte, fresh bool) {
+func openReleasedData(t *testing.T, r release, archive []byte, fresh bool) {
 	t.Helper()
-	c := newDataCluster(t)
+	c := newDataCluster(t, r)
 	want := c.unpack(t, archive, true)
 	c.start(t)
 	waitFeatureLevel(t, c.Cluster)
@@ -120,6 +120,9 @@ func openReleasedData(t *testing.T, archive []byte, fresh bool) {
 			require.EqualValues(t, 4, offset, "the batch must be detected as a duplicate")
 		}
 		requireProducerContinues(t, user, s)
+		if r.hasMoves() {
+			c.requireSchemasAndTransactions(t, s)
+		}
 
 		heartbeat, err := (&kmsg.HeartbeatRequest{Group: s.Classic.Group, MemberID: s.Classic.ID, Generation: s.Classic.Epoch}).RequestWith(callContext(t), user)
 		require.NoError(t, err)
@@ -132,9 +135,9 @@ func openReleasedData(t *testing.T, archive []byte, fresh bool) {
 
 // recoverReleasedData recovers a cluster from a release's bucket. The bucket contains neither passwords nor group
 // members.
-func recoverReleasedData(t *testing.T, archive []byte) {
+func recoverReleasedData(t *testing.T, r release, archive []byte) {
 	t.Helper()
-	c := newDataCluster(t)
+	c := newDataCluster(t, r)
 	want := c.unpack(t, archive, false)
 	_, _, err := runRecover(t, c.Cluster, "--execute")
 	require.NoError(t, err)
@@ -148,6 +151,9 @@ func recoverReleasedData(t *testing.T, archive []byte) {
 		user := newKafkaClient(t, c.kafka, asKafkaUser(s.Name, s.Password, topicsByName())...)
 		c.requireKafkaState(t, user, s)
 		requireProducerContinues(t, user, s)
+		if r.hasMoves() {
+			c.requireSchemasAndTransactions(t, s)
+		}
 	}
 }
 
@@ -189,6 +195,7 @@ func requireProducerContinues(t *testing.T, user *kgo.Client, s dataSet) {
 func (c *dataCluster) requireOutput(t *testing.T, recorded map[string][]any, ignored ...string) {
 	t.Helper()
 	require.NotEmpty(t, recorded)
+	ignored = append(ignored, "lag_seconds", "compaction") // These depend on the time.
 	for command, want := range recorded {
 		require.Empty(t, changedFields("", want, c.output(t, harness.Binary(t), command), ignored), command)
 	}

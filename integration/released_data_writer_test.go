@@ -20,6 +20,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -45,21 +46,28 @@ type dataSet struct {
 	LeaderEpochs      map[int32]int32
 	// Offsets are the committed offsets in the main topic, by group.
 	Offsets map[string]map[int32]int64
+	// Committed lists the values of the committed transactions. It and Schemas are empty if the release has neither.
+	Committed []string
+	Schemas   []storedSchema
 }
 
 const dataRecords = 12
 
-// dataCluster is one node with one shard, TLS, enforced ACLs and a Kafka listener.
+// dataCluster is one node with TLS, enforced ACLs and a Kafka listener. It has a second shard if the release has moves.
 type dataCluster struct {
 	*harness.Cluster
 	node  *harness.Node
 	kafka []string
 }
 
-func newDataCluster(t *testing.T) *dataCluster {
+func newDataCluster(t *testing.T, r release) *dataCluster {
 	t.Helper()
+	shards := "1"
+	if r.hasMoves() {
+		shards = "2"
+	}
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Enforce: true, Flags: fastUploadFlags(map[string]string{
-		"shards": "1", "group-offsets-retention": "87600h", // the maximum, so that the offsets in the checked-in archives do not expire
+		"shards": shards, "group-offsets-retention": "87600h", // the maximum, so that the offsets in the checked-in archives do not expire
 	})})
 	return &dataCluster{Cluster: c, node: c.Nodes[0], kafka: c.ListenKafka()}
 }
@@ -75,12 +83,12 @@ func (c *dataCluster) start(t *testing.T) {
 // results.
 func writeReleasedData(t *testing.T, r release, raftAddr string) []byte {
 	t.Helper()
-	c := newDataCluster(t)
+	c := newDataCluster(t, r)
 	c.node.Binary, c.node.RaftAddr = r.binary(t), raftAddr
 	c.node.SetFlag("checkpoint-bytes", "1KiB")
 	c.start(t)
-	data := releasedData{Sets: []dataSet{c.writeDataSet(t, "snapshot")}, Output: make(map[string][]any), LocalOutput: make(map[string][]any)}
-	c.waitShardSnapshot(t)
+	data := releasedData{Sets: []dataSet{c.writeDataSet(t, r, "snapshot")}, Output: make(map[string][]any), LocalOutput: make(map[string][]any)}
+	c.waitShardSnapshots(t)
 	c.node.Stop()
 
 	c.node.SetFlag("checkpoint-bytes", "")
@@ -96,7 +104,7 @@ func writeReleasedData(t *testing.T, r release, raftAddr string) []byte {
 		return nil
 	})
 	snapshots := c.snapshots(t, "*")
-	data.Sets = append(data.Sets, c.writeDataSet(t, "log"))
+	data.Sets = append(data.Sets, c.writeDataSet(t, r, "log"))
 	c.waitSaved(t, data.Sets)
 
 	commands := []string{"user list", "token list", "acl list", "quota list", "cluster security", "group list"}
@@ -106,6 +114,9 @@ func writeReleasedData(t *testing.T, r release, raftAddr string) []byte {
 		}
 		for group := range s.Offsets {
 			commands = append(commands, "group describe "+group)
+		}
+		for _, schema := range s.Schemas {
+			commands = append(commands, fmt.Sprintf("schema get %s --version %d", schema.Subject, schema.Stored.Version), "schema config "+schema.Subject)
 		}
 	}
 	for _, command := range commands {
@@ -123,7 +134,7 @@ func writeReleasedData(t *testing.T, r release, raftAddr string) []byte {
 	return c.pack(t, data)
 }
 
-func (c *dataCluster) writeDataSet(t *testing.T, name string) dataSet {
+func (c *dataCluster) writeDataSet(t *testing.T, r release, name string) dataSet {
 	t.Helper()
 	s := dataSet{Name: name, Offsets: make(map[string]map[int32]int64)}
 	admin := client.NewAdmin(c.Client(client.Config{}))
@@ -147,7 +158,6 @@ func (c *dataCluster) writeDataSet(t *testing.T, name string) dataSet {
 		rejected bool
 	}{
 		{batch: sequencedBatch(s.ProducerID, 0, 4)},
-		{batch: sequencedBatch(newProducerID(t, user), 7, 2), rejected: true}, // an unknown producer that does not start at sequence 0
 		{batch: sequencedBatch(s.ProducerID, 4, 4)},
 		{batch: sequencedBatch(s.ProducerID, 4, 4)},                 // a duplicate
 		{batch: sequencedBatch(s.ProducerID, 6, 4), rejected: true}, // overlaps the previous batch
@@ -156,6 +166,14 @@ func (c *dataCluster) writeDataSet(t *testing.T, name string) dataSet {
 	} {
 		_, err := produceBatchTo(callContext(t), user.SeedBrokers()[0], name, step.batch)
 		require.Equal(t, step.rejected, err != nil, "error: %v", err)
+	}
+	// An unknown producer does not start at sequence 0. A replay must have the same result as the release.
+	_, err = produceBatchTo(callContext(t), newKafkaClient(t, c.kafka, topicsByName()).SeedBrokers()[0], name+"-recreated", sequencedBatch(newProducerID(t, user), 7, 2))
+	require.Equal(t, r.featureLevel < fsm.FeatureLevelKafkaRules, err != nil, "error: %v", err)
+	if r.hasMoves() {
+		moveToNextShard(t, c.Cluster, name)
+		writeSchemas(t, admin, &s)
+		c.writeTransactions(t, &s)
 	}
 
 	s.Classic = joinClassicGroup(t, user, name+"-classic", name)
@@ -183,7 +201,10 @@ func (c *dataCluster) writeTopics(t *testing.T, admin *client.Admin, name string
 	_, err := admin.AlterTopic(callContext(t), name, client.TopicChange{Partitions: 2, Set: map[string]string{"max.message.bytes": "300000"}})
 	require.NoError(t, err)
 	// Apache Kafka rejects the last two values. Release 2072b31 accepted them, so they must stay valid.
-	c.CreateTopic(name+"-compacted", 1, map[string]string{"cleanup.policy": "compact", "compression.type": "zip", "min.insync.replicas": "0"})
+	// The lag of a century keeps the records of the checked-in archives from being compacted.
+	c.CreateTopic(name+"-compacted", 1, map[string]string{
+		"cleanup.policy": "compact", "min.compaction.lag.ms": "3153600000000", "compression.type": "zip", "min.insync.replicas": "0",
+	})
 	c.produceRecords(t, name+"-compacted", kgo.ZstdCompression())
 
 	c.CreateTopic(name+"-recreated", 3, nil)
@@ -228,37 +249,41 @@ func (c *dataCluster) snapshots(t *testing.T, pattern string) []string {
 	return found
 }
 
-// waitShardSnapshot appends to the shard's log until a snapshot covers everything that was written before the call.
-func (c *dataCluster) waitShardSnapshot(t *testing.T) {
+// waitShardSnapshots appends to each shard's log until a snapshot covers everything that was written before the call.
+func (c *dataCluster) waitShardSnapshots(t *testing.T) {
 	t.Helper()
-	commitIndex := c.Status().GetShards()[0].GetCommitIndex()
-	c.CreateTopic("filler", 1, map[string]string{"retention.ms": "-1"})
-	harness.Eventually(t, syncTimeout, "the shard takes a snapshot", func(ctx context.Context) error {
-		for _, path := range c.snapshots(t, "shards") {
-			var term, index uint64
-			if _, err := fmt.Sscanf(filepath.Base(path), "%d-%d-", &term, &index); err == nil && index >= commitIndex {
-				return nil
+	shards := c.Status().GetShards()
+	for partition, p := range c.CreateTopic("filler", int32(len(shards)), map[string]string{"retention.ms": "-1"}).GetPartitions() {
+		commitIndex := shards[p.GetShard()].GetCommitIndex()
+		harness.Eventually(t, syncTimeout, "the shard takes a snapshot", func(ctx context.Context) error {
+			for _, path := range c.snapshots(t, fmt.Sprintf("shards/%d", p.GetShard())) {
+				var term, index uint64
+				if _, err := fmt.Sscanf(filepath.Base(path), "%d-%d-", &term, &index); err == nil && index >= commitIndex {
+					return nil
+				}
 			}
-		}
-		_, err := produce(ctx, c.node, "filler", 0, "filler", streamhousev1.Acks_ACKS_DURABLE)
-		return errors.Join(fmt.Errorf("no snapshot covers index %d", commitIndex), err)
-	})
+			_, err := produce(ctx, c.node, "filler", int32(partition), "filler", streamhousev1.Acks_ACKS_DURABLE)
+			return errors.Join(fmt.Errorf("no snapshot covers index %d", commitIndex), err)
+		})
+	}
 }
 
 // waitSaved waits until the bucket has the current records, committed offsets and metadata.
 func (c *dataCluster) waitSaved(t *testing.T, sets []dataSet) {
 	t.Helper()
-	last := sets[len(sets)-1].Name
-	waitUploaded(t, c.Cluster, last)
-	harness.Eventually(t, syncTimeout, "the last commit is in the bucket", func(ctx context.Context) error {
-		objects, err := c.Gateway.Objects(ctx, harness.Bucket, "")
-		for key := range objects {
-			if content, _ := c.Gateway.Get(ctx, harness.Bucket, key); strings.Contains(key, "/groups/") && bytes.Contains(content, []byte(last+"-grpc")) {
-				return nil
+	last := sets[len(sets)-1]
+	waitUploaded(t, c.Cluster, last.Name)
+	for group := range last.Offsets {
+		harness.Eventually(t, syncTimeout, "the commit of "+group+" is in the bucket", func(ctx context.Context) error {
+			objects, err := c.Gateway.Objects(ctx, harness.Bucket, "")
+			for key := range objects {
+				if content, _ := c.Gateway.Get(ctx, harness.Bucket, key); strings.Contains(key, "/groups/") && bytes.Contains(content, []byte(group)) {
+					return nil
+				}
 			}
-		}
-		return errors.Join(errors.New("no object contains the commit"), err)
-	})
+			return errors.Join(errors.New("no object contains the commit"), err)
+		})
+	}
 	waitMetadataBackup(t, c.Cluster)
 }
 

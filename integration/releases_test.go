@@ -24,13 +24,17 @@ type release struct {
 var releases = []release{
 	{commit: "ea003af", featureLevel: 4},
 	{commit: "2072b31", featureLevel: 7},
+	{commit: "25736e3d", featureLevel: 12},
 }
 
 // servesKafka reports whether the release has Kafka listeners, TLS, users and ACLs.
 func (r release) servesKafka() bool { return r.featureLevel >= fsm.FeatureLevelAccess }
 
-func kafkaReleases() []release {
-	return slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !r.servesKafka() })
+// hasMoves reports whether the release has moves, and thus merges, transactions, schemas and the HTTP API.
+func (r release) hasMoves() bool { return r.featureLevel >= fsm.FeatureLevelMoves }
+
+func releasesWith(feature func(release) bool) []release {
+	return slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !feature(r) })
 }
 
 // binary returns the path of the release's binary, which `make integration` builds.

@@ -78,14 +78,7 @@ func TestCommittedReadsFromEveryNodeAndRelease(t *testing.T) {
 	}
 	check := func(phase string, want ...string) {
 		for _, n := range c.Nodes {
-			harness.Eventually(t, syncTimeout, n.ID+" serves the committed records "+phase, func(ctx context.Context) error {
-				got, err := streamValues(ctx, n, topic)
-				require.Subset(t, want, got)
-				if err == nil && strings.Join(got, " ") != strings.Join(want, " ") {
-					err = fmt.Errorf("got %v, want %v", got, want) // a marker may still be in flight
-				}
-				return err
-			})
+			waitCommittedValues(t, n, topic, want)
 			require.Equal(t, len(want), countHTTPRecords(t, n, topic, "from=end"))
 		}
 		reader := connect(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -150,4 +143,17 @@ func countHTTPRecords(t *testing.T, n *harness.Node, topic, query string) int {
 	var page struct{ Records []json.RawMessage }
 	require.NoError(t, json.NewDecoder(res.Body).Decode(&page))
 	return len(page.Records)
+}
+
+// waitCommittedValues waits until a node serves exactly these values from partition 0. It fails on any other value.
+func waitCommittedValues(t *testing.T, n *harness.Node, topic string, want []string) {
+	t.Helper()
+	harness.Eventually(t, syncTimeout, n.ID+" serves the committed records of "+topic, func(ctx context.Context) error {
+		got, err := streamValues(ctx, n, topic)
+		require.Subset(t, want, got)
+		if err == nil && strings.Join(got, " ") != strings.Join(want, " ") {
+			err = fmt.Errorf("got %v, want %v", got, want) // a marker may still be in flight
+		}
+		return err
+	})
 }

@@ -27,7 +27,7 @@ const (
 // recovered from the rewritten objects with every record.
 func TestUpgradeShrinksHistory(t *testing.T) {
 	t.Parallel()
-	for _, r := range releases {
+	for _, r := range releasesWith(func(r release) bool { return !r.hasMoves() }) { // Later releases merge their own segments.
 		t.Run(r.commit, func(t *testing.T) {
 			t.Parallel()
 			u := startRelease(t, r, map[string]string{"upload-interval": "50ms", "object-grace": "2s"})

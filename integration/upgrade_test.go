@@ -40,8 +40,9 @@ type upgrade struct {
 
 // A cluster is upgraded from each release, node by node and under load. Nodes of both versions act as leaders in the
 // mixed cluster, a node can be downgraded while the upgrade is held, and no acknowledged write is lost. The test also
-// uses TLS, enforced ACLs and Kafka clients if the release supports them. A topic with the compact policy keeps every
-// value until its compaction is enabled. Transactions are rejected during the upgrade, and work after it.
+// uses TLS, enforced ACLs and Kafka clients if the release supports them. If the release did not compact, a topic with
+// the compact policy keeps every value until its compaction is enabled. Transactions, schemas and moves work throughout if
+// the release has them. Otherwise, they are rejected during the upgrade, and work after it.
 func TestUpgradeFromReleases(t *testing.T) {
 	t.Parallel()
 	for _, r := range releases {
@@ -70,10 +71,12 @@ func TestUpgradeFromReleases(t *testing.T) {
 			}
 			u.restart(t, last, harness.Binary(t))
 			require.Equal(t, r.featureLevel, u.Status().GetFeatureLevel(), "the feature level must not rise while the upgrade is held")
-			transactions.requireRejected(t)
 			admin, order := client.NewAdmin(u.Client(client.Config{})), client.Schema{Text: numberedSchema(0)}
-			_, err = admin.RegisterSchema(callContext(t), "orders-value", order, false)
-			require.ErrorIs(t, err, client.ErrFeatureLevelTooLow)
+			if !r.hasMoves() {
+				transactions.requireRejected(t)
+				_, err = admin.RegisterSchema(callContext(t), "orders-value", order, false)
+				require.ErrorIs(t, err, client.ErrFeatureLevelTooLow)
+			}
 
 			// The release opens logs and snapshots that the new version wrote, and follows a metadata leader of the new version.
 			second.Stop()
@@ -134,6 +137,9 @@ func startUpgrade(t *testing.T, r release) *upgrade {
 	if r.servesKafka() {
 		u.loads = append(u.loads, startKafkaLoad(t, u.Cluster, u.kafkaAddrs), newReplicaComparison(t, u.Cluster, u.kafkaAddrs))
 	}
+	if r.hasMoves() {
+		u.loads = append(u.loads, startMovingUpgradeLoad(t, u.Cluster, u.kafkaAddrs))
+	}
 	return u
 }
 
@@ -152,7 +158,7 @@ func startRelease(t *testing.T, r release, flags map[string]string) *upgrade {
 // startLoads starts the loads that use the gRPC API.
 func (u *upgrade) startLoads(r release) {
 	u.loads = []upgradeLoad{startGRPCLoad(u.Cluster)}
-	if r.servesKafka() { // The first release had no cleanup.policy.
+	if r.servesKafka() && !r.hasMoves() { // Only this release accepted the compact policy without compacting.
 		u.held = &heldTopic{newKeyedTopic(u.Cluster, "prices")}
 		u.loads = append(u.loads, u.held)
 	}

@@ -11,4 +11,10 @@ rm -rf "$out" && mkdir -p "$out/src"
 out=$(cd "$out" && pwd)
 git -C "$here/.." archive "$release" -- . ':!*_test.go' | tar -x -C "$out/src"
 cd "$out/src"
-go build -o ../streamhouse ./cmd/streamhouse
+# A release never changes, but Go's build cache depends on the directory, so each clone would compile it again.
+cached=${XDG_CACHE_HOME:-$HOME/.cache}/streamhouse/released/$release-$(go env GOVERSION GOOS GOARCH | paste -sd - -)
+if [ ! -x "$cached" ]; then
+  go build -o "$cached.$$" ./cmd/streamhouse
+  mv "$cached.$$" "$cached"
+fi
+cp "$cached" ../streamhouse

@@ -10,7 +10,7 @@ import (
 )
 
 // baselineRelease is the commit of the release that BenchmarkRelease uses as its baseline.
-const baselineRelease = "2072b31"
+const baselineRelease = "25736e3d"
 
 // BenchmarkRelease runs the workloads of the Apache Kafka comparison against this version and the latest release, in
 // alternating rounds. The variation from day to day is larger than most regressions, so only a ratio within one run can

@@ -326,8 +326,10 @@ func compareIsolationLevels(b *testing.B) {
 	})
 }
 
-// compareWithoutTransactions checks that records outside transactions are as fast as in the latest release, which has
-// no transactions.
+// releaseWithoutTransactions is the commit of the second release, the last one that has no transactions.
+const releaseWithoutTransactions = "2072b31"
+
+// compareWithoutTransactions checks that records outside transactions are as fast as in releaseWithoutTransactions.
 func compareWithoutTransactions(b *testing.B) {
 	b.Helper()
 	if testing.Short() {
@@ -336,8 +338,8 @@ func compareWithoutTransactions(b *testing.B) {
 	}
 	start := func(b *testing.B, extraFlags map[string]string) (d comparison, addrs [2][]string) {
 		b.Helper()
-		d.baselineName = "no transactions, vs. the latest release"
-		for i, binary := range []string{"", harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse"))} {
+		d.baselineName = "no transactions, vs. the second release"
+		for i, binary := range []string{"", harness.ToolPath(b, filepath.Join("released", releaseWithoutTransactions, "streamhouse"))} {
 			var c *harness.Cluster
 			c, addrs[i] = startWithBinary(b, binary, extraFlags)
 			d.clusters = append(d.clusters, c)

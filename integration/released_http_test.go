@@ -1,0 +1,154 @@
+package integration_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/integration/harness"
+)
+
+// Every operation, parameter, field and enum value of a release's OpenAPI document still exists with the same type, and
+// no request needs more than it did. TestOpenAPI checks that the document matches the binary.
+func TestReleasedHTTPRoutesRemain(t *testing.T) {
+	now := readOpenAPI(t, "..")
+	for _, r := range releasesWith(release.hasMoves) {
+		before := readOpenAPI(t, r.source(t))
+		require.Greater(t, len(before.offers), 1000)
+		require.NotEmpty(t, before.demands)
+		for fact := range before.offers {
+			assert.True(t, now.offers[fact], "%s had %s", r.commit, fact)
+		}
+		for fact, parent := range now.demands {
+			_, demanded := before.demands[fact]
+			assert.True(t, demanded || !before.offers[parent], "%s did not require %s", r.commit, fact)
+		}
+	}
+}
+
+var registryRoutePattern = regexp.MustCompile(`newRegistryRoute\("\w+", "([A-Z]+) ([^"]+)"`)
+
+// The routes of the schema registry are not in the OpenAPI document. Each route of a release responds to the same request
+// with the same status and error code as in that release.
+func TestReleasedRegistryRoutesRemain(t *testing.T) {
+	t.Parallel()
+	values := strings.NewReplacer("{id}", "1", "{subject}", "orders", "{version}", "1", "{guid}", "00000000-0000-0000-0000-000000000000")
+	const body = `{"schema": "\"int\""}`
+	for _, r := range releasesWith(release.hasMoves) {
+		source, err := os.ReadFile(filepath.Join(r.source(t), "broker", "httpapi", "registry_routes.go"))
+		require.NoError(t, err)
+		routes := registryRoutePattern.FindAllStringSubmatch(string(source), -1)
+		require.Greater(t, len(routes), 30)
+		responses := func(binary string) (lines []string) {
+			c := harness.NewCluster(t, harness.Options{Plaintext: true, Nodes: 1, Flags: fastUploadFlags(map[string]string{"shards": "1", "http-api": "true"})})
+			c.Nodes[0].Binary = binary
+			c.Start()
+			c.WaitInSync(syncTimeout)
+			for _, route := range routes {
+				method, path, send := route[1], values.Replace(route[2]), ""
+				switch {
+				case method == "POST":
+					send = body
+				case method == "PUT" && strings.HasPrefix(path, "/mode"):
+					send = `{"mode": "READWRITE"}`
+				case method == "PUT":
+					send = `{"compatibility": "FULL"}`
+				}
+				response := run(t, nil, "curl", "--silent", "--request", method, "--header", "Content-Type: application/json", "--data", send,
+					"--write-out", "\n%{http_code}", c.Nodes[0].URL(path))
+				code := regexp.MustCompile(`"error_code":\d+`).Find(response)
+				lines = append(lines, fmt.Sprintf("%s %s: %s %s", method, path, response[len(response)-3:], code))
+			}
+			return lines
+		}
+		before := responses(r.binary(t))
+		require.Contains(t, before, "GET /subjects/orders/versions/1: 200 ")
+		require.Equal(t, before, responses(harness.Binary(t)))
+	}
+}
+
+// apiFacts is an OpenAPI document as a flat list of statements, with all references resolved.
+type apiFacts struct {
+	schemas map[string]any
+	// offers holds what a client may rely on.
+	offers map[string]bool
+	// demands maps each required part of a request to the object or operation that contains it.
+	demands map[string]string
+}
+
+func readOpenAPI(t *testing.T, root string) apiFacts {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, "api", "openapi.json"))
+	require.NoError(t, err)
+	var doc struct {
+		Paths map[string]map[string]struct {
+			Parameters []struct {
+				Name, In string
+				Required bool
+				Schema   any
+			}
+			RequestBody, Responses any
+		}
+		Components struct{ Schemas map[string]any }
+	}
+	require.NoError(t, json.Unmarshal(text, &doc))
+	f := apiFacts{schemas: doc.Components.Schemas, offers: make(map[string]bool), demands: make(map[string]string)}
+	for path, methods := range doc.Paths {
+		for method, op := range methods {
+			name := method + " " + path
+			f.offers[name] = true
+			for _, p := range op.Parameters {
+				parameter := name + " " + p.In + " " + p.Name
+				f.add(parameter, p.Schema, true, nil)
+				if p.Required {
+					f.demands[parameter] = name
+				}
+			}
+			f.add(name+" request", op.RequestBody, true, nil)
+			f.add(name+" response", op.Responses, false, nil)
+		}
+	}
+	return f
+}
+
+// add records the facts below a path. The schemas in open are being expanded, and are skipped to end a recursion.
+func (f apiFacts) add(path string, value any, request bool, open []string) {
+	object, ok := value.(map[string]any)
+	if !ok {
+		return
+	}
+	f.offers[path] = true
+	for key, v := range object {
+		if _, nested := v.(map[string]any); nested {
+			f.add(path+"."+key, v, request, open)
+			continue
+		}
+		list, isList := v.([]any)
+		if !isList {
+			list = []any{v}
+		}
+		for _, item := range list {
+			fact := fmt.Sprint(path, " ", key, "=", item)
+			switch {
+			case key == "$ref":
+				if name := filepath.Base(fmt.Sprint(item)); !slices.Contains(open, name) {
+					f.add(path, f.schemas[name], request, append(open, name))
+				}
+			case key == "oneOf" || key == "anyOf":
+				f.add(path, item, request, open)
+			case key == "required" && request:
+				f.demands[fact] = path
+			case key == "required" || key == "type" || key == "enum" || key == "default":
+				f.offers[fact] = true
+			}
+		}
+	}
+}
