@@ -31,7 +31,7 @@ func (b *Broker) joinTransaction(ctx context.Context, p *KafkaProducer, particip
 	if p.V2 {
 		cmd.Op = txn.OpEnlist
 	}
-	cmd.Participants, cmd.Origin = participants, txn.Origin{} // the client did not connect to the coordinator
+	cmd.Participants = participants
 	result, err := b.runTransaction(ctx, shard.TransactionRequest{Command: cmd})
 	if err != nil {
 		return txn.Ref{}, &CoordinatorError{err}
@@ -132,7 +132,7 @@ func (b *Broker) commitPending(ctx context.Context, c *OffsetCommit, offsets []g
 	if pending.Transaction, err = b.joinTransaction(joinCtx, c.KafkaTransaction, txn.NewParticipants(nil, []string{c.Group})); err != nil {
 		return err
 	}
-	if err := local.TransactionCoordinator().AdmitOffsets(c.KafkaTransaction.ID, c.Group, c.KafkaTransaction.Origin); err != nil {
+	if err := local.TransactionCoordinator().AdmitOffsets(pending.Transaction, c.Group, c.KafkaTransaction.Origin); err != nil {
 		return err
 	}
 	return local.CommitPending(ctx, pending)

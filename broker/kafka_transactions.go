@@ -2,11 +2,13 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -21,10 +23,12 @@ type KafkaProducer struct {
 	V2 bool
 	// Origin is the connection of the request, or zero if the connection rule does not apply.
 	Origin txn.Origin
+	// Pin protects the id from eviction while the connection is open. It may be nil.
+	Pin *txn.Pin
 }
 
 func (p *KafkaProducer) command(op txn.Op) txn.Command {
-	return txn.Command{Op: op, Ref: txn.Ref{ID: p.ID, Name: txn.Name{Producer: p.Producer}}, Origin: p.Origin}
+	return txn.Command{Op: op, Ref: txn.Ref{ID: p.ID, Name: txn.Name{Producer: p.Producer}}}
 }
 
 // CheckTransactionsEnabled returns FEATURE_LEVEL_TOO_LOW if the cluster does not support transactions. Clients give up
@@ -39,14 +43,24 @@ func (b *Broker) CheckTransactionsEnabled(ctx context.Context) error {
 	return shard.CheckTransactionLevel(b.meta.View())
 }
 
+// announceTimeout limits how long a lookup waits for the coordinator. It covers a leader transfer.
+const announceTimeout = 2 * time.Second
+
 // TransactionCoordinator returns the node that coordinates a transactional id. As in Kafka, even an invalid id has a
-// coordinator, which then rejects it.
-func (b *Broker) TransactionCoordinator(ctx context.Context, id string) (nodeID string, err error) {
+// coordinator, which then rejects it. If announce is set, the coordinator is told to expect the client; see
+// txn.OpExpect.
+func (b *Broker) TransactionCoordinator(ctx context.Context, id string, announce bool) (nodeID string, err error) {
 	if err := b.CheckTransactionsEnabled(ctx); err != nil {
 		return "", err
 	}
 	if err := b.auth.Authorize(ctx, access.Describe, access.TransactionalID(id)); err != nil {
 		return "", err
+	}
+	if announce && b.meta.View().FeatureLevel() >= fsm.FeatureLevelSafeguards {
+		ctx, cancel := context.WithTimeout(ctx, announceTimeout)
+		defer cancel()
+		// The client may reach a coordinator that this node cannot, so a failure does not fail the lookup.
+		_, _ = b.runTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpExpect, Ref: txn.Ref{ID: id}}})
 	}
 	number, err := b.groupShard(ctx, txn.RoutingKey(id))
 	if err != nil {
@@ -93,6 +107,7 @@ func (t *LocalTransaction) run(ctx context.Context, cmd txn.Command) (txn.Produc
 	if err := t.broker.addProducerID(ctx, &cmd); err != nil {
 		return txn.NoProducer, err
 	}
+	cmd.Origin, cmd.Pin = t.producer.Origin, t.producer.Pin
 	result, err := t.replica.RunTransaction(ctx, shard.TransactionRequest{Command: cmd})
 	if err != nil {
 		return txn.NoProducer, err

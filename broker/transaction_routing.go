@@ -5,6 +5,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -13,6 +14,10 @@ import (
 func (b *Broker) transactionShard(ctx context.Context, id string) (uint32, error) {
 	if err := txn.ValidateID(id); err != nil {
 		return 0, reason.Invalid("transactional_id", "%s", err)
+	}
+	if level := b.meta.View().FeatureLevel(); len(id) > txn.ShortIDBytes && level < fsm.FeatureLevelSafeguards {
+		return 0, reason.Invalid("transactional_id", "got %d bytes; more than %d require feature level %d, but the cluster is at level %d",
+			len(id), txn.ShortIDBytes, fsm.FeatureLevelSafeguards, level)
 	}
 	number, err := b.groupShard(ctx, txn.RoutingKey(id))
 	if err != nil {

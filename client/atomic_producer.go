@@ -10,12 +10,12 @@ import (
 )
 
 // maxTransactionalIDBytes is the length of the longest transactional ID that nodes accept.
-const maxTransactionalIDBytes = 1024
+const maxTransactionalIDBytes = 1<<15 - 1
 
 // AtomicProducerConfig configures an [AtomicProducer]. TransactionalID is required. For all other fields, the zero value
 // selects the default.
 type AtomicProducerConfig struct {
-	// TransactionalID names the writer, in at most 1,024 bytes. Only one producer can use an ID at a time: the first
+	// TransactionalID names the writer, in at most 32,767 bytes. Only one producer can use an ID at a time: the first
 	// write of a producer fences all that wrote with the ID before. Give each concurrent writer its own ID, and keep it
 	// across restarts.
 	TransactionalID string

@@ -396,7 +396,7 @@ func TestTransactionConfigsAreValidated(t *testing.T) {
 		require.ErrorAs(t, err, &invalid)
 		require.Equal(t, field, invalid.Field)
 	}
-	for _, id := range []string{"", "\xff", strings.Repeat("x", 1025)} {
+	for _, id := range []string{"", "\xff", strings.Repeat("x", 32768)} {
 		_, err := client.NewAtomicProducer(c, client.AtomicProducerConfig{TransactionalID: id})
 		require.ErrorAs(t, err, &invalid)
 		require.Equal(t, "TransactionalID", invalid.Field)

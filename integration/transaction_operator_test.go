@@ -45,7 +45,7 @@ func TestOperatorFindsAndAbortsTransactions(t *testing.T) {
 	c.CreateTopic("unlisted", 1, nil)
 	o.prometheus.WaitValue(scrapeTimeout, "count(streamhouse_transactions_total == 0)", 6*operatorNodes)
 	o.prometheus.WaitValue(scrapeTimeout, "count(streamhouse_transaction_oldest_open_seconds == 0)", 2*operatorNodes)
-	o.prometheus.WaitValue(scrapeTimeout, "count(streamhouse_transaction_limit_usage_ratio == 0)", 3*operatorShards)
+	o.prometheus.WaitValue(scrapeTimeout, "count(streamhouse_transaction_limit_usage_ratio == 0)", 4*operatorShards)
 
 	_ = t.Run("the commands name the transaction that blocks readers", o.testCommands) &&
 		t.Run("the metrics are exact", o.testMetrics) &&
@@ -150,6 +150,7 @@ func (o *operatorTest) testMetrics(t *testing.T) {
 			{query: "sum(streamhouse_transaction_commit_seconds_count)", want: 2},
 			{query: "sum(streamhouse_transactions_open)"},
 			{query: "sum(streamhouse_transaction_orphans_total)"},
+			{query: "sum(streamhouse_transaction_ids_evicted_total)"},
 			{query: "max(streamhouse_transaction_oldest_open_seconds)"},
 			{query: "max(streamhouse_transaction_undelivered_seconds)"},
 			{query: `round(100000 * sum(streamhouse_transaction_limit_usage_ratio{limit="ids"}))`, want: 5},

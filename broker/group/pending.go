@@ -86,7 +86,7 @@ func (r *Registry) AddPending(timeMs int64, p *PendingCommit, dropped func(parti
 		}
 	}
 	switch {
-	case r.offsets+r.pendingOffsets+len(p.Offsets) > maxOffsets:
+	case r.offsets+(r.pendingOffsets+len(p.Offsets))*txn.Weight(p.Transaction.ID) > maxOffsets:
 		return ErrTooManyOffsets
 	case !r.Has(p.Group) && len(r.groups)+len(r.pending) >= maxGroups:
 		return ErrTooManyGroups

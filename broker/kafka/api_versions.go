@@ -19,6 +19,9 @@ func (c *requestContext) apiVersions(_ context.Context, r *kmsg.ApiVersionsReque
 	if r.Version >= 3 && (!softwareNameRegexp.MatchString(r.ClientSoftwareName) || !softwareNameRegexp.MatchString(r.ClientSoftwareVersion)) {
 		return c.versions(r.Version, codeInvalidRequest), nil
 	}
+	if r.Version >= 3 {
+		c.producer.assumeRetries()
+	}
 	return c.versions(r.Version, 0), nil
 }
 

@@ -1,7 +1,9 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -143,7 +145,7 @@ func (c *requestContext) behaviorConfigs() []configEntry {
 		number("transaction.state.log.min.isr", 2),
 		number("transaction.state.log.replication.factor", 3),
 		number("transaction.max.timeout.ms", c.cfg.MaxTransactionTimeout.Milliseconds()),
-		number("transactional.id.expiration.ms", txn.IDRetention.Milliseconds()),
+		number("transactional.id.expiration.ms", min(cmp.Or(c.cfg.TransactionalIDRetention, txn.DefaultIDRetention).Milliseconds(), math.MaxInt32)),
 		flag("transaction.partition.verification.enable", true),
 		number("message.max.bytes", int64(c.cfg.MaxRequestBytes)),
 		number("max.request.partition.size.limit", maxPagePartitions),

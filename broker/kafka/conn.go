@@ -38,7 +38,7 @@ type conn struct {
 	in       *bufio.Reader
 	pending  chan *pendingRequest // in request order
 	id       identity
-	origin   txn.Origin // identifies the connection for the connection rule
+	producer producerConn
 	// clientID is the client id of the latest request. Only the reader uses it.
 	clientID string
 	cancel   context.CancelFunc // cancels the requests in flight
@@ -62,10 +62,12 @@ type conn struct {
 var errUnackedProduceFailed = errors.New("a produce request with acks=0 failed")
 
 func newConn(s *Server, c net.Conn, listener string, cancel context.CancelFunc) *conn {
-	return &conn{
+	out := &conn{
 		Conn: c, server: s, listener: listener, in: bufio.NewReaderSize(c, readBufferBytes), pending: make(chan *pendingRequest, maxInFlightRequests),
-		cancel: cancel, origin: txn.Origin{Conn: s.accepted.Add(1), Accepted: time.Now()},
+		cancel: cancel,
 	}
+	out.producer.origin = txn.Origin{Conn: s.accepted.Add(1), SentAfter: time.Now(), StaysOpen: out.staysOpen}
+	return out
 }
 
 // drain stops reading new requests. Requests that were already read still get their responses.
@@ -141,6 +143,7 @@ func (c *conn) read(ctx context.Context) error {
 	c.identify()
 	c.encrypted = c.id.caller.Encrypted()
 	defer c.id.stopTimer()
+	defer c.producer.pin.Release()
 	for !c.id.loginFailed {
 		if err := c.readNext(ctx); err != nil {
 			return err

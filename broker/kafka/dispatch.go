@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/txn"
 )
 
 // requestContext holds the state of one request. The handlers are its methods.
@@ -20,8 +19,8 @@ type requestContext struct {
 	// host is the client's IP address.
 	host string
 	id   *identity
-	// origin identifies the connection. It is zero for a forwarded request.
-	origin txn.Origin
+	// producer is nil for a forwarded request.
+	producer *producerConn
 	// unresolved tracks the connection's idempotent batches that have no final outcome yet.
 	unresolved *unresolvedBatches
 	// onWritten is called after the response is written or the write has failed. It may be nil.
@@ -36,7 +35,7 @@ const lookupTimeout = time.Second
 // connection.
 func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error) {
 	host, _ := hostPort(c.RemoteAddr().String())
-	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id, origin: c.origin}
+	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id, producer: &c.producer}
 	a, known := c.server.apisFor(c.server.transactionsEnabled())[r.key]
 	if r.key == kmsg.ApiVersions && r.version > a.max {
 		return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return c.server.versions(0, codeUnsupportedVersion), nil }}, nil

@@ -24,11 +24,11 @@ func (c *requestContext) findCoordinator(ctx context.Context, r *kmsg.FindCoordi
 	res := kmsg.NewPtrFindCoordinatorResponse()
 	if r.Version >= 4 {
 		for _, key := range r.CoordinatorKeys {
-			res.Coordinators = append(res.Coordinators, c.coordinator(ctx, key, r.CoordinatorType))
+			res.Coordinators = append(res.Coordinators, c.coordinator(ctx, key, r.CoordinatorType, false))
 		}
 		return res, nil
 	}
-	found := c.coordinator(ctx, r.CoordinatorKey, r.CoordinatorType)
+	found := c.coordinator(ctx, r.CoordinatorKey, r.CoordinatorType, c.producer.mayNotRetry())
 	if found.ErrorCode == codeUnsupportedVersion { // librdkafka retries any other code forever; for this one it stops and shows the message
 		found.ErrorCode = codeTransactionalIDAuthorization
 	}
@@ -37,7 +37,7 @@ func (c *requestContext) findCoordinator(ctx context.Context, r *kmsg.FindCoordi
 	return res, nil
 }
 
-func (c *requestContext) coordinator(ctx context.Context, key string, kind int8) kmsg.FindCoordinatorResponseCoordinator {
+func (c *requestContext) coordinator(ctx context.Context, key string, kind int8, announce bool) kmsg.FindCoordinatorResponseCoordinator {
 	out := kmsg.NewFindCoordinatorResponseCoordinator()
 	out.Key, out.NodeID, out.Port = key, -1, -1
 	var nodeID string
@@ -46,7 +46,7 @@ func (c *requestContext) coordinator(ctx context.Context, key string, kind int8)
 	case groupKey:
 		nodeID, err = c.broker.GroupCoordinator(ctx, key)
 	case transactionKey:
-		if nodeID, err = c.broker.TransactionCoordinator(ctx, key); err != nil && reason.Of(err).Reason == reason.FeatureLevelTooLow {
+		if nodeID, err = c.broker.TransactionCoordinator(ctx, key, announce); err != nil && reason.Of(err).Reason == reason.FeatureLevelTooLow {
 			out.ErrorCode, out.ErrorMessage = codeUnsupportedVersion, c.message(ctx, err)
 			return out
 		}

@@ -37,6 +37,8 @@ type Config struct {
 	GroupRetention time.Duration
 	// MaxTransactionTimeout limits the transaction timeout that a producer may request. The default is one hour.
 	MaxTransactionTimeout time.Duration
+	// TransactionalIDRetention is reported as transactional.id.expiration.ms. The default is txn.DefaultIDRetention.
+	TransactionalIDRetention time.Duration
 	// DisableConnectionRule executes transactional requests regardless of the connection on which they arrive; see
 	// txn.ErrStaleConnection.
 	DisableConnectionRule bool

@@ -25,22 +25,13 @@ const (
 // version, because a request of the second identifies its transaction by the epoch.
 func (c *requestContext) transactionalProducer(id string, producerID int64, epoch int16, v2 bool) broker.KafkaProducer {
 	p := broker.KafkaProducer{ID: id, Producer: txn.Producer{ID: producerID, Epoch: epoch}, V2: v2}
-	if !v2 && !c.cfg.DisableConnectionRule {
-		p.Origin = c.origin
+	if c.producer == nil {
+		return p
+	}
+	if p.Pin = &c.producer.pin; !v2 && !c.cfg.DisableConnectionRule {
+		p.Origin = c.producer.origin
 	}
 	return p
-}
-
-// respondUnlessStale returns the response, or closes the connection if the connection rule has rejected the request. A
-// live client then reconnects and retries.
-func (c *requestContext) respondUnlessStale(res kmsg.Response, id string, err error) (kmsg.Response, error) {
-	if !errors.Is(err, txn.ErrStaleConnection) {
-		return res, nil
-	}
-	c.staleConnections.Inc()
-	c.log.Debug("closed a connection whose transactional request may have been delayed",
-		"host", c.host, "client_id", c.clientID, "transactional_id", id, "request", kmsg.NameForKey(res.Key()))
-	return nil, err
 }
 
 // addPartitionsToTxn handles AddPartitionsToTxn v0-v3 (KIP-98, KIP-588). Only brokers send later versions.
@@ -110,7 +101,7 @@ func (c *requestContext) txnOffsetCommit(ctx context.Context, r *kmsg.TxnOffsetC
 		var firstErr error
 		for _, p := range t.Partitions {
 			code := txnOffsetCommitCode(p.Err, r)
-			if code != codeNotCoordinator && !errors.Is(p.Err, txn.ErrStaleConnection) { // the client reconnects, which is not a failure
+			if code != codeNotCoordinator && !errors.Is(p.Err, txn.ErrStaleConnection) { // the client retries, which is not a failure
 				firstErr = cmp.Or(firstErr, p.Err)
 			}
 			out.Partitions = append(out.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
@@ -119,6 +110,9 @@ func (c *requestContext) txnOffsetCommit(ctx context.Context, r *kmsg.TxnOffsetC
 			c.broker.CountConsumeError(t.Topic, r.Group, firstErr)
 		}
 		res.Topics = append(res.Topics, out)
+	}
+	if errors.Is(err, txn.ErrStaleConnection) && r.Version <= maxChallengedVersion {
+		return c.challenge(res), nil
 	}
 	return c.respondUnlessStale(res, r.TransactionalID, err)
 }

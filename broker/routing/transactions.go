@@ -46,7 +46,7 @@ var _ shard.Leaders = (*Router)(nil)
 
 // RunTransaction implements shard.Leaders.
 func (r *Router) RunTransaction(ctx context.Context, number uint32, req shard.TransactionRequest) (result txn.Result, err error) {
-	c := Call{Shard: number, Idempotent: true, Read: req.Op == txn.OpVerify, AttemptTimeout: coordinatorAttemptTimeout}
+	c := Call{Shard: number, Idempotent: true, Read: req.Op == txn.OpVerify || req.Op == txn.OpExpect, AttemptTimeout: coordinatorAttemptTimeout}
 	if len(req.Writes) == 0 { // writes belong to one shard, so the caller must send them elsewhere after a move
 		c.Locate = GroupShard(txn.RoutingKey(req.ID))
 	}

@@ -10,8 +10,8 @@ import (
 const (
 	// fenceRetentionMs is how long a fence is kept. A write is in flight for seconds, so this is ample.
 	fenceRetentionMs = 60 * 60 * 1000
-	// maxFences limits the fences of a shard. If a write arrives after its fence was evicted, it opens a part that the
-	// leader reports and then aborts.
+	// maxFences limits the total txn.Weight of a shard's fences. If a write arrives after its fence was evicted, it opens
+	// a part that the leader reports and then aborts.
 	maxFences = 100_000
 )
 
@@ -19,8 +19,9 @@ const (
 // of that transaction and of older ones are rejected. One fence covers all partitions and groups of the shard, because
 // a marker for any of them proves that the transaction is decided.
 type fences struct {
-	byKey map[fenceKey]*list.Element
-	order *list.List // elements are *fence, oldest first
+	byKey  map[fenceKey]*list.Element
+	order  *list.List // elements are *fence, oldest first
+	weight int
 }
 
 // fenceKey includes the transactional id, so that a client cannot fence a producer whose id it may not use.
@@ -54,7 +55,8 @@ func (fs *fences) raise(ref txn.Ref, timeMs int64) {
 		return
 	}
 	fs.byKey[key] = fs.order.PushBack(&fence{ref, timeMs})
-	if fs.order.Len() > maxFences {
+	fs.weight += txn.Weight(ref.ID)
+	for fs.weight > maxFences {
 		fs.removeOldest()
 	}
 }
@@ -67,6 +69,7 @@ func (fs *fences) expire(nowMs int64) {
 
 func (fs *fences) removeOldest() {
 	f := fs.order.Remove(fs.order.Front()).(*fence)
+	fs.weight -= txn.Weight(f.ID)
 	delete(fs.byKey, fenceKey{f.ID, f.Producer.ID})
 }
 

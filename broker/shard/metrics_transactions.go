@@ -24,6 +24,7 @@ type transactionMetrics struct {
 	committed     prometheus.Counter
 	aborted       map[txn.Cause]prometheus.Counter
 	orphans       prometheus.Counter
+	evicted       prometheus.Counter
 	commitLatency prometheus.Histogram
 
 	open, undelivered, overdue, oldest, usage *prometheus.Desc
@@ -44,6 +45,9 @@ func newTransactionMetrics(reg prometheus.Registerer, node *Metrics) *transactio
 		aborted:   make(map[txn.Cause]prometheus.Counter),
 		orphans: f.NewCounter(prometheus.CounterOpts{
 			Name: "streamhouse_transaction_orphans_total", Help: "Total number of partitions and groups in which this node has aborted a transaction that its coordinator did not track.",
+		}),
+		evicted: f.NewCounter(prometheus.CounterOpts{
+			Name: "streamhouse_transaction_ids_evicted_total", Help: "Total number of idle transactional ids that this node has evicted to free capacity for new ones.",
 		}),
 		commitLatency: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "streamhouse_transaction_commit_seconds", Help: "Time that the coordinator takes to replicate the decision to commit a transaction, in seconds.",
@@ -122,6 +126,7 @@ func (m *transactionMetrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(m.undelivered, backlog.undelivered.Seconds(), shard)
 		gauge(m.overdue, max(backlog.overdue, s.fsm.observer.longestUnresolved(now)).Seconds(), shard)
 		gauge(m.usage, float64(load.IDs)/txn.MaxIDs, shard, "ids")
+		gauge(m.usage, float64(backlog.weight)/txn.MaxIDs, shard, "active_ids")
 		gauge(m.usage, float64(load.OpenParts)/MaxOpenParts, shard, "open_parts")
 		gauge(m.usage, float64(load.WaitingRanges)/MaxWaitingRanges, shard, "waiting_ranges")
 	}
@@ -130,7 +135,7 @@ func (m *transactionMetrics) Collect(ch chan<- prometheus.Metric) {
 
 // coordinatorBacklog summarizes the unfinished work of a coordinator.
 type coordinatorBacklog struct {
-	open                 int
+	open, weight         int
 	undelivered, overdue time.Duration
 }
 
@@ -138,6 +143,7 @@ type coordinatorBacklog struct {
 func measureBacklog(states []txn.State, now time.Time) (b coordinatorBacklog) {
 	for i := range states {
 		s := &states[i]
+		b.weight += txn.Weight(s.ID)
 		if s.Open {
 			b.open++
 			b.overdue = max(b.overdue, now.Sub(time.UnixMilli(s.StartedMs+int64(s.TimeoutMs))))

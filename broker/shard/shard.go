@@ -72,7 +72,7 @@ func Open(cfg Config) (*Shard, error) {
 	}
 	s.Coordinator = group.NewCoordinator(groupLog{s}, cfg.Metadata.View, cfg.GroupOffsetsRetention, s.log)
 	s.RecordEvents(cfg.Events)
-	s.transactions = txn.NewCoordinator(transactionLog{s}, s.log)
+	s.transactions = s.newTransactionCoordinator()
 	if s.leaders = cfg.Leaders; s.leaders == nil {
 		s.leaders = onlyShard{s}
 	}

@@ -29,8 +29,8 @@ func TestTransactionIsOverdueOnlyAfterItsOwnTimeout(t *testing.T) {
 	t.Parallel()
 	start := time.UnixMilli(1_700_000_000_000)
 	flink := []txn.State{{Open: true, StartedMs: start.UnixMilli(), TimeoutMs: 3_600_000}}
-	require.Equal(t, coordinatorBacklog{open: 1}, measureBacklog(flink, start.Add(59*time.Minute)))
-	require.Equal(t, coordinatorBacklog{open: 1, overdue: 2 * time.Minute}, measureBacklog(flink, start.Add(62*time.Minute)))
+	require.Equal(t, coordinatorBacklog{open: 1, weight: 1}, measureBacklog(flink, start.Add(59*time.Minute)))
+	require.Equal(t, coordinatorBacklog{open: 1, weight: 1, overdue: 2 * time.Minute}, measureBacklog(flink, start.Add(62*time.Minute)))
 }
 
 func TestOnlyTheProposerCountsADecision(t *testing.T) {

@@ -153,7 +153,7 @@ type TransactionLoad struct{ IDs, OpenParts, WaitingRanges int }
 func (s *Shard) TransactionLoad() TransactionLoad {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
-	load := TransactionLoad{IDs: s.fsm.state.transactions.Len(), OpenParts: s.fsm.state.openParts}
+	load := TransactionLoad{IDs: s.fsm.state.transactions.Weight(), OpenParts: s.fsm.state.openParts}
 	for _, p := range s.fsm.state.partitions {
 		if p.txns != nil {
 			load.WaitingRanges += len(p.txns.aborted) - p.txns.abortedFrom(p.uploaded)
@@ -168,7 +168,8 @@ func (s *Shard) mayOpenPart(b *AppendBatch) bool {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
 	p := s.fsm.state.partitions[b.PartitionID]
-	full := s.fsm.state.openParts >= MaxOpenParts || s.waitingRanges.Load() >= MaxWaitingRanges ||
-		p != nil && p.txns != nil && len(p.txns.open) >= maxPartitionParts
+	weight := txn.Weight(b.Transaction.ID) // every part stores its id, so a long id reaches the limits earlier
+	full := s.fsm.state.openParts*weight >= MaxOpenParts || s.waitingRanges.Load() >= MaxWaitingRanges ||
+		p != nil && p.txns != nil && len(p.txns.open)*weight >= maxPartitionParts
 	return !full || p.openPart(b.Transaction.Producer.ID) != nil
 }

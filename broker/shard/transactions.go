@@ -56,6 +56,15 @@ type TransactionRequest struct {
 	Offsets *group.Commit
 }
 
+func (s *Shard) newTransactionCoordinator() *txn.Coordinator {
+	return txn.NewCoordinator(transactionLog{s}, txn.Config{
+		IDRetention:  s.cfg.TransactionalIDRetention,
+		FeatureLevel: func() uint32 { return s.cfg.Metadata.View().FeatureLevel() },
+		OnEvicted:    func(ids int) { s.cfg.Metrics.transactions.evicted.Add(float64(ids)) },
+		Logger:       s.log,
+	})
+}
+
 // TransactionCoordinator returns the coordinator of the shard's transactional ids.
 func (s *Shard) TransactionCoordinator() *txn.Coordinator { return s.transactions }
 

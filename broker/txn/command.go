@@ -33,6 +33,12 @@ const (
 	OpForget Op = 9
 	// OpExpire deletes the transactional id if it has not been used since UsedMs.
 	OpExpire Op = 10
+	// OpEvict is like OpExpire, but keeps the producers fenced that the id has fenced. It requires
+	// fsm.FeatureLevelSafeguards.
+	OpEvict Op = 11
+	// OpExpect reports that a Kafka client has looked up the coordinator, and is about to send it a request. It is never
+	// logged, and requires fsm.FeatureLevelSafeguards.
+	OpExpect Op = 12
 )
 
 // Command is a request to the coordinator of a transactional id.
@@ -54,11 +60,13 @@ type Command struct {
 	// Delivered lists the earlier transactions of the id whose markers have reached all participants. The coordinator
 	// adds them to any command, so that forgetting a decision needs no entry of its own.
 	Delivered []Name
-	// UsedMs is used by OpExpire.
+	// UsedMs is used by OpExpire and OpEvict.
 	UsedMs int64
 	// Origin is the connection of a request in the first version of Kafka's protocol. It is neither logged nor sent to
 	// other nodes.
 	Origin Origin
+	// Pin belongs to the connection of a Kafka request, and is nil otherwise. Like Origin, it stays on this node.
+	Pin *Pin
 }
 
 // Result is the result of a Command that was not rejected.
@@ -86,7 +94,7 @@ func (c *Command) check() error {
 		return reason.Invalid("transactional_id", "%s", err)
 	}
 	switch {
-	case c.Op < OpInit || c.Op > OpResolve:
+	case c.Op < OpInit || c.Op > OpResolve && c.Op != OpExpect:
 		return reason.Invalid("op", "unknown operation %d", c.Op)
 	case c.Op == OpInit && c.TimeoutMs <= 0:
 		return reason.Invalid("transaction_timeout_ms", "got %d; must be positive", c.TimeoutMs)

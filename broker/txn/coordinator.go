@@ -1,8 +1,9 @@
 package txn
 
 import (
+	"cmp"
 	"context"
-	"log/slog"
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -30,15 +31,20 @@ type Log interface {
 // Coordinator runs on a shard's leader and coordinates the transactional ids in the slots of that shard. It is safe for
 // concurrent use.
 type Coordinator struct {
-	log    Log
-	logger *slog.Logger
+	log Log
+	cfg Config
+	// connections applies to the transactional ids that the shard coordinates, and offsetConnections to those that
+	// commit offsets to its consumer groups. Like pins, they outlast a term, because client connections do.
+	connections, offsetConnections connections
+	pins                           pins
 	// term is nil unless this replica is the leader.
 	term atomic.Pointer[term]
 }
 
 // NewCoordinator returns a coordinator for the transactional ids of a log.
-func NewCoordinator(log Log, logger *slog.Logger) *Coordinator {
-	return &Coordinator{log: log, logger: logger}
+func NewCoordinator(log Log, cfg Config) *Coordinator {
+	cfg.IDRetention = cmp.Or(cfg.IDRetention, DefaultIDRetention)
+	return &Coordinator{log: log, cfg: cfg, pins: pins{counts: make(map[string]int)}}
 }
 
 func (c *Coordinator) ready() (*term, error) {
@@ -84,11 +90,18 @@ func (c *Coordinator) DoWith(ctx context.Context, cmd Command, propose func(cont
 	if err != nil {
 		return Result{}, err
 	}
-	if err := t.bind(&cmd, &s); err != nil {
+	if err := c.bind(&cmd, &s); err != nil {
 		return Result{}, err
 	}
 	result := Result{Name: s.Name}
 	switch {
+	case cmd.Op == OpExpect:
+		if exists {
+			c.connections.noteLookup(cmd.ID)
+		}
+		return Result{}, nil
+	case cmd.Op == OpInit && !exists:
+		result, err = c.initNew(ctx, t, &cmd, propose)
 	case cmd.Op == OpResolve && s.tracks(cmd.Name):
 		return Result{}, nil // leaving a part open is always safe, so this response needs no entry
 	case !exists && (cmd.Op == OpVerify || cmd.Op == OpEnlist):
@@ -101,9 +114,10 @@ func (c *Coordinator) DoWith(ctx context.Context, cmd Command, propose func(cont
 	if err != nil {
 		return Result{}, err
 	}
+	c.pins.move(cmd.Pin, cmd.ID)
 	switch cmd.Op {
 	case OpInit:
-		t.connections.takeOver(cmd.ID, cmd.Origin)
+		c.connections.takeOver(cmd.ID, result.Producer, cmd.Origin)
 		err = c.hold(ctx, t, cmd.ID, func(*Decision) bool { return true })
 	case OpEnlist, OpVerify:
 		// A batch does not say to which transaction of its epoch it belongs, so it would join the previous part if
@@ -117,7 +131,7 @@ func (c *Coordinator) DoWith(ctx context.Context, cmd Command, propose func(cont
 // bind sets the number of the transaction to which a client's command refers, and applies the connection rule. s must
 // have been read before the call. If the rule admits the request, then the client had not moved on when s was read, so
 // the command cannot affect a later transaction however long it takes to reach the log.
-func (t *term) bind(cmd *Command, s *State) error {
+func (c *Coordinator) bind(cmd *Command, s *State) error {
 	if cmd.Op == OpResolve || cmd.Op == OpAbort {
 		return nil
 	}
@@ -129,7 +143,22 @@ func (t *term) bind(cmd *Command, s *State) error {
 	if cmd.Op == OpEnd && !cmd.BumpEpoch && !s.Open && s.Number > 0 {
 		cmd.Number-- // the request repeats the one that ended the last transaction
 	}
-	return t.connections.admit(cmd.ID, RoutingKey(cmd.ID), cmd.Origin)
+	return c.admit(s, cmd.Origin)
+}
+
+// admit applies the connection rule to a request from the producer that owns s.
+//
+// KafkaJS cannot continue after a disconnect, so a connection in doubt is closed only if its client is known to retry,
+// or if the request looks delayed. A live client finds a new coordinator by looking it up, and keeps its connection open
+// while it waits for the response. A client that has abandoned the connection has closed it, and supersedes it right
+// after its lookup. The first transaction of an epoch needs no lookup, because no request can belong to an earlier one.
+func (c *Coordinator) admit(s *State, o Origin) error {
+	key := RoutingKey(s.ID)
+	err := c.connections.admit(s.Ref, key, o, false)
+	if errors.Is(err, errConnectionInDoubt) && o.StaysOpen != nil && (s.Number == 0 || c.connections.expects(s.ID)) && o.StaysOpen() {
+		return c.connections.admit(s.Ref, key, o, true)
+	}
+	return err
 }
 
 // execute logs a command and starts to deliver the decision that it makes.
@@ -154,7 +183,7 @@ func (c *Coordinator) execute(ctx context.Context, t *term, cmd *Command, s *Sta
 // decided starts to deliver a decision that this leader has made.
 func (c *Coordinator) decided(t *term, d *Decision) {
 	if d.Cause != CauseClient {
-		c.logger.Info("aborted a transaction", "transactional_id", d.ID, "producer_id", d.Producer.ID, "epoch", d.Producer.Epoch, "cause", d.Cause.String())
+		c.cfg.Logger.Info("aborted a transaction", "transactional_id", d.ID, "producer_id", d.Producer.ID, "epoch", d.Producer.Epoch, "cause", d.Cause.String())
 	}
 	s, _, _ := c.get(t, d.ID) // if the id is moving, the shard that holds it next delivers the decision
 	for i := range s.Undelivered {
@@ -219,7 +248,7 @@ func (c *Coordinator) AwaitDeliveries(ctx context.Context, id string) error {
 
 // AdmitOffsets applies the connection rule to a transactional offset commit for a consumer group of this shard. The
 // caller must get the name of the transaction from its coordinator before the call, for the reason given at bind.
-func (c *Coordinator) AdmitOffsets(id, group string, o Origin) error {
+func (c *Coordinator) AdmitOffsets(ref Ref, group string, o Origin) error {
 	t, err := c.ready()
 	if err != nil {
 		return err
@@ -229,7 +258,7 @@ func (c *Coordinator) AdmitOffsets(id, group string, o Origin) error {
 	if err := c.follow(t, group, custody); err != nil {
 		return err
 	}
-	return t.offsetConnections.admit(id, group, o)
+	return c.offsetConnections.admit(ref, group, o, false)
 }
 
 // Describe returns the state of a transactional id. Its Undelivered field omits the decisions that have been delivered

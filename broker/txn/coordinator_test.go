@@ -3,13 +3,16 @@ package txn
 import (
 	"context"
 	"log/slog"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
@@ -77,13 +80,18 @@ type testLeader struct {
 	producer Producer
 	origin   Origin
 	stop     func()
+	level    atomic.Uint32
+	evicted  atomic.Int64
 }
 
 func withLeader(t *testing.T, test func(*testLeader)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		l := &testLeader{memoryLog: &memoryLog{registry: NewRegistry()}, t: t, stop: func() {}}
-		l.Coordinator = NewCoordinator(l.memoryLog, slog.New(slog.DiscardHandler))
+		l.level.Store(fsm.FeatureLevel)
+		l.Coordinator = NewCoordinator(l.memoryLog, Config{
+			FeatureLevel: l.level.Load, OnEvicted: func(n int) { l.evicted.Add(int64(n)) }, Logger: slog.New(slog.DiscardHandler),
+		})
 		l.elect()
 		defer func() { l.stop() }()
 		init := command(OpInit, NoProducer)
@@ -111,7 +119,7 @@ func (l *testLeader) elect() {
 func (l *testLeader) connect() Origin {
 	l.advance(time.Millisecond)
 	previous := l.origin
-	l.origin = Origin{Conn: previous.Conn + 1, Accepted: time.Now()}
+	l.origin = Origin{Conn: previous.Conn + 1, SentAfter: time.Now()}
 	return previous
 }
 
@@ -121,6 +129,8 @@ func (l *testLeader) do(op Op, commit bool, ids ...uint64) error {
 	_, err := l.Do(l.t.Context(), c)
 	return err
 }
+
+func (l *testLeader) ref() Ref { return Ref{ID: testID, Name: Name{Producer: l.producer}} }
 
 func (l *testLeader) state() State {
 	synctest.Wait()
@@ -217,7 +227,7 @@ func TestIdleIDsExpire(t *testing.T) {
 		for _, step := range []struct {
 			idle time.Duration
 			left int
-		}{{generatedIDRetention - 3*expiryInterval, 2}, {expiryInterval, 1}, {IDRetention, 0}} {
+		}{{generatedIDRetention - 3*expiryInterval, 2}, {expiryInterval, 1}, {DefaultIDRetention, 0}} {
 			l.stop()
 			l.advance(step.idle)
 			l.elect()
@@ -235,7 +245,11 @@ func TestConnectionRuleRejectsDelayedRequests(t *testing.T) {
 		"same leader": func(*testLeader) {},
 		"new leader":  (*testLeader).elect,
 		"forgotten connection": func(l *testLeader) {
-			l.term.Load().connections.prune(time.Now().Add(2 * connectionRetention))
+			for i := range 2 * recentIDs {
+				l.connections.takeOver(strconv.Itoa(i), l.producer, l.origin)
+			}
+			_, remembered := l.connections.last.get(testID)
+			require.False(l.t, remembered)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	// ErrUnknownProducer means that the producer id does not belong to the transactional id. The id may have expired, or
-	// the cluster may have been recovered from the object store.
+	// ErrUnknownProducer means that the producer id does not belong to the transactional id. The id may have expired or been
+	// evicted, or the cluster may have been recovered from the object store.
 	ErrUnknownProducer = reason.Sentinel(reason.UnknownProducer, "the producer id is not assigned to the transactional id")
 	// ErrFenced means that the transactional id has a newer epoch.
 	ErrFenced = reason.Sentinel(reason.ProducerFenced, "the producer was fenced by a newer epoch of its transactional id")
@@ -38,8 +38,10 @@ var (
 	ErrTooManyParticipants = reason.Sentinel(reason.RequestTooLarge,
 		fmt.Sprintf("a transaction may include at most %d partitions and consumer groups, of which %d may be groups", MaxParticipants, maxGroups))
 	// ErrStaleConnection means that the request arrived on a connection that its client may have abandoned. The listener
-	// must close the connection without a response; see connections.
+	// must make a live client send the request again; see connections.
 	ErrStaleConnection = reason.Sentinel(reason.InvalidTransactionState, "the request arrived on a connection that may have been abandoned")
+	// errConnectionInDoubt is an ErrStaleConnection for which the coordinator has seen no newer connection.
+	errConnectionInDoubt = fmt.Errorf("the coordinator may have missed requests of the producer: %w", ErrStaleConnection)
 	// ErrNotReady means that the coordinator has not started or has stopped. The request can be retried.
 	ErrNotReady = reason.Sentinel(reason.ReplicaNotReady, "the transaction coordinator is not ready")
 )

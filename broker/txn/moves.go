@@ -23,10 +23,10 @@ func (r *Registry) SlotItems(set *slots.Set) []*metav1.ShardSnapshotItem {
 // already decided. A shard that exceeds a limit rejects further growth.
 func (r *Registry) Adopt(from *Registry, set *slots.Set) {
 	r.Forget(set)
+	r.fencedBelow = max(r.fencedBelow, from.fencedBelow)
 	for id, s := range from.ids {
 		if set.Has(RoutingKey(id)) {
-			r.ids[id] = new(*s)
-			r.index(r.ids[id], 0)
+			r.add(new(*s))
 		}
 	}
 }
@@ -35,9 +35,7 @@ func (r *Registry) Adopt(from *Registry, set *slots.Set) {
 func (r *Registry) Forget(set *slots.Set) {
 	for id, s := range r.ids {
 		if set.Has(RoutingKey(id)) {
-			r.participantBytes -= s.participantBytes()
-			delete(r.ids, id)
-			delete(r.active, id)
+			r.remove(s)
 		}
 	}
 }
@@ -55,8 +53,8 @@ func (c *Coordinator) slotTable() (t slots.Table) {
 func (c *Coordinator) noteArrivals(t *term) {
 	t.tracker.Update(c.slotTable, func(changed *slots.Set) {
 		now := time.Now()
-		t.connections.arrive(changed, now)
-		t.offsetConnections.arrive(changed, now)
+		c.connections.arrive(changed, now)
+		c.offsetConnections.arrive(changed, now)
 	})
 }
 

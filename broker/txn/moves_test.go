@@ -50,7 +50,7 @@ func TestIDThatIsNotHeldNeverLooksUnknown(t *testing.T) {
 			_, err := l.Describe(testID)
 			require.ErrorIs(l.t, err, slots.ErrMoved)
 			require.ErrorIs(l.t, l.AwaitDeliveries(l.t.Context(), testID), slots.ErrMoved)
-			require.ErrorIs(l.t, l.AdmitOffsets("another id", testID, Origin{}), slots.ErrMoved)
+			require.ErrorIs(l.t, l.AdmitOffsets(Ref{ID: "another id"}, testID, Origin{}), slots.ErrMoved)
 		}
 		require.ErrorIs(l.t, l.AwaitDeliveries(l.t.Context(), ""), ErrNotReady, "an arriving slot may have undelivered decisions")
 		require.ErrorIs(l.t, l.AwaitSettled(l.t.Context()), slots.ErrArriving)
@@ -94,14 +94,14 @@ func TestConnectionMustBeNewerThanTheArrival(t *testing.T) {
 	withLeader(t, func(l *testLeader) {
 		l.connect()
 		require.NoError(l.t, l.do(OpEnlist, false, 1))
-		require.NoError(l.t, l.AdmitOffsets(testID, testID, l.origin))
+		require.NoError(l.t, l.AdmitOffsets(l.ref(), testID, l.origin))
 		l.advance(time.Millisecond)
 		l.adopt(2, l.export())
 		require.ErrorIs(l.t, l.do(OpEnd, true), ErrStaleConnection)
-		require.NoError(l.t, l.AdmitOffsets(testID, "a group in another slot", l.origin))
-		require.ErrorIs(l.t, l.AdmitOffsets(testID, testID, l.origin), ErrStaleConnection)
+		require.NoError(l.t, l.AdmitOffsets(l.ref(), "a group in another slot", l.origin))
+		require.ErrorIs(l.t, l.AdmitOffsets(l.ref(), testID, l.origin), ErrStaleConnection)
 		l.connect()
 		require.NoError(l.t, l.do(OpEnd, true))
-		require.NoError(l.t, l.AdmitOffsets(testID, testID, l.origin))
+		require.NoError(l.t, l.AdmitOffsets(l.ref(), testID, l.origin))
 	})
 }

@@ -100,8 +100,16 @@ type Marker struct {
 	Participants
 }
 
-// MaxIDBytes limits the length of a transactional id. Every open part and every fence stores the id.
-const MaxIDBytes = 1024
+const (
+	// MaxIDBytes limits the length of a transactional id. It is the longest string in Kafka's protocol.
+	MaxIDBytes = 1<<15 - 1
+	// ShortIDBytes is the length up to which an id has a Weight of 1. Longer ids require fsm.FeatureLevelSafeguards.
+	ShortIDBytes = 1024
+)
+
+// Weight returns how many times something that stores a transactional id counts toward a limit. A limit on a number of
+// ids, fences or open parts thus also limits their bytes.
+func Weight(id string) int { return 1 + (len(id)-1)/ShortIDBytes }
 
 // ValidateID checks a transactional id.
 func ValidateID(id string) error {

@@ -70,7 +70,7 @@ func CommandFromProto(in *metav1.TransactionCommand) (Command, error) {
 		Op: Op(in.GetOp()), Ref: RefFromProto(in.GetTransaction()), Commit: in.GetCommit(), BumpEpoch: in.GetBumpEpoch(), TimeoutMs: in.GetTimeoutMs(),
 		NewProducerID: in.GetNewProducerId(), Participants: participantsFromProto(in.GetParticipants()), UsedMs: in.GetUsedMs(),
 	}
-	if c.Op < OpInit || c.Op > OpExpire {
+	if c.Op < OpInit || c.Op > OpExpect {
 		return Command{}, fmt.Errorf("unknown transaction operation %d", c.Op)
 	}
 	for _, ref := range in.GetDelivered() {
@@ -125,11 +125,19 @@ func (r *Registry) Items() []*metav1.ShardSnapshotItem {
 	for _, id := range slices.Sorted(maps.Keys(r.ids)) {
 		items = append(items, &metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_TransactionalId{TransactionalId: r.ids[id].Proto()}})
 	}
+	if r.fencedBelow > 0 {
+		evicted := &metav1.ShardTransactionalId{FencedBelow: r.fencedBelow}
+		items = append(items, &metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_TransactionalId{TransactionalId: evicted}})
+	}
 	return items
 }
 
 // Restore adds a transactional id from a snapshot.
 func (r *Registry) Restore(item *metav1.ShardTransactionalId) error {
+	if item.GetFencedBelow() > 0 {
+		r.fencedBelow = item.GetFencedBelow()
+		return nil
+	}
 	s := StateFromProto(item)
 	if err := ValidateID(s.ID); err != nil {
 		return fmt.Errorf("invalid transactional id: %w", err)
@@ -137,7 +145,9 @@ func (r *Registry) Restore(item *metav1.ShardTransactionalId) error {
 	if r.ids[s.ID] != nil {
 		return fmt.Errorf("transactional id %q appears twice", s.ID)
 	}
-	r.ids[s.ID] = &s
-	r.index(&s, 0)
+	if s.Last.ID == s.ID {
+		s.Last.ID = s.ID // share the memory of the two strings
+	}
+	r.add(&s)
 	return nil
 }

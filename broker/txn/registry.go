@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// MaxIDs limits the transactional ids that a shard coordinates.
+	// MaxIDs limits the total Weight of the transactional ids that a shard coordinates.
 	MaxIDs = 100_000
 	// MaxParticipants limits the partitions and consumer groups of one transaction.
 	MaxParticipants = 10_000
@@ -29,6 +29,10 @@ type Registry struct {
 	active map[string]*State
 	// participantBytes is the total of State.participantBytes.
 	participantBytes int
+	// weight is the total Weight of the ids.
+	weight int
+	// fencedBelow is above the id of every producer that an evicted transactional id may have fenced.
+	fencedBelow int64
 }
 
 // NewRegistry returns a registry without transactional ids.
@@ -38,6 +42,22 @@ func NewRegistry() *Registry {
 
 // Len returns the number of transactional ids.
 func (r *Registry) Len() int { return len(r.ids) }
+
+// Weight returns the total weight of the transactional ids, which MaxIDs limits.
+func (r *Registry) Weight() int { return r.weight }
+
+func (r *Registry) add(s *State) {
+	r.ids[s.ID] = s
+	r.weight += Weight(s.ID)
+	r.index(s, 0)
+}
+
+func (r *Registry) remove(s *State) {
+	r.weight -= Weight(s.ID)
+	r.participantBytes -= s.participantBytes()
+	delete(r.ids, s.ID)
+	delete(r.active, s.ID)
+}
 
 // Get returns the state of a transactional id.
 func (r *Registry) Get(id string) (State, bool) {
@@ -71,6 +91,8 @@ type Outcome struct {
 	Result
 	// Decision is set if the command ended a transaction.
 	Decision *Decision
+	// Evicted is set if an OpEvict deleted the id.
+	Evicted bool
 	// Rejection is the error for the client, or nil.
 	Rejection error
 }
@@ -110,10 +132,15 @@ func (r *Registry) Apply(timeMs int64, c *Command, prepare func() error) Outcome
 		return o
 	case OpExpire:
 		if !s.active() && s.UsedMs == c.UsedMs {
-			delete(r.ids, c.ID)
+			r.remove(s)
 		}
 		return o
-	case OpVerify, OpForget:
+	case OpEvict:
+		if o.Evicted = !s.active() && s.UsedMs == c.UsedMs; o.Evicted {
+			r.evict(s)
+		}
+		return o
+	case OpVerify, OpForget, OpExpect:
 		return o
 	}
 	if o.Rejection == nil {
@@ -125,11 +152,14 @@ func (r *Registry) Apply(timeMs int64, c *Command, prepare func() error) Outcome
 func (r *Registry) applyToUnknown(timeMs int64, c *Command) Outcome {
 	switch c.Op {
 	case OpInit:
-		if len(r.ids) >= MaxIDs {
+		if r.mayBeFenced(c) {
+			return Outcome{Rejection: ErrFenced}
+		}
+		if r.weight+Weight(c.ID) > MaxIDs {
 			return Outcome{Rejection: ErrTooManyIDs}
 		}
 		name := Name{Producer: Producer{ID: c.NewProducerID}}
-		r.ids[c.ID] = &State{Ref: Ref{ID: c.ID, Name: name}, Previous: c.Producer, TimeoutMs: c.TimeoutMs, UsedMs: timeMs}
+		r.add(&State{Ref: Ref{ID: c.ID, Name: name}, Previous: c.Producer, TimeoutMs: c.TimeoutMs, UsedMs: timeMs})
 		return Outcome{Result: Result{Name: name}}
 	case OpResolve:
 		return Outcome{Result: Result{Orphan: true}}

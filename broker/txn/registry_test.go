@@ -279,7 +279,7 @@ func TestLimitsNeverPreventAnEnd(t *testing.T) {
 	require.ErrorIs(t, r.enlist(p, 1).Rejection, ErrConcurrent)
 
 	for i := r.Len(); i < MaxIDs; i++ {
-		r.ids[fmt.Sprint(i)] = &State{}
+		r.add(&State{Ref: Ref{ID: fmt.Sprint(i)}})
 	}
 	another := command(OpInit, NoProducer)
 	another.ID = "another"

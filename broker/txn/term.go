@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,13 +16,11 @@ import (
 const (
 	// tickInterval is how often the leader checks for timeouts and for decisions to deliver or forget.
 	tickInterval = 500 * time.Millisecond
-	// expiryInterval is how often the leader checks for idle transactional ids.
+	// expiryInterval is the longest time between two checks for idle transactional ids.
 	expiryInterval = time.Minute
 	// failoverGrace is how long a new leader keeps a transaction open, so that its client can find the new leader.
 	failoverGrace = 5 * time.Second
-	// IDRetention is how long an idle transactional id is kept, as in Kafka.
-	IDRetention = 7 * 24 * time.Hour
-	// generatedIDRetention applies to generated ids instead, because every start of a client generates a new one.
+	// generatedIDRetention replaces Config.IDRetention for generated ids, because every start of a client generates one.
 	generatedIDRetention = time.Hour
 	// maintenanceTimeout limits the commands of one tick, and maxConcurrentCommands limits how many are in flight.
 	maintenanceTimeout    = 10 * time.Second
@@ -30,10 +29,9 @@ const (
 
 // term is the state that a coordinator keeps in memory while it is the leader.
 type term struct {
-	// connections applies to the transactional ids that the shard coordinates, and offsetConnections to those that
-	// commit offsets to its consumer groups.
-	connections, offsetConnections *connections
-	tracker                        slots.Tracker
+	tracker slots.Tracker
+	// evicting is a semaphore that admits one round of evictions at a time.
+	evicting chan struct{}
 	// ended is closed when the term ends.
 	ended <-chan struct{}
 	// spawn runs a function in the background, unless the term has ended. The caller must hold mu.
@@ -53,8 +51,10 @@ type term struct {
 func (c *Coordinator) Lead(ctx context.Context) (run func()) {
 	var workers sync.WaitGroup
 	now := time.Now()
+	c.connections.startTerm(now)
+	c.offsetConnections.startTerm(now)
 	t := &term{
-		connections: newConnections(now), offsetConnections: newConnections(now), ended: ctx.Done(),
+		evicting: make(chan struct{}, 1), ended: ctx.Done(),
 		deliveries: make(map[Ref]chan struct{}), deadlines: make(map[Ref]time.Time),
 	}
 	t.tracker.Update(c.slotTable, func(*slots.Set) {}) // the start of the term covers earlier arrivals
@@ -95,8 +95,8 @@ func inheritedDeadline(s *State, now time.Time) time.Time {
 
 // firstDeadline returns the deadline of a transaction that the term has not seen before. One that has arrived from
 // another shard gets the same grace period as an inherited one.
-func (t *term) firstDeadline(s *State, now time.Time) time.Time {
-	if time.UnixMilli(s.StartedMs).Before(t.connections.arrival(RoutingKey(s.ID))) {
+func (c *Coordinator) firstDeadline(s *State, now time.Time) time.Time {
+	if time.UnixMilli(s.StartedMs).Before(c.connections.arrival(RoutingKey(s.ID))) {
 		return inheritedDeadline(s, now)
 	}
 	return now.Add(remaining(s, now))
@@ -118,12 +118,11 @@ func (c *Coordinator) run(ctx context.Context, t *term) {
 	for {
 		now := time.Now()
 		commands := c.dueCommands(t, now)
-		if now.Sub(lastExpiry) >= expiryInterval {
+		if now.Sub(lastExpiry) >= min(expiryInterval, c.cfg.IDRetention) {
 			commands, lastExpiry = append(commands, c.expiryCommands(now)...), now
-			t.connections.prune(now)
-			t.offsetConnections.prune(now)
 		}
 		c.proposeAll(ctx, t, commands)
+		c.evictIdle(ctx, t)
 		select {
 		case <-ctx.Done():
 			return
@@ -149,7 +148,7 @@ func (c *Coordinator) dueCommands(t *term, now time.Time) (commands []Command) {
 		if s.Open {
 			deadline, ok := t.deadlines[s.Ref]
 			if !ok {
-				deadline = t.firstDeadline(&s, now)
+				deadline = c.firstDeadline(&s, now)
 			}
 			if deadlines[s.Ref] = deadline; !now.Before(deadline) {
 				cmd.Op = OpTimeOut
@@ -172,7 +171,7 @@ func (c *Coordinator) expiryCommands(now time.Time) (commands []Command) {
 	var idle []State
 	c.log.Read(func(r *Registry) {
 		idle = r.Select(func(s *State) bool {
-			retention := IDRetention
+			retention := c.cfg.IDRetention
 			if _, generated := GroupOf(s.ID); generated {
 				retention = generatedIDRetention
 			}
@@ -185,13 +184,15 @@ func (c *Coordinator) expiryCommands(now time.Time) (commands []Command) {
 	return commands
 }
 
-// proposeAll logs the coordinator's own commands. A command that fails is due again at a later tick.
-func (c *Coordinator) proposeAll(ctx context.Context, t *term, commands []Command) {
+// proposeAll logs the coordinator's own commands, and returns the number of ids that they evicted. A command that fails
+// is due again at a later tick.
+func (c *Coordinator) proposeAll(ctx context.Context, t *term, commands []Command) int {
 	if len(commands) == 0 {
-		return
+		return 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, maintenanceTimeout)
 	defer cancel()
+	var evicted atomic.Int64
 	var proposals errgroup.Group
 	proposals.SetLimit(maxConcurrentCommands)
 	for i := range commands {
@@ -200,12 +201,16 @@ func (c *Coordinator) proposeAll(ctx context.Context, t *term, commands []Comman
 			if o.Decision != nil {
 				c.decided(t, o.Decision)
 			}
+			if o.Evicted {
+				evicted.Add(1)
+			}
 			return err
 		})
 	}
 	if err := proposals.Wait(); err != nil && c.log.Ready() == nil && c.term.Load() == t && ctx.Err() == nil {
-		c.logger.Warn("failed to log the timeout or completion of a transaction; retrying", "error", err)
+		c.cfg.Logger.Warn("failed to log the timeout or completion of a transaction; retrying", "error", err)
 	}
+	return int(evicted.Load())
 }
 
 // deliver starts to deliver a decision, unless this term already has. The returned channel is closed when all

@@ -88,7 +88,7 @@ func TestTransactionProtocol(t *testing.T) {
 		r.Group = "\xff"
 		_, code := s.send(s.coordinator, r)
 		require.Equal(t, "INVALID_GROUP_ID", code)
-		for _, s.name = range []string{"\xff", strings.Repeat("x", 1025)} {
+		for _, s.name = range []string{"\xff", strings.Repeat("x", 32768)} {
 			require.Equal(t, "INVALID_REQUEST", s.init())
 			require.Equal(t, "INVALID_REQUEST", s.end(true))
 		}

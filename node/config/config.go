@@ -142,6 +142,7 @@ func (c *Config) settings() []setting {
 		{"kafka-advertise", namedAddrs(&c.KafkaAdvertise), "", "address at which Kafka clients reach each named listener, if it differs from the listen address"},
 		{"kafka-partitions", number(&c.KafkaPartitions, 100000), "1", "number of partitions of topics that are auto-created for Kafka clients; 0 disables auto-creation"},
 		{"transaction-max-timeout", duration(&c.TransactionMaxTimeout, time.Second, 24*24*time.Hour), "1h", "longest transaction timeout that a Kafka producer may request; an open transaction blocks committed readers for up to its timeout"},
+		{"transactional-id-retention", duration(&c.TransactionalIDRetention, time.Second, 10*365*24*time.Hour), "7d", "delete a transactional id that has been idle for this long; a shard that is full evicts idle ids earlier"},
 		{"transaction-connection-rule", boolean(&c.TransactionConnectionRule), "true", "close a Kafka connection if its transactional request may be a delayed duplicate; disable it only behind a proxy that pools connections"},
 
 		{"tls-cert-file", filePath(&c.TLS.CertFile), "", "certificate of this node; enables TLS on all ports"},

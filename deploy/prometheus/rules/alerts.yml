@@ -451,7 +451,7 @@ groups:
           description: "{{ $value | humanize }} transactions timed out in the last 10 minutes. Each one blocked committed reads until its timeout."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionTimeoutsHigh.md
       - alert: TransactionLimitNear
-        expr: max by (job, shard, limit) (max_over_time(streamhouse_transaction_limit_usage_ratio[1m])) > 0.8
+        expr: max by (job, shard, limit) (max_over_time(streamhouse_transaction_limit_usage_ratio{limit!="ids"}[1m])) > 0.8
         for: 5m
         labels:
           severity: warning

@@ -90,6 +90,8 @@ tests:
     interval: 1m
     input_series:
       - series: 'streamhouse_transaction_limit_usage_ratio{job="streamhouse",instance="n1:8080",node="n1",shard="1",limit="ids"}'
+        values: '0.99x50'
+      - series: 'streamhouse_transaction_limit_usage_ratio{job="streamhouse",instance="n1:8080",node="n1",shard="1",limit="active_ids"}'
         values: '0.79x9 0.85x20 0.5x20'
       - series: 'streamhouse_transaction_limit_usage_ratio{job="streamhouse",instance="n1:8080",node="n1",shard="1",limit="open_parts"}'
         values: '0.79x50'
@@ -100,10 +102,10 @@ tests:
       - eval_time: 16m
         alertname: TransactionLimitNear
         exp_alerts:
-          - exp_labels: {severity: warning, job: streamhouse, shard: "1", limit: ids}
+          - exp_labels: {severity: warning, job: streamhouse, shard: "1", limit: active_ids}
             exp_annotations:
               summary: "Shard 1 is near a limit on transactions"
-              description: "Shard 1 uses 85% of its limit on ids. At the limit, it rejects new transactions."
+              description: "Shard 1 uses 85% of its limit on active_ids. At the limit, it rejects new transactions."
               runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionLimitNear.md
       - eval_time: 35m
         alertname: TransactionLimitNear
