@@ -9,9 +9,11 @@ import (
 	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
+	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// throttlePause is how long merges pause after the object store has throttled any request of this node.
+// throttlePause is how long merges pause after the object store has throttled this node.
 const throttlePause = 10 * time.Second
 
 func (n *Node) mergePolicy() merge.Policy {
@@ -22,7 +24,11 @@ func (n *Node) mergePolicy() merge.Policy {
 func (n *Node) newMerger() {
 	n.merger = merge.New(merge.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Bucket: n.bucket, Policy: n.mergePolicy(), BytesPerSecond: n.cfg.MergeBytesPerSecond,
-		LedShards: n.ledShards, MustYield: n.uploadsNeedStore, OnCorrupt: func(object string) { n.scrubber.ReportCorrupt(object) },
+		LedShards: n.ledShards, MustYield: n.uploadsNeedStore, OnCorrupt: func(name string) { n.scrubber.ReportCorrupt(name) },
+		CheckStore: func(ctx context.Context) error {
+			_, err := object.RangeReader{Getter: n.bucketNoRetry}.ReadRange(ctx, bootstrap.ClusterFileName, 0, 1)
+			return err
+		},
 		CheckClock:    func(ctx context.Context) error { return n.controller.CheckClock(ctx) },
 		MetricsTopics: n.cfg.MetricsTopics, Logger: n.log, Registerer: n.reg,
 	})

@@ -138,7 +138,8 @@ func (c *compactor) isObsolete(keys *keySet, e entry, run *Run) bool {
 	if found {
 		return true
 	}
-	if e.offset >= c.CompactedEnd && !c.overflowed() && !keys.put(slot, e.key) {
+	// The first segment may still hold deleted records. The set has no capacity for their keys, which replace nothing.
+	if e.offset >= max(c.CompactedEnd, run.LogStart) && !c.overflowed() && !keys.put(slot, e.key) {
 		_, end := run.Offsets()
 		c.next = round{end: end, ceiling: e.offset + 1}
 	}

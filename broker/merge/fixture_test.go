@@ -71,6 +71,16 @@ func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (io
 	return b.Bucket.Get(ctx, name, offset, length)
 }
 
+// check fails if beforeGet rejects an object that no job uses.
+func (b *bucket) check(context.Context) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.beforeGet == nil {
+		return nil
+	}
+	return b.beforeGet("cluster.json")
+}
+
 func (b *bucket) Put(ctx context.Context, name string, body io.ReadSeeker, size int64) error {
 	b.puts, b.written = b.puts+1, b.written+size
 	if err := b.Bucket.Put(ctx, name, body, size); err != nil || b.afterPut == nil {
@@ -114,6 +124,7 @@ func (f *fixture) newMerger(policy Policy) *Merger {
 		NodeID: "n", Metadata: f.meta, Bucket: f.bucket, Policy: policy, BytesPerSecond: 32 << 20,
 		LedShards: func() []uint32 { return []uint32{0} }, MustYield: func() bool { return false },
 		CheckClock: func(context.Context) error { return nil },
+		CheckStore: f.bucket.check,
 		OnCorrupt:  func(name string) { f.corrupt = append(f.corrupt, name) },
 	})
 	f.t.Cleanup(m.endPass)

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -25,8 +26,10 @@ const (
 	maxSkippedBytes = 256 << 10
 	// parallelGets is the number of GET requests in flight.
 	parallelGets = 4
-	// getTimeout limits one GET request.
-	getTimeout = 2 * time.Minute
+	// A GET request may take minGetTimeout, and the time for its bytes at minGetBytesPerSecond. The limit is tight because
+	// all other jobs wait for a request that hangs.
+	minGetTimeout        = 10 * time.Second
+	minGetBytesPerSecond = 32 << 10
 )
 
 // sourceError means that an object cannot be read.
@@ -53,6 +56,8 @@ type input struct {
 
 	mu     sync.Mutex
 	failed map[string]error // by object
+	// abandoned holds the objects whose remaining requests are not sent, because all of their runs have failed.
+	abandoned map[string]bool
 }
 
 // newInput assigns a part of buffer to each range that the job reads.
@@ -60,7 +65,7 @@ func newInput(job *Job, buffer []byte) *input {
 	in := &input{pieces: make(map[string][]piece), failed: make(map[string]error)}
 	for i := range job.Runs {
 		for _, s := range job.Runs[i].Inputs {
-			if s.SizeBytes > 0 || s.Transactions.HasOpen || s.Transactions.HasAborted {
+			if needsLoading(&s) {
 				data, index := buffer[:s.SizeBytes], buffer[s.SizeBytes:storedBytes(&s)]
 				if len(data) > 0 {
 					in.pieces[s.Object] = append(in.pieces[s.Object], piece{int64(s.Position), data})
@@ -91,6 +96,9 @@ func (in *input) ReadRange(_ context.Context, name string, offset, length int64)
 
 // batches verifies the segments of a run, and returns the batches of each. The error is a *sourceError.
 func (in *input) batches(ctx context.Context, run *Run) ([][]record.Batch, error) {
+	if err := in.failureOf(run); err != nil {
+		return nil, err
+	}
 	all := make([][]record.Batch, len(run.Inputs))
 	for i := range run.Inputs {
 		s := &run.Inputs[i]
@@ -105,9 +113,46 @@ func (in *input) batches(ctx context.Context, run *Run) ([][]record.Batch, error
 	return all, nil
 }
 
-// load reads the input of a job, which is valid until the next call. If an object is missing, denied or truncated, the runs
-// in that object fail later, and the others are not affected. Any other error may affect the whole object store, so load
-// stops and returns it as a *sourceError.
+// failureOf returns a *sourceError if an object of the run could not be loaded.
+func (in *input) failureOf(run *Run) error {
+	for i := range run.Inputs {
+		if s := &run.Inputs[i]; needsLoading(s) && in.failed[s.Object] != nil {
+			return &sourceError{s.Object, in.failed[s.Object]}
+		}
+	}
+	return nil
+}
+
+func needsLoading(s *fsm.Segment) bool {
+	return s.SizeBytes > 0 || s.Transactions.HasOpen || s.Transactions.HasAborted
+}
+
+// fail records that an object of the job cannot be read.
+func (in *input) fail(job *Job, name string, err error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.failed[name] = err
+	in.abandoned = make(map[string]bool)
+	for _, source := range job.Sources {
+		in.abandoned[source] = true
+	}
+	for i := range job.Runs {
+		if run := &job.Runs[i]; in.failureOf(run) == nil {
+			for j := range run.Inputs {
+				delete(in.abandoned, run.Inputs[j].Object)
+			}
+		}
+	}
+}
+
+func (in *input) isAbandoned(name string) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.abandoned[name]
+}
+
+// load reads the input of a job, which is valid until the next call. If an object is unreadable, the runs in that object
+// fail later, and the others are not affected. load returns an error only if the whole object store is failing.
 func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 	if int64(cap(m.buffer)) < job.bytes {
 		m.buffer = nil                                 // Let the collector free the old buffer first.
@@ -119,21 +164,33 @@ func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 	for _, name := range job.Sources {
 		for _, pieces := range groupIntoGets(in.pieces[name]) {
 			eg.Go(func() error {
+				if in.isAbandoned(name) {
+					return nil
+				}
 				err := m.get(ctx, job.Reason, name, pieces)
 				if err == nil {
 					return nil
 				}
-				if !affectsOnlyObject(err) {
+				if !m.blamesObject(ctx, err) {
 					return &sourceError{name, err}
 				}
-				in.mu.Lock()
-				defer in.mu.Unlock()
-				in.failed[name] = err
+				in.fail(job, name, err)
 				return nil
 			})
 		}
 	}
 	return in, eg.Wait()
+}
+
+// blamesObject reports whether a read has failed because of its object. An object can fail with the same errors as the
+// whole store, for example if it has lost its read quorum, so only a request for another object tells them apart.
+func (m *Merger) blamesObject(ctx context.Context, err error) bool {
+	if affectsOnlyObject(err) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, minGetTimeout)
+	defer cancel()
+	return ctx.Err() == nil && m.cfg.CheckStore(ctx) == nil
 }
 
 // affectsOnlyObject reports whether err may be caused by the object that was read. That includes a denial, for example if
@@ -171,7 +228,7 @@ func (m *Merger) get(ctx context.Context, reason Reason, name string, pieces []p
 	if err := m.pacer.wait(ctx, length); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, getTimeout)
+	ctx, cancel := context.WithTimeout(ctx, minGetTimeout+time.Duration(length/minGetBytesPerSecond)*time.Second)
 	defer cancel()
 	body, err := m.cfg.Bucket.Get(ctx, name, position, length)
 	if err != nil {

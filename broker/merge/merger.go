@@ -29,6 +29,12 @@ const (
 	// inflowFactor is how many bytes the merger may read and write for each byte that is uploaded, if that is more than
 	// the configured rate. With a fixed rate below the inflow, it would never catch up.
 	inflowFactor = 3
+	// maxYield is how long the merger yields to uploads before it runs one job anyway. Otherwise one shard that cannot
+	// upload would stop the purges and compactions of all others.
+	maxYield = time.Minute
+	// failedJobPauses is the multiple of a job's duration for which a partition that has failed in it waits at least. It
+	// limits the share of the time that slow failures take.
+	failedJobPauses = 4
 )
 
 // Metadata is the part of *metadata.Group that a Merger needs. It must be safe for concurrent use.
@@ -57,8 +63,10 @@ type Config struct {
 	BytesPerSecond int64
 	// LedShards returns the numbers of the shards that this node leads.
 	LedShards func() []uint32
-	// MustYield reports whether no job may start now, because uploads need the object store.
+	// MustYield reports whether jobs should wait, because uploads need the object store.
 	MustYield func() bool
+	// CheckStore returns nil if it can read an object that no job uses. It must be safe for concurrent use.
+	CheckStore func(ctx context.Context) error
 	// OnCorrupt is called with the name of a listed object that is corrupt or missing.
 	OnCorrupt func(object string)
 	// CheckClock returns an error if this node's clock is not trustworthy. Compaction waits in that case.
@@ -94,6 +102,8 @@ type Merger struct {
 	buffer          []byte // holds the input of a job
 	jobs            uint64 // number of jobs so far
 	lastJob         map[turn]uint64
+	jobStartedAt    time.Time
+	yieldingSince   time.Time // zero unless the merger is yielding to uploads
 	clockCheckedAt  time.Time // when CheckClock last succeeded
 	turnDelays      *delays[turn]
 	objectDelays    *delays[string]
@@ -163,6 +173,7 @@ func (m *Merger) survey(view *fsm.View) []*Shard {
 		Shard:         func(number uint32) bool { return led[number] },
 		SkipObject:    m.objectDelays.active,
 		SkipPartition: func(id uint64) bool { return compacting[id] || m.partitionDelays.active(id) },
+		Failing:       m.partitionDelays.has,
 	})
 	m.metrics.setSurvey(shards)
 	var uploadedBytes int64
@@ -176,7 +187,7 @@ func (m *Merger) survey(view *fsm.View) []*Shard {
 // runNext executes one job, and reports whether there was one. Deadlines come first. All other work takes turns, so that
 // neither a shard nor a reason starves.
 func (m *Merger) runNext(ctx context.Context, view *fsm.View, shards []*Shard) bool {
-	if m.cfg.BytesPerSecond == 0 || view.FeatureLevel() < fsm.FeatureLevelMerges || m.cfg.MustYield() {
+	if m.cfg.BytesPerSecond == 0 || view.FeatureLevel() < fsm.FeatureLevelMerges || m.yields() {
 		return false
 	}
 	byNumber := make(map[uint32]*Shard)
@@ -199,6 +210,7 @@ func (m *Merger) runNext(ctx context.Context, view *fsm.View, shards []*Shard) b
 		if m.turnDelays.active(t) {
 			continue
 		}
+		m.jobStartedAt = time.Now()
 		ran, err := m.runJob(ctx, view, byNumber[t.shard], t.reason)
 		switch {
 		case !ran:
@@ -206,6 +218,7 @@ func (m *Merger) runNext(ctx context.Context, view *fsm.View, shards []*Shard) b
 		case err == nil:
 			m.turnDelays.reset(t)
 		case errors.Is(err, errNoReadableRun):
+			m.turnDelays.reset(t) // The objects have their own delays, so the rest of the shard waits only briefly.
 			m.turnDelays.fail(t)
 		case ctx.Err() == nil:
 			m.turnDelays.fail(t)
@@ -216,6 +229,18 @@ func (m *Merger) runNext(ctx context.Context, view *fsm.View, shards []*Shard) b
 		return true
 	}
 	return false
+}
+
+// yields reports whether the next job must wait for uploads.
+func (m *Merger) yields() bool {
+	switch {
+	case !m.cfg.MustYield(), !m.yieldingSince.IsZero() && time.Since(m.yieldingSince) >= maxYield:
+		m.yieldingSince = time.Time{}
+		return false
+	case m.yieldingSince.IsZero():
+		m.yieldingSince = time.Now()
+	}
+	return true
 }
 
 func (m *Merger) runJob(ctx context.Context, view *fsm.View, s *Shard, reason Reason) (ran bool, err error) {
@@ -242,13 +267,28 @@ func (m *Merger) runJob(ctx context.Context, view *fsm.View, s *Shard, reason Re
 	return true, m.continuePass(ctx)
 }
 
-// failRun handles a *sourceError of a run. Later jobs leave out the object for a while, and continue with the others.
+// failRun handles the error of a run. Later jobs leave out its object for a while, and continue with the others.
 func (m *Merger) failRun(ctx context.Context, job *Job, run *Run, err error) {
-	if job.Reason == Compact {
-		m.partitionDelays.fail(run.ID) // A pass cannot leave out an object.
+	// A pass cannot leave out an object. A copy can, but it would take long to find each of many unavailable objects.
+	if job.Reason == Compact || object.MayRetry(err) {
+		m.partitionDelays.failFor(run.ID, failedJobPauses*time.Since(m.jobStartedAt))
 	}
-	source, ok := errors.AsType[*sourceError](err)
-	if !ok || m.objectDelays.active(source.object) {
+	if source, ok := errors.AsType[*sourceError](err); ok {
+		m.failObject(ctx, job, source)
+	} else if ctx.Err() == nil {
+		m.report(ctx, turn{job.Shard, job.Reason}, err)
+	}
+}
+
+// failObjects handles all objects that a job could not load, including those that follow another such object in a run.
+func (m *Merger) failObjects(ctx context.Context, job *Job, in *input) {
+	for name, err := range in.failed {
+		m.failObject(ctx, job, &sourceError{name, err})
+	}
+}
+
+func (m *Merger) failObject(ctx context.Context, job *Job, source *sourceError) {
+	if m.objectDelays.active(source.object) {
 		return // An earlier run has reported the object.
 	}
 	m.objectDelays.fail(source.object)
@@ -257,8 +297,8 @@ func (m *Merger) failRun(ctx context.Context, job *Job, run *Run, err error) {
 	if m.cfg.Metadata.Barrier(barrierCtx) == nil && !m.cfg.Metadata.View().ObjectListed(source.object) {
 		return // The object was released and deleted after the job was planned.
 	}
-	m.report(ctx, turn{job.Shard, job.Reason}, err)
-	if !errors.Is(err, object.ErrDenied) {
+	m.report(ctx, turn{job.Shard, job.Reason}, source)
+	if !errors.Is(source, object.ErrDenied) && !object.MayRetry(source) {
 		m.cfg.OnCorrupt(source.object)
 	}
 }

@@ -21,8 +21,7 @@ const (
 	commitTimeout = time.Minute
 )
 
-// errNoReadableRun means that every run of a job has failed, and that these failures are reported already. The cause may
-// affect all objects, so the next job waits.
+// errNoReadableRun means that every run of a job has failed, and that these failures are reported already.
 var errNoReadableRun = errors.New("no run is readable")
 
 // output is the segment that replaces a run.
@@ -53,9 +52,6 @@ func newOutput(ctx context.Context, in *input, run Run, inputs [][]record.Batch)
 func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
 	in, err := m.load(ctx, job)
 	if err != nil {
-		if source, ok := errors.AsType[*sourceError](err); ok {
-			m.objectDelays.fail(source.object) // If only this object fails, the next job succeeds without it.
-		}
 		return err
 	}
 	var outputs []output
@@ -71,6 +67,7 @@ func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
 		}
 		outputs = append(outputs, *out)
 	}
+	m.failObjects(ctx, job, in)
 	if len(outputs) == 0 {
 		return errNoReadableRun
 	}

@@ -50,14 +50,18 @@ func newDelays[K comparable](shortest, longest time.Duration) *delays[K] {
 	return &delays[K]{shortest, longest, make(map[K]delay)}
 }
 
-func (d *delays[K]) fail(key K) {
-	length := min(max(2*d.entries[key].length, d.shortest), d.longest)
+func (d *delays[K]) fail(key K) { d.failFor(key, 0) }
+
+// failFor is like fail, with a higher minimum for the delay.
+func (d *delays[K]) failFor(key K, atLeast time.Duration) {
+	length := min(max(2*d.entries[key].length, d.shortest, atLeast), d.longest)
 	d.entries[key] = delay{time.Now().Add(length), length}
 }
 
-// failForLongest is for a key that has failed many times already.
-func (d *delays[K]) failForLongest(key K) {
-	d.entries[key] = delay{time.Now().Add(d.longest), d.longest}
+// has reports whether the key has failed recently, even if its delay has ended.
+func (d *delays[K]) has(key K) bool {
+	_, ok := d.entries[key]
+	return ok
 }
 
 func (d *delays[K]) reset(key K) { delete(d.entries, key) }

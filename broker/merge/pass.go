@@ -9,13 +9,15 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/object"
 )
 
 const (
 	// clockCheckInterval is how long a successful check of the clock is valid.
 	clockCheckInterval = time.Minute
-	// maxLoadFailures is how often in a row a job of a pass may fail to read before its partition leaves the pass.
-	maxLoadFailures = 10
+	// maxLoadFailures is how often in a row an object may be unavailable before a partition abandons a round that it has
+	// started.
+	maxLoadFailures = 3
 )
 
 // pass compacts some partitions of a shard, one job at a time. The merges and purges of other partitions run between its
@@ -128,11 +130,14 @@ func (m *Merger) continuePass(ctx context.Context) error {
 	chunks, job := p.nextChunks(view, m.cfg.Policy.chunkBytes())
 	in, err := m.load(ctx, job)
 	if err != nil {
-		// No chunk was visited, so the job can be repeated. But one object that always fails must not block the node.
-		if p.loadFailures++; p.loadFailures == maxLoadFailures {
-			m.dropReadersOf(err, chunks)
+		return err // No chunk was visited, so the job can be repeated.
+	}
+	if len(chunks) > 0 && chunks[0].round.started {
+		// Starting over may cost hours, so a transient error gets a few more attempts.
+		err := in.failureOf(&chunks[0].run)
+		if p.loadFailures++; object.MayRetry(err) && p.loadFailures < maxLoadFailures {
+			return err
 		}
-		return err
 	}
 	p.loadFailures = 0
 	p.queue = p.queue[len(chunks):]
@@ -149,6 +154,11 @@ func (m *Merger) continuePass(ctx context.Context) error {
 	})
 	committed, err := m.write(ctx, view, job, outputs)
 	if err != nil {
+		if !object.MayRetry(err) && !errors.Is(err, object.ErrDenied) {
+			for id := range written { // The cause may be their records, so other partitions go first.
+				m.partitionDelays.fail(id)
+			}
+		}
 		return err
 	}
 	var finished []*compactor
@@ -164,22 +174,11 @@ func (m *Merger) continuePass(ctx context.Context) error {
 		case c.startNextRound():
 			p.queue = append(p.queue, c.compactor)
 		default:
+			m.partitionDelays.reset(c.ID)
 			finished = append(finished, c.compactor)
 		}
 	}
 	return m.noteCompactions(ctx, finished)
-}
-
-// dropReadersOf removes the partitions from the pass whose chunks are in the object that err names.
-func (m *Merger) dropReadersOf(err error, chunks []chunk) {
-	m.pass.loadFailures = 0
-	source, _ := errors.AsType[*sourceError](err)
-	for _, c := range chunks {
-		if source == nil || slices.ContainsFunc(c.run.Inputs, func(s fsm.Segment) bool { return s.Object == source.object }) {
-			m.pass.queue = slices.DeleteFunc(m.pass.queue, func(other *compactor) bool { return other == c.compactor })
-			m.partitionDelays.failForLongest(c.ID)
-		}
-	}
 }
 
 // compactChunk visits a chunk, and returns what replaces it. It returns nil if the chunk stays as it is for now.

@@ -161,6 +161,11 @@ func (s *Shard) dueCompactions() []compaction {
 	due := slices.DeleteFunc(slices.Clone(s.compactions), func(c compaction) bool {
 		return c.State != CompactionDue || s.scope.skipsPartition(c.ID)
 	})
+	if s.scope.Failing != nil {
+		if healthy := slices.DeleteFunc(slices.Clone(due), func(c compaction) bool { return s.scope.Failing(c.ID) }); len(healthy) > 0 {
+			due = healthy
+		}
+	}
 	slices.SortStableFunc(due, func(a, b compaction) int { return cmp.Compare(a.DueSinceMs, b.DueSinceMs) })
 	var bytes int64
 	for i := range due {

@@ -19,6 +19,8 @@ type Scope struct {
 	// SkipObject and SkipPartition report whether jobs must leave out an object or a partition for now.
 	SkipObject    func(name string) bool
 	SkipPartition func(id uint64) bool
+	// Failing reports whether a partition has failed recently. It is compacted after the others.
+	Failing func(id uint64) bool
 }
 
 func (s *Scope) skipsObject(name string) bool {

@@ -49,7 +49,7 @@ type jobIndexes struct {
 // Lists implements aborts.Indexes. The error is a *sourceError only if the object itself is at fault.
 func (x jobIndexes) Lists(ctx context.Context, ref *metav1.SegmentRef) (segment.Lists, error) {
 	lists, err := segment.NewReader(x, 0).Lists(ctx, ref)
-	if affectsOnlyObject(err) {
+	if err != nil && x.merger.blamesObject(ctx, err) {
 		err = &sourceError{ref.GetObject(), err}
 	}
 	return lists, err
