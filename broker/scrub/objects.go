@@ -1,9 +1,12 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -57,10 +60,16 @@ func manifestListings(view *fsm.View, want func(p *fsm.Partition, object string)
 	return found
 }
 
-// checkObjects checks the objects that the manifest lists for the shards that this node leads.
+// checkObjects checks the objects that the manifest lists for the shards that this node leads. It goes by name, so
+// that a round can resume after a restart.
 func (s *Scrubber) checkObjects(ctx context.Context, leads map[uint32]bool) {
 	view := s.cfg.Metadata.View()
-	for name, l := range manifestListings(view, func(p *fsm.Partition, _ string) bool { return leads[p.Shard] }) {
+	s.mu.Lock()
+	resumeAfter := s.lastChecked
+	s.mu.Unlock()
+	listings := manifestListings(view, func(p *fsm.Partition, name string) bool { return leads[p.Shard] && name > resumeAfter })
+	for _, name := range slices.Sorted(maps.Keys(listings)) {
+		l := listings[name]
 		err := s.checkObject(ctx, view, name, l.entries)
 		switch {
 		case ctx.Err() != nil:
@@ -75,7 +84,15 @@ func (s *Scrubber) checkObjects(ctx context.Context, leads map[uint32]bool) {
 		default:
 			s.setObjectCorrupt(name, false)
 		}
+		s.setLastChecked(name)
 	}
+	s.setLastChecked("")
+}
+
+func (s *Scrubber) setLastChecked(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastChecked, s.unsaved = name, true
 }
 
 // ReportCorrupt records that another reader has found an object corrupt or missing. The next recheck confirms or clears
@@ -90,6 +107,8 @@ func (s *Scrubber) ReportCorrupt(name string) {
 type finding struct {
 	// foundAt is when the corruption was found, or when the finding was loaded after a restart.
 	foundAt time.Time
+	// lastRecheck is the value of Scrubber.rechecks at the last recheck of the object, or 0.
+	lastRecheck uint64
 	// logged is set after the scrubber has logged why the object cannot be repaired.
 	logged bool
 }
@@ -116,15 +135,21 @@ func (s *Scrubber) setObjectCorrupt(name string, corrupt bool) {
 // cleared without waiting for the next round.
 //
 // An object that is still corrupt one recheck interval after it was found is repaired from the local log, if possible.
-// The recheck stops early if the object store fails, and the next one starts with different objects.
+// The recheck stops early if a request fails. The next one continues with the other objects, so an object that always
+// fails cannot keep them waiting.
 func (s *Scrubber) recheckObjects(ctx context.Context) {
 	objects := s.toRecheck()
 	if len(objects) == 0 || s.barrier(ctx) != nil {
 		return // this node's manifest may be stale
 	}
 	view := s.cfg.Metadata.View()
-	known := manifestListings(view, func(_ *fsm.Partition, object string) bool { _, ok := objects[object]; return ok })
-	for name, isOld := range objects {
+	selected := make(map[string]bool)
+	for _, name := range objects {
+		selected[name] = true
+	}
+	known := manifestListings(view, func(_ *fsm.Partition, object string) bool { return selected[object] })
+	for _, name := range objects {
+		isOld := s.startRecheck(name)
 		l, needed := known[name]
 		var err error
 		if needed {
@@ -145,19 +170,28 @@ func (s *Scrubber) recheckObjects(ctx context.Context) {
 	}
 }
 
-// toRecheck returns up to maxRecheckedObjects corrupt objects, and reports for each whether it was found at least one
-// recheck interval ago. Rechecks and rounds are independent, so a recheck may run just after an object was found.
-func (s *Scrubber) toRecheck() (isOld map[string]bool) {
-	isOld = make(map[string]bool)
+// toRecheck returns up to maxRecheckedObjects corrupt objects, starting with those that have waited the longest.
+func (s *Scrubber) toRecheck() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for name, n := range s.corruptObjects {
-		isOld[name] = time.Since(n.foundAt) >= s.effectiveRecheckInterval()
-		if len(isOld) == maxRecheckedObjects {
-			break // map order is random, so each call selects different objects
-		}
+	names := slices.SortedFunc(maps.Keys(s.corruptObjects), func(a, b string) int {
+		return cmp.Compare(s.corruptObjects[a].lastRecheck, s.corruptObjects[b].lastRecheck)
+	})
+	return names[:min(len(names), maxRecheckedObjects)]
+}
+
+// startRecheck moves an object to the end of the queue, and reports whether it was found at least one recheck interval
+// ago. Rechecks and rounds are independent, so a recheck may run just after an object was found.
+func (s *Scrubber) startRecheck(name string) (isOld bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := s.corruptObjects[name]
+	if n == nil {
+		return false
 	}
-	return isOld
+	s.rechecks++
+	n.lastRecheck = s.rechecks
+	return time.Since(n.foundAt) >= s.effectiveRecheckInterval()
 }
 
 // repairObject rebuilds as much of a corrupt object as the local log contains. The finding remains until the manifest

@@ -92,7 +92,9 @@ type Scrubber struct {
 	mu             sync.Mutex          // guards the fields below
 	corruptObjects map[string]*finding // corrupt objects, by name
 	roundStart     time.Time           // start of the last completed round, or the node's first start
-	unsaved        bool                // whether corruptObjects or roundStart has changed since the last save
+	lastChecked    string              // the last object that an unfinished round has checked
+	unsaved        bool                // whether the fields above have changed since the last save
+	rechecks       uint64              // number of rechecks of objects so far
 	replicaErrors  map[string]error    // the error of each corrupt or diverged replica, by id
 }
 

@@ -22,6 +22,8 @@ type savedState struct {
 	Version int `json:"version"`
 	// RoundStart is the start time of the last completed round.
 	RoundStart time.Time `json:"round_began"`
+	// LastChecked is the name of the object after which an unfinished round resumes.
+	LastChecked string `json:"last_checked_object,omitempty"`
 	// CorruptObjects holds the names of the corrupt objects.
 	CorruptObjects []string `json:"damaged_objects"`
 }
@@ -40,7 +42,7 @@ func (s *Scrubber) load() {
 		s.roundStart, s.unsaved = time.Time{}, true
 		return
 	}
-	s.roundStart = state.RoundStart
+	s.roundStart, s.lastChecked = state.RoundStart, state.LastChecked
 	for _, name := range state.CorruptObjects[:min(len(state.CorruptObjects), maxCorruptObjects)] {
 		s.corruptObjects[name] = &finding{foundAt: time.Now()}
 	}
@@ -69,7 +71,7 @@ func readState(path string) (savedState, error) {
 func (s *Scrubber) save() {
 	s.mu.Lock()
 	unsaved := s.unsaved
-	state := savedState{Version: savedVersion, RoundStart: s.roundStart, CorruptObjects: slices.Sorted(maps.Keys(s.corruptObjects))}
+	state := savedState{Version: savedVersion, RoundStart: s.roundStart, LastChecked: s.lastChecked, CorruptObjects: slices.Sorted(maps.Keys(s.corruptObjects))}
 	s.unsaved = false
 	s.mu.Unlock()
 	if !unsaved || s.cfg.StatePath == "" {
