@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,6 +97,7 @@ type Node struct {
 	liveness       *changes.Liveness
 	peers          *peer.Pool
 	group          *metadata.Group
+	guard          *recovery.Guard
 	checkpointer   *recovery.Checkpointer
 	member         *bootstrap.Member
 	shards         *host.Host
@@ -262,7 +264,7 @@ func (n *Node) Ready(context.Context) error {
 		}
 		return errors.New("the node is starting")
 	}
-	if err := n.group.Ready(); err != nil {
+	if err := cmp.Or(n.guard.Err(), n.group.Ready()); err != nil {
 		return err
 	}
 	if s := n.group.View().Access(); n.cfg.BootstrapAdminFile != "" && s.Mode() == access.Enforce && !s.HasAdmin() {

@@ -48,6 +48,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.startBootstrapServer,
 		n.startCluster,
 		n.startMetadata,
+		n.newGuard,
 		n.startEvents,
 		n.startSchemaBackups,
 		n.startShards,

@@ -48,7 +48,9 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
 		OnAppend: n.meter.CountIn,
 	})
-	st.push("shards", serve(ctx, "shards", n.fatal, n.shards.Run).stop)
+	shards := serve(ctx, "shards", n.fatal, n.shards.Run)
+	st.push("shards", shards.stop)
+	n.startGuard(ctx, st, shards)
 	n.newMerger()
 	n.startReporter(ctx, st)
 	return nil
@@ -212,7 +214,7 @@ func (s stayingNodes) IncarnationAlive(nodeID, incarnation string) bool {
 // them.
 func (n *Node) startCheckpoints(ctx context.Context, st *stack) error {
 	c, err := recovery.NewCheckpointer(recovery.Config{
-		Metadata: n.group, Bucket: n.bucket, Grace: n.cfg.ObjectGrace, OnSuperseded: func(err error) {
+		Metadata: n.group, Bucket: n.bucket, Guard: n.guard, Grace: n.cfg.ObjectGrace, OnSuperseded: func(err error) {
 			n.fatal(fmt.Errorf("%w; empty --data-dir %s to let this node join as a new node", err, n.cfg.DataDir))
 		}, Logger: n.log, Registerer: n.reg,
 	})
@@ -220,6 +222,12 @@ func (n *Node) startCheckpoints(ctx context.Context, st *stack) error {
 		return err
 	}
 	n.checkpointer = c
+	st.push("last metadata checkpoint", func() error {
+		if !n.failed.Load() {
+			c.Flush(context.WithoutCancel(ctx))
+		}
+		return nil
+	})
 	st.push("metadata checkpoints", serve(ctx, "metadata checkpoints", n.fatal, c.Run).stop)
 	return nil
 }
@@ -236,11 +244,7 @@ func (n *Node) startSchemaBackups(ctx context.Context, st *stack) error {
 func (n *Node) startController(ctx context.Context, st *stack) error {
 	c := controller.New(controller.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Gossip: stayingNodes{n.gossip}, Peers: n.peers, Bucket: n.bucket,
-		LastBackup: n.checkpointer.LastBackup,
-		CheckSuperseded: func(ctx context.Context) error {
-			view := n.group.View()
-			return recovery.CheckSuperseded(ctx, n.bucket, view.ClusterID(), view.RecoveryID())
-		},
+		LastBackup: n.checkpointer.LastBackup, CheckCurrent: n.guard.Check,
 		UpgradeHeld: func(ctx context.Context) (bool, error) {
 			return recovery.UpgradeHeld(ctx, n.bucket, n.group.View().ClusterID())
 		},

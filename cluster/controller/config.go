@@ -67,9 +67,9 @@ type Config struct {
 	// LastBackup returns the metadata in a backup that is known to be in the bucket, or nil if there is none. It must
 	// be safe for concurrent use and must not block.
 	LastBackup func() *fsm.View
-	// CheckSuperseded returns nil only if it has verified that the cluster was not recovered without this node. A node
-	// that was left out of a recovery has stale metadata and must not delete objects. May be nil.
-	CheckSuperseded func(ctx context.Context) error
+	// CheckCurrent returns nil only if it has verified that the metadata is not older than the bucket. A node that has
+	// started from old disks, or was left out of a recovery, must not delete objects. May be nil.
+	CheckCurrent func(ctx context.Context) error
 	// UpgradeHeld reports whether an operator has pinned the cluster's feature level. May be nil.
 	UpgradeHeld func(ctx context.Context) (bool, error)
 	// BootstrapNodes is the number of nodes that a new cluster starts with. The controller waits for them to register

@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"sync"
+
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -20,8 +22,9 @@ const (
 
 // footerCache caches the footers of retained orphans, which the janitor examines again in every grace period. Objects
 // are immutable, so a cached footer stays valid. The decision to keep an orphan can change, so it is not cached. The
-// cache is not safe for concurrent use.
+// cache is safe for concurrent use.
 type footerCache struct {
+	mu      sync.Mutex
 	entries map[string]cachedFooter
 	bytes   int64
 }
@@ -39,13 +42,17 @@ func (r *cachedFooter) bytes() int64 {
 
 // get returns the cached footer of an orphan. The footer is nil if the object is corrupt.
 func (f *footerCache) get(o object.Attributes) (footer *metav1.ObjectFooter, known bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	r, ok := f.entries[o.Name]
 	return r.footer, ok && r.object.SizeBytes == o.SizeBytes && r.object.ModTime.Equal(o.ModTime)
 }
 
 // add caches the footer of an orphan, unless the cache is full.
 func (f *footerCache) add(o object.Attributes, footer *metav1.ObjectFooter) {
-	f.remove(o.Name)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.removeLocked(o.Name)
 	r := cachedFooter{o, footer}
 	if f.bytes+r.bytes() > maxFooterBytes {
 		return
@@ -57,7 +64,7 @@ func (f *footerCache) add(o object.Attributes, footer *metav1.ObjectFooter) {
 	f.bytes += r.bytes()
 }
 
-func (f *footerCache) remove(name string) {
+func (f *footerCache) removeLocked(name string) {
 	if r, ok := f.entries[name]; ok {
 		f.bytes -= r.bytes()
 		delete(f.entries, name)
@@ -70,9 +77,11 @@ func (f *footerCache) retainOnly(names []string) {
 	for _, name := range names {
 		kept[name] = true
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	for name := range f.entries {
 		if !kept[name] {
-			f.remove(name)
+			f.removeLocked(name)
 		}
 	}
 }

@@ -1,14 +1,14 @@
 package controller
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 const (
@@ -19,9 +19,6 @@ const (
 	namesPerCommand = 500
 	// trimsPerRound limits the number of partitions that one round of retention trims.
 	trimsPerRound = 2000
-	// maxConsecutiveDenials is how many deletes in a row may be denied before the janitor stops deleting for this
-	// round.
-	maxConsecutiveDenials = 16
 	// callTimeout limits the duration of one call to the metadata group or the object store.
 	callTimeout = 30 * time.Second
 )
@@ -37,10 +34,12 @@ func (c *Config) proposeWithTimeout(ctx context.Context, cmd *metav1.Command) (*
 type janitor struct {
 	cfg     *Config
 	metrics *metrics
-	// deleted holds the marked objects that this janitor has already deleted.
-	deleted      map[string]bool
-	lastListedAt time.Time
-	footers      footerCache
+	// deleted holds the marked objects that this janitor has deleted, or has not found in its last listing.
+	deleted              map[string]bool
+	lastListedAt         time.Time
+	lastRoundAt          time.Time // when the last round ended
+	footers              footerCache
+	deletes, orphanReads attempts
 	// oldestDueMs is when the oldest object that the last round left undeleted became due, or 0 if there is none.
 	oldestDueMs atomic.Int64
 }
@@ -51,16 +50,21 @@ func janitorInterval(objectGrace time.Duration) time.Duration {
 }
 
 func newJanitor(cfg *Config, m *metrics) *janitor {
-	return &janitor{cfg: cfg, metrics: m, deleted: make(map[string]bool)}
+	a := attempts{retryTimeout: max(janitorInterval(cfg.ObjectGrace)/2, minRetryTimeout)}
+	return &janitor{cfg: cfg, metrics: m, deleted: make(map[string]bool), deletes: a, orphanReads: a}
 }
 
 // round runs each step once. A failed step is logged and retried in the next round.
 func (j *janitor) round(ctx context.Context) {
 	defer j.noteOverdue(time.Now())
-	if j.cfg.CheckSuperseded != nil {
-		if err := j.cfg.CheckSuperseded(ctx); err != nil {
+	if time.Since(j.lastRoundAt) > janitorInterval(j.cfg.ObjectGrace)*3/2 {
+		j.lastListedAt = time.Time{} // Another node has led in the meantime, and a listing shows what it has deleted.
+	}
+	defer func() { j.lastRoundAt = time.Now() }()
+	if j.cfg.CheckCurrent != nil {
+		if err := j.cfg.CheckCurrent(ctx); err != nil {
 			if ctx.Err() == nil {
-				j.cfg.Logger.Warn("failed to verify that no recovery has superseded this cluster; skipping this janitor round", "error", err)
+				j.cfg.Logger.Warn("failed to verify that the metadata is not older than the bucket; skipping this janitor round", "error", err)
 			}
 			return
 		}
@@ -105,7 +109,7 @@ func (j *janitor) dropUnused(ctx context.Context) error {
 }
 
 // deleteDropped deletes the objects that were marked more than a grace period ago. No other code deletes segment
-// objects. A new leader repeats the deletion for all marked objects.
+// objects. The most recently marked go first, because a new leader that cannot list the bucket repeats the others.
 //
 // An object also waits until a metadata backup has its marker. The newest backup then never lists a deleted object, and
 // a recovery from it does not depend on the merged objects that were written later.
@@ -115,28 +119,24 @@ func (j *janitor) deleteDropped(ctx context.Context) error {
 		return nil
 	}
 	cutoff := time.Now().Add(-j.cfg.ObjectGrace).UnixMilli()
-	var deniedErr error
-	deniedInARow := 0
+	var due []fsm.DroppedObject
 	for d := range view.DroppedObjects() {
 		if d.DroppedMs > cutoff || j.deleted[d.Name] || !backup.ObjectDropped(d.Name) {
 			continue
 		}
-		attemptCtx, cancel := context.WithTimeout(ctx, callTimeout)
-		err := j.cfg.Bucket.Delete(attemptCtx, d.Name)
-		cancel()
-		switch {
-		case err == nil:
-			j.deleted[d.Name] = true
-			j.metrics.objectsDeleted.Inc()
-			deniedInARow = 0
-		case errors.Is(err, object.ErrDenied) && deniedInARow < maxConsecutiveDenials: // The denial may affect only this object.
-			deniedErr = err
-			deniedInARow++
-		default:
-			return err
-		}
+		due = append(due, d)
 	}
-	return deniedErr
+	slices.SortStableFunc(due, func(a, b fsm.DroppedObject) int { return cmp.Compare(b.DroppedMs, a.DroppedMs) })
+	names := make([]string, len(due))
+	for i, d := range due {
+		names[i] = d.Name
+	}
+	deleted, err := j.deletes.run(ctx, names, j.cfg.Bucket.Delete)
+	for _, name := range deleted {
+		j.deleted[name] = true
+	}
+	j.metrics.objectsDeleted.Add(float64(len(deleted)))
+	return err
 }
 
 // noteOverdue records the oldest object that was due at the start of a round and is still not deleted.

@@ -33,7 +33,9 @@ type janitorFixture struct {
 	storeDown atomic.Bool
 	// lastBackup is set while backups fail. Otherwise every change is backed up at once.
 	lastBackup atomic.Pointer[fsm.View]
-	janitor    *janitor
+	// stale is set while the metadata is older than the bucket.
+	stale   atomic.Bool
+	janitor *janitor
 }
 
 func newJanitorFixture(t *testing.T, config map[string]string) *janitorFixture {
@@ -52,6 +54,11 @@ func newJanitorFixture(t *testing.T, config map[string]string) *janitorFixture {
 	})
 	c := New(Config{NodeID: "n1", Metadata: s, Gossip: s, Peers: s, Bucket: s.bucket, ObjectGrace: hour, LastBackup: func() *fsm.View {
 		return cmp.Or(s.lastBackup.Load(), s.View())
+	}, CheckCurrent: func(context.Context) error {
+		if s.stale.Load() {
+			return errors.New("old disks")
+		}
+		return nil
 	}})
 	s.janitor = c.janitor
 	ctx, cancel := context.WithCancel(t.Context())
@@ -185,9 +192,25 @@ func (s *janitorFixture) putSegment(name string, partition uint64, base int64) {
 // putOrphan is like putSegment, for the given recovery epoch.
 func (s *janitorFixture) putOrphan(recoveryID, name string, partition uint64, base int64) object.Attributes {
 	s.t.Helper()
+	return object.Attributes{Name: name, SizeBytes: s.putRecords(recoveryID, name, partition, base, "v").SizeBytes}
+}
+
+// uploadRecords writes and commits the first ten records of a partition, and returns the name of their object.
+func (s *janitorFixture) uploadRecords(partition uint64, value string) string {
+	s.t.Helper()
+	name := segment.Name("C", 0, ulid.Make())
+	o := s.putRecords("", name, partition, 0, value)
+	s.mustPropose(&metav1.Command{Command: &metav1.Command_CommitSegments{CommitSegments: &metav1.CommitSegments{
+		Object: name, ObjectBytes: uint64(o.SizeBytes), Segments: o.Segments,
+	}}})
+	return name
+}
+
+func (s *janitorFixture) putRecords(recoveryID, name string, partition uint64, base int64, value string) *segment.Object {
+	s.t.Helper()
 	b := record.NewBuilder(record.BuilderConfig{ProducerID: -1})
 	for range 10 {
-		b.Append(record.Record{Value: []byte("v")})
+		b.Append(record.Record{Value: []byte(value)})
 	}
 	batch, err := b.Build()
 	require.NoError(s.t, err)
@@ -197,7 +220,7 @@ func (s *janitorFixture) putOrphan(recoveryID, name string, partition uint64, ba
 	o, err := w.Finish()
 	require.NoError(s.t, err)
 	require.NoError(s.t, s.bucket.Put(s.t.Context(), name, o.Body(), o.SizeBytes))
-	return object.Attributes{Name: name, SizeBytes: o.SizeBytes}
+	return o
 }
 
 // recovered returns the metadata that a recovery of the cluster would produce.
@@ -232,8 +255,7 @@ func TestOrphanedObjectsAreDeleted(t *testing.T) {
 		s.put("C/snapshot")
 		s.put("cluster.json")
 		s.put("D/00/0/foreign.seg")
-		listed := segment.Name("C", 0, ulid.Make())
-		s.upload(listed, 1, 0)
+		listed := s.uploadRecords(1, "v")
 		advance(30 * time.Minute)
 		require.Len(t, s.names(), 8)
 		require.Zero(t, s.View().NumDroppedObjects(), "the commit may still arrive")
@@ -266,7 +288,7 @@ func TestObjectsFromEarlierEpochAreKept(t *testing.T) {
 		orphan object.Attributes
 		want   bool
 	}{{s.View(), older, true}, {recovered, older, false}, {recovered, newer, true}} {
-		drop, err := j.provenSuperfluous(t.Context(), tc.view, tc.orphan)
+		drop, err := j.provenSuperfluous(t.Context(), tc.view, tc.orphan, tc.view.ObjectListed)
 		require.NoError(t, err)
 		require.Equal(t, tc.want, drop, "%s in recovery epoch %q", tc.orphan.Name, tc.view.RecoveryID())
 	}

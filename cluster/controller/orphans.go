@@ -3,7 +3,10 @@ package controller
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -13,27 +16,29 @@ import (
 )
 
 // dropOrphans marks an object for deletion if it is older than the grace period, unknown to the metadata, and provably
-// unneeded according to its footer. The footer check is required because the metadata itself may have lost data.
-// dropOrphans lists the bucket once per grace period.
+// unneeded according to its contents. That proof is required because the metadata itself may have lost data.
+// dropOrphans lists the bucket once per grace period, and also notes which marked objects are gone.
 func (j *janitor) dropOrphans(ctx context.Context) error {
-	now := time.Now()
-	clusterID := j.cfg.Metadata.View().ClusterID()
-	if clusterID == "" || now.Sub(j.lastListedAt) < j.cfg.ObjectGrace {
+	now, before := time.Now(), j.cfg.Metadata.View()
+	if before.ClusterID() == "" || now.Sub(j.lastListedAt) < j.cfg.ObjectGrace {
 		return nil
 	}
-	var orphans []object.Attributes
-	err := object.Walk(ctx, j.cfg.Bucket, clusterID+"/", func(a object.Attributes) error {
-		// A PUT that had timed out can recreate an object after its deletion. The object is still marked, so it is not an
-		// orphan, and must be deleted again.
-		delete(j.deleted, a.Name)
+	orphans, present := make(map[string]object.Attributes), make(map[string]bool)
+	err := object.Walk(ctx, j.cfg.Bucket, before.ClusterID()+"/", func(a object.Attributes) error {
+		present[a.Name] = true
 		if strings.HasSuffix(a.Name, segment.NameSuffix) && now.Sub(a.ModTime) > j.cfg.ObjectGrace &&
 			!j.cfg.Metadata.View().ObjectKnown(a.Name) {
-			orphans = append(orphans, a)
+			orphans[a.Name] = a
 		}
 		return nil
 	})
 	if err != nil {
 		return err
+	}
+	// An earlier leader may have deleted a marked object. A PUT that had timed out can also recreate one after its
+	// deletion, and it must then be deleted again.
+	for d := range before.DroppedObjects() {
+		j.deleted[d.Name] = !present[d.Name]
 	}
 	// The view may have been stale. After the barrier, it includes every object that was committed before the listing.
 	barrierCtx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -41,10 +46,8 @@ func (j *janitor) dropOrphans(ctx context.Context) error {
 	if err := j.cfg.Metadata.Barrier(barrierCtx); err != nil {
 		return err
 	}
-	unneeded, kept, err := j.classifyOrphans(ctx, j.cfg.Metadata.View(), orphans)
-	if err != nil {
-		return err
-	}
+	stored := func(name string) bool { return present[name] || !before.ObjectListed(name) } // A newer object may have missed the listing.
+	unneeded, kept, readErr := j.classifyOrphans(ctx, j.cfg.Metadata.View(), orphans, stored)
 	j.footers.retainOnly(kept)
 	j.metrics.objectsKept.Set(float64(len(kept)))
 	if len(kept) > 0 {
@@ -55,29 +58,34 @@ func (j *janitor) dropOrphans(ctx context.Context) error {
 		return err
 	}
 	j.lastListedAt = now
-	return nil
+	return readErr
 }
 
-// classifyOrphans splits orphans into those that are provably unneeded and those that must be kept.
-func (j *janitor) classifyOrphans(ctx context.Context, view *fsm.View, orphans []object.Attributes) (unneeded, kept []string, err error) {
-	for _, o := range orphans {
-		if view.ObjectKnown(o.Name) {
-			continue
-		}
-		drop, err := j.provenSuperfluous(ctx, view, o)
-		if err != nil {
-			return nil, nil, err
-		}
+// classifyOrphans splits orphans into those that are provably unneeded and those that must be kept. An orphan that cannot
+// be examined is kept, and err is the first such failure.
+func (j *janitor) classifyOrphans(
+	ctx context.Context, view *fsm.View, orphans map[string]object.Attributes, stored func(string) bool,
+) (unneeded, kept []string, err error) {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(orphans)), view.ObjectKnown)
+	var proven sync.Map
+	_, err = j.orphanReads.run(ctx, names, func(ctx context.Context, name string) error {
+		drop, err := j.provenSuperfluous(ctx, view, orphans[name], stored)
 		if drop {
-			unneeded = append(unneeded, o.Name)
+			proven.Store(name, true)
+		}
+		return err
+	})
+	for _, name := range names {
+		if _, ok := proven.Load(name); ok {
+			unneeded = append(unneeded, name)
 		} else {
-			kept = append(kept, o.Name)
+			kept = append(kept, name)
 		}
 	}
-	return unneeded, kept, nil
+	return unneeded, kept, err
 }
 
-func (j *janitor) provenSuperfluous(ctx context.Context, view *fsm.View, o object.Attributes) (bool, error) {
+func (j *janitor) provenSuperfluous(ctx context.Context, view *fsm.View, o object.Attributes, stored func(string) bool) (bool, error) {
 	footer, err := j.footerOf(ctx, o)
 	if err != nil || footer == nil {
 		return false, err
@@ -85,7 +93,10 @@ func (j *janitor) provenSuperfluous(ctx context.Context, view *fsm.View, o objec
 	if segment.RecoveryID(o.Name, footer, view.RecoveryID()) != view.RecoveryID() {
 		return false, nil // The object is from another recovery epoch, so an operator must decide.
 	}
-	return view.ObjectUnneeded(footer), nil
+	if !view.ObjectUnneeded(footer) {
+		return false, nil
+	}
+	return j.isCopy(ctx, view, o.Name, footer, stored)
 }
 
 // footerOf returns the footer of an orphan from the cache or the bucket. It returns nil if the object is corrupt, has
@@ -94,9 +105,7 @@ func (j *janitor) footerOf(ctx context.Context, o object.Attributes) (*metav1.Ob
 	if footer, known := j.footers.get(o); known {
 		return footer, nil
 	}
-	attemptCtx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	footer, err := segment.ReadFooter(attemptCtx, object.RangeReader{Getter: j.cfg.Bucket}, o.Name, o.SizeBytes)
+	footer, err := segment.ReadFooter(ctx, object.RangeReader{Getter: j.cfg.Bucket}, o.Name, o.SizeBytes)
 	switch {
 	case err == nil:
 	case errors.Is(err, segment.ErrCorrupt), errors.Is(err, segment.ErrVersion):

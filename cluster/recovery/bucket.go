@@ -6,8 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -18,6 +22,10 @@ const (
 	// backup's upload or download.
 	callTimeout     = 30 * time.Second
 	transferTimeout = 5 * time.Minute
+	// deleteTimeout limits the deletion of an old backup. It is short because the next backup waits for it.
+	deleteTimeout = 5 * time.Second
+	// parallelDeletes is the number of old backups that are deleted concurrently.
+	parallelDeletes = 8
 	// maxMetaBytes limits the size of a backup. It is far above what a million partitions need.
 	maxMetaBytes = 4 << 30
 )
@@ -122,11 +130,25 @@ func removeOld(ctx context.Context, b object.Bucket, prefix string, grace time.D
 	return removeBackups(ctx, b, oldBackups(all, grace, now))
 }
 
+// removeBackups deletes backups, and returns the first error. It works in a random order and continues after a few
+// failures, so that a backup that cannot be deleted does not keep the others.
 func removeBackups(ctx context.Context, b object.Bucket, all []backup) error {
-	for i := range all {
-		if err := b.Delete(ctx, all[i].Name); err != nil {
-			return fmt.Errorf("delete %s: %w", all[i].Name, err)
+	var eg errgroup.Group
+	eg.SetLimit(parallelDeletes)
+	var failures atomic.Int32
+	for _, i := range rand.Perm(len(all)) {
+		if failures.Load() >= parallelDeletes {
+			break
 		}
+		eg.Go(func() error {
+			attemptCtx, cancel := context.WithTimeout(ctx, deleteTimeout)
+			defer cancel()
+			if err := b.Delete(attemptCtx, all[i].Name); err != nil {
+				failures.Add(1)
+				return fmt.Errorf("delete %s: %w", all[i].Name, err)
+			}
+			return nil
+		})
 	}
-	return nil
+	return eg.Wait()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -29,20 +30,30 @@ const (
 	itemsPerTick = 25_000
 	// maxCheckpointBackoff limits the backoff after a failure.
 	maxCheckpointBackoff = time.Minute
+	// flushTimeout limits the time by which the last backup delays a shutdown.
+	flushTimeout = time.Second
 )
 
-// Metadata is the part of *metadata.Group that a Checkpointer needs. It must be safe for concurrent use.
+// Metadata is the part of *metadata.Group that a Checkpointer and a Guard need. It must be safe for concurrent use.
 type Metadata interface {
 	// View returns the state that this node has applied. It never blocks.
 	View() *fsm.View
 	// IsLeader reports whether this node leads the metadata group. It never blocks.
 	IsLeader() bool
+	// Leader returns the node that this node believes to be the leader. It never blocks.
+	Leader() (nodeID string, ok bool)
+	// Barrier waits until View includes everything that was committed before the call, or until ctx is done.
+	Barrier(ctx context.Context) error
+	// Propose commits a command and waits until View includes it.
+	Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error)
 }
 
 // Config configures a Checkpointer. Metadata and Bucket must be set.
 type Config struct {
 	Metadata Metadata
 	Bucket   object.Bucket
+	// Guard is checked before each backup. The default is a new Guard for Metadata and Bucket.
+	Guard *Guard
 	// Grace is the minimum time for which a backup is kept, and the time after which the janitor deletes a marked object.
 	Grace time.Duration
 	// OnSuperseded is called with a fatal error if the cluster was recovered without this node.
@@ -59,7 +70,7 @@ type Checkpointer struct {
 	backupsWritten prometheus.Counter
 	backupErrors   prometheus.Counter
 
-	// last and lastAt are the content and the time of this node's last backup. Only Run uses lastAt.
+	// last and lastAt are the metadata that this node's last backup covers, and its time. Only Run and Flush use lastAt.
 	last   atomic.Pointer[fsm.View]
 	lastAt time.Time
 	// changedAt is the time of the oldest topic change that is not backed up yet, in Unix nanoseconds, or 0 if there is
@@ -71,6 +82,9 @@ type Checkpointer struct {
 func NewCheckpointer(cfg Config) (*Checkpointer, error) {
 	if cfg.Metadata == nil || cfg.Bucket == nil {
 		return nil, errors.New("recovery: Metadata and Bucket must be set")
+	}
+	if cfg.Guard == nil {
+		cfg.Guard = NewGuard(cfg.Metadata, cfg.Bucket, cfg.Logger)
 	}
 	c := &Checkpointer{cfg: cfg, log: cfg.Logger}
 	if c.log == nil {
@@ -105,23 +119,25 @@ func (c *Checkpointer) pendingSeconds() float64 {
 	return max(time.Since(time.Unix(0, at)).Seconds(), 0)
 }
 
-// Run writes backups until ctx is done or the cluster is superseded, then returns nil.
+// Run writes backups until ctx is done or the Guard fails permanently, then returns nil.
 func (c *Checkpointer) Run(ctx context.Context) error {
 	ticker := time.NewTicker(checkpointTick)
 	defer ticker.Stop()
 	var notBefore time.Time
 	retryDelay := checkpointTick
-	for {
+	for passed := c.cfg.Guard.passed; ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
+		case <-passed: // The sooner the bucket has a trace of this start, the sooner an earlier copy of the disks counts as old.
+			passed = nil
 		}
 		if !c.due(time.Now()) || time.Now().Before(notBefore) {
 			continue
 		}
 		if err := c.write(ctx); err != nil {
-			if ctx.Err() != nil {
+			if ctx.Err() != nil || errors.Is(err, ErrBehindBucket) {
 				return nil
 			}
 			if errors.Is(err, ErrSuperseded) {
@@ -130,6 +146,9 @@ func (c *Checkpointer) Run(ctx context.Context) error {
 				}
 				return nil
 			}
+			if !c.cfg.Metadata.IsLeader() {
+				continue // The next leader writes its own backup.
+			}
 			c.backupErrors.Inc()
 			c.log.Warn("failed to write a metadata backup; retrying", "error", err, "retry_in", retryDelay.String())
 			notBefore = time.Now().Add(retryDelay)
@@ -137,6 +156,19 @@ func (c *Checkpointer) Run(ctx context.Context) error {
 			continue
 		}
 		retryDelay = checkpointTick
+	}
+}
+
+// Flush tries to back up the latest changes, so that a copy of the disks that lacks them counts as old. It may be called
+// only after Run has returned.
+func (c *Checkpointer) Flush(ctx context.Context) {
+	if last := c.last.Load(); !c.cfg.Metadata.IsLeader() || last != nil && last.Index() == c.cfg.Metadata.View().Index() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	if err := c.write(ctx); err != nil {
+		c.log.Info("failed to write a metadata backup before the shutdown; the next leader will write one", "error", err)
 	}
 }
 
@@ -160,10 +192,32 @@ func (c *Checkpointer) due(now time.Time) bool {
 	}
 }
 
+// begin returns the metadata to back up, and the part of it that the backup's name covers. A change that follows the
+// BeginBackup command is not covered, because disks that lack it would pass the Guard.
+func (c *Checkpointer) begin(ctx context.Context) (v, covered *fsm.View, err error) {
+	if err := c.cfg.Guard.Check(ctx); err != nil {
+		return nil, nil, err
+	}
+	covered = c.cfg.Metadata.View()
+	if covered.FeatureLevel() < fsm.FeatureLevelSafeguards {
+		return covered, covered, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, err := c.cfg.Metadata.Propose(ctx, &metav1.Command{Command: &metav1.Command_BeginBackup{BeginBackup: &metav1.BeginBackup{}}}); err != nil {
+		return nil, nil, fmt.Errorf("record the backup in the metadata: %w", err)
+	}
+	if v = c.cfg.Metadata.View(); v.Index() == v.BackupIndex() {
+		covered = v
+	}
+	return v, covered, nil
+}
+
 // write writes one backup and deletes old ones.
 func (c *Checkpointer) write(ctx context.Context) error {
-	v, start := c.cfg.Metadata.View(), time.Now()
-	if err := CheckSuperseded(ctx, c.cfg.Bucket, v.ClusterID(), v.RecoveryID()); err != nil {
+	start := time.Now()
+	v, covered, err := c.begin(ctx)
+	if err != nil {
 		return err
 	}
 	var data bytes.Buffer
@@ -171,11 +225,11 @@ func (c *Checkpointer) write(ctx context.Context) error {
 		return fmt.Errorf("encode metadata backup: %w", err)
 	}
 	prefix := metadataPrefix(v.ClusterID())
-	if err := put(ctx, c.cfg.Bucket, newPosition(v.RecoveryID(), v.Index()).name(prefix), data.Bytes()); err != nil {
+	if err := put(ctx, c.cfg.Bucket, newPosition(v.RecoveryID(), backupIndex(v)).name(prefix), data.Bytes()); err != nil {
 		return err
 	}
 	c.backupsWritten.Inc()
-	c.last.Store(v)
+	c.last.Store(covered)
 	c.lastAt = start
 	c.changedAt.Store(0)
 	c.log.Debug("wrote a metadata backup", "index", v.Index(), "bytes", data.Len())

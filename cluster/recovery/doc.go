@@ -6,5 +6,5 @@
 // Plan.Execute writes the recovered metadata to the bucket, where exactly one of the new nodes claims it.
 //
 // A claimed recovery starts a new recovery epoch. CheckSuperseded rejects the nodes of older epochs, so that they can
-// neither join the cluster nor delete objects.
+// neither join the cluster nor delete objects. Guard does the same for a cluster that has started from old disks.
 package recovery

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -51,10 +52,7 @@ func (g *GroupBackups) Prune(ctx context.Context, view *fsm.View, shard uint32, 
 			return err
 		}
 	}
-	if err := removeBackups(ctx, g.Bucket, old); err != nil {
-		return err
-	}
-	return g.pruneRetired(ctx, view)
+	return cmp.Or(removeBackups(ctx, g.Bucket, old), g.pruneRetired(ctx, view))
 }
 
 // pruneRetired deletes the backups of retired shards once they are older than Grace. A shard retires only after later

@@ -42,8 +42,6 @@ type SchemaMetadata interface {
 	Metadata
 	// Watch returns a channel that is closed at the next change of View.
 	Watch() <-chan struct{}
-	// Propose commits a command and waits until View includes it.
-	Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error)
 }
 
 // SchemaSaverConfig configures a SchemaSaver. Logger and Registerer may be nil.
@@ -255,10 +253,5 @@ func (s *SchemaSaver) prune(ctx context.Context, v *fsm.View) error {
 	}
 	oldest := full[len(full)-keptFullBackups]
 	changes = slices.DeleteFunc(changes, func(b backup) bool { return !oldest.covers(b.position) })
-	for _, b := range slices.Concat(full[:len(full)-keptFullBackups], changes) {
-		if err := s.cfg.Bucket.Delete(ctx, b.Name); err != nil {
-			return fmt.Errorf("delete %s: %w", b.Name, err)
-		}
-	}
-	return nil
+	return removeBackups(ctx, s.cfg.Bucket, slices.Concat(full[:len(full)-keptFullBackups], changes))
 }
