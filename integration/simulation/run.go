@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/integration/simulation/cluster"
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
@@ -61,7 +62,8 @@ type sim struct {
 	earlier []*history.History // the histories that ended with a recovery
 	// withCleanup adds the cleaned topics and their clients, and the comparison of the manifest with the bucket.
 	withCleanup bool
-	keptObjects sync.Map // the names from keepForOperator
+	keptObjects sync.Map    // the names from keepForOperator
+	oldDisks    atomic.Bool // set if a script has started the cluster from old disks
 
 	// withTransactions adds Kafka listeners, and replaces the topics with those of a transaction run.
 	withTransactions bool
@@ -155,7 +157,9 @@ func (s *sim) execute(dir string, script func(context.Context) error) *Result {
 	trace.begin(func(group, node string, term uint64) {
 		leaderRecorded.Store(true)
 		s.leaders.Store(group, node)
-		s.h.Leader(group, node, term)
+		if !s.oldDisks.Load() { // old disks repeat the terms that followed their copy
+			s.h.Leader(group, node, term)
+		}
 	})
 	trace.Event("plan", "%s", s.plan)
 	started := time.Now()
@@ -357,6 +361,9 @@ func (s *sim) runWorkload(ctx context.Context) error {
 func (s *sim) start(ctx context.Context, n *cluster.Node) error {
 	if n.Up() {
 		return nil // another fault has already started it
+	}
+	if _, err := n.Exited(); errors.Is(err, recovery.ErrBehindBucket) && !s.oldDisks.Load() {
+		return fmt.Errorf("%s has mistaken its disk for an old one: %w", n.ID, err)
 	}
 	if err := n.Start(ctx); err != nil && !n.Up() {
 		return fmt.Errorf("start %s: %w", n.ID, err)

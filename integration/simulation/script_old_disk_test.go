@@ -1,0 +1,116 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/cluster/recovery"
+	"github.com/streamhouse/streamhouse/integration/simulation/bucket"
+	"github.com/streamhouse/streamhouse/integration/simulation/cluster"
+	"github.com/streamhouse/streamhouse/internal/pause"
+)
+
+// copyDisks kills nodes, copies their data directories, and starts them again. The returned function kills them and
+// puts the copies in place of their directories.
+func (s *scenario) copyDisks(ctx context.Context, indexes ...int) (restore func()) {
+	copies := make(map[int]string)
+	for _, i := range indexes {
+		s.kill(i)
+		copies[i] = s.c.Nodes[i].Dir() + "-copy"
+		s.must(os.CopyFS(copies[i], os.DirFS(s.c.Nodes[i].Dir())))
+	}
+	s.must(s.awaitRecovery(ctx))
+	return func() {
+		for _, i := range indexes {
+			s.kill(i)
+			s.c.Nodes[i].Wipe()
+			s.must(os.Rename(copies[i], s.c.Nodes[i].Dir()))
+		}
+	}
+}
+
+// All nodes start from old disks. They must stop without changing the bucket, and the recovery that they recommend must
+// restore all records. See "old-disks" in docs/internals/traps.md.
+func TestClusterWithOldDisksStops(t *testing.T) {
+	for name, outage := range map[string]bool{"immediately": false, "after-outage": true} {
+		t.Run(name, func(t *testing.T) {
+			runScript(t, func(ctx context.Context, s *scenario) {
+				s.write(ctx, 0, 3, 100)
+				restore := s.copyDisks(ctx, 0, 1, 2)
+				s.fill(ctx, 0)
+				current := s.c.Metadata()
+				s.oldDisks.Store(true)
+				restore()
+				s.c.AwaitExits()
+				s.c.Bucket.Settle()
+				before, err := s.c.Bucket.Names(ctx, "")
+				s.must(err)
+				if outage {
+					s.c.Bucket.Set(bucket.Behavior{Latency: cluster.HealthyBucket.Latency, Reject: 1})
+				}
+				for _, n := range s.c.Nodes {
+					s.must(n.Start(ctx))
+				}
+				if outage {
+					s.advanceMetadata(ctx, current.Index())
+					s.c.Bucket.Set(cluster.HealthyBucket)
+				}
+				s.must(pause.For(ctx, 30*time.Second))
+				for _, n := range s.c.Nodes {
+					if _, err := n.Exited(); !errors.Is(err, recovery.ErrBehindBucket) || !strings.Contains(err.Error(), "streamhouse cluster recover") {
+						s.must(errors.Join(fmt.Errorf("node %s has not stopped with the advice to recover", n.ID), err))
+					}
+				}
+				after, err := s.c.Bucket.Names(ctx, "")
+				if s.must(err); !slices.Equal(before, after) {
+					s.must(fmt.Errorf("the bucket has changed from %v to %v", before, after))
+				}
+				s.must(s.recoverFromBucket(ctx, uploadedEnds(current)))
+			})
+		})
+	}
+}
+
+// advanceMetadata adds at least n entries to the metadata log.
+func (s *scenario) advanceMetadata(ctx context.Context, n uint64) {
+	c, err := s.c.Client(scriptHost, nil)
+	s.must(err)
+	defer func() { s.must(c.Close()) }()
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+	defer cancel()
+	for i := range n {
+		s.must(retry(ctx, func(ctx context.Context) error {
+			_, err := client.NewAdmin(c).CreateTopic(ctx, fmt.Sprintf("filler-%d", i), 1, nil)
+			return err
+		}))
+	}
+}
+
+// One node with an old disk is only a lagging replica, even if it led the metadata group when the disk was copied.
+func TestOneOldDiskCatchesUp(t *testing.T) {
+	runScript(t, func(ctx context.Context, s *scenario) {
+		r := s.assignRoles(ctx)
+		restore := s.copyDisks(ctx, r.metadataLeader)
+		s.fill(ctx, r.third)
+		restore()
+		old := s.c.Nodes[r.metadataLeader]
+		s.must(old.Start(ctx))
+		s.must(pause.For(ctx, 20*time.Second))
+		_, err := old.Exited()
+		s.must(err)
+		s.must(s.transferTo(ctx, r.metadataLeader))
+		before := uploadedEnds(s.c.Metadata())
+		s.fill(ctx, r.metadataLeader)
+		if maps.Equal(before, uploadedEnds(s.c.Metadata())) {
+			s.must(errors.New("the node does not upload"))
+		}
+	})
+}
