@@ -170,7 +170,9 @@ type GroupPartition struct {
 	Committed int64
 	Metadata  string
 	LogStart  int64
-	// HighWatermark and Lag are -1 if the partition's leader did not respond.
+	// LogEnd includes markers and uncommitted records. It is nil if the partition's leader did not report it.
+	LogEnd *int64
+	// HighWatermark is the data end. It and Lag are -1 if the partition's leader did not respond.
 	HighWatermark, Lag int64
 	// LagSeconds is the age of the oldest unread record, 0 if there is none, or nil if it is unknown.
 	LagSeconds *float64
@@ -178,6 +180,15 @@ type GroupPartition struct {
 
 	id    uint64
 	shard uint32
+}
+
+// LagEnd returns the offset at which the lag ends, or -1 if it is unknown. It is beyond the data end if the group has
+// passed the markers and aborted records there, as Kafka clients do.
+func (p *GroupPartition) LagEnd() int64 {
+	if p.HighWatermark < 0 || p.LogEnd == nil {
+		return p.HighWatermark
+	}
+	return max(p.HighWatermark, min(p.Committed, *p.LogEnd))
 }
 
 // Group returns a group with its members, assignments, offsets and lag. It fails if the leader of a partition does not

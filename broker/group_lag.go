@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -33,6 +34,10 @@ func (b *Broker) LagMonitor() *lag.Monitor { return b.lagMonitor }
 // addLag fills in the lag and the trend of a group's partitions, and its rebalances. It waits for the partitions'
 // leaders until probeCtx is done, and returns the errors of the shards that did not respond.
 func (b *Broker) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map[uint32]error) {
+	ids := make([]uint64, len(g.Partitions))
+	for i := range g.Partitions {
+		ids[i] = g.Partitions[i].id
+	}
 	var report lag.Report
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -40,12 +45,22 @@ func (b *Broker) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map
 		defer cancel()
 		report, _ = b.router.GroupReport(ctx, b.lagMonitor, g.Shard, g.Name) // without a report, its values are unknown
 	})
+	var usage usageByShard
+	wg.Go(func() {
+		ctx, cancel := context.WithTimeout(probeCtx, routing.QueryTimeout)
+		defer cancel()
+		usage = b.queryUsage(ctx, b.usageQueriesFor(ids))
+	})
 	failed = b.addHighWatermarks(probeCtx, g.Partitions)
 	wg.Wait()
 
 	g.Rebalances = report.Rebalances
+	reported, responses := usage.byPartition(), usage.responses()
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
+		if s := responses[p.id]; s != nil && s.reported {
+			p.setLogEnd(reported[p.id].Bounds())
+		}
 		found := report.Partitions[p.id]
 		p.LagSeconds, p.Trend = found.Seconds, found.Trend
 		p.Trend.Outlook = cmp.Or(p.Trend.Outlook, lag.Unknown)
@@ -54,6 +69,18 @@ func (b *Broker) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map
 		}
 	}
 	return failed
+}
+
+// setLogEnd adds ends that were queried concurrently with the data end. It keeps the newer of the two results, so that a
+// concurrent write does not look like an uncommitted record.
+func (p *GroupPartition) setLogEnd(ends shard.Bounds) {
+	if p.HighWatermark < 0 {
+		return
+	}
+	if ends.DataEnd > p.HighWatermark {
+		p.HighWatermark, p.Lag = ends.DataEnd, group.Lag(p.Committed, p.LogStart, ends.DataEnd)
+	}
+	p.LogEnd = new(max(ends.HighWatermark, p.HighWatermark))
 }
 
 // addHighWatermarks fills in the high watermarks and the lag in records, with one request to each shard.

@@ -87,6 +87,9 @@ type GroupPartition struct {
 	// LogStartOffset is the first retained offset. HighWatermark is the offset after the last record that consumers can
 	// read.
 	LogStartOffset, HighWatermark int64
+	// LogEndOffset also includes the transaction markers and uncommitted records after HighWatermark. It equals
+	// HighWatermark if the cluster does not report it.
+	LogEndOffset int64
 	// Lag is the number of records between the committed offset and the high watermark. It is counted from the log
 	// start offset instead if no offset is committed or the committed offset is below the log start offset.
 	Lag int64
@@ -148,7 +151,8 @@ func (a *Admin) DescribeGroup(ctx context.Context, name string) (Group, error) {
 	for _, p := range res.GetPartitions() {
 		gp := GroupPartition{
 			TopicPartition: TopicPartition{p.GetTopic(), p.GetPartition()}, LogStartOffset: p.GetLogStartOffset(),
-			HighWatermark: p.GetHighWatermark(), Lag: p.GetLag(), MemberID: p.GetMemberId(),
+			HighWatermark: p.GetHighWatermark(), LogEndOffset: max(p.GetLogEndOffset(), p.GetHighWatermark()),
+			Lag: p.GetLag(), MemberID: p.GetMemberId(),
 		}
 		if p.LagSeconds != nil {
 			gp.LagTime = new(time.Duration(p.GetLagSeconds() * float64(time.Second)).Round(time.Millisecond))

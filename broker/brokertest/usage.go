@@ -13,7 +13,16 @@ import (
 )
 
 // Usage implements routing.Replica. All records of the log count as pending, whatever the manifest lists.
-func (r *Replica) Usage(_ context.Context, q shard.UsageQuery) (usage []shard.Usage, err error) {
+func (r *Replica) Usage(_ context.Context, q shard.UsageQuery) ([]shard.Usage, error) {
+	usage, err := r.sizes(q)
+	for i := range usage {
+		ends := r.Bounds(usage[i].PartitionID)
+		usage[i].Unstable, usage[i].AfterData = ends.HighWatermark-ends.LastStable, ends.HighWatermark-ends.DataEnd
+	}
+	return usage, err
+}
+
+func (r *Replica) sizes(q shard.UsageQuery) (usage []shard.Usage, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.checkLocked(); err != nil {

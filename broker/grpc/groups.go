@@ -138,6 +138,7 @@ func (s *service) DescribeGroup(ctx context.Context, req *streamhousev1.Describe
 		res.Partitions = append(res.Partitions, &streamhousev1.GroupPartition{
 			Topic: p.Topic, Partition: p.Partition, CommittedOffset: p.Committed, Metadata: p.Metadata,
 			LogStartOffset: p.LogStart, HighWatermark: p.HighWatermark, Lag: p.Lag, LagSeconds: p.LagSeconds, MemberId: p.MemberID,
+			LogEndOffset: p.LogEnd,
 		})
 	}
 	return res, nil

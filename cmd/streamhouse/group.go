@@ -52,7 +52,8 @@ type (
 		Partition     int32    `json:"partition"`
 		Committed     *int64   `json:"committed_offset"`
 		LogStart      int64    `json:"log_start_offset"`
-		HighWatermark int64    `json:"high_watermark"`
+		HighWatermark int64    `json:"high_watermark"` // the data end
+		LogEnd        int64    `json:"log_end_offset"`
 		Lag           int64    `json:"lag"`
 		LagSeconds    *float64 `json:"lag_seconds"`
 		MemberID      string   `json:"member_id"`
@@ -102,7 +103,11 @@ func (a *app) groupDescribe() *cobra.Command {
 		Short: "Show a group's members, assignments, offsets and lag",
 		Long: `Show the members of a group and their assigned partitions. For each partition of the group's
 topics, show the committed offset, the high watermark and the lag. LAG is the number of
-unread records. LAG SECONDS is the age of the oldest one, or "-" if it is unknown.`,
+unread records. LAG SECONDS is the age of the oldest one, or "-" if it is unknown.
+
+Transaction markers and uncommitted records at the end of a partition are not lag. If there
+are any, DATA END shows where the lag ends. In JSON, END is log_end_offset, and DATA END is
+high_watermark.`,
 		Example: `  streamhouse group describe billing
   streamhouse group describe billing -o json | jq .lag`,
 		Args: exactArgs("GROUP"),
@@ -136,7 +141,8 @@ func newGroupJSON(g client.Group) groupJSON {
 	}
 	for _, p := range g.Partitions {
 		pj := groupPartitionJSON{
-			Topic: p.Topic, Partition: p.Partition, LogStart: p.LogStartOffset, HighWatermark: p.HighWatermark, Lag: p.Lag, MemberID: p.MemberID,
+			Topic: p.Topic, Partition: p.Partition, LogStart: p.LogStartOffset, HighWatermark: p.HighWatermark, LogEnd: p.LogEndOffset,
+			Lag: p.Lag, MemberID: p.MemberID,
 		}
 		if p.LagTime != nil {
 			pj.LagSeconds = new(p.LagTime.Seconds())
@@ -213,7 +219,10 @@ func (a *app) writeGroup(g groupJSON) error {
 	// LAG SECONDS is not next to LAG, because scripts select MEMBER by its position.
 	partitions := a.newTable("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "LAG SECONDS")
 	for _, p := range g.Partitions {
-		partitions.Add(p.Topic, p.Partition, offsetText(p.Committed), p.HighWatermark, p.Lag, p.MemberID, lagSecondsText(p.LagSeconds))
+		partitions.Add(p.Topic, p.Partition, offsetText(p.Committed), p.LogEnd, p.Lag, p.MemberID, lagSecondsText(p.LagSeconds))
+	}
+	if slices.ContainsFunc(g.Partitions, func(p groupPartitionJSON) bool { return p.HighWatermark != p.LogEnd }) {
+		partitions.AddColumn("DATA END", func(row int) string { return fmt.Sprint(g.Partitions[row].HighWatermark) })
 	}
 	_, err := fmt.Fprintf(a.stdout, "Group %s is %s in epoch %d, lag %d, coordinated by %s (shard %d)\n\n",
 		groupNameText(g.Group), a.groupStateText(g.State), g.Epoch, g.Lag, a.leaderText(g.Coordinator), g.Shard)

@@ -41,6 +41,8 @@ type partitionJSON struct {
 	HighWatermark     *int64   `json:"high_watermark,omitempty"`
 	Segments          int64    `json:"segments"`
 	SegmentBytes      int64    `json:"segment_bytes"`
+	// LogEndOffset is what Kafka calls the high watermark. HighWatermark is the visible end.
+	LogEndOffset *int64 `json:"log_end_offset,omitempty"`
 	// Pinned is omitted unless the balancer may not move the partition.
 	Pinned bool `json:"pinned,omitempty"`
 	// Compaction is omitted unless the topic has the compact policy.
@@ -138,7 +140,7 @@ confluent.key.schema.validation=true validates keys too.`,
 				if err != nil {
 					return err
 				}
-				return a.writeTopic(c.format, t, nil, nil, false)
+				return a.writeTopic(c.format, t, topicEnds{}, nil, false)
 			})
 		}),
 	}
@@ -184,19 +186,22 @@ func (a *app) topicDescribe() *cobra.Command {
 replicas and offsets, and how much data is in the object store. If unfinished transactions
 block committed reads, another table names the one that holds each last stable offset.
 
+HIGH WATERMARK includes transaction markers and uncommitted records. If committed reads end
+earlier, VISIBLE END shows where. In JSON, they are log_end_offset and high_watermark.
+
 For a topic with cleanup.policy=compact, another table shows the offset below which each key
 has one record, the share of the uploaded bytes that is not compacted yet, the last pass, the
 tombstones that await their removal, and what the next pass is waiting for. If the topic's
 compaction is held since an upgrade, the command says how to enable it.`,
 		Example: `  streamhouse topic describe events
-  streamhouse topic describe events -o json | jq '.partition_details[].high_watermark'`,
+  streamhouse topic describe events -o json | jq '.partition_details[].log_end_offset'`,
 		Args: exactArgs("NAME"),
 		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			t, err := admin.DescribeCompaction(ctx, args[0])
 			if err != nil {
 				return err
 			}
-			ends, err := admin.ListOffsets(ctx, args[0], client.LogEnd)
+			ends, err := listEnds(ctx, admin, args[0])
 			err = clienterr.StripAddress(err)
 			if err != nil {
 				a.logf("failed to get the high watermarks: %v", err)
@@ -207,8 +212,25 @@ compaction is held since an upgrade, the command says how to enable it.`,
 	})
 }
 
-// writeTopic prints a topic. ends holds the high watermarks, and is nil if they are unknown.
-func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, blockers map[int32]*blockerJSON, details bool) error {
+// topicEnds holds the ends of a topic's partitions. The maps are nil if the ends are unknown.
+type topicEnds struct{ visible, log map[int32]int64 }
+
+// listEnds queries the log end first, so that a concurrent write does not look like an uncommitted record.
+func listEnds(ctx context.Context, admin *client.Admin, topic string) (ends topicEnds, err error) {
+	if ends.log, err = admin.ListOffsets(ctx, topic, client.LogEnd.With(client.ReadUncommitted)); err != nil {
+		return topicEnds{}, err
+	}
+	if ends.visible, err = admin.ListOffsets(ctx, topic, client.LogEnd); err != nil {
+		return topicEnds{}, err
+	}
+	for partition, end := range ends.visible {
+		ends.log[partition] = max(ends.log[partition], end)
+	}
+	return ends, nil
+}
+
+// writeTopic prints a topic.
+func (a *app) writeTopic(f output.Format, t client.Topic, ends topicEnds, blockers map[int32]*blockerJSON, details bool) error {
 	j := newTopicJSON(t.Name, t.ID, t.Created, t.Config)
 	j.Partitions, j.CompactionHeld = len(t.Partitions), t.CompactionHeld
 	if !details {
@@ -223,16 +245,18 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends map[int32]int64, 
 			LogStartOffset: p.LogStartOffset, UploadedEndOffset: p.UploadedEndOffset, Pinned: p.Pinned,
 			Segments: p.Segments, SegmentBytes: p.SegmentBytes, Compaction: newCompactionJSON(p.Compaction), BlockedBy: blockers[p.Number],
 		}
-		end := ""
-		if n, ok := ends[pj.Partition]; ok {
-			pj.HighWatermark, end = &n, fmt.Sprint(n)
+		if n, ok := ends.visible[pj.Partition]; ok {
+			pj.HighWatermark, pj.LogEndOffset = &n, new(ends.log[pj.Partition])
 		}
 		j.Details = append(j.Details, pj)
 		shard := fmt.Sprint(p.Shard)
 		if p.Pinned {
 			shard += " (pinned)"
 		}
-		rows.Add(pj.Partition, shard, a.leaderText(pj.Leader), strings.Join(pj.Replicas, ","), pj.LogStartOffset, end, pj.UploadedEndOffset, pj.Segments, output.Bytes(pj.SegmentBytes))
+		rows.Add(pj.Partition, shard, a.leaderText(pj.Leader), strings.Join(pj.Replicas, ","), pj.LogStartOffset, offsetText(pj.LogEndOffset), pj.UploadedEndOffset, pj.Segments, output.Bytes(pj.SegmentBytes))
+	}
+	if !maps.Equal(ends.visible, ends.log) {
+		rows.AddColumn("VISIBLE END", func(row int) string { return offsetText(j.Details[row].HighWatermark) })
 	}
 	if f != output.Table {
 		return output.Write(a.stdout, f, j, nil, []string{j.Name})
@@ -284,7 +308,7 @@ after the upgrade does not need the flag.`,
 				if compact {
 					a.logf("compaction of topic %s is enabled; follow its progress with streamhouse topic describe %[1]s", t.Name)
 				}
-				return a.writeTopic(c.format, t, nil, nil, false)
+				return a.writeTopic(c.format, t, topicEnds{}, nil, false)
 			})
 		}),
 	}

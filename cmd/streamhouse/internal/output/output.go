@@ -53,6 +53,14 @@ func (r *Rows) Add(cells ...any) {
 	r.Cells = append(r.Cells, row)
 }
 
+// AddColumn appends a column to the existing rows. It comes last, because scripts select columns by their position.
+func (r *Rows) AddColumn(title string, cell func(row int) string) {
+	r.Titles = append(r.Titles, title)
+	for i := range r.Cells {
+		r.Cells[i] = append(r.Cells[i], escapeCell(cell(i)))
+	}
+}
+
 // WriteTo writes the table with aligned columns.
 func (r *Rows) WriteTo(w io.Writer) (int64, error) {
 	titles := make([]string, len(r.Titles))
