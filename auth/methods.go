@@ -187,11 +187,12 @@ var Methods = map[string]Method{
 	HTTPAPI + "AlterTopicConfigs": {Permissions: []Permission{alterTopicConfigs}},
 
 	// The HTTP API: records.
-	HTTPAPI + "ProduceRecords": {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
-	HTTPAPI + "ListRecords":    {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
-	HTTPAPI + "GetRecord":      {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
-	HTTPAPI + "TailRecords":    {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
-	HTTPAPI + "SearchRecords":  {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
+	HTTPAPI + "ProduceRecords":  {Permissions: []Permission{writeTopic}, Quota: access.ProduceBytes},
+	HTTPAPI + "ListRecords":     {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
+	HTTPAPI + "ContinueRecords": {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
+	HTTPAPI + "GetRecord":       {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
+	HTTPAPI + "TailRecords":     {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
+	HTTPAPI + "SearchRecords":   {Permissions: []Permission{readTopic}, Quota: access.ConsumeBytes},
 
 	// The HTTP API: groups.
 	HTTPAPI + "ListGroups":    {Permissions: []Permission{describeGroup}, AnyUser: true},

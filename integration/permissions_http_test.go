@@ -83,6 +83,8 @@ var routeProbes = map[string]routeProbe{
 	"GET /topics/{topic}/tail":     {},
 	"GET /topics/{topic}/search":   {query: "text=v"},
 
+	"POST /topics/{topic}/records/next": {body: `{"cursor":"none"}`, failure: "INVALID_FIELD", unaudited: true},
+
 	"GET /topics/{topic}/partitions/{partition}/records/{offset}": {before: []string{writeProbeRecord}},
 
 	"GET /groups":                         {},

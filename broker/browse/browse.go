@@ -61,6 +61,8 @@ type Source struct {
 	Isolation broker.Isolation
 	// Decode adds the JSON of the keys and values that name a schema, and makes a filter match that JSON too.
 	Decode bool
+	// KeyFormat and ValueFormat, unless they are empty, decode every key or value. They take precedence over a schema.
+	KeyFormat, ValueFormat Format
 }
 
 // Position says where a read starts. By default, that is the start of the log, or its end if Backward is set.

@@ -10,8 +10,11 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// decodeKey returns nil unless the request decodes records and the key names a schema.
+// decodeKey returns nil unless the request has a format for keys, or decodes records and the key names a schema.
 func (s *scope) decodeKey(ctx context.Context, r *record.Record) *registry.Decoded {
+	if s.KeyFormat != "" {
+		return s.KeyFormat.decode(r.Key)
+	}
 	if s.schemas == nil {
 		return nil
 	}
@@ -20,6 +23,9 @@ func (s *scope) decodeKey(ctx context.Context, r *record.Record) *registry.Decod
 
 // decodeValue is like decodeKey, but decodes the value.
 func (s *scope) decodeValue(ctx context.Context, r *record.Record) *registry.Decoded {
+	if s.ValueFormat != "" {
+		return s.ValueFormat.decode(r.Value)
+	}
 	if s.schemas == nil {
 		return nil
 	}
@@ -37,6 +43,9 @@ func lastHeader(r *record.Record, name string) []byte {
 
 // export returns the copy of a record that the client gets. It decodes the record before it truncates it.
 func (l *lane) export(ctx context.Context, r *record.Record) Record {
+	if l.timesOnly {
+		return Record{Record: record.Record{Offset: r.Offset, TimestampMs: r.TimestampMs}, SizeBytes: contentBytes(r)}
+	}
 	out := newRecord(l.partition, r, l.MaxValueBytes)
 	out.DecodedKey, out.DecodedValue = l.decodeKey(ctx, r), l.decodeValue(ctx, r)
 	for _, d := range []*registry.Decoded{out.DecodedKey, out.DecodedValue} {

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/go-json-experiment/json/jsontext"
+
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -21,19 +23,22 @@ type Filter struct {
 	// Text must occur in the key, in the value, or in the name or the value of a header. ASCII case is ignored. It
 	// may also occur in the JSON of a decoded key or value.
 	Text string
+	// Field is a condition on the JSON of the value, or nil.
+	Field *Field
 }
 
 // matcher applies a Filter. It is not safe for concurrent use.
 type matcher struct {
 	Filter
-	text    []byte // Text in lower case
-	lowered []byte // reused for the field that is being searched
+	textMatcher
+
+	parser *jsontext.Decoder // reused for Field
 	// decodeKey and decodeValue are nil unless the request decodes records.
 	decodeKey, decodeValue func(*record.Record) *registry.Decoded
 }
 
 func newMatcher(f Filter) *matcher {
-	return &matcher{Filter: f, text: appendLower(nil, []byte(f.Text))}
+	return &matcher{Filter: f, textMatcher: newTextMatcher(f.Text)}
 }
 
 func (m *matcher) matches(r *record.Record) bool {
@@ -43,7 +48,10 @@ func (m *matcher) matches(r *record.Record) bool {
 	if m.HeaderKey != "" && !slices.ContainsFunc(r.Headers, m.isHeader) {
 		return false
 	}
-	return len(m.text) == 0 || m.hasText(r.Value) || m.hasText(r.Key) ||
+	if m.Field != nil && !m.hasField(r) {
+		return false
+	}
+	return m.Text == "" || m.hasText(r.Value) || m.hasText(r.Key) ||
 		slices.ContainsFunc(r.Headers, func(h record.Header) bool { return m.hasText([]byte(h.Key)) || m.hasText(h.Value) }) ||
 		m.hasDecodedText(m.decodeValue, r) || m.hasDecodedText(m.decodeKey, r)
 }
@@ -72,14 +80,17 @@ func (m *matcher) isHeader(h record.Header) bool {
 	return h.Key == m.HeaderKey && (m.HeaderValue == nil || h.Value != nil && bytes.Equal(h.Value, m.HeaderValue))
 }
 
-// hasText searches a lowercase copy of b. The copy and the vectorized search together are several times faster than a
-// comparison that ignores case at every position.
-func (m *matcher) hasText(b []byte) bool {
-	if len(b) < len(m.text) {
-		return false
+func (m *matcher) hasField(r *record.Record) bool {
+	value := r.Value
+	if m.decodeValue != nil {
+		if d := m.decodeValue(r); d != nil && d.JSON != nil {
+			value = d.JSON
+		}
 	}
-	m.lowered = appendLower(m.lowered[:0], b)
-	return bytes.Contains(m.lowered, m.text)
+	if m.parser == nil {
+		m.parser = new(jsontext.Decoder)
+	}
+	return m.Field.matches(m.parser, value)
 }
 
 // appendLower appends src to dst with the letters A to Z in lower case.

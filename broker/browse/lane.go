@@ -31,6 +31,12 @@ type lane struct {
 	// gaps holds the lost offsets that reads have met, by the end of their segment. A read may go further than the lane
 	// finally moves, and meet a gap again, so a counter would not be exact.
 	gaps map[int64]gap
+	// examined counts the records that next has removed from the lane, whether they matched or not.
+	examined int64
+	// corrected holds the times that replace stray timestamps in a merge, by offset.
+	corrected map[int64]int64
+	// timesOnly omits the content of the returned records.
+	timesOnly bool
 }
 
 // gap is a range of offsets, [from, to), whose records were lost before a recovery.
@@ -63,6 +69,17 @@ func (l *lane) position() int64 {
 		return l.to
 	}
 	return l.from
+}
+
+// timeOf returns the time by which a merge ranks a record. It is complemented in a backward lane.
+func (l *lane) timeOf(r *record.Record) int64 {
+	if t, ok := l.corrected[r.Offset]; ok {
+		return t
+	}
+	if l.backward {
+		return ^r.TimestampMs
+	}
+	return r.TimestampMs
 }
 
 // skipped returns how many of the offsets that have left the lane were lost, or deleted before they could be read.
@@ -132,19 +149,21 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 	}
 	start := max(l.from, l.to-l.span)
 	var kept []Record
+	var preceding []int64 // for each kept record, the number of records before it in the window
+	examined := l.examined
 	keptBytes, windowBytes, dropped := 0, 0, false
 	keep := func(r *record.Record) bool {
-		kept = append(kept, l.export(ctx, r))
+		kept, preceding = append(kept, l.export(ctx, r)), append(preceding, l.examined-examined)
 		keptBytes += kept[len(kept)-1].cost()
 		for len(kept) > s.maxRecords || keptBytes > s.maxBytes && len(kept) > 1 {
 			keptBytes -= kept[0].cost()
-			kept[0], kept, dropped = Record{}, kept[1:], true
+			kept[0], kept, preceding, dropped = Record{}, kept[1:], preceding[1:], true
 		}
 		return true
 	}
 	for offset := start; offset < l.to; {
 		if windowBytes > 2*s.windowBytes {
-			l.span = (l.to - offset + 1) / 2
+			l.span, l.examined = (l.to-offset+1)/2, examined
 			return nil, nil
 		}
 		got, err := l.read(ctx, offset, s, keep)
@@ -154,6 +173,7 @@ func (l *lane) nextBackward(ctx context.Context, s step) ([]Record, error) {
 		offset, windowBytes, l.from = got.next, windowBytes+got.recordBytes, max(l.from, got.logStart)
 	}
 	if dropped {
+		l.examined -= preceding[0]
 		l.span, l.to = l.to-kept[0].Offset, kept[0].Offset
 	} else {
 		growth := min(float64(s.windowBytes)/float64(max(windowBytes, 1)), maxSpanGrowth)
@@ -204,7 +224,7 @@ func (l *lane) decode(ctx context.Context, f broker.TopicRead, s step, visit fun
 	defer l.browser.decoders.release()
 	got := readResult{next: min(f.Offset, l.to), logStart: f.LogStart}
 	var current record.Record // declared once, because it escapes
-	if l.schemas != nil {
+	if l.schemas != nil || l.KeyFormat != "" || l.ValueFormat != "" {
 		s.matcher.decodeKey = func(r *record.Record) *registry.Decoded { return l.decodeKey(ctx, r) }
 		s.matcher.decodeValue = func(r *record.Record) *registry.Decoded { return l.decodeValue(ctx, r) }
 	}
@@ -227,6 +247,7 @@ func (l *lane) decode(ctx context.Context, f broker.TopicRead, s step, visit fun
 				got.next = current.Offset
 				return got, nil
 			}
+			l.examined++
 			got.recordBytes += minRecordBytes + contentBytes(&current)
 		}
 		got.next = min(max(got.next, batch.NextOffset()), l.to)

@@ -33,6 +33,8 @@ const (
 type merge struct {
 	filter Filter
 	limit  int
+	// looksAhead corrects stray timestamps first. See lookAhead.
+	looksAhead bool
 	// maxScanBytes is divided among the lanes. A lane's turn ends once it has read its part. 0 means no limit.
 	maxScanBytes int
 
@@ -58,9 +60,9 @@ func (a rank) compare(b rank) int {
 // after returns the rank of r, which follows a record of rank a in lane l.
 func (a rank) after(l *lane, r *record.Record) rank {
 	if l.backward {
-		return rank{max(a.time, ^r.TimestampMs), l.partition, ^r.Offset}
+		return rank{max(a.time, l.timeOf(r)), l.partition, ^r.Offset}
 	}
-	return rank{max(a.time, r.TimestampMs), l.partition, r.Offset}
+	return rank{max(a.time, l.timeOf(r)), l.partition, r.Offset}
 }
 
 type candidate struct {
@@ -87,6 +89,9 @@ func (c *candidates) Pop() any {
 // run returns the records, and leaves everything else in the lanes.
 func (m *merge) run(ctx context.Context, lanes []*lane) ([]Record, error) {
 	lanes = slices.DeleteFunc(slices.Clone(lanes), func(l *lane) bool { return l.remaining() == 0 })
+	if m.looksAhead {
+		lookAhead(ctx, lanes, m.limit)
+	}
 	m.firstLeft = make(map[*lane]rank)
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(mergeConcurrency)

@@ -62,7 +62,7 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 	page := &Page{}
 	for {
 		lanes := s.lanes(at.offsets, bounds, at.backward)
-		if page.Records, err = b.merge(ctx, &merge{limit: req.Limit}, lanes); err != nil {
+		if page.Records, err = b.merge(ctx, &merge{limit: req.Limit, looksAhead: true}, lanes); err != nil {
 			return nil, err
 		}
 		for i, l := range lanes {

@@ -25,7 +25,7 @@ type Record struct {
 	SizeBytes int
 	// Truncated means that a part of the record was left out because of Source.MaxValueBytes.
 	Truncated bool
-	// DecodedKey and DecodedValue are nil unless Source.Decode is set and the key or the value names a schema.
+	// DecodedKey and DecodedValue are nil unless the key or the value was decoded with a schema or a Format.
 	DecodedKey, DecodedValue *registry.Decoded
 }
 

@@ -2,7 +2,7 @@ package browse
 
 import (
 	"context"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -33,8 +33,11 @@ type SearchRequest struct {
 
 // Progress describes how far a search has come.
 type Progress struct {
-	// Scanned and Total count offsets, which include the records that compaction has removed.
+	// Scanned and Total count offsets, which include the records that compaction has removed. In a topic without
+	// compaction, both exclude the markers and aborted records that the search has passed.
 	Scanned, Total int64
+	// Examined counts the records to which the filter was applied.
+	Examined int64
 	// Skipped counts the scanned offsets whose records were lost before a recovery, or deleted during the search.
 	Skipped int64
 	// Bytes is the stored size of the batches that were read.
@@ -53,11 +56,11 @@ type Search struct {
 	req     SearchRequest
 	scope   *scope
 	lanes   []*lane
-	total   int64
 	matches int
 	release func()
 
-	scanned, skipped, bytes atomic.Int64
+	mu       sync.Mutex
+	progress Progress // guarded by mu; without Matches
 }
 
 // Search prepares a search. The caller must call Close.
@@ -82,7 +85,7 @@ func (b *Browser) Search(ctx context.Context, req SearchRequest) (*Search, error
 	}
 	lanes := s.lanes(offsets, bounds, req.Backward)
 	return &Search{
-		Unconfirmed: s.unconfirmed(bounds), req: req, scope: s, lanes: lanes, total: remaining(lanes),
+		Unconfirmed: s.unconfirmed(bounds), req: req, scope: s, lanes: lanes, progress: Progress{Total: remaining(lanes)},
 		release: release,
 	}, nil
 }
@@ -106,7 +109,11 @@ func (s *Search) Close() { s.release() }
 
 // Progress returns the current progress.
 func (s *Search) Progress() Progress {
-	return Progress{Scanned: s.scanned.Load(), Total: s.total, Skipped: s.skipped.Load(), Bytes: s.bytes.Load(), Matches: s.matches}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := s.progress
+	p.Matches = s.matches
+	return p
 }
 
 // Run scans until it reaches the limit or the end. It calls onMatches and onProgress from the calling goroutine, and
@@ -188,19 +195,34 @@ func (s *Search) scan(ctx context.Context, found chan<- []Record) error {
 }
 
 func (s *Search) onRead(ctx context.Context, bytes int) error {
-	s.bytes.Add(int64(bytes))
+	s.mu.Lock()
+	s.progress.Bytes += int64(bytes)
+	s.mu.Unlock()
 	return s.scope.reader.Throttle(ctx, bytes)
+}
+
+// count adds a step to the progress.
+func (s *Search) count(offsets, skipped, examined int64) {
+	hidden := offsets - skipped - examined
+	if _, compacted := s.scope.reader.Topic().CompactionConfig(); compacted {
+		hidden = 0 // a read does not tell the gaps of transactions from those of compaction
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.progress.Scanned += offsets - hidden
+	s.progress.Total -= hidden
+	s.progress.Skipped += skipped
+	s.progress.Examined += examined
 }
 
 // advance takes one step in a lane.
 func (s *Search) advance(ctx context.Context, l *lane, st step, found chan<- []Record) error {
-	before, skipped := l.remaining(), l.skipped()
+	before, skipped, examined := l.remaining(), l.skipped(), l.examined
 	records, err := l.next(ctx, st)
 	if err != nil {
 		return err
 	}
-	s.scanned.Add(before - l.remaining())
-	s.skipped.Add(l.skipped() - skipped)
+	s.count(before-l.remaining(), l.skipped()-skipped, l.examined-examined)
 	if len(records) > 0 {
 		select {
 		case found <- records:

@@ -49,6 +49,16 @@ func FuzzSearch(f *testing.F) {
 			last := reports[len(reports)-1]
 			require.Equal(t, last.Total, last.Scanned)
 			require.Len(t, found, last.Matches)
+			stored := 0
+			for _, records := range f.stored {
+				stored += len(records)
+			}
+			require.EqualValues(t, stored, last.Examined)
+
+			req.Limit = len(found) + 1 // steps drop matches, and examine their records again
+			_, reports, err = f.search(t.Context(), req)
+			require.NoError(t, err)
+			require.EqualValues(t, stored, reports[len(reports)-1].Examined)
 
 			if req.Limit = len(found); req.Limit > 0 { // a low limit makes the steps end early
 				found, _, err = f.search(t.Context(), req)

@@ -49,6 +49,8 @@ func TestPagesAndSearchesSkipAbortedRecords(t *testing.T) {
 			var found []Record
 			require.NoError(t, search.Run(t.Context(), func(r []Record) error { found = append(found, r...); return nil }, func(Progress) error { return nil }))
 			require.Equal(t, want, offsetsIn(found))
+			p := search.Progress()
+			require.Equal(t, []int64{3, 3, 3}, []int64{p.Examined, p.Scanned, p.Total})
 
 			slices.Reverse(want)
 			require.Equal(t, want, f.pageOffsets(all, true))

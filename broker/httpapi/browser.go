@@ -74,3 +74,19 @@ func isLoopback(addr string) bool {
 	a, err := netip.ParseAddrPort(addr)
 	return err == nil && a.Addr().IsLoopback()
 }
+
+// isForwarded reports whether a reverse proxy has marked the request.
+func isForwarded(r *http.Request) bool {
+	return slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"},
+		func(name string) bool { return r.Header.Get(name) != "" })
+}
+
+// isInsecureOrigin reports whether a request comes from a page for which no browser stores a Secure cookie.
+func isInsecureOrigin(r *http.Request) bool {
+	u, err := url.Parse(r.Header.Get("Origin"))
+	if err != nil || u.Scheme != "http" {
+		return false
+	}
+	name := hostName(u.Host)
+	return !net.ParseIP(name).IsLoopback() && !strings.HasSuffix("."+name, ".localhost")
+}

@@ -86,7 +86,8 @@ type GroupPartition struct {
 	MemberID        string   `json:"member_id,omitzero" doc:"The member that owns the partition."`
 	CommittedOffset *Offset  `json:"committed_offset,omitzero" doc:"The next offset that the group will read. It is absent if the group has committed none."`
 	LogStartOffset  Offset   `json:"log_start_offset" doc:"The first retained offset."`
-	HighWatermark   *Offset  `json:"high_watermark,omitzero" doc:"The offset after the last record. It is absent while the partition has no leader."`
+	HighWatermark   *Offset  `json:"high_watermark,omitzero" doc:"The offset at which the lag ends: after the last committed or non-transactional record, and after any later markers and aborted records that the group has passed. It is absent while the partition has no leader."`
+	LogEndOffset    *Offset  `json:"log_end_offset,omitzero" doc:"The offset of the next record or transaction marker, which Kafka calls the high watermark. It is absent if no leader responded."`
 	Lag             *int64   `json:"lag,omitzero" doc:"The number of unread records. It is absent while the partition has no leader."`
 	LagSeconds      *float64 `json:"lag_seconds,omitzero" doc:"The age of the oldest unread record, or 0 if there is none. It is absent if the age is unknown."`
 }
@@ -194,8 +195,8 @@ func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
 	for _, p := range g.Partitions {
 		out.Partitions = append(out.Partitions, GroupPartition{
 			Trend: newTrend(p.Trend), Topic: p.Topic, Partition: p.Partition, MemberID: p.MemberID,
-			CommittedOffset: unlessNegative(Offset(p.Committed)), LogStartOffset: Offset(p.LogStart), HighWatermark: unlessNegative(Offset(p.HighWatermark)),
-			Lag: unlessNegative(p.Lag), LagSeconds: p.LagSeconds,
+			CommittedOffset: unlessNegative(Offset(p.Committed)), LogStartOffset: Offset(p.LogStart), HighWatermark: unlessNegative(Offset(p.LagEnd())),
+			LogEndOffset: (*Offset)(p.LogEnd), Lag: unlessNegative(p.Lag), LagSeconds: p.LagSeconds,
 		})
 	}
 	for _, r := range g.Rebalances {

@@ -101,11 +101,11 @@ func TestGroupIsDescribed(t *testing.T) {
 		require.Equal(t, []GroupPartition{
 			{
 				Trend: Trend{Outlook: "unknown"}, Topic: "t", MemberID: "m1",
-				CommittedOffset: new(Offset(1)), HighWatermark: new(Offset(3)), Lag: new(int64(2)), LagSeconds: g.LagSeconds,
+				CommittedOffset: new(Offset(1)), HighWatermark: new(Offset(3)), LogEndOffset: new(Offset(3)), Lag: new(int64(2)), LagSeconds: g.LagSeconds,
 			},
 			{
 				Trend: Trend{Outlook: "caught_up"}, Topic: "t", Partition: 1, MemberID: "m1",
-				CommittedOffset: new(Offset(2)), HighWatermark: new(Offset(2)), Lag: new(int64(0)), LagSeconds: new(0.0),
+				CommittedOffset: new(Offset(2)), HighWatermark: new(Offset(2)), LogEndOffset: new(Offset(2)), Lag: new(int64(0)), LagSeconds: new(0.0),
 			},
 		}, g.Partitions)
 		require.Equal(t, "Member app joined.", g.Rebalances[0].Cause)
@@ -262,4 +262,19 @@ func TestOffsetsAreReset(t *testing.T) {
 	require.Equal(t, 1, plan(`"to":"end"`).Members)
 	require.Contains(t, f.do(http.MethodPut, path+"/offsets/t", `{"offsets":[{"partition":0,"offset":"3"}]}`).body, "GROUP_NOT_EMPTY")
 	require.Contains(t, f.do(http.MethodDelete, path, "").body, "GROUP_NOT_EMPTY")
+}
+
+func TestGroupIsNeverBeyondItsEnd(t *testing.T) {
+	f := newGroupFixture(t)
+	topic, _ := f.Meta.View().Topic("t")
+	f.Script(t, topic.PartitionIDs[0], "1 c1 1 1 a1 2")
+	_, path := f.groupOn(0)
+	for committed, want := range map[Offset]Offset{1: 4, 5: 5, 8: 8} {
+		r := f.do(http.MethodPut, path+"/offsets/t", fmt.Sprintf(`{"offsets":[{"partition":0,"offset":%d}]}`, committed))
+		require.Less(t, r.status, http.StatusMultipleChoices, r.body)
+		p := call[Group](f, http.MethodGet, path, "").Partitions[0]
+		require.Equal(t, want, *p.HighWatermark)
+		require.EqualValues(t, want-committed, *p.Lag)
+		require.Equal(t, new(Offset(9)), p.LogEndOffset)
+	}
 }

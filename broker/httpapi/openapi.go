@@ -30,7 +30,6 @@ func newAPI() huma.API {
 				Description: "The HTTP API of a StreamHouse node. Any node serves any request. Offsets are strings, because they can " +
 					"exceed the precision of a JavaScript number. Times are milliseconds since the Unix epoch.",
 			},
-			Servers:  []*huma.Server{{URL: basePath}},
 			Security: []map[string][]string{{}, {"token": {}}},
 			Components: &huma.Components{SecuritySchemes: map[string]*huma.SecurityScheme{
 				"token": {Type: "http", Scheme: "bearer", Description: "A StreamHouse token or an OIDC token."},

@@ -11,6 +11,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
 	"github.com/streamhouse/streamhouse/broker/httpapi/internal/recordjson"
+	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
 // The two media types in use for JSON Lines.
@@ -61,6 +62,8 @@ func (w *WrittenRecords) appendJSON(b []byte) []byte {
 }
 
 type produceInput struct {
+	EncodingParams
+
 	Topic string `path:"topic" example:"orders" doc:"The topic's name."`
 	Acks  string `query:"acks" enum:"quorum,durable" default:"quorum" doc:"Whether to respond once a quorum has the records on disk, or once they are also in the object store."`
 
@@ -98,6 +101,16 @@ func (s *Server) produce(ctx context.Context, in *produceInput) (*WrittenRecords
 	req, err := decode(body, time.Now().UnixMilli())
 	if err != nil {
 		return nil, err
+	}
+	if in.EncodingParams != (EncodingParams{}) {
+		if _, err := s.broker.FindTopic(ctx, access.Write, in.Topic); err != nil { // before the cost of encoding
+			return nil, err
+		}
+		reserved, err := s.encodeRecords(ctx, in.EncodingParams, req.Records)
+		defer s.backend.Requests.Release(reserved)
+		if err != nil {
+			return nil, err
+		}
 	}
 	stored, err := s.writeRecords(ctx, in, broker.Write{Topic: in.Topic, Records: req.Records, Partitions: req.Partitions, Durable: in.Acks == "durable"})
 	if err != nil {

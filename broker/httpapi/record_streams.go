@@ -22,9 +22,10 @@ type RecordsEvent struct {
 
 // SearchProgress describes how far a search has come.
 type SearchProgress struct {
-	ScannedRecords        int64   `json:"scanned_records" doc:"How many offsets have been scanned, including those of records that compaction has removed."`
+	ScannedRecords        int64   `json:"scanned_records" doc:"How many offsets have been scanned, including those of records that compaction has removed. Transaction markers and hidden aborted records count only in a compacted topic."`
 	ScannedBytes          int64   `json:"scanned_bytes" doc:"How many stored bytes have been read. They count against the caller's consume quota."`
-	TotalRecords          int64   `json:"total_records" doc:"How many offsets the search covers."`
+	TotalRecords          int64   `json:"total_records" doc:"How many offsets the search covers. It decreases as the search passes offsets that scanned_records does not count."`
+	ExaminedRecords       int64   `json:"examined_records" doc:"How many records have been compared with the filter."`
 	Matches               int     `json:"matches" doc:"How many records have been sent."`
 	Skipped               int64   `json:"skipped,omitzero" doc:"How many of the scanned offsets could not be searched, because their records were deleted first, or lost before a recovery of the cluster."`
 	UnavailablePartitions []int32 `json:"unavailable_partitions,omitzero" doc:"The partitions whose leaders did not respond. Their newest records may not be scanned."`
@@ -42,7 +43,8 @@ type FilterParams struct {
 	Key       string `query:"key" doc:"The exact key. With decode, it may also be the JSON of a key, or the content of a key that decodes to a string."`
 	KeyBase64 string `query:"key_base64" doc:"The exact key as base64, instead of key."`
 	Header    string `query:"header" doc:"The name of a header that the record must have, optionally followed by = and its exact value."`
-	Text      string `query:"text" doc:"A substring of the key, the value or a header, or of their JSON with decode. ASCII case is ignored."`
+	Text      string `query:"text" doc:"A substring of the key, the value or a header, or of their JSON with decode. ASCII case, JSON escapes and the whitespace between JSON tokens are ignored. Binary data also matches in hexadecimal, as in ca fe."`
+	Field     string `query:"field" doc:"A condition on a JSON or decoded value: a path such as items.0.price, optionally followed by =, !=, <, <=, > or >= and a value."`
 }
 
 func (p FilterParams) filter() (f browse.Filter, err error) {
@@ -64,7 +66,10 @@ func (p FilterParams) filter() (f browse.Filter, err error) {
 		f.HeaderValue = []byte(value)
 	}
 	f.HeaderKey, f.Text = name, p.Text
-	return f, nil
+	if p.Field != "" {
+		f.Field, err = browse.ParseField(p.Field)
+	}
+	return f, err
 }
 
 type tailInput struct {
@@ -136,7 +141,7 @@ func (s *Server) searchRecords(ctx context.Context, in *searchInput, events *eve
 	progressOf := func(p browse.Progress) SearchProgress {
 		return SearchProgress{
 			ScannedRecords: p.Scanned, ScannedBytes: p.Bytes, TotalRecords: p.Total, Matches: p.Matches, Skipped: p.Skipped,
-			UnavailablePartitions: search.Unconfirmed,
+			ExaminedRecords: p.Examined, UnavailablePartitions: search.Unconfirmed,
 		}
 	}
 	err = search.Run(ctx,

@@ -25,13 +25,13 @@ type Record struct {
 	SizeBytes   int      `json:"size_bytes" doc:"The size of the key, the value and the headers before truncation."`
 	Truncated   bool     `json:"truncated,omitzero" doc:"Whether max_value_bytes has shortened the key, the value, their JSON or the headers."`
 
-	KeyDecoded   *DecodedField `json:"key_decoded,omitzero" doc:"The decoded key. It is present only with decode, and if the key names a schema."`
-	ValueDecoded *DecodedField `json:"value_decoded,omitzero" doc:"The decoded value. It is present only with decode, and if the value names a schema."`
+	KeyDecoded   *DecodedField `json:"key_decoded,omitzero" doc:"The decoded key. It is present with key_format, or with decode if the key names a schema."`
+	ValueDecoded *DecodedField `json:"value_decoded,omitzero" doc:"The decoded value. It is present with value_format, or with decode if the value names a schema."`
 }
 
-// DecodedField is a key or a value that names a schema. It has either JSON or an error.
+// DecodedField is a key or a value that names a schema, or for which the request names a format. It has either JSON or an error.
 type DecodedField struct {
-	SchemaID int32  `json:"schema_id,omitzero" example:"1" doc:"The schema's ID. It is absent if the record names the schema by an unknown GUID, or in a malformed header."`
+	SchemaID int32  `json:"schema_id,omitzero" example:"1" doc:"The schema's ID. It is absent with a format, and if the record names the schema by an unknown GUID, or in a malformed header."`
 	Type     string `json:"type,omitzero" enum:"AVRO,PROTOBUF,JSON" doc:"The schema's language. It is absent if the schema does not exist, or the caller may not read it."`
 	Subject  string `json:"subject,omitzero" example:"orders-value" doc:"A subject that has the schema and that the caller may read. The topic's own subject is preferred."`
 	Version  int32  `json:"version,omitzero" example:"1" doc:"The version of that subject."`
@@ -61,10 +61,13 @@ type SourceParams struct {
 	MaxValueBytes int    `query:"max_value_bytes" minimum:"0" doc:"Truncates each key, value and header to this size, and keeps 100 headers of a record. 0 means no limit."`
 	Isolation     string `query:"isolation" enum:"read_committed,read_uncommitted" default:"read_committed" doc:"read_committed omits aborted records, and stops before the oldest open transaction. read_uncommitted returns those records too."`
 	Decode        bool   `query:"decode" doc:"Adds key_decoded and value_decoded to the records that name a schema of the registry."`
+	KeyFormat     string `query:"key_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Like value_format, but for the keys."`
+	ValueFormat   string `query:"value_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Decodes each value into value_decoded as a big-endian number or as text, instead of with a schema. Filters also match the result."`
 }
 
 func (p SourceParams) source(partition Optional[int32]) browse.Source {
 	src := browse.Source{Topic: p.Topic, Partition: browse.AllPartitions, MaxValueBytes: p.MaxValueBytes, Decode: p.Decode}
+	src.KeyFormat, src.ValueFormat = browse.Format(p.KeyFormat), browse.Format(p.ValueFormat)
 	if p.Isolation == "read_uncommitted" {
 		src.Isolation = broker.ReadUncommitted
 	}
@@ -95,6 +98,19 @@ type listRecordsInput struct {
 	WaitMs int64  `query:"wait_ms" minimum:"0" maximum:"25000" doc:"How long a forward read waits for a record at the end of the log."`
 }
 
+// RecordCursor is the position at which a read continues.
+type RecordCursor struct {
+	Cursor string `json:"cursor" minLength:"1" doc:"The next_cursor of the previous page."`
+}
+
+type continueRecordsInput struct {
+	SourceParams
+
+	Limit  int   `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"The highest number of records to return."`
+	WaitMs int64 `query:"wait_ms" minimum:"0" maximum:"25000" doc:"How long a forward read waits for a record at the end of the log."`
+	Body   RecordCursor
+}
+
 type getRecordInput struct {
 	SourceParams
 
@@ -109,6 +125,11 @@ func (s *Server) registerRecords() {
 		Description: "Without a partition, up to 2,000 partitions are merged by time. Across pages, the records of a partition appear " +
 			"exactly once and in order.",
 	}, s.listRecords)
+	handle(s, route{
+		ID: "ContinueRecords", Method: http.MethodPost, Path: "/topics/{topic}/records/next", Tag: "Records", ReturnsRecords: true,
+		Summary: "Read the next page of records", Description: "This route takes the cursor in the body, because the cursor of many " +
+			"partitions can exceed a proxy's limit for URLs. It changes nothing, and is safe to retry.",
+	}, s.continueRecords)
 	handle(s, route{
 		ID: "GetRecord", Method: http.MethodGet, Path: "/topics/{topic}/partitions/{partition}/records/{offset}", Tag: "Records", ReturnsRecords: true,
 		Summary: "Read one record", Description: "If there is no record at that offset, the status is 404 and the reason is OFFSET_OUT_OF_RANGE. " +
@@ -127,6 +148,10 @@ func (s *Server) listRecords(ctx context.Context, in *listRecordsInput) (*Record
 	return &RecordPage{
 		Records: recordsOf(page.Records), NextCursor: page.Cursor, More: page.More, Skipped: page.Skipped, UnavailablePartitions: page.Unconfirmed,
 	}, nil
+}
+
+func (s *Server) continueRecords(ctx context.Context, in *continueRecordsInput) (*RecordPage, error) {
+	return s.listRecords(ctx, &listRecordsInput{SourceParams: in.SourceParams, Cursor: in.Body.Cursor, Limit: in.Limit, WaitMs: in.WaitMs})
 }
 
 func (s *Server) getRecord(ctx context.Context, in *getRecordInput) (*Record, error) {

@@ -130,3 +130,43 @@ func TestDecodedOutputCountsTowardThePageSize(t *testing.T) {
 	require.True(t, page.More)
 	require.Contains(t, call[Record](f, http.MethodGet, "/topics/t/partitions/0/records/4?decode=true", "").ValueDecoded.Error, "exceed the limit")
 }
+
+func TestRecordsAreEncodedOnRequest(t *testing.T) {
+	f := newSubjectsFixture(t)
+	id := f.addVersion("payments", NewSchema{Schema: paymentV1}).SchemaID
+	f.addVersion("names", NewSchema{Type: "PROTOBUF", Schema: `syntax = "proto3"; message A {} message B { string name = 1; }`})
+	const body = `{"records":[{"partition":0,"key":"{\"name\":\"ada\"}","value":"{\"id\":9007199254740993}"},{"partition":0}]}`
+	for query, want := range map[string]string{
+		"?key_subject=payments":                   "records[0].key",
+		"?value_version=1":                        "value_subject",
+		"?value_subject=payments&value_message=B": "value_message",
+	} {
+		require.Contains(t, f.do(http.MethodPost, recordsPath+query, body).requireError(http.StatusBadRequest, "INVALID_FIELD").Message, want)
+	}
+	require.Equal(t, http.StatusNotFound, f.do(http.MethodPost, recordsPath+"?value_subject=payments&value_version=2", body).status)
+	call[WrittenRecords](f, http.MethodPost, recordsPath+"?value_subject=payments&key_subject=names&key_message=B", body)
+
+	records := call[RecordPage](f, http.MethodGet, recordsPath+"?decode=true", "").Records
+	require.Len(t, records, 2)
+	require.Equal(t, schema.Frame(id, avroLong(1<<53+1)), records[0].ValueBase64)
+	require.JSONEq(t, `{"name":"ada"}`, records[0].KeyDecoded.JSON)
+	require.Zero(t, records[1].SizeBytes, "a tombstone stays null")
+	require.Contains(t, f.do(http.MethodGet, "/topics/t/search?decode=true&field=id=9007199254740993", "").body, `"matches":1,"reason"`)
+
+	f.enforce("alice", access.ACL{User: "alice", Operation: access.Write, Type: access.Topics, Name: "t"})
+	f.do(http.MethodPost, recordsPath+"?value_subject=payments", body).requireError(http.StatusForbidden, "PERMISSION_DENIED")
+}
+
+func TestFormatsApplyToPagesAndFilters(t *testing.T) {
+	f := newSubjectsFixture(t)
+	f.writeBinary(map[string]any{"key": "odd"}, map[string]any{"key_base64": []byte{0, 0, 1, 1}, "value_base64": []byte("{\"to\":\"K\xf6ln\"}")})
+	const formats = "?key_format=int&value_format=latin1"
+	page := call[RecordPage](f, http.MethodGet, recordsPath+formats+"&limit=1", "")
+	require.Contains(t, page.Records[0].KeyDecoded.Error, "has 3 bytes")
+	require.Nil(t, page.Records[0].ValueDecoded)
+	page = call[RecordPage](f, http.MethodPost, recordsPath+"/next"+formats, f.marshal(RecordCursor{page.NextCursor}))
+	require.Equal(t, &DecodedField{JSON: "257"}, page.Records[0].KeyDecoded)
+	for _, filter := range []string{"&key=257", "&text=k%C3%B6ln", "&field=to=K%C3%B6ln"} {
+		require.Contains(t, f.do(http.MethodGet, "/topics/t/search"+formats+filter, "").body, `"matches":1,"reason"`, filter)
+	}
+}

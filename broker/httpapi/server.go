@@ -42,6 +42,8 @@ type Config struct {
 	WaitingFor func() string
 	// Hosts lists the names, other than localhost, under which clients reach a node that needs no credentials.
 	Hosts []string
+	// PathPrefix is the path below which clients reach the node, or empty. The caller removes it from requests.
+	PathPrefix string
 	// MaxRequestBytes limits the body of a produce request. The default is 16 MiB.
 	MaxRequestBytes int
 	// Logger, Registerer and TracerProvider may be nil.
@@ -97,6 +99,7 @@ func New(cfg Config) *Server {
 		sessions: sessionTable{valid: cfg.Auth.StillValid, all: make(map[sessionKey]*session)},
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
+	s.api.OpenAPI().Servers = []*huma.Server{{URL: cfg.PathPrefix + basePath}}
 	s.registerSession()
 	s.registerUsers()
 	s.registerAccess()

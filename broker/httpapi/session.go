@@ -24,6 +24,8 @@ type Session struct {
 	GRPCAddr      string   `json:"grpc_addr" example:"127.0.0.1:50051" doc:"The node's address for gRPC clients. It is empty while the node is starting or a login is required."`
 	KafkaAddr     string   `json:"kafka_addr,omitzero" example:"127.0.0.1:9092" doc:"The node's address for Kafka clients, if it has one."`
 	Actions       []string `json:"actions" enum:"describe_cluster,alter_cluster,create_topic,describe_access,alter_access" doc:"What the caller may do in the cluster. Access means users, tokens, ACLs, quotas and the security mode."`
+
+	ProxyIdentity bool `json:"proxy_identity,omitzero" doc:"Whether the user comes from the client certificate of a reverse proxy, so that all of its visitors act as this user."`
 }
 
 // Login holds either a token, or a user and a password.
@@ -56,6 +58,7 @@ func (s *Server) getSession(ctx context.Context, _ *noInput) (*Session, error) {
 	out := &Session{
 		NodeID: s.cfg.NodeID, Version: s.cfg.Version, SecurityMode: string(s.auth.Mode()), User: p.User, Admin: p.Admin,
 		SignedIn: x.session != nil, LoginRequired: s.auth.MustAuthenticate(x.caller), PasswordLogin: x.acceptsPassword(),
+		ProxyIdentity: err == nil && x.caller == x.peer && p.User != access.Anonymous && isForwarded(x.r),
 	}
 	if s.started.Load() && !out.LoginRequired {
 		out.GRPCAddr, out.KafkaAddr = s.backend.GRPCAddr, s.backend.KafkaAddr
@@ -82,6 +85,8 @@ func (s *Server) createSession(ctx context.Context, in *struct{ Body Login }) (*
 	var credentials auth.Credentials
 	var err error
 	switch {
+	case x.peer.Encrypted() && isInsecureOrigin(x.r):
+		err = reason.New(reason.PermissionDenied, "this page was loaded over plain HTTP, so the browser would discard the session cookie; open it with https://, or enable TLS on the proxy")
 	case login.Token != "" && login.User == "" && login.Password == "":
 		credentials, err = s.auth.CheckToken(ctx, login.Token)
 	case login.Token != "" || login.User == "" || login.Password == "":
@@ -127,7 +132,7 @@ func (x *exchange) sessionID() string {
 
 func (x *exchange) setCookie(id string, maxAge int) {
 	http.SetCookie(x.w, &http.Cookie{
-		Name: x.cookieName(), Value: id, Path: Root, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Name: x.cookieName(), Value: id, Path: x.s.cfg.PathPrefix + Root, MaxAge: maxAge, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 		Secure: x.peer.Encrypted() || strings.HasPrefix(x.r.Header.Get("Origin"), "https:"), // a proxy may terminate TLS
 	})
 }

@@ -31,7 +31,7 @@ type TopicSummary struct {
 // Topic describes a topic.
 type Topic struct {
 	TopicSummary
-	Records           *int64       `json:"records,omitzero" doc:"The sum over all partitions of the high watermark minus the log start offset. After a compaction, the topic has fewer records than this. It is absent if a shard did not report."`
+	Records           *int64       `json:"records,omitzero" doc:"The sum over all partitions of log_end_offset minus log_start_offset. It includes transaction markers, aborted records and the gaps of compaction, so the topic may have fewer records. It is absent if a shard did not report."`
 	CompactionHeld    bool         `json:"compaction_held" doc:"Whether the topic had the compact policy before the cluster could compact, and waits for enable_compaction."`
 	MaxRecordBytes    int          `json:"max_record_bytes" doc:"The size limit of a record: the lower of the config max.message.bytes and the node's --max-record-bytes."`
 	Storage           TopicStorage `json:"storage" doc:"Where the topic's bytes are."`
