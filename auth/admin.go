@@ -140,12 +140,41 @@ func (m Admin) SetMode(ctx context.Context, mode access.Mode) error {
 	})
 }
 
-// ChangeACLs atomically removes and adds ACLs. It returns how many of the ACLs in remove existed.
+// ChangeACLs atomically removes and adds ACLs. It returns how many of the ACLs in remove existed. It rejects a new
+// topic ACL that no topic can match, because a mistyped deny ACL would protect nothing.
 func (m Admin) ChangeACLs(ctx context.Context, remove, add []access.ACL) (removed int, err error) {
+	return m.changeACLs(ctx, remove, add, func(a access.ACL) error {
+		if a.Type == access.Topics {
+			return a.CheckPlainName()
+		}
+		return m.CheckACLName(a)
+	})
+}
+
+// AddKafkaACLs atomically adds ACLs. It accepts every name that Kafka accepts, so that the ACLs of a Kafka cluster can be
+// copied unchanged.
+func (m Admin) AddKafkaACLs(ctx context.Context, add []access.ACL) error {
+	_, err := m.changeACLs(ctx, nil, add, m.CheckACLName)
+	return err
+}
+
+// CheckACLName returns an error if the cluster may contain nodes that reject the name of a normalized ACL in Apply.
+func (m Admin) CheckACLName(a access.ACL) error {
+	if level := m.a.cfg.Metadata.View().FeatureLevel(); level < fsm.FeatureLevelSafeguards && a.CheckPlainName() != nil {
+		return reason.Invalid("name", "a name such as %.64q requires feature level %d, but the cluster is at level %d; upgrade all nodes and finish the upgrade",
+			a.Name, fsm.FeatureLevelSafeguards, level)
+	}
+	return nil
+}
+
+func (m Admin) changeACLs(ctx context.Context, remove, add []access.ACL, checkAdded func(access.ACL) error) (removed int, err error) {
 	err = m.change(ctx, func(s *access.State, c *metav1.ChangeAccess) (err error) {
 		all := slices.Concat(remove, add)
 		for i := range all {
-			if all[i], err = all[i].Normalize(); err != nil {
+			if all[i], err = all[i].Normalize(); err == nil && i >= len(remove) {
+				err = checkAdded(all[i])
+			}
+			if err != nil {
 				return err
 			}
 		}

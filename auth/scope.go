@@ -44,7 +44,8 @@ func (s Scope) AllowsAll(op access.Operation, t access.ResourceType) bool {
 	denies := func(a access.ACL) bool {
 		return a.Deny && a.Type == t && (a.User == s.user || a.User == access.Wildcard)
 	}
-	return s.Allows(op, access.Resource{Type: t, Name: access.Wildcard}) && !slices.ContainsFunc(s.state.ACLs(), denies)
+	// Only a wildcard matches the empty name.
+	return s.Allows(op, access.Resource{Type: t}) && !slices.ContainsFunc(s.state.ACLs(), denies)
 }
 
 // Allows reports whether the caller may perform op on r.

@@ -58,17 +58,17 @@ func (c *requestContext) describeACLs(ctx context.Context, r *kmsg.DescribeACLsR
 // Unlike Kafka, it rejects principals that are not of the form User:NAME, including the distinguished name of a
 // certificate.
 func (c *requestContext) createACLs(ctx context.Context, r *kmsg.CreateACLsRequest) (kmsg.Response, error) {
+	_, err := c.aclState(ctx, access.Alter)
 	var add []access.ACL
 	parseErrs := make([]error, len(r.Creations))
 	for i := range r.Creations {
 		a, err := aclFromKafka(&r.Creations[i])
-		if parseErrs[i] = err; err == nil {
+		if parseErrs[i] = cmp.Or(err, c.auth.Admin().CheckACLName(a)); parseErrs[i] == nil {
 			add = append(add, a)
 		}
 	}
-	_, err := c.aclState(ctx, access.Alter)
 	if err == nil {
-		_, err = c.auth.Admin().ChangeACLs(ctx, nil, add)
+		err = c.auth.Admin().AddKafkaACLs(ctx, add)
 	}
 	res := kmsg.NewPtrCreateACLsResponse()
 	res.Results = make([]kmsg.CreateACLsResponseResult, len(r.Creations))
@@ -131,8 +131,11 @@ func matchesACLName(f *kmsg.DeleteACLsRequestFilter, a *kmsg.DeleteACLsResponseR
 	if f.ResourcePatternType != kmsg.ACLResourcePatternTypeMatch {
 		return nameMatches && (f.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || f.ResourcePatternType == a.ResourcePatternType)
 	}
-	return nameMatches || a.ResourceName == access.Wildcard || // MATCH selects every ACL that applies to the resource
-		a.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed && strings.HasPrefix(*f.ResourceName, a.ResourceName)
+	// MATCH selects every ACL that applies to the resource.
+	if a.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
+		return nameMatches || strings.HasPrefix(*f.ResourceName, a.ResourceName)
+	}
+	return nameMatches || a.ResourceName == access.Wildcard
 }
 
 func aclToKafka(a access.ACL) kmsg.DeleteACLsResponseResultMatchingACL {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -38,7 +39,7 @@ read, write, delete and alter permissions each imply describe.`,
 type aclFlags struct {
 	users, operations, topics, groups, transactionalIDs, subjects []string
 	host                                                          string
-	cluster, deny                                                 bool
+	cluster, deny, literal                                        bool
 }
 
 func (f *aclFlags) add(cmd *cobra.Command) *cobra.Command {
@@ -52,11 +53,12 @@ func (f *aclFlags) add(cmd *cobra.Command) *cobra.Command {
 	flags.BoolVar(&f.cluster, "cluster", false, "apply to the cluster itself: nodes, metrics, users and their permissions")
 	flags.StringVar(&f.host, "host", "*", "IP `address` of the client")
 	flags.BoolVar(&f.deny, "deny", false, "deny instead of allow")
+	flags.BoolVar(&f.literal, "literal", false, "treat surrounding spaces and a trailing * as part of each name")
 	return cmd
 }
 
 func (f *aclFlags) acls() (all []client.ACL, err error) {
-	resources := slices.Concat(patterns("topic", f.topics), patterns("group", f.groups), patterns("transactional-id", f.transactionalIDs), patterns("subject", f.subjects))
+	resources := slices.Concat(f.patterns("topic", f.topics), f.patterns("group", f.groups), f.patterns("transactional-id", f.transactionalIDs), f.patterns("subject", f.subjects))
 	if f.cluster {
 		resources = append(resources, client.ACL{ResourceType: "cluster"})
 	}
@@ -74,10 +76,22 @@ func (f *aclFlags) acls() (all []client.ACL, err error) {
 	return all, nil
 }
 
-func patterns(resourceType string, names []string) (out []client.ACL) {
+// aclName returns the resource name of an ACL. It quotes a name that could be mistaken for a pattern or for several
+// values.
+func aclName(acl client.ACL) string {
+	quoted := strconv.Quote(acl.Name)
+	if acl.Name == "*" && !acl.Prefix || quoted == `"`+acl.Name+`"` && !strings.ContainsAny(acl.Name, "* ") {
+		return acl.Name
+	}
+	return quoted
+}
+
+func (f *aclFlags) patterns(resourceType string, names []string) (out []client.ACL) {
 	for _, name := range names {
 		acl := client.ACL{ResourceType: resourceType, Name: strings.TrimSpace(name)}
-		if acl.Name != "*" {
+		if f.literal {
+			acl.Name = name
+		} else if acl.Name != "*" {
 			acl.Name, acl.Prefix = strings.CutSuffix(acl.Name, "*")
 		}
 		out = append(out, acl)
@@ -188,7 +202,7 @@ func (a *app) writeACLs(format output.Format, acls []client.ACL) error {
 			permission = "deny"
 		}
 		if resource != "cluster" {
-			resource += ":" + acl.Name
+			resource += ":" + aclName(acl)
 		}
 		if acl.Prefix {
 			resource += "*"

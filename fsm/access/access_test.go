@@ -101,8 +101,8 @@ func TestRejectedChanges(t *testing.T) {
 		"iterations":                   func(c *metav1.ChangeAccess) { c.SetScram[0].Iterations = 1 << 20 },
 		"mechanism":                    func(c *metav1.ChangeAccess) { c.SetScram[0].Mechanism = ScramSHA512 },
 		"does not exist":               func(c *metav1.ChangeAccess) { c.AddTokens[0].User = "bob" },
-		"a prefix must not contain *":  func(c *metav1.ChangeAccess) { c.AddAcls[0].Name, c.AddAcls[0].Prefix = "t*", true },
-		`"t*" does not match`:          func(c *metav1.ChangeAccess) { c.AddAcls[0].Name = "t*" },
+		"got 0 bytes":                  func(c *metav1.ChangeAccess) { c.AddAcls[0].Name, c.AddAcls[0].Prefix = "", true },
+		"not valid UTF-8":              func(c *metav1.ChangeAccess) { c.AddAcls[0].Name = "\xff" },
 		"NaN":                          func(c *metav1.ChangeAccess) { c.SetQuotas[0].PerSecond = math.NaN() },
 		"mode":                         func(c *metav1.ChangeAccess) { c.Mode = "on" },
 	} {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -59,10 +58,7 @@ const (
 	// clusterName is the name of the cluster as a resource, as in Kafka.
 	clusterName = "kafka-cluster"
 
-	maxACLs          = 50_000
-	maxResourceBytes = 249
-	// maxSubjectBytes leaves room for a subject and its context.
-	maxSubjectBytes = 512
+	maxACLs = 50_000
 )
 
 // ACL allows or denies an operation on a resource for a user.
@@ -76,11 +72,14 @@ type ACL struct {
 	Deny      bool
 }
 
-// String returns a human-readable description of the ACL.
+// String returns a human-readable description of the ACL. A name that is not plain is quoted and truncated.
 func (a ACL) String() string {
 	verb, name := "allow", a.Name
 	if a.Deny {
 		verb = "deny"
+	}
+	if a.CheckPlainName() != nil {
+		name = fmt.Sprintf("%+.1024q", name)
 	}
 	if a.Prefix {
 		name += Wildcard
@@ -116,14 +115,8 @@ func (a ACL) validate() error {
 		return reason.Invalid("host", "%.64q is malformed", a.Host)
 	case a.Type == Clusters && (a.Name != clusterName || a.Prefix):
 		return reason.Invalid("name", "the name of the cluster resource must be %s", clusterName)
-	case a.Prefix && strings.Contains(a.Name, Wildcard):
-		return reason.Invalid("name", "invalid prefix %.64q: a prefix must not contain %s", a.Name, Wildcard)
-	case a.Type == Subjects && !isName(a.Name, maxSubjectBytes, "._-/:") && a.Name != Wildcard:
-		return reason.Invalid("name", "%.64q does not match [a-zA-Z0-9._/:-]{1,%d}", a.Name, maxSubjectBytes)
-	case a.Type != Subjects && !isName(a.Name, maxResourceBytes, "._-") && a.Name != Wildcard:
-		return reason.Invalid("name", "%.64q does not match [a-zA-Z0-9._-]{1,%d}", a.Name, maxResourceBytes)
 	}
-	return cmp.Or(oneOf("resource_type", a.Type, resourceTypes), oneOf("operation", a.Operation, operations))
+	return cmp.Or(validateName(a.Name), oneOf("resource_type", a.Type, resourceTypes), oneOf("operation", a.Operation, operations))
 }
 
 // ACLMessage is implemented by the protobuf messages that describe an ACL.
@@ -202,5 +195,5 @@ func (s *State) changeACLs(c *metav1.ChangeAccess) error {
 		return reason.Invalid("acls", "the cluster would have %d ACLs; the limit is %d", len(all), maxACLs)
 	}
 	s.acls = &aclSet{sorted: all}
-	return nil
+	return checkTotalNameBytes(all)
 }

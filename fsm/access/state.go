@@ -75,8 +75,11 @@ func oneOf[T ~string](field string, value T, known []T) error {
 	return reason.Invalid(field, "got %.64q; must be one of %s", value, known)
 }
 
-// snapshotACLs is the maximum number of ACLs per snapshot item. It keeps an item below the item size limit.
-const snapshotACLs = 4000
+// These limits on the ACLs of a snapshot item, and on their resource names, keep the item below the item size limit.
+const (
+	snapshotACLs      = 4000
+	snapshotNameBytes = snapshotACLs * maxSubjectBytes
+)
 
 // Changes returns the changes that rebuild this state when they are applied to the result of New. It returns none for a
 // cluster that does not use access control, so that older releases can still read that cluster's snapshots.
@@ -86,8 +89,12 @@ func (s *State) Changes() []*metav1.ChangeAccess {
 		put := &metav1.PutUser{Name: u.Name, Admin: &u.Admin, Disabled: &u.Disabled, CreatedMs: u.CreatedMs}
 		all = append(all, &metav1.ChangeAccess{PutUsers: []*metav1.PutUser{put}, SetScram: u.Scram, AddTokens: u.Tokens})
 	}
-	for acls := range slices.Chunk(s.ACLs(), snapshotACLs) {
-		all = append(all, &metav1.ChangeAccess{AddAcls: ACLsToProto(acls)})
+	for acls := s.ACLs(); len(acls) > 0; {
+		n := 0
+		for size := 0; n < min(len(acls), snapshotACLs) && size < snapshotNameBytes; n++ {
+			size += len(acls[n].Name)
+		}
+		all, acls = append(all, &metav1.ChangeAccess{AddAcls: ACLsToProto(acls[:n])}), acls[n:]
 	}
 	for _, q := range s.Quotas() {
 		all = append(all, &metav1.ChangeAccess{SetQuotas: []*metav1.Quota{q.Proto()}})
