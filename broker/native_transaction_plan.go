@@ -72,6 +72,9 @@ func (b *Broker) planTransaction(ctx context.Context, p *plannedTransaction, t *
 	if len(t.Writes) > txn.MaxParticipants {
 		return txn.ErrTooManyParticipants
 	}
+	if limit := txn.MaxParticipants / txn.Weight(p.ID); len(t.Writes) > limit { // every batch is logged with the id
+		return reason.New(reason.RequestTooLarge, "the transaction has %d writes; the limit is %d for a transactional id of %d bytes", len(t.Writes), limit, len(p.ID))
+	}
 	if t.Abort {
 		b.planAbort(ctx, p, t.Writes)
 		return nil

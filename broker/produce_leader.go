@@ -59,6 +59,9 @@ func (b *Broker) beginPlanned(ctx context.Context, writes []PartitionWrite) (wai
 				continue
 			}
 			r, size := byShard[p.shard], len(p.batch.Data)
+			if ref := p.batch.Transaction; ref != nil {
+				size += len(ref.ID)
+			}
 			if r == nil || r.bytes+size > shard.MaxEntryBytes { // Raft replicates large entries more slowly
 				r = &appendRequest{b: b, shard: p.shard}
 				byShard[p.shard], order = r, append(order, r)
