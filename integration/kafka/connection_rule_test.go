@@ -3,6 +3,8 @@ package kafka_test
 import (
 	"io"
 	"net"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -105,4 +107,47 @@ func TestTransactionSettings(t *testing.T) {
 	s.must(s.init())
 	s.begin()
 	requireSuccess(t, older, s.endRequest(true))
+}
+
+// Like KafkaJS, this client keeps one connection to each node, looks up the coordinator before every request, and cannot
+// continue after a disconnect. The leadership visits every node and returns to the first.
+func TestClientThatNeverReconnectsSurvivesLeaderTransfers(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: map[string]string{"shards": "1"}})
+	addrs := c.ListenKafka()
+	c.Start()
+	c.WaitInSync(syncTimeout)
+	conns := make(map[string]net.Conn)
+	for _, addr := range addrs {
+		conns[addr] = handshake(t, addr)
+	}
+	s := newSession(t, addrs[0], "steady", oldestVersions)
+	send := func(req kmsg.Request) (res kmsg.Response) {
+		s.await(kmsg.NameForKey(req.Key()), func() bool {
+			var err error
+			res, err = roundTrip(conns[s.coordinator()], req)
+			require.NoError(t, err)
+			return firstCode(res) == 0
+		})
+		return res
+	}
+	s.await("feature level 13", func() bool { // only then is a long id accepted
+		long := *s
+		long.name = strings.Repeat("x", 1<<15-1)
+		return !slices.ContainsFunc(addrs, func(addr string) bool {
+			return codeName(firstCode(request(t, addr, long.initRequest(-1, -1)))) == "INVALID_REQUEST"
+		})
+	})
+	producer := send(s.initRequest(-1, -1)).(*kmsg.InitProducerIDResponse)
+	s.producerID, s.epoch = producer.ProducerID, producer.ProducerEpoch
+	for offset := range int64(len(addrs) + 1) {
+		send(s.addGroupRequest())
+		send(s.commitOffsetRequest(offset))
+		new(cluster{Cluster: c}).transferShard(t)
+		if offset%2 == 0 {
+			send(s.commitOffsetRequest(offset))
+		}
+		send(s.endRequest(true))
+	}
+	require.EqualValues(t, len(addrs), s.stableOffset())
 }
