@@ -40,7 +40,7 @@ func (s *Server) versions(version, code int16) *kmsg.ApiVersionsResponse {
 	table := s.apisFor(transactions)
 	for _, key := range slices.Sorted(maps.Keys(table)) {
 		k := kmsg.NewApiVersionsResponseApiKey()
-		k.ApiKey, k.MinVersion, k.MaxVersion = key.Int16(), table[key].advertisedMin, table[key].max
+		k.ApiKey, k.MinVersion, k.MaxVersion = key.Int16(), table[key].advertisedMin, table[key].max-table[key].unlisted
 		res.ApiKeys = append(res.ApiKeys, k)
 	}
 	// Java clients 3.3 to 3.7 fail on a supported feature whose minimum level is 0. By sending v4, a client signals

@@ -18,3 +18,12 @@ func TestZeroMinLevelFeatureRequiresV4(t *testing.T) {
 	}
 	require.Contains(t, request(4).SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: groupFeature, MaxVersion: 1})
 }
+
+func TestDescribeGroupsV6ReportsAMissingGroup(t *testing.T) {
+	f, _ := newGroupFixture(t)
+	for version, code := range map[int16]int16{5: 0, 6: codeGroupNotFound} {
+		res := roundTrip(t, f.dial(t), &kmsg.DescribeGroupsRequest{Version: version, Groups: []string{"g"}}, &kmsg.DescribeGroupsResponse{})
+		require.Equal(t, code, res.Groups[0].ErrorCode)
+		require.Equal(t, deadState, res.Groups[0].State)
+	}
+}

@@ -15,6 +15,8 @@ type api struct {
 	// advertisedMin is the oldest version that ApiVersions lists. It can be lower than min, but requests below min are
 	// still rejected.
 	advertisedMin int16
+	// unlisted is the number of versions up to max that ApiVersions omits; see withUnlisted.
+	unlisted int16
 }
 
 // newAPI returns the table entry for a handler of request type R.
@@ -24,6 +26,17 @@ func newAPI[R kmsg.Request](minVersion, maxVersion int16, handle func(*requestCo
 	}}
 }
 
+// withUnlisted returns an entry that also serves the versions up to maxVersion, without advertising them.
+//
+// Some clients infer a Kafka release from a single advertised version, or are configured with a release, and then send
+// the versions of that release. DescribeLogDirs v5 implies Kafka 4.3, so every request is served up to its version in
+// that release. Advertising those versions would change the behavior of the clients that negotiate. For example, their
+// writes to a recreated topic would fail with UNKNOWN_TOPIC_ID.
+func (a api) withUnlisted(maxVersion int16) api {
+	a.unlisted, a.max = maxVersion-a.max, maxVersion
+	return a
+}
+
 // apisWithoutTransactions returns the table of a cluster that is below fsm.FeatureLevelTransactions.
 func apisWithoutTransactions() map[kmsg.Key]api {
 	table := apis()
@@ -31,7 +44,7 @@ func apisWithoutTransactions() map[kmsg.Key]api {
 		delete(table, key)
 	}
 	produce := table[kmsg.Produce]
-	produce.max = produceV2Version - 1
+	produce.max, produce.unlisted = produceV2Version-1, 0
 	table[kmsg.Produce] = produce
 	return table
 }
@@ -57,18 +70,18 @@ func (s *Server) apisFor(transactions bool) map[kmsg.Key]api {
 func apis() map[kmsg.Key]api {
 	return map[kmsg.Key]api{
 		// librdkafka before 2.8 compresses only if v0 is advertised, although it never sends v0.
-		kmsg.Produce:         {min: 3, max: 12, advertisedMin: 0},
-		kmsg.Fetch:           newAPI(4, 16, (*requestContext).fetch),
-		kmsg.ListOffsets:     newAPI(0, 9, (*requestContext).listOffsets),
+		kmsg.Produce:         api{min: 3, max: 12, advertisedMin: 0}.withUnlisted(13),
+		kmsg.Fetch:           newAPI(4, 16, (*requestContext).fetch).withUnlisted(18),
+		kmsg.ListOffsets:     newAPI(0, 9, (*requestContext).listOffsets).withUnlisted(11),
 		kmsg.Metadata:        newAPI(0, 13, (*requestContext).metadata),
-		kmsg.OffsetCommit:    newAPI(1, 9, (*requestContext).offsetCommit),
-		kmsg.OffsetFetch:     newAPI(1, 9, (*requestContext).offsetFetch),
+		kmsg.OffsetCommit:    newAPI(1, 9, (*requestContext).offsetCommit).withUnlisted(10),
+		kmsg.OffsetFetch:     newAPI(1, 9, (*requestContext).offsetFetch).withUnlisted(10),
 		kmsg.FindCoordinator: newAPI(0, 6, (*requestContext).findCoordinator),
 		kmsg.JoinGroup:       newAPI(0, 9, (*requestContext).joinGroup),
 		kmsg.Heartbeat:       newAPI(0, 4, (*requestContext).heartbeat),
 		kmsg.LeaveGroup:      newAPI(0, 5, (*requestContext).leaveGroup),
 		kmsg.SyncGroup:       newAPI(0, 5, (*requestContext).syncGroup),
-		kmsg.DescribeGroups:  newAPI(0, 5, (*requestContext).describeGroups),
+		kmsg.DescribeGroups:  newAPI(0, 5, (*requestContext).describeGroups).withUnlisted(6),
 		kmsg.ListGroups:      newAPI(0, 5, (*requestContext).listGroups),
 		kmsg.ApiVersions:     newAPI(0, 4, (*requestContext).apiVersions),
 		kmsg.SASLHandshake:   newAPI(0, 1, (*requestContext).saslHandshake),
@@ -82,7 +95,7 @@ func apis() map[kmsg.Key]api {
 		kmsg.AddPartitionsToTxn:           newAPI(0, 3, (*requestContext).addPartitionsToTxn),
 		kmsg.AddOffsetsToTxn:              newAPI(0, 4, (*requestContext).addOffsetsToTxn),
 		kmsg.EndTxn:                       newAPI(0, 5, (*requestContext).endTxn),
-		kmsg.WriteTxnMarkers:              newAPI(1, 1, (*requestContext).writeTxnMarkers),
+		kmsg.WriteTxnMarkers:              newAPI(1, 1, (*requestContext).writeTxnMarkers).withUnlisted(2),
 		kmsg.TxnOffsetCommit:              newAPI(0, 5, (*requestContext).txnOffsetCommit),
 		kmsg.DescribeACLs:                 newAPI(1, 3, (*requestContext).describeACLs),
 		kmsg.CreateACLs:                   newAPI(1, 3, (*requestContext).createACLs),

@@ -49,20 +49,28 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 		return nil, badFrame("failed to decode request %s, version %d: %s", r.key.Name(), r.version, err)
 	}
 	if produce, ok := req.(*kmsg.ProduceRequest); ok {
-		ctx, cancel := context.WithTimeout(ctx, rc.produceStartTimeout(produce))
-		defer cancel()
 		rc.unresolved = &c.unresolved
-		return &pendingRequest{request: *r, respond: rc.produce(ctx, produce)}, nil
+		if r.version >= produceByIDVersion {
+			return &pendingRequest{request: *r, respond: rc.produceByID(ctx, produce)}, nil
+		}
+		return &pendingRequest{request: *r, respond: rc.startProduce(ctx, produce)}, nil
 	}
 	if r.key != kmsg.Fetch && r.key != kmsg.JoinGroup && r.key != kmsg.SyncGroup { // these wait for records or other members, with their own timeouts
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, routing.DefaultDeadline)
 		defer cancel()
 	}
-	res, err := rc.route(ctx, a, req)
+	res, err := rc.routeByName(ctx, a, req)
 	if err != nil {
 		return nil, err
 	}
 	res.SetVersion(r.version)
 	return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return res, nil }, onWritten: rc.onWritten}, nil
+}
+
+// startProduce calls produce with the timeout for starting the writes.
+func (c *requestContext) startProduce(ctx context.Context, r *kmsg.ProduceRequest) func(context.Context) (kmsg.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.produceStartTimeout(r))
+	defer cancel()
+	return c.produce(ctx, r)
 }

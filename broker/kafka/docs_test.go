@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The Kafka reference page lists every request with its supported versions.
+// The Kafka reference page lists every request with its advertised versions.
 func TestDocumentation(t *testing.T) {
 	table := apis()
 	keys := slices.Sorted(maps.Keys(table))
@@ -26,8 +26,8 @@ func TestDocumentation(t *testing.T) {
 	var rows []string
 	for i, key := range keys {
 		cell := fmt.Sprintf("%s | %d", kafkaNames.Replace(key.Name()), table[key].min)
-		if table[key].max != table[key].min {
-			cell += fmt.Sprintf("–%d", table[key].max)
+		if offered := table[key].max - table[key].unlisted; offered != table[key].min {
+			cell += fmt.Sprintf("–%d", offered)
 		}
 		if half := (len(keys) + 1) / 2; i < half {
 			rows = append(rows, "| "+cell+" |")

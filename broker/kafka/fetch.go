@@ -17,7 +17,7 @@ const maxFetchWait = time.Minute
 // readCommitted is the isolation level of a consumer that reads only committed records.
 const readCommitted = 1
 
-// fetch handles Fetch v4-v16. It returns records from many partitions, and waits if fewer than MinBytes are available.
+// fetch handles Fetch v4-v18. It returns records from many partitions, and waits if fewer than MinBytes are available.
 // It implements sessions (KIP-227), leader epochs (KIP-320), fetching from followers (KIP-392), topic ids (KIP-516) and
 // leader hints (KIP-951). With read_committed, it stops at the last stable offset and lists the aborted transactions,
 // whose records the client drops.

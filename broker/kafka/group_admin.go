@@ -21,7 +21,10 @@ const (
 	consumerProtocol = "consumer"
 )
 
-// describeGroups handles DescribeGroups v0-v5 (KIP-345, KIP-430).
+// deadState is the state of a group that does not exist.
+const deadState = "Dead"
+
+// describeGroups handles DescribeGroups v0-v6 (KIP-345, KIP-430, KIP-1043).
 //
 // Kafka reports a group that uses the consumer protocol as Dead. This handler describes it as a classic group instead,
 // so that tools that predate KIP-848 can see its members.
@@ -31,6 +34,10 @@ func (c *requestContext) describeGroups(ctx context.Context, r *kmsg.DescribeGro
 		out := kmsg.NewDescribeGroupsResponseGroup()
 		out.Group = name
 		err := c.describeGroup(ctx, &out)
+		if r.Version >= 6 && out.State == deadState {
+			err = group.ErrNoGroup
+		}
+		out.ErrorMessage = c.message(ctx, err)
 		if out.ErrorCode = groupCode(err); err == nil && r.IncludeAuthorizedOperations {
 			out.AuthorizedOperations = c.authorizedOperations(ctx, access.Group(name))
 		}
@@ -55,7 +62,7 @@ func (c *requestContext) describeGroup(ctx context.Context, out *kmsg.DescribeGr
 	found, err := g.State(ctx)
 	switch {
 	case errors.Is(err, group.ErrNoGroup):
-		out.State = "Dead"
+		out.State = deadState
 	case err != nil:
 		return err
 	case len(found.Members) > 0:

@@ -16,14 +16,15 @@ const (
 	maxTimestamp           = -3
 	earliestLocalTimestamp = -4
 	latestTieredTimestamp  = -5
+	pendingUploadTimestamp = -6
 )
 
 // lookupParallelism is how many partitions of a request are looked up concurrently.
 const lookupParallelism = 32
 
-// listOffsets handles ListOffsets v0-v9. It returns the first offset at or after a timestamp, or -1 for both offset and
+// listOffsets handles ListOffsets v0-v11. It returns the first offset at or after a timestamp, or -1 for both offset and
 // timestamp if there is no such record. It implements the current leader epoch (KIP-320) and the special timestamps of
-// KIP-734, KIP-405 and KIP-1005. With read_committed, the partition ends at its last stable offset.
+// KIP-734, KIP-405, KIP-1005 and KIP-1023. With read_committed, the partition ends at its last stable offset.
 //
 // Deviations from Apache Kafka:
 //   - Every node responds with the leader's offsets, so the replica id has no effect.
@@ -31,6 +32,7 @@ const lookupParallelism = 32
 //   - The leader epoch of an offset is -1, and record batches have epoch 0 or -1. Clients compare positions by epoch
 //     first. If the current epoch were returned, a client that committed the offset would treat all later records as
 //     older, and would never commit their offsets.
+//   - The timeout of v10 is ignored. Kafka applies it only to a remote storage tier.
 //   - Version 0 returns a single offset: the exact one, or the end of the log if no record matches.
 func (c *requestContext) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrListOffsetsResponse()
@@ -71,7 +73,7 @@ func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.Li
 		}
 	}
 	found, err := c.broker.ListOffsets(ctx, topic, []int32{p.Partition}, position.With(isolation))
-	if out.ErrorCode = readCode(err); err != nil || p.Timestamp == latestTieredTimestamp {
+	if out.ErrorCode = readCode(err); err != nil || p.Timestamp == latestTieredTimestamp || p.Timestamp == pendingUploadTimestamp {
 		return out
 	}
 	if p.MaxNumOffsets > 0 {
@@ -87,7 +89,7 @@ func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.Li
 // object store is not exposed as a storage tier, so all records appear to be local.
 func positionForTimestamp(timestamp int64) (broker.Position, bool) {
 	switch timestamp {
-	case latestTimestamp, latestTieredTimestamp:
+	case latestTimestamp, latestTieredTimestamp, pendingUploadTimestamp:
 		return broker.Latest, true
 	case earliestTimestamp, earliestLocalTimestamp:
 		return broker.Earliest, true

@@ -11,7 +11,11 @@ func recordBytes(body []byte, version int16) int {
 	d.skip(6)
 	sum := 0
 	for range d.count() {
-		d.bytes(2)
+		if version >= produceByIDVersion {
+			d.skip(16)
+		} else {
+			d.bytes(2)
+		}
 		for range d.count() {
 			d.skip(4)
 			sum += d.bytes(4)

@@ -73,7 +73,7 @@ func (c *requestContext) transactionTopics(ctx context.Context, s *txn.State) (t
 	return topics
 }
 
-// writeTxnMarkers handles WriteTxnMarkers v1, with which kafka-transactions aborts a transaction (KIP-664).
+// writeTxnMarkers handles WriteTxnMarkers v1-v2, with which kafka-transactions aborts a transaction (KIP-664).
 //
 // Unlike Kafka, it rejects commit markers, and aborts the whole transaction through its coordinator.
 func (c *requestContext) writeTxnMarkers(ctx context.Context, r *kmsg.WriteTxnMarkersRequest) (kmsg.Response, error) {
