@@ -142,6 +142,9 @@ func (p *readPass) applyIsolation(ctx context.Context, r *PartitionRead) error {
 	live := r.replica.Aborted(partition.ID, r.Offset, r.Records.End)
 	r.raiseEnds(live.Bounds)
 	if r.Records = r.Records.Before(r.LastStable); r.Bytes() == 0 {
+		if r.Offset < r.LastStable {
+			r.Records = markerBefore(r.LastStable)
+		}
 		return nil
 	}
 	var err error
@@ -154,6 +157,15 @@ func (p *readPass) applyIsolation(ctx context.Context, r *PartitionRead) error {
 		return nil //nolint:nilerr // the client fetches again
 	}
 	return err
+}
+
+// markerBefore returns a marker that moves a client to the given offset. It stands in for the batches before an open
+// transaction if compaction has removed them, because a Kafka client advances only by the batches that it receives.
+// Clients skip a commit marker, and this one has no producer.
+func markerBefore(offset int64) record.SharedBatches {
+	marker := record.NewMarker(-1, -1, true, -1)
+	marker.SetBaseOffset(offset - 1)
+	return record.Share(marker)
 }
 
 // resolve checks a read, and fills in its outcome except for the records and the error.

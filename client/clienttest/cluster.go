@@ -200,6 +200,7 @@ func (c *Cluster) Compact(name string, p int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	records := c.topics[name].partitions[p].records
+	c.topics[name].info.Partitions[p].UploadedEndOffset = int64(len(records))
 	seen := make(map[string]bool)
 	for i, r := range slices.Backward(records) {
 		if r.GetKey() == nil {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
@@ -73,7 +74,7 @@ func (n *Node) GetTopic(_ context.Context, r *streamhousev1.GetTopicRequest) (*s
 		return nil, err
 	}
 	return &streamhousev1.GetTopicResponse{
-		Topic: t.info, Nodes: n.c.addressesLocked(), MaxRecordBytes: t.maxRecordBytes(), MaxRequestBytes: maxRequestBytes,
+		Topic: proto.CloneOf(t.info), Nodes: n.c.addressesLocked(), MaxRecordBytes: t.maxRecordBytes(), MaxRequestBytes: maxRequestBytes,
 	}, nil
 }
 

@@ -29,7 +29,8 @@ func (a *app) consumeCommand() *cobra.Command {
 		Short: "Consume records from a topic",
 		Long: `Consume records from all partitions of a topic, or from one partition.
 
-Without --follow, the command stops at the end offsets that it found when it started.
+Without --follow, the command stops at the end offsets that it found when it started. In a
+compacted topic it reads further if necessary, so that the output has every live key.
 With -o value (the default), it prints only the value of each record, one per line.
 Without --uncommitted, it omits aborted records, and a partition ends before its oldest
 open transaction.

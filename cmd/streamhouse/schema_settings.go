@@ -35,9 +35,9 @@ func constantName(input string) string { return strings.ToUpper(strings.ReplaceA
 
 func (a *app) schemaConfig() *cobra.Command {
 	var (
-		c                   connection
-		level, alias, group string
-		normalize, reset    bool
+		c                           connection
+		level, policy, alias, group string
+		normalize, validate, reset  bool
 	)
 	cmd := &cobra.Command{
 		Use:   "config [SCOPE]",
@@ -55,6 +55,9 @@ flags describe. With -o value, the command prints only the compatibility level.
 		if cmd.Flags().Changed("compatibility") && level == "" {
 			return usagef("--compatibility: must not be empty")
 		}
+		if cmd.Flags().Changed("compatibility-policy") && policy == "" {
+			return usagef("--compatibility-policy: must not be empty")
+		}
 		update := make(map[string]any)
 		set := func(flag, field string, value any) {
 			if cmd.Flags().Changed(flag) {
@@ -62,6 +65,8 @@ flags describe. With -o value, the command prints only the compatibility level.
 			}
 		}
 		set("compatibility", "compatibilityLevel", constantName(level))
+		set("compatibility-policy", "compatibilityPolicy", constantName(policy))
+		set("validate-new-schemas", "validateNewSchemas", validate)
 		set("normalize", "normalize", normalize)
 		set("alias", "alias", alias)
 		set("compatibility-group", "compatibilityGroup", group)
@@ -82,6 +87,8 @@ flags describe. With -o value, the command prints only the compatibility level.
 	})
 	f := cmd.Flags()
 	f.StringVar(&level, "compatibility", "", "set the `level`: none, backward, forward or full; the last three also with -transitive")
+	f.StringVar(&policy, "compatibility-policy", "", "set the `policy` for JSON Schema: strict, or lenient to allow adding and removing optional properties")
+	f.BoolVar(&validate, "validate-new-schemas", false, "reject invalid names and defaults in Avro, as is the default; --validate-new-schemas=false accepts them")
 	f.BoolVar(&normalize, "normalize", false, "normalize all schemas that are registered or looked up; --normalize=false turns this off")
 	f.StringVar(&alias, "alias", "", "redirect the requests for this subject to another `subject`; an empty value removes the alias")
 	f.StringVar(&group, "compatibility-group", "", "compare only the versions that have the same value for this metadata `property`")

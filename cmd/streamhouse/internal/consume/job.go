@@ -3,6 +3,7 @@ package consume
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/streamhouse/streamhouse/client"
@@ -42,9 +43,19 @@ func Run(ctx context.Context, cl *client.Client, j *Job, sink *lines.Sink, logf 
 	}
 	setupCtx, cancel := context.WithTimeout(ctx, j.Timeout)
 	defer cancel()
-	parts, err := j.partitions(setupCtx, r.admin)
+	t, err := r.admin.DescribeTopic(setupCtx, j.Topic)
 	if err != nil {
 		return err
+	}
+	parts, err := j.partitionsOf(t)
+	if err != nil {
+		return err
+	}
+	if strings.Contains(t.Config["cleanup.policy"], "compact") {
+		r.rounds = make(map[int32]*round, len(parts))
+		for _, p := range parts {
+			r.rounds[p] = new(round)
+		}
 	}
 	if j.Group != "" && j.Partition == nil {
 		err = r.readAsMember(ctx, parts)
@@ -63,6 +74,10 @@ func (j *Job) partitions(ctx context.Context, admin *client.Admin) ([]int32, err
 	if err != nil {
 		return nil, err
 	}
+	return j.partitionsOf(t)
+}
+
+func (j *Job) partitionsOf(t client.Topic) ([]int32, error) {
 	var parts []int32
 	for _, p := range t.Partitions {
 		if j.Partition == nil || *j.Partition == p.Number {

@@ -39,6 +39,9 @@ func (r *session) readPartitions(ctx context.Context, parts []int32) error {
 	if r.job.Follow {
 		return r.follow(ctx, parts, starts)
 	}
+	for p, first := range r.rounds {
+		first.next = starts[p]
+	}
 	var unread []int32
 	for _, p := range parts {
 		if r.sink.Full() {

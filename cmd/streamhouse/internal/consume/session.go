@@ -48,6 +48,8 @@ type session struct {
 	consumer *client.Consumer
 	// ends holds the offset at which reading stops in each partition, or unknownEnd. It is nil with --follow.
 	ends map[int32]int64
+	// rounds holds the partitions of a compacted topic whose ends may still have to move.
+	rounds map[int32]*round
 	// pending holds the last processed but uncommitted record of each partition. committed holds each partition's
 	// committed offset, which is the next offset to read.
 	pending   map[client.TopicPartition]client.Record
@@ -102,7 +104,10 @@ func (r *session) run(ctx context.Context, cfg client.ConsumerConfig, seek, chec
 }
 
 func (r *session) loop(ctx context.Context, check func(context.Context) error) error {
-	for !r.sink.Full() && !r.atEnds() {
+	for !r.sink.Full() {
+		if done, err := r.finished(ctx); done || err != nil {
+			return err
+		}
 		records, err := r.next(ctx)
 		if err == nil {
 			err = r.deliver(ctx, r.beforeEnds(records))
@@ -142,6 +147,9 @@ func (r *session) beforeEnds(records []client.Record) []client.Record {
 	}
 	return slices.DeleteFunc(records, func(rec client.Record) bool {
 		end := r.ends[rec.Partition]
+		if current := r.rounds[rec.Partition]; current != nil {
+			current.observe(rec.Offset, end)
+		}
 		return end != unknownEnd && rec.Offset >= end
 	})
 }
