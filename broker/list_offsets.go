@@ -126,11 +126,15 @@ func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int
 	return offset, foundMs, err
 }
 
-// findVisibleTime scans the committed records from start for the first one whose timestamp is at least timestampMs. If
-// none is below end, the offset that it returns is at least end.
+// findVisibleTime searches the committed records from start for the first one whose timestamp is at least timestampMs.
+// If none is below end, the offset that it returns is at least end.
 func (b *Broker) findVisibleTime(ctx context.Context, ref partitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
 	for offset = start; offset < end; {
-		found, err := b.readVisible(ctx, ref, readQuery{offset: offset, maxBytes: scanBytes}, end)
+		if next := b.skipOlder(ctx, ref.partition, offset, timestampMs); next > offset {
+			offset = next
+			continue
+		}
+		found, err := b.readVisible(ctx, ref, readQuery{offset: offset, maxBytes: scanBytes}, offset+1)
 		if next, gap := endOfGap(err); gap {
 			offset = next
 			continue
@@ -155,6 +159,20 @@ func (b *Broker) findVisibleTime(ctx context.Context, ref partitionRef, timestam
 		}
 	}
 	return offset, -1, nil
+}
+
+// skipOlder returns an offset up to which the records from offset on are markers or older than timestampMs, judging by
+// the manifest and one index. A marker has the time at which its transaction ended, so in a backfill every segment has a
+// timestamp that is newer than all records.
+func (b *Broker) skipOlder(ctx context.Context, p *fsm.Partition, offset, timestampMs int64) int64 {
+	s, ok := p.FindSegment(offset)
+	if !ok {
+		return offset
+	}
+	if s.MaxDataTimestampMs() < timestampMs || s.SizeBytes == 0 || fsm.IsLost(s.Object) {
+		return s.EndOffset
+	}
+	return offset
 }
 
 // findStoredTime returns the first stored record whose timestamp is at least timestampMs, or the high watermark if there

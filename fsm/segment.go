@@ -22,6 +22,8 @@ type Segment struct {
 	IndexBytes     uint64
 	// FirstUploadMs and LastUploadMs are set only in a segment that a merge wrote. Use UploadTimes to read them.
 	FirstUploadMs, LastUploadMs int64
+	// MarkerLeadMs is how much lower MaxTimestampMs would be without markers, or 0 if that is unknown.
+	MarkerLeadMs int64
 	// Level is how often the segment's records have been merged with other segments.
 	Level uint32
 	// Transactions summarizes the transactions that the index lists.
@@ -30,6 +32,9 @@ type Segment struct {
 
 // Merged reports whether a merge, a purge or a compaction wrote the segment.
 func (s *Segment) Merged() bool { return s.LastUploadMs != 0 }
+
+// MaxDataTimestampMs returns an upper limit for the timestamps of the records that are not markers.
+func (s *Segment) MaxDataTimestampMs() int64 { return s.MaxTimestampMs - s.MarkerLeadMs }
 
 // UploadTimes returns when the oldest and the newest record of the segment were uploaded, in Unix milliseconds. Retention
 // and compaction use these times, because the timestamps of producers may be far in the past or future.
@@ -65,6 +70,7 @@ func (s *Segment) Ref(partitionID uint64) *metav1.SegmentRef {
 		Position:       s.Position,
 		SizeBytes:      s.SizeBytes,
 		MaxTimestampMs: s.MaxTimestampMs,
+		MarkerLeadMs:   s.MarkerLeadMs,
 		IndexPosition:  s.IndexPosition,
 		IndexBytes:     s.IndexBytes,
 		FirstUploadMs:  s.FirstUploadMs,
@@ -82,6 +88,7 @@ func newSegment(object string, e *metav1.SegmentEntry) Segment {
 		Position:       e.GetPosition(),
 		SizeBytes:      e.GetSizeBytes(),
 		MaxTimestampMs: e.GetMaxTimestampMs(),
+		MarkerLeadMs:   e.GetMarkerLeadMs(),
 		IndexPosition:  e.GetIndexPosition(),
 		IndexBytes:     e.GetIndexBytes(),
 		FirstUploadMs:  e.GetFirstUploadMs(),

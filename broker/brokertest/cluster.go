@@ -92,11 +92,14 @@ func (c *Cluster) UploadAs(t *testing.T, name string, id uint64, end int64) {
 	require.True(t, ok)
 	s := c.Shards[p.Shard]
 	l := &Log{}
-	maxMs := int64(0)
+	var maxMs, maxDataMs int64
 	for _, b := range s.Logs[id].Batches {
 		if b.BaseOffset() >= p.UploadedEnd && b.NextOffset() <= end {
 			l.Batches = append(l.Batches, b)
 			maxMs = max(maxMs, b.MaxTimestamp())
+			if !b.Control() {
+				maxDataMs = max(maxDataMs, b.MaxTimestamp())
+			}
 		}
 	}
 	c.History.mu.Lock()
@@ -106,7 +109,7 @@ func (c *Cluster) UploadAs(t *testing.T, name string, id uint64, end int64) {
 		Object: name, ObjectBytes: 1000, Shard: p.Shard, TimeMs: 2,
 		Segments: []*metav1.SegmentEntry{{
 			PartitionId: id, BaseOffset: p.UploadedEnd, EndOffset: end, SizeBytes: 500, MaxTimestampMs: maxMs, IndexPosition: 500, IndexBytes: 10,
-			Transactions: c.listTransactions(name, s.Logs[id], p.UploadedEnd, end),
+			Transactions: c.listTransactions(name, s.Logs[id], p.UploadedEnd, end), MarkerLeadMs: maxMs - maxDataMs,
 		}},
 	}}})
 	s.Set(func() {

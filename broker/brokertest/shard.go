@@ -483,6 +483,18 @@ func (h *History) Prepare(_ context.Context, reqs []prefetch.Request, _ int) []b
 	return slices.Repeat([]bool{!h.Hangs}, len(reqs))
 }
 
+// SkipOlder implements broker.History, with an index entry for each batch.
+func (h *History) SkipOlder(_ context.Context, _ uint64, s *fsm.Segment, offset, timestampMs int64) (int64, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, b := range h.Logs[s.Object].Batches {
+		if b.NextOffset() > offset && b.MaxTimestamp() >= timestampMs {
+			return max(offset, b.BaseOffset()), h.Errs[s.Object]
+		}
+	}
+	return s.EndOffset, h.Errs[s.Object]
+}
+
 // FindTime implements broker.History.
 func (h *History) FindTime(_ context.Context, _ uint64, s *fsm.Segment, timestampMs int64) (int64, int64, bool, error) {
 	h.mu.Lock()

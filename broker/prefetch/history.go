@@ -137,6 +137,14 @@ func (h *History) end(ctx context.Context, r *reader, req Request, got result) {
 	h.cache.Prefetch(ctx, h.planLocked(r, req, false))
 }
 
+// minSkipBytes is the distance below which a scan is faster than a jump, which discards what was fetched ahead.
+const minSkipBytes = 2 << 20
+
+// SkipOlder returns an offset up to which the records of a segment from offset on are older than timestampMs.
+func (h *History) SkipOlder(ctx context.Context, partitionID uint64, s *fsm.Segment, offset, timestampMs int64) (int64, error) {
+	return h.segments.SkipOlder(ctx, s.Ref(partitionID), offset, timestampMs, minSkipBytes)
+}
+
 // FindTime returns the first record of a segment whose timestamp is at least timestampMs.
 func (h *History) FindTime(ctx context.Context, partitionID uint64, s *fsm.Segment, timestampMs int64) (offset, foundMs int64, found bool, err error) {
 	return h.segments.FindTime(ctx, s.Ref(partitionID), timestampMs)

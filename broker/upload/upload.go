@@ -29,6 +29,7 @@ func NewObject(view *fsm.View, nodeID string, shard uint32) (name string, w *seg
 	id := ulid.Make()
 	return segment.Name(view.ClusterID(), shard, id), segment.NewWriter(segment.Source{
 		ClusterID: view.ClusterID(), NodeID: nodeID, Shard: shard, CreatedMs: int64(id.Time()), RecoveryID: view.RecoveryID(),
+		MarkerLeads: view.FeatureLevel() >= fsm.FeatureLevelSafeguards,
 	})
 }
 

@@ -173,6 +173,26 @@ func (r *Reader) findTime(ctx context.Context, ref *metav1.SegmentRef, timestamp
 	return 0, 0, false, nil
 }
 
+// SkipOlder returns the offset at which a scan from offset should continue to find a timestamp of at least timestampMs.
+// It reads only the index. It skips either the rest of the segment, or at least minBytes, or nothing.
+func (r *Reader) SkipOlder(ctx context.Context, ref *metav1.SegmentRef, offset, timestampMs, minBytes int64) (int64, error) {
+	x, err := r.index(ctx, ref)
+	if err != nil {
+		return offset, err
+	}
+	first := max(x.find(offset), 0)
+	for _, s := range x.spans[first:] {
+		switch {
+		case s.maxTimestampMs < timestampMs:
+		case s.position-x.spans[first].position < minBytes:
+			return offset, nil
+		default:
+			return max(offset, s.offset), nil
+		}
+	}
+	return max(offset, x.end), nil
+}
+
 // findTime searches the verified batches in data, which start at the given position of the object.
 func findTime(object string, position int64, data []byte, timestampMs int64) (offset, ts int64, found bool, err error) {
 	for at := 0; at < len(data); {

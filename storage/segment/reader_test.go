@@ -122,6 +122,28 @@ func TestReadWrapsRangeReaderError(t *testing.T) {
 	require.NotErrorIs(t, err, ErrCorrupt)
 }
 
+func TestMarkersDoNotHideTheAgeOfRecords(t *testing.T) {
+	for enabled, lead := range map[bool]int64{false: 0, true: 90_000 - 4069} {
+		src := source
+		src.MarkerLeads = enabled
+		w := NewWriter(src)
+		w.Begin(partition(1))
+		w.Append(batch(t, record.None, 70, 1024, 1000), 0)
+		w.Append(batch(t, record.None, 70, 1024, 4000), 70)
+		w.Append(record.NewMarker(1, 0, true, 90_000), 140)
+		w.Append(batch(t, record.None, 70, 1024, 3000), 141)
+		s := store(t, w)
+		require.Equal(t, lead, s.ref(0).GetEntry().GetMarkerLeadMs())
+		for _, c := range []struct{ from, timestampMs, minBytes, want int64 }{
+			{5, 1069, 0, 5}, {5, 4069, 1, 70}, {5, 4070, 1, 140}, {5, 4070, 1 << 20, 5}, {141, 4070, 1 << 20, 211},
+		} {
+			next, err := NewReader(s, 1<<20).SkipOlder(t.Context(), s.ref(0), c.from, c.timestampMs, c.minBytes)
+			require.NoError(t, err)
+			require.Equal(t, c.want, next, "%+v", c)
+		}
+	}
+}
+
 func TestFindTime(t *testing.T) {
 	w := NewWriter(source)
 	w.Begin(partition(1))

@@ -20,6 +20,8 @@ type Source struct {
 	CreatedMs         int64
 	// RecoveryID is the ULID of the cluster's latest recovery, or empty if there was none.
 	RecoveryID string
+	// MarkerLeads adds the lead of its markers to each entry. Every node must be able to keep that field in the manifest.
+	MarkerLeads bool
 }
 
 // Partition describes a partition in an object's footer.
@@ -70,6 +72,7 @@ type openSegment struct {
 	position       int64
 	crc            uint32
 	maxTimestampMs int64
+	maxDataMs      int64              // like maxTimestampMs, but without markers, and at least 0
 	head           [patchedBytes]byte // scratch buffer for add
 }
 
@@ -200,6 +203,9 @@ func (s *openSegment) add(b record.Batch, baseOffset, at int64) {
 	last := &spans[len(spans)-1]
 	last.maxTimestampMs = max(last.maxTimestampMs, b.MaxTimestamp())
 	s.maxTimestampMs = max(s.maxTimestampMs, b.MaxTimestamp())
+	if !b.Control() {
+		s.maxDataMs = max(s.maxDataMs, b.MaxTimestamp())
+	}
 	binary.BigEndian.PutUint64(s.head[:], uint64(baseOffset))
 	for _, crc := range []*uint32{&last.crc, &s.crc} {
 		*crc = crc32.Update(crc32.Update(*crc, castagnoli, s.head[:]), castagnoli, b[patchedBytes:])
@@ -229,6 +235,9 @@ func (w *Writer) Finish() (*Object, error) {
 		entry := s.entry(at, w.size+int64(len(tail))-at)
 		if entry.GetIndexBytes() > maxIndexBytes {
 			return nil, fmt.Errorf("index of partition id %d has %d bytes, which exceeds the limit of %d", s.partition.ID, entry.GetIndexBytes(), maxIndexBytes)
+		}
+		if w.source.MarkerLeads && s.maxTimestampMs > s.maxDataMs {
+			entry.MarkerLeadMs = s.maxTimestampMs - s.maxDataMs
 		}
 		footer.Version = max(footer.Version, s.index.version)
 		if t := s.partition.Transactions; t != nil {
