@@ -62,6 +62,7 @@ func (s *idStarter) timeStarts(node *kgo.Broker, n int) time.Duration {
 // BenchmarkIdleTransactionalIDs compares the start of an id on a shard that is full of abandoned ids with that on a new
 // one. It compares the total time of enough starts to include two rounds of evictions.
 func BenchmarkIdleTransactionalIDs(b *testing.B) {
+	b.Setenv("GOGC", "100") // the nodes inherit it, and the limit on memory applies to this default
 	full, empty := newIDStarter(b), newIDStarter(b)
 	count, pid := fullOrShort(*idleIDs, 500), full.cluster.Nodes[0].Process().PID()
 	before := residentMB(b, pid)
@@ -84,6 +85,6 @@ func BenchmarkIdleTransactionalIDs(b *testing.B) {
 		onFull += full.timeStarts(fullNode, 100)
 		onEmpty += empty.timeStarts(emptyNode, 100)
 	}
-	checkResult(b, fmt.Sprintf("start of a transactional id: after %d idle ids vs. on a new cluster", count), onFull.Seconds()/onEmpty.Seconds(), "x", atMost(2))
+	checkResult(b, fmt.Sprintf("start of a transactional id: after %d idle ids vs. on a new cluster", count), onFull.Seconds()/onEmpty.Seconds(), "", atMost(2))
 	checkResult(b, fmt.Sprintf("memory of %d idle transactional ids", count), grown, "MB", atMost(idleIDsLimitMB))
 }

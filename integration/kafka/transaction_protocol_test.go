@@ -88,9 +88,15 @@ func TestTransactionProtocol(t *testing.T) {
 		r.Group = "\xff"
 		_, code := s.send(s.coordinator, r)
 		require.Equal(t, "INVALID_GROUP_ID", code)
-		for _, s.name = range []string{"\xff", strings.Repeat("x", 32768)} {
-			require.Equal(t, "INVALID_REQUEST", s.init())
-			require.Equal(t, "INVALID_REQUEST", s.end(true))
-		}
+		s.name = "\xff"
+		require.Equal(t, "INVALID_REQUEST", s.init())
+		require.Equal(t, "INVALID_REQUEST", s.end(true))
+	})
+	t.Run("the longest id that the protocol can encode", func(t *testing.T) {
+		s := start(t, "longest", v1Versions)
+		s.name = strings.Repeat("x", 1<<15-1)
+		s.must(s.init())
+		s.must(s.addGroup())
+		s.must(s.end(true))
 	})
 }

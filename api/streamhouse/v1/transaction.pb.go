@@ -166,7 +166,7 @@ type isInitTransactionsRequest_Producer interface {
 }
 
 type InitTransactionsRequest_TransactionalId struct {
-	// Starts a new instance of a transactional ID of at most 1024 bytes, and fences all earlier instances.
+	// Starts a new instance of a transactional ID of at most 32767 bytes, and fences all earlier instances.
 	TransactionalId string `protobuf:"bytes,1,opt,name=transactional_id,json=transactionalId,proto3,oneof"`
 }
 
