@@ -12,7 +12,7 @@ import (
 
 const (
 	// ClusterFileName is the name of the object that identifies the cluster that owns a bucket.
-	ClusterFileName     = "cluster.json"
+	ClusterFileName     = object.ClusterFileName
 	clusterFileVersion  = 1
 	maxClusterFileBytes = 64 << 10
 )

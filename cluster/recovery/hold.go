@@ -20,11 +20,10 @@ func HoldUpgrade(ctx context.Context, b object.Bucket, clusterID string, hold bo
 }
 
 // UpgradeHeld reports whether the cluster's feature level is pinned.
-func UpgradeHeld(ctx context.Context, b object.Lister, clusterID string) (bool, error) {
-	held := false
-	err := object.Walk(ctx, b, holdName(clusterID), func(object.Attributes) error {
-		held = true
-		return nil
-	})
-	return held, err
+func UpgradeHeld(ctx context.Context, b object.Getter, clusterID string) (bool, error) {
+	_, err := object.RangeReader{Getter: b}.ReadRange(ctx, holdName(clusterID), 0, 1)
+	if errors.Is(err, object.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
 }

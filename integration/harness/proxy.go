@@ -228,6 +228,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.forwardTruncated(rec, r)
 	case f.Status != 0:
 		rec.Header().Set("Content-Type", "application/xml")
+		rec.Header().Set("X-Amz-Request-Id", "injected")
 		rec.WriteHeader(f.Status)
 		if r.Method != http.MethodHead {
 			_, _ = io.WriteString(rec, `<?xml version="1.0" encoding="UTF-8"?><Error><Code>`+errorCode(f.Status)+

@@ -3,10 +3,12 @@ package harness
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -19,6 +21,8 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"github.com/streamhouse/streamhouse/internal/certs/issue"
 )
 
 // storeStartTimeout only detects a server that hangs.
@@ -82,6 +86,33 @@ func StartSeaweedFS(tb testing.TB) Store {
 		return err
 	})
 	return s3Store(loopback(s3Port))
+}
+
+// StartMinIO starts MinIO with HTTPS.
+func StartMinIO(tb testing.TB) Store {
+	tb.Helper()
+	certDir, addr := tb.TempDir(), FreeAddr(tb)
+	path := func(name string) string { return filepath.Join(certDir, name) }
+	server := must(CA.Node("minio", []string{"127.0.0.1"}, issue.Year))
+	if err := errors.Join(CA.Write(path("ca")), server.Write(path("public")), os.Rename(path("public.key"), path("private.key"))); err != nil {
+		tb.Fatal(err)
+	}
+	Start(tb, Command{
+		Name: "MinIO", Path: ToolPath(tb, "minio"), LogPath: filepath.Join(logDir(tb), "minio.log"),
+		Args: []string{"server", "--quiet", "--address", addr, "--certs-dir", certDir, tb.TempDir()},
+		Env:  []string{"MINIO_ROOT_USER=" + accessKey, "MINIO_ROOT_PASSWORD=" + secretKey, "MINIO_BROWSER=off", "MINIO_UPDATE=off", "HOME=" + tb.TempDir()},
+	})
+	trust := func(o *s3.Options) {
+		o.HTTPClient = &http.Client{Transport: &http.Transport{TLSClientConfig: ClientTLS(), DisableKeepAlives: true}}
+	}
+	Eventually(tb, storeStartTimeout, "MinIO creates a bucket", func(ctx context.Context) error {
+		_, err := s3Client("https://"+addr).CreateBucket(ctx, &s3.CreateBucketInput{Bucket: aws.String(Bucket)}, trust)
+		return err
+	})
+	store := s3Store(addr)
+	store.params.Set("endpoint", "https://"+addr)
+	store.Env = append(store.Env, "AWS_CA_BUNDLE="+path("ca.crt"))
+	return store
 }
 
 // StartGCS starts fake-gcs-server, an emulator of Google Cloud Storage. Nodes use no credentials for an http://

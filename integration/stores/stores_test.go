@@ -3,6 +3,7 @@ package stores_test
 
 import (
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -14,6 +15,32 @@ import (
 )
 
 func TestS3PassesBucketAcceptanceSuite(t *testing.T) { runSuite(t, harness.StartS3(t)) }
+
+// The responses of a real server prove themselves, so no operation needs a second request. A gateway's do not.
+func TestS3BehindGateway(t *testing.T) {
+	g := harness.StartGateway(t)
+	g.CreateBucket(t, harness.Bucket)
+	ctx, proxy := t.Context(), harness.StartProxy(t, g.Addr())
+	harness.Store{Env: harness.S3Env()}.Setenv(t)
+	b, err := object.Open(ctx, harness.StoreURL(proxy.Addr(), harness.Bucket, "p"))
+	require.NoError(t, err)
+	require.NoError(t, b.Put(ctx, "o", strings.NewReader("contents"), 8))
+	_, err = b.Head(ctx, "o")
+	require.NoError(t, err)
+	require.NoError(t, b.Delete(ctx, "other"))
+	require.Len(t, proxy.Requests(), 3)
+
+	for _, fault := range harness.GatewayFaults() {
+		heal := proxy.Inject(fault)
+		_, getErr := object.RangeReader{Getter: b}.ReadRange(ctx, "o", 0, 100)
+		_, headErr := b.Head(ctx, "other")
+		_, _, listErr := b.List(ctx, "", "")
+		for op, err := range map[string]error{"get": getErr, "head": headErr, "list": listErr} {
+			require.ErrorIs(t, err, object.ErrUnavailable, "%s with %+v", op, fault)
+		}
+		heal()
+	}
+}
 
 func TestGCSPassesBucketAcceptanceSuite(t *testing.T) { runSuite(t, harness.StartGCS(t)) }
 

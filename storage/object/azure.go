@@ -2,7 +2,6 @@ package object
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"hash/crc64"
 	"io"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
-	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
@@ -26,6 +24,7 @@ var azureCRC = crc64.MakeTable(0x9A6C9329AC4BC9B5)
 type azureBucket struct {
 	client *container.Client
 	bucket string
+	tokens *azureTokens // nil with a key or a shared access signature
 }
 
 var _ Bucket = (*azureBucket)(nil)
@@ -33,12 +32,14 @@ var _ Bucket = (*azureBucket)(nil)
 // openAzure creates a client but does not connect. The SDK's retries are disabled, because WithRetry performs and
 // counts them.
 func openAzure(_ context.Context, l location, o options) (Bucket, error) {
-	client, err := newAzureClient(l, azcore.ClientOptions{Transport: newHTTPClient(o), Retry: policy.RetryOptions{MaxRetries: -1}})
+	b := &azureBucket{bucket: l.bucket}
+	client, err := b.newClient(l, o)
 	if err != nil {
 		return nil, err
 	}
 	warnIfPlaintext(o.log.With("logger", "objectstore"), client.URL())
-	return &azureBucket{client: client, bucket: l.bucket}, nil
+	b.client = client
+	return b, nil
 }
 
 // Put implements Bucket. It uses a single conditional Put Blob request, which accepts up to 5,000 MiB and leaves no
@@ -137,8 +138,5 @@ func (b *azureBucket) Delete(ctx context.Context, name string) error {
 		return err
 	}
 	_, err := b.client.NewBlobClient(name).Delete(ctx, nil)
-	if err = b.wrapError(ctx, name, err); errors.Is(err, ErrNotFound) {
-		return nil
-	}
-	return err
+	return confirmDelete(ctx, name, b.wrapError(ctx, name, err), b.Head)
 }

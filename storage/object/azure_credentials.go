@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"reflect"
 	"regexp"
 	"strings"
+	"sync/atomic"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
@@ -29,14 +31,14 @@ var (
 	azureContainerName = regexp.MustCompile(`^[a-z0-9](-?[a-z0-9])+$`)
 )
 
-// newAzureClient returns a client with the first of these credentials that is configured: a connection string, an
+// newClient returns a client with the first of these credentials that is configured: a connection string, an
 // account key, a shared access signature, and the SDK's default chain of Microsoft Entra identities.
-func newAzureClient(l location, core azcore.ClientOptions) (*container.Client, error) {
+func (b *azureBucket) newClient(l location, o options) (*container.Client, error) {
 	if n := len(l.bucket); n < 3 || n > 63 || !azureContainerName.MatchString(l.bucket) {
 		return nil, l.invalid("container name must have 3 to 63 lower-case letters, digits and single hyphens; the account belongs in ?account=…")
 	}
 	env := func(name string) string { return strings.TrimSpace(os.Getenv(name)) } // a secret from a file often ends in a newline
-	opts := &container.ClientOptions{ClientOptions: core}
+	opts := &container.ClientOptions{ClientOptions: azureOptions(newHTTPClient(o, verifyAzure))}
 	if s := env(azureConnectionVar); s != "" {
 		if len(l.params) > 0 { // otherwise, the URL could name one account while the records go to another
 			return nil, l.invalid("%s already names the account; unset it, or remove account and endpoint from the URL", azureConnectionVar)
@@ -68,32 +70,60 @@ func newAzureClient(l location, core azcore.ClientOptions) (*container.Client, e
 	case isPlaintext(containerURL):
 		return nil, l.invalid("no credentials: an http:// endpoint requires %s or %s", azureKeyVar, azureSASVar)
 	}
-	chain, err := azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: core})
+	tokens, err := newAzureTokens(o)
 	if err != nil {
 		return nil, &credentialsError{err: err}
 	}
-	return container.NewClient(containerURL, azureTokens{chain}, opts)
+	b.tokens = tokens
+	return container.NewClient(containerURL, tokens, opts)
 }
 
-// azureTokens wraps the errors of a credential in credentialsError.
-type azureTokens struct{ azcore.TokenCredential }
+func azureOptions(client *http.Client) azcore.ClientOptions {
+	return azcore.ClientOptions{Transport: client, Retry: policy.RetryOptions{MaxRetries: -1}}
+}
+
+// azureTokens provides the tokens of a Microsoft Entra identity.
+type azureTokens struct {
+	tokenSource[azcore.AccessToken]
+	// request holds the latest options, which change if the service names another scope in a challenge.
+	request atomic.Pointer[policy.TokenRequestOptions]
+}
 
 // GetToken implements azcore.TokenCredential.
-func (t azureTokens) GetToken(ctx context.Context, opts policy.TokenRequestOptions) (azcore.AccessToken, error) {
-	token, err := t.TokenCredential.GetToken(ctx, opts)
-	if err != nil {
-		return token, &credentialsError{err: err, transient: isAzureTokenOutage(err)}
+func (a *azureTokens) GetToken(ctx context.Context, opts policy.TokenRequestOptions) (azcore.AccessToken, error) {
+	if previous := a.request.Swap(&opts); previous != nil && !reflect.DeepEqual(*previous, opts) {
+		a.discard()
 	}
-	return token, nil
+	return a.get(ctx)
 }
 
-// isAzureTokenOutage reports whether an identity is configured and its token service failed, rather than rejected a
-// request. The instance metadata service responds with 404 or 410 while it is being updated.
-func isAzureTokenOutage(err error) bool {
-	failed, ok := errors.AsType[*azidentity.AuthenticationFailedError](err)
-	if !ok {
-		return false
+func newAzureTokens(o options) (*azureTokens, error) {
+	core := azureOptions(newTokenClient(o, newTransport(o)))
+	chain, err := azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: core})
+	if err != nil {
+		return nil, err
 	}
-	res := failed.RawResponse
-	return res == nil || res.StatusCode == http.StatusNotFound || res.StatusCode == http.StatusGone || MayRetry(classOfStatus(res.StatusCode))
+	a := new(azureTokens)
+	a.timeout, a.hint = o.tokenTimeout, "assign an identity, or set "+azureKeyVar+", "+azureSASVar+" or "+azureConnectionVar
+	a.fetch = func(ctx context.Context) (token[azcore.AccessToken], error) {
+		t, err := chain.GetToken(ctx, *a.request.Load())
+		if _, hasIdentity := errors.AsType[*azidentity.AuthenticationFailedError](err); err != nil && !hasIdentity && tokenOutage(ctx).Load() {
+			// The chain skips the managed identity if the metadata service takes more than a second to respond.
+			t, err = managedIdentityToken(ctx, core, *a.request.Load())
+		}
+		return token[azcore.AccessToken]{value: t, expires: t.ExpiresOn}, err
+	}
+	return a, nil
+}
+
+func managedIdentityToken(ctx context.Context, core azcore.ClientOptions, request policy.TokenRequestOptions) (azcore.AccessToken, error) {
+	opts := &azidentity.ManagedIdentityCredentialOptions{ClientOptions: core}
+	if id := os.Getenv("AZURE_CLIENT_ID"); id != "" {
+		opts.ID = azidentity.ClientID(id)
+	}
+	identity, err := azidentity.NewManagedIdentityCredential(opts)
+	if err != nil {
+		return azcore.AccessToken{}, err
+	}
+	return identity.GetToken(ctx, request)
 }

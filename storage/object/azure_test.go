@@ -45,7 +45,7 @@ func TestAzureErrors(t *testing.T) {
 		"object is already deleted":  {"delete", azureError(404, "BlobNotFound"), nil},
 		"head without a container":   {"head", azureError(404, "ContainerNotFound"), object.ErrDenied},
 		"delete without a container": {"delete", azureError(404, "ContainerNotFound"), object.ErrDenied},
-		"404 from a proxy":           {"get", status(404), object.ErrDenied},
+		"404 from a proxy":           {"get", status(404), object.ErrUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, s := openScripted(t, azureURL, tt.response)
@@ -59,7 +59,7 @@ func TestAzurePutIsConditionalAndHasChecksum(t *testing.T) {
 	b, _ := openScripted(t, azureURL, func(w http.ResponseWriter, r *http.Request) {
 		assert.Equal(t, "*", r.Header.Get("If-None-Match"))
 		assert.Equal(t, "iJh5CoYUi64=", r.Header.Get("X-Ms-Content-Crc64"), "the check value of CRC-64/NVME is ae8b14860a799888")
-		w.WriteHeader(http.StatusCreated)
+		respond(http.StatusCreated, "", "X-Ms-Request-Id", "1")(w, r)
 	})
 	require.NoError(t, calls["put"](t, b))
 }
@@ -147,7 +147,7 @@ func TestAzureUsesManagedIdentity(t *testing.T) {
 	t.Setenv("AZURE_CLIENT_ID", rand.Text()) // the library caches tokens for the whole process
 	endpoint, trust := serveTLS(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		assert.Equal(t, "Bearer t0ken", r.Header.Get("Authorization"))
-		w.WriteHeader(http.StatusAccepted)
+		azureDeleted(w, r)
 	}))
 	b, err := object.Open(t.Context(), azureURL+endpoint, trust)
 	require.NoError(t, err)

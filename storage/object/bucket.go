@@ -18,7 +18,8 @@ type Attributes struct {
 }
 
 // Bucket stores objects by name. Implementations must be safe for concurrent use, and every method must return when ctx
-// is done.
+// is done. A success, ErrExists and ErrNotFound require proof that the store itself responded, because callers remove
+// records from their logs and declare objects lost on these grounds.
 //
 // A name consists of slash-separated parts that match [a-zA-Z0-9._-]+. A part must not be "." or "..".
 type Bucket interface {
@@ -33,7 +34,8 @@ type Bucket interface {
 	Head(ctx context.Context, name string) (Attributes, error)
 	// List returns one page of the objects whose names start with prefix, in no particular order. A page may be empty.
 	// Pass an empty token for the first page. For each later page, pass the nextToken that the previous call returned.
-	// nextToken is empty on the last page. Use [Walk] to visit all pages.
+	// nextToken is empty on the last page. Use [Walk] to visit all pages. An S3 directory bucket accepts only
+	// prefixes that end in a slash.
 	List(ctx context.Context, prefix, token string) (page []Attributes, nextToken string, err error)
 	// Delete removes an object. Deleting a missing object is not an error.
 	Delete(ctx context.Context, name string) error
@@ -44,7 +46,8 @@ var (
 	ErrExists = errors.New("object exists")
 	// ErrNotFound means that there is no such object.
 	ErrNotFound = reason.Sentinel(reason.CorruptData, "object not found")
-	// ErrUnavailable means that the object store did not respond or is throttling requests. A retry may succeed.
+	// ErrUnavailable means that the object store did not respond, that something else responded in its place, or that
+	// it is throttling requests. A retry may succeed.
 	ErrUnavailable = reason.Sentinel(reason.ObjectStoreUnavailable, "object store is unavailable")
 	// ErrThrottled means that the object store asked for fewer requests. It wraps ErrUnavailable. WithRetry returns it
 	// only if the last attempt was throttled; see also [Monitor.ThrottledWithin].

@@ -23,14 +23,14 @@ func isolate(t *testing.T) {
 	t.Helper()
 	for _, kv := range os.Environ() {
 		name, _, _ := strings.Cut(kv, "=")
-		if strings.HasPrefix(name, "AZURE_") || strings.HasPrefix(name, "GOOGLE_") || strings.HasPrefix(name, "IDENTITY_") || name == "STORAGE_EMULATOR_HOST" {
+		if strings.HasPrefix(name, "AWS_") || strings.HasPrefix(name, "AZURE_") || strings.HasPrefix(name, "GOOGLE_") || strings.HasPrefix(name, "IDENTITY_") || name == "STORAGE_EMULATOR_HOST" {
 			t.Setenv(name, "") // restores the variable after the test
 			require.NoError(t, os.Unsetenv(name))
 		}
 	}
 	s3test.SetCredentials(t)
 	t.Setenv("HOME", t.TempDir())
-	t.Setenv("GCE_METADATA_HOST", strings.TrimPrefix(serve(t, status(http.StatusNotFound)), "http://"))
+	t.Setenv("GCE_METADATA_HOST", strings.TrimPrefix(serve(t, status(http.StatusForbidden)), "http://"))
 	t.Setenv("AZURE_TOKEN_CREDENTIALS", "EnvironmentCredential")
 }
 
@@ -74,6 +74,30 @@ func openScripted(t *testing.T, url string, responses ...http.HandlerFunc) (obje
 func text(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }
 }
+
+// respond returns a handler with a fixed response. headers holds names and values in turn.
+func respond(code int, body string, headers ...string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		for i := 0; i+1 < len(headers); i += 2 {
+			w.Header().Set(headers[i], headers[i+1])
+		}
+		w.WriteHeader(code)
+		_, _ = io.WriteString(w, body)
+	}
+}
+
+// partial responds with a range of an object.
+func partial(contentRange, body string, headers ...string) http.HandlerFunc {
+	return respond(http.StatusPartialContent, body, append(headers, "Content-Type", "application/octet-stream", "Content-Range", "bytes "+contentRange)...)
+}
+
+// Each service confirms a deletion with one of these responses.
+var (
+	s3Deleted    = respond(http.StatusNoContent, "", "X-Amz-Request-Id", "1")
+	gcsDeleted   = respond(http.StatusNoContent, "", "X-Guploader-Uploadid", "1")
+	azureDeleted = respond(http.StatusAccepted, "", "X-Ms-Request-Id", "1")
+)
 
 // calls has one call for each method of Bucket.
 var calls = map[string]func(*testing.T, object.Bucket) error{
@@ -149,7 +173,7 @@ func TestParallelReadsKeepTheirConnections(t *testing.T) {
 			srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				arrived.Done()
 				arrived.Wait()
-				text("123")(w, r)
+				partial("2-4/9", "123")(w, r)
 			}))
 			srv.Config.ConnState = func(_ net.Conn, s http.ConnState) {
 				if s == http.StateNew {
@@ -180,16 +204,18 @@ func readToEOF(t *testing.T, b object.Bucket) error {
 	return calls["get"](t, object.WithRetry(b, object.RetryConfig{Tries: 1}))
 }
 
-// An interrupted download is retried, and never returned as a short read.
-func TestInterruptedDownloadIsRetried(t *testing.T) {
-	truncated := func(w http.ResponseWriter, r *http.Request) {
-		size(10)(w, r)
-		text("0123")(w, r)
-	}
-	for _, url := range []string{gcsURL, azureURL} {
-		b, _ := openScripted(t, url, truncated, text("0123456789"))
-		got, err := object.RangeReader{Getter: object.WithRetry(b, object.RetryConfig{MinBackoff: time.Millisecond})}.ReadRange(t.Context(), "o", 0, 10)
+// A truncated download is retried and never returned as a short read, whether or not HTTP notices the truncation.
+func TestTruncatedDownloadIsRetried(t *testing.T) {
+	for _, url := range []string{s3URL, gcsURL, azureURL} {
+		b, s := openScripted(t, url,
+			partial("0-9/10", "0123", "Content-Length", "10"),
+			partial("0-9/10", "0123"),
+			partial("0-9/10", "0123", "Transfer-Encoding", "chunked"),
+			partial("0-3/10", "0123"),
+			partial("0-9/10", "0123456789"))
+		got, err := object.RangeReader{Getter: object.WithRetry(b, object.RetryConfig{MinBackoff: time.Millisecond})}.ReadRange(t.Context(), "o", 0, 64)
 		require.NoError(t, err)
 		require.Equal(t, "0123456789", string(got))
+		require.Len(t, strings.Fields(s.requests()), 5)
 	}
 }

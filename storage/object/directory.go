@@ -44,7 +44,7 @@ func NewDirectory(root string) (Bucket, error) {
 	if err := os.MkdirAll(root, 0o750); err != nil {
 		return nil, fmt.Errorf("%w: file://%s: %w", ErrDenied, root, err)
 	}
-	return &directory{root: root, sync: disk.Sync, durable: make(map[string]bool)}, nil
+	return &mountedDirectory{dir: &directory{root: root, sync: disk.Sync, durable: make(map[string]bool)}}, nil
 }
 
 func (d *directory) path(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }
@@ -255,8 +255,8 @@ func (d *directory) Delete(ctx context.Context, name string) error {
 	if err := errors.Join(ctx.Err(), checkName(name)); err != nil {
 		return err
 	}
-	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fileError(name, err)
+	if err := d.wrapError(name, os.Remove(d.path(name))); !errors.Is(err, ErrNotFound) {
+		return err
 	}
 	return nil
 }

@@ -40,6 +40,7 @@ func TestUploadsRequestEncryption(t *testing.T) {
 			respond := func(w http.ResponseWriter, r *http.Request) {
 				headers <- r.Header.Clone()
 				w.Header().Set(header, tc.response)
+				stored(w, r)
 			}
 			srv := httptest.NewServer(&scriptedServer{responses: []http.HandlerFunc{respond, respond}})
 			defer srv.Close()

@@ -15,15 +15,26 @@ import (
 // is not mistaken for a response from the object store.
 type credentialsError struct {
 	err error
-	// transient is set if the token service was unavailable. For S3, the SDK decides instead; see isTransient.
+	// transient is set for an outage; see tokenSource.
 	transient bool
+	hint      string
 }
 
-func (e *credentialsError) Error() string { return "no credentials: " + oneLine(e.err.Error()) }
+func (e *credentialsError) Error() string {
+	const maxCause = 1500 // the libraries quote whole web pages
+	return strings.TrimSuffix(fmt.Sprintf("no credentials: %.*s; %s", maxCause, oneLine(e.err.Error()), e.hint), "; ")
+}
+
 func (e *credentialsError) Unwrap() error { return e.err }
 
-// responseError is an error response from Google Cloud Storage or Azure. It replaces the libraries' errors, whose
-// messages span several lines and can quote a request's signature.
+// rejectedError is ErrDenied for a request that the store rejected for a reason other than access.
+type rejectedError struct{}
+
+func (rejectedError) Error() string { return "object store rejected the request" }
+func (rejectedError) Unwrap() error { return ErrDenied }
+
+// responseError is an error response from the object store. It replaces the libraries' errors, whose messages
+// span several lines and can quote a request's signature.
 type responseError struct {
 	status        int
 	code, message string
@@ -57,8 +68,10 @@ func classOfStatus(status int) error {
 		return ErrThrottled
 	case status == http.StatusRequestTimeout, status >= http.StatusInternalServerError && status != http.StatusNotImplemented:
 		return ErrUnavailable
-	default:
+	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		return ErrDenied
+	default:
+		return rejectedError{}
 	}
 }
 
@@ -70,18 +83,29 @@ func noBucketError(bucket string) error {
 	return fmt.Errorf("bucket %s: %w: the bucket does not exist; create it or correct the URL", bucket, ErrDenied)
 }
 
-// noResponseError wraps the error of a request that got no response from Google Cloud Storage or Azure. hint says how to
-// provide credentials.
-func noResponseError(ctx context.Context, bucket, name string, err error, hint string) error {
-	if ctx.Err() != nil {
-		return fmt.Errorf("object %s in bucket %s: %w", name, bucket, ctx.Err())
-	}
+// unreachedError wraps the error of a request that lacked credentials or got a foreign response. It returns nil for
+// other errors.
+func unreachedError(bucket, name string, err error) error {
 	if creds, ok := errors.AsType[*credentialsError](err); ok {
 		if creds.transient {
 			return fmt.Errorf("bucket %s: %w: %w", bucket, ErrUnavailable, creds)
 		}
 		// The cause is not wrapped, because the timeout of a probe for a metadata service would make it look transient.
-		return fmt.Errorf("bucket %s: %w: %s; %s", bucket, ErrDenied, creds.Error(), hint)
+		return fmt.Errorf("bucket %s: %w: %s", bucket, ErrDenied, creds.Error())
+	}
+	if foreign, ok := errors.AsType[*foreignError](err); ok {
+		return objectError(bucket, name, foreign.class(), foreign)
+	}
+	return nil
+}
+
+// noResponseError wraps the error of a request that got no response from Google Cloud Storage or Azure.
+func noResponseError(ctx context.Context, bucket, name string, err error) error {
+	if unreached := unreachedError(bucket, name, err); unreached != nil {
+		return unreached
+	}
+	if ctx.Err() != nil {
+		return fmt.Errorf("object %s in bucket %s: %w", name, bucket, ctx.Err())
 	}
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		err = u.Err // the URL may contain a shared access signature

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -15,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"cloud.google.com/go/auth"
+	"cloud.google.com/go/auth/httptransport"
 	"google.golang.org/api/googleapi"
 	"google.golang.org/api/option"
 	"google.golang.org/api/storage/v1"
@@ -33,6 +34,7 @@ const (
 type gcsBucket struct {
 	objects *storage.ObjectsService
 	bucket  string
+	tokens  *googleTokens // nil for an emulator
 }
 
 var _ Bucket = (*gcsBucket)(nil)
@@ -49,9 +51,11 @@ func openGCS(ctx context.Context, l location, o options) (Bucket, error) {
 		return nil, l.invalid("endpoint %s: expected http://HOST:PORT or https://HOST, without a path", endpoint)
 	}
 	warnIfPlaintext(o.log.With("logger", "objectstore"), endpoint)
-	client := newHTTPClient(o)
+	client := newHTTPClient(o, verifyGCS)
+	var tokens *googleTokens
 	if !isPlaintext(endpoint) {
-		if err := addGoogleCredentials(client); err != nil {
+		tokens = newGoogleTokens(o)
+		if err := httptransport.AddAuthorizationMiddleware(client, auth.NewCredentials(&auth.CredentialsOptions{TokenProvider: tokens})); err != nil {
 			return nil, err
 		}
 	}
@@ -60,7 +64,7 @@ func openGCS(ctx context.Context, l location, o options) (Bucket, error) {
 	if err != nil {
 		return nil, l.invalid("%w", err)
 	}
-	return &gcsBucket{objects: service.Objects, bucket: l.bucket}, nil
+	return &gcsBucket{objects: service.Objects, bucket: l.bucket, tokens: tokens}, nil
 }
 
 // Put implements Bucket. Generation 0 as a precondition means that the object must not exist. The service verifies the
@@ -77,8 +81,11 @@ func (b *gcsBucket) Put(ctx context.Context, name string, body io.ReadSeeker, si
 	defer func() { _ = up.Close() }()
 	o := &storage.Object{Name: name, ContentType: "application/octet-stream", Crc32c: base64.StdEncoding.EncodeToString(crc.Sum(nil))}
 	// A chunk size of 0 streams the body in one request. By default, the library buffers and retries 16 MiB chunks.
-	_, err = b.objects.Insert(b.bucket, o).IfGenerationMatch(0).Media(up, googleapi.ChunkSize(0)).Fields("name").Context(ctx).Do()
-	return b.wrapError(ctx, name, err)
+	o, err = b.objects.Insert(b.bucket, o).IfGenerationMatch(0).Media(up, googleapi.ChunkSize(0)).Fields("name").Context(ctx).Do()
+	if err != nil {
+		return b.wrapError(ctx, name, err)
+	}
+	return b.confirmName(name, o)
 }
 
 // Get implements Bucket.
@@ -100,6 +107,11 @@ func (b *gcsBucket) Get(ctx context.Context, name string, offset, length int64) 
 	if err = b.wrapObjectError(ctx, name, err); statusOf(err) == http.StatusRequestedRangeNotSatisfiable {
 		return http.NoBody, nil
 	}
+	if foreignStatus(err) == http.StatusRequestedRangeNotSatisfiable {
+		if a, headErr := b.Head(ctx, name); headErr == nil && offset >= a.SizeBytes {
+			return http.NoBody, nil
+		}
+	}
 	return nil, err
 }
 
@@ -111,6 +123,9 @@ func (b *gcsBucket) Head(ctx context.Context, name string) (Attributes, error) {
 	o, err := b.objects.Get(b.bucket, name).Fields(gcsFields).Context(ctx).Do()
 	if err != nil {
 		return Attributes{}, b.wrapObjectError(ctx, name, err)
+	}
+	if err := b.confirmName(name, o); err != nil {
+		return Attributes{}, err
 	}
 	return b.attributes(o)
 }
@@ -126,7 +141,7 @@ func (b *gcsBucket) attributes(o *storage.Object) (Attributes, error) {
 
 // List implements Bucket.
 func (b *gcsBucket) List(ctx context.Context, prefix, token string) (page []Attributes, next string, err error) {
-	call := b.objects.List(b.bucket).Prefix(prefix).MaxResults(gcsPageSize).Fields("nextPageToken", "items("+gcsFields+")")
+	call := b.objects.List(b.bucket).Prefix(prefix).MaxResults(gcsPageSize).Fields("kind", "nextPageToken", "items("+gcsFields+")")
 	if token != "" {
 		call.PageToken(token)
 	}
@@ -150,8 +165,5 @@ func (b *gcsBucket) Delete(ctx context.Context, name string) error {
 		return err
 	}
 	err := b.wrapObjectError(ctx, name, b.objects.Delete(b.bucket, name).Context(ctx).Do())
-	if errors.Is(err, ErrNotFound) {
-		return nil
-	}
-	return err
+	return confirmDelete(ctx, name, err, b.Head)
 }

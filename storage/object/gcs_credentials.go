@@ -2,65 +2,92 @@ package object
 
 import (
 	"context"
-	"errors"
+	"encoding/json"
 	"log/slog"
 	"net/http"
 	"net/url"
-	"sync"
+	"os"
+	"os/user"
+	"path/filepath"
+	"runtime"
+	"time"
 
 	"cloud.google.com/go/auth"
 	"cloud.google.com/go/auth/credentials"
-	"cloud.google.com/go/auth/httptransport"
 	"cloud.google.com/go/compute/metadata"
 	"google.golang.org/api/storage/v1"
 )
 
-// addGoogleCredentials makes client authenticate with Application Default Credentials.
-func addGoogleCredentials(client *http.Client) error {
-	return httptransport.AddAuthorizationMiddleware(client, auth.NewCredentials(&auth.CredentialsOptions{TokenProvider: new(googleTokens)}))
+// googleTokens provides Application Default Credentials.
+type googleTokens struct{ tokenSource[*auth.Token] }
+
+// Token implements auth.TokenProvider.
+func (g *googleTokens) Token(ctx context.Context) (*auth.Token, error) { return g.get(ctx) }
+
+// newGoogleTokens returns a source that looks for credentials at each renewal and not in Open, because a node must be
+// able to start during an outage.
+func newGoogleTokens(o options) *googleTokens {
+	direct := newTransport(o)
+	direct.Proxy = nil // the metadata server is link-local
+	client, metadataClient := newTokenClient(o, newTransport(o)), newTokenClient(o, direct)
+	fetch := func(ctx context.Context) (t token[*auth.Token], err error) {
+		if hasGoogleCredentialsFile() {
+			t.value, err = googleFileToken(ctx, client)
+		} else {
+			t.value, err = googleMetadataToken(ctx, metadataClient)
+		}
+		if err != nil {
+			return t, err
+		}
+		t.expires = t.value.Expiry
+		return t, unless(t.value.Value != "", errNoToken)
+	}
+	return &googleTokens{tokenSource[*auth.Token]{
+		fetch: fetch, timeout: o.tokenTimeout, hint: "set GOOGLE_APPLICATION_CREDENTIALS or attach a service account",
+	}}
 }
 
-// googleTokens looks for credentials at the first request and not in Open, because the search can involve the network,
-// and a node must be able to start during an outage. It repeats the search until it succeeds. The library probes for a
-// metadata server only once per process, unless GCE_METADATA_HOST names one.
-type googleTokens struct {
-	mu    sync.Mutex
-	found *auth.Credentials
+// hasGoogleCredentialsFile reports whether the environment names a file, or gcloud has stored a login.
+func hasGoogleCredentialsFile() bool {
+	if os.Getenv("GOOGLE_APPLICATION_CREDENTIALS") != "" {
+		return true
+	}
+	home := os.Getenv("HOME")
+	if u, err := user.Current(); home == "" && err == nil {
+		home = u.HomeDir
+	}
+	dir := filepath.Join(home, ".config")
+	if runtime.GOOS == "windows" {
+		dir = os.Getenv("APPDATA")
+	}
+	_, err := os.ReadFile(filepath.Join(dir, "gcloud", "application_default_credentials.json"))
+	return err == nil
 }
 
-// Token implements auth.TokenProvider. The library caches the token, and renews it in the background.
-func (g *googleTokens) Token(ctx context.Context) (*auth.Token, error) {
-	found, err := g.find()
+func googleFileToken(ctx context.Context, client *http.Client) (*auth.Token, error) {
+	found, err := credentials.DetectDefault(&credentials.DetectOptions{
+		Scopes: []string{storage.DevstorageReadWriteScope}, Client: client,
+		Logger: slog.New(slog.DiscardHandler), // the library's debug messages contain tokens
+	})
 	if err != nil {
-		return nil, &credentialsError{err: err}
+		return nil, err
 	}
-	token, err := found.Token(ctx)
+	return found.Token(ctx)
+}
+
+// googleMetadataToken requests the token of the attached service account. DetectDefault would probe for the metadata
+// server only once per process, and a pod can start before GKE's metadata server responds.
+func googleMetadataToken(ctx context.Context, client *http.Client) (*auth.Token, error) {
+	body, err := metadata.NewClient(client).GetWithContext(ctx, "instance/service-accounts/default/token?scopes="+url.QueryEscape(storage.DevstorageReadWriteScope))
 	if err != nil {
-		return nil, &credentialsError{err: err, transient: isGoogleTokenOutage(err)}
+		return nil, err
 	}
-	return token, nil
-}
-
-func (g *googleTokens) find() (_ *auth.Credentials, err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.found == nil {
-		g.found, err = credentials.DetectDefault(&credentials.DetectOptions{
-			Scopes: []string{storage.DevstorageReadWriteScope},
-			Logger: slog.New(slog.DiscardHandler), // the library's debug messages contain tokens
-		})
+	var res struct {
+		AccessToken string `json:"access_token"`
+		ExpiresIn   int64  `json:"expires_in"`
 	}
-	return g.found, err
-}
-
-// isGoogleTokenOutage reports whether the token service or the metadata server failed, rather than rejected a request.
-func isGoogleTokenOutage(err error) bool {
-	if e, ok := errors.AsType[*auth.Error](err); ok && e.Response != nil {
-		return MayRetry(classOfStatus(e.Response.StatusCode))
+	if json.Unmarshal([]byte(body), &res) != nil {
+		return nil, errNoToken
 	}
-	if e, ok := errors.AsType[*metadata.Error](err); ok {
-		return MayRetry(classOfStatus(e.Code))
-	}
-	_, noResponse := errors.AsType[*url.Error](err)
-	return noResponse
+	return &auth.Token{Value: res.AccessToken, Expiry: time.Now().Add(time.Duration(res.ExpiresIn) * time.Second)}, nil
 }

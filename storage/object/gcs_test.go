@@ -43,7 +43,9 @@ func TestGCSErrors(t *testing.T) {
 		"no permission":             {"list", script{gcsError(403, "forbidden", "")}, object.ErrDenied},
 		"not authenticated":         {"head", script{gcsError(401, "required", "")}, object.ErrDenied},
 		"retention policy":          {"delete", script{gcsError(403, "retentionPolicyNotMet", "")}, object.ErrDenied},
-		"range past the end":        {"get", script{status(416)}, nil},
+		"range past the end":        {"get", script{respond(416, "Request range not satisfiable", "X-Guploader-Uploadid", "1")}, nil},
+		"416 within the object":     {"get", script{status(416), text(`{"name": "p/o", "size": "3", "timeCreated": "2026-01-02T03:04:05Z"}`)}, object.ErrUnavailable},
+		"404 for a listed object":   {"get", script{notFound, text(`{"kind": "storage#objects", "items": [{"name": "p/o"}]}`)}, object.ErrUnavailable},
 		"get of a missing object":   {"get", script{status(404), emptyListing}, object.ErrNotFound},
 		"head of a missing object":  {"head", script{notFound, emptyListing}, object.ErrNotFound},
 		"object is already deleted": {"delete", script{notFound, emptyListing}, nil},
@@ -70,7 +72,7 @@ func TestGCSPutIsConditionalAndHasChecksum(t *testing.T) {
 		assert.Equal(t, "0", r.URL.Query().Get("ifGenerationMatch"))
 		assert.Contains(t, string(body), `"crc32c":"4waSgw=="`, "the check value of CRC-32C is e3069283")
 		assert.Empty(t, r.Header.Get("Authorization"), "no token is sent without TLS")
-		text("{}")(w, r)
+		text(`{"name": "o"}`)(w, r)
 	})), "http://"))
 	b, err := object.Open(t.Context(), "gs://bucket")
 	require.NoError(t, err)
@@ -78,10 +80,10 @@ func TestGCSPutIsConditionalAndHasChecksum(t *testing.T) {
 }
 
 func TestGCSListing(t *testing.T) {
-	b, _ := openScripted(t, gcsURL, text(`{"nextPageToken": "next"}`), func(w http.ResponseWriter, r *http.Request) {
+	b, _ := openScripted(t, gcsURL, text(`{"kind": "storage#objects", "nextPageToken": "next"}`), func(w http.ResponseWriter, r *http.Request) {
 		assert.Equal(t, "next", r.URL.Query().Get("pageToken"))
-		text(`{"items": [{"name": "p/o", "size": "5", "timeCreated": "2026-01-02T03:04:05.678Z"}]}`)(w, r)
-	}, text(`{"items": [{"name": "p/o", "size": "5"}]}`))
+		text(`{"kind": "storage#objects", "items": [{"name": "p/o", "size": "5", "timeCreated": "2026-01-02T03:04:05.678Z"}]}`)(w, r)
+	}, text(`{"kind": "storage#objects", "items": [{"name": "p/o", "size": "5"}]}`))
 	var got []object.Attributes
 	require.NoError(t, object.Walk(t.Context(), b, "", func(a object.Attributes) error {
 		got = append(got, a)
@@ -95,9 +97,10 @@ func TestGCSUsesAttachedServiceAccount(t *testing.T) {
 	isolate(t)
 	tokens := &scriptedServer{responses: []http.HandlerFunc{status(403), text(`{"access_token": "t0ken", "expires_in": 3600}`)}}
 	t.Setenv("GCE_METADATA_HOST", strings.TrimPrefix(serve(t, tokens), "http://"))
-	endpoint, trust := serveTLS(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	endpoint, trust := serveTLS(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		assert.Equal(t, "Bearer t0ken", r.Header.Get("Authorization"))
 		assert.Equal(t, 1, r.ProtoMajor)
+		gcsDeleted(w, r)
 	}))
 	b, err := object.Open(t.Context(), gcsURL+endpoint, trust)
 	require.NoError(t, err)

@@ -14,12 +14,17 @@ const (
 	idleConns = 128
 )
 
-// newHTTPClient returns the client for Google Cloud Storage and Azure. It has no response timeout, because WithRetry
+// newHTTPClient returns a client whose responses have passed verify.
+func newHTTPClient(o options, verify func(*http.Request, *http.Response) error) *http.Client {
+	return &http.Client{Transport: verifier{newTransport(o).RoundTrip, verify}}
+}
+
+// newTransport returns a transport for Google Cloud Storage and Azure. It has no response timeout, because WithRetry
 // aborts idle attempts.
 //
 // It uses only HTTP/1.1. HTTP/2 would multiplex all requests on one TCP connection, so parallel reads would share the
 // bandwidth of that connection, and a hedged request would queue behind the request that it is meant to overtake.
-func newHTTPClient(o options) *http.Client {
+func newTransport(o options) *http.Transport {
 	t := &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
 		DialContext:           (&net.Dialer{Timeout: connectTimeout}).DialContext,
@@ -31,7 +36,7 @@ func newHTTPClient(o options) *http.Client {
 		Protocols:             new(http.Protocols),
 	}
 	t.Protocols.SetHTTP1(true)
-	return &http.Client{Transport: t}
+	return t
 }
 
 // rangeHeader returns the value of the Range header for the arguments of Bucket.Get, or "" for the whole object. length

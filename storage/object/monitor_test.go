@@ -2,7 +2,9 @@ package object
 
 import (
 	"context"
+	"io"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,4 +61,76 @@ func TestOutageIsRecordedOnce(t *testing.T) {
 		require.Contains(t, got[1].Message, "The object store became unavailable to node n1.")
 		require.Equal(t, events.Error, got[1].Severity)
 	})
+}
+
+// gatewayBucket lets a test intercept uploads and listings. All other requests succeed.
+type gatewayBucket struct {
+	throttlingBucket
+	put     func(ctx context.Context, sizeBytes int64) error
+	listErr error
+}
+
+func (b *gatewayBucket) Put(ctx context.Context, _ string, _ io.ReadSeeker, sizeBytes int64) error {
+	return b.put(ctx, sizeBytes)
+}
+
+func (b *gatewayBucket) List(context.Context, string, string) ([]Attributes, string, error) {
+	return nil, "", b.listErr
+}
+
+func monitorOf(store Bucket) (*Monitor, Bucket, *strings.Builder) {
+	log := new(strings.Builder)
+	m := NewMonitor(slog.New(slog.NewTextHandler(log, nil)), nil)
+	return m, WithRetry(WithMonitor(store, m), RetryConfig{Tries: 1}), log
+}
+
+func TestHangingUploadIsOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, b, log := monitorOf(&gatewayBucket{put: func(ctx context.Context, _ int64) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}})
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(10*time.Second, cancel)
+		require.Error(t, b.Put(ctx, "a.seg", nil, 1))
+		require.Empty(t, log.String(), "the caller canceled")
+
+		require.Error(t, b.Put(t.Context(), "a.seg", nil, 1))
+		require.Contains(t, log.String(), "object store is unavailable;")
+		require.ErrorIs(t, m.Check(t.Context(), b, "o"), errIdle)
+		<-time.After(2 * uploadFailureTTL)
+		require.NoError(t, m.Check(t.Context(), b, "o"), "the node has nothing to upload anymore")
+	})
+}
+
+func TestSmallUploadsDoNotHideFailingLargeOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := int64(5 << 20)
+		m, b, log := monitorOf(&gatewayBucket{put: func(_ context.Context, sizeBytes int64) error {
+			return unless(sizeBytes <= limit, &foreignError{status: 413, contentType: "text/html", cause: errNoErrorCode})
+		}})
+		for i := range 10 {
+			require.Error(t, b.Put(t.Context(), "large.seg", nil, 7<<20))
+			require.NoError(t, b.Put(t.Context(), "small.seg", nil, 100))
+			require.Equal(t, i >= 3, m.Check(t.Context(), b, "o") != nil)
+			<-time.After(time.Second)
+		}
+		require.ErrorContains(t, m.Check(t.Context(), b, "o"), `status 413 and content type "text/html"`)
+		limit *= 2
+		require.NoError(t, b.Put(t.Context(), "large.seg", nil, 7<<20))
+		require.NoError(t, m.Check(t.Context(), b, "o"))
+		for _, line := range []string{"treating it as an outage", "object store is unavailable;", "available again"} {
+			require.Equal(t, 1, strings.Count(log.String(), line), line)
+		}
+	})
+}
+
+func TestCheckRepeatsInterceptedRequest(t *testing.T) {
+	store := &gatewayBucket{listErr: &foreignError{status: 200, cause: errNotListing}}
+	m, b, _ := monitorOf(store)
+	_, _, err := b.List(t.Context(), "a/", "")
+	require.Error(t, err)
+	require.ErrorIs(t, m.Check(t.Context(), b, "o"), store.listErr)
+	store.listErr = nil
+	require.NoError(t, m.Check(t.Context(), b, "o"))
 }

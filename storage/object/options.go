@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"strings"
 	"time"
 
@@ -17,6 +18,9 @@ type options struct {
 	log         *slog.Logger
 	pingTimeout time.Duration
 	tls         *tls.Config // nil except in tests, which trust their own servers
+
+	tokenTimeout   time.Duration
+	tokenTransport http.RoundTripper // nil except in tests, which stand in for the metadata services
 }
 
 // WithLogger sets the logger for warnings about missing encryption and for the AWS SDK's log output. By default, both
@@ -24,7 +28,7 @@ type options struct {
 func WithLogger(l *slog.Logger) Option { return func(o *options) { o.log = l } }
 
 func newOptions(opts []Option) options {
-	o := options{log: slog.New(slog.DiscardHandler), pingTimeout: s3PingTimeout}
+	o := options{log: slog.New(slog.DiscardHandler), pingTimeout: s3PingTimeout, tokenTimeout: tokenTimeout}
 	for _, opt := range opts {
 		opt(&o)
 	}

@@ -55,7 +55,7 @@ func probeObject(ctx context.Context, b Bucket, name string) error {
 		return fmt.Errorf("object store does not support ranged reads: requested 4 bytes, got %d", len(part))
 	}
 	listed := false
-	err = Walk(ctx, b, name, func(a Attributes) error {
+	err = Walk(ctx, b, probePrefix, func(a Attributes) error {
 		listed = listed || a.Name == name
 		return nil
 	})

@@ -101,6 +101,9 @@ func (r *retryingBucket) Put(ctx context.Context, name string, body io.ReadSeeke
 			return err
 		}
 		a, headErr := r.Bucket.Head(ctx, name)
+		if errors.Is(headErr, ErrNotFound) {
+			return fmt.Errorf("object %s: %w: it was reported both as existing and as missing", name, ErrUnavailable)
+		}
 		if headErr != nil {
 			return headErr
 		}

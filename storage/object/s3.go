@@ -2,8 +2,9 @@ package object
 
 import (
 	"context"
-	"errors"
+	"encoding/base64"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"log/slog"
 	"net"
@@ -25,6 +26,9 @@ type s3Bucket struct {
 	client *s3.Client
 	bucket string
 	log    *slog.Logger
+	tokens *tokenSource[aws.Credentials]
+	// omitChecksum is set for servers that reject checksums.
+	omitChecksum bool
 	// If sse is empty, the bucket's default encryption applies.
 	sse        types.ServerSideEncryption
 	kmsKey     *string
@@ -78,7 +82,10 @@ func openS3(ctx context.Context, l location, o options) (Bucket, error) {
 		return nil, err
 	}
 	log := o.log.With("logger", "aws")
-	opts := []func(*config.LoadOptions) error{config.WithHTTPClient(s3HTTPClient(o.pingTimeout)), config.WithLogger(sdkLogger(log))}
+	opts := []func(*config.LoadOptions) error{
+		config.WithHTTPClient(s3HTTPClient(o.pingTimeout)), config.WithLogger(sdkLogger(log)), watchAWSTokenRequests(o.tokenTimeout),
+		config.WithCredentialsCacheOptions(func(c *aws.CredentialsCacheOptions) { c.ExpiryWindow = 0 }), // tokenSource needs the true expiry
+	}
 	if region := l.params["region"]; region != "" {
 		opts = append(opts, config.WithRegion(region))
 	}
@@ -89,13 +96,18 @@ func openS3(ctx context.Context, l location, o options) (Bucket, error) {
 	if cfg.Region == "" {
 		return nil, l.invalid("no region: add ?region=… or set AWS_REGION")
 	}
-	cfg.Credentials = s3Credentials{cfg.Credentials}
-	b := &s3Bucket{bucket: l.bucket, log: log, sse: types.ServerSideEncryption(l.params["sse"])}
+	b := &s3Bucket{
+		bucket: l.bucket, log: log, sse: types.ServerSideEncryption(l.params["sse"]), tokens: newAWSTokens(cfg.Credentials, o),
+		omitChecksum: cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired,
+	}
+	cfg.Credentials = aws.CredentialsProviderFunc(b.tokens.get)
+	cfg.APIOptions = nil // they are meant for the credential chain
 	if key := l.params["kms_key"]; key != "" {
 		b.kmsKey = &key
 	}
 	b.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
 		o.Retryer = aws.NopRetryer{}
+		o.HTTPClient = verifier{o.HTTPClient.Do, verifyS3}
 		o.UsePathStyle = pathStyle
 		o.DisableLogOutputChecksumValidationSkipped = true // ranged responses have no checksum, and segments have their own
 		if endpoint := l.params["endpoint"]; endpoint != "" {
@@ -106,25 +118,48 @@ func openS3(ctx context.Context, l location, o options) (Bucket, error) {
 	return b, nil
 }
 
-// Put implements Bucket. It uses a conditional write (If-None-Match) and the SDK's default checksum.
+// NewS3InProcess returns an S3 client that passes unsigned requests to send instead of the network, with the path
+// /bucket/NAME. Simulations use it to show the real client what a gateway would respond.
+func NewS3InProcess(send func(*http.Request) (*http.Response, error)) Bucket {
+	return &s3Bucket{bucket: "bucket", tokens: new(tokenSource[aws.Credentials]), client: s3.New(s3.Options{
+		Region: "local", BaseEndpoint: new("http://store.invalid"), UsePathStyle: true, Retryer: aws.NopRetryer{}, HTTPClient: verifier{send, verifyS3},
+	})}
+}
+
+// Put implements Bucket. It uses a conditional write (If-None-Match), and sends the checksum in a header. Over HTTPS,
+// the SDK would send it in a trailer after a single aws-chunked chunk, and MinIO rejects chunks above 16 MiB.
 func (b *s3Bucket) Put(ctx context.Context, name string, body io.ReadSeeker, sizeBytes int64) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	if _, err := body.Seek(0, io.SeekStart); err != nil {
+	crc := crc32.NewIEEE()
+	up, err := newUpload(body, sizeBytes, crc)
+	if err != nil {
 		return err
 	}
-	out, err := b.client.PutObject(ctx, &s3.PutObjectInput{
-		Bucket: &b.bucket, Key: &name, Body: body, ContentLength: &sizeBytes, IfNoneMatch: aws.String("*"),
+	defer func() { _ = up.Close() }()
+	in := &s3.PutObjectInput{
+		Bucket: &b.bucket, Key: &name, Body: up.SectionReader, ContentLength: &sizeBytes, IfNoneMatch: aws.String("*"),
 		ServerSideEncryption: b.sse, SSEKMSKeyId: b.kmsKey,
-	})
-	if err == nil && b.sse != "" && out.ServerSideEncryption != b.sse {
+	}
+	checksum := base64.StdEncoding.EncodeToString(crc.Sum(nil))
+	if !b.omitChecksum {
+		in.ChecksumCRC32 = &checksum
+	}
+	out, err := b.client.PutObject(ctx, in)
+	if err != nil {
+		return b.wrapError(name, err)
+	}
+	if err := b.confirmPut(ctx, name, up, checksum, out); err != nil {
+		return err
+	}
+	if b.sse != "" && out.ServerSideEncryption != b.sse {
 		// Only warn. The object is already stored, and an error would cause its records to be uploaded over and over.
 		b.sseWarning.Do(func() {
 			b.log.Warn("object store does not confirm sse; objects may be stored without encryption", "sse", b.sse, "answer", out.ServerSideEncryption)
 		})
 	}
-	return b.wrapError(name, err)
+	return nil
 }
 
 // Get implements Bucket.
@@ -155,26 +190,13 @@ func (b *s3Bucket) Head(ctx context.Context, name string) (Attributes, error) {
 		return Attributes{}, err
 	}
 	out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.bucket, Key: &name})
-	if statusOf(err) == http.StatusNotFound {
-		return Attributes{}, b.headNotFoundError(ctx, name, err)
+	if status := foreignStatus(err); status != 0 && !MayRetry(classOfStatus(status)) {
+		return b.headByGet(ctx, name)
 	}
 	if err != nil {
 		return Attributes{}, b.wrapError(name, err)
 	}
 	return Attributes{Name: name, SizeBytes: aws.ToInt64(out.ContentLength), ModTime: aws.ToTime(out.LastModified)}, nil
-}
-
-// headNotFoundError returns the error for a HEAD request that got a 404. The response has no body, so another request
-// is needed to tell a missing object from a missing bucket.
-func (b *s3Bucket) headNotFoundError(ctx context.Context, name string, err error) error {
-	_, bucketErr := b.client.HeadBucket(ctx, &s3.HeadBucketInput{Bucket: &b.bucket})
-	if statusOf(bucketErr) == http.StatusNotFound {
-		return noBucketError(b.bucket)
-	}
-	if wrapped := b.wrapError(name, bucketErr); ctx.Err() != nil || MayRetry(wrapped) {
-		return wrapped
-	}
-	return b.wrapError(name, err)
 }
 
 // List implements Bucket.
@@ -193,6 +215,12 @@ func (b *s3Bucket) List(ctx context.Context, prefix, token string) (page []Attri
 		return nil, "", fmt.Errorf("bucket %s: truncated listing has no continuation token; the object store does not support ListObjectsV2", b.bucket)
 	}
 	for _, o := range out.Contents {
+		if !strings.HasPrefix(aws.ToString(o.Key), prefix) { // for example, from a cache that ignores the query
+			return nil, "", fmt.Errorf("bucket %s: %w: the listing of %s contains %s", b.bucket, ErrUnavailable, prefix, aws.ToString(o.Key))
+		}
+		if o.Size == nil || o.LastModified == nil { // the zero time would make a new object look old enough to delete
+			return nil, "", fmt.Errorf("object %s in bucket %s: the listing has no size or no modification time", aws.ToString(o.Key), b.bucket)
+		}
 		page = append(page, Attributes{Name: aws.ToString(o.Key), SizeBytes: aws.ToInt64(o.Size), ModTime: aws.ToTime(o.LastModified)})
 	}
 	return page, aws.ToString(out.NextContinuationToken), nil
@@ -204,8 +232,5 @@ func (b *s3Bucket) Delete(ctx context.Context, name string) error {
 		return err
 	}
 	_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.bucket, Key: &name})
-	if err = b.wrapError(name, err); errors.Is(err, ErrNotFound) {
-		return nil
-	}
-	return err
+	return confirmDelete(ctx, name, b.wrapError(name, err), b.headByGet)
 }

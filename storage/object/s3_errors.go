@@ -11,16 +11,12 @@ import (
 	"github.com/aws/smithy-go"
 )
 
-// s3Credentials wraps the errors of a credentials provider in credentialsError.
-type s3Credentials struct{ aws.CredentialsProvider }
-
-// Retrieve implements aws.CredentialsProvider.
-func (c s3Credentials) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	v, err := c.CredentialsProvider.Retrieve(ctx)
-	if err != nil {
-		return v, &credentialsError{err: err}
+// s3ErrorCode returns the error code of the response in err, or "".
+func s3ErrorCode(err error) string {
+	if api, ok := errors.AsType[smithy.APIError](err); ok {
+		return api.ErrorCode()
 	}
-	return v, nil
+	return ""
 }
 
 // isTransient reports whether the SDK considers err retryable. Examples are throttling, broken connections and clock
@@ -43,33 +39,43 @@ func (b *s3Bucket) wrapError(name string, err error) error {
 	if err == nil {
 		return nil
 	}
+	if unreached := unreachedError(b.bucket, name, err); unreached != nil {
+		return unreached
+	}
 	code, text := "", "no response"
 	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		code, text = api.ErrorCode(), api.ErrorCode()+": "+api.ErrorMessage()
 	}
-	creds, noCredentials := errors.AsType[*credentialsError](err)
 	var class error
 	switch status := statusOf(err); {
 	case code == "NoSuchBucket":
 		return noBucketError(b.bucket)
 	case status == http.StatusPreconditionFailed:
 		class = ErrExists
-	case status == http.StatusNotFound:
+	case status == http.StatusNotFound && code == "NoSuchKey":
 		class = ErrNotFound
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("object %s in bucket %s: %w", name, b.bucket, err)
-	case !noCredentials && isThrottle(err):
+	case isThrottle(err):
 		class = ErrThrottled
 	case isTransient(err):
 		class = ErrUnavailable
-	case noCredentials:
-		return fmt.Errorf("bucket %s: %w: %w", b.bucket, ErrDenied, creds)
+	case code == "ExpiredToken", code == "TokenRefreshRequired":
+		b.tokens.discard()
+		class = ErrUnavailable
+	case code == "BadDigest", code == "IncompleteBody", code == "XAmzContentChecksumMismatch", code == "XAmzContentSHA256Mismatch": // corrupted in transit
+		class = ErrUnavailable
 	case code == "NotImplemented", status == http.StatusNotImplemented:
-		return fmt.Errorf("object %s in bucket %s: %w: %s: if the object store does not support trailing checksums, set AWS_REQUEST_CHECKSUM_CALCULATION=when_required",
+		return fmt.Errorf("object %s in bucket %s: %w: %s: if the object store does not support checksums, set AWS_REQUEST_CHECKSUM_CALCULATION=when_required",
 			name, b.bucket, ErrDenied, text)
-	case status == http.StatusForbidden, status == http.StatusUnauthorized, status == http.StatusMovedPermanently, status == http.StatusBadRequest,
-		status == http.StatusMethodNotAllowed:
+	case status == http.StatusForbidden, status == http.StatusUnauthorized, status == http.StatusMovedPermanently,
+		status == http.StatusMethodNotAllowed, code == "AuthorizationHeaderMalformed", code == "InvalidToken":
+		if code == "InvalidAccessKeyId" || code == "InvalidToken" { // a server may forget temporary credentials
+			b.tokens.discard()
+		}
 		return fmt.Errorf("object %s in bucket %s: %w: %s: check credentials, permissions and region", name, b.bucket, ErrDenied, text)
+	case status == http.StatusBadRequest:
+		return objectError(b.bucket, name, rejectedError{}, &responseError{status: status, message: text})
 	default: // 409 for concurrent conditional creates, other 5xx statuses, or no connection
 		class = ErrUnavailable
 	}

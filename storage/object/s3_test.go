@@ -51,7 +51,20 @@ func status(code int) http.HandlerFunc {
 }
 
 func size(n int) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", fmt.Sprint(n)) }
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Amz-Request-Id", "1")
+		w.Header().Set("Content-Length", fmt.Sprint(n))
+	}
+}
+
+func s3Error(status int, code string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) { s3test.WriteError(w, r, status, code) }
+}
+
+// stored confirms an upload by repeating its checksum.
+func stored(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("ETag", `"opaque"`)
+	w.Header().Set("X-Amz-Checksum-Crc32", r.Header.Get("X-Amz-Checksum-Crc32"))
 }
 
 // hang blocks until the client disconnects.
@@ -81,6 +94,7 @@ func startS3(t *testing.T, idleTimeout time.Duration, responses ...http.HandlerF
 // docs/internals/traps.md.
 func TestS3PutFaults(t *testing.T) {
 	body := bytes.NewReader([]byte("12345"))
+	exists := s3Error(412, "PreconditionFailed")
 	for name, tt := range map[string]struct {
 		responses []http.HandlerFunc
 		want      error
@@ -88,15 +102,15 @@ func TestS3PutFaults(t *testing.T) {
 		retries   int
 		failed    int
 	}{
-		"immediate success":  {[]http.HandlerFunc{status(200)}, nil, "PUT", 0, 0},
-		"slow down":          {[]http.HandlerFunc{status(503), status(500), status(200)}, nil, "PUT PUT PUT", 2, 0},
+		"immediate success":  {[]http.HandlerFunc{stored}, nil, "PUT", 0, 0},
+		"slow down":          {[]http.HandlerFunc{status(503), status(500), stored}, nil, "PUT PUT PUT", 2, 0},
 		"retries exhausted":  {[]http.HandlerFunc{status(503), status(503), status(503)}, object.ErrUnavailable, "PUT PUT PUT", 2, 1},
-		"denied":             {[]http.HandlerFunc{status(403)}, object.ErrDenied, "PUT", 0, 1},
-		"already exists":     {[]http.HandlerFunc{status(412)}, object.ErrExists, "PUT", 0, 0},
-		"concurrent creates": {[]http.HandlerFunc{status(409), status(412), size(4)}, object.ErrExists, "PUT PUT HEAD", 1, 0},
-		"response lost":      {[]http.HandlerFunc{abortConnection, status(412), size(5)}, nil, "PUT PUT HEAD", 1, 0},
+		"denied":             {[]http.HandlerFunc{s3Error(403, "AccessDenied")}, object.ErrDenied, "PUT", 0, 1},
+		"already exists":     {[]http.HandlerFunc{exists}, object.ErrExists, "PUT", 0, 0},
+		"concurrent creates": {[]http.HandlerFunc{s3Error(409, "ConditionalRequestConflict"), exists, size(4)}, object.ErrExists, "PUT PUT HEAD", 1, 0},
+		"response lost":      {[]http.HandlerFunc{abortConnection, exists, size(5)}, nil, "PUT PUT HEAD", 1, 0},
 		"never responds":     {[]http.HandlerFunc{hang, hang, hang}, context.DeadlineExceeded, "PUT PUT PUT", 2, 1},
-		"response lost, and the object has a different size": {[]http.HandlerFunc{abortConnection, status(412), size(6)}, object.ErrExists, "PUT PUT HEAD", 1, 0},
+		"response lost, and the object has a different size": {[]http.HandlerFunc{abortConnection, exists, size(6)}, object.ErrExists, "PUT PUT HEAD", 1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			idleTimeout := time.Minute
@@ -129,7 +143,7 @@ func TestS3PutIsConditional(t *testing.T) {
 	conditions := make(chan string, 1)
 	b, _, _ := startS3(t, time.Minute, func(w http.ResponseWriter, r *http.Request) {
 		conditions <- r.Header.Get("If-None-Match")
-		w.WriteHeader(http.StatusPreconditionFailed)
+		s3test.WriteError(w, r, http.StatusPreconditionFailed, "PreconditionFailed")
 	})
 	require.ErrorIs(t, b.Put(t.Context(), "o", bytes.NewReader([]byte("12345")), 5), object.ErrExists)
 	require.Equal(t, "*", <-conditions)
@@ -153,23 +167,6 @@ func TestS3CanceledRequestIsNotFailure(t *testing.T) {
 			}
 		}
 	}
-}
-
-// An interrupted download is retried, and never returned as a short read.
-func TestS3BrokenBody(t *testing.T) {
-	truncated := func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Length", "10")
-		_, _ = w.Write([]byte("0123"))
-	}
-	complete := func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("0123456789")) }
-	b, f, _ := startS3(t, time.Minute, truncated, complete)
-	r, err := b.Get(t.Context(), "o", 0, 10)
-	require.NoError(t, err)
-	got, err := io.ReadAll(r)
-	require.NoError(t, err)
-	require.NoError(t, r.Close())
-	require.Equal(t, "0123456789", string(got))
-	require.Equal(t, "GET GET", f.requests())
 }
 
 // Each page of a listing is a separate request and is retried separately.

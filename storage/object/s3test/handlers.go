@@ -1,8 +1,8 @@
 package s3test
 
 import (
-	"bufio"
 	"bytes"
+	"crypto/md5"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/xml"
@@ -11,18 +11,17 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"net/http/httputil"
-	"net/textproto"
 	"slices"
 	"strings"
 	"time"
 )
 
-const checksumHeader = "X-Amz-Checksum-Crc32"
+const checksumHeader, requestIDHeader = "X-Amz-Checksum-Crc32", "X-Amz-Request-Id"
 
 // WriteError writes an S3 error response. The response to a HEAD request has no body, and therefore no error code.
 func WriteError(w http.ResponseWriter, r *http.Request, status int, code string) {
 	w.Header().Set("Content-Type", "application/xml")
+	w.Header().Set(requestIDHeader, "test")
 	w.WriteHeader(status)
 	if r.Method != http.MethodHead {
 		_, _ = fmt.Fprintf(w, `<?xml version="1.0" encoding="UTF-8"?><Error><Code>%s</Code><Message>test error</Message></Error>`, code)
@@ -38,13 +37,13 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if fault != nil && fault(w, r) {
 		return
 	}
+	w.Header().Set(requestIDHeader, "test")
 	bucket, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	switch {
 	case bucket != bucketName:
 		WriteError(w, r, http.StatusNotFound, "NoSuchBucket")
 	case key == "" && r.Method == http.MethodGet:
 		s.list(w, r)
-	case key == "" && r.Method == http.MethodHead:
 	case r.Method == http.MethodPut:
 		s.put(w, r, key)
 	case r.Method == http.MethodGet, r.Method == http.MethodHead:
@@ -60,7 +59,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) put(w http.ResponseWriter, r *http.Request, key string) {
-	data, sum, err := readBody(r)
+	sum := r.Header.Get(checksumHeader)
+	data, err := io.ReadAll(r.Body)
 	if err != nil {
 		WriteError(w, r, http.StatusBadRequest, "IncompleteBody")
 		return
@@ -77,21 +77,10 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, key string) {
 	s.mu.Unlock()
 	if exists {
 		WriteError(w, r, http.StatusPreconditionFailed, "PreconditionFailed")
+		return
 	}
-}
-
-// readBody returns the body of a PUT request and the checksum from its header or trailer.
-func readBody(r *http.Request) (data []byte, sum string, err error) {
-	if !strings.Contains(r.Header.Get("Content-Encoding"), "aws-chunked") {
-		data, err = io.ReadAll(r.Body)
-		return data, r.Header.Get(checksumHeader), err
-	}
-	in := bufio.NewReader(r.Body)
-	if data, err = io.ReadAll(httputil.NewChunkedReader(in)); err != nil {
-		return nil, "", err
-	}
-	trailer, err := textproto.NewReader(in).ReadMIMEHeader()
-	return data, trailer.Get(checksumHeader), err
+	w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(data)))
+	w.Header().Set(checksumHeader, sum)
 }
 
 func checksum(data []byte) string {
