@@ -202,6 +202,10 @@ func applyStoreFault(behavior *bucket.Behavior, f *Fault) {
 		behavior.Hang, behavior.HangDelay = fraction/2, time.Duration(f.Random%8000)*time.Millisecond
 	case StoreThrottles:
 		behavior.Throttle = fraction
+	case GatewayPages:
+		behavior.Page = fraction
+	case GatewayTruncates:
+		behavior.Truncate = fraction
 	case StoreDeniesDeletes:
 		behavior.DenyDeletes = true
 	case SlowStore:

@@ -52,8 +52,17 @@ const (
 // mergeKinds lists the kinds that addMergeFaults selects from.
 var mergeKinds = []Kind{StoreThrottles, StoreDeniesDeletes, SlowStore, LatePuts, ChangePolicy}
 
-// kinds lists all kinds except IgnoreSyncs, CorruptObject and mergeKinds. Seeds select from it by index, so changing the list
-// changes the plans of existing seeds.
+// Kinds of fault in which a response is not the object store's own.
+const (
+	GatewayPages     Kind = "gateway-pages"     // a gateway responds with pages of the status 200, 302, 403, 404 or 502
+	GatewayTruncates Kind = "gateway-truncates" // a gateway truncates downloads and listings
+)
+
+// gatewayKinds lists the kinds that addGatewayFaults adds.
+var gatewayKinds = []Kind{GatewayPages, GatewayTruncates}
+
+// kinds lists all kinds except IgnoreSyncs, CorruptObject, mergeKinds and gatewayKinds. Seeds select from it by index, so
+// changing the list changes the plans of existing seeds.
 var kinds = []Kind{
 	Partition, OneWay, BrokenLink, SlowNetwork, KillNode, PowerCut, PowerCutAll, Restart, WipeNode, FlipBit, DiskFails, SlowDisk,
 	StoreFails, StoreFailsLate, StoreHangs, MoveLeader,
@@ -136,6 +145,7 @@ func NewPlan(seed uint64) Plan {
 	}
 	p.addLogExpiry()
 	p.addMergeFaults()
+	p.addGatewayFaults()
 	p.addRecovery()
 	return p
 }
@@ -150,11 +160,27 @@ func (p *Plan) addMergeFaults() {
 		return
 	}
 	for _, i := range r.Perm(len(mergeKinds))[:2+r.IntN(2)] {
-		p.Faults = append(p.Faults, Fault{
-			Kind: mergeKinds[i], At: time.Second + time.Duration(r.Int64N(int64(p.Duration-7*time.Second))),
-			For: time.Second + time.Duration(r.Int64N(int64(4*time.Second))), Other: 1, Random: r.Uint64(),
-		})
+		p.addStoreFault(r, mergeKinds[i])
 	}
+}
+
+// addGatewayFaults adds gatewayKinds to one plan in two. Like addObjectCorruption, it uses a separate random number
+// generator.
+func (p *Plan) addGatewayFaults() {
+	r := rand.New(rand.NewPCG(p.Seed, 7052)) // this stream selects none of the regression seeds
+	if r.IntN(2) == 0 {
+		for _, kind := range gatewayKinds {
+			p.addStoreFault(r, kind)
+		}
+	}
+}
+
+// addStoreFault adds a fault that affects no particular node and lasts a few seconds.
+func (p *Plan) addStoreFault(r *rand.Rand, kind Kind) {
+	p.Faults = append(p.Faults, Fault{
+		Kind: kind, At: time.Second + time.Duration(r.Int64N(int64(p.Duration-7*time.Second))),
+		For: time.Second + time.Duration(r.Int64N(int64(4*time.Second))), Other: 1, Random: r.Uint64(),
+	})
 	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
 }
 

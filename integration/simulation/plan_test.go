@@ -24,12 +24,12 @@ func TestPlansAreDeterministicAndValid(t *testing.T) {
 		}
 		require.LessOrEqual(t, losses, 1, "%s", p)
 	}
-	require.Len(t, drawn, len(kinds)+len(mergeKinds)+1, "every kind must occur, including CorruptObject")
+	require.Len(t, drawn, len(kinds)+len(mergeKinds)+len(gatewayKinds)+1, "every kind must occur, including CorruptObject")
 	require.True(t, recovers, "some plans must recover from the bucket")
 	for seed := range regressionSeeds {
 		require.False(t, NewPlan(seed).CorruptsObjects(), "seed %d found its bug without corrupt objects", seed)
 		require.Zero(t, NewPlan(seed).LogRetainAge, "seed %d found its bug without expiring records", seed)
 		require.Zero(t, NewPlan(seed).RecoverAt, "seed %d found its bug without a recovery", seed)
-		require.Subset(t, kinds, NewPlan(seed).Kinds(), "seed %d found its bug without the faults for merges", seed)
+		require.Subset(t, kinds, NewPlan(seed).Kinds(), "seed %d found its bug without the faults for merges and gateways", seed)
 	}
 }

@@ -1,5 +1,6 @@
 // Package bucket provides an in-memory object store with fault injection. Requests can be slow, fail with 503 before or
-// after they take effect, be throttled or denied, or take effect after the caller has timed out.
+// after they take effect, be throttled or denied, or take effect after the caller has timed out. A gateway can also
+// respond with a page of its own, or truncate a response.
 package bucket
 
 import (
@@ -36,6 +37,10 @@ type Behavior struct {
 	// LatePut is the fraction of PUT requests that fail with a gateway timeout, and take effect LatePutDelay later.
 	LatePut      float64
 	LatePutDelay time.Duration
+	// Page is the fraction of requests that get a gateway's page with the status 200, 302, 403, 404 or 502.
+	Page float64
+	// Truncate is the fraction of reads whose response is truncated.
+	Truncate float64
 	// DenyDeletes denies all deletions.
 	DenyDeletes bool
 }
@@ -228,13 +233,15 @@ func (b *Bucket) Put(ctx context.Context, name string, body io.ReadSeeker, sizeB
 	if err != nil {
 		return err
 	}
-	return b.do(ctx, methodPut, func(ctx context.Context) error { return b.inner.Put(ctx, name, bytes.NewReader(data), sizeBytes) })
+	return b.do(ctx, methodPut, func(ctx context.Context) error {
+		return b.target(methodPut).Put(ctx, name, bytes.NewReader(data), sizeBytes)
+	})
 }
 
 // Get implements object.Bucket.
 func (b *Bucket) Get(ctx context.Context, name string, offset, length int64) (rc io.ReadCloser, err error) {
 	err = b.do(ctx, methodRead, func(ctx context.Context) error {
-		rc, err = b.inner.Get(ctx, name, offset, length)
+		rc, err = b.target(methodRead).Get(ctx, name, offset, length)
 		return err
 	})
 	if err != nil {
@@ -246,7 +253,7 @@ func (b *Bucket) Get(ctx context.Context, name string, offset, length int64) (rc
 // Head implements object.Bucket.
 func (b *Bucket) Head(ctx context.Context, name string) (a object.Attributes, err error) {
 	err = b.do(ctx, methodRead, func(ctx context.Context) error {
-		a, err = b.inner.Head(ctx, name)
+		a, err = b.target(methodRead).Head(ctx, name)
 		return err
 	})
 	return a, err
@@ -255,7 +262,7 @@ func (b *Bucket) Head(ctx context.Context, name string) (a object.Attributes, er
 // List implements object.Bucket.
 func (b *Bucket) List(ctx context.Context, prefix, token string) (page []object.Attributes, next string, err error) {
 	err = b.do(ctx, methodRead, func(ctx context.Context) error {
-		page, next, err = b.inner.List(ctx, prefix, token)
+		page, next, err = b.target(methodRead).List(ctx, prefix, token)
 		return err
 	})
 	return page, next, err
@@ -263,5 +270,5 @@ func (b *Bucket) List(ctx context.Context, prefix, token string) (page []object.
 
 // Delete implements object.Bucket.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	return b.do(ctx, methodDelete, func(ctx context.Context) error { return b.inner.Delete(ctx, name) })
+	return b.do(ctx, methodDelete, func(ctx context.Context) error { return b.target(methodDelete).Delete(ctx, name) })
 }

@@ -106,3 +106,26 @@ func TestDirectAccessBypassesFaults(t *testing.T) {
 	require.NoError(t, b.Remove(t.Context(), "o"))
 	require.ErrorIs(t, b.FlipBit(t.Context(), "o", 7), object.ErrNotFound)
 }
+
+func TestGatewayResponsesAreOutages(t *testing.T) {
+	ctx, b := t.Context(), New(1, Behavior{})
+	require.NoError(t, put(ctx, b))
+	names, err := b.Names(ctx, "")
+	require.NoError(t, err)
+	for _, behavior := range []Behavior{{Page: 1}, {Truncate: 1}} {
+		b.Set(behavior)
+		for range 20 {
+			_, getErr := object.RangeReader{Getter: b}.ReadRange(ctx, names[0], 0, 100)
+			_, headErr := b.Head(ctx, names[0])
+			_, _, listErr := b.List(ctx, "", "")
+			errs := []error{getErr, headErr, listErr}
+			if behavior.Page > 0 {
+				errs = append(errs, put(ctx, b), b.Delete(ctx, names[0]))
+			}
+			for _, err := range errs {
+				require.ErrorIs(t, err, object.ErrUnavailable)
+				require.ErrorContains(t, err, "is not the store's own")
+			}
+		}
+	}
+}
