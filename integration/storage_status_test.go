@@ -63,7 +63,7 @@ func TestOperatorSeesFailingRewrites(t *testing.T) {
 	waitOutput(t, follower, "compact", "topic", "alter", "prices", "--config", "cleanup.policy=compact", "--enable-compaction")
 	waitConditions(t, p, 1, "MergesFailing", "MergesBehind", "PurgeLate")
 	waitOutput(t, follower, `(?s)deadline \(1 object.*compact \(1 partition.*LAST ERROR\n0 .*\.seg`, "cluster", "storage")
-	waitOutput(t, follower, `100% +never +- +due for`, "topic", "describe", "prices")
+	waitOutput(t, follower, `100% +never +- +(due for|.*cannot reach the object store)`, "topic", "describe", "prices") // the latter after three seconds
 
 	allowWrites()
 	waitOutput(t, follower, `\n0 +2 +0% +\d+s ago +- +all uploaded records are compacted`, "topic", "describe", "prices")
