@@ -418,6 +418,9 @@ func (c *Cluster) Forget(n *Node) {
 	if n.Running() {
 		c.t.Fatalf("cannot forget %s while it is running", n.ID)
 	}
+	if c.Network != nil {
+		c.Network.closeRelays(n.ID)
+	}
 	c.Nodes = slices.DeleteFunc(c.Nodes, func(other *Node) bool { return other == n })
 }
 

@@ -24,6 +24,8 @@ type Network struct {
 	cutGossip map[link]bool     // guarded by mu
 	senders   map[string]string // guarded by mu; node ids by gossip source address
 
+	listeners map[string][]net.Listener // guarded by mu; the TCP relays of each node
+
 	oneWayDelay atomic.Int64 // a time.Duration
 	wg          sync.WaitGroup
 }
@@ -42,7 +44,7 @@ func newNetwork(tb testing.TB) *Network {
 	tb.Helper()
 	w := &Network{
 		pids: make(map[int]string), cutLinks: make(map[link]bool), changed: make(chan struct{}), conns: make(map[net.Conn]bool),
-		cutGossip: make(map[link]bool), senders: make(map[string]string),
+		cutGossip: make(map[link]bool), senders: make(map[string]string), listeners: make(map[string][]net.Listener),
 	}
 	tb.Cleanup(func() {
 		w.mu.Lock()
@@ -97,6 +99,9 @@ func (w *Network) relay(tb testing.TB, node, listen, backend string, gate func(c
 	if err != nil {
 		tb.Fatal(err)
 	}
+	w.mu.Lock()
+	w.listeners[node] = append(w.listeners[node], l)
+	w.mu.Unlock()
 	ctx, cancel := context.WithCancel(context.Background())
 	tb.Cleanup(func() {
 		cancel()
@@ -111,6 +116,15 @@ func (w *Network) relay(tb testing.TB, node, listen, backend string, gate func(c
 			w.wg.Go(func() { w.serve(ctx, node, from, backend, gate) })
 		}
 	})
+}
+
+// closeRelays makes the addresses of a node refuse connections, as they do when its machine is gone.
+func (w *Network) closeRelays(node string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, l := range w.listeners[node] {
+		_ = l.Close()
+	}
 }
 
 // serve forwards one connection until it is closed.

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -74,44 +73,11 @@ func goModule(pkg, module string) installer {
 	}
 }
 
-const pom = `<project xmlns="http://maven.apache.org/POM/4.0.0">
-  <modelVersion>4.0.0</modelVersion>
-  <groupId>matrix</groupId><artifactId>driver</artifactId><version>1</version><packaging>pom</packaging>
-  <dependencies>
-    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId><version>%s</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
-  </dependencies>
-</project>
-`
-
-// Short-lived JVMs use much less CPU time without the optimizing compiler and the concurrent collector.
-const (
-	jvmQuickCompiler = "-XX:TieredStopAtLevel=1"
-	jvmSerialGC      = "-XX:+UseSerialGC"
-)
-
-// mavenMu serializes Maven, whose local repository is not safe for concurrent downloads.
-var mavenMu sync.Mutex
-
-// maven returns an installer that downloads kafka-clients and its codec libraries, and compiles the driver against
-// them.
+// maven returns an installer that compiles a driver against a release of kafka-clients.
 func maven(source string) installer {
 	return func(t *testing.T, r release) driver {
 		t.Helper()
-		project := fmt.Sprintf(pom, r.version)
-		jars := filepath.Join(install.CachedDir(t, "java-"+r.version, []string{project}, func(dir string) {
-			mavenMu.Lock()
-			defer mavenMu.Unlock()
-			writeFile(t, filepath.Join(dir, "pom.xml"), project)
-			install.Run(t, dir, []string{"MAVEN_OPTS=" + jvmQuickCompiler + " " + jvmSerialGC + " " + os.Getenv("MAVEN_OPTS")},
-				"mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=.", "-DincludeScope=runtime")
-		}), "*")
-		classes := install.CachedDir(t, "java-driver-"+r.version, []string{driverSource(t, source)}, func(dir string) {
-			install.Run(t, dir, nil, "javac", "-J"+jvmQuickCompiler, "-J"+jvmSerialGC, "--release", "17", "-cp", jars, "-d", ".", driverPath(t, source))
-		})
-		return driver{command: []string{
-			"java", jvmQuickCompiler, jvmSerialGC, "-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars + ":" + classes, "Driver",
-		}}
+		return driver{command: install.Java(t, r.version, driverPath(t, source))}
 	}
 }
 
