@@ -8,6 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/storage/aborts"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -33,6 +34,9 @@ func (b *Broker) abortedRanges(ctx context.Context, p *fsm.Partition, live shard
 			return nil, nil
 		}
 		listed, complete, err := b.listedRanges(ctx, p, live.CompleteFrom, from, to)
+		if unknown, ok := errors.AsType[*aborts.UnknownError](err); ok {
+			err = checkDecided(unknown.Parts, ranges, batches)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -69,6 +73,17 @@ func (b *Broker) listedRanges(ctx context.Context, p *fsm.Partition, uploadedEnd
 	e := reason.New(reason.CorruptData, "failed to read the aborted transactions of partition id %d at offset %d: %s", p.ID, from, err)
 	e.Cause = err
 	return nil, false, e
+}
+
+// checkDecided returns an error if a batch belongs to a part whose outcome the segments have lost, unless the replica knows
+// that it was aborted.
+func checkDecided(parts, aborted []record.AbortedRange, batches record.SharedBatches) error {
+	known := record.NewAbortedSet(aborted)
+	parts = slices.DeleteFunc(rangesInUse(parts, batches), func(r record.AbortedRange) bool { return known.Contains(r.ProducerID, r.First) })
+	if len(parts) == 0 {
+		return nil
+	}
+	return reason.New(reason.CorruptData, "%s; read uncommitted records, or resume after the lost ones", &aborts.UnknownError{Parts: parts})
 }
 
 // newerManifest returns the partition after a barrier. It returns errReadAgain if retention or compaction may have

@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
+	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
 // newScriptFixture returns a broker that leads topic t, whose only partition has the batches of a script.
@@ -139,4 +140,16 @@ func TestListOffsetsByIsolation(t *testing.T) {
 		require.Equal(t, []int64{tt.committed, tt.stable, tt.uncommitted},
 			[]int64{f.listOffset(t, tt.at), f.listOffset(t, tt.at.With(ReadStable)), f.listOffset(t, tt.at.With(ReadUncommitted))}, "%+v", tt.at)
 	}
+}
+
+func TestCommittedFetchFailsIfAnOutcomeIsLost(t *testing.T) {
+	f, id := newScriptFixture(t, "1 2 c2 c1 p")
+	f.UploadAs(t, "a", id, 3)
+	f.History.Indexes["a"] = segment.Lists{Open: []record.OpenPart{{ProducerID: 1}}}
+	f.UploadAs(t, fsm.LostObject("C", id, 3, 4), id, 4)
+	f.UploadAs(t, "c", id, 5)
+	err := f.fetchCommitted(t, 0, 0).Err
+	brokertest.RequireReason(t, reason.CorruptData, err)
+	require.ErrorContains(t, err, "producer id 1 started at offset 0")
+	require.Contains(t, fetchedOffsets(t, f.fetchCommitted(t, 1, 0)), int64(1), "the outcome of the other transaction is known")
 }

@@ -55,6 +55,8 @@ type Recovery struct {
 	// Objects lists all segment objects in the bucket. Objects that are not in Base must include their footers, and
 	// so must those that ListedFootersNeeded returns.
 	Objects []FoundObject
+	// UnreadableEnds holds the ids of the partitions whose last index was found to be corrupt or missing. It may be nil.
+	UnreadableEnds map[uint64]bool
 	// Schemas is the schema registry that the bucket holds. It may be nil. LostSchemaChanges is the number of changes
 	// whose backups are missing or corrupt.
 	Schemas           *schemas.State
@@ -83,6 +85,7 @@ func Recover(r *Recovery) (*View, *RecoveryReport, error) {
 	if err := rb.rebuildPartitions(); err != nil {
 		return nil, nil, err
 	}
+	rb.abandonOpenParts()
 	v, err := rb.view()
 	if err != nil {
 		return nil, nil, err

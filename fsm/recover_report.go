@@ -48,6 +48,8 @@ type RecoveredGap struct {
 	// Object names the object that should contain the records. It is empty if that is unknown.
 	Object string
 	Reason string
+	// Undecided is the number of offsets before From that may belong to transactions whose outcome is in the gap.
+	Undecided int64
 }
 
 // SkippedObject is an object that the recovery could not use.
@@ -80,7 +82,7 @@ func (r *RecoveryReport) LostRecords() int64 {
 }
 
 // Missing returns the sorted names of the objects that hold retained records according to the backup, but are missing
-// from the bucket or have the wrong size.
+// from the bucket or are known to be corrupt.
 func (r *RecoveryReport) Missing() []string {
 	names := make(map[string]bool)
 	for _, t := range r.Topics {
@@ -128,13 +130,14 @@ func (rb *rebuild) gaps(p *Partition) []RecoveredGap {
 	var gaps []RecoveredGap
 	for i := range p.Segments {
 		s := &p.Segments[i]
-		g := RecoveredGap{From: max(s.BaseOffset, p.LogStart), To: s.EndOffset, Object: s.Object, Reason: rb.defect(s.Object)}
+		g := RecoveredGap{From: max(s.BaseOffset, p.LogStart), To: s.EndOffset, Object: s.Object, Reason: rb.segmentDefect(p, i)}
 		if IsLost(s.Object) {
 			if g.Object = rb.missingListedObject(p.ID, g.From, g.To); g.Object != "" {
 				g.Reason = rb.defect(g.Object)
 			}
 		}
 		if g.Reason != "" {
+			g.Undecided = p.undecidedBefore(i)
 			gaps = append(gaps, g)
 		}
 	}

@@ -48,6 +48,7 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 		// The progress was recorded for other segments. The next pass starts over, and tombstones wait a full period.
 		p.CompactedEnd, p.Tombstones = 0, Tombstones{}
 	}
+	rb.abandonAtEarlierRecoveries(chosen)
 	p.Segments = rb.withPlaceholders(p, chosen)
 
 	gaps := rb.gaps(p)

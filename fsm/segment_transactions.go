@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -17,6 +18,9 @@ type SegmentTransactions struct {
 	DataEnd int64
 
 	Present, HasOpen, HasAborted bool
+	// Abandoned means that a recovery has aborted the open parts, because the partition ended with this segment. The object
+	// does not record it, so Segment.Ref omits it.
+	Abandoned bool
 }
 
 func newSegmentTransactions(t *metav1.SegmentTransactions) SegmentTransactions {
@@ -25,7 +29,7 @@ func newSegmentTransactions(t *metav1.SegmentTransactions) SegmentTransactions {
 	}
 	return SegmentTransactions{
 		UnstableFrom: t.GetUnstableFrom(), AbortedFrom: t.GetAbortedFrom(), DataEnd: t.GetDataEnd(),
-		Present: true, HasOpen: t.UnstableFrom != nil, HasAborted: t.AbortedFrom != nil,
+		Present: true, HasOpen: t.UnstableFrom != nil, HasAborted: t.AbortedFrom != nil, Abandoned: t.GetAbandoned(),
 	}
 }
 
@@ -48,10 +52,10 @@ func (t SegmentTransactions) fits(end int64) bool {
 	return min(t.UnstableFrom, t.AbortedFrom, t.DataEnd) >= 0 && t.UnstableFrom < end && t.AbortedFrom < end && t.DataEnd <= end
 }
 
-// StableEnd returns the offset below which every transaction was decided when the segment was uploaded. It may be below
-// the base offset of the segment.
+// StableEnd returns the offset below which every transaction was decided when the segment was uploaded or abandoned. It
+// may be below the base offset of the segment.
 func (s *Segment) StableEnd() int64 {
-	if s.Transactions.HasOpen {
+	if s.Transactions.HasOpen && !s.Transactions.Abandoned {
 		return s.Transactions.UnstableFrom
 	}
 	return s.EndOffset
@@ -66,9 +70,21 @@ func (s *Segment) DataEnd() int64 {
 	return s.EndOffset
 }
 
-// ListsAbortedBelow reports whether the segment's index lists an aborted range that begins below offset.
+// ListsAbortedBelow reports whether the segment's index lists an aborted range or an abandoned part that begins below offset.
 func (s *Segment) ListsAbortedBelow(offset int64) bool {
-	return s.Transactions.HasAborted && s.Transactions.AbortedFrom < offset
+	return s.abortedFrom() < offset
+}
+
+// abortedFrom returns the lowest first offset of an aborted range or an abandoned part, or math.MaxInt64 if there is none.
+func (s *Segment) abortedFrom() int64 {
+	from := int64(math.MaxInt64)
+	if s.Transactions.HasAborted {
+		from = s.Transactions.AbortedFrom
+	}
+	if s.Transactions.Abandoned {
+		from = min(from, s.Transactions.UnstableFrom)
+	}
+	return from
 }
 
 // StableEnd returns the offset below which the segments have the outcome of every transaction. It is between the log start
@@ -107,7 +123,7 @@ func keepsTransactions(run []Segment, seg *Segment, compacted bool) bool {
 		return false
 	}
 	return !slices.ContainsFunc(run, func(s Segment) bool {
-		needsRanges := s.Transactions.HasAborted && !compacted && s.BaseOffset >= seg.BaseOffset
-		return s.Transactions.Present && !seg.Transactions.Present || needsRanges && !seg.ListsAbortedBelow(s.Transactions.AbortedFrom+1)
+		needsRanges := !compacted && s.BaseOffset >= seg.BaseOffset
+		return s.Transactions.Present && !seg.Transactions.Present || needsRanges && seg.abortedFrom() > s.abortedFrom()
 	})
 }

@@ -213,7 +213,11 @@ func (sw *snapshotWriter) partition(p *Partition) {
 	for {
 		n := min(len(rest), maxItemSegments)
 		for i := range n {
-			item.Segments = append(item.Segments, rest[i].Ref(p.ID))
+			ref := rest[i].Ref(p.ID)
+			if rest[i].Transactions.Abandoned {
+				ref.GetEntry().GetTransactions().Abandoned = true
+			}
+			item.Segments = append(item.Segments, ref)
 		}
 		rest = rest[n:]
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Partition{Partition: item}})

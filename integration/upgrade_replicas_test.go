@@ -47,9 +47,9 @@ func (r *replicaComparison) check(t *testing.T) {
 
 func (r *replicaComparison) stop(*testing.T) {}
 
-// sendToLeader sends a batch to the leader of a topic's partition 0. It retries retriable errors and returns the final
-// result.
-func (r *replicaComparison) sendToLeader(t *testing.T, topic string, batch []byte) (resultErr error) {
+// sendToLeader sends a batch to the leader of a topic's partition 0. It retries retriable errors, except for the
+// expected ones, and returns the final result.
+func (r *replicaComparison) sendToLeader(t *testing.T, topic string, batch []byte, expected ...*kerr.Error) (resultErr error) {
 	t.Helper()
 	harness.Eventually(t, syncTimeout, "the leader of "+topic+" accepts or rejects the batch", func(ctx context.Context) error {
 		leaders, err := kafkaLeaders(ctx, r.admin, topic)
@@ -57,7 +57,7 @@ func (r *replicaComparison) sendToLeader(t *testing.T, topic string, batch []byt
 			return err
 		}
 		_, resultErr = produceBatchTo(ctx, r.admin.Broker(int(leaders[0].Leader)), topic, batch)
-		if code, ok := errors.AsType[*kerr.Error](resultErr); ok && !code.Retriable {
+		if code, ok := errors.AsType[*kerr.Error](resultErr); ok && (!code.Retriable || slices.Contains(expected, code)) {
 			return nil
 		}
 		return resultErr
@@ -69,7 +69,6 @@ func (r *replicaComparison) sendBatches(t *testing.T) {
 	t.Helper()
 	id := newProducerID(t, r.admin)
 	for _, batch := range [][]byte{
-		sequencedBatch(newProducerID(t, r.admin), 7, 2), // an unknown producer that does not start at sequence 0
 		sequencedBatch(id, 0, 4),
 		sequencedBatch(id, 0, 4), // a duplicate
 		sequencedBatch(id, 2, 4), // overlaps the previous batch
@@ -77,6 +76,8 @@ func (r *replicaComparison) sendBatches(t *testing.T) {
 	} {
 		_ = r.sendToLeader(t, edgeCaseTopic, batch)
 	}
+	// From feature level 13, an unknown producer that does not start at sequence 0 is told to retry.
+	_ = r.sendToLeader(t, edgeCaseTopic, sequencedBatch(newProducerID(t, r.admin), 7, 2), kerr.NotLeaderForPartition)
 	// If the replicas disagree about any batch above, they assign different offsets to the following records.
 	err := r.sendToLeader(t, edgeCaseTopic, sequencedBatch(id, 4, 3))
 	require.NoError(t, err)

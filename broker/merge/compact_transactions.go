@@ -2,6 +2,7 @@ package merge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -34,6 +35,9 @@ func (c *compactor) removeAborted(ctx context.Context, indexes aborts.Indexes, r
 	p := *c.Partition
 	p.Segments = slices.Concat(c.segments, c.Segments[later:])
 	ranges, complete, err := aborts.Collect(ctx, indexes, &p, base, end)
+	if unknown, ok := errors.AsType[*aborts.UnknownError](err); ok {
+		c.undecided, err = record.NewAbortedSet(unknown.Parts), nil
+	}
 	if err != nil {
 		return false, err
 	}

@@ -32,6 +32,8 @@ type compactor struct {
 	obsolete map[int64]bitset
 	// keptTombstones is set if a tombstone or a marker remains that a later pass can remove.
 	keptTombstones bool
+	// undecided holds the transactions whose outcome was lost in a recovery. Their records stay, and replace no others.
+	undecided record.AbortedSet
 
 	round round
 	// next is the following round. Its end is 0 unless the set has filled up in this round.
@@ -99,7 +101,8 @@ func (c *compactor) visit(keys *keySet, run *Run, batches [][]record.Batch) erro
 		}
 		obsolete := c.obsolete[s.EndOffset]
 		for _, b := range slices.Backward(batches[i]) {
-			if b.Control() { // The key of a marker is its type, and removeMarkers decides whether it stays.
+			// The key of a marker is its type, and removeMarkers decides whether it stays.
+			if b.Control() || c.undecided.Covers(b) {
 				records -= int(b.NumRecords())
 				continue
 			}

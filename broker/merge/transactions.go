@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/storage/aborts"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
@@ -22,7 +23,7 @@ func (in *input) transactions(ctx context.Context, run *Run) (*segment.Transacti
 		if t == nil {
 			t = &segment.Transactions{}
 		}
-		lists, err := indexes.Lists(ctx, s.Ref(run.ID))
+		lists, err := aborts.ListsOf(ctx, indexes, run.ID, s)
 		if err != nil {
 			return nil, &sourceError{s.Object, err}
 		}

@@ -143,6 +143,9 @@ func (h *history) transactionsOf(base, end int64) *segment.Transactions {
 func (h *history) storedBatches() (batches []record.Batch) {
 	h.t.Helper()
 	for _, s := range h.partition(h.id).Segments {
+		if fsm.IsLost(s.Object) {
+			continue
+		}
 		data, err := segment.ReadAll(h.t.Context(), object.RangeReader{Getter: h.store}, s.Ref(h.id))
 		require.NoError(h.t, err)
 		some, err := record.SplitStored(data)

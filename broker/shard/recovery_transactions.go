@@ -55,7 +55,9 @@ func (s *Shard) seedTransactions(ctx context.Context, p *fsm.Partition) (*metav1
 	ctx, cancel := context.WithTimeout(ctx, seedIndexTimeout)
 	defer cancel()
 	parts, err := aborts.Unfinished(ctx, s.indexes(), p)
-	if err != nil {
+	// The markers are dispensable if the manifest leaves no part open. Otherwise the shard must wait for the index, or the
+	// parts would count as committed once it is restored.
+	if err != nil && (!aborts.Unreadable(err) || p.StableEnd() < p.NextBase()) {
 		return nil, fmt.Errorf("partition id %d: %w", p.ID, err)
 	}
 	t := partitionTransactions{completeFrom: p.NextBase(), dataEnd: p.DataEnd()}

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/aborts"
+	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -151,4 +153,32 @@ func TestSeedKeepsUnfinishedPartsOpen(t *testing.T) {
 	s.applySeed(&metav1.ShardSeed{RecoveryId: "01R", Partitions: seeds})
 	require.Equal(t, Bounds{HighWatermark: 2, LastStable: 0, DataEnd: 2}, s.partitions[1].bounds())
 	require.Equal(t, 1, s.openParts)
+}
+
+func TestObjectRestoredAfterRecoveryKeepsEveryOutcome(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, 1, func(c *Config) { uploadOnDemand(c); c.Groups = &fakeGroupBackups{} })
+	n.openTransaction("oldest", 4)
+	committed := n.openTransaction("committed", 5)
+	n.flushManifest()
+	require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(committed, true, 1)))
+	n.openTransaction("newest", 6)
+	name := n.flushManifest().Segments[1].Object
+	size, _ := n.metadata.View().ObjectBytes(name)
+	data, err := object.RangeReader{Getter: n.bucket}.ReadRange(t.Context(), name, 0, int64(size))
+	require.NoError(t, err)
+	require.NoError(t, n.bucket.Delete(t.Context(), name))
+	_, err = n.shard.seedPartitions(t.Context(), n.metadata.View())
+	require.ErrorIs(t, err, object.ErrNotFound, "neither markers nor the manifest would abort the open parts")
+
+	n.recoverCluster("01R")
+	n.wipe()
+	n.waitLeader()
+	n.write(1, 1, "later", false)
+	p := n.flushManifest()
+	_, _, err = aborts.Collect(t.Context(), n.segments, p, 1, 2)
+	require.ErrorIs(t, err, object.ErrNotFound)
+
+	require.NoError(t, n.bucket.Put(t.Context(), name, bytes.NewReader(data), int64(size)))
+	n.requireUploadedAborts(p, true, record.AbortedRange{ProducerID: 4, First: 0, Last: 4}, record.AbortedRange{ProducerID: 6, First: 3, Last: 4})
 }

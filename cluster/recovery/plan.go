@@ -110,8 +110,13 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	if p.View, p.Report, err = fsm.Recover(r); err != nil {
 		return nil, err
 	}
-	if p.Unfinished, err = readUnfinished(ctx, b, p.View); err != nil {
+	if p.Unfinished, r.UnreadableEnds, err = readUnfinished(ctx, b, p.View); err != nil {
 		return nil, err
+	}
+	if len(r.UnreadableEnds) > 0 { // Only the first result could tell which indexes are the last ones.
+		if p.View, p.Report, err = fsm.Recover(r); err != nil {
+			return nil, err
+		}
 	}
 	return p, nil
 }

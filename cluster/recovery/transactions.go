@@ -14,10 +14,11 @@ import (
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-// readUnfinished returns the parts that the shards of the recovered cluster will abort, by partition id.
-func readUnfinished(ctx context.Context, b object.Getter, view *fsm.View) (map[uint64][]record.OpenPart, error) {
+// readUnfinished returns the parts that the shards of the recovered cluster will abort, and the partitions for which it
+// cannot tell, because their last index is corrupt or missing. Both are indexed by partition id.
+func readUnfinished(ctx context.Context, b object.Getter, view *fsm.View) (found map[uint64][]record.OpenPart, unreadable map[uint64]bool, err error) {
 	var mu sync.Mutex
-	found := make(map[uint64][]record.OpenPart)
+	found, unreadable = make(map[uint64][]record.OpenPart), make(map[uint64]bool)
 	indexes := segment.NewReader(object.RangeReader{Getter: b}, 0)
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(footerConcurrency)
@@ -31,17 +32,19 @@ func readUnfinished(ctx context.Context, b object.Getter, view *fsm.View) (map[u
 				ctx, cancel := context.WithTimeout(ctx, callTimeout)
 				defer cancel()
 				parts, err := aborts.Unfinished(ctx, indexes, p)
-				if err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				switch {
+				case aborts.Unreadable(err):
+					unreadable[id] = true
+				case err != nil:
 					return fmt.Errorf("topic %s, partition %d: %w", t.Name, p.Number, err)
-				}
-				if len(parts) > 0 {
-					mu.Lock()
-					defer mu.Unlock()
+				case len(parts) > 0:
 					found[id] = parts
 				}
 				return nil
 			})
 		}
 	}
-	return found, eg.Wait()
+	return found, unreadable, eg.Wait()
 }

@@ -1,6 +1,8 @@
 package recovery
 
 import (
+	"bytes"
+	"io"
 	"testing"
 
 	"github.com/oklog/ulid/v2"
@@ -29,11 +31,23 @@ func TestPlanListsUnfinishedTransactions(t *testing.T) {
 	w.Append(batch, 5)
 	o, err := w.Finish()
 	require.NoError(t, err)
-	require.NoError(t, b.Put(t.Context(), segment.Name("C", p.Shard, ulid.Make()), o.Body(), o.SizeBytes))
+	name := segment.Name("C", p.Shard, ulid.Make())
+	require.NoError(t, b.Put(t.Context(), name, o.Body(), o.SizeBytes))
 
 	plan := mustPlan(t, b)
 	require.Equal(t, map[uint64][]record.OpenPart{p.ID: open}, plan.Unfinished)
 	require.EqualValues(t, fsm.FeatureLevelTransactions, plan.View.FeatureLevel(), "an older node would show the aborted records")
 	recovered, _ := plan.View.Partition(p.ID)
 	require.Equal(t, []int64{6, 5, 5}, []int64{recovered.UploadedEnd, recovered.StableEnd(), recovered.DataEnd()})
+
+	data, err := io.ReadAll(o.Body())
+	require.NoError(t, err)
+	data[o.Segments[0].GetIndexPosition()+9]++
+	require.NoError(t, b.Delete(t.Context(), name))
+	require.NoError(t, b.Put(t.Context(), name, bytes.NewReader(data), o.SizeBytes))
+	plan = mustPlan(t, b)
+	require.Empty(t, plan.Unfinished)
+	require.ErrorIs(t, plan.CheckComplete(), ErrIncomplete)
+	recovered, _ = plan.View.Partition(p.ID)
+	require.True(t, recovered.Segments[1].Transactions.Abandoned, "the shard cannot write markers without the index")
 }

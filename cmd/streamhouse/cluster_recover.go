@@ -83,6 +83,8 @@ type recoverGapJSON struct {
 	To     int64  `json:"to"`
 	Object string `json:"object,omitempty"`
 	Reason string `json:"reason"`
+	// UndecidedFrom is the first offset before the gap that may belong to a transaction whose outcome is in the gap.
+	UndecidedFrom *int64 `json:"undecided_from,omitempty"`
 }
 
 type recoverSkipJSON struct {
@@ -244,7 +246,11 @@ func newRecoverTopicJSON(plan *recovery.Plan, t fsm.RecoveredTopic) recoverTopic
 			pj.AbortedTransactions = append(pj.AbortedTransactions, recoverTransactionJSON{ProducerID: part.ProducerID, FirstOffset: part.First})
 		}
 		for _, g := range p.Gaps {
-			pj.Gaps = append(pj.Gaps, recoverGapJSON{From: g.From, To: g.To, Object: g.Object, Reason: g.Reason})
+			gj := recoverGapJSON{From: g.From, To: g.To, Object: g.Object, Reason: g.Reason}
+			if g.Undecided > 0 {
+				gj.UndecidedFrom = new(g.From - g.Undecided)
+			}
+			pj.Gaps = append(pj.Gaps, gj)
 		}
 		tj.Partitions = append(tj.Partitions, pj)
 	}
@@ -276,6 +282,8 @@ func lossText(j *recoverJSON) string {
 	} else {
 		text += "That includes all records after the last\nupload at " + j.LastUploadTime + ". A partition may end earlier; see the NEWEST RECORD column.\n"
 	}
+	text += "No end offset can be verified: if the object store has lost a partition's last objects, and no metadata backup\n" +
+		"lists them, they leave no trace either. A transaction may then be incomplete although its input offsets are restored.\n"
 	if j.LostRecords > 0 {
 		text += fmt.Sprintf("In addition, gaps in the log account for %d lost %s.\n", j.LostRecords, output.Plural(j.LostRecords, "record"))
 	}
@@ -321,7 +329,7 @@ func (a *app) writeRecovery(format output.Format, j *recoverJSON) error {
 	return nil
 }
 
-// recoveredState describes the gaps in a recovered partition.
+// recoveredState describes the gaps in a recovered partition. It never rules one out at the end; see lossText.
 func (a *app) recoveredState(t recoverTopicJSON, p recoverPartitionJSON) string {
 	var parts []string
 	for _, g := range p.Gaps {
@@ -333,7 +341,7 @@ func (a *app) recoveredState(t recoverTopicJSON, p recoverPartitionJSON) string 
 	if t.ConfigUnknown {
 		return a.style.Warn("config unknown")
 	}
-	return "no gaps"
+	return "contiguous, end unverified"
 }
 
 // printRecoveryWarnings writes the warnings that do not fit in the table.
@@ -353,8 +361,14 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 		}
 		for _, p := range t.Partitions {
 			for _, txn := range p.AbortedTransactions {
-				a.logf("topic %s, partition %d: the recovery aborts the transaction of producer id %d from offset %d, because its marker was not uploaded",
+				a.logf("topic %s, partition %d: the recovery aborts the transaction of producer id %d from offset %d, because no recovered object has its marker",
 					t.Topic, p.Partition, txn.ProducerID, txn.FirstOffset)
+			}
+			for _, g := range p.Gaps {
+				if g.UndecidedFrom != nil {
+					a.logf("topic %s, partition %d: the outcome of transactions from offset %d is in the gap at offset %d; committed reads of "+
+						"their records fail for as long as the gap exists", t.Topic, p.Partition, *g.UndecidedFrom, g.From)
+				}
 			}
 		}
 	}

@@ -21,6 +21,7 @@ func TestRecoverReportsUnknownLoss(t *testing.T) {
 	for want, plan := range map[string]*recovery.Plan{
 		"Nothing was ever uploaded":       {Report: newReport()},
 		"upload at 2026-03-04T05:06:07.0": {Report: newReport(), LastUpload: uploaded},
+		"from offset 1 is in the gap at":  {Report: newReport(fsm.RecoveredGap{From: 4, To: 5, Undecided: 3})},
 		"account for 3 lost records":      {Report: newReport(fsm.RecoveredGap{From: 2, To: 5}), LastUpload: uploaded},
 	} {
 		plan.View = fsm.New().View()
@@ -29,7 +30,7 @@ func TestRecoverReportsUnknownLoss(t *testing.T) {
 		require.NoError(t, a.writeRecovery(output.Table, newRecoverJSON(recovery.Cluster{}, plan, false)))
 		require.Contains(t, out.String(), want)
 		require.Contains(t, out.String(), "their number is unknown")
-		require.NotRegexp(t, `\b0 (are )?lost|\bok\b|passwords`, out.String())
+		require.NotRegexp(t, `\b0 (are )?lost|\bok\b|passwords|no gaps`, out.String())
 	}
 }
 

@@ -8,6 +8,7 @@ package aborts
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sort"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -21,42 +22,84 @@ type Indexes interface {
 	Lists(ctx context.Context, ref *metav1.SegmentRef) (segment.Lists, error)
 }
 
+// UnknownError means that the outcome of some transactions was lost in a recovery. Their records must be treated neither as
+// committed nor as aborted.
+type UnknownError struct {
+	// Parts is sorted by first offset. Each ends where a lost segment starts.
+	Parts []record.AbortedRange
+}
+
+func (e *UnknownError) Error() string {
+	part := e.Parts[0]
+	return fmt.Sprintf("the outcome of the transaction that producer id %d started at offset %d was lost with the records from offset %d",
+		part.ProducerID, part.First, part.Last)
+}
+
 // Collect returns the aborted ranges that the segments of p list for the offsets in [from, to), without duplicates and
 // sorted by first offset. complete is false if no segment is stable up to to, so that the shard may know further ranges.
 //
-// It reads only the indexes that list such a range, and fails if one of them is unreadable. A part that was open before a
-// lost segment counts as aborted, because its outcome is unknown. Its range ends where the lost segment starts.
+// It reads only the indexes that list such a range, and fails if one of them is unreadable. If a part was open before a lost
+// segment and no later one lists it as aborted, the error is an *UnknownError. The other results are then still valid.
 func Collect(ctx context.Context, indexes Indexes, p *fsm.Partition, from, to int64) (ranges []record.AbortedRange, complete bool, err error) {
 	if from >= to {
 		return nil, true, nil
 	}
-	add := func(r record.AbortedRange) {
-		if r.First < to && r.Last >= from {
-			ranges = append(ranges, r)
+	var unknown []record.AbortedRange
+	overlapping := func(dst, src []record.AbortedRange) []record.AbortedRange {
+		for _, r := range src {
+			if r.First < to && r.Last >= from {
+				dst = append(dst, r)
+			}
 		}
+		return dst
 	}
 	first := sort.Search(len(p.Segments), func(i int) bool { return p.Segments[i].EndOffset > from })
 	for i := first; i < len(p.Segments) && !complete; i++ {
 		s := &p.Segments[i]
+		if len(unknown) > 0 && fsm.IsLost(s.Object) && i+1 < len(p.Segments) {
+			continue // the parts may have stayed open beyond the gap
+		}
 		complete = s.StableEnd() >= to
-		abandoned := !complete && s.Transactions.HasOpen && i+1 < len(p.Segments) && fsm.IsLost(p.Segments[i+1].Object)
-		if !abandoned && !s.ListsAbortedBelow(to) {
+		beforeGap := !complete && s.Transactions.HasOpen && i+1 < len(p.Segments) && fsm.IsLost(p.Segments[i+1].Object)
+		if !beforeGap && !s.ListsAbortedBelow(to) {
 			continue
 		}
-		lists, err := load(ctx, indexes, p.ID, s)
+		lists, err := ListsOf(ctx, indexes, p.ID, s)
 		if err != nil {
 			return nil, false, err
 		}
-		for _, r := range lists.Aborted {
-			add(r)
-		}
-		if abandoned {
-			for _, part := range lists.Open {
-				add(record.AbortedRange{ProducerID: part.ProducerID, First: part.First, Last: s.EndOffset})
-			}
+		if ranges = overlapping(ranges, lists.Aborted); beforeGap {
+			unknown = overlapping(unknown, rangesUntil(lists.Open, s.EndOffset))
 		}
 	}
-	return segment.UniteRanges(ranges), complete, nil
+	ranges = segment.UniteRanges(ranges)
+	unknown = slices.DeleteFunc(unknown, func(part record.AbortedRange) bool {
+		return slices.ContainsFunc(ranges, func(r record.AbortedRange) bool { return r.First == part.First })
+	})
+	if len(unknown) > 0 {
+		return ranges, complete, &UnknownError{segment.UniteRanges(unknown)}
+	}
+	return ranges, complete, nil
+}
+
+// ListsOf returns the lists of a segment, in which the parts that a recovery has abandoned are aborted ranges. The caller must
+// not modify them.
+//
+// Such a range may have no marker. That does not mislead Kafka clients, because a recovery fences all transactional producers,
+// so the producer id has no later transactions.
+func ListsOf(ctx context.Context, indexes Indexes, partitionID uint64, s *fsm.Segment) (segment.Lists, error) {
+	lists, err := load(ctx, indexes, partitionID, s)
+	if err != nil || !s.Transactions.Abandoned {
+		return lists, err
+	}
+	return segment.Lists{Aborted: segment.UniteRanges(append(rangesUntil(lists.Open, s.EndOffset), lists.Aborted...))}, nil
+}
+
+func rangesUntil(parts []record.OpenPart, end int64) (ranges []record.AbortedRange) {
+	for _, part := range parts {
+		ranges = append(ranges, record.AbortedRange{ProducerID: part.ProducerID, First: part.First, Last: end})
+	}
+	return ranges
 }
 
 func load(ctx context.Context, indexes Indexes, partitionID uint64, s *fsm.Segment) (segment.Lists, error) {

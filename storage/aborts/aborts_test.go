@@ -101,47 +101,66 @@ func TestCollectFailsIfAListIsUnreadable(t *testing.T) {
 	require.ErrorIs(t, err, object.ErrNotFound)
 }
 
-func TestPartsBeforeALostSegmentAreAborted(t *testing.T) {
+func TestOutcomeInALostSegmentIsNotGuessed(t *testing.T) {
 	m := sample()
 	m.lose(2)
 	got, complete, err := Collect(t.Context(), m, &m.Partition, 0, 10)
 	require.NoError(t, err)
 	require.True(t, complete)
-	require.Equal(t, ranges{{ProducerID: 1, First: 0, Last: 20}}, got)
+	require.Equal(t, ranges{longRange}, got, "the segment after the gap has the outcome")
 
-	got, _, err = Collect(t.Context(), m, &m.Partition, 0, 40)
+	m.lose(3)
+	for _, m.Segments = range [][]fsm.Segment{m.Segments, m.Segments[:3]} {
+		got, complete, err = Collect(t.Context(), m, &m.Partition, 0, 20)
+		require.Equal(t, &UnknownError{ranges{{ProducerID: 1, First: 0, Last: 20}}}, err)
+		require.True(t, complete)
+		require.Equal(t, ranges{short}, got)
+	}
+}
+
+// Producer 4 commits in the second segment, with which the partition ended at a recovery.
+func TestAbandonedPartsAreAborted(t *testing.T) {
+	m := newManifest(
+		segment.Lists{Open: parts{longPart, {ProducerID: 4, First: 6}}},
+		segment.Lists{Open: parts{longPart, {ProducerID: 5, First: 17}}, Aborted: ranges{short}}, segment.Lists{},
+	)
+	m.Segments[1].Transactions.Abandoned = true
+	got, complete, err := Collect(t.Context(), m, &m.Partition, 0, 30)
 	require.NoError(t, err)
-	require.Equal(t, ranges{longRange, short}, got, "a range with a real marker replaces the assumed one")
+	require.True(t, complete)
+	require.Equal(t, ranges{{ProducerID: 1, First: 0, Last: 20}, short, {ProducerID: 5, First: 17, Last: 20}}, got)
+
+	m.errs[10] = object.ErrNotFound
+	_, _, err = Collect(t.Context(), m, &m.Partition, 6, 7)
+	require.ErrorIs(t, err, object.ErrNotFound)
 }
 
 func TestUnfinished(t *testing.T) {
 	firstN := func(n int) *manifest { return newManifest(sample().lists[:n]...) }
-	missing, lost, trimmed := firstN(2), firstN(3), firstN(2)
-	missing.errs[10], trimmed.LogStart = segment.ErrCorrupt, 5
+	lost, trimmed := firstN(3), firstN(2)
+	trimmed.LogStart = 5
 	lost.lose(2)
-	decided := newManifest(segment.Lists{Open: parts{longPart}}, segment.Lists{Open: parts{{ProducerID: 2, First: 12}}})
-	decided.errs[10] = object.ErrNotFound
 	for name, tc := range map[string]struct {
 		*manifest
 
 		want parts
 	}{
-		"no segments":                      {firstN(0), nil},
-		"an open part":                     {firstN(5), parts{lastPart}},
-		"a part below the log start":       {trimmed, parts{longPart}},
-		"the marker was not uploaded":      {firstN(3), parts{longPart}},
-		"the marker was uploaded":          {firstN(4), nil},
-		"the last index is corrupt":        {missing, parts{longPart}},
-		"committed in the missing segment": {decided, nil},
-		"the last segment is lost":         {lost, nil},
+		"no segments":                 {firstN(0), nil},
+		"an open part":                {firstN(5), parts{lastPart}},
+		"a part below the log start":  {trimmed, parts{longPart}},
+		"the marker was not uploaded": {firstN(3), parts{longPart}},
+		"the marker was uploaded":     {firstN(4), nil},
+		"the last segment is lost":    {lost, nil},
 	} {
 		got, err := Unfinished(t.Context(), tc.manifest, &tc.Partition)
 		require.NoError(t, err, name)
 		require.ElementsMatch(t, tc.want, got, name)
 	}
 
-	m := sample()
-	m.errs[40] = context.DeadlineExceeded
-	_, err := Unfinished(t.Context(), m, &m.Partition)
-	require.ErrorIs(t, err, context.DeadlineExceeded, "an outage must not be mistaken for a loss")
+	for _, want := range []error{context.DeadlineExceeded, object.ErrNotFound, segment.ErrCorrupt} {
+		m := firstN(2)
+		m.errs[10] = want
+		_, err := Unfinished(t.Context(), m, &m.Partition)
+		require.ErrorIs(t, err, want, "the part of the first segment may have been committed in the second")
+	}
 }

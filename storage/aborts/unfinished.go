@@ -20,31 +20,23 @@ func Unreadable(err error) bool {
 // Unfinished returns the parts that need an abort marker after a recovery, sorted by first offset. They were either open
 // when the partition's last segment was uploaded, or were aborted by a marker that was never uploaded.
 //
-// If the last indexes are corrupt or missing, it uses the newest readable one. Parts that began later have only unreadable
-// records. A partition that ends with a lost segment needs no markers; see Collect.
+// It fails if the last index is unreadable. An earlier index is no substitute, because its open parts may have been committed
+// since. A partition that ends with a lost segment gets no markers; see Collect.
 func Unfinished(ctx context.Context, indexes Indexes, p *fsm.Partition) ([]record.OpenPart, error) {
-	end, stable := p.NextBase(), p.StableEnd()
-	for i := range slices.Backward(p.Segments) {
-		s := &p.Segments[i]
-		if !s.Transactions.HasOpen && !s.Transactions.HasAborted {
-			break
-		}
-		lists, err := load(ctx, indexes, p.ID, s)
-		if Unreadable(err) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		// A part below the stable end was decided in one of the unreadable segments.
-		parts := slices.DeleteFunc(slices.Clone(lists.Open), func(o record.OpenPart) bool { return max(o.First, p.LogStart) < stable })
-		for _, r := range lists.Aborted {
-			if r.Last >= end {
-				parts = append(parts, record.OpenPart{ProducerID: r.ProducerID, First: r.First})
-			}
-		}
-		slices.SortFunc(parts, func(a, b record.OpenPart) int { return cmp.Compare(a.First, b.First) })
-		return parts, nil
+	s, ok := p.FindSegment(p.NextBase() - 1)
+	if !ok || !s.Transactions.HasOpen && !s.Transactions.HasAborted {
+		return nil, nil
 	}
-	return nil, nil
+	lists, err := load(ctx, indexes, p.ID, s)
+	if err != nil {
+		return nil, err
+	}
+	parts := slices.Clone(lists.Open)
+	for _, r := range lists.Aborted {
+		if r.Last >= s.EndOffset {
+			parts = append(parts, record.OpenPart{ProducerID: r.ProducerID, First: r.First})
+		}
+	}
+	slices.SortFunc(parts, func(a, b record.OpenPart) int { return cmp.Compare(a.First, b.First) })
+	return parts, nil
 }
