@@ -103,7 +103,7 @@ type query struct{ expr, legend string }
 type style struct {
 	unit    string
 	steps   []Step
-	noValue string // Shown when the query returns no series.
+	noValue string // Shown when the query returns no series. Graphs ignore it.
 	max     *float64
 }
 
@@ -153,6 +153,8 @@ func graph(title, help string, s style, queries ...query) Panel {
 	if s.steps[0].Color == "green" {
 		lines = "dashed"
 	}
+	// Grafana also shows this text for a gap in one series, which says nothing about the others.
+	p.FieldConfig.Defaults.NoValue = "No data"
 	p.FieldConfig.Defaults.Color.Mode = "palette-classic"
 	p.FieldConfig.Defaults.Custom = map[string]any{
 		"drawStyle": "line", "lineWidth": 1, "fillOpacity": 10, "showPoints": "never", "spanNulls": false,

@@ -99,10 +99,10 @@ func shardPanels(shardSelector string) []Panel {
 func tlsPanels() []Panel {
 	return []Panel{
 		graph("Certificates: missing hosts", "Hosts that a node advertises to clients but that are missing from its certificate. Clients reject the node if this is above 0. Run streamhouse cluster status to see the hosts.",
-			style{unit: count, steps: greenThen(threshold(1, "red")), noValue: "No node has TLS"},
+			style{unit: count, steps: greenThen(threshold(1, "red"))},
 			query{"max by (node) (streamhouse_certificate_missing_hosts" + nodeSelector + ")", "{{node}}"}),
 		graph("TLS: failed handshakes", "Handshakes per minute in which the node rejected the peer or the peer rejected the node. They are not included in the producer and consumer error rates. The node logs the peer and the cause.",
-			style{unit: eventsPerMinute, steps: greenThen(threshold(2, "orange"), threshold(60, "red")), noValue: "No node has TLS"},
+			style{unit: eventsPerMinute, steps: greenThen(threshold(2, "orange"), threshold(60, "red"))},
 			query{perMinute("node, port", "streamhouse_tls_refused_total"+nodeSelector), "{{node}} {{port}}"}),
 	}
 }

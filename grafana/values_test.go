@@ -20,6 +20,7 @@ func TestStatPanelsAreNotGreenWithoutData(t *testing.T) {
 	for _, d := range grafana.All() {
 		for _, p := range d.Panels {
 			if p.Type == "timeseries" {
+				require.Equal(t, "No data", p.FieldConfig.Defaults.NoValue, "%s would give a cause for a gap in one series", p.Title)
 				continue
 			}
 			defaults := p.FieldConfig.Defaults
