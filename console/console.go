@@ -60,6 +60,10 @@ var files = sync.OnceValue(func() map[string]func() file {
 
 func load(name string) file {
 	plain, _ := dist.ReadFile(name)
+	return newFile(plain)
+}
+
+func newFile(plain []byte) file {
 	var gzipped bytes.Buffer
 	w := gzip.NewWriter(&gzipped)
 	_, _ = w.Write(plain)
@@ -69,20 +73,27 @@ func load(name string) file {
 }
 
 // Handler returns the handler for the paths below Prefix. Every path outside assets/ is a view of the application, and
-// gets the same page.
-func Handler() http.Handler { return http.HandlerFunc(serve) }
+// gets the same page. pathPrefix is what precedes Prefix in the browser's URLs. It must need no escaping, and the caller
+// removes it from requests.
+func Handler(pathPrefix string) http.Handler {
+	// The application derives all other URLs from that of its script.
+	page := sync.OnceValue(func() file {
+		return newFile(bytes.ReplaceAll(files()["index.html"]().plain, []byte(`"`+Prefix), []byte(`"`+pathPrefix+Prefix)))
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch name := strings.TrimPrefix(r.URL.Path, Prefix); {
+		case !strings.HasPrefix(name, "assets/"):
+			serve(w, r, "index.html", page())
+		case files()[name] != nil:
+			serve(w, r, name, files()[name]())
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
 
-func serve(w http.ResponseWriter, r *http.Request) {
-	name := strings.TrimPrefix(r.URL.Path, Prefix)
-	if !strings.HasPrefix(name, "assets/") {
-		name = "index.html"
-	}
-	loadFile, ok := files()[name]
-	if !ok {
-		http.NotFound(w, r)
-		return
-	}
-	f, h := loadFile(), w.Header()
+func serve(w http.ResponseWriter, r *http.Request, name string, f file) {
+	h := w.Header()
 	h.Set("Content-Type", contentTypes[path.Ext(name)])
 	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")

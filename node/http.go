@@ -34,7 +34,7 @@ type httpConfig struct {
 	Access        httpAuthorizer
 	MetricsPublic bool
 	// API serves the paths below /api/ and authorizes them itself. If it is nil, there is no console either.
-	API    http.Handler
+	API    apiHandler
 	Logger *slog.Logger
 }
 
@@ -51,7 +51,7 @@ func newHTTPServer(l net.Listener, cfg httpConfig) *httpServer {
 	cfg.Logger = cfg.Logger.With("logger", "http")
 	s := &httpServer{cfg: cfg, listener: l, readiness: observability.NewReadiness(cfg.Ready)}
 	s.http = &http.Server{
-		Handler:           withAPI(cfg.API, s.restrict(s.routes())),
+		Handler:           withPathPrefix(cfg.API, s.restrict(s.routes())),
 		ConnContext:       withConn,
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second, // limits the wait for a request body

@@ -18,7 +18,7 @@ import (
 func (n *Node) newAPI() *httpapi.Server {
 	return httpapi.New(httpapi.Config{
 		NodeID: n.cfg.NodeID, Version: observability.Build().Version, Revision: observability.Build().Revision,
-		Auth: n.auth, Hosts: n.cfg.HTTPHosts, MaxRequestBytes: n.cfg.MaxRequestBytes,
+		Auth: n.auth, Hosts: n.cfg.HTTPHosts, PathPrefix: n.cfg.HTTPPathPrefix, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		CallerOf: func(r *http.Request) auth.Caller { return callerOf(r.Context().Value(connKey{}).(net.Conn)) },
 		WaitingFor: func() string {
 			if dependency := n.waitingFor.Load(); dependency != nil {
@@ -47,13 +47,10 @@ func (n *Node) startAPI(ctx context.Context, st *stack, clientServer *clientgrpc
 }
 
 // withAPI serves the API, the schema registry and the console, and passes all other requests to next. The console's
-// files are public, because they contain no data. api may be nil.
-func withAPI(api, next http.Handler) http.Handler {
-	if api == nil {
-		return withoutAPI(next)
-	}
-	files := observability.WithWriteDeadline(console.Handler(), writeTimeout)
-	redirect := observability.WithWriteDeadline(http.RedirectHandler(console.Prefix, http.StatusFound), writeTimeout)
+// files are public, because they contain no data. The URLs in responses start with prefix.
+func withAPI(prefix string, api, next http.Handler) http.Handler {
+	files := observability.WithWriteDeadline(console.Handler(prefix), writeTimeout)
+	redirect := observability.WithWriteDeadline(http.RedirectHandler(prefix+console.Prefix, http.StatusFound), writeTimeout)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {
 		case strings.HasPrefix(path, httpapi.Root):

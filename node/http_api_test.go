@@ -50,3 +50,29 @@ func TestAPIReportsWhatTheNodeWaitsFor(t *testing.T) {
 	require.Equal(t, http.StatusInternalServerError, status)
 	require.Contains(t, body, "node n1 is starting: waiting for")
 }
+
+// echoAPI is an API with a path prefix, which responds with the path that it receives.
+type echoAPI string
+
+func (a echoAPI) PathPrefix() string { return string(a) }
+
+func (echoAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	_, _ = w.Write([]byte("api " + r.URL.EscapedPath()))
+}
+
+func TestPathPrefix(t *testing.T) {
+	url := startHTTPServer(t, httpConfig{Ready: alwaysReady, API: echoAPI("/a/logs")})
+	for path, want := range map[string]string{
+		"/a/logs":                     `src="/a/logs/ui/assets/app.js"`,
+		"/ui/topics":                  `src="/a/logs/ui/assets/app.js"`,
+		"/a/logs/ui/assets/icon.svg":  "<svg",
+		"/a/logs/api/v1/groups/x%2Fy": "api /api/v1/groups/x%2Fy",
+		"/api/v1/topics":              "api /api/v1/topics",
+		"/a/logs/subjects":            "api /subjects",
+		"/a/logs/metrics":             "404 page not found",
+		"/a/logs2/api/v1/topics":      "404 page not found",
+	} {
+		_, body, _ := httpGet(t, url+path, "text/html")
+		require.Contains(t, body, want, path)
+	}
+}

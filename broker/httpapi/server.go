@@ -117,6 +117,9 @@ func New(cfg Config) *Server {
 	return s
 }
 
+// PathPrefix returns Config.PathPrefix.
+func (s *Server) PathPrefix() string { return s.cfg.PathPrefix }
+
 // Start makes the server accept all requests. It must be called at most once.
 func (s *Server) Start(b Backend) {
 	s.broker, s.backend = b.Broker, b

@@ -12,6 +12,7 @@ export default defineConfig({
     { name: "open", testMatch: "open/*.spec.ts" },
     { name: "access", testMatch: "access.spec.ts" },
     { name: "outage", testMatch: "outage.spec.ts" },
+    { name: "proxy", testMatch: "proxy.spec.ts" },
   ],
   retries: 0,
   forbidOnly: true,

@@ -56,6 +56,8 @@ func TestBrowser(t *testing.T) {
 
 	root, err := harness.Root()
 	require.NoError(t, err)
+	proxied := sync.OnceValue(func() any { return startProxied(t, root) })
+	ctl.handle("/proxy", proxied)
 	cmd := exec.CommandContext(t.Context(), "node_modules/.bin/playwright", append([]string{"test"}, flag.Args()...)...)
 	cmd.Dir = filepath.Join(root, "console", "web")
 	cmd.Env = append(harness.ChildEnv(), "TEST_CLUSTER="+string(env))

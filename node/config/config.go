@@ -95,6 +95,9 @@ type Config struct {
 	MetricsTopics topiclabel.Filter
 
 	given []SourcedValue // settings that were set explicitly
+
+	// HTTPPathPrefix is empty, or starts with a slash and does not end with one.
+	HTTPPathPrefix string
 }
 
 // Units of sizes.
@@ -134,6 +137,7 @@ func (c *Config) settings() []setting {
 		{"http-addr", addr(&c.HTTPAddr), "127.0.0.1:8080", "listen address for /metrics, /health, /live, /ready and /debug/pprof/, and for --http-api"},
 		{"http-api", boolean(&c.HTTPAPI), "false", "serve the JSON API at /api/v1/, the console at /ui/ and the schema registry on --http-addr"},
 		{"http-hosts", hosts(&c.HTTPHosts), "", "comma-separated host names, other than localhost, under which the API is reached if it needs neither TLS nor credentials"},
+		{"http-path-prefix", pathPrefix(&c.HTTPPathPrefix), "", "path below which a reverse proxy publishes the API, the console and the schema registry, such as /streamhouse"},
 		{"raft-addr", addr(&c.RaftAddr), "127.0.0.1:7000", "listen address for Raft and other node-to-node traffic"},
 		{"gossip-addr", addr(&c.GossipAddr), "127.0.0.1:7946", "listen address for gossip (TCP and UDP)"},
 		{"advertise-addr", text(&c.AdvertiseAddr, "host", false), "", "host name or IP address at which clients and other nodes reach this node, if it differs from the listen address"},

@@ -5,6 +5,7 @@ import { useResource } from "./api/resource";
 import { Header } from "./components/header";
 import { Page } from "./components/layout";
 import { Empty, Loaded } from "./components/states";
+import { Text } from "./components/text";
 import { UnreachableBanner } from "./components/unreachable";
 import { AccessPage } from "./pages/access/page";
 import { BalancePage } from "./pages/balance/page";
@@ -57,6 +58,12 @@ export function App(): VNode {
       <Header section={route.path[0]} session={session.data} onSignOut={reload} />
       <main id="main" ref={main} tabIndex={-1}>
         {session.data && <UnreachableBanner session={session} />}
+        {session.data?.proxy_identity && (
+          <p class="notice warning">
+            The proxy presents a client certificate to the node, so every visitor acts as{" "}
+            <Text>{session.data.user}</Text> without signing in.
+          </p>
+        )}
         <Loaded resource={session}>
           {(s) =>
             s.login_required ? (
@@ -92,7 +99,7 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
     case "topics":
       if (name === undefined) return <TopicsPage query={query} />;
       if (tab === "records" && partition && offset)
-        return <RecordPage topic={name} partition={partition} offset={offset} />;
+        return <RecordPage topic={name} partition={partition} offset={offset} query={query} />;
       return <TopicPage key={name} name={name} tab={tab} query={query} />;
     case "schemas": {
       const subject = query.get("name") ?? "";

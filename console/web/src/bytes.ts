@@ -4,6 +4,13 @@ export interface Field {
   base64?: string;
 }
 
+export const keyOf = (r: { key?: string; key_base64?: string }): Field => ({ text: r.key, base64: r.key_base64 });
+
+export const valueOf = (r: { value?: string; value_base64?: string }): Field => ({
+  text: r.value,
+  base64: r.value_base64,
+});
+
 export function isNull(field: Field): boolean {
   return field.text === undefined && field.base64 === undefined;
 }
@@ -11,6 +18,10 @@ export function isNull(field: Field): boolean {
 export function bytesOf(field: Field): Uint8Array<ArrayBuffer> {
   if (field.base64 === undefined) return new TextEncoder().encode(field.text);
   return Uint8Array.from(atob(field.base64), (c) => c.charCodeAt(0));
+}
+
+export function base64Of(field: Field): string {
+  return field.base64 ?? btoa(Array.from(bytesOf(field), (b) => String.fromCharCode(b)).join(""));
 }
 
 /** isBinary also holds for valid UTF-8 with a zero byte, which is common in binary formats and rare in text. */

@@ -42,6 +42,13 @@ export function formatJSON(text: string): Token[] | undefined {
   });
 }
 
+/** readable resolves the escapes that JSON does not require, which some encoders use for slashes and all but ASCII. */
+export function readable(json: string): string {
+  return json.replace(/(?:\\u[\da-fA-F]{4})+|\\[\\/]/g, (escapes) =>
+    JSON.stringify(JSON.parse(`"${escapes}"`)).slice(1, -1),
+  );
+}
+
 const schemaLineLength = 100;
 
 /**

@@ -1,9 +1,17 @@
 import { useEffect, useState } from "preact/hooks";
+import { root } from "./paths";
 
 // The URL holds all state that selects what a view shows, so that every view can be linked and reloaded.
 
-const base = "/ui/";
+const base = `${root}/ui/`;
 const navigated = "navigated";
+
+/** A longer query goes into the fragment, which is not sent. A proxy could reject the cursor of many partitions. */
+const maxQueryLength = 2000;
+
+function currentQuery(): URLSearchParams {
+  return new URLSearchParams(location.hash.startsWith("#?") ? location.hash.slice(1) : location.search);
+}
 
 export type Query = Record<string, string | number | undefined>;
 
@@ -20,7 +28,7 @@ export function href(path: (string | number)[], query: Query = {}): string {
 
 /** withQuery returns the current URL with some query parameters changed or removed. */
 export function withQuery(changes: Query): string {
-  return location.pathname + search(new URLSearchParams(location.search), changes);
+  return location.pathname + search(currentQuery(), changes);
 }
 
 function search(params: URLSearchParams, changes: Query): string {
@@ -28,7 +36,8 @@ function search(params: URLSearchParams, changes: Query): string {
     if (value === undefined || value === "") params.delete(name);
     else params.set(name, String(value));
   }
-  return params.size > 0 ? `?${params.toString()}` : "";
+  const text = params.toString();
+  return text && (text.length > maxQueryLength ? "#?" : "?") + text;
 }
 
 export function navigate(url: string, mode: "push" | "replace" = "push"): void {
@@ -46,8 +55,12 @@ function decode(segment: string): string {
 }
 
 function currentRoute(): Route {
+  // A node with a prefix also serves the page without it.
+  if (!location.pathname.startsWith(base)) {
+    history.replaceState(null, "", root + location.pathname + location.search + location.hash);
+  }
   const path = location.pathname.slice(base.length).split("/").filter(Boolean).map(decode);
-  return { path, query: new URLSearchParams(location.search) };
+  return { path, query: currentQuery() };
 }
 
 /** followLink handles a plain click on a link within the console without loading the page again. */

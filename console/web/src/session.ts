@@ -15,3 +15,9 @@ export function useSession(): Session {
 export function useCan(action: Session["actions"][number]): boolean {
   return useSession().actions.includes(action);
 }
+
+/** useRestricted reports whether ACLs may hide items, so that an empty list does not prove that there are none. */
+export function useRestricted(): boolean {
+  const session = useSession();
+  return session.security_mode === "enforce" && !session.admin;
+}

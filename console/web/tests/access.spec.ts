@@ -87,6 +87,21 @@ test("a login is required, keeps the secret from scripts and URLs, and ends with
   expect((await context.request.get("/api/v1/topics")).status(), "the status with the old cookie").toBe(401);
 });
 
+test("a viewer who may only write can do so, and is not told that hidden groups do not exist", async ({ page }) => {
+  await api("POST", "/users", { name: "sensor" }, adminToken);
+  const acls = [{ user: "sensor", resource_type: "topic", name: "orders", operation: "write" }];
+  await api("PATCH", "/acls", { add: acls }, adminToken);
+  const { secret } = await api<{ secret: string }>("POST", "/users/sensor/tokens", {}, adminToken);
+  await visit(page, "topics/orders/groups");
+  await signIn(page, secret);
+  await expect(page.getByText("No consumer group that you may see")).toBeVisible();
+  await expect(button(page, "Write a record")).toBeVisible();
+  await visit(page, "topics/orders/records?live=1");
+  await expect(page.getByText("You do not have permission to see this")).toBeVisible();
+  await api("PATCH", "/acls", { remove: acls }, adminToken);
+  await api("DELETE", "/users/sensor", undefined, adminToken);
+});
+
 test("manage users, tokens, ACLs and quotas", async ({ page }) => {
   await visit(page, "access");
   await signIn(page, adminToken);

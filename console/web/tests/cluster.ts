@@ -47,6 +47,15 @@ export interface Ledger {
 export const workload = (): Promise<Ledger> => send("POST", `${env.control}/workload`);
 /** openTransaction creates a topic, and leaves a transaction with one record open in its partition 1. */
 export const openTransaction = (): Promise<{ id: string; topic: string }> => send("POST", `${env.control}/transaction`);
+export interface Proxied {
+  /** The URLs of nginx: as the manual configures it, without TLS, and with the administrator's certificate. */
+  secure: string;
+  plain: string;
+  privileged: string;
+}
+
+/** proxy starts another cluster on its first call. It has TLS, enforces ACLs, and is behind nginx. */
+export const proxy = (): Promise<Proxied> => send("POST", `${env.control}/proxy`);
 export const kill = (node: NodeId): Promise<void> => send("POST", `${env.control}/kill/${node}`);
 export const start = (node: NodeId): Promise<void> => send("POST", `${env.control}/start/${node}`);
 

@@ -4,7 +4,7 @@ import { test } from "@playwright/test";
 import { bytesOf, hex, hexDump, isBinary, isNull } from "../src/bytes";
 import { diffLines, fold, isChange } from "../src/diff";
 import * as format from "../src/format";
-import { formatJSON, formatSchemaJSON } from "../src/json";
+import { formatJSON, formatSchemaJSON, readable } from "../src/json";
 
 /** Random is a linear congruential generator, so that a seed always gives the same input. */
 class Random {
@@ -99,6 +99,12 @@ property("formatJSON indents as JSON.stringify does, and rejects truncated input
   const text = JSON.stringify(value);
   assert.equal(indent(text), JSON.stringify(value, null, 2));
   assert.equal(indent(text.slice(0, r.below(text.length))), undefined);
+});
+
+property("readable keeps the value of a string, and only the escapes that JSON requires", (r) => {
+  const pieces = ["\\u00E9", "\\ud83d", "\\ude00", "\\u0022", "\\u005c", "\\u000a", "\\\\", "\\/", '\\"', "u0041", "/"];
+  const text = `"${r.some(8, () => r.pick(pieces)).join("")}"`;
+  assert.equal(readable(text), JSON.stringify(JSON.parse(text)));
 });
 
 test("the output of formatJSON grows linearly with the nesting", () => {

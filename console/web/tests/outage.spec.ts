@@ -59,6 +59,9 @@ test("kill nodes and read what happened", async ({ page }) => {
     await expect(link(page, "orders")).toBeVisible();
     await expect(page.getByText("This is incomplete, because no leader responded")).toBeVisible();
     await page.goBack();
+    await link(page, "Balance").click();
+    await expect(page.getByText("These figures do not include n2 and n3")).toBeVisible();
+    await page.goBack();
   });
 
   await test.step("the page recovers with the nodes", async () => {

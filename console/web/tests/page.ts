@@ -29,7 +29,8 @@ export const test = base.extend<{ ledger: Ledger }>({
     let origin = "";
     page.on("request", (request) => {
       const target = new URL(request.url()).origin;
-      if (request.isNavigationRequest() && Object.values(nodes).some((n) => n.url === target)) origin = target;
+      if (request.isNavigationRequest() && (origin === "" || Object.values(nodes).some((n) => n.url === target)))
+        origin = target;
       if (target !== origin && target !== new URL(page.url()).origin) problems.push(`request to ${request.url()}`);
     });
     await use(page);

@@ -1,17 +1,21 @@
 import createClient from "openapi-fetch";
+import { root } from "../paths";
 import type { paths } from "./schema";
 
-const prefix = "/api/v1";
+const prefix = `${root}/api/v1`;
 
-/** A node that is frozen or cut off never closes the connection, so every request other than a stream has a timeout. */
-const timeoutMs = 20_000;
+/**
+ * A node that is frozen or cut off never closes the connection, so every request other than a stream has a timeout. It
+ * exceeds the node's own deadline of 30 seconds, after which the node names the cause and the outcome.
+ */
+const timeoutMs = 35_000;
 
 export const api = createClient<paths>({
   baseUrl: prefix,
   querySerializer: { array: { style: "form", explode: false } },
 });
 
-/** ApiError is a failed request. Its reason is one of the API's reasons, or UNREACHABLE if there was no response. */
+/** ApiError is a failed request. Its reason is the API's, PROXY if a proxy rejected it, or else UNREACHABLE. */
 export class ApiError extends Error {
   constructor(
     readonly reason: string,
@@ -32,6 +36,10 @@ export function toApiError(cause: unknown): ApiError {
 /** errorOf converts the body of an error response or event. A proxy may have sent something other than our JSON. */
 export function errorOf(body: unknown, status: number): ApiError {
   const detail = (body as { error?: { reason?: string; message?: string } } | undefined)?.error;
+  if (!detail?.reason && status >= 400 && status < 500) {
+    const cause = [413, 414, 431].includes(status) ? " as too large" : "";
+    return new ApiError("PROXY", `a proxy at ${location.host} rejected the request${cause} (HTTP status ${status})`);
+  }
   if (!detail?.reason) return new ApiError("UNREACHABLE", `${location.host} responded with HTTP status ${status}`);
   if (detail.reason === "UNAUTHENTICATED") dispatchEvent(new Event(sessionChanged));
   return new ApiError(detail.reason, detail.message ?? detail.reason);

@@ -1,4 +1,5 @@
 import type { VNode } from "preact";
+import { root } from "../paths";
 import { useSession } from "../session";
 import { Command } from "./text";
 
@@ -8,7 +9,7 @@ export function FirstSteps({ topic }: { topic?: string }): VNode {
   const name = topic ?? "greetings";
   const token = session.security_mode === "enforce" ? ' -H "Authorization: Bearer $STREAMHOUSE_TOKEN"' : "";
   const post = (path: string, body: string): string =>
-    `curl${token} ${location.origin}/api/v1/${path} --json '${body}'`;
+    `curl${token} ${location.origin}${root}/api/v1/${path} --json '${body}'`;
   const plain = session.security_mode !== "enforce" && location.protocol === "http:";
   return (
     <div class="steps">

@@ -62,6 +62,11 @@ function useFirst<T>(value: T): T {
   return useState(value)[0];
 }
 
+/** reveal is a ref. The end of a long form can be outside the visible part of its dialog. */
+function reveal(element: HTMLElement | null): void {
+  element?.scrollIntoView({ block: "nearest" });
+}
+
 /** Form runs onSubmit once at a time, and shows its error next to the input that caused it. */
 export function Form({ onSubmit, blocked, footer, children }: FormProps): VNode {
   const [busy, setBusy] = useState(false);
@@ -79,7 +84,7 @@ export function Form({ onSubmit, blocked, footer, children }: FormProps): VNode 
     <form class="form" method="post" aria-busy={busy} onSubmit={submit}>
       {children}
       {error && (
-        <p class="notice bad" role="alert">
+        <p class="notice bad" role="alert" ref={reveal}>
           <Text>{sentence(error)}</Text>
         </p>
       )}
@@ -148,6 +153,7 @@ export function TextArea({ label, hint, initial, ...rest }: InputProps & { rows:
 
 interface SelectProps<T extends string> {
   label: string;
+  name?: string;
   hint?: string;
   /** Maps each value to its label. */
   options: Record<T, string>;
@@ -155,11 +161,11 @@ interface SelectProps<T extends string> {
   onChange: (value: T) => void;
 }
 
-export function Select<T extends string>({ label, hint, options, value, onChange }: SelectProps<T>): VNode {
+export function Select<T extends string>({ label, name, hint, options, value, onChange }: SelectProps<T>): VNode {
   return (
     <Field label={label} hint={hint}>
       {(link) => (
-        <select {...link} value={value} onChange={(e) => onChange(e.currentTarget.value as T)}>
+        <select {...link} name={name} value={value} onChange={(e) => onChange(e.currentTarget.value as T)}>
           {Object.entries<string>(options).map(([option, text]) => (
             <option key={option} value={option}>
               {text}

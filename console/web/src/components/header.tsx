@@ -1,6 +1,7 @@
 import type { VNode } from "preact";
 import { api, request } from "../api/client";
 import type { Session } from "../api/schema";
+import { root } from "../paths";
 import { href } from "../router";
 import { setTheme, useTheme } from "../theme";
 import { Text } from "./text";
@@ -30,7 +31,7 @@ export function Header({ section, session, onSignOut }: Props): VNode {
   return (
     <header class="top">
       <a class="brand" href={href([])}>
-        <img src="/ui/assets/icon.svg" alt="" width={22} height={22} />
+        <img src={`${root}/ui/assets/icon.svg`} alt="" width={22} height={22} />
         StreamHouse
       </a>
       {admitted && (

@@ -42,7 +42,7 @@ export function Failure({ error, onRetry }: { error: ApiError; onRetry: () => vo
     <div class="empty" role="alert">
       <p class="empty-title">{failureTitle(error.reason)}</p>
       <p>
-        <Text>{sentence(error.message)}</Text>
+        <Text>{sentence(error.message.replace(/(no leader): context deadline exceeded.*/, "$1"))}</Text>
       </p>
       <button onClick={onRetry}>Retry</button>
     </div>

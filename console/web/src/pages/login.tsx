@@ -16,6 +16,11 @@ export function LoginPage({ onSignIn, next }: { onSignIn: () => void; next?: str
       ? { user: values.text("user"), password: values.raw("password") }
       : { token: values.text("token") };
     await request((signal) => api.POST("/session", { body, signal }));
+    if (!(await request((signal) => api.GET("/session", { signal }))).signed_in) {
+      throw new Error(
+        "the credentials are valid, but the session was lost. Allow cookies for this site. A proxy must use HTTPS, and keep each browser on one node",
+      );
+    }
     onSignIn();
     if (next) navigate(next, "replace");
   };
@@ -27,7 +32,8 @@ export function LoginPage({ onSignIn, next }: { onSignIn: () => void; next?: str
         onSubmit={signIn}
         footer={(busy) => (
           <>
-            {session.password_login && (
+            {/* Behind a proxy, only the browser knows whether the password would travel unencrypted. */}
+            {session.password_login && isSecureContext && (
               <button type="button" class="quiet" onClick={() => setWithPassword(!withPassword)}>
                 {withPassword ? "Use a token" : "Use a password"}
               </button>

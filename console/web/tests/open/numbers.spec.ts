@@ -59,7 +59,7 @@ test("records, offsets, sizes and leaders of a topic", async ({ page, ledger }) 
       details.map((p) => p.leader),
     );
 
-    expect(await stat(page, "Records").textContent()).toBe(String(sum(ends)));
+    expect(await stat(page, "Offsets").textContent()).toBe(String(sum(ends)));
     expect(values(await prometheus('sum(streamhouse_producer_records_total{topic="orders"})'))).toEqual([sum(ends)]);
     expect(await stat(page, "Partitions").textContent()).toBe(String(ends.length));
     expect(values(await prometheus('max(streamhouse_partitions_total{topic="orders"})'))).toEqual([ends.length]);

@@ -115,12 +115,12 @@ test("a long search shows its progress, and can be stopped", async ({ page }) =>
   await setQuota(500_000);
   try {
     await page.goto("topics/large/records?q=needle");
-    await expect(page.getByText(/Searching… in [1-9][\d,]* of 5,010 records/)).toBeVisible();
+    await expect(page.getByText(/Searching… in [1-9][\d,]* of at most 5,010 records/)).toBeVisible();
     await expect(page.getByRole("progressbar", { name: "Search progress" })).toHaveAttribute("max", "5010");
     const closed = page.waitForEvent("requestfailed", (request) => request.url().includes("/search"));
     await button(page, "Stop").click();
     await closed;
-    await expect(page.getByText(/Stopped after \d match(es)? in [\d,]+ of 5,010 records/)).toBeVisible();
+    await expect(page.getByText(/Stopped after \d match(es)? in [\d,]+ of at most 5,010 records/)).toBeVisible();
   } finally {
     await setQuota(0);
   }

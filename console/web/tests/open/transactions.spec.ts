@@ -1,6 +1,6 @@
 // An operator follows the notice on a topic or group to the transaction that blocks its readers, and aborts it.
 import { api, openTransaction } from "../cluster";
-import { audit, button, cells, confirm, expect, link, openDialog, stat, test, title, visit } from "../page";
+import { audit, button, cells, confirm, expect, field, link, openDialog, stat, test, title, visit } from "../page";
 
 test("a blocking transaction is found and aborted", async ({ page }) => {
   const { id, topic } = await openTransaction();
@@ -12,6 +12,14 @@ test("a blocking transaction is found and aborted", async ({ page }) => {
     await expect(notice).toContainText(`It blocks committed reads in partition 1 of ${topic}.`);
   }
   await audit(page, "the notice about a transaction");
+
+  expect((await cells(page, "Partitions", "End offset", "Visible end"))[1]).toEqual(["1", "0"]);
+  await link(page, "Records").click();
+  await expect(page.getByText("There are no records here")).toBeVisible();
+  await page.getByText("Decoders and transactions").click();
+  await field(page, "Transactions").selectOption("Also open and aborted");
+  await link(page, "1 / 0").click();
+  await expect(link(page, "Partition 1, offset 0")).toBeVisible();
 
   await link(page, "Transactions").click();
   await expect

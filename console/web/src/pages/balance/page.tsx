@@ -6,7 +6,7 @@ import type { Balance } from "../../api/schema";
 import { Action } from "../../components/dialog";
 import { Select } from "../../components/form";
 import { Page, Stat, Stats } from "../../components/layout";
-import { Loaded } from "../../components/states";
+import { Incomplete, Loaded } from "../../components/states";
 import { Text } from "../../components/text";
 import { bytesPerSecond, count, duration } from "../../format";
 import { useCan } from "../../session";
@@ -71,6 +71,7 @@ function Summary({ balance: b }: { balance: Balance }): VNode {
           {count(b.shards.length)}
         </Stat>
       </Stats>
+      <Incomplete nodes={b.nodes.filter((n) => !n.traffic).map((n) => n.node)} />
       {b.shrink_to && (
         <p class="notice warning">
           The cluster is shrinking to node <Text>{b.shrink_to}</Text>.

@@ -35,7 +35,7 @@ export function Plan({ balance: b }: { balance: Balance }): VNode {
         </p>
       )}
       {steps.length === 0 ? (
-        <Empty title="The balancer has nothing to do" />
+        <Empty title={b.nodes.every((n) => n.traffic) ? "The balancer has nothing to do" : "There is no plan"} />
       ) : (
         <Table label="Plan" columns={columns} rows={steps} rowKey={(s) => s.number} />
       )}

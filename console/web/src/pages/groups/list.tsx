@@ -9,7 +9,7 @@ import { Filter, Pager, Table, type Column } from "../../components/table";
 import { Command, Text } from "../../components/text";
 import { count } from "../../format";
 import { href } from "../../router";
-import { useSession } from "../../session";
+import { useRestricted, useSession } from "../../session";
 import { LagTime, StateBadge } from "./badges";
 
 const shownTopics = 3;
@@ -59,6 +59,7 @@ export function GroupTable({ list, sort }: { list: GroupList; sort?: string }): 
 
 function NoGroups(): VNode {
   const session = useSession();
+  if (useRestricted()) return <Empty title="There are no consumer groups that you may see" />;
   return (
     <Empty title="There are no consumer groups yet">
       <p>A group appears when a consumer joins it or commits an offset:</p>

@@ -93,7 +93,12 @@ export function PartitionLags({ group }: { group: Group }): VNode {
     { title: "Written/s", kind: "number", secondary: true, cell: (p) => approximate(p.produce_rate) },
     { title: "Read/s", kind: "number", secondary: true, cell: (p) => approximate(p.consume_rate) },
     { title: "Committed", kind: "number", secondary: true, cell: (p) => p.committed_offset ?? "none" },
-    { title: "End offset", kind: "number", secondary: true, cell: (p) => p.high_watermark ?? unknown },
+    {
+      title: "End offset",
+      kind: "number",
+      secondary: true,
+      cell: (p) => p.log_end_offset ?? p.high_watermark ?? unknown,
+    },
     { title: "Consumer", secondary: true, cell: (p) => <Text>{ownerOf(group, p) ?? "none"}</Text> },
   ];
   return (
@@ -108,6 +113,12 @@ export function PartitionLags({ group }: { group: Group }): VNode {
           rowKey={(p) => `${p.topic}/${p.partition}`}
           initialRows={16}
         />
+      )}
+      {group.partitions.some((p) => p.log_end_offset && p.log_end_offset !== p.high_watermark) && (
+        <p class="card-foot muted small">
+          End offsets include transaction markers and uncommitted records. These count as lag only if a committed record
+          follows them.
+        </p>
       )}
     </Card>
   );

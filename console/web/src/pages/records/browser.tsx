@@ -8,11 +8,13 @@ import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { clock, plural } from "../../format";
 import { withQuery } from "../../router";
-import { MissingPartitions, RecordList, SkippedRecords } from "./list";
+import type { Source } from "./detail";
+import { Export } from "./export";
+import { MissingPartitions, RecordList, SkippedRecords, UncommittedNotice } from "./list";
 import { Search } from "./search";
 import { commonParams, parseSelection, positionParams, type Selection } from "./selection";
 import { Tail } from "./tail";
-import { Toolbar } from "./toolbar";
+import { ReadingOptions, Toolbar } from "./toolbar";
 import { WriteRecord } from "./write";
 
 export function Records({
@@ -25,11 +27,12 @@ export function Records({
   onWrite: () => void;
 }): VNode {
   const selection = parseSelection(query);
-  const selectionKey = JSON.stringify(selection);
+  const source = { topic: topic.name, reading: selection.reading, writable: topic.actions.includes("write") };
+  const selectionKey = JSON.stringify({ ...selection, reading: undefined });
   // Submitting an unchanged selection runs it again.
   const [runs, setRuns] = useState(0);
   const rerun = (): void => setRuns((n) => n + 1);
-  const key = `${selectionKey} ${runs}`;
+  const key = `${JSON.stringify(selection)} ${runs}`;
   // A new selection recreates the toolbar. A viewer who pressed Enter in the search field stays in that field.
   const row = useRef<HTMLDivElement>(null);
   const wasTyping = useRef(false);
@@ -52,14 +55,22 @@ export function Records({
     <>
       <div class="toolbar-row" ref={row}>
         <Toolbar key={selectionKey} topic={topic} selection={selection} onSubmit={submitted} />
-        {topic.actions.includes("write") && <WriteRecord topic={topic} onDone={written} />}
+        {source.writable && <WriteRecord topic={topic.name} onDone={written} />}
+        <ReadingOptions reading={selection.reading} />
       </div>
+      <UncommittedNotice reading={selection.reading} />
       {selection.live ? (
-        <Tail key={key} topic={topic.name} selection={selection} />
+        <Tail key={key} source={source} selection={selection} />
       ) : selection.search ? (
-        <Search key={key} topic={topic.name} selection={selection} />
+        <Search key={key} source={source} selection={selection} />
       ) : (
-        <Pages key={key} topic={topic} selection={selection} cursor={query.get("cursor") ?? undefined} />
+        <Pages
+          key={key}
+          topic={topic}
+          source={source}
+          selection={selection}
+          cursor={query.get("cursor") ?? undefined}
+        />
       )}
     </>
   );
@@ -68,14 +79,23 @@ export function Records({
 const pageRecords = 50;
 
 /** Pages does not poll, so that records stay in place while the viewer reads them. */
-function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selection; cursor?: string }): VNode {
-  const query = {
-    ...commonParams(selection),
-    ...(cursor ? { cursor } : positionParams(selection)),
-    limit: pageRecords,
+function Pages(props: { topic: Topic; source: Source; selection: Selection; cursor?: string }): VNode {
+  const { topic, source, selection, cursor } = props;
+  const path = { topic: topic.name };
+  const { partition, ...query } = { ...commonParams(selection), limit: pageRecords };
+  const first = { path, query: { ...query, partition, ...positionParams(selection) } };
+  const page = useResource(
+    [first, cursor],
+    (signal) =>
+      cursor
+        ? api.POST("/topics/{topic}/records/next", { params: { path, query }, body: { cursor }, signal })
+        : api.GET("/topics/{topic}/records", { params: first, signal }),
+    0,
+  );
+  const coverage = (records: { partition: number }[]): string => {
+    const shown = new Set(records.map((r) => r.partition)).size;
+    return shown > 0 && shown < topic.partitions ? ` from ${shown} of ${plural(topic.partitions, "partition")}` : "";
   };
-  const params = { path: { topic: topic.name }, query };
-  const page = useResource([params], (signal) => api.GET("/topics/{topic}/records", { params, signal }), 0);
   const refresh = (
     <button class="quiet" onClick={page.reload}>
       Refresh
@@ -95,16 +115,20 @@ function Pages({ topic, selection, cursor }: { topic: Topic; selection: Selectio
           <>
             <div class="card-head">
               <span class="muted">
-                {plural(records.length, "record")}, read at {clock(page.loadedMs ?? 0)}
+                {plural(records.length, "record")}
+                {coverage(records)}, read at {clock(page.loadedMs ?? 0)}
               </span>
-              {refresh}
+              <div class="actions">
+                <Export {...source} records={records} />
+                {refresh}
+              </div>
             </div>
             <SkippedRecords count={skipped} />
             <MissingPartitions partitions={missing} />
             {records.length > 0 ? (
-              <RecordList topic={topic.name} records={records} />
+              <RecordList source={source} records={records} />
             ) : (
-              <Empty title="There are no records here" />
+              <Empty title={missing ? "No records are available" : "There are no records here"} />
             )}
             {(more || cursor) && (
               <div class="card-foot">

@@ -1,30 +1,29 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { DecodedField, Record as LogRecord } from "../../api/schema";
-import { bytesOf, hex, hexDump, isBinary, isNull, type Field } from "../../bytes";
+import { bytesOf, hex, hexDump, isBinary, isNull, keyOf, valueOf, type Field } from "../../bytes";
 import { CopyButton, Text } from "../../components/text";
 import { bytes, dateTime, sentence, visible } from "../../format";
-import { formatJSON } from "../../json";
-import { href } from "../../router";
+import { formatJSON, readable } from "../../json";
 import { languages, SubjectLink } from "../schemas/names";
-
-export const keyOf = (r: LogRecord): Field => ({ text: r.key, base64: r.key_base64 });
-
-export const valueOf = (r: { value?: string; value_base64?: string }): Field => ({
-  text: r.value,
-  base64: r.value_base64,
-});
-
-export const recordHref = (topic: string, r: { partition: number; offset: string }): string =>
-  href(["topics", topic, "records", r.partition, r.offset]);
+import { download } from "./export";
+import { recordHref, type Reading } from "./selection";
+import { WriteRecord } from "./write";
 
 /** A page with more than this many bytes of one field, or this many headers, would make the browser unresponsive. */
 const shownBytes = 128 << 10;
 const shownHeaders = 200;
 const shownHeaderLength = 1024;
 
-export function RecordDetail({ topic, record }: { topic: string; record: LogRecord }): VNode {
-  const link = recordHref(topic, record);
+/** Source is the topic that records were read from, and how. */
+export interface Source {
+  topic: string;
+  reading: Reading;
+  writable: boolean;
+}
+
+export function RecordDetail({ topic, reading, writable, record }: Source & { record: LogRecord }): VNode {
+  const link = recordHref(topic, record, reading);
   const name = `${topic}-${record.partition}-${record.offset}`;
   const complete = !record.truncated;
   return (
@@ -37,10 +36,12 @@ export function RecordDetail({ topic, record }: { topic: string; record: LogReco
           · {dateTime(record.timestamp_ms, "ms")} · {bytes(record.size_bytes)}
         </p>
         <CopyButton text={location.origin + link} label="Copy link" />
+        {writable && complete && <WriteRecord topic={topic} original={record} />}
       </div>
       {!complete && (
         <p class="notice">
-          This is the start of a large record. <a href={link}>Open the whole record</a>.
+          This is the start of a large record. <a href={link}>Open the whole record</a>
+          {writable && " to write it again"}.
         </p>
       )}
       <FieldView
@@ -89,14 +90,6 @@ function Inline({ field }: { field: Field }): VNode {
       {content.length > start.length && <i class="muted"> (truncated)</i>}
     </>
   );
-}
-
-function download(data: Uint8Array<ArrayBuffer>, fileName: string): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([data], { type: "application/octet-stream" }));
-  link.download = fileName;
-  link.click();
-  URL.revokeObjectURL(link.href);
 }
 
 /** SchemaNote names the schema of a key or a value, and says why it was not decoded. */
@@ -171,18 +164,18 @@ function FieldView({ label, field, decoded, fileName }: FieldProps): VNode {
         )}
         {fileName && copied !== undefined && <CopyButton text={copied} />}
         {fileName && (
-          <button class="quiet" onClick={() => download(data, view === "Decoded" ? `${fileName}.json` : fileName)}>
+          <button class="quiet" onClick={() => download([data], view === "Decoded" ? `${fileName}.json` : fileName)}>
             Download
           </button>
         )}
       </div>
-      {decoded && <SchemaNote decoded={decoded} />}
+      {decoded && (decoded.type ?? decoded.error) && <SchemaNote decoded={decoded} />}
       <pre class={view === "Hex" ? "dump" : ""} tabIndex={0}>
         {view === "Hex"
           ? hexDump(data.subarray(0, shownBytes))
           : (tokens?.map((token, i) => (
               <span key={i} class={`json-${token.kind}`}>
-                {visible(token.text)}
+                {visible(readable(token.text))}
               </span>
             )) ?? visible(new TextDecoder("utf-8", { ignoreBOM: true }).decode(data.subarray(0, shownBytes))))}
       </pre>

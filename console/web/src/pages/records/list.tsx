@@ -1,19 +1,22 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { DecodedField, Record as LogRecord } from "../../api/schema";
-import { bytesOf, hex, isBinary, isNull, type Field } from "../../bytes";
+import { bytesOf, hex, isBinary, isNull, keyOf, valueOf, type Field } from "../../bytes";
 import { Text } from "../../components/text";
 import { dateTime, numbered, plural } from "../../format";
-import { keyOf, RecordDetail, recordHref, valueOf } from "./detail";
+import { readable } from "../../json";
+import { RecordDetail, type Source } from "./detail";
+import { recordHref } from "./selection";
 
 const previewChars = 240;
 const previewBytes = 32;
 
 function Preview({ field, decoded }: { field: Field; decoded?: DecodedField }): VNode {
-  if (decoded?.json) return <Text>{decoded.json.slice(0, previewChars)}</Text>;
+  if (decoded?.json) return <Text>{readable(decoded.json).slice(0, previewChars)}</Text>;
   if (isNull(field)) return <i class="muted">null</i>;
   if (isBinary(field)) return <span class="hex">{hex(bytesOf(field).subarray(0, previewBytes))}</span>;
-  return field.text ? <Text>{field.text.slice(0, previewChars)}</Text> : <i class="muted">empty</i>;
+  if (!field.text) return <i class="muted">empty</i>;
+  return <Text>{(/^\s*[{["]/.test(field.text) ? readable(field.text) : field.text).slice(0, previewChars)}</Text>;
 }
 
 /** MissingPartitions says that a page or a search may lack records. */
@@ -30,14 +33,19 @@ export function SkippedRecords({ count = 0 }: { count?: number }): VNode | null 
   );
 }
 
+export function UncommittedNotice({ reading }: Pick<Source, "reading">): VNode | null {
+  if (!reading.isolation) return null;
+  return <p class="notice neutral">This view includes the records of open and aborted transactions.</p>;
+}
+
 interface Props {
-  topic: string;
+  source: Source;
   records: LogRecord[];
   /** Called when the viewer expands a record. */
   onExpand?: () => void;
 }
 
-export function RecordList({ topic, records, onExpand }: Props): VNode {
+export function RecordList({ source, records, onExpand }: Props): VNode {
   return (
     <table class="records" aria-label="Records">
       <thead>
@@ -59,14 +67,14 @@ export function RecordList({ topic, records, onExpand }: Props): VNode {
       </thead>
       <tbody>
         {records.map((record) => (
-          <Row key={`${record.partition}/${record.offset}`} topic={topic} record={record} onExpand={onExpand} />
+          <Row key={`${record.partition}/${record.offset}`} source={source} record={record} onExpand={onExpand} />
         ))}
       </tbody>
     </table>
   );
 }
 
-function Row({ topic, record, onExpand }: { topic: string; record: LogRecord; onExpand?: () => void }): VNode {
+function Row({ source, record, onExpand }: { source: Source; record: LogRecord; onExpand?: () => void }): VNode {
   const [open, setOpen] = useState(false);
   // The whole row is a target for the pointer. Its button serves the keyboard, and its click bubbles up to here.
   const toggle = (event: MouseEvent): void => {
@@ -86,7 +94,7 @@ function Row({ topic, record, onExpand }: { topic: string; record: LogRecord; on
         </td>
         <td class="secondary muted">{dateTime(record.timestamp_ms, "ms")}</td>
         <td class="secondary">
-          <a href={recordHref(topic, record)}>
+          <a href={recordHref(source.topic, record, source.reading)}>
             {record.partition} / {record.offset}
           </a>
         </td>
@@ -100,7 +108,7 @@ function Row({ topic, record, onExpand }: { topic: string; record: LogRecord; on
       {open && (
         <tr class="record-open">
           <td colSpan={matchMedia("(width < 720px)").matches ? 3 : 5}>
-            <RecordDetail topic={topic} record={record} />
+            <RecordDetail {...source} record={record} />
           </td>
         </tr>
       )}

@@ -5,9 +5,26 @@ import { Page } from "../../components/layout";
 import { Loaded } from "../../components/states";
 import { href } from "../../router";
 import { RecordDetail } from "./detail";
+import { UncommittedNotice } from "./list";
+import { parseReading, readingParams } from "./selection";
+import { ReadingOptions } from "./toolbar";
 
-export function RecordPage({ topic, partition, offset }: { topic: string; partition: string; offset: string }): VNode {
-  const params = { path: { topic, partition: Number(partition), offset }, query: { decode: true } };
+interface Props {
+  topic: string;
+  partition: string;
+  offset: string;
+  query: URLSearchParams;
+}
+
+export function RecordPage({ topic, partition, offset, query }: Props): VNode {
+  const reading = parseReading((name) => query.get(name));
+  const described = useResource(
+    [topic],
+    (signal) => api.GET("/topics/{topic}", { params: { path: { topic } }, signal }),
+    0,
+  );
+  const writable = described.data?.actions.includes("write") ?? false;
+  const params = { path: { topic, partition: Number(partition), offset }, query: readingParams(reading) };
   const record = useResource(
     [params],
     (signal) => api.GET("/topics/{topic}/partitions/{partition}/records/{offset}", { params, signal }),
@@ -21,13 +38,17 @@ export function RecordPage({ topic, partition, offset }: { topic: string; partit
         { label: topic, href: href(["topics", topic]) },
       ]}
       actions={
-        <a class="button" href={href(["topics", topic, "records"], { from: "offset", partition, offset })}>
+        <a class="button" href={href(["topics", topic, "records"], { from: "offset", partition, offset, ...reading })}>
           Read on from here
         </a>
       }
     >
+      <ReadingOptions reading={reading} />
+      <UncommittedNotice reading={reading} />
       <div class="card">
-        <Loaded resource={record}>{(r) => <RecordDetail topic={topic} record={r} />}</Loaded>
+        <Loaded resource={record}>
+          {(r) => <RecordDetail topic={topic} reading={reading} writable={writable} record={r} />}
+        </Loaded>
       </div>
     </Page>
   );

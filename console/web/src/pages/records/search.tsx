@@ -7,6 +7,8 @@ import { readEvents } from "../../api/stream";
 import { Empty } from "../../components/states";
 import { Text } from "../../components/text";
 import { bytes, count, plural, sentence } from "../../format";
+import type { Source } from "./detail";
+import { Export } from "./export";
 import { MissingPartitions, RecordList, SkippedRecords } from "./list";
 import { commonParams, filterParams, positionParams, type Selection } from "./selection";
 
@@ -20,7 +22,7 @@ function inOrder(matches: LogRecord[], { from }: Selection): LogRecord[] {
 }
 
 /** Search runs one search on the node. Closing its stream, with the button or by leaving the page, stops the scan. */
-export function Search({ topic, selection }: { topic: string; selection: Selection }): VNode {
+export function Search({ source, selection }: { source: Source; selection: Selection }): VNode {
   const [matches, setMatches] = useState<LogRecord[]>([]);
   const [progress, setProgress] = useState<SearchProgress>();
   const [outcome, setOutcome] = useState<Outcome>();
@@ -31,7 +33,7 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
     ...filterParams(selection),
     limit: maxMatches,
   };
-  const params = useLatest({ path: { topic }, query });
+  const params = useLatest({ path: { topic: source.topic }, query });
 
   useEffect(() => {
     if (!running) return undefined;
@@ -53,6 +55,7 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
   }, [running, params]);
 
   const scanned = progress?.scanned_records ?? 0;
+  const examined = progress?.examined_records ?? scanned;
   const found = plural(matches.length, "match", "matches");
   const summaries = { end: found, limit: `The first ${found}`, stopped: `Stopped after ${found}` };
   return (
@@ -62,14 +65,15 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
           <strong role="status">
             {typeof outcome === "string" ? summaries[outcome] : running ? "Searching…" : "Incomplete"}
           </strong>{" "}
-          <span class="muted">
+          <span class="muted" hidden={!progress}>
             in{" "}
             {outcome === "end"
-              ? plural(scanned, "record")
-              : `${count(scanned)} of ${count(progress?.total_records)} records`}{" "}
+              ? plural(examined, "record")
+              : `${count(examined)} of at most ${count(progress?.total_records)} records`}{" "}
             ({bytes(progress?.scanned_bytes ?? 0)})
           </span>
         </span>
+        {!running && <Export {...source} records={inOrder(matches, selection)} />}
         {running && (
           <div class="actions">
             <progress aria-label="Search progress" value={scanned} max={Math.max(progress?.total_records ?? 1, 1)} />
@@ -84,10 +88,15 @@ export function Search({ topic, selection }: { topic: string; selection: Selecti
       )}
       <SkippedRecords count={progress?.skipped} />
       <MissingPartitions partitions={progress?.unavailable_partitions} />
-      {matches.length > 0 && <RecordList topic={topic} records={inOrder(matches, selection)} />}
+      {matches.length > 0 && <RecordList source={source} records={inOrder(matches, selection)} />}
       {matches.length === 0 && outcome === "end" && (
         <Empty title="No record matches">
-          {selection.scope !== "text" && <p>Keys and headers must match exactly. Choose “Anywhere” to match a part.</p>}
+          {selection.scope === "field" && (
+            <p>The path starts at the top of the value. Names and values are case-sensitive.</p>
+          )}
+          {["key", "header"].includes(selection.scope) && (
+            <p>Keys and headers must match exactly. Choose “Anywhere” to match a part.</p>
+          )}
         </Empty>
       )}
     </div>

@@ -1,7 +1,48 @@
 import { oneOf } from "../../components/form";
+import { href } from "../../router";
 
-export const scopes = { text: "Anywhere", key: "Exact key", header: "Header" };
+export const scopes = { text: "Anywhere", key: "Exact key", header: "Header", field: "JSON field" };
 export const starts = { end: "Newest first", start: "Oldest first", offset: "From an offset", time: "From a time" };
+
+export const isolations = { read_committed: "Committed only", read_uncommitted: "Also open and aborted" };
+export const formats = {
+  auto: "Automatic",
+  int: "Integer",
+  uint: "Unsigned integer",
+  float: "Floating point",
+  latin1: "Latin-1",
+  utf16be: "UTF-16 BE",
+  utf16le: "UTF-16 LE",
+};
+
+type Format = Exclude<keyof typeof formats, "auto">;
+
+/** Reading says which records are visible and how they are decoded. Defaults are absent, and the names are the API's. */
+export interface Reading {
+  isolation?: "read_uncommitted";
+  key_format?: Format;
+  value_format?: Format;
+}
+
+export function parseReading(get: (name: string) => string | null): Reading {
+  const format = (name: string): Format | undefined => {
+    const chosen = oneOf(formats, get(name), "auto");
+    return chosen === "auto" ? undefined : chosen;
+  };
+  return {
+    isolation: get("isolation") === "read_uncommitted" ? "read_uncommitted" : undefined,
+    key_format: format("key_format"),
+    value_format: format("value_format"),
+  };
+}
+
+export function readingParams(reading: Reading): Reading & { decode: boolean } {
+  return { ...reading, decode: true };
+}
+
+export function recordHref(topic: string, r: { partition: number; offset: string }, reading?: Reading): string {
+  return href(["topics", topic, "records", r.partition, r.offset], { ...reading });
+}
 
 /** Selection is what the record browser shows. It is kept in the URL. */
 export interface Selection {
@@ -13,6 +54,7 @@ export interface Selection {
   offset?: string;
   timeMs?: number;
   live: boolean;
+  reading: Reading;
 }
 
 export function parseSelection(query: URLSearchParams): Selection {
@@ -25,14 +67,15 @@ export function parseSelection(query: URLSearchParams): Selection {
     offset: query.get("offset") ?? undefined,
     timeMs: number("time"),
     live: query.has("live"),
+    reading: parseReading((name) => query.get(name)),
   };
 }
 
 /** Lists show only the start of large records. The page of a record shows all of it. */
 const previewBytes = 4096;
 
-export function commonParams(s: Selection): { partition?: number; max_value_bytes: number; decode: boolean } {
-  return { partition: s.partition, max_value_bytes: previewBytes, decode: true };
+export function commonParams(s: Selection): Reading & { partition?: number; max_value_bytes: number; decode: boolean } {
+  return { partition: s.partition, max_value_bytes: previewBytes, ...readingParams(s.reading) };
 }
 
 export function positionParams(s: Selection): { from?: "start" | "end"; offset?: string; timestamp_ms?: number } {
@@ -41,6 +84,6 @@ export function positionParams(s: Selection): { from?: "start" | "end"; offset?:
   return { from: s.from };
 }
 
-export function filterParams(s: Selection): { text?: string; key?: string; header?: string } {
+export function filterParams(s: Selection): { text?: string; key?: string; header?: string; field?: string } {
   return s.search === "" ? {} : { [s.scope]: s.search };
 }

@@ -1,12 +1,14 @@
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { api, toApiError } from "../../api/client";
+import { api, toApiError, type ApiError } from "../../api/client";
 import { useLatest } from "../../api/resource";
 import type { Record as LogRecord, RecordsEvent } from "../../api/schema";
 import { readEvents } from "../../api/stream";
-import { Empty } from "../../components/states";
+import { Empty, Failure } from "../../components/states";
 import { Badge, Text } from "../../components/text";
 import { clock, count, plural, sentence } from "../../format";
+import type { Source } from "./detail";
+import { Export } from "./export";
 import { RecordList } from "./list";
 import { commonParams, filterParams, type Selection } from "./selection";
 
@@ -14,22 +16,25 @@ import { commonParams, filterParams, type Selection } from "./selection";
 const maxPerSecond = 50;
 const keptRecords = 100;
 const reconnectMs = 2000;
+/** Retrying does not fix these errors, and each denied attempt is written to the audit log. */
+const finalReasons = /_NOT_FOUND$|^PERMISSION_DENIED$|^INVALID_FIELD$/;
 
 /** Tail shows records as they are written, newest first. It holds no connection while it is paused or hidden. */
-export function Tail({ topic, selection }: { topic: string; selection: Selection }): VNode {
+export function Tail({ source, selection }: { source: Source; selection: Selection }): VNode {
   const [seen, setSeen] = useState({ records: [] as LogRecord[], total: 0, skipped: 0 });
   const [paused, setPaused] = useState(false);
   const [connected, setConnected] = useState(false);
   const [error, setError] = useState("");
+  const [failure, setFailure] = useState<ApiError>();
   // A new connection starts at the end of the topic, so the viewer is told which time was not covered.
   const [gap, setGap] = useState("");
   const disconnectedMs = useRef(0);
   const hidden = useHidden();
   const query = { ...commonParams(selection), ...filterParams(selection), max_per_second: maxPerSecond };
-  const params = useLatest({ path: { topic }, query });
+  const params = useLatest({ path: { topic: source.topic }, query });
 
   useEffect(() => {
-    if (paused || hidden) return undefined;
+    if (paused || hidden || failure) return undefined;
     const abort = new AbortController();
     let timer: number | undefined;
     let open = false;
@@ -67,7 +72,11 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
         onEvent,
       ).then(
         () => retry("the node closed the connection"),
-        (cause: unknown) => retry(toApiError(cause).message),
+        (cause: unknown) => {
+          const failed = toApiError(cause);
+          if (finalReasons.test(failed.reason)) setFailure(failed);
+          else retry(failed.message);
+        },
       );
     };
     connect();
@@ -76,8 +85,9 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
       disconnected();
       clearTimeout(timer);
     };
-  }, [paused, hidden, params]);
+  }, [paused, hidden, failure, params]);
 
+  if (failure) return <Failure error={failure} onRetry={() => setFailure(undefined)} />;
   return (
     <div class="card">
       <div class="card-head">
@@ -97,7 +107,10 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
             {paused && ". Records that are written during the pause will not appear."}
           </span>
         </span>
-        <button onClick={() => setPaused(!paused)}>{paused ? "Resume" : "Pause"}</button>
+        <div class="actions">
+          <Export {...source} records={seen.records} />
+          <button onClick={() => setPaused(!paused)}>{paused ? "Resume" : "Pause"}</button>
+        </div>
       </div>
       {error && !paused && (
         <p class="notice warning" role="alert">
@@ -108,7 +121,7 @@ export function Tail({ topic, selection }: { topic: string; selection: Selection
         <p class="notice neutral">The tail was not running between {gap}, and lacks the records from that time.</p>
       )}
       {seen.records.length > 0 ? (
-        <RecordList topic={topic} records={seen.records} onExpand={() => setPaused(true)} />
+        <RecordList source={source} records={seen.records} onExpand={() => setPaused(true)} />
       ) : (
         <Empty title={selection.search ? "Waiting for matching records" : "Waiting for new records"} />
       )}

@@ -3,10 +3,15 @@ import { useState } from "preact/hooks";
 import type { Topic } from "../../api/schema";
 import { Field, NumberInput, Select, Values } from "../../components/form";
 import { dateTime } from "../../format";
-import { href, navigate } from "../../router";
-import { scopes, starts, type Selection } from "./selection";
+import { href, navigate, withQuery } from "../../router";
+import { formats, isolations, parseReading, scopes, starts, type Reading, type Selection } from "./selection";
 
-const placeholders = { text: "Text in the key, value or headers", key: "The whole key", header: "name or name=value" };
+const placeholders = {
+  text: "Text in the key, value or headers",
+  key: "The whole key",
+  header: "name or name=value",
+  field: "customer.city=Berlin or total>100",
+};
 
 /** TimeInput edits a local time. Its value parses with new Date. */
 export function TimeInput({ initialMs }: { initialMs?: number }): VNode {
@@ -60,8 +65,9 @@ export function Toolbar({
       offset: live ? undefined : values.text("offset"),
       time: from === "time" && !live ? new Date(values.text("time")).getTime() : undefined,
       live: live ? 1 : undefined,
+      ...selection.reading,
     });
-    if (url !== location.pathname + location.search) navigate(url);
+    if (url !== location.pathname + location.search + location.hash) navigate(url);
     onSubmit();
   };
   return (
@@ -93,5 +99,39 @@ export function Toolbar({
         Live tail
       </button>
     </form>
+  );
+}
+
+/** ReadingOptions applies a change immediately. It starts collapsed unless the URL has chosen an option. */
+export function ReadingOptions({ reading }: { reading: Reading }): VNode {
+  const [open, setOpen] = useState(Object.values(reading).some(Boolean));
+  const set =
+    (name: keyof Reading) =>
+    (value: string): void =>
+      navigate(withQuery({ [name]: parseReading(() => value)[name] }));
+  return (
+    <details class="reading" open={open} onToggle={(e) => setOpen(e.currentTarget.open)}>
+      <summary class="muted small">Decoders and transactions</summary>
+      <div class="toolbar">
+        <Select
+          label="Key decoder"
+          options={formats}
+          value={reading.key_format ?? "auto"}
+          onChange={set("key_format")}
+        />
+        <Select
+          label="Value decoder"
+          options={formats}
+          value={reading.value_format ?? "auto"}
+          onChange={set("value_format")}
+        />
+        <Select
+          label="Transactions"
+          options={isolations}
+          value={reading.isolation ?? "read_committed"}
+          onChange={set("isolation")}
+        />
+      </div>
+    </details>
   );
 }

@@ -13,6 +13,14 @@ import { href } from "../../router";
 import { useCan } from "../../session";
 import { PlacementActions } from "./placement";
 
+/** Committed reads end before trailing markers and aborted records, and before an open transaction. */
+const visibleEnd: Column<Partition> = {
+  title: "Visible end",
+  kind: "number",
+  secondary: true,
+  cell: (p) => p.high_watermark ?? unknown,
+};
+
 export function Partitions({
   topic,
   cursor,
@@ -49,7 +57,8 @@ export function Partitions({
     },
     { title: "Start offset", kind: "number", cell: (p) => p.log_start_offset },
     { title: "Uploaded to", kind: "number", secondary: true, cell: (p) => p.uploaded_end_offset },
-    { title: "End offset", kind: "number", cell: (p) => p.high_watermark ?? unknown },
+    { title: "End offset", kind: "number", cell: (p) => p.log_end_offset ?? unknown },
+    ...(partitions.data?.partitions.some((p) => p.high_watermark !== p.log_end_offset) ? [visibleEnd] : []),
     { title: "Segments", kind: "number", secondary: true, cell: (p) => count(p.segments) },
     { title: "Size", kind: "number", cell: (p) => bytes(p.size_bytes) },
   ];

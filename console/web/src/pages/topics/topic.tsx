@@ -10,8 +10,10 @@ import { Pager } from "../../components/table";
 import { Badge } from "../../components/text";
 import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
 import { href, navigate } from "../../router";
+import { useRestricted } from "../../session";
 import { GroupTable } from "../groups/list";
 import { Records } from "../records/browser";
+import { WriteRecord } from "../records/write";
 import { Blockers } from "../transactions/blockers";
 import { Configs } from "./configs";
 import { Partitions } from "./partitions";
@@ -73,8 +75,10 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
             {perSecond(t.records_in_per_second)}
           </Stat>
           <Stat label="Records out">{perSecond(t.records_out_per_second)}</Stat>
-          {/* Compaction leaves gaps, so the span of the offsets only limits the number of records. */}
-          <Stat label={t.cleanup_policy.includes("compact") ? "Records, at most" : "Records"}>{count(t.records)}</Stat>
+          {/* Compaction and transactions leave gaps, so the span of the offsets only limits the number of records. */}
+          <Stat label="Offsets" note="Records, markers and gaps">
+            {count(t.records)}
+          </Stat>
           <Stat label="Size">{bytes(t.size_bytes)}</Stat>
           <Stat label="Partitions">{count(t.partitions)}</Stat>
           <Stat label="Cost per month" note="Bucket storage, estimated">
@@ -85,6 +89,11 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
         <Blockers topics={[t.name]} />
         <TopicSchemas topic={t} />
       </div>
+      {tab !== "records" && hidden.includes("records") && t.actions.includes("write") && (
+        <div class="toolbar-row">
+          <WriteRecord topic={t.name} onDone={onChange} />
+        </div>
+      )}
       <Tabs
         label="Topic"
         current={tabs[tab]}
@@ -103,13 +112,14 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
 
 function Groups({ topic, cursor }: { topic: string; cursor?: string }): VNode {
   const params = { query: { topic, cursor, sort: "lag" as const } };
+  const restricted = useRestricted();
   const groups = useResource([params], (signal) => api.GET("/groups", { params, signal }));
   return (
     <div class="card">
       <Loaded resource={groups}>
         {(list) =>
           list.total === 0 && list.unavailable_shards.length === 0 ? (
-            <Empty title="No consumer group reads this topic" />
+            <Empty title={`No consumer group ${restricted ? "that you may see " : ""}reads this topic`} />
           ) : (
             <>
               <GroupTable list={list} />
