@@ -62,6 +62,24 @@ kafka:
 httpAPI:
   # Serve the JSON API and the console on port 8080, and open that port to networkPolicy.clients.
   enabled: false
+  # Path below which a proxy or the Ingress publishes them, such as /streamhouse.
+  pathPrefix: ""
+
+ingress:
+  # Publish the console and the JSON API through ingress-nginx. Requires httpAPI.enabled and tls.clientAnonymous.
+  enabled: false
+  className: nginx
+  # Required. The DNS name that browsers use.
+  host: ""
+  # Name of a secret with the tls.crt and tls.key of that host. Defaults to the controller's own certificate.
+  tlsSecret: ""
+  # Required. Name of a secret with only the ca.crt that signed the nodes' certificate. If the secret also had a key,
+  # every visitor would act as the owner of that key.
+  caSecret: ""
+  # Namespace of the controller. The network policy lets its pods connect to the HTTP port.
+  controllerNamespace: ingress-nginx
+  # Additional annotations, which override those of the chart.
+  annotations: {}
 
 # Additional node settings from docs/reference/configuration.md, such as {cache-bytes: 1GiB}. Setting shards fixes the
 # number of shards of a new cluster, so that it does not grow with replicas.

@@ -78,6 +78,7 @@ func render(t *testing.T, chart, values string, sets ...string) release {
 			"batch/v1 Job":                            &batchv1.Job{},
 			"policy/v1 PodDisruptionBudget":           &policyv1.PodDisruptionBudget{},
 			"networking.k8s.io/v1 NetworkPolicy":      &networkingv1.NetworkPolicy{},
+			"networking.k8s.io/v1 Ingress":            &networkingv1.Ingress{},
 			"cert-manager.io/v1 Certificate":          &customResource{},
 			"monitoring.coreos.com/v1 ServiceMonitor": &customResource{},
 			"monitoring.coreos.com/v1 PrometheusRule": &customResource{},

@@ -94,6 +94,7 @@ advertise-addr: $(POD_NAME).{{ include "streamhouse.domain" . }}
 grpc-addr: ":50051"
 http-addr: ":8080"
 http-api: {{ .Values.httpAPI.enabled }}
+http-path-prefix: {{ .Values.httpAPI.pathPrefix | default "" | quote }}
 raft-addr: ":7000"
 gossip-addr: ":7946"
 kafka-addr: {{ ternary ":9092" "" .Values.kafka.enabled | quote }}
@@ -111,4 +112,23 @@ client-anonymous: {{ .Values.tls.clientAnonymous }}
 metrics-public: {{ .Values.monitoring.metricsPublic }}
 initial-security: enforce
 bootstrap-admin-file: /etc/streamhouse/bootstrap/admin
+{{- end }}
+
+{{/* The annotations for ingress-nginx, without their prefix. */}}
+{{- define "streamhouse.nginx" -}}
+backend-protocol: HTTPS
+proxy-ssl-secret: {{ .Release.Namespace }}/{{ .Values.ingress.caSecret }}
+proxy-ssl-name: {{ include "streamhouse.nodeName" . }}
+proxy-ssl-verify: "on"
+proxy-ssl-verify-depth: "3"
+proxy-ssl-protocols: TLSv1.2 TLSv1.3
+force-ssl-redirect: "true"
+# The default of max-request-bytes.
+proxy-body-size: 16m
+# Only the node that created a session knows it.
+affinity: cookie
+affinity-mode: persistent
+session-cookie-name: {{ include "streamhouse.name" . }}-node
+session-cookie-path: {{ .Values.httpAPI.pathPrefix | default "/" }}
+session-cookie-change-on-failure: "true"
 {{- end }}

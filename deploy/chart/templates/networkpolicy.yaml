@@ -32,4 +32,11 @@ spec:
             matchLabels:
               kubernetes.io/metadata.name: {{ quote . }}
     {{- end }}
+    {{- if (.Values.ingress).enabled }}
+    - ports: [{port: 8080}]
+      from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: {{ quote .Values.ingress.controllerNamespace }}
+    {{- end }}
 {{- end }}
