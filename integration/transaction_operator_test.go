@@ -92,6 +92,10 @@ func (o *operatorTest) testCommands(t *testing.T) {
 		require.Regexp(t, `\nnewer +open +\S+ +30m +2 +n\d +orders 2\nteam/ü\\u001b\[2J +open +\S+ +30m +2 +n\d +orders 0-1\n$`, o.cli(t, n, "txn", "list"))
 	}
 	require.Regexp(t, `BLOCKED BY.*\n0 +0 +team/\S+ +open +\S+\n1 +1 +team/\S+ +open +\S+\n2 +0 +newer +open`, o.cli(t, n, "topic", "describe", "orders"))
+	require.Regexp(t, `VISIBLE END\n.*\n1 +\d +\S+ +\S+ +0 +3 .* 1\n`, o.cli(t, n, "topic", "describe", "orders"))
+	require.Regexp(t, `"high_watermark": 1,[^}]*"log_end_offset": 3`, o.cli(t, n, "topic", "describe", "orders", "-o", "json"))
+	require.Regexp(t, `^20`, sendRoute(t, n, nil, `PUT /groups/audit/offsets/orders {"offsets":[{"partition":1,"offset":"2"}]}`))
+	waitOutput(t, n, `DATA END\norders +1 +2 +3 +0 .* 1\n`, "group", "describe", "audit")
 	require.Regexp(t, `(?s)^Transactional id newer is open.*\norders +1 +open +2 +no\norders +2 +open +0 +yes\n$`, o.cli(t, n, "txn", "describe", newer))
 	require.NotContains(t, o.cli(t, n, "txn", "describe", stuck), "\x1b")
 	require.Empty(t, o.cli(t, n, "txn", "list", "-o", "value", "--topic", "unlisted"))
