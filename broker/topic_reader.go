@@ -269,6 +269,17 @@ func batchesBefore(batches []byte, end int64) []byte {
 
 var errShuttingDown = reason.Sentinel(reason.ShuttingDown, "the node is shutting down")
 
+// ReplacementsEnd returns an offset after every record with which compaction can have replaced one that an earlier read
+// skipped. It is 0 unless the topic is compacted. The partition's CompactedEnd would not do, because a pass raises it
+// only after it has removed the records.
+func (r *TopicReader) ReplacementsEnd(number int32) int64 {
+	p, ok := r.b.meta.View().Partition(r.topic.PartitionIDs[number])
+	if !ok || !r.topic.EffectiveConfig().Compacted {
+		return 0
+	}
+	return routing.ManifestBounds(p).VisibleEnd()
+}
+
 // Throttle waits until the caller's quota allows another read of the given size.
 func (r *TopicReader) Throttle(ctx context.Context, bytes int) error {
 	return r.b.auth.WaitForQuota(ctx, access.ConsumeBytes, bytes)

@@ -67,7 +67,7 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 		}
 		for i, l := range lanes {
 			at.offsets[i] = l.position()
-			page.More = page.More || l.remaining() > 0
+			page.More = page.More || l.remaining() > 0 || l.extend() > 0
 			page.Skipped += l.skipped()
 		}
 		if len(page.Records) > 0 || at.backward || time.Until(until) <= 0 {

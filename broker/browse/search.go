@@ -45,7 +45,8 @@ type Progress struct {
 	Matches int
 }
 
-// Search scans the records that existed when it was created. It is not safe for concurrent use.
+// Search scans the records that existed when it was created. A forward search of a compacted topic also scans those that
+// are uploaded while it runs. It is not safe for concurrent use.
 //
 // The matches of one partition are returned in order. Partitions take turns, so their matches are interleaved, but not
 // sorted by time. A search by key also scans every partition, because producers can choose any partitioner.
@@ -223,6 +224,11 @@ func (s *Search) advance(ctx context.Context, l *lane, st step, found chan<- []R
 		return err
 	}
 	s.count(before-l.remaining(), l.skipped()-skipped, l.examined-examined)
+	if added := l.extend(); added > 0 {
+		s.mu.Lock()
+		s.progress.Total += added
+		s.mu.Unlock()
+	}
 	if len(records) > 0 {
 		select {
 		case found <- records:
