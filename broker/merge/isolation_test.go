@@ -124,3 +124,22 @@ func TestDeletedRecordsCauseNoFurtherRounds(t *testing.T) {
 		require.EqualValues(t, 1, f.bucket.gets)
 	})
 }
+
+func TestSmallPartitionOvertakesLongPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, tinyPolicy)
+		f.merger.cfg.BytesPerSecond = minRequestBytes
+		ids := f.createCompacted("t", 2)
+		f.uploadKeys(ids[0], 1500, "old")
+		f.uploadKeys(ids[0], 1500, "new")
+		f.runUntil(time.Minute, func() bool { return f.merger.pass != nil })
+		long := f.merger.pass
+		for range 3 {
+			f.upload(batches{ids[1]: keyed("7=a", "7=b")})
+			f.runUntil(3*overtakeInterval, func() bool { return len(f.stored(ids[1])) == 1 })
+		}
+		require.Same(t, long, f.merger.pass)
+		f.drain()
+		require.Equal(t, f.written[ids[0]][1500:], f.stored(ids[0]))
+	})
+}

@@ -195,7 +195,7 @@ func (m *Merger) runNext(ctx context.Context, view *fsm.View, shards []*Shard) b
 	for _, s := range shards {
 		byNumber[s.Number] = s
 		for _, reason := range Reasons {
-			if s.Due[reason].Items > 0 && (reason != Compact || m.pass == nil) {
+			if s.Due[reason].Items > 0 && (reason != Compact || m.pass == nil || m.pass.shard != s.Number) {
 				turns = append(turns, turn{s.Number, reason})
 			}
 		}
@@ -263,6 +263,8 @@ func (m *Merger) runJob(ctx context.Context, view *fsm.View, s *Shard, reason Re
 		if err := m.startPass(s.Number, due); err != nil {
 			return true, err
 		}
+	} else if ran, err := m.overtake(ctx, s); ran || s != nil && s.Number != m.pass.shard {
+		return ran, err
 	}
 	return true, m.continuePass(ctx)
 }

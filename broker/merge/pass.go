@@ -29,6 +29,9 @@ type pass struct {
 	keys  *keySet
 	// loadFailures counts the consecutive jobs that failed to read their input.
 	loadFailures int
+	startedAt    time.Time
+	// overtakenAt holds when the small partitions of each shard last interrupted the pass.
+	overtakenAt map[uint32]time.Time
 }
 
 // checkClock returns an error if the clock must not be used for compaction. A clock that is ahead would remove records
@@ -47,7 +50,7 @@ func (m *Merger) checkClock(ctx context.Context) error {
 }
 
 func (m *Merger) startPass(shard uint32, due []compaction) error {
-	p := &pass{shard: shard}
+	p := &pass{shard: shard, startedAt: time.Now(), overtakenAt: make(map[uint32]time.Time)}
 	var maxKeys int64
 	for _, c := range due {
 		compactor := newCompactor(c)
