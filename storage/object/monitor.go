@@ -32,10 +32,11 @@ type Monitor struct {
 	log    *slog.Logger
 	events *events.Log
 
+	throttling throttling
+
 	mu             sync.Mutex
 	lastResponse   time.Time // time of the last successful response
 	failingSince   time.Time // time of the first failure since then, or zero
-	lastThrottle   time.Time // time of the last throttled attempt, or zero
 	outageSince    time.Time // start of the outage that has been logged, or zero
 	lastForeignLog time.Time
 	// foreign holds the operations whose latest attempt got a response that is not the store's own.
@@ -83,14 +84,6 @@ func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	return m.uploads.problem(time.Now())
 }
 
-// ThrottledWithin reports whether the object store throttled an attempt during the last d. Background work uses it to
-// pause before retries stop hiding the throttling from clients.
-func (m *Monitor) ThrottledWithin(d time.Duration) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return !m.lastThrottle.IsZero() && time.Since(m.lastThrottle) < d
-}
-
 // isCanceled reports whether the caller canceled an attempt, which says nothing about the store. The idle timeout also
 // cancels, but means that the store hangs.
 func isCanceled(ctx context.Context) bool {
@@ -112,9 +105,6 @@ func (m *Monitor) record(ctx context.Context, op string, err error) {
 	}
 	if op == opList || op == opDelete { // Clients do not depend on them.
 		return
-	}
-	if errors.Is(err, ErrThrottled) {
-		m.lastThrottle = now
 	}
 	if responded(err) {
 		if m.checkFailed { // The uploads failed in a general outage, which is over.
@@ -188,6 +178,7 @@ func (b *monitoredBucket) Put(ctx context.Context, name string, body io.ReadSeek
 	}
 	err := b.Bucket.Put(ctx, name, body, sizeBytes)
 	end(err)
+	b.m.throttling.record(requestKey{op: opPut, name: name}, err)
 	b.m.record(ctx, opPut, err)
 	return err
 }
@@ -195,6 +186,7 @@ func (b *monitoredBucket) Put(ctx context.Context, name string, body io.ReadSeek
 // Get implements Bucket.
 func (b *monitoredBucket) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
 	r, err := b.Bucket.Get(ctx, name, offset, length)
+	b.m.throttling.record(requestKey{opGet, name, offset, length}, err)
 	if err != nil {
 		b.m.record(ctx, opGet, err)
 		return nil, err
@@ -227,6 +219,7 @@ func (b *monitoredBody) Close() error {
 // Head implements Bucket.
 func (b *monitoredBucket) Head(ctx context.Context, name string) (Attributes, error) {
 	a, err := b.Bucket.Head(ctx, name)
+	b.m.throttling.record(requestKey{op: opHead, name: name}, err)
 	b.m.record(ctx, opHead, err)
 	return a, err
 }
