@@ -93,9 +93,14 @@ func (s *ClusterStatus) forAssessment() client.Cluster {
 	if s.WaitsFor != "" {
 		c.Founding = &client.Founding{WaitsFor: s.WaitsFor}
 	}
+	c.FeatureLevel, c.Listeners = s.View.FeatureLevel(), make(map[string]map[string]string)
 	for _, n := range s.Nodes {
-		node := client.Node{ID: n.ID, State: NodeStates[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders)}
+		c.Listeners[n.ID] = n.Listeners
+		node := client.Node{ID: n.ID, Zone: n.Zone, State: NodeStates[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders)}
 		if r := n.Report; r != nil {
+			for _, l := range r.ShardLimits {
+				c.ShardLimits = append(c.ShardLimits, client.ShardLimit{Shard: l.Shard, Name: l.Name, Used: l.Used, Limit: l.Limit})
+			}
 			node.Report = client.NodeReport{
 				Version: r.Version, RefusalMessage: r.RejectMessage, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError,
 			}

@@ -46,7 +46,7 @@ type Commands interface {
 	TrimPartition(ctx context.Context, partitionID uint64, logStart int64) error
 	AllocateProducerIDs(ctx context.Context, count uint32) (first int64, err error)
 	AlterGroupConfig(ctx context.Context, group string, change fsm.GroupConfigChange) error
-	SetNodeState(ctx context.Context, nodeID string, state fsm.NodeState) error
+	SetNodeState(ctx context.Context, nodeID string, state fsm.NodeState, down []string) error
 }
 
 // History reads uploaded records from their segments in the object store. *prefetch.History implements it.
@@ -85,6 +85,8 @@ type Config struct {
 	Status func(g transport.Group) (*replica.Status, error)
 	// Alive reports whether gossip considers a node alive. If nil, all nodes count as alive.
 	Alive func(nodeID string) bool
+	// RejectsWrites reports whether a node has announced that its disk or its log is full. It may be nil.
+	RejectsWrites func(nodeID string) bool
 	// DownSince returns when a node went down, and CurrentAt when this node last knew that its metadata was current. Both
 	// return the zero time if that is unknown, and may be nil.
 	DownSince func(nodeID string) time.Time
@@ -136,6 +138,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Alive == nil {
 		c.Alive = func(string) bool { return true }
+	}
+	if c.RejectsWrites == nil {
+		c.RejectsWrites = func(string) bool { return false }
 	}
 	if c.DownSince == nil {
 		c.DownSince = func(string) time.Time { return time.Time{} }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"strings"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -20,6 +21,9 @@ func (b *Broker) EvacuateNode(ctx context.Context, nodeID string, state fsm.Node
 		return err
 	}
 	if err := b.checkNodeExists(ctx, nodeID); err != nil {
+		return err
+	}
+	if err := b.meta.View().CheckTransition(nodeID, state); err != nil {
 		return err
 	}
 	if err := b.cfg.CanLeave(nodeID); err != nil {
@@ -42,7 +46,13 @@ func (b *Broker) UndrainNode(ctx context.Context, nodeID string) error {
 }
 
 func (b *Broker) setNodeState(ctx context.Context, nodeID string, state fsm.NodeState) error {
-	return b.auth.AuditChange(ctx, b.cfg.Commands.SetNodeState(ctx, nodeID, state), "set node %s to %s", nodeID, state)
+	var down []string
+	for _, n := range b.meta.View().Nodes() {
+		if !b.cfg.Alive(n.ID) {
+			down = append(down, n.ID)
+		}
+	}
+	return b.auth.AuditChange(ctx, b.cfg.Commands.SetNodeState(ctx, nodeID, state, down), "set node %s to %s", nodeID, state)
 }
 
 // checkNodeExists returns an error if the node is not in the cluster. It waits for a barrier before it reports a node
@@ -88,7 +98,24 @@ func (b *Broker) TransferLeader(ctx context.Context, number uint32, nodeID strin
 		if t.NodeID == nodeID {
 			return nil // already the leader
 		}
+		if err := b.checkCanLead(nodeID, t.NodeID); err != nil {
+			return err
+		}
 		return t.TransferLeadership(ctx, replicaID)
 	})
 	return b.auth.AuditChange(ctx, err, "transfer the leadership of shard %d to node %s", number, nodeID)
+}
+
+// checkCanLead returns an error if a node would serve fewer clients as a shard's leader than another node.
+func (b *Broker) checkCanLead(nodeID, otherID string) error {
+	view := b.meta.View()
+	rejects, otherRejects := b.cfg.RejectsWrites(nodeID), b.cfg.RejectsWrites(otherID)
+	if view.LeaderHandicap(nodeID, rejects) <= view.LeaderHandicap(otherID, otherRejects) {
+		return nil
+	}
+	cause := "it rejects writes, because its disk or its log is full"
+	if rejects == otherRejects {
+		cause = "it lacks the listener " + strings.Join(view.MissingListeners(nodeID), " and ") + "; set --kafka-addr as on the other nodes"
+	}
+	return reason.New(reason.WrongNodeState, "node %s cannot lead a shard: %s", nodeID, cause).With("node_id", nodeID)
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/streamhouse/streamhouse/cluster/balancer"
-	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -63,7 +62,10 @@ func (b *Broker) SetShardCount(ctx context.Context, shards uint32, auto bool) er
 	case auto:
 		return b.auth.AuditChange(ctx, b.cfg.Commands.SetShardTarget(ctx, 0), "add shards as nodes join")
 	}
-	if err := controller.CheckShardCount(view, shards); err != nil {
+	if err := view.CheckShardCount(shards); err != nil {
+		return err
+	}
+	if err := b.checkDrainFits(ctx, view, int(shards)); err != nil {
 		return err
 	}
 	return b.auth.AuditChange(ctx, b.cfg.Commands.SetShardTarget(ctx, shards), "set the number of shards to %d", shards)
@@ -78,11 +80,16 @@ func (b *Broker) ShrinkCluster(ctx context.Context, nodeID string) error {
 	if nodeID == "" {
 		return b.auth.AuditChange(ctx, b.cfg.Commands.SetShrinkTo(ctx, ""), "cancel the shrink of the cluster")
 	}
-	if err := controller.CheckShrink(view, nodeID); err != nil {
+	if err := view.CheckShrink(nodeID); err != nil {
 		return err
 	}
 	if !b.cfg.Alive(nodeID) {
 		return reason.New(reason.WrongNodeState, "cannot shrink to node %s: the node is down", nodeID).With("node_id", nodeID)
+	}
+	for _, other := range view.Nodes() {
+		if err := b.checkCanLead(nodeID, other.ID); err != nil {
+			return err
+		}
 	}
 	return b.auth.AuditChange(ctx, b.cfg.Commands.SetShrinkTo(ctx, nodeID), "shrink the cluster to node %s", nodeID)
 }

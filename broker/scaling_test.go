@@ -30,6 +30,7 @@ func toShard(number uint32, partitions ...int32) MoveRequest {
 func TestMoveIsRejectedWithItsReason(t *testing.T) {
 	drainNode := func(t *testing.T, f *fixture) {
 		t.Helper()
+		f.Meta.RegisterNode(t, "spare")
 		require.NoError(t, f.EvacuateNode(t.Context(), "n2", fsm.NodeDraining))
 	}
 	apply := func(cmd *metav1.Command) func(*testing.T, *fixture) {

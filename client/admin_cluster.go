@@ -47,6 +47,21 @@ type Cluster struct {
 	Nodes []Node
 	// Shards is sorted by shard number.
 	Shards []Shard
+	// Listeners maps the ID of a node to the addresses of its client listeners, by names such as "grpc", "kafka" or
+	// "kafka/external".
+	Listeners map[string]map[string]string
+	// ShardLimits lists the usage of the shards' limits, as reported by their leaders. It omits unused limits.
+	ShardLimits []ShardLimit
+}
+
+// ShardLimit is the usage of a limit on the consumer groups or transactions of a shard.
+type ShardLimit struct {
+	// Shard is the number of the shard.
+	Shard uint32
+	// Name says what the limit counts, such as "committed offsets".
+	Name string
+	// Used is the current count, and Limit is the count at which the shard rejects more.
+	Used, Limit int64
 }
 
 // Node describes one node of a cluster.
@@ -119,7 +134,12 @@ func (a *Admin) ClusterStatus(ctx context.Context) (Cluster, error) {
 		return Cluster{}, err
 	}
 	c := Cluster{ID: res.GetClusterId(), Name: res.GetClusterName(), AskedNode: res.GetNodeId(), MetadataLeader: res.GetMetadataLeader(), ObjectStore: res.GetObjectStore(), Standing: standingOf(res)}
+	c.Listeners = make(map[string]map[string]string)
 	for _, n := range res.GetNodes() {
+		c.Listeners[n.GetNodeId()] = n.GetListeners()
+		for _, l := range n.GetReport().GetShardLimits() {
+			c.ShardLimits = append(c.ShardLimits, ShardLimit{Shard: l.GetShard(), Name: l.GetName(), Used: l.GetUsed(), Limit: l.GetLimit()})
+		}
 		c.Nodes = append(c.Nodes, Node{
 			ID: n.GetNodeId(), Zone: n.GetZone(), State: NodeState(strings.ToLower(strings.TrimPrefix(n.GetState().String(), "NODE_STATE_"))),
 			Alive: n.GetAlive(), MetadataRole: n.GetMetadataRole(), GRPCAddr: n.GetGrpcAddr(), HTTPAddr: n.GetHttpAddr(), RaftAddr: n.GetRaftAddr(),

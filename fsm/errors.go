@@ -40,6 +40,14 @@ func (r *Rejection) ErrorReason() (reason.Reason, map[string]string) {
 	return r.Reason, map[string]string{"field": r.Field}
 }
 
+// orNil converts a rejection to an error that is nil if r is.
+func (r *Rejection) orNil() error {
+	if r == nil {
+		return nil
+	}
+	return r
+}
+
 func (r *Rejection) proto() *metav1.Rejection {
 	return &metav1.Rejection{Reason: int32(r.Reason), Message: r.Message, Field: r.Field}
 }

@@ -134,12 +134,7 @@ func (v *View) placementOrder() []uint32 {
 }
 
 // CheckMoves returns an error unless the cluster's feature level allows moves and changes to the set of shards.
-func (v *View) CheckMoves() error {
-	if r := v.requireMoves(); r != nil {
-		return r
-	}
-	return nil
-}
+func (v *View) CheckMoves() error { return v.requireMoves().orNil() }
 
 func (v *View) requireMoves() *Rejection {
 	if v.featureLevel < FeatureLevelMoves {

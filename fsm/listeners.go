@@ -3,6 +3,7 @@ package fsm
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Well-known names of a node's client listeners. The metadata accepts other names too.
@@ -62,4 +63,47 @@ func validateListeners(all map[string]string) *Rejection {
 		}
 	}
 	return nil
+}
+
+// MissingListeners returns the sorted names of the Kafka listeners that one of the others has and own lacks. Kafka
+// clients connect to the leader of a shard, whereas the other protocols work through any node.
+func MissingListeners(own map[string]string, others []map[string]string) (missing []string) {
+	for _, other := range others {
+		for name := range other {
+			if protocol, _, _ := strings.Cut(name, "/"); protocol == ListenerKafka && own[name] == "" && !slices.Contains(missing, name) {
+				missing = append(missing, name)
+			}
+		}
+	}
+	slices.Sort(missing)
+	return missing
+}
+
+// MissingListeners returns the Kafka listeners that the cluster serves and a node lacks. A listener that only
+// decommissioning nodes have does not count.
+func (v *View) MissingListeners(nodeID string) []string {
+	var own map[string]string
+	others := make([]map[string]string, 0, len(v.nodes))
+	for _, n := range v.nodes {
+		if n.ID == nodeID {
+			own = n.Listeners
+		} else if n.State != NodeDecommissioning {
+			others = append(others, n.Listeners)
+		}
+	}
+	return MissingListeners(own, others)
+}
+
+// rejectsWritesHandicap outweighs any number of missing listeners, because it affects the clients of all protocols.
+const rejectsWritesHandicap = 1 << 20
+
+// LeaderHandicap returns 0 for a node that can serve every client as the leader of a shard, and a higher number the fewer
+// it can serve. Everything that transfers a leadership compares this number, so no two of them work against each other.
+// It is a ranking and not a ban, because a shard needs a leader even if all of its nodes have a handicap.
+func (v *View) LeaderHandicap(nodeID string, rejectsWrites bool) int {
+	handicap := len(v.MissingListeners(nodeID))
+	if rejectsWrites {
+		handicap += rejectsWritesHandicap
+	}
+	return handicap
 }

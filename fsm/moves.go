@@ -150,6 +150,11 @@ func (m *mutation) startMove(c *metav1.StartMove) *Rejection {
 	if r := m.checkMovable(mv); r != nil {
 		return r
 	}
+	if m.featureLevel >= FeatureLevelSafeguards && mv.Cause == MoveByBalancer {
+		if r := m.checkBalancerMove(mv); r != nil {
+			return r
+		}
+	}
 	m.moves.last, m.moves.open = mv.ID, append(slices.Clone(m.moves.open), mv)
 	m.result.Move = mv.ID
 	return nil

@@ -124,6 +124,11 @@ func (m *mutation) setNodeState(c *metav1.SetNodeState) *Rejection {
 	default:
 		return invalid("state", "unknown node state %d", c.GetState())
 	}
+	if m.featureLevel >= FeatureLevelSafeguards {
+		if r := m.checkNodeState(known, c); r != nil {
+			return r
+		}
+	}
 	n := *known
 	n.State = c.GetState()
 	m.setNode(&n)

@@ -17,8 +17,7 @@ const (
 	BalanceOff  = metav1.BalanceMode_BALANCE_MODE_OFF
 )
 
-// Scaling holds the operator's settings for the controller and the balancer. Only ShrinkTo affects the outcome of
-// a command.
+// Scaling holds the operator's settings for the controller and the balancer.
 type Scaling struct {
 	// AutoShards lets the controller add shards as nodes join.
 	AutoShards bool
@@ -79,6 +78,11 @@ func (m *mutation) setScaling(c *metav1.SetScaling) *Rejection {
 	next := m.scaling.with(c)
 	if next.ShrinkTo != m.scaling.ShrinkTo && m.shrinkIsFinal() {
 		return wrongState("cannot cancel the shrink to node %s: the other nodes are already being decommissioned", m.scaling.ShrinkTo)
+	}
+	if m.featureLevel >= FeatureLevelSafeguards {
+		if r := m.checkScaling(next); r != nil {
+			return r
+		}
 	}
 	m.scaling = next
 	return nil

@@ -17,6 +17,8 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 		Version: observability.Build().Version, ObjectStore: object.Redact(n.cfg.ObjectStore), CheckWritable: n.shards.CheckWritable,
 		CheckStore:         func(ctx context.Context) error { return n.store.Check(ctx, store, bootstrap.ClusterFileName) },
 		CertificateProblem: n.ports.store.Problem,
+		Announce:           n.gossip.SetRejectsWrites,
+		ShardLimits:        n.shards.ShardLimits,
 		Merges:             n.mergeReport,
 		Disk:               n.shards.DiskUsage,
 		Events:             &n.events,

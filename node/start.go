@@ -19,6 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -232,6 +233,9 @@ func (n *Node) startNetwork(ctx context.Context, st *stack) error {
 	self := gossip.Member{
 		NodeID: n.cfg.NodeID, Incarnation: id.Incarnation, Zone: n.cfg.Zone, BootstrapExpect: n.cfg.BootstrapExpect,
 		RaftAddr: n.cfg.Advertised(n.transport.Addr().String()), StartedMs: uint64(time.Now().UnixMilli()),
+	}
+	if space, err := disk.StatSpace(n.cfg.DataDir); err == nil { // The controller may see this node before its reporter runs.
+		self.RejectsWrites = space.Free < n.cfg.DiskMinFree
 	}
 	if id.MetadataReplicaID != "" {
 		self.ClusterID = id.ClusterID

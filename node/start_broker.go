@@ -46,7 +46,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		Groups:    &recovery.GroupBackups{Bucket: n.bucket, Grace: n.cfg.ObjectGrace, Logger: n.log},
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
-		OnAppend: n.meter.CountIn,
+		OnAppend: n.meter.CountIn, Alive: n.alive, RejectsWrites: n.gossip.RejectsWrites,
 	})
 	shards := serve(ctx, "shards", n.fatal, n.shards.Run)
 	st.push("shards", shards.stop)
@@ -83,6 +83,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)
 		},
 		Alive:          n.alive,
+		RejectsWrites:  n.gossip.RejectsWrites,
 		DownSince:      n.liveness.DownSince,
 		CurrentAt:      n.group.CurrentAt,
 		CanLeave:       n.canLeave,
@@ -104,7 +105,7 @@ func (n *Node) alive(nodeID string) bool {
 }
 
 func (n *Node) canLeave(nodeID string) error {
-	return controller.CheckDrain(n.group.View(), nodeID, n.alive)
+	return n.group.View().CheckDrain(nodeID, n.alive)
 }
 
 // startGRPC starts the gRPC servers, first for other nodes and then for clients. On shutdown, leaderships are

@@ -46,18 +46,7 @@ func (c *Coordinator) checkNameBudget(name string, offsets []Offset) (err error)
 		if g := r.groups[name]; g != nil && !slices.ContainsFunc(offsets, func(o Offset) bool { _, has := g.offsets[o.PartitionID]; return !has }) {
 			return
 		}
-		total := len(name) * (1 + len(offsets))
-		for other, g := range r.groups {
-			if len(other) > maxNameBytes {
-				total += len(other) * (1 + len(g.offsets))
-			}
-		}
-		for other, commits := range r.pending {
-			for i := 0; i < len(commits) && len(other) > maxNameBytes; i++ {
-				total += len(other) * (1 + len(commits[i].Offsets))
-			}
-		}
-		if total > maxLongNameBytes {
+		if r.longNameBytes()+len(name)*(1+len(offsets)) > maxLongNameBytes {
 			err = ErrTooManyLongNames
 		}
 	})

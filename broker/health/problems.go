@@ -36,6 +36,7 @@ func findProblems(c client.Cluster, r *Report, committed Commits, alive map[stri
 	list.checkWrites(c, r)
 	list.checkNodes(c)
 	list.checkReplicas(c, r, committed, alive)
+	list.checkPlacement(c)
 	return list.state, list.problems
 }
 

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -45,6 +47,9 @@ type Config struct {
 	RaftAddr string
 	Metadata Metadata
 	Peers    routing.Peers
+	// Alive reports whether a node is up and not shutting down, and RejectsWrites whether it has announced that its disk
+	// or its log is full. Neither may block.
+	Alive, RejectsWrites func(nodeID string) bool
 	// Transport carries the Raft groups of this node.
 	Transport *transport.Transport
 	Uploads   shard.Uploader
@@ -163,6 +168,22 @@ func (h *Host) DiskUsage() routing.DiskUsage {
 	return routing.DiskUsage{TotalBytes: space.Size, FreeBytes: space.Free, LogBytes: h.budget.LogBytes()}
 }
 
+// ShardLimits returns the usage of the limits of the shards that this node leads, sorted by shard. It omits unused limits.
+func (h *Host) ShardLimits() (limits []routing.ShardLimit) {
+	for _, sh := range h.All() {
+		if sh.LedTerm() == 0 {
+			continue
+		}
+		for _, u := range sh.LimitUsage() {
+			if u.Used > 0 {
+				limits = append(limits, routing.ShardLimit{Shard: sh.Number(), Usage: u})
+			}
+		}
+	}
+	slices.SortStableFunc(limits, func(a, b routing.ShardLimit) int { return cmp.Compare(a.Shard, b.Shard) })
+	return limits
+}
+
 // All returns the running replicas.
 func (h *Host) All() []*shard.Shard {
 	h.mu.RLock()
@@ -185,6 +206,9 @@ func (h *Host) Run(ctx context.Context) error {
 		return fmt.Errorf("create shard directory: %w", err)
 	}
 	defer h.stopAll()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { h.yieldLeaderships(ctx) })
 	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	var lastCheck time.Time // time of the last check for leftovers
@@ -248,7 +272,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 			Dir: h.dir(number, replicaID), Group: transport.Shard(number), ID: replicaID, Addr: h.cfg.RaftAddr,
 			Store: replica.WAL, Transport: h.cfg.Transport, Timeouts: h.cfg.Timeouts, Logger: h.cfg.Logger,
 			Fatal: h.cfg.Fatal, Reopen: func(error) { h.reopenLater(number, replicaID) }, RetainBytes: retainBytes, LogCacheBytes: max(settings.TailBytes, minLogCacheBytes),
-			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events,
+			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events, SuccessorRank: h.successorRank,
 		},
 		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,
 		Settings: settings, Events: h.cfg.Events, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,

@@ -30,6 +30,8 @@ type Reporter struct {
 	ObjectStore string
 	// CheckWritable returns the reason why the node currently rejects writes, or nil. See Host.CheckWritable.
 	CheckWritable func() error
+	// Announce tells the other nodes whether this node rejects writes. Run also calls it when nothing has changed.
+	Announce func(rejectsWrites bool) error
 	// CheckStore returns an error if the object store is unreachable.
 	CheckStore func(ctx context.Context) error
 	// CertificateProblem returns why a certificate is rejected, or "". It may be nil.
@@ -38,6 +40,8 @@ type Reporter struct {
 	Merges func() *routing.MergeReport
 	// Disk returns the usage of the node's disk. It may be nil.
 	Disk func() routing.DiskUsage
+	// ShardLimits returns the usage of the limits of the shards that the node leads. It may be nil.
+	ShardLimits func() []routing.ShardLimit
 	// Events receives the changes in whether the node, whose id is NodeID, accepts writes. It may be nil.
 	Events *events.Log
 	NodeID string
@@ -56,6 +60,9 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	if r.Disk != nil {
 		out.Disk = r.Disk()
 	}
+	if r.ShardLimits != nil {
+		out.ShardLimits = r.ShardLimits()
+	}
 	if r.Merges != nil {
 		out.Merges = r.Merges()
 	}
@@ -67,12 +74,12 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	return out
 }
 
-// Run logs changes in whether the node accepts writes. It returns nil when ctx is done.
+// Run logs and announces changes in whether the node accepts writes. It returns nil when ctx is done.
 func (r *Reporter) Run(ctx context.Context) error {
 	tick := time.NewTicker(writableCheckInterval)
 	defer tick.Stop()
 	var start, last time.Time // when rejections were first and last seen; start is zero while writes are accepted
-	for {
+	for first := true; ; first = false {
 		err := r.CheckWritable()
 		switch {
 		case err != nil && start.IsZero():
@@ -86,6 +93,12 @@ func (r *Reporter) Run(ctx context.Context) error {
 			r.Logger.Info("node is accepting writes again", "refused", last.Sub(start).Round(time.Second))
 			r.record(events.Info, fmt.Sprintf("Node %s accepts writes again after %s.", r.NodeID, events.FormatDuration(last.Sub(start))))
 			start = time.Time{}
+		}
+		// The first check may precede the creation of the shards' directory, so it cannot prove that there is space.
+		if !first || err != nil {
+			if err := r.Announce(!start.IsZero()); err != nil {
+				r.Logger.Warn("failed to announce whether the node accepts writes; retrying", "error", err)
+			}
 		}
 		select {
 		case <-ctx.Done():

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,9 +23,12 @@ func TestFullDiskIsRecordedOnce(t *testing.T) {
 			}
 			return nil
 		}}
+		var announced []bool
+		r.Announce = func(rejects bool) error { announced = append(announced, rejects); return nil }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		require.NoError(t, r.Run(ctx))
+		require.Equal(t, []bool{true, false}, slices.Compact(announced))
 		got := r.Events.Events()
 		require.Len(t, got, 2)
 		require.Equal(t, "Node n1 started to reject writes: the disk is full.", got[0].Message)

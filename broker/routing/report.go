@@ -27,6 +27,8 @@ type NodeReport struct {
 	Merges *MergeReport
 	// Disk is zero if the node cannot query its disk or runs a release that does not report it.
 	Disk DiskUsage
+	// ShardLimits covers the shards that the node leads. It omits unused limits.
+	ShardLimits []ShardLimit
 }
 
 // DiskUsage describes the disk of a node's data directory. LogBytes is the total size of the shard logs on it.
@@ -92,7 +94,7 @@ func (r *NodeReport) Proto() *streamhousev1.NodeReport {
 	return &streamhousev1.NodeReport{
 		Version: r.Version, Refusal: streamhousev1.ErrorReason(r.RejectReason), RefusalMessage: r.RejectMessage,
 		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError, Merges: r.Merges.proto(),
-		DiskTotalBytes: r.Disk.TotalBytes, DiskFreeBytes: r.Disk.FreeBytes, LogBytes: r.Disk.LogBytes,
+		DiskTotalBytes: r.Disk.TotalBytes, DiskFreeBytes: r.Disk.FreeBytes, LogBytes: r.Disk.LogBytes, ShardLimits: shardLimitsToProto(r.ShardLimits),
 	}
 }
 
@@ -100,8 +102,9 @@ func reportFromProto(r *streamhousev1.NodeReport) *NodeReport {
 	return &NodeReport{
 		Version: r.GetVersion(), RejectReason: reason.Reason(r.GetRefusal()), RejectMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
-		Merges: mergeReportFromProto(r.GetMerges()),
-		Disk:   DiskUsage{TotalBytes: r.GetDiskTotalBytes(), FreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes()},
+		ShardLimits: shardLimitsFromProto(r.GetShardLimits()),
+		Merges:      mergeReportFromProto(r.GetMerges()),
+		Disk:        DiskUsage{TotalBytes: r.GetDiskTotalBytes(), FreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes()},
 	}
 }
 

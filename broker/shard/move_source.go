@@ -43,6 +43,8 @@ type source struct {
 	// copiedBytes counts the batches that the destination has acknowledged, and toTerm is its latest term.
 	copiedBytes int64
 	toTerm      uint64
+	// usage is the result of moveUsage at the start of the current attempt.
+	usage map[string]int64
 }
 
 // driveMove finishes a move, or cancels it if that fails. It returns when the move is closed or ctx is done.
@@ -96,6 +98,7 @@ func (src *source) logStep(step string) {
 func (src *source) retry(ctx context.Context, step func() error) error {
 	return retryMoveStep(ctx, func() error {
 		src.sent = maps.Clone(src.stored)
+		src.usage = src.moveUsage(src.move)
 		src.startEntry()
 		err := step()
 		if err != nil && reason.Of(err).Reason == reason.Moved {
@@ -222,7 +225,7 @@ func (src *source) addRun(ctx context.Context, id uint64, end int64) error {
 }
 
 func (src *source) startEntry() {
-	src.next = &metav1.ShardMove{Move: src.move.ID, Op: opCopy, PartitionIds: src.move.Partitions, Slots: src.move.Slots}
+	src.next = &metav1.ShardMove{Move: src.move.ID, Op: opCopy, PartitionIds: src.move.Partitions, Slots: src.move.Slots, Usage: src.usage}
 	src.batches, src.nextBytes = nil, 0
 }
 

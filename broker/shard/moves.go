@@ -253,10 +253,11 @@ func (s *Shard) HandOver(ctx context.Context, body []byte) (term uint64, err err
 	if err := s.checkLeader(); err != nil {
 		return 0, err
 	}
-	id, err := checkHandOver(body)
+	m, err := checkHandOver(body)
 	if err != nil {
 		return 0, reason.Invalid("entry", "%s", err)
 	}
+	id := m.GetMove()
 	// A leader that does not learn of the start of a move would not learn of its outcome, so the source must not fence.
 	if _, err := s.awaitView(ctx, func(v *fsm.View) bool { return v.LastMoveID() >= id }); err != nil {
 		return 0, fmt.Errorf("wait for move %d in the metadata of node %s: %w", id, s.cfg.NodeID, err)
@@ -264,26 +265,28 @@ func (s *Shard) HandOver(ctx context.Context, body []byte) (term uint64, err err
 	if err := s.cfg.Budget.Check(); err != nil {
 		return 0, err
 	}
+	if err := s.reserveForMove(id, m.GetUsage()); err != nil {
+		return 0, err
+	}
 	term = s.replica.Raft().CurrentTerm()
 	return term, s.proposeMoveEntry(ctx, append(appendHeader(make([]byte, 0, entryHeaderBytes+len(body)), kindMove, s.nowMs()), body...))
 }
 
 // checkHandOver verifies an entry before it is logged, because an entry that cannot be applied stops every replica.
-// It returns the id of the move.
-func checkHandOver(body []byte) (uint64, error) {
+func checkHandOver(body []byte) (*metav1.ShardMove, error) {
 	m, batches, err := decodeMove(body)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if m.GetOp() != opCopy {
-		return 0, errEntryCorrupt
+		return nil, errEntryCorrupt
 	}
 	for i := range batches {
 		if _, _, err := record.Parse(batches[i].Data); err != nil {
-			return 0, err
+			return nil, err
 		}
 	}
-	return m.GetMove(), nil
+	return m, nil
 }
 
 // retireIfDrained retires this shard if it is draining and nothing depends on it any more.

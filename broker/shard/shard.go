@@ -48,6 +48,8 @@ type Shard struct {
 	stopping      chan struct{} // closed when the shard starts to shut down
 	stopOnce      sync.Once
 
+	reservations moveReservations
+
 	// checkpointBytes replaces Config.CheckpointBytes; see SetLogLimits.
 	checkpointBytes atomic.Int64
 }

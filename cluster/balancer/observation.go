@@ -40,6 +40,11 @@ func (r nodeReport) acceptsLoad() bool {
 	return !r.rejectsWrites && float64(r.diskFreeBytes) >= min(minFreeDiskFraction*float64(r.diskBytes), minFreeDiskBytes)
 }
 
+// handicap returns the fsm.View.LeaderHandicap of a node.
+func (o *observation) handicap(nodeID string) int {
+	return o.view.LeaderHandicap(nodeID, o.nodes[nodeID].rejectsWrites)
+}
+
 // group is the state of a shard's Raft group as reported by its leader. Its fields hold replica ids.
 type group struct {
 	leader         string

@@ -37,14 +37,17 @@ type planner struct {
 	// needs a node of its own.
 	share   float64
 	actions []action
+	// awaitsLeadership is set if a node could lead a shard and leads none.
+	awaitsLeadership bool
 	// topics is nil until listPartitions has run.
 	topics []topicModel
 }
 
 type nodeModel struct {
-	id     string
-	load   float64
-	shards []*shardModel
+	id       string
+	handicap int
+	load     float64
+	shards   []*shardModel
 	// streak is the node's entry in history.streaks if the node is due, and otherwise 0.
 	streak int
 }
@@ -68,7 +71,7 @@ func newPlanner(o *observation, r *Report, h history, interval time.Duration) *p
 	p := &planner{observation: o, history: h, cooldown: cooldownIntervals * interval}
 	total := 0.0
 	for _, load := range r.Nodes {
-		n := &nodeModel{id: load.NodeID}
+		n := &nodeModel{id: load.NodeID, handicap: o.handicap(load.NodeID)}
 		for _, s := range r.Shards {
 			if s.Leader == n.id && o.view.ShardState(s.Shard) == fsm.ShardActive {
 				n.shards, n.load = append(n.shards, &shardModel{ShardLoad: s, node: n}), n.load+s.Traffic.Total()
@@ -76,6 +79,8 @@ func newPlanner(o *observation, r *Report, h history, interval time.Duration) *p
 		}
 		if len(n.shards) > 0 {
 			p.leaders, p.shards, total = append(p.leaders, n), append(p.shards, n.shards...), total+n.load
+		} else if n.handicap == 0 {
+			p.awaitsLeadership = true
 		}
 	}
 	slices.SortFunc(p.shards, func(a, b *shardModel) int { return cmp.Compare(a.Shard, b.Shard) })
@@ -165,7 +170,7 @@ func (p *planner) evenOut() bool {
 	for _, from := range slices.Backward(nodes) {
 		targets := slices.DeleteFunc(slices.Clone(nodes), func(to *nodeModel) bool {
 			due := from.streak > 0 && p.above(from) || to.streak < 0 && p.below(to)
-			return !due || from.load-to.load < 2*p.minGain() || !p.nodes[to.id].acceptsLoad()
+			return !due || from.load-to.load < 2*p.minGain() || !p.nodes[to.id].acceptsLoad() || to.handicap > from.handicap
 		})
 		if slices.ContainsFunc(targets, func(to *nodeModel) bool { return p.transferLeader(from, to) }) {
 			return true

@@ -42,7 +42,8 @@ func (p *planner) transferLeader(from, to *nodeModel) bool {
 func (p *planner) transferable(s *shardModel, to *nodeModel) bool {
 	_, inSync := p.groups[s.Shard].inSyncOn(to.id)
 	touched := slices.ContainsFunc(p.actions, func(a action) bool { return a.FromShard == s.Shard || a.ToShard == s.Shard })
-	return inSync && !touched && !s.hasPinned && s.hot == nil && p.now.Sub(p.history.transferredAt[s.Shard]) >= p.cooldown
+	fit := to.handicap <= s.node.handicap
+	return inSync && fit && !touched && !s.hasPinned && s.hot == nil && p.now.Sub(p.history.transferredAt[s.Shard]) >= p.cooldown
 }
 
 // leaderCountsEven reports whether no node leads two shards more than another. Otherwise the controller, which evens
@@ -53,7 +54,7 @@ func (p *planner) leaderCountsEven() bool {
 	for _, n := range p.leaders {
 		fewest, most = min(fewest, len(n.shards)), max(most, len(n.shards))
 	}
-	if len(p.leaders) < len(p.nodes) {
+	if p.awaitsLeadership {
 		fewest = 0
 	}
 	return most-fewest <= 1

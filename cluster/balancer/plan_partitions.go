@@ -178,7 +178,7 @@ func (p *planner) isolateHotPartition() bool {
 			continue
 		}
 		to := p.destination(slices.DeleteFunc(p.byLoad(), func(n *nodeModel) bool {
-			return slices.ContainsFunc(n.shards, func(s *shardModel) bool { return s.hot != nil })
+			return n.handicap > s.node.handicap || slices.ContainsFunc(n.shards, func(s *shardModel) bool { return s.hot != nil })
 		}))
 		if to == nil {
 			return false

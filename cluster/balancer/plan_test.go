@@ -261,6 +261,23 @@ func TestAvoidsFullDisks(t *testing.T) {
 	}
 }
 
+func TestAvoidsLeadersWithoutAListener(t *testing.T) {
+	m := newModel(t, 3)
+	for _, id := range []string{"n00", "n01"} {
+		m.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+			NodeId: id, Incarnation: "1", MetadataReplicaId: id + "/m", RaftAddr: id + ":1", FeatureLevel: fsm.FeatureLevel,
+			Listeners: map[string]string{fsm.ListenerKafka: id + ":9092"},
+		}}})
+	}
+	m.place(0, times(12, 1)...)
+	m.place(1, times(12, 1)...)
+	actions := m.run(10)
+	require.NotEmpty(t, actions)
+	for _, a := range actions {
+		assert.NotEqual(t, "n02", a.ToNode)
+	}
+}
+
 func TestLeaderTransfers(t *testing.T) {
 	kinds := func(m *model) []StepKind { return convert(m.run(20), func(a action) StepKind { return a.Kind }) }
 	twoBusyShards := func(t *testing.T) *model {

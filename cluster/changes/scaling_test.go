@@ -16,7 +16,9 @@ import (
 func TestScalingIsRecorded(t *testing.T) {
 	var log events.Log
 	meta, metrics := brokertest.NewMetadata(t), NewMetrics(nil)
-	meta.MustApply(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	meta.MustApply(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{
+		Level: fsm.FeatureLevel, Scaling: &metav1.SetScaling{Balance: fsm.BalanceOn},
+	}}})
 	expect := func(cmd *metav1.Command, want ...string) {
 		t.Helper()
 		before := meta.View()

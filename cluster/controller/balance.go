@@ -81,7 +81,7 @@ func (p *planner) fullyHealthy(s *fsm.Shard) bool {
 
 // moveTo returns the best move of one of the shard's replicas to a node, or nil if no move is an improvement.
 func (p *planner) moveTo(s *fsm.Shard, to *fsm.Node) *move {
-	if !p.usable(to) {
+	if !p.usable(to) || p.observed.RejectsWrites[to.ID] {
 		return nil
 	}
 	nodes := make(map[string]bool)
@@ -98,7 +98,7 @@ func (p *planner) moveTo(s *fsm.Shard, to *fsm.Node) *move {
 		after := len(p.zonesOf(nodes))
 		nodes[r.GetNodeId()], nodes[to.ID] = true, false
 		m := &move{shard: s, to: to.ID, zoneGain: after - before, gap: p.load[r.GetNodeId()] - p.load[to.ID]}
-		if (m.zoneGain > 0 || m.zoneGain == 0 && m.gap >= minImbalance) && m.better(best) {
+		if (m.zoneGain > 0 || m.zoneGain == 0 && m.gap >= minImbalance && !p.addsSecondHandicap(to.ID, nodes)) && m.better(best) {
 			best = m
 		}
 	}

@@ -58,7 +58,8 @@ func (p *planner) possibleTransfers() map[string][]*Transfer {
 		}
 		healthy := p.healthyVoter(s)
 		for _, srv := range g.voters() {
-			if srv.ReplicaID != g.Leader && healthy(srv.ReplicaID) && p.nodeUsable(fsm.NodeOf(srv.ReplicaID)) {
+			fit := p.handicapOf(srv.ReplicaID) <= min(p.handicapOf(g.Leader), 0)
+			if srv.ReplicaID != g.Leader && fit && healthy(srv.ReplicaID) && p.nodeUsable(fsm.NodeOf(srv.ReplicaID)) {
 				transfers[from] = append(transfers[from], &Transfer{Group: id, Leader: g.Leader, To: srv.ReplicaID, ForBalance: true})
 			}
 		}

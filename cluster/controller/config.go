@@ -35,6 +35,8 @@ type MetadataGroup interface {
 type Gossip interface {
 	// IncarnationAlive reports whether this incarnation of a node is alive.
 	IncarnationAlive(nodeID, incarnation string) bool
+	// RejectsWrites reports whether a node has announced that its disk or its log is full.
+	RejectsWrites(nodeID string) bool
 	// Changed returns a channel that is closed when a member joins or leaves.
 	Changed() <-chan struct{}
 }

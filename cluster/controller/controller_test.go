@@ -91,6 +91,12 @@ func (f *fakeCluster) IsLeader() bool {
 	return f.isLeader
 }
 
+func (f *fakeCluster) RejectsWrites(nodeID string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.sim.full[nodeID]
+}
+
 func (f *fakeCluster) IncarnationAlive(nodeID, incarnation string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -57,6 +57,8 @@ func (g *Group) voters() []Server {
 type Observation struct {
 	// Alive holds the nodes whose registered incarnation is alive according to gossip.
 	Alive map[string]bool
+	// RejectsWrites holds the live nodes whose disk or log is full.
+	RejectsWrites map[string]bool
 	// DeadFor is how long the controller has observed each node that is not in Alive to be down.
 	DeadFor map[string]time.Duration
 	// AliveFor is how long the controller has observed each node in Alive to be up.

@@ -128,9 +128,11 @@ func (ob *observer) observeNodes(view *fsm.View, o *Observation) {
 		states = append(states, nodeLiveness{n.ID, n.ID == ob.cfg.NodeID || ob.cfg.Gossip.IncarnationAlive(n.ID, n.Incarnation)})
 	}
 	ob.nodes = ob.nodes.update(states)
+	o.RejectsWrites = make(map[string]bool)
 	for s, since := range ob.nodes {
 		if s.alive {
 			o.Alive[s.nodeID], o.AliveFor[s.nodeID] = true, time.Since(since)
+			o.RejectsWrites[s.nodeID] = ob.cfg.Gossip.RejectsWrites(s.nodeID)
 		} else {
 			o.DeadFor[s.nodeID] = time.Since(since)
 		}

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -10,7 +11,7 @@ import (
 )
 
 // replicationFactor is the number of replicas per shard, if there are enough nodes.
-const replicationFactor = 3
+const replicationFactor = fsm.ReplicationFactor
 
 // planner derives the actions for one observation. It performs no I/O.
 type planner struct {
@@ -20,6 +21,8 @@ type planner struct {
 	busy     map[GroupID]bool // groups with a planned action or a change in progress
 	// load counts the replicas of each node, including the changes planned so far.
 	load map[string]int
+	// handicaps holds the fsm.View.LeaderHandicap of each node, less the lowest one among the usable nodes.
+	handicaps map[string]int
 }
 
 func newPlanner(view *fsm.View, o *Observation) *planner {
@@ -31,7 +34,44 @@ func newPlanner(view *fsm.View, o *Observation) *planner {
 			}
 		}
 	}
+	p.handicaps = make(map[string]int)
+	lowest := math.MaxInt
+	for _, n := range view.Nodes() {
+		p.handicaps[n.ID] = view.LeaderHandicap(n.ID, o.RejectsWrites[n.ID])
+		if p.usable(n) {
+			lowest = min(lowest, p.handicaps[n.ID])
+		}
+	}
+	for id := range p.handicaps {
+		p.handicaps[id] -= lowest
+	}
 	return p
+}
+
+// handicapOf returns the handicap of a replica's node.
+func (p *planner) handicapOf(replicaID string) int { return p.handicaps[fsm.NodeOf(replicaID)] }
+
+// addsSecondHandicap reports whether a replica on a node would be the second of a shard that is unfit to lead. One
+// failure could then leave the shard without a leader for some clients. taken holds the shard's nodes.
+func (p *planner) addsSecondHandicap(nodeID string, taken map[string]bool) bool {
+	for id, included := range taken {
+		if included && p.handicaps[id] > 0 {
+			return p.handicaps[nodeID] > 0
+		}
+	}
+	return false
+}
+
+// falseFirst is a comparison function that orders false before true.
+func falseFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	default:
+		return 1
+	}
 }
 
 // plan returns the next actions, which may run concurrently. Each Raft group gets at most one change of its members or
@@ -115,20 +155,17 @@ func (p *planner) isLeaving(nodeID string) bool {
 }
 
 // countMembers counts the nodes that are not being decommissioned, whether or not they are alive.
-func countMembers(view *fsm.View) int {
-	n := 0
-	for _, node := range view.Nodes() {
-		if node.State != metav1.NodeState_NODE_STATE_DECOMMISSIONING {
-			n++
-		}
-	}
-	return n
-}
+func countMembers(view *fsm.View) int { return view.CountNodes(fsm.NodeActive, fsm.NodeDraining) }
 
 // pickNode returns the best node for another replica, excluding the nodes in taken, or false if there is none. It
-// prefers the least used zone, then the least loaded node, then the node with the fewest leads, which may be nil.
+// prefers, in this order, a node that accepts writes, the least used zone, a node that leaves the shard two replicas
+// that are fit to lead, the least loaded node, and the node with the fewest leads, which may be nil.
 func (p *planner) pickNode(taken map[string]bool, leads map[string]int) (string, bool) {
-	zones := p.zonesOf(taken)
+	staying := make(map[string]bool) // The zone of a replica that is being replaced is free for its successor.
+	for id, included := range taken {
+		staying[id] = included && !p.isLeaving(id) && !p.observed.dueForReplacement(id)
+	}
+	zones := p.zonesOf(staying)
 	var candidates []*fsm.Node
 	for _, n := range p.view.Nodes() {
 		if p.usable(n) && !taken[n.ID] {
@@ -140,7 +177,9 @@ func (p *planner) pickNode(taken map[string]bool, leads map[string]int) (string,
 	}
 	return slices.MinFunc(candidates, func(a, b *fsm.Node) int {
 		return cmp.Or(
+			falseFirst(p.observed.RejectsWrites[a.ID], p.observed.RejectsWrites[b.ID]),
 			cmp.Compare(zones[a.Zone], zones[b.Zone]),
+			falseFirst(p.addsSecondHandicap(a.ID, staying), p.addsSecondHandicap(b.ID, staying)),
 			cmp.Compare(p.load[a.ID], p.load[b.ID]),
 			cmp.Compare(leads[a.ID], leads[b.ID]),
 			cmp.Compare(a.ID, b.ID),
@@ -178,8 +217,8 @@ func (p *planner) remove(id GroupID, s Server, healthy func(replicaID string) bo
 	return true
 }
 
-// transfer plans a leader transfer to a healthy voter, preferring nodes that lead few shards. It returns false if no
-// other voter is healthy.
+// transfer plans a leader transfer to a healthy voter, preferring the lowest handicap and then the node that leads the
+// fewest shards. It returns false if no other voter is healthy.
 func (p *planner) transfer(id GroupID, healthy func(replicaID string) bool) bool {
 	g := p.observed.group(id)
 	leads := p.leaderCounts()
@@ -192,7 +231,9 @@ func (p *planner) transfer(id GroupID, healthy func(replicaID string) bool) bool
 	if len(targets) == 0 {
 		return false
 	}
-	slices.SortStableFunc(targets, func(a, b string) int { return cmp.Compare(leads[fsm.NodeOf(a)], leads[fsm.NodeOf(b)]) })
+	slices.SortStableFunc(targets, func(a, b string) int {
+		return cmp.Or(cmp.Compare(p.handicapOf(a), p.handicapOf(b)), cmp.Compare(leads[fsm.NodeOf(a)], leads[fsm.NodeOf(b)]))
+	})
 	p.add(id, &Transfer{Group: id, Leader: g.Leader, To: targets[0], Fallbacks: targets[1:]})
 	return true
 }

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -9,16 +10,48 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
-// desiredVoters returns the number of metadata voters for a cluster of the given size.
-func desiredVoters(nodes int) int {
-	switch {
-	case nodes >= 5:
+// desiredVoters returns the number of metadata voters.
+func (p *planner) desiredVoters() int {
+	members, staying := make(map[string]bool), make(map[string]bool)
+	for _, n := range p.view.Nodes() {
+		members[n.ID], staying[n.ID] = n.State != fsm.NodeDecommissioning, p.shouldRemainVoter(n.MetadataReplicaID)
+	}
+	switch count := countMembers(p.view); {
+	case count >= 5 && !isLopsided(p.zonesOf(members)) && !isLopsided(p.zonesOf(staying)):
 		return 5
-	case nodes >= 3:
+	case count >= 3:
 		return 3
 	default:
 		return 1
 	}
+}
+
+// isLopsided reports whether three voters would survive the loss of any zone, whereas three of five would have to share
+// one. zones holds the number of nodes in each zone.
+func isLopsided(zones map[string]int) bool {
+	counts := slices.Sorted(maps.Values(zones))
+	return zones[""] == 0 && len(counts) == 3 && counts[1] == 1 && counts[2] >= 3
+}
+
+// spreadsVoters reports whether the voters would be spread more evenly over the zones if a non-voter replaced one of
+// them. It returns false while a voter is down, because the additional voter raises the quorum until another is demoted.
+func (p *planner) spreadsVoters(g *Group, s Server) bool {
+	voters := g.voters()
+	unsteady := func(v Server) bool { return !p.shouldRemainVoter(v.ReplicaID) || !p.metadataReplicaAlive(v.ReplicaID) }
+	if !p.canPromote(s) || len(voters) != p.desiredVoters() || slices.ContainsFunc(voters, unsteady) {
+		return false
+	}
+	own := p.votersInZone(g, s)
+	return slices.ContainsFunc(voters, func(v Server) bool { return p.votersInZone(g, v)-own >= minImbalance })
+}
+
+// votersInZone counts the retained voters in the zone of a server's node.
+func (p *planner) votersInZone(g *Group, s Server) int {
+	n, ok := p.metadataNode(s.ReplicaID)
+	if !ok {
+		return 0
+	}
+	return p.zonesOf(p.retainedVoters(g))[n.Zone]
 }
 
 // metadataNode returns the node whose current metadata replica has this id.
@@ -42,13 +75,14 @@ func (p *planner) shouldRemainVoter(replicaID string) bool {
 	return ok && n.State == metav1.NodeState_NODE_STATE_ACTIVE && !p.observed.dueForReplacement(n.ID)
 }
 
-// planMetadata plans the next change to the metadata group. The goal is a replica on every node, with 1, 3 or 5 voters.
+// planMetadata plans the next change to the metadata group. The goal is a replica on every node, with 1, 3 or 5 voters
+// that are spread evenly over the zones.
 func (p *planner) planMetadata() {
 	g := p.observed.group(Metadata)
 	if !g.Known() {
 		return
 	}
-	want, keep := desiredVoters(countMembers(p.view)), len(p.retainedVoters(g))
+	want, keep := p.desiredVoters(), len(p.retainedVoters(g))
 	if keep < want && p.promoteMetadata(g) {
 		return
 	}
@@ -64,6 +98,9 @@ func (p *planner) planMetadata() {
 	}
 	switch {
 	case keep >= want:
+		if slices.ContainsFunc(g.Servers, func(s Server) bool { return s.CaughtUp && p.spreadsVoters(g, s) }) {
+			p.promoteMetadata(g) // The next pass demotes a voter of the zone that has the most.
+		}
 	case slices.ContainsFunc(g.Servers, p.canPromote) || p.spareMayReturn(g):
 		p.busy[Metadata] = true // A non-voter is catching up or may return soon.
 	default:
@@ -115,13 +152,14 @@ func (p *planner) retainedVoters(g *Group) map[string]bool {
 }
 
 // nonVotersToCheck returns the metadata non-voters whose progress matters: the candidates for promotion if there are
-// too few voters, the target of a shrink, and the replicas of removed nodes, which should apply their own removal.
+// too few voters or their zones are uneven, the target of a shrink, and the replicas of removed nodes, which should
+// apply their own removal.
 func (p *planner) nonVotersToCheck(g *Group) []string {
-	tooFewVoters := len(p.retainedVoters(g)) < desiredVoters(countMembers(p.view))
+	tooFewVoters := len(p.retainedVoters(g)) < p.desiredVoters()
 	var ids []string
 	for _, s := range g.Servers {
 		_, known := p.view.Node(fsm.NodeOf(s.ReplicaID))
-		wanted := tooFewVoters || fsm.NodeOf(s.ReplicaID) == p.view.Scaling().ShrinkTo
+		wanted := tooFewVoters || p.spreadsVoters(g, s) || fsm.NodeOf(s.ReplicaID) == p.view.Scaling().ShrinkTo
 		if !s.Voter && (!known || wanted && p.canPromote(s)) {
 			ids = append(ids, s.ReplicaID)
 		}
@@ -138,17 +176,12 @@ func (p *planner) canPromote(s Server) bool {
 // promoteMetadata promotes a non-voter that has caught up. It prefers the zone with the fewest voters, then the lowest
 // id.
 func (p *planner) promoteMetadata(g *Group) bool {
-	zones := p.zonesOf(p.retainedVoters(g))
-	zone := func(replicaID string) int {
-		n, _ := p.view.Node(fsm.NodeOf(replicaID))
-		return zones[n.Zone]
-	}
 	ready := slices.DeleteFunc(slices.Clone(g.Servers), func(s Server) bool { return !p.canPromote(s) || !s.CaughtUp })
 	if len(ready) == 0 {
 		return false
 	}
 	best := slices.MinFunc(ready, func(a, b Server) int {
-		return cmp.Or(cmp.Compare(zone(a.ReplicaID), zone(b.ReplicaID)), cmp.Compare(a.ReplicaID, b.ReplicaID))
+		return cmp.Or(cmp.Compare(p.votersInZone(g, a), p.votersInZone(g, b)), cmp.Compare(a.ReplicaID, b.ReplicaID))
 	})
 	if !p.removeReplaced(g) {
 		p.planMembershipChange(Metadata, nodev1.MembershipChange_MEMBERSHIP_CHANGE_PROMOTE, best.ReplicaID)
@@ -190,8 +223,8 @@ func (p *planner) removeStale(g *Group, replaced bool) bool {
 	return false
 }
 
-// demoteMetadata removes a surplus voter, preferring one for which shouldRemainVoter is false. The replica is later
-// added back as a non-voter.
+// demoteMetadata removes a surplus voter, preferring one for which shouldRemainVoter is false, then one that is
+// down, and then a follower in the zone with the most voters. The replica is later added back as a non-voter.
 func (p *planner) demoteMetadata(g *Group) {
 	rank := func(s Server) int {
 		switch keeps := p.shouldRemainVoter(s.ReplicaID); {
@@ -201,14 +234,17 @@ func (p *planner) demoteMetadata(g *Group) {
 			return 1
 		case !p.metadataReplicaAlive(s.ReplicaID):
 			return 2
-		case s.ReplicaID != g.Leader:
-			return 3
 		default:
-			return 4
+			return 3
 		}
 	}
 	first := slices.MinFunc(g.voters(), func(a, b Server) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(b.ReplicaID, a.ReplicaID))
+		return cmp.Or(
+			cmp.Compare(rank(a), rank(b)),
+			cmp.Compare(p.votersInZone(g, b), p.votersInZone(g, a)),
+			falseFirst(a.ReplicaID == g.Leader, b.ReplicaID == g.Leader),
+			cmp.Compare(b.ReplicaID, a.ReplicaID),
+		)
 	})
 	p.remove(Metadata, first, p.metadataReplicaAlive)
 }

@@ -84,12 +84,27 @@ func (p *planner) emptyDrainingShards() {
 		promising := p.withoutFailedTargets(from, targets)
 		moves := append(p.partitionMoves(from, promising), p.slotMoves(from, promising)...)
 		for _, mv := range moves[:min(capacity, len(moves))] {
-			p.startMove(mv)
+			p.startMove(p.halveAfterCancel(mv))
 		}
 		if len(moves) > 0 {
 			return
 		}
 	}
+}
+
+// halveAfterCancel limits a move to half the slots of the shard's previous move of slots, if that was canceled. Their
+// groups and transactional ids may be too large for one move, or for one destination.
+func (p *planner) halveAfterCancel(mv fsm.Move) fsm.Move {
+	for _, previous := range slices.Backward(p.view.ClosedMoves()) {
+		if previous.From != mv.From || len(previous.Slots) == 0 {
+			continue
+		}
+		if previous.State == fsm.MoveCanceled {
+			mv.Slots = mv.Slots[:min(len(mv.Slots), (len(previous.Slots)+1)/2)]
+		}
+		break
+	}
+	return mv
 }
 
 // withoutFailedTargets omits the targets to which a move from the shard was recently canceled, unless none would be
@@ -203,5 +218,5 @@ func (p *planner) balanceSlots() {
 	}
 	low, high := fsm.GroupSlots/len(active), (fsm.GroupSlots+len(active)-1)/len(active)
 	n := max(1, min(counts[from]-high, low-counts[to]))
-	p.startMove(fsm.Move{From: from, To: to, Slots: p.view.SlotsOf(from)[:n], Cause: fsm.MoveByBalancer})
+	p.startMove(p.halveAfterCancel(fsm.Move{From: from, To: to, Slots: p.view.SlotsOf(from)[:n], Cause: fsm.MoveByBalancer}))
 }

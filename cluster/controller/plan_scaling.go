@@ -45,15 +45,14 @@ func (p *planner) planShardCount() bool {
 func (p *planner) wantedShards() int {
 	scaling := p.view.Scaling()
 	want := len(p.view.ShardsIn(fsm.ShardActive, fsm.ShardStarting))
-	nodes := countActive(p.view)
 	switch {
 	case scaling.ShardTarget > 0:
 		want = int(scaling.ShardTarget)
 	case scaling.AutoShards:
-		want = max(want, shardsPerNode*nodes)
+		want = max(want, shardsPerNode*p.view.CountNodes(fsm.NodeActive))
 	}
 	existing := len(p.view.ShardNumbers())
-	return min(want, max(existing, shardCapacity(nodes)), existing+unusedShardNumbers(p.view))
+	return min(want, max(existing, p.view.ShardCapacity()), existing+p.view.UnusedShardNumbers())
 }
 
 // growShards reactivates draining shards, or adds one shard if there are none.

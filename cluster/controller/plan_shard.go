@@ -86,14 +86,15 @@ func (p *planner) planShard(s *fsm.Shard) {
 	}
 }
 
-// moveLeaderOffLeavingNode transfers leadership away from a node that is being drained or decommissioned.
+// moveLeaderOffLeavingNode transfers leadership away from a node that is being drained or decommissioned. If the other
+// nodes have a higher handicap, the node keeps the leadership until its replica is removed.
 func (p *planner) moveLeaderOffLeavingNode(s *fsm.Shard, g *Group) bool {
 	if !p.isLeaving(fsm.NodeOf(g.Leader)) {
 		return false
 	}
 	healthy := p.healthyVoter(s)
 	return p.transfer(GroupID(s.Number), func(replicaID string) bool {
-		return healthy(replicaID) && !p.isLeaving(fsm.NodeOf(replicaID))
+		return healthy(replicaID) && !p.isLeaving(fsm.NodeOf(replicaID)) && p.handicapOf(replicaID) <= p.handicapOf(g.Leader)
 	})
 }
 

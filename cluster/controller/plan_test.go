@@ -444,7 +444,7 @@ func replicaOn(s *sim, id GroupID, node string) string {
 
 func TestCheckDrain(t *testing.T) {
 	check := func(s *sim, node string, dead ...string) error {
-		return CheckDrain(s.view(), node, func(id string) bool { return !slices.Contains(dead, id) })
+		return s.view().CheckDrain(node, func(id string) bool { return !slices.Contains(dead, id) })
 	}
 	reasonOf := func(err error) reason.Reason {
 		var r *fsm.Rejection
@@ -507,11 +507,11 @@ func (s *sim) applyEvent(event int, node string) {
 		delete(s.down, node)
 	case event == 3 && s.canLose(node) && len(s.down) == 0:
 		s.join(node)
-	case event == 4 && !down && CheckDrain(s.view(), node, func(id string) bool { _, d := s.down[id]; return !d }) == nil:
+	case event == 4 && !down && s.view().CheckDrain(node, func(id string) bool { _, d := s.down[id]; return !d }) == nil:
 		s.setState(node, draining)
 	case event == 5:
 		s.setState(node, active)
-	case event == 6 && CheckDrain(s.view(), node, func(id string) bool { _, d := s.down[id]; return !d }) == nil:
+	case event == 6 && s.view().CheckDrain(node, func(id string) bool { _, d := s.down[id]; return !d }) == nil:
 		s.setState(node, decommissioning)
 	}
 }

@@ -39,7 +39,7 @@ func (s *sim) scale(c *metav1.SetScaling) {
 
 func (s *sim) setShardTarget(shards uint32) {
 	s.t.Helper()
-	require.NoError(s.t, CheckShardCount(s.view(), shards))
+	require.NoError(s.t, s.view().CheckShardCount(shards))
 	s.scale(&metav1.SetScaling{ShardTarget: &shards})
 }
 
@@ -306,7 +306,7 @@ func TestShrinkToOneNode(t *testing.T) {
 			if tc.dead != "" {
 				s.kill(tc.dead)
 			}
-			require.NoError(t, CheckShrink(s.view(), tc.target))
+			require.NoError(t, s.view().CheckShrink(tc.target))
 			s.scale(&metav1.SetScaling{ShrinkTo: &tc.target})
 			for s.step() {
 				if tc.nodes > 2 {
@@ -405,22 +405,25 @@ func TestScalingChecks(t *testing.T) {
 		require.Equal(t, want, reason.Of(err).Reason)
 	}
 	old := boot(t, 1, "n1")
-	rejected(CheckShardCount(old.view(), 2), reason.FeatureLevelTooLow, "feature level")
-	rejected(CheckShrink(old.view(), "n1"), reason.FeatureLevelTooLow, "feature level")
+	rejected(old.view().CheckShardCount(2), reason.FeatureLevelTooLow, "feature level")
+	rejected(old.view().CheckShrink("n1"), reason.FeatureLevelTooLow, "feature level")
 
-	s := bootScalable(t, 2, 6)
-	require.NoError(t, CheckShardCount(s.view(), 64))
-	rejected(CheckShardCount(s.view(), 65), reason.CannotPlaceReplicas, "allows 64 shards on 6 active nodes")
-	rejected(CheckShardCount(s.view(), 0), reason.InvalidField, "got 0")
-	rejected(CheckShrink(s.view(), "n9"), reason.NodeNotFound, "n9")
+	s := newSim(t, 2)
+	s.level = fsm.FeatureLevelMoves // Apply accepts the conflicting commands below only at this level.
+	s.growTo(6)
+	s.converge()
+	require.NoError(t, s.view().CheckShardCount(64))
+	rejected(s.view().CheckShardCount(65), reason.CannotPlaceReplicas, "allows 64 shards on 6 active nodes")
+	rejected(s.view().CheckShardCount(0), reason.InvalidField, "got 0")
+	rejected(s.view().CheckShrink("n9"), reason.NodeNotFound, "n9")
 	s.setState("n6", draining)
-	rejected(CheckShrink(s.view(), "n6"), reason.CannotPlaceReplicas, "being drained")
+	rejected(s.view().CheckShrink("n6"), reason.CannotPlaceReplicas, "being drained")
 	s.setShardTarget(1)
-	rejected(CheckShrink(s.view(), "n1"), reason.CannotPlaceReplicas, "being added or retired")
+	rejected(s.view().CheckShrink("n1"), reason.CannotPlaceReplicas, "being added or retired")
 	s.scale(&metav1.SetScaling{ShrinkTo: new("n1")})
-	rejected(CheckShrink(s.view(), "n2"), reason.CannotPlaceReplicas, "already shrinking to node n1")
-	rejected(CheckShardCount(s.view(), 3), reason.CannotPlaceReplicas, "shrinking to node n1")
-	rejected(CheckDrain(s.view(), "n1", func(string) bool { return true }), reason.CannotPlaceReplicas, "shrinking to node n1")
+	rejected(s.view().CheckShrink("n2"), reason.CannotPlaceReplicas, "already shrinking to node n1")
+	rejected(s.view().CheckShardCount(3), reason.CannotPlaceReplicas, "shrinking to node n1")
+	rejected(s.view().CheckDrain("n1", func(string) bool { return true }), reason.CannotPlaceReplicas, "shrinking to node n1")
 	s.setState("n1", draining)
 	s.step()
 	require.Empty(t, s.view().Scaling().ShrinkTo, "the target is leaving")
@@ -429,6 +432,6 @@ func TestScalingChecks(t *testing.T) {
 	large.level = fsm.FeatureLevel
 	large.growTo(4)
 	large.step()
-	rejected(CheckShrink(large.view(), "n1"), reason.CannotPlaceReplicas, "33 replicas")
-	require.NoError(t, CheckShardCount(large.view(), 33))
+	rejected(large.view().CheckShrink("n1"), reason.CannotPlaceReplicas, "33 replicas")
+	require.NoError(t, large.view().CheckShardCount(33))
 }

@@ -27,6 +27,10 @@ type sim struct {
 	unresponsive map[GroupID]bool
 	// level is the feature level of the nodes that join.
 	level uint32
+	// listeners are the listeners of the nodes that join.
+	listeners map[string]string
+	// full holds the nodes that reject writes.
+	full map[string]bool
 	// frozen holds the nodes that neither start replicas nor catch up.
 	frozen map[string]bool
 	// aliveFor is how long the live nodes have been up, and moveAge is how long each move has been in its state.
@@ -85,7 +89,7 @@ func (s *sim) join(node string) {
 	meta := fmt.Sprintf("%s/meta%d", id, incarnation)
 	s.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
 		NodeId: id, Incarnation: fmt.Sprintf("inc%d", incarnation), MetadataReplicaId: meta, Zone: zone,
-		RaftAddr: id + ":7000", FeatureLevel: s.level,
+		RaftAddr: id + ":7000", FeatureLevel: s.level, Listeners: s.listeners,
 	}}})
 	delete(s.down, id)
 	if s.groups[Metadata] == nil {
@@ -188,7 +192,7 @@ func (s *sim) tick() {
 func (s *sim) observe() *Observation {
 	o := &Observation{
 		Alive: make(map[string]bool), DeadFor: make(map[string]time.Duration), Groups: make(map[GroupID]*Group),
-		AliveFor: make(map[string]time.Duration), MoveAge: s.moveAge, ReplaceAfter: 10 * time.Minute,
+		AliveFor: make(map[string]time.Duration), MoveAge: s.moveAge, RejectsWrites: s.full, ReplaceAfter: 10 * time.Minute,
 		NewReplicaID: func(nodeID string) string {
 			s.lastReplicaNumber++
 			return fmt.Sprintf("%s/r%03d", nodeID, s.lastReplicaNumber)

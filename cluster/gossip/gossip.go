@@ -180,6 +180,17 @@ func (g *Gossip) SetRegistered() error {
 	return g.updateSelf(func(m *Member) { m.Registered = true })
 }
 
+// SetRejectsWrites broadcasts whether this node's disk or log is full. It does nothing if that has not changed.
+func (g *Gossip) SetRejectsWrites(rejects bool) error {
+	return g.updateSelf(func(m *Member) { m.RejectsWrites = rejects })
+}
+
+// RejectsWrites reports whether a live node has announced that its disk or log is full.
+func (g *Gossip) RejectsWrites(nodeID string) bool {
+	m, _ := g.Member(nodeID)
+	return m.RejectsWrites
+}
+
 // SetLeaving broadcasts that this node is shutting down and must not become a leader.
 func (g *Gossip) SetLeaving() error { return g.announce(func(m *Member) { m.Leaving = true }) }
 

@@ -29,10 +29,11 @@ import (
 const (
 	metaVersion = 1
 
-	flagFresh      = 1 << 0
-	flagRegistered = 1 << 1
-	flagLeaving    = 1 << 2
-	flagFailed     = 1 << 3
+	flagFresh         = 1 << 0
+	flagRegistered    = 1 << 1
+	flagLeaving       = 1 << 2
+	flagFailed        = 1 << 3
+	flagRejectsWrites = 1 << 4
 
 	maxMetaStringBytes = 300
 	maxBootstrapExpect = 1 << 16
@@ -58,6 +59,8 @@ type Member struct {
 	Leaving bool
 	// Failed is set while the node stops because of a fatal error.
 	Failed bool
+	// RejectsWrites is set while the node's disk or log is full. Older versions neither set nor read it.
+	RejectsWrites bool
 	// StartedMs is the Unix time in milliseconds at which the process started. It is zero for older versions.
 	StartedMs uint64
 	// BootstrapExpect is the number of fresh nodes that this node waits for before it bootstraps a cluster.
@@ -91,6 +94,9 @@ func encodeMeta(m *Member) ([]byte, error) {
 	}
 	if m.Failed {
 		flags |= flagFailed
+	}
+	if m.RejectsWrites {
+		flags |= flagRejectsWrites
 	}
 	b := []byte{metaVersion, flags}
 	b = binary.AppendUvarint(b, uint64(max(m.BootstrapExpect, 0)))
@@ -137,6 +143,7 @@ func decodeMember(name string, meta []byte) (Member, error) {
 	m.Registered = meta[1]&flagRegistered != 0
 	m.Leaving = meta[1]&flagLeaving != 0
 	m.Failed = meta[1]&flagFailed != 0
+	m.RejectsWrites = meta[1]&flagRejectsWrites != 0
 	d := metaDecoder{b: meta[2:]}
 	expect := d.uvarint()
 	m.ClusterID = d.string()

@@ -32,9 +32,11 @@ func (c Commands) AllocateProducerIDs(ctx context.Context, count uint32) (first 
 	return res.GetFirstProducerId(), err
 }
 
-// SetNodeState changes the state of a node.
-func (c Commands) SetNodeState(ctx context.Context, nodeID string, state fsm.NodeState) error {
-	return c.propose(ctx, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{NodeId: nodeID, State: state}}})
+// SetNodeState changes the state of a node. down lists the nodes that cannot take over its replicas.
+func (c Commands) SetNodeState(ctx context.Context, nodeID string, state fsm.NodeState, down []string) error {
+	return c.propose(ctx, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
+		NodeId: nodeID, State: state, DownNodes: down,
+	}}})
 }
 
 func (c Commands) propose(ctx context.Context, cmd *metav1.Command) error {

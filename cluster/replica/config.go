@@ -58,6 +58,9 @@ type Config struct {
 	// Reopen requests that the replica be closed and reopened. It must not block. If it is nil, Fatal is called
 	// instead.
 	Reopen func(error)
+	// SuccessorRank orders the replicas to which a leader that steps down offers its leadership, lowest first. It must
+	// not block, and may be nil.
+	SuccessorRank func(replicaID string) int
 	// RetainBytes is how much of the log is kept after a checkpoint.
 	RetainBytes int64
 	// LogCacheBytes limits the cache of recent entries. Default 16 MiB.

@@ -31,8 +31,8 @@ func (r *Replica) TransferTo(ctx context.Context, replicaID string) error {
 	return fmt.Errorf("%s, voter %s: %w", r.cfg.Group, replicaID, ErrNoServer)
 }
 
-// HandOver transfers leadership to the most up-to-date voter, and tries the other voters if that fails. It does nothing
-// if this replica is not the leader.
+// HandOver transfers leadership to the best successor, and tries the other voters if that fails. It does nothing if
+// this replica is not the leader.
 func (r *Replica) HandOver(ctx context.Context) error {
 	if !r.IsLeader() {
 		return nil
@@ -58,7 +58,7 @@ func (r *Replica) tryEachVoter(ctx context.Context, others []raft.Server, try fu
 	return err
 }
 
-// otherVoters returns the voters other than this replica, the most up-to-date first.
+// otherVoters returns the voters other than this replica, ordered by Config.SuccessorRank and then by their lag.
 func (r *Replica) otherVoters() ([]raft.Server, error) {
 	conf := r.raft.GetConfiguration()
 	if err := conf.Error(); err != nil {
@@ -68,6 +68,9 @@ func (r *Replica) otherVoters() ([]raft.Server, error) {
 		return s.Suffrage != raft.Voter || string(s.ID) == r.cfg.ID
 	})
 	slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(r.lagOf(a.ID), r.lagOf(b.ID)) })
+	if rank := r.cfg.SuccessorRank; rank != nil {
+		slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(rank(string(a.ID)), rank(string(b.ID))) })
+	}
 	return others, nil
 }
 

@@ -109,6 +109,9 @@ func waitStatus(ctx context.Context, admin *client.Admin, name, id string, finis
 		if err == nil && finished(c, id) {
 			return nil
 		}
+		if err == nil && isCanceled(c, name, id) {
+			return fmt.Errorf("the %s of %s was canceled by another request, and the node stays in the cluster", name, id)
+		}
 		if err != nil && !clienterr.IsUnavailable(err) {
 			return err
 		}
@@ -119,6 +122,13 @@ func waitStatus(ctx context.Context, admin *client.Admin, name, id string, finis
 			return fmt.Errorf("timed out waiting for the %s of %s, which continues in the background: %w", name, id, err)
 		}
 	}
+}
+
+// isCanceled reports whether a node has left the state into which the named command put it.
+func isCanceled(c client.Cluster, name, id string) bool {
+	return !c.Outdated && slices.ContainsFunc(c.Nodes, func(n client.Node) bool {
+		return n.ID == id && (n.State == client.NodeActive || n.State == client.NodeDraining && name == "decommission")
+	})
 }
 
 func (a *app) undrain() *cobra.Command {

@@ -101,7 +101,8 @@ func (a *app) setShardCount(ctx context.Context, admin *client.Admin, format out
 	case !wait:
 		return a.printResult(format, shardCountJSON{Target: count}, "the cluster is changing to %s; follow its progress with streamhouse cluster shards", output.Count(count, "shard"))
 	}
-	err := awaitCluster(ctx, admin, "the change of the shards", func(c client.Cluster) string {
+	requested := func(b client.Balance) bool { return b.ShardTarget == int(count) }
+	err := awaitCluster(ctx, admin, "the change of the shards", requested, func(c client.Cluster) string {
 		if len(c.Shards) == int(count) && len(shardsIn(c.Shards, client.ShardActive)) == int(count) {
 			return ""
 		}
@@ -113,15 +114,23 @@ func (a *app) setShardCount(ctx context.Context, admin *client.Admin, format out
 	return a.printResult(format, shardCountJSON{Target: count, Done: true}, "the cluster has %s", output.Count(count, "shard"))
 }
 
-// awaitCluster polls the cluster status until remaining, which describes what is left of a change, returns "".
-func awaitCluster(ctx context.Context, admin *client.Admin, change string, remaining func(client.Cluster) string) error {
+// awaitCluster polls the cluster status until remaining, which describes what is left of a change, returns "". It fails
+// if requested reports that the cluster's settings no longer call for the change.
+func awaitCluster(ctx context.Context, admin *client.Admin, change string, requested func(client.Balance) bool, remaining func(client.Cluster) string) error {
 	var last error
-	for {
+	for superseded := false; ; {
 		switch c, err := admin.ClusterStatus(ctx); {
 		case err == nil && remaining(c) == "":
 			return nil
+		case err == nil && superseded && !c.Outdated:
+			return fmt.Errorf("%s was canceled by another request: %s", change, remaining(c))
 		case err == nil:
 			last = errors.New(remaining(c))
+			// The next status decides, because the settings also change when a shrink finishes.
+			balanceCtx, cancel := context.WithTimeout(ctx, detailTimeout)
+			b, err := admin.GetBalance(balanceCtx)
+			cancel()
+			superseded = err == nil && !requested(b)
 		case ctx.Err() == nil && !clienterr.IsUnavailable(err):
 			return err
 		case last == nil || ctx.Err() == nil:

@@ -83,8 +83,9 @@ func (a *app) shrinkTo(ctx context.Context, admin *client.Admin, format output.F
 	case !wait:
 		return a.printResult(format, shrinkJSON{Node: node}, "started to shrink the cluster to %s; follow its progress with streamhouse cluster status", node)
 	}
-	err := awaitCluster(ctx, admin, "the shrink", func(c client.Cluster) string {
-		if len(c.Nodes) == 1 && c.MetadataVoters == 1 {
+	requested := func(b client.Balance) bool { return b.ShrinkTo == node }
+	err := awaitCluster(ctx, admin, "the shrink", requested, func(c client.Cluster) string {
+		if len(c.Nodes) == 1 && c.Nodes[0].ID == node && c.MetadataVoters == 1 {
 			return ""
 		}
 		return fmt.Sprintf("the cluster still has %s and %s", output.Count(len(c.Nodes), "node"), output.Count(c.MetadataVoters, "metadata voter"))
