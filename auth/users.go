@@ -3,11 +3,13 @@ package auth
 import (
 	"context"
 	"encoding/hex"
+	"math/rand/v2"
 	"strings"
 	"time"
 	"unicode"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -32,6 +34,9 @@ func (m Admin) CreateUser(ctx context.Context, name string, admin bool) error {
 			return reason.New(reason.UserExists, "user %q already exists", name)
 		}
 		c.PutUsers = newUser(name, admin)
+		if m.a.cfg.Metadata.View().FeatureLevel() >= fsm.FeatureLevelSafeguards { // An older node would ignore the id and diverge.
+			c.PutUsers[0].CreationId = rand.Uint64() | 1
+		}
 		return nil
 	})
 }

@@ -164,12 +164,23 @@ func (b *Broker) AlterGroupConfigs(ctx context.Context, group string, change fsm
 		_, known := groupConfigDefs[name]
 		return !known
 	})
+	for {
+		if err := b.tryGroupConfigChange(ctx, group, change, validateOnly); !fsm.IsConfigConflict(err) {
+			return err
+		}
+	}
+}
+
+// tryGroupConfigChange checks a change against the group's latest configs, and makes it unless they have changed since.
+func (b *Broker) tryGroupConfigChange(ctx context.Context, group string, change fsm.GroupConfigChange, validateOnly bool) error {
 	if err := b.meta.Barrier(ctx); err != nil {
 		return err
 	}
+	view := b.meta.View()
+	change.BasedOn = fsm.ConfigChecksum(view.GroupConfig(group))
 	// PreviewGroupConfig also checks the feature level, because a replica of an older release would halt on the
 	// command.
-	config, err := b.meta.View().PreviewGroupConfig(group, change)
+	config, err := view.PreviewGroupConfig(group, change)
 	if err != nil {
 		return err
 	}

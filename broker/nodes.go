@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -52,7 +53,12 @@ func (b *Broker) setNodeState(ctx context.Context, nodeID string, state fsm.Node
 			down = append(down, n.ID)
 		}
 	}
-	return b.auth.AuditChange(ctx, b.cfg.Commands.SetNodeState(ctx, nodeID, state, down), "set node %s to %s", nodeID, state)
+	change := fmt.Sprintf("set node %s to %s", nodeID, state)
+	err := b.cfg.Commands.SetNodeState(ctx, nodeID, state, down)
+	if err == nil { // A cluster without ACLs has no audit log that would explain why replicas start to move.
+		b.log.InfoContext(ctx, "changed the state of a node", "change", change)
+	}
+	return b.auth.AuditChange(ctx, err, "%s", change)
 }
 
 // checkNodeExists returns an error if the node is not in the cluster. It waits for a barrier before it reports a node

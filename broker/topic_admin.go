@@ -42,6 +42,9 @@ type TopicChange struct {
 	Unset      []string
 	// EnableCompaction ends the hold on a topic that had the compact policy before fsm.FeatureLevelMerges.
 	EnableCompaction bool
+	// BasedOn is the fsm.ConfigChecksum of the configs from which the change was derived, or 0. If the topic has other
+	// configs by now, the change fails with an error for which fsm.IsConfigConflict is true.
+	BasedOn uint64
 }
 
 // topicRequest collects the changes of one request, so that they are committed together. Each topic succeeds or fails
@@ -243,7 +246,7 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange) (*fsm.To
 			return nil, reason.Invalid("unset_config", "%s", err)
 		}
 	}
-	command, auditSuffix := fsm.AlterTopicCommand(c.Name, c.Partitions, config, c.Unset), ""
+	command, auditSuffix := fsm.AlterTopicCommand(c.Name, c.Partitions, config, c.Unset).BasedOn(c.BasedOn), ""
 	if c.EnableCompaction {
 		if err := r.checkEnableCompaction(t, config, c.Unset); err != nil {
 			return nil, err

@@ -33,6 +33,8 @@ type GroupConfigChange struct {
 	Unset []string
 	// Replace removes all configs that are not in Set.
 	Replace bool
+	// BasedOn is the ConfigChecksum that the group's configs must have, or 0.
+	BasedOn uint64
 }
 
 // GroupConfig returns the configs that are set for a consumer group, or nil. The caller must not modify them.
@@ -101,6 +103,9 @@ func checkGroupConfig(all *groupConfigs, group string, config map[string]string)
 
 func (m *mutation) alterGroupConfig(c *metav1.AlterGroupConfig) *Rejection {
 	config, r := m.changedGroupConfig(c.GetGroup(), GroupConfigChange{Set: c.GetSetConfig(), Unset: c.GetUnsetConfig(), Replace: c.GetReplace()})
+	if r == nil {
+		r = m.checkConfigChecksum(c.GetConfigChecksum(), m.GroupConfig(c.GetGroup()), config)
+	}
 	switch {
 	case r != nil:
 		return r

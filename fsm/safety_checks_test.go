@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 
@@ -34,7 +35,12 @@ func TestApplyRejectsTheSecondOfTwoConflictingRequests(t *testing.T) {
 	node := func(id, state string) string {
 		return fmt.Sprintf(`set_node_state {node_id: %q state: NODE_STATE_%s}`, id, state)
 	}
+	alter := func(format, value string) string {
+		return fmt.Sprintf(format, fmt.Sprintf(`set_config {key: "k" value: %q} config_checksum: %d`, value, ConfigChecksum(nil)))
+	}
 	const (
+		topic  = `alter_topic {name: "t" %s}`
+		group  = `alter_group_config {group: "g" %s}`
 		shrink = `set_scaling {shrink_to: "n2"}`
 		move   = `start_move {token: 1 from_shard: 1 to_shard: 2 partition_ids: 1 cause: MOVE_CAUSE_BALANCER}`
 	)
@@ -54,6 +60,8 @@ func TestApplyRejectsTheSecondOfTwoConflictingRequests(t *testing.T) {
 		"shrink and shards":      {[]string{shrink, `set_scaling {shard_target: 40}`}, "shrinking to node n2"},
 		"shards and shrink":      {[]string{`set_scaling {shard_target: 2}`, shrink}, "being added or retired"},
 		"drain and shards":       {[]string{node("n1", "DRAINING"), `set_scaling {shard_target: 50}`}, "42 shards on 4 active nodes"},
+		"topic configs":          {[]string{alter(topic, "a"), alter(topic, "b")}, "has changed the configs"},
+		"group configs":          {[]string{alter(group, "a"), alter(group, "b")}, "has changed the configs"},
 		"pin and move":           {[]string{`pin_partitions {partition_ids: 1 pinned: true}`, move}, "is pinned"},
 		"balancer off and move":  {[]string{`set_scaling {balance: BALANCE_MODE_OFF}`, move}, "the balancer is not on"},
 	} {
@@ -71,4 +79,15 @@ func TestApplyRejectsTheSecondOfTwoConflictingRequests(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOnlyOneRequestCreatesAUser(t *testing.T) {
+	m := newFiveNodes(t, FeatureLevelSafeguards)
+	first := textCommand(t, `change_access {put_users {name: "ann" created_ms: 5 creation_id: 7}}`)
+	m.mustApply(first)
+	require.NoError(t, m.state.Restore(bytes.NewReader(snapshotOf(t, m.state.View()))))
+	m.mustApply(first) // a retry
+	second := m.apply(textCommand(t, `change_access {put_users {name: "ann" admin: true created_ms: 5 creation_id: 9}}`))
+	require.Contains(t, second.GetRejection().GetMessage(), "already exists")
+	require.False(t, m.state.View().Access().HasAdmin())
 }

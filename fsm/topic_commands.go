@@ -37,6 +37,16 @@ func (alter TopicCommand) EnablingCompaction() TopicCommand {
 	}
 }
 
+// BasedOn returns a command that is rejected unless the topic's configs have a ConfigChecksum, or unconditional if the
+// checksum is 0. The receiver must come from AlterTopicCommand.
+func (alter TopicCommand) BasedOn(checksum uint64) TopicCommand {
+	return func(nowMs int64) *metav1.Command {
+		cmd := alter(nowMs)
+		cmd.GetAlterTopic().ConfigChecksum = checksum
+		return cmd
+	}
+}
+
 // DeleteTopicCommand returns a command that deletes the topic with this UUID.
 func DeleteTopicCommand(name string, uuid [16]byte) TopicCommand {
 	return func(nowMs int64) *metav1.Command {

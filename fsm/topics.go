@@ -120,6 +120,9 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 		delete(t.Config, key)
 	}
 	maps.Copy(t.Config, c.GetSetConfig())
+	if r := m.checkConfigChecksum(c.GetConfigChecksum(), known.Config, t.Config); r != nil {
+		return r
+	}
 	if err := acceptConfig(m.featureLevel, t.Config); err != nil {
 		return invalid("set_config", "%v", err)
 	}

@@ -18,11 +18,13 @@ type Command struct {
 	Classic *classic.State
 	// DeleteOffsets lists the partitions whose committed offsets are deleted.
 	DeleteOffsets []uint64
-	// Commit is an offset commit from a Kafka client (Commit.Kafka is true). It is applied by Registry.Commit, not by
+	// Commit is an offset commit from a Kafka client, unless Native is set. It is applied by Registry.Commit, not by
 	// Registry.Apply.
 	Commit *Commit
 	Expire *Expire
 
+	// Native is set together with a Commit that is not from a Kafka client, and implies Commit.LimitGrowthOnly.
+	Native bool
 	// KafkaExpiry may be set together with Classic. It makes the group and its offsets expire by Kafka's rule; see
 	// expiry.go.
 	KafkaExpiry bool
@@ -60,6 +62,9 @@ func (c *Command) Encode() ([]byte, error) {
 		out.Command = &metav1.GroupCommand_Classic{Classic: c.Classic.Proto()}
 	case c.DeleteOffsets != nil:
 		out.Command = &metav1.GroupCommand_Forget{Forget: &metav1.GroupForget{PartitionIds: c.DeleteOffsets}}
+	case c.Native:
+		kind, body := c.Commit.Encode()
+		out.Command = &metav1.GroupCommand_NativeCommit{NativeCommit: &metav1.GroupNativeCommit{Kind: uint32(kind), Body: body}}
 	case c.Commit != nil:
 		out.Command = &metav1.GroupCommand_Commit{Commit: commitToProto(c.Commit)}
 	case c.Expire != nil:
@@ -94,6 +99,13 @@ func DecodeCommand(data []byte) (Command, error) {
 		c.DeleteOffsets = append([]uint64{}, cmd.Forget.GetPartitionIds()...)
 	case *metav1.GroupCommand_Commit:
 		c.Commit = commitFromProto(c.Group, cmd.Commit)
+	case *metav1.GroupCommand_NativeCommit:
+		commit, err := DecodeCommit(Kind(cmd.NativeCommit.GetKind()), cmd.NativeCommit.GetBody())
+		if err != nil {
+			return Command{}, reason.Invalid("command", "failed to decode: %s", err)
+		}
+		commit.Group, commit.LimitGrowthOnly = c.Group, true
+		c.Commit, c.Native = &commit, true
 	case *metav1.GroupCommand_Expire:
 		e := cmd.Expire
 		c.Expire = &Expire{
@@ -110,7 +122,7 @@ func DecodeCommand(data []byte) (Command, error) {
 }
 
 func commitToProto(c *Commit) *metav1.GroupKafkaCommit {
-	out := &metav1.GroupKafkaCommit{MemberId: c.Committer.MemberID, MemberEpoch: c.Committer.Epoch}
+	out := &metav1.GroupKafkaCommit{MemberId: c.Committer.MemberID, MemberEpoch: c.Committer.Epoch, LimitGrowthOnly: c.LimitGrowthOnly}
 	for _, o := range c.Offsets {
 		out.Offsets = append(out.Offsets, &metav1.GroupKafkaOffset{
 			PartitionId: o.PartitionID, Offset: o.Offset, Metadata: o.Metadata, LeaderEpoch: o.LeaderEpoch, ExpiresMs: o.ExpiresMs,
@@ -120,7 +132,7 @@ func commitToProto(c *Commit) *metav1.GroupKafkaCommit {
 }
 
 func commitFromProto(name string, in *metav1.GroupKafkaCommit) *Commit {
-	c := &Commit{Group: name, Committer: Committer{MemberID: in.GetMemberId(), Epoch: in.GetMemberEpoch()}, Kafka: true}
+	c := &Commit{Group: name, Committer: Committer{MemberID: in.GetMemberId(), Epoch: in.GetMemberEpoch()}, Kafka: true, LimitGrowthOnly: in.GetLimitGrowthOnly()}
 	for _, o := range in.GetOffsets() {
 		c.Offsets = append(c.Offsets, Offset{
 			PartitionID: o.GetPartitionId(), Offset: o.GetOffset(), Metadata: o.GetMetadata(),

@@ -41,6 +41,9 @@ type Commit struct {
 	// Kafka selects Kafka's rules for validating the member. Such a commit is written to the log with Command.Encode
 	// instead of Commit.Encode.
 	Kafka bool
+	// LimitGrowthOnly exempts the commit from the shard's limit on offsets unless it adds a partition, so that groups keep
+	// working in a full shard. It requires fsm.FeatureLevelSafeguards, and only Command.Encode preserves it.
+	LimitGrowthOnly bool
 }
 
 // Kind is the type of a log entry that changes groups (see docs/internals/format/shard-entry.md).

@@ -278,6 +278,9 @@ func (c *Coordinator) commit(ctx context.Context, commit Commit) error {
 	if err != nil {
 		return err
 	}
+	if errors.Is(rejected, ErrTooManyOffsets) && c.limitsGrowthOnly() { // The compact entry has no field for the exemption.
+		_, rejected = c.propose(ctx, Command{Group: commit.Group, Commit: &commit, Native: true})
+	}
 	return rejected
 }
 

@@ -2,7 +2,6 @@ package group
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
@@ -43,7 +42,7 @@ func (c *Coordinator) checkNameBudget(name string, offsets []Offset) (err error)
 		return nil
 	}
 	c.log.Read(func(r *Registry) {
-		if g := r.groups[name]; g != nil && !slices.ContainsFunc(offsets, func(o Offset) bool { _, has := g.offsets[o.PartitionID]; return !has }) {
+		if r.hasAllOffsets(name, offsets) {
 			return
 		}
 		if r.longNameBytes()+len(name)*(1+len(offsets)) > maxLongNameBytes {

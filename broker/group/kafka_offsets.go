@@ -44,7 +44,7 @@ func (c *Coordinator) CommitKafka(ctx context.Context, name string, by classic.M
 	if err := c.checkNameBudget(name, offsets); err != nil {
 		return err
 	}
-	_, err = c.propose(ctx, Command{Group: name, Commit: &Commit{Committer: committer, Offsets: offsets}})
+	_, err = c.propose(ctx, Command{Group: name, Commit: &Commit{Committer: committer, Offsets: offsets, LimitGrowthOnly: c.limitsGrowthOnly()}})
 	return err
 }
 

@@ -48,7 +48,7 @@ func (c *Coordinator) PrepareTransactional(name string, by classic.MemberRef, of
 	if err := c.checkKafkaWrite(name); err != nil {
 		return p, err
 	}
-	p.Commit = Commit{Group: name, Offsets: offsets, Kafka: true}
+	p.Commit = Commit{Group: name, Offsets: offsets, Kafka: true, LimitGrowthOnly: c.limitsGrowthOnly()}
 	if by.MemberID != "" || by.Generation >= 0 || by.InstanceID != "" {
 		// As in Kafka, a member may commit within a transaction while its group waits for the assignment.
 		if p.Committer, err = c.committer(name, by); err != nil && !errors.Is(err, classic.ErrRebalancing) {
@@ -86,7 +86,7 @@ func (r *Registry) AddPending(timeMs int64, p *PendingCommit, dropped func(parti
 		}
 	}
 	switch {
-	case r.offsets+(r.pendingOffsets+len(p.Offsets))*txn.Weight(p.Transaction.ID) > maxOffsets:
+	case !r.fitsPending(p):
 		return ErrTooManyOffsets
 	case !r.Has(p.Group) && len(r.groups)+len(r.pending) >= maxGroups:
 		return ErrTooManyGroups

@@ -291,7 +291,7 @@ func (r *Registry) Commit(timeMs int64, c *Commit, dropped func(partitionID uint
 		}
 	}
 	switch {
-	case r.offsets+added > maxOffsets:
+	case r.offsets+added > maxOffsets && (added > 0 || !c.LimitGrowthOnly):
 		return ErrTooManyOffsets
 	case g == nil && len(r.groups) >= maxGroups:
 		return ErrTooManyGroups

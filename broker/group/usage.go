@@ -1,6 +1,12 @@
 package group
 
-import "github.com/streamhouse/streamhouse/broker/slots"
+import (
+	"slices"
+
+	"github.com/streamhouse/streamhouse/broker/slots"
+	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/fsm"
+)
 
 // Usage returns how much the groups of some slots use of the shard's limits. A nil set selects all groups.
 func (r *Registry) Usage(set *slots.Set) []slots.Usage {
@@ -31,4 +37,22 @@ func (r *Registry) longNameBytes() (total int) {
 		}
 	}
 	return total
+}
+
+// limitsGrowthOnly reports whether commits may set Commit.LimitGrowthOnly.
+func (c *Coordinator) limitsGrowthOnly() bool {
+	return c.view().FeatureLevel() >= fsm.FeatureLevelSafeguards
+}
+
+// hasAllOffsets reports whether a group exists and has committed before for the partition of each offset.
+func (r *Registry) hasAllOffsets(name string, offsets []Offset) bool {
+	g := r.groups[name]
+	return g != nil && !slices.ContainsFunc(offsets, func(o Offset) bool { _, has := g.offsets[o.PartitionID]; return !has })
+}
+
+// fitsPending reports whether the shard has capacity for the offsets of a transaction. Offsets that will only replace
+// committed ones compete only with the other pending offsets.
+func (r *Registry) fitsPending(p *PendingCommit) bool {
+	pending := (r.pendingOffsets + len(p.Offsets)) * txn.Weight(p.Transaction.ID)
+	return r.offsets+pending <= maxOffsets || p.LimitGrowthOnly && pending <= maxOffsets && r.hasAllOffsets(p.Group, p.Offsets)
 }

@@ -17,6 +17,16 @@ import (
 // alterTopicConfigs changes the configs of topics and returns the errors by topic name. Kafka rejects a topic or a key
 // that is listed twice; here the entries apply in order, and all entries of a topic succeed or fail together.
 func (c *requestContext) alterTopicConfigs(ctx context.Context, changes []*configChange, validateOnly bool) map[string]error {
+	errs := make(map[string]error)
+	for len(changes) > 0 {
+		maps.Copy(errs, c.tryTopicConfigChanges(ctx, changes, validateOnly))
+		changes = slices.DeleteFunc(slices.Clone(changes), func(change *configChange) bool { return !fsm.IsConfigConflict(errs[change.name]) })
+	}
+	return errs
+}
+
+// tryTopicConfigChanges derives the changes from the topics' latest configs, and returns a result for each topic.
+func (c *requestContext) tryTopicConfigChanges(ctx context.Context, changes []*configChange, validateOnly bool) map[string]error {
 	var refs []broker.TopicRef
 	byTopic := make(map[string][]*configChange)
 	for _, change := range changes {
@@ -51,12 +61,15 @@ type configEdit struct {
 	// unset contains only keys that are set on the topic. As in Kafka, deleting any other key succeeds and does
 	// nothing.
 	unset map[string]bool
+	// derived is set if the result depends on the topic's current configs.
+	derived bool
 }
 
 func editTopicConfigs(t *fsm.Topic, changes []*configChange) (broker.TopicChange, error) {
 	e := configEdit{topic: t, set: make(map[string]string), unset: make(map[string]bool)}
 	for _, change := range changes {
 		if change.replace {
+			e.derived = true
 			clear(e.set)
 			for key := range t.Config {
 				e.unset[key] = true
@@ -71,7 +84,11 @@ func editTopicConfigs(t *fsm.Topic, changes []*configChange) (broker.TopicChange
 			}
 		}
 	}
-	return broker.TopicChange{Name: t.Name, Set: e.set, Unset: slices.Sorted(maps.Keys(e.unset))}, nil
+	result := broker.TopicChange{Name: t.Name, Set: e.set, Unset: slices.Sorted(maps.Keys(e.unset))}
+	if e.derived {
+		result.BasedOn = fsm.ConfigChecksum(t.Config)
+	}
+	return result, nil
 }
 
 func (e *configEdit) apply(op kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
@@ -96,7 +113,7 @@ func (e *configEdit) apply(op kmsg.IncrementalAlterConfigsRequestResourceConfig)
 		if err != nil {
 			return reason.Invalid("config", "%s", err)
 		}
-		e.set[op.Name] = list
+		e.set[op.Name], e.derived = list, true
 	}
 	delete(e.unset, op.Name)
 	return nil

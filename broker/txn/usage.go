@@ -9,7 +9,7 @@ func (r *Registry) Usage(set *slots.Set) []slots.Usage {
 	participants := slots.Usage{Name: "bytes of transaction participants", Limit: maxParticipantBytes}
 	for id, s := range r.active {
 		if set == nil || set.Has(RoutingKey(id)) {
-			ids.Used++
+			ids.Used += int64(Weight(id))
 			participants.Used += int64(s.participantBytes())
 		}
 	}

@@ -152,6 +152,7 @@ func TestMetadataChanges(t *testing.T) {
 	}
 	require.Empty(t, after(func() { meta.CreateTopic(t, "t", 1, nil) }))
 	require.Regexp(t, `^The cluster switched to feature level \d+`, after(func() { meta.FinishUpgrade(t) })[0])
+	meta.RegisterNode(t, "spare")
 	require.Equal(t, []string{"Node n3 is being drained. Its replicas and leaders move to other nodes."}, after(func() {
 		meta.MustApply(t, &metav1.Command{Command: &metav1.Command_SetNodeState{SetNodeState: &metav1.SetNodeState{
 			NodeId: "n3", State: metav1.NodeState_NODE_STATE_DRAINING,

@@ -486,7 +486,7 @@ func TestRandomEventsConverge(t *testing.T) {
 		s.converge()
 		want := min(replicationFactor, len(s.view().Nodes()))
 		s.requireReplicated(want)
-		require.Len(t, s.voters(Metadata), desiredVoters(len(s.view().Nodes())))
+		require.Len(t, s.voters(Metadata), newPlanner(s.view(), s.observe()).desiredVoters())
 	})
 }
 

@@ -11,6 +11,6 @@ import (
 // fsm.FeatureLevelKafkaRules.
 func (c Commands) AlterGroupConfig(ctx context.Context, group string, change fsm.GroupConfigChange) error {
 	return c.propose(ctx, &metav1.Command{Command: &metav1.Command_AlterGroupConfig{AlterGroupConfig: &metav1.AlterGroupConfig{
-		Group: group, SetConfig: change.Set, UnsetConfig: change.Unset, Replace: change.Replace,
+		Group: group, SetConfig: change.Set, UnsetConfig: change.Unset, Replace: change.Replace, ConfigChecksum: change.BasedOn,
 	}}})
 }

@@ -86,7 +86,7 @@ const (
 func (s *State) Changes() []*metav1.ChangeAccess {
 	var all []*metav1.ChangeAccess
 	for u := range s.Users() {
-		put := &metav1.PutUser{Name: u.Name, Admin: &u.Admin, Disabled: &u.Disabled, CreatedMs: u.CreatedMs}
+		put := &metav1.PutUser{Name: u.Name, Admin: &u.Admin, Disabled: &u.Disabled, CreatedMs: u.CreatedMs, CreationId: u.creationID}
 		all = append(all, &metav1.ChangeAccess{PutUsers: []*metav1.PutUser{put}, SetScram: u.Scram, AddTokens: u.Tokens})
 	}
 	for acls := s.ACLs(); len(acls) > 0; {

@@ -36,6 +36,8 @@ type User struct {
 	Name            string
 	Admin, Disabled bool
 	CreatedMs       int64
+	// creationID tells a retry of the user's creation from another request to create it. It may be 0.
+	creationID uint64
 	// Scram and Tokens must not be modified.
 	Scram  []*metav1.ScramKeys
 	Tokens []*metav1.Token
@@ -115,13 +117,15 @@ func (s *State) putUsers(c *metav1.ChangeAccess) error {
 		}
 		u, ok := s.User(put.GetName())
 		switch {
+		case ok && put.GetCreationId() != 0 && put.GetCreationId() != u.creationID:
+			return reason.New(reason.UserExists, "user %q already exists", u.Name)
 		case ok:
 		case put.GetCreatedMs() == 0:
 			return UserNotFound(put.GetName())
 		case s.users.Len() >= maxUsers:
 			return reason.Invalid("user", "the cluster has reached the limit of %d users", maxUsers)
 		default:
-			u = User{Name: put.GetName(), CreatedMs: put.GetCreatedMs()}
+			u = User{Name: put.GetName(), CreatedMs: put.GetCreatedMs(), creationID: put.GetCreationId()}
 		}
 		s.countAdmin(&u, -1)
 		if put.Admin != nil {
