@@ -172,7 +172,11 @@ func (b *Broker) skipOlder(ctx context.Context, p *fsm.Partition, offset, timest
 	if s.MaxDataTimestampMs() < timestampMs || s.SizeBytes == 0 || fsm.IsLost(s.Object) {
 		return s.EndOffset
 	}
-	return offset
+	next, err := b.cfg.History.SkipOlder(ctx, p.ID, s, offset, timestampMs)
+	if err != nil {
+		return offset // The read reports the error, unless it finds the records in a replica or a merged segment.
+	}
+	return next
 }
 
 // findStoredTime returns the first stored record whose timestamp is at least timestampMs, or the high watermark if there
