@@ -52,6 +52,7 @@ type conn struct {
 	reportedSlow atomic.Bool
 
 	unresolved unresolvedBatches
+	lookups    failedLookups
 
 	mu       sync.Mutex
 	draining bool // guarded by mu
@@ -67,6 +68,7 @@ func newConn(s *Server, c net.Conn, listener string, cancel context.CancelFunc) 
 		cancel: cancel,
 	}
 	out.producer.origin = txn.Origin{Conn: s.accepted.Add(1), SentAfter: time.Now(), StaysOpen: out.staysOpen}
+	out.lookups.closeConn = out.drain
 	return out
 }
 
@@ -143,6 +145,7 @@ func (c *conn) read(ctx context.Context) error {
 	c.identify()
 	c.encrypted = c.id.caller.Encrypted()
 	defer c.id.stopTimer()
+	defer c.lookups.stopTimer()
 	defer c.producer.pin.Release()
 	for !c.id.loginFailed {
 		if err := c.readNext(ctx); err != nil {

@@ -61,6 +61,9 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 		defer cancel()
 	}
 	res, err := rc.routeByName(ctx, a, req)
+	if err == nil {
+		err = c.lookups.observe(req, res)
+	}
 	if err != nil {
 		return nil, err
 	}
