@@ -1,10 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -35,4 +37,9 @@ func (n *Node) startGuard(ctx context.Context, st *stack, shards *service) {
 		}
 		return nil
 	}).stop)
+}
+
+// checkStore returns an error if the object store is unavailable, or if a failing listing blocks this node's uploads.
+func (n *Node) checkStore(ctx context.Context, b object.Bucket) error {
+	return cmp.Or(n.store.Check(ctx, b, bootstrap.ClusterFileName), n.guard.Blocked())
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/host"
-	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -15,7 +14,7 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 	store := object.WithRetry(n.bucketNoRetry, object.RetryConfig{Tries: 2, Metrics: n.objectMetrics})
 	n.reporter = &host.Reporter{
 		Version: observability.Build().Version, ObjectStore: object.Redact(n.cfg.ObjectStore), CheckWritable: n.shards.CheckWritable,
-		CheckStore:         func(ctx context.Context) error { return n.store.Check(ctx, store, bootstrap.ClusterFileName) },
+		CheckStore:         func(ctx context.Context) error { return n.checkStore(ctx, store) },
 		CertificateProblem: n.ports.store.Problem,
 		Announce:           n.gossip.SetRejectsWrites,
 		ShardLimits:        n.shards.ShardLimits,

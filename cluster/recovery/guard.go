@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
@@ -42,6 +43,8 @@ type Guard struct {
 
 	first  chan struct{} // semaphore for the first check, which may download a backup
 	passed chan struct{} // closed when the first check has passed
+
+	storeErr atomic.Pointer[error] // why the first check last failed to list the bucket
 
 	failOnce sync.Once
 	failed   chan struct{} // closed when a check has returned ErrBehindBucket
@@ -86,6 +89,14 @@ func (g *Guard) Err() error {
 	return nil
 }
 
+// Blocked returns the failure of the object store that keeps the first check from passing, or nil. It does not block.
+func (g *Guard) Blocked() error {
+	if err := g.storeErr.Load(); err != nil && *err != nil {
+		return fmt.Errorf("uploads wait for a listing of the metadata backups: %w", *err)
+	}
+	return nil
+}
+
 // Check returns nil only if the metadata includes the newest backup that is in the bucket now. ErrBehindBucket and
 // ErrSuperseded are permanent. Any other error means that the object store or the metadata group is unavailable.
 func (g *Guard) Check(ctx context.Context) error {
@@ -115,7 +126,14 @@ func (g *Guard) admit(ctx context.Context) error {
 }
 
 func (g *Guard) check(ctx context.Context, first bool) error {
-	e, err := g.collect(ctx, first)
+	v := g.metadata.View()
+	if v.ClusterID() == "" {
+		return errors.New("this node has not applied any metadata yet")
+	}
+	e, err := g.collect(ctx, v, first)
+	if first && !errors.Is(err, context.Canceled) {
+		g.storeErr.Store(&err)
+	}
 	if err != nil {
 		return fmt.Errorf("compare the metadata with the bucket: %w", err)
 	}
@@ -158,11 +176,7 @@ func (e *evidence) missedBy(v *fsm.View) *backup {
 // backupIndex returns the index in the name of a backup of v.
 func backupIndex(v *fsm.View) uint64 { return cmp.Or(v.BackupIndex(), v.Index()) }
 
-func (g *Guard) collect(ctx context.Context, first bool) (e evidence, err error) {
-	v := g.metadata.View()
-	if v.ClusterID() == "" {
-		return e, errors.New("this node has not applied any metadata yet")
-	}
+func (g *Guard) collect(ctx context.Context, v *fsm.View, first bool) (e evidence, err error) {
 	if err := CheckSuperseded(ctx, g.bucket, v.ClusterID(), v.RecoveryID()); err != nil {
 		return e, err
 	}

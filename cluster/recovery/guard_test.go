@@ -141,9 +141,10 @@ func TestGuardWaitsForTheStoreAndTheLeader(t *testing.T) {
 		return nil
 	}
 	require.ErrorIs(t, put(t.Context(), g.Bucket(), "C/new", nil), object.ErrUnavailable)
+	require.ErrorIs(t, g.Blocked(), object.ErrUnavailable)
 	failing = "GET" // An unreadable backup does not block the check.
 	require.ErrorContains(t, put(t.Context(), g.Bucket(), "C/new", nil), "no leader")
-	require.NoError(t, g.Err())
+	require.NoError(t, errors.Join(g.Err(), g.Blocked()))
 	replica.leader = m
 	require.NoError(t, put(t.Context(), g.Bucket(), "C/new", nil))
 	failing = "LIST"
