@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/txn"
 )
 
@@ -22,6 +23,8 @@ const (
 type producerConn struct {
 	origin txn.Origin
 	pin    txn.Pin
+	// challenged is when the client was last told to repeat a TxnOffsetCommit request, or zero.
+	challenged time.Time
 }
 
 // assumeRetries records that the client has named its software (KIP-511). The clients that do so retry a transactional
@@ -60,11 +63,21 @@ func (c *requestContext) respondUnlessStale(res kmsg.Response, id string, err er
 // producer sends one such request at a time, so its next one proves that it has read this response. The error code is
 // the only one for which KafkaJS repeats the request.
 func (c *requestContext) challenge(res *kmsg.TxnOffsetCommitResponse) kmsg.Response {
-	c.producer.origin.SentAfter = time.Now()
+	c.producer.challenged = time.Now()
 	for _, t := range res.Topics {
 		for i := range t.Partitions {
 			t.Partitions[i].ErrorCode = codeUnknownTopicOrPartition
 		}
 	}
 	return res
+}
+
+// offsetCommitter identifies the sender of a TxnOffsetCommit request. Only such a request counts as sent after a
+// challenge, because a client whose commit has timed out sends EndTxn without having read the response.
+func (c *requestContext) offsetCommitter(r *kmsg.TxnOffsetCommitRequest) *broker.KafkaProducer {
+	p := c.transactionalProducer(r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Version >= txnOffsetCommitV2Version)
+	if p.Origin.Conn != 0 && !c.producer.challenged.IsZero() {
+		p.Origin.SentAfter = c.producer.challenged
+	}
+	return &p
 }

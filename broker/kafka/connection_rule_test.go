@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestStaysOpenSeesTheEndBehindPipelinedInput(t *testing.T) {
@@ -27,4 +28,16 @@ func TestStaysOpenSeesTheEndBehindPipelinedInput(t *testing.T) {
 			require.Equal(t, "next", string(rest))
 		})
 	}
+}
+
+func TestChallengeAdmitsOnlyOffsetCommits(t *testing.T) {
+	accepted := time.Now().Add(-time.Minute)
+	c := &requestContext{Server: &Server{}, producer: &producerConn{}}
+	c.producer.origin.Conn, c.producer.origin.SentAfter = 1, accepted
+	commit := &kmsg.TxnOffsetCommitRequest{Version: maxChallengedVersion, TransactionalID: "id"}
+	require.Equal(t, accepted, c.offsetCommitter(commit).Origin.SentAfter)
+
+	c.challenge(kmsg.NewPtrTxnOffsetCommitResponse())
+	require.True(t, c.offsetCommitter(commit).Origin.SentAfter.After(accepted))
+	require.Equal(t, accepted, c.transactionalProducer("id", 0, 0, false).Origin.SentAfter, "a pipelined EndTxn may be as old as the connection")
 }

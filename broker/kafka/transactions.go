@@ -83,7 +83,7 @@ func (c *requestContext) txnOffsetCommit(ctx context.Context, r *kmsg.TxnOffsetC
 	commit := &broker.OffsetCommit{
 		Group: r.Group, Topics: make([]broker.TopicCommit, len(r.Topics)), AllowPartial: true, SkipRangeCheck: true,
 		KafkaMember:      &classic.MemberRef{MemberID: r.MemberID, InstanceID: stringOrEmpty(r.InstanceID), Generation: r.Generation},
-		KafkaTransaction: new(c.transactionalProducer(r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Version >= txnOffsetCommitV2Version)),
+		KafkaTransaction: c.offsetCommitter(r),
 	}
 	for i, t := range r.Topics {
 		partitions := make([]broker.PartitionCommit, len(t.Partitions))
