@@ -44,7 +44,10 @@ func (c *conn) staysOpen() bool {
 	c.setDeadlineUnlessDraining(time.Now().Add(closeWait))
 	defer c.setDeadlineUnlessDraining(time.Time{})
 	_, err := c.in.Peek(c.in.Size())
-	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
+	c.mu.Lock()
+	draining := c.draining // the deadline of drain ends the read before it can see the end of the connection
+	c.mu.Unlock()
+	return !draining && (err == nil || errors.Is(err, os.ErrDeadlineExceeded))
 }
 
 // respondUnlessStale returns the response, or closes the connection if the connection rule has rejected the request. A

@@ -41,3 +41,13 @@ func TestChallengeAdmitsOnlyOffsetCommits(t *testing.T) {
 	require.True(t, c.offsetCommitter(commit).Origin.SentAfter.After(accepted))
 	require.Equal(t, accepted, c.transactionalProducer("id", 0, 0, false).Origin.SentAfter, "a pipelined EndTxn may be as old as the connection")
 }
+
+func TestDrainingConnectionDoesNotStayOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		c := newConn(&Server{}, server, "", func() {})
+		time.AfterFunc(closeWait/2, c.drain)
+		require.False(t, c.staysOpen())
+		require.NoError(t, client.Close())
+	})
+}
