@@ -53,3 +53,29 @@ func TestNodeStaysReadyDuringObjectStoreOutage(t *testing.T) {
 	})
 	require.NoError(t, err)
 }
+
+// A member that starts during an outage writes nothing until it knows that the bucket is its own.
+func TestMemberDoesNotWriteToUnverifiedBucket(t *testing.T) {
+	srv, dir := s3test.Start(t), t.TempDir()
+	cfg := testConfig(t, "n1", dir, map[string]string{"object-store": srv.URL("right"), "upload-interval": "100ms"})
+	n := startNode(t, cfg)
+	n.waitReady()
+	n.createTopic()
+	n.stop()
+	srv.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
+		unreadable := strings.HasSuffix(r.URL.Path, "/cluster.json")
+		if unreadable {
+			http.NotFound(w, r)
+		}
+		return unreadable
+	})
+	cfg.ObjectStore = srv.URL("wrong")
+	n = startNode(t, cfg)
+	n.waitReady()
+	n.produce("0")
+	// Without the guard, the upload succeeds well before this many further reads of the cluster file.
+	reads := func() int { return strings.Count(strings.Join(srv.Requests(), "\n"), "GET /bucket/wrong/cluster.json") }
+	before := reads()
+	require.True(t, waitFor(func() bool { return reads() >= before+12 }))
+	require.NotContains(t, strings.Join(srv.Requests(), "\n"), "PUT /bucket/wrong")
+}

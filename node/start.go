@@ -197,6 +197,8 @@ func (n *Node) startStore(ctx context.Context, st *stack) error {
 	if err != nil || verified {
 		return err
 	}
+	n.bucketNoRetry = bootstrap.GuardBucket(instrumented, n.cfg.ObjectStore, id.ClusterID)
+	n.bucket = object.WithRetry(n.bucketNoRetry, object.RetryConfig{Metrics: n.objectMetrics})
 	st.push("store check", serve(ctx, "object store", n.fatal, storeChecker.Run).stop)
 	return nil
 }
