@@ -29,8 +29,10 @@ const (
 func (h *Host) yieldLeaderships(ctx context.Context) {
 	var since time.Time // zero while the node has no handicap
 	for delay := writableCheckInterval; pause.For(ctx, delay) == nil; {
-		handicap := h.cfg.Metadata.View().LeaderHandicap(h.cfg.NodeID, h.CheckWritable() != nil)
-		if handicap == 0 {
+		view := h.cfg.Metadata.View()
+		handicap := view.LeaderHandicap(h.cfg.NodeID, h.CheckWritable() != nil)
+		// The controller of an earlier release ignores handicaps, and would return the leadership again and again.
+		if handicap == 0 || view.FeatureLevel() < fsm.FeatureLevelSafeguards {
 			since, delay = time.Time{}, writableCheckInterval
 			continue
 		}
