@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +25,24 @@ func TestSearchFindsAKeyThatIsUpdatedMeanwhile(t *testing.T) {
 	require.NoError(t, search.Run(t.Context(), func(r []Record) error { found = append(found, r...); return nil }, func(Progress) error { return nil }))
 	require.Equal(t, []int64{3}, offsetsIn(found))
 	require.Equal(t, search.Progress().Total, search.Progress().Scanned)
+}
+
+func TestSearchEndsAlthoughProducersOutrunIt(t *testing.T) {
+	f := newFixture(t, 1, true)
+	f.Meta.FinishUpgrade(t)
+	id := f.Meta.CreateTopic(t, "c", 1, map[string]string{fsm.ConfigCleanupPolicy: "compact"}).PartitionIDs[0]
+	f.Script(t, id, "p")
+	search, err := f.Search(t.Context(), SearchRequest{Source: Source{Topic: "c"}, Limit: 10})
+	require.NoError(t, err)
+	defer search.Close()
+
+	l := search.lanes[0]
+	for round := range maxExtensions + 1 {
+		l.from = l.to
+		f.Script(t, id, "p")
+		f.UploadAs(t, strconv.Itoa(round), id, l.to+1)
+		require.Equal(t, round < maxExtensions, l.extend() > 0)
+	}
 }
 
 func TestPagesEndInTheGapBeforeAnOpenTransaction(t *testing.T) {

@@ -37,6 +37,8 @@ type lane struct {
 	corrected map[int64]int64
 	// timesOnly omits the content of the returned records.
 	timesOnly bool
+	// extensions counts how often extend has moved the end.
+	extensions int
 }
 
 // gap is a range of offsets, [from, to), whose records were lost before a recovery.
