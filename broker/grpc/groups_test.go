@@ -92,7 +92,7 @@ func TestGroupThroughAnyNode(t *testing.T) {
 		require.Equal(t, fsm.NodeOf(f.Shards[coordinator].LeaderID), d.GetCoordinator())
 		require.Equal(t, "10.0.0.1", d.GetMembers()[0].GetClientHost())
 		require.Len(t, d.GetPartitions(), 2)
-		require.Equal(t, "topic:\"t\" committed_offset:1 metadata:\"x\" high_watermark:3 lag:2 member_id:\"m\"", strings.ReplaceAll(d.GetPartitions()[0].String(), "  ", " "))
+		require.Equal(t, "topic:\"t\" committed_offset:1 metadata:\"x\" high_watermark:3 lag:2 member_id:\"m\" log_end_offset:3", strings.ReplaceAll(d.GetPartitions()[0].String(), "  ", " "))
 		require.Equal(t, int64(-1), d.GetPartitions()[1].GetCommittedOffset())
 
 		list, err := f.ListGroups(t.Context(), &streamhousev1.ListGroupsRequest{})
