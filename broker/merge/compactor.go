@@ -32,7 +32,7 @@ type compactor struct {
 	obsolete map[int64]bitset
 	// keptTombstones is set if a tombstone or a marker remains that a later pass can remove.
 	keptTombstones bool
-	// undecided holds the transactions whose outcome was lost in a recovery. Their records stay, and replace no others.
+	// undecided holds the transactions whose outcome was lost in a recovery. Their records replace no others.
 	undecided record.AbortedSet
 
 	round round
@@ -84,6 +84,7 @@ type entry struct {
 	key       digest // zero if the record has no key
 	offset    int64
 	tombstone bool
+	undecided bool
 }
 
 // visit finds the obsolete records of a chunk. batches holds the batches of each of its segments. A chunk must be
@@ -102,13 +103,14 @@ func (c *compactor) visit(keys *keySet, run *Run, batches [][]record.Batch) erro
 		obsolete := c.obsolete[s.EndOffset]
 		for _, b := range slices.Backward(batches[i]) {
 			// The key of a marker is its type, and removeMarkers decides whether it stays.
-			if b.Control() || c.undecided.Covers(b) {
+			if b.Control() {
 				records -= int(b.NumRecords())
 				continue
 			}
 			entries = entries[:0]
+			undecided := c.undecided.Covers(b)
 			_, err := b.Filter(func(r record.Record) bool { // Unlike All, Filter decompresses into a pooled buffer.
-				e := entry{offset: r.Offset, tombstone: r.Value == nil}
+				e := entry{offset: r.Offset, tombstone: r.Value == nil, undecided: undecided}
 				if r.Key != nil {
 					e.key = keys.digest(r.Key)
 				}
@@ -140,6 +142,9 @@ func (c *compactor) isObsolete(keys *keySet, e entry, run *Run) bool {
 	slot, found := keys.find(e.key)
 	if found {
 		return true
+	}
+	if e.undecided { // It may be aborted, so the older records of its key must stay.
+		return false
 	}
 	// The first segment may still hold deleted records. The set has no capacity for their keys, which replace nothing.
 	if e.offset >= max(c.CompactedEnd, run.LogStart) && !c.overflowed() && !keys.put(slot, e.key) {

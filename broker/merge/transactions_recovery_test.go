@@ -78,3 +78,23 @@ func TestCompactionKeepsRecordsWhoseOutcomeIsLost(t *testing.T) {
 		require.Equal(t, []string{"0:a", "2:a", "4:b"}, h.layout())
 	})
 }
+
+func TestTombstoneDeletesRecordWhoseOutcomeIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, "compact")
+		backup := h.meta.View()
+		h.write(noProducer, "a=1", "b=1")
+		h.write(1, "a=unknown", "b=unknown")
+		h.uploadAll()
+		h.end(1, true)
+		h.uploadAll()
+		h.write(noProducer, "a", "c=1")
+		h.uploadAll()
+		h.recoverWithout(backup, 1)
+		h.advance(time.Hour)
+		h.drain()
+		require.Equal(t, []string{"1:b", "3:b", "5:a", "6:c"}, h.layout())
+		h.pass(func() {})
+		require.Equal(t, []string{"1:b", "3:b", "6:c"}, h.layout(), "the deleted key does not come back")
+	})
+}
