@@ -44,7 +44,7 @@ type Guard struct {
 	first  chan struct{} // semaphore for the first check, which may download a backup
 	passed chan struct{} // closed when the first check has passed
 
-	storeErr atomic.Pointer[error] // why the first check last failed to list the bucket
+	storeErr atomic.Pointer[error] // why the first check last failed to read the bucket
 
 	failOnce sync.Once
 	failed   chan struct{} // closed when a check has returned ErrBehindBucket
@@ -92,7 +92,7 @@ func (g *Guard) Err() error {
 // Blocked returns the failure of the object store that keeps the first check from passing, or nil. It does not block.
 func (g *Guard) Blocked() error {
 	if err := g.storeErr.Load(); err != nil && *err != nil {
-		return fmt.Errorf("uploads wait for a listing of the metadata backups: %w", *err)
+		return fmt.Errorf("uploads wait for a comparison with the metadata backups: %w", *err)
 	}
 	return nil
 }
@@ -187,16 +187,34 @@ func (g *Guard) collect(ctx context.Context, v *fsm.View, first bool) (e evidenc
 	if e.schemas, err = g.newest(ctx, v, schemaChangesPrefix(v.ClusterID())); err != nil && !errors.Is(err, object.ErrDenied) {
 		return e, err
 	}
-	// Disks from before FeatureLevelSafeguards have only their Raft index, so the contents are compared as well. One
-	// unreadable backup must not stop all uploads.
+	// Disks from before FeatureLevelSafeguards have only their Raft index, so the contents are compared as well.
 	if v.BackupIndex() == 0 && e.metadata.Name != "" {
-		readCtx, cancel := context.WithTimeout(ctx, callTimeout)
-		defer cancel()
-		if e.content, err = readView(readCtx, g.bucket, e.metadata.Name); err != nil && ctx.Err() == nil {
-			g.log.Warn("failed to read the newest metadata backup; comparing only its index with the metadata", "error", err)
-		}
+		e.content, err = g.readBackup(ctx, e.metadata.Name)
+		return e, err
 	}
 	return e, ctx.Err()
+}
+
+// readBackup returns the content of a metadata backup. It returns nil if only that object is unreadable, because one object
+// must not stop all uploads. It returns an error if the object store serves no downloads.
+func (g *Guard) readBackup(ctx context.Context, name string) (*fsm.View, error) {
+	read := func(name string) (*fsm.View, error) {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		return readView(ctx, g.bucket, name)
+	}
+	content, err := read(name)
+	if err == nil {
+		return content, nil
+	}
+	if _, probeErr := read(name + ".absent"); !errors.Is(probeErr, object.ErrNotFound) && !errors.Is(probeErr, object.ErrDenied) {
+		return nil, err
+	}
+	// An outage may have ended just before the probe.
+	if content, err = read(name); err != nil && ctx.Err() == nil {
+		g.log.Warn("failed to read the newest metadata backup; comparing only its index with the metadata", "error", err)
+	}
+	return content, ctx.Err()
 }
 
 // newest returns the newest backup under a prefix that has the recovery epoch of v.

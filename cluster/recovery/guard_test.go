@@ -134,15 +134,18 @@ func TestGuardWaitsForTheStoreAndTheLeader(t *testing.T) {
 	m.checkpoint(b)
 	g := NewGuard(replica, b, nil)
 	failing := "LIST"
-	b.Before = func(_ context.Context, op, _ string) error {
-		if op == failing {
+	b.Before = func(_ context.Context, op, name string) error {
+		if op == failing || name == failing {
 			return object.ErrUnavailable
 		}
 		return nil
 	}
 	require.ErrorIs(t, put(t.Context(), g.Bucket(), "C/new", nil), object.ErrUnavailable)
 	require.ErrorIs(t, g.Blocked(), object.ErrUnavailable)
-	failing = "GET" // An unreadable backup does not block the check.
+	failing = "GET"
+	require.ErrorIs(t, put(t.Context(), g.Bucket(), "C/new", nil), object.ErrUnavailable)
+	backups := names(t, b, "/metadata/")
+	failing = backups[len(backups)-1] // One unreadable backup does not block the check.
 	require.ErrorContains(t, put(t.Context(), g.Bucket(), "C/new", nil), "no leader")
 	require.NoError(t, errors.Join(g.Err(), g.Blocked()))
 	replica.leader = m
