@@ -23,6 +23,7 @@ func TestScrubberRepairsCorruptLog(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{
 		"shards": "1", "scrub-interval": "2s", "scrub-bytes-per-second": "256MiB", "tail-bytes": "0", "checkpoint-bytes": "64MiB",
+		"merge-bytes-per-second": "0", // The scrubber ignores the objects that a merge has replaced.
 	})})
 	c.CreateTopic("orders", 2, nil)
 	ledger := harness.NewLedger("orders")
@@ -87,6 +88,7 @@ func TestCorruptObjectsAreRewritten(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, harness.Options{Nodes: 4, Flags: fastUploadFlags(map[string]string{
 		"shards": "1", "scrub-interval": "2s", "scrub-bytes-per-second": "256MiB", "cache-bytes": "1MiB",
+		"merge-bytes-per-second": "0", // The scrubber ignores the objects that a merge has replaced.
 	})})
 	c.CreateTopic("orders", 2, nil)
 	ledger := harness.NewLedger("orders")
