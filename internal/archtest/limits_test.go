@@ -34,7 +34,9 @@ func TestLimitsMatchTheCode(t *testing.T) {
 	for line := range strings.Lines(string(page)) {
 		if strings.HasPrefix(line, "|") && !strings.HasPrefix(line, "| Limit |") && !strings.HasPrefix(line, "| ---") {
 			rows++
-			assert.NoError(t, code.checkRow(line), line)
+			if err := code.checkRow(line); err != nil {
+				t.Errorf("%v:\n%s", err, line)
+			}
 		}
 	}
 	require.Greater(t, rows, 100, "too few rows were found")
@@ -44,8 +46,8 @@ func TestWrongLimitsAreDetected(t *testing.T) {
 	code := make(declarations)
 	require.NoError(t, code.checkRow("| Wait | 60 s, and 32,767 bytes <!-- time.Minute math.MaxInt16 --> |"))
 	for row, want := range map[string]string{
-		"| Wait | 61 s <!-- time.Minute --> |":                "time.Minute is 60000000000",
-		"| Wait | 60 s, or 2 MiB <!-- time.Minute --> |":      "no source has the value 2097152",
+		"| Wait | 61 s <!-- time.Minute --> |":           "time.Minute is 60000000000",
+		"| Wait | 60 s, or 2 MiB <!-- time.Minute --> |": "no source has the value 2097152",
 		"| Wait | 60 s |":                                     "no source has the value",
 		"| Wait | 60 s <!-- time.Moment --> |":                "is not an integer constant",
 		"| Size | 3 KiB <!-- setting:max-record-bytes --> |":  "setting:max-record-bytes is",
