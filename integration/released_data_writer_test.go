@@ -171,6 +171,7 @@ func (c *dataCluster) writeDataSet(t *testing.T, r release, name string) dataSet
 	_, err = produceBatchTo(callContext(t), newKafkaClient(t, c.kafka, topicsByName()).SeedBrokers()[0], name+"-recreated", sequencedBatch(newProducerID(t, user), 7, 2))
 	require.Equal(t, r.featureLevel < fsm.FeatureLevelKafkaRules, err != nil, "error: %v", err)
 	if r.hasMoves() {
+		c.extendSessions(t, name+"-consumer")
 		moveToNextShard(t, c.Cluster, name)
 		writeSchemas(t, admin, &s)
 		c.writeTransactions(t, &s)
@@ -191,6 +192,17 @@ func (c *dataCluster) writeDataSet(t *testing.T, r release, name string) dataSet
 	}
 	s.LeaderEpochs = leaderEpochs(t, user, name)
 	return s
+}
+
+// extendSessions keeps the members of a KIP-848 group, which send no heartbeats, from expiring on a slow machine.
+func (c *dataCluster) extendSessions(t *testing.T, group string) {
+	t.Helper()
+	res, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "consumer.session.timeout.ms", Value: new("1800000")}},
+	}}}).RequestWith(callContext(t), newKafkaClient(t, c.kafka))
+	require.NoError(t, err)
+	require.NoError(t, kerr.ErrorForCode(res.Resources[0].ErrorCode))
 }
 
 // writeTopics creates the topics of a data set, and fills all but the main one.
