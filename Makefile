@@ -147,9 +147,11 @@ bench-smoke: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Run each benchma
 	if [ -n "$$dirs" ]; then set -x; $(TEST) -run '^$$' -bench . -benchtime 1x -short -timeout $(TEST_TIMEOUT) $$dirs; fi
 	cd integration && $(TEST) -bench . -benchtime 1x -short -timeout $(TEST_TIMEOUT) ./benchmarks
 
+# These tests take minutes each. CI still checks every alert with promtool, and upgrades from the oldest and the newest release.
+INTEGRATION_NIGHTLY := ^TestAlerts$$|^TestMigrationToTLSAndACLs$$|^TestUpgradeFromReleases$$/2072b31
 integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration tests, with real nodes and a real S3 server
 	@tools/kafkaclients.sh kcat curl jq
-	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$$tag" -parallel $(PARALLEL) -timeout 40m . ./harness/...
+	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$$tag" -parallel $(PARALLEL) -skip '$(INTEGRATION_NIGHTLY)' -timeout 40m . ./harness/...
 
 kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare responses with Apache Kafka
 	@tools/kafkaclients.sh
