@@ -44,7 +44,7 @@ func TestDeniedDeletionIsOverdue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newJanitorFixture(t, nil)
 		s.upload("C/00/0/a.seg", 1, 0)
-		s.bucket.Before = func(context.Context, string, string) error { return object.ErrDenied }
+		s.beforeRequest(func(context.Context, string, string) error { return object.ErrDenied })
 		s.trim(1, 10)
 		advance(3 * hour)
 		require.InDelta(t, (2 * hour).Seconds(), s.janitor.overdueSeconds(), 120)

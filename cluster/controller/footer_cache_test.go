@@ -24,12 +24,12 @@ func TestKeptOrphansAreReadOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newJanitorFixture(t, nil)
 		var reads atomic.Int32
-		s.bucket.Before = func(_ context.Context, op, name string) error {
+		s.beforeRequest(func(_ context.Context, op, name string) error {
 			if op == "GET" && strings.HasSuffix(name, ".seg") {
 				reads.Add(1)
 			}
 			return nil
-		}
+		})
 		s.putSegment("C/00/0/not-listed.seg", 2, 10)
 		s.put("C/00/0/corrupt.seg")
 		advance(90 * time.Minute)

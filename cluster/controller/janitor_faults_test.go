@@ -61,12 +61,12 @@ func TestFailingObjectsDelayOnlyThemselves(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					s := newJanitorFixture(t, nil)
 					var healed atomic.Bool
-					s.bucket.Before = func(ctx context.Context, op, name string) error {
+					s.beforeRequest(func(ctx context.Context, op, name string) error {
 						if op == failingOp && strings.Contains(name, "bad") && !healed.Load() {
 							return fault(ctx)
 						}
 						return nil
-					}
+					})
 					s.trim(1, 10)
 					for i := range 25 {
 						s.putSegment(fmt.Sprintf("C/00/0/bad-%d.seg", i), 1, 0)
@@ -92,12 +92,12 @@ func TestNewLeaderDoesNotRepeatDeletes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newJanitorFixture(t, nil)
 		var deletes atomic.Int32
-		s.bucket.Before = func(_ context.Context, op, _ string) error {
+		s.beforeRequest(func(_ context.Context, op, _ string) error {
 			if op == "DELETE" {
 				deletes.Add(1)
 			}
 			return nil
-		}
+		})
 		advance(20 * time.Minute)
 		for i := range int64(40) {
 			s.upload(fmt.Sprintf("C/00/0/%d.seg", i), 1, 10*i)

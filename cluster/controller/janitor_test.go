@@ -31,6 +31,7 @@ type janitorFixture struct {
 	bucket *object.Memory
 	// storeDown makes the object store fail.
 	storeDown atomic.Bool
+	hook      atomic.Pointer[func(ctx context.Context, op, name string) error]
 	// lastBackup is set while backups fail. Otherwise every change is backed up at once.
 	lastBackup atomic.Pointer[fsm.View]
 	// stale is set while the metadata is older than the bucket.
@@ -41,7 +42,10 @@ type janitorFixture struct {
 func newJanitorFixture(t *testing.T, config map[string]string) *janitorFixture {
 	t.Helper()
 	s := &janitorFixture{fakeCluster: newFakeCluster(boot(t, 1, "n1")), t: t, bucket: object.NewMemory()}
-	s.bucket.Before = func(context.Context, string, string) error {
+	s.bucket.Before = func(ctx context.Context, op, name string) error {
+		if hook := s.hook.Load(); hook != nil {
+			return (*hook)(ctx, op, name)
+		}
 		if s.storeDown.Load() {
 			return errors.New("503")
 		}
@@ -70,6 +74,12 @@ func newJanitorFixture(t *testing.T, config map[string]string) *janitorFixture {
 		wg.Wait()
 	})
 	return s
+}
+
+// beforeRequest sets a function that sees each request to the bucket, and can fail it. The janitor is already running, so
+// a test must not assign the bucket's own hook.
+func (s *janitorFixture) beforeRequest(hook func(ctx context.Context, op, name string) error) {
+	s.hook.Store(&hook)
 }
 
 func TestJanitorInterval(t *testing.T) {
@@ -347,12 +357,12 @@ func TestObjectStoreUnavailable(t *testing.T) {
 func TestDeniedObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newJanitorFixture(t, nil)
-		s.bucket.Before = func(_ context.Context, op, name string) error {
+		s.beforeRequest(func(_ context.Context, op, name string) error {
 			if op == "GET" && name == "C/00/0/archived.seg" || op == "DELETE" && name == "C/00/0/held.seg" {
 				return fmt.Errorf("%w: InvalidObjectState", object.ErrDenied)
 			}
 			return nil
-		}
+		})
 		s.trim(1, 10)
 		for _, name := range []string{"archived", "held", "old", "orphan"} {
 			s.putSegment("C/00/0/"+name+".seg", 1, 0)
