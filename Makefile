@@ -87,7 +87,7 @@ RACE_NIGHTLY := $(RACE_NIGHTLY)|TestThousandReadersDoNotThrash|TestRandomHistori
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestExpensiveInputIsLimited|TestCheckStopsAtItsLimit|TestTextAndDescriptorAreOneSchema
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestLargeClusterConvergesAndRests
 test-race:
-	$(TEST) -p 2 -parallel 1 -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
+	$(TEST) -parallel 1 -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
 
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
 	@[ $(SEED) != 0 ] || echo "simulating from FIRST=$(FIRST)"
