@@ -31,7 +31,8 @@ type idStarter struct {
 
 func newIDStarter(b *testing.B) *idStarter {
 	b.Helper()
-	c := harness.NewCluster(b, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{"shards": "1"}})
+	// Like any other log entries, those of the ids fill the tail cache, which has its own limit.
+	c := harness.NewCluster(b, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{"shards": "1", "tail-bytes": "16MiB"}})
 	s := &idStarter{b: b, cluster: c, addrs: c.ListenKafka()}
 	c.Start()
 	c.WaitInSync(time.Minute)
