@@ -37,7 +37,7 @@ type Command struct {
 	LogPath string
 }
 
-// Start starts a child process, which is killed when the test ends.
+// Start starts a child process, which is killed when the test ends. The test fails if the process has reported a data race.
 func Start(tb testing.TB, c Command) *Process {
 	tb.Helper()
 	p, err := start(c)
@@ -46,6 +46,11 @@ func Start(tb testing.TB, c Command) *Process {
 	}
 	tb.Cleanup(func() {
 		p.Kill()
+		// The race detector lets the process continue and only changes its exit code, which a killed process does not have.
+		if _, report, found := strings.Cut(p.Log(), "WARNING: DATA RACE\n"); found {
+			report, _, _ = strings.Cut(report, "==================")
+			tb.Errorf("%s has a data race:\n%s", p.name, report)
+		}
 		if tb.Failed() {
 			tb.Logf("last log lines of %s:\n%s", p.name, p.LogTail())
 		}
