@@ -27,9 +27,9 @@ var devAddrs = []string{
 	"127.0.0.1:9092", "127.0.0.1:9094", "127.0.0.1:9096",
 }
 
-// sharedBuildCache holds the make variables with which a clone in any directory shares Go's build cache with the release
-// build. Without them, every run would compile all packages again.
-var sharedBuildCache = []string{"GOFLAGS=-trimpath", "CGO_ENABLED=0"}
+// sharedBuildCache is the make variable with which a clone in any directory shares Go's build cache with CI. Without it,
+// every run would compile all packages again.
+const sharedBuildCache = "GOFLAGS=-trimpath"
 
 // In a fresh clone, `make dev` starts a cluster. Log files that are produced through the first node can be read back
 // byte for byte through every node, and are still intact after a restart. The commands in the README and the tutorial
@@ -37,7 +37,7 @@ var sharedBuildCache = []string{"GOFLAGS=-trimpath", "CGO_ENABLED=0"}
 func TestMakeDevAndTutorial(t *testing.T) {
 	logs := samplelogs.Write(t)
 	clone := freshClone(t)
-	build := exec.CommandContext(t.Context(), "make", append([]string{"build"}, sharedBuildCache...)...)
+	build := exec.CommandContext(t.Context(), "make", "build", sharedBuildCache)
 	build.Dir = clone
 	require.NoError(t, build.Run())
 	run(t, nil, filepath.Join(clone, "tools", "kafkaclients.sh"), "kcat")
@@ -131,7 +131,7 @@ func startDev(t *testing.T, dir string) *harness.Process {
 	require.NoError(t, err)
 	logPath := filepath.Join(logDir, "dev.log")
 	p := harness.Start(t, harness.Command{
-		Name: "make dev", Path: "make", Args: append([]string{"dev"}, sharedBuildCache...), Dir: dir, LogPath: logPath,
+		Name: "make dev", Path: "make", Args: []string{"dev", sharedBuildCache}, Dir: dir, LogPath: logPath,
 	})
 	harness.Eventually(t, 3*time.Minute, "the cluster is ready", func(context.Context) error {
 		if !p.Running() {

@@ -19,6 +19,9 @@ NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 STREAMHOUSE_R
 
 .PHONY: ci test-long simulate-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
 
+# Go's build cache depends on the directory unless paths are trimmed, so each fresh clone would compile every package again.
+# Test results must not come from that cache.
+ci: export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -count=1
 ci: ## Run what CI runs: test, verify, lint and test-long
 	@tools/stages.sh $(CI_STAGES)
 

@@ -10,6 +10,7 @@ import (
 	"go/token"
 	"go/types"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -153,7 +154,12 @@ func (d declarations) Import(path string) (*types.Package, error) {
 	}
 	dir := filepath.Join(root, path)
 	if path == "time" || path == "math" {
-		dir = filepath.Join(build.Default.GOROOT, "src", path)
+		// A binary that is built with -trimpath does not know its GOROOT.
+		goroot, err := exec.Command("go", "env", "GOROOT").Output()
+		if err != nil {
+			return nil, err
+		}
+		dir = filepath.Join(strings.TrimSpace(string(goroot)), "src", path)
 	}
 	listed, err := build.ImportDir(dir, 0)
 	if err != nil {

@@ -9,10 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
 //go:embed pom.xml
@@ -42,8 +43,11 @@ func Start(tb testing.TB, settings ...string) []string {
 	if addrs := os.Getenv(EnvAddrs); addrs != "" && len(settings) == 0 {
 		return strings.Split(addrs, ",")
 	}
-	_, file, _, _ := runtime.Caller(0)
-	script, dir := filepath.Join(filepath.Dir(file), "kafka.sh"), tb.TempDir()
+	root, err := harness.Root()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	script, dir := filepath.Join(root, "integration", "harness", "kafka", "kafka.sh"), tb.TempDir()
 	// The script exits when its stdin is closed. Neither a context nor a signal to the test's process group stops it.
 	cmd := exec.CommandContext(context.Background(), script, append([]string{"run", dir}, settings...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
