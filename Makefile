@@ -44,6 +44,8 @@ MONITORING := $(BIN)/prometheus $(BIN)/alertmanager $(BIN)/amtool
 STORES := $(BIN)/versitygw $(BIN)/fake-gcs-server $(BIN)/azurite-blob
 
 export PATH := $(BIN):$(PATH)
+# By default, the race detector delays the exit of every process by a second, and the tests run hundreds of CLI commands.
+export GORACE ?= atexit_sleep_ms=0
 
 .PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-race lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-release bench-scaling integration kafka combined openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
 
@@ -155,7 +157,7 @@ integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration t
 
 kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare responses with Apache Kafka
 	@tools/kafkaclients.sh
-	cd integration && $(TEST) -parallel 1 -timeout 30m ./kafka
+	cd integration && $(TEST) -parallel $(PARALLEL) -timeout 30m ./kafka
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./kafka/matrix
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./schemas
 

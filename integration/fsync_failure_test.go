@@ -17,6 +17,7 @@ import (
 // A node exits when an fsync fails. After a restart, it must use the bytes on disk, not those left in the page cache.
 // Otherwise, records that it serves or acknowledges afterwards could be lost in a power cut.
 func TestRestartAfterFailedFsync(t *testing.T) {
+	t.Parallel()
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: fastUploadFlags(map[string]string{"shards": "1"})})
 	n := c.Nodes[0]
 	disk := harness.NewThinDisk(t)

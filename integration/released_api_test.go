@@ -42,6 +42,7 @@ func publicAPI(t *testing.T, root string) map[string]*types.Package {
 
 // An application that was written for a release still compiles with this version.
 func TestReleasedAPIRemains(t *testing.T) {
+	t.Parallel()
 	root, err := harness.Root()
 	require.NoError(t, err)
 	current := publicAPI(t, root)

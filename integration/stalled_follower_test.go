@@ -18,6 +18,7 @@ import (
 // A follower with a stalled disk leaves the ISR in every node's Metadata response, and the Kafka consumers in its zone
 // fall back to the leader. It rejoins the ISR once the disk resumes.
 func TestStalledFollowerLeavesISR(t *testing.T) {
+	t.Parallel()
 	c := harness.NewCluster(t, harness.Options{Plaintext: true, Flags: map[string]string{"shards": "1"}})
 	addrs := c.ListenKafka()
 	for _, n := range c.Nodes {

@@ -27,7 +27,7 @@ func TestKafkaAdminTools(t *testing.T) {
 	c := startCluster(t)
 	c.CreateTopic("orders", 6, nil)
 	command := func(class string, args ...string) []string {
-		return append([]string{"tool", "-XX:TieredStopAtLevel=1", "org.apache.kafka.tools." + class}, args...)
+		return append([]string{"tool", "org.apache.kafka.tools." + class}, args...)
 	}
 	const script, bootstrap = "../harness/kafka/kafka.sh", "--bootstrap-server"
 	tool := func(class string, args ...string) string {

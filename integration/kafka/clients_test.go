@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/install"
 )
 
 // run runs a program and returns its output.
@@ -31,8 +32,16 @@ func run(t *testing.T, dir string, env []string, name string, args ...string) st
 	return string(out)
 }
 
+// runPython runs a program that uses the Python clients, and returns its output.
+func runPython(t *testing.T, args ...string) string {
+	t.Helper()
+	python, packages := install.Pip(t, "python-clients", "confluent-kafka==2.12.2", "aiokafka==0.12.0")
+	return run(t, "", []string{"PYTHONPATH=" + packages}, python, args...)
+}
+
 // Clients in each language create topics, produce records, and consume them in groups.
 func TestClients(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	addr := c.addrs[0]
 	t.Run("java", func(t *testing.T) {
@@ -42,18 +51,11 @@ func TestClients(t *testing.T) {
 		require.Contains(t, run(t, "clients", nil, "../../harness/kafka/kafka.sh", "tool", "WordCount.java", addr, t.TempDir()), "ok")
 	})
 	t.Run("python", func(t *testing.T) {
-		venv := t.TempDir()
-		run(t, "", nil, "python3", "-m", "venv", venv)
-		run(t, "", nil, venv+"/bin/pip", "install", "-q", "confluent-kafka==2.12.2", "aiokafka==0.12.0")
-		require.Contains(t, run(t, "clients", nil, venv+"/bin/python", "clients.py", addr), "ok")
+		require.Contains(t, runPython(t, "clients/clients.py", addr), "ok")
 	})
 	t.Run("javascript", func(t *testing.T) {
-		dir := t.TempDir()
-		run(t, dir, nil, "npm", "install", "--silent", "kafkajs@2.2.4")
-		program, err := os.ReadFile("clients/client.js")
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "client.js"), program, 0o600))
-		require.Contains(t, run(t, dir, nil, "node", "client.js", addr), "ok")
+		modules := install.Npm(t, "kafkajs", "kafkajs@2.2.4")
+		require.Contains(t, run(t, "clients", []string{"NODE_PATH=" + modules}, "node", "client.js", addr), "ok")
 	})
 	t.Run("kcat", func(t *testing.T) {
 		for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {

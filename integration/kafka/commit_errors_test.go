@@ -13,6 +13,7 @@ import (
 )
 
 func TestRejectedCommitsAreCounted(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	const topic = "rejected-commits"
 	newTopic(t, c.addrs[0], topic, 2)

@@ -190,5 +190,6 @@ func startKafkaWithoutRetention(t *testing.T) string {
 	if os.Getenv(kafka.EnvAddrs) != "" {
 		return kafka.Start(t)[0]
 	}
+	t.Setenv("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1") // Kafka starts sooner, and its speed does not matter here.
 	return kafka.Start(t, "log.initial.task.delay.ms=3600000")[0]
 }

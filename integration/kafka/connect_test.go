@@ -23,6 +23,7 @@ const connectTimeout = 2 * time.Minute
 
 // A Kafka Connect worker, which keeps its state in compacted topics, runs a source and a sink connector.
 func TestKafkaConnect(t *testing.T) {
+	t.Parallel()
 	w := newConnectWorker(t, startCluster(t))
 	w.start(t)
 	w.putSource(t, "source", "numbers", 100)

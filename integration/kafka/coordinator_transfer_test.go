@@ -46,6 +46,7 @@ func (c *cluster) transferShard(t *testing.T) (previous *harness.Node) {
 // transfers and a shutdown of its coordinator. The client would return a commit's NOT_COORDINATOR error to the
 // application, so no commit may fail with that error.
 func TestKafkaGoReadsThroughLeaderTransfers(t *testing.T) {
+	t.Parallel()
 	c := startClusterWith(t, oneShard)
 	newTopic(t, c.addrs[0], "payments", 1)
 	producer := c.kgo(t)
@@ -114,6 +115,7 @@ func TestKafkaGoReadsThroughLeaderTransfers(t *testing.T) {
 // After a leader transfer, the previous coordinator forwards commits to the new one, which checks them against the ACLs
 // of the client's user. A node that never coordinated the group responds with NOT_COORDINATOR, as in Kafka.
 func TestForwardedCommitIsAuthorizedAsClientUser(t *testing.T) {
+	t.Parallel()
 	c := &cluster{Cluster: harness.NewCluster(t, harness.Options{Enforce: true, Flags: oneShard})}
 	c.addrs = c.ListenKafka()
 	c.Start()

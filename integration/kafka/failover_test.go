@@ -35,6 +35,7 @@ func (c *cluster) killAndRestart(t *testing.T, i int) {
 // Nodes are killed while an idempotent producer and a consumer group are running. Every acknowledged record is stored
 // exactly once and in order, and the group consumes all of them.
 func TestNoRecordLostWhenLeadersAreKilled(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	newTopic(t, c.addrs[0], "orders", partitions)
 

@@ -16,6 +16,7 @@ import (
 // A change to a group's configs reaches a member that has already joined, and the member's session expires after the
 // new timeout.
 func TestGroupConfigsApplyToExistingMembers(t *testing.T) {
+	t.Parallel()
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true})
 	addr := c.ListenKafka()[0]
 	c.Start()

@@ -14,6 +14,7 @@ import (
 // The lag of a classic group is reported before its first commit. Its throughput is reported too, even though Fetch
 // requests do not identify the group.
 func TestClassicGroupReportsLagAndThroughput(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	newTopic(t, c.addrs[0], "clicks", 2)
 	producer := c.kgo(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))

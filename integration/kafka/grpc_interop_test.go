@@ -13,6 +13,7 @@ import (
 
 // Kafka and gRPC clients share topics. Each reads the other's records unchanged, from the same partition and offset.
 func TestSharedTopics(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -75,6 +76,7 @@ func TestSharedTopics(t *testing.T) {
 // Kafka and gRPC clients can join the same group if the Kafka client uses server-side assignment. Each record is
 // delivered to only one of the clients.
 func TestSharedGroup(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

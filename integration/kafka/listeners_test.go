@@ -17,6 +17,7 @@ import (
 // The nodes run in three zones with automatic topic creation disabled. Each node has two listeners, and the external
 // one advertises an address other than the one that it listens on.
 func TestListenersZonesAndProduceOptions(t *testing.T) {
+	t.Parallel()
 	c := &cluster{Cluster: harness.NewCluster(t, harness.Options{Plaintext: true, Flags: map[string]string{"kafka-partitions": "0", "shards": "1"}})}
 	var external []string
 	for i, n := range c.Nodes {

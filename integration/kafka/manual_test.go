@@ -39,6 +39,7 @@ func writeTempFile(t *testing.T, name, content string) string {
 
 // The Java and Python examples in the manual print the documented output.
 func TestManualExamples(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	want := manualBlocks(t, "text")[0]
 	program := func(t *testing.T, language, name string) string {
@@ -51,15 +52,13 @@ func TestManualExamples(t *testing.T) {
 		require.Contains(t, run(t, "", nil, "../harness/kafka/kafka.sh", "tool", program(t, "java", "Example.java")), want)
 	})
 	t.Run("python", func(t *testing.T) {
-		venv := t.TempDir()
-		run(t, "", nil, "python3", "-m", "venv", venv)
-		run(t, "", nil, venv+"/bin/pip", "install", "-q", "confluent-kafka==2.12.2")
-		require.Contains(t, run(t, "", nil, venv+"/bin/python", program(t, "python", "example.py")), want)
+		require.Contains(t, runPython(t, program(t, "python", "example.py")), want)
 	})
 }
 
 // Java and kcat can authenticate with the mTLS and SASL_SSL settings in the manual.
 func TestManualSecuritySettings(t *testing.T) {
+	t.Parallel()
 	c := &cluster{Cluster: harness.NewCluster(t, harness.Options{Enforce: true})}
 	c.addrs = c.ListenKafka()
 	c.Start()

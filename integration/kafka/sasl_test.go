@@ -26,6 +26,7 @@ import (
 // Kafka's own tools manage passwords, ACLs and quotas, and the Java, librdkafka and Go clients authenticate with those
 // passwords.
 func TestSASLWithKafkaTools(t *testing.T) {
+	t.Parallel()
 	c := &cluster{Cluster: harness.NewCluster(t, harness.Options{Enforce: true})}
 	c.addrs = c.ListenKafka()
 	c.Start()

@@ -15,6 +15,7 @@ import (
 
 // Clients that use OpenSSL, Java and Go connect with the settings from docs/operating/tls.md.
 func TestClientsWithTLS(t *testing.T) {
+	t.Parallel()
 	c := &cluster{Cluster: harness.NewCluster(t, harness.Options{})}
 	c.addrs = c.ListenKafka()
 	c.Start()

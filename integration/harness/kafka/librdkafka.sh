@@ -85,7 +85,7 @@ compaction)
 transactions)
   # Test 0098 also writes with a Java producer, which it compiles and starts as if Kafka were installed in KAFKA_PATH.
   mkdir -p "$cache/kafka/bin"
-  printf '#!/usr/bin/env bash\nKAFKA_CLASSPATH=$CLASSPATH exec %q tool -XX:TieredStopAtLevel=1 "$@"\n' "$here/kafka.sh" >"$cache/kafka/bin/kafka-run-class.sh"
+  printf '#!/usr/bin/env bash\nKAFKA_CLASSPATH=$CLASSPATH exec %q tool "$@"\n' "$here/kafka.sh" >"$cache/kafka/bin/kafka-run-class.sh"
   chmod +x "$cache/kafka/bin/kafka-run-class.sh"
   "$here/kafka.sh" compile java java/*.java
   KAFKA_PATH=$cache/kafka TESTS=0061,0098,0103,0129,0137 ./test-runner -p5 -E -L 2>&1
