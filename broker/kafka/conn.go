@@ -68,7 +68,7 @@ func newConn(s *Server, c net.Conn, listener string, cancel context.CancelFunc) 
 		cancel: cancel,
 	}
 	out.producer.origin = txn.Origin{Conn: s.accepted.Add(1), SentAfter: time.Now(), StaysOpen: out.staysOpen}
-	out.lookups.closeConn = out.drain
+	out.lookups = failedLookups{closeConn: out.drain, closed: s.lookupConnections}
 	return out
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -32,6 +33,7 @@ var errLastLookupFailed = errors.New("a consumer group has no coordinator, and t
 type failedLookups struct {
 	// closeConn closes the connection after its pending responses. It must be safe for concurrent use.
 	closeConn func()
+	closed    prometheus.Counter
 	// librdkafka combines ApiVersions v3 or later with FindCoordinator v2 and AddOffsetsToTxn v0, which few other clients do.
 	recentClient bool
 	// A consumer repeats its lookups by itself, and needs the connection for the partitions that have a leader.
@@ -53,13 +55,17 @@ func (f *failedLookups) observe(req kmsg.Request, res kmsg.Response) error {
 		mayHang := f.recentClient && !f.consumer && r.Version == 2 && r.CoordinatorType == groupKey
 		if ok && mayHang && found.ErrorCode == codeCoordinatorNotAvailable {
 			if f.count++; f.count >= librdkafkaLookupAttempts {
+				f.closed.Inc()
 				return errLastLookupFailed
 			}
 		}
 	case *kmsg.AddOffsetsToTxnRequest:
 		f.stopTimer()
 		if added, ok := res.(*kmsg.AddOffsetsToTxnResponse); ok && added.ErrorCode == 0 && f.recentClient && r.Version == 0 {
-			f.timer = time.AfterFunc(sendOffsetsTimeout, f.closeConn)
+			f.timer = time.AfterFunc(sendOffsetsTimeout, func() {
+				f.closed.Inc()
+				f.closeConn()
+			})
 		}
 	case *kmsg.EndTxnRequest:
 		f.stopTimer()

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -25,6 +26,7 @@ func TestLastFailedLookupClosesConnection(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.Read(make([]byte, 1))
 	require.ErrorIs(t, err, io.EOF)
+	require.InDelta(t, 1, testutil.ToFloat64(f.lookupConnections), 0)
 }
 
 func TestOtherLookupsKeepConnection(t *testing.T) {
@@ -64,7 +66,7 @@ func TestSilenceAfterAddOffsetsClosesConnection(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			closed, start := make(chan time.Time, len(tt.requests)), time.Now()
-			f := failedLookups{closeConn: func() { closed <- time.Now() }}
+			f := failedLookups{closeConn: func() { closed <- time.Now() }, closed: newLookupConnectionCounter(nil)}
 			for _, req := range tt.requests {
 				require.NoError(t, f.observe(req, req.ResponseKind()), name)
 			}
@@ -72,6 +74,7 @@ func TestSilenceAfterAddOffsetsClosesConnection(t *testing.T) {
 			case at := <-closed:
 				require.True(t, tt.closes, name)
 				require.Equal(t, sendOffsetsTimeout, at.Sub(start), name)
+				require.InDelta(t, 1, testutil.ToFloat64(f.closed), 0, name)
 			case <-time.After(time.Hour):
 				require.False(t, tt.closes, name)
 			}

@@ -62,3 +62,11 @@ func newStaleConnectionCounter(reg prometheus.Registerer) prometheus.Counter {
 		Help: "Total number of Kafka connections closed because a transactional request may have been delayed on an abandoned connection.",
 	})
 }
+
+// newLookupConnectionCounter creates the metric of failedLookups and registers it with reg, which may be nil.
+func newLookupConnectionCounter(reg prometheus.Registerer) prometheus.Counter {
+	return promauto.With(reg).NewCounter(prometheus.CounterOpts{
+		Name: "streamhouse_kafka_lookup_connections_closed_total",
+		Help: "Total number of Kafka connections closed so that librdkafka looks for a group's coordinator again.",
+	})
+}

@@ -76,6 +76,7 @@ type Server struct {
 	apisWithoutTransactions map[kmsg.Key]api
 	accepted                atomic.Uint64 // the number of connections that were ever accepted
 	staleConnections        prometheus.Counter
+	lookupConnections       prometheus.Counter
 
 	mu        sync.Mutex
 	closed    bool                    // guarded by mu
@@ -105,7 +106,7 @@ func NewServer(cfg Config) (*Server, error) {
 	return &Server{
 		cfg: cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
-		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer),
+		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
 		apisWithoutTransactions: apisWithoutTransactions(), staleConnections: newStaleConnectionCounter(cfg.Registerer),
 		stallTimeout: stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
 	}, nil
