@@ -24,8 +24,8 @@ const (
 
 // Config configures a [Client]. A field's zero value selects its default.
 type Config struct {
-	// Addrs lists the bootstrap nodes, each as HOST:PORT. The client discovers the other nodes from them. The default
-	// is DefaultAddr.
+	// Addrs lists the bootstrap nodes, each as HOST:PORT. The client discovers the other nodes when it produces or
+	// consumes. Until then it uses only these, so an [Admin] can address one particular node. The default is DefaultAddr.
 	Addrs []string
 	// ClientID is an optional name that identifies the application to operators, at most 249 bytes.
 	ClientID string

@@ -208,6 +208,7 @@ func (n *nemesis) leave() (finish func()) {
 		node.Wipe()
 		n.Forget(node)
 		n.leaving = nil
+		n.admin = client.NewAdmin(n.Client(client.Config{})) // An admin uses only the addresses that it is given.
 		n.publishServers()
 		n.counts["leave"]++
 	}
