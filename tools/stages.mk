@@ -7,15 +7,15 @@ LONG_STAGES := test-race:30m simulate-briefly:15m integration:45m kafka:40m comb
 CI_STAGES   := test:20m verify:15m lint:30m $(LONG_STAGES)
 
 NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
-	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h nightly-faults:3h nightly-kafka:2h applications:2h \
-	bench-smoke:30m bench:1h bench-compare:1h bench-merge:1h bench-release:1h bench-scaling:1h
+	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
+	applications:2h bench-smoke:30m bench:1h bench-compare:1h bench-merge:1h bench-release:1h bench-scaling:1h
 
 # Restricts make nightly to the named stages, as in STAGES="chart mutants".
 STAGES ?=
 nightly-stage = $(or $(filter $(1):%,$(NIGHTLY_STAGES)),$(error "$(1)" is not a stage; the stages and their budgets are $(NIGHTLY_STAGES)))
 
-# Runs the long versions of the tests, against servers that are built with the race detector.
-NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 STREAMHOUSE_RACE=1 $(GO) test -vet=off -tags "nightly $$tag" -race -p 1 -count=1 -timeout 115m
+# Runs the long versions of the tests.
+NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "nightly $$tag" -p 1 -count=1 -timeout 115m
 
 .PHONY: ci test-long simulate-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
 
@@ -47,7 +47,7 @@ nightly-unit:
 
 nightly-simulation:
 	$(MAKE) simulate BUDGET=20m
-	cd integration && $(NIGHTLY_TEST) ./simulation/...
+	cd integration && $(TEST) -race -count=1 -timeout 35m ./simulation/...
 
 nightly-fuzz:
 	$(MAKE) fuzz FUZZTIME=20s
@@ -59,8 +59,16 @@ nightly-integration: $(MONITORING) $(BIN)/versitygw $(RELEASED)
 	@tools/kafkaclients.sh kcat curl jq
 	cd integration && $(NIGHTLY_TEST) -skip '$(FAULT_TESTS)' . ./harness/...
 
-nightly-faults:
-	STREAMHOUSE_RACE=1 $(MAKE) faults
+# Servers with the race detector need several times the CPU, so one cluster runs at a time, and only in scenarios that have
+# many concurrent clients and no limits on latency.
+RACE_SCENARIOS := TestNemesis|TestFaults|TestMoves|TestShardsAreAddedAndRetired|TestGroupUnderFailures|TestNativeTransactions
+RACE_SCENARIOS := $(RACE_SCENARIOS)|TestSchemaWritersRaceUnderKills|TestConditionalWritersRaceUnderKills|TestBucketShrinksToLiveRecords
+RACE_SCENARIOS := $(RACE_SCENARIOS)|TestCertificateRotationUnderLoad|TestRevocationClosesStreams|TestHTTPManual|TestClients|TestCombinedFaults
+nightly-race: $(BIN)/versitygw
+	@tools/kafkaclients.sh
+	@tools/kafkaclients.sh curl jq
+	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_RACE=1 $(TEST) -v -tags "$$tag" -p 1 -parallel 1 -count=1 -timeout 50m \
+	-run '^($(RACE_SCENARIOS))$$' . ./kafka ./combined
 
 nightly-kafka: $(BIN)/versitygw
 	@tools/kafkaclients.sh
