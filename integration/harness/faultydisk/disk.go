@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -69,9 +70,7 @@ func New(tb testing.TB) *Disk {
 		tb.Fatalf("unexpected type %T for the root of a loopback file system", root)
 	}
 	d := &Disk{Dir: filepath.Join(mount, "data")}
-	server, err := fs.Mount(mount, &faultyNode{loopback, d}, &fs.Options{MountOptions: fuse.MountOptions{
-		DirectMountStrict: true, FsName: backing, Name: "faulty", DisableXAttrs: true,
-	}})
+	server, err := mountPrivately(mount, backing, &faultyNode{loopback, d})
 	if err != nil {
 		tb.Fatalf("failed to mount the faulty disk, which requires root and /dev/fuse: %v", err)
 	}
@@ -84,6 +83,28 @@ func New(tb testing.TB) *Disk {
 		server.Wait()
 	})
 	return d
+}
+
+// mountPrivately mounts a file system whose FUSE device no child process inherits. The library opens the device without
+// O_CLOEXEC. If the test were killed, a node would keep the device open while it waits for a response from it, and could
+// never exit.
+func mountPrivately(dir, name string, root fs.InodeEmbedder) (*fuse.Server, error) {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	server, err := fs.Mount(dir, root, &fs.Options{MountOptions: fuse.MountOptions{
+		DirectMountStrict: true, FsName: name, Name: "faulty", DisableXAttrs: true,
+	}})
+	if err != nil {
+		return nil, err
+	}
+	links, _ := filepath.Glob("/proc/self/fd/*") // The pattern is valid.
+	for _, link := range links {
+		target, _ := os.Readlink(link) // Other descriptors may be closed meanwhile.
+		if fd, err := strconv.Atoi(filepath.Base(link)); err == nil && target == "/dev/fuse" {
+			syscall.CloseOnExec(fd)
+		}
+	}
+	return server, nil
 }
 
 // Fail applies f to all later operations that match it. It replaces the previous fault.
