@@ -56,5 +56,6 @@ func TestElectionAfterPowerCutKeepsAckedRecords(t *testing.T) {
 		require.NoError(t, paused.Process().Resume())
 		c.WaitInSync(syncTimeout)
 		ledger.Verify(t, c.Nodes...)
+		c.KillAll() // Otherwise the clusters of all rounds would run until the test ends.
 	}
 }
