@@ -68,6 +68,8 @@ def before_call(context, case, kwargs):
         case.query["id"] = TRANSACTIONAL_ID
     if steer and operation == "AbortTransaction" and isinstance(case.body, dict) and "id" in case.body:
         case.body = case.body | {"id": TRANSACTIONAL_ID}
+    if steer and operation == "ContinueRecords" and isinstance(case.body, dict) and "cursor" in case.body:
+        case.body = case.body | {"cursor": os.environ["CURSOR"]}
     if "subject" in (case.query or {}) and (steer or case.query["subject"] in RESERVED):
         case.query["subject"] = existing["subject"]
     if steer and operation in ("GetSubjectVersion", "DeleteSubject"):

@@ -141,6 +141,11 @@ func (c *client) createResources() (env []string) {
 		c.call(http.MethodPost, "/users", `{"name":"`+name+`"}`, nil)
 	}
 	c.call(http.MethodPost, "/cluster/moves", `{"topic":"altered","shard":0}`, nil)
+	var page struct {
+		Cursor string `json:"next_cursor"`
+	}
+	c.call(http.MethodGet, "/topics/orders/records?limit=1", "", &page)
+	require.NotEmpty(c.t, page.Cursor)
 	var admin, disposable struct {
 		Secret string
 		Token  struct{ ID string }
@@ -150,7 +155,7 @@ func (c *client) createResources() (env []string) {
 	c.call(http.MethodPost, "/users/"+adminUser+"/tokens", "", &admin)
 	c.call(http.MethodPatch, "/users/"+adminUser, `{"admin":true}`, nil)
 	c.token = admin.Secret
-	return []string{"ADMIN_USER=" + adminUser, "ADMIN_TOKEN=" + admin.Secret, "DISPOSABLE_TOKEN_ID=" + disposable.Token.ID}
+	return []string{"ADMIN_USER=" + adminUser, "ADMIN_TOKEN=" + admin.Secret, "DISPOSABLE_TOKEN_ID=" + disposable.Token.ID, "CURSOR=" + page.Cursor}
 }
 
 // operations returns the ids of all operations in the node's OpenAPI document.
