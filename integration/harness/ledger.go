@@ -158,8 +158,6 @@ func (l *Ledger) Verify(tb testing.TB, nodes ...*Node) {
 // VerifyUpTo is like Verify, but takes the end offsets from the caller and therefore needs no leader.
 func (l *Ledger) VerifyUpTo(tb testing.TB, ends map[int32]int64, nodes ...*Node) {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(tb.Context(), 2*time.Minute)
-	defer cancel()
 	l.mu.Lock()
 	for s := range l.acked {
 		if _, ok := ends[s.partition]; !ok {
@@ -170,7 +168,7 @@ func (l *Ledger) VerifyUpTo(tb testing.TB, ends map[int32]int64, nodes ...*Node)
 	l.mu.Unlock()
 	for _, n := range nodes {
 		for partition, end := range ends {
-			sum, err := l.verifyPartition(ctx, n, partition, end)
+			sum, err := l.verifyPartition(tb.Context(), n, partition, end)
 			if err != nil {
 				tb.Fatalf("read %s/%d from node %s: %v", l.Topic, partition, n.ID, err)
 			}
@@ -196,9 +194,19 @@ func (l *Ledger) compareDigest(node string, partition int32, end int64, sum stri
 
 // verifyPartition reads a partition up to end and returns a digest of it.
 func (l *Ledger) verifyPartition(ctx context.Context, n *Node, partition int32, end int64) (string, error) {
+	// The timeout restarts with each record, because a long test has gigabytes to read.
+	const stallTimeout = 2 * time.Minute
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("no record for %v", stallTimeout)) })
+	defer watchdog.Stop()
 	v := l.newCheck(partition)
-	if err := n.Read(ctx, l.Topic, partition, 0, end, v.checkRecord); err != nil {
-		return "", err
+	err := n.Read(ctx, l.Topic, partition, 0, end, func(r *streamhousev1.ConsumedRecord) error {
+		watchdog.Reset(stallTimeout)
+		return v.checkRecord(r)
+	})
+	if err != nil {
+		return "", errors.Join(err, context.Cause(ctx))
 	}
 	return l.checkAcked(v, end)
 }
