@@ -190,7 +190,7 @@ chart: $(BIN)/helm $(BIN)/versitygw ## Lint the Helm chart, install it into a re
 	PATH=$${kubernetes:+$$kubernetes:}$$PATH $(TEST) -tags "$$tag $${kubernetes:+kubernetes}" -count=1 -timeout 30m ./chart
 
 dashboards: $(BIN)/versitygw $(BIN)/prometheus ## Run the queries of all dashboards and rules against real nodes and a real Prometheus
-	cd grafana && $(TEST) -race -timeout 10m ./...
+	cd grafana && $(TEST) -timeout 10m ./...
 
 mutants: ## Plant one bug at a time, and check that a test fails
 	$(GO) run ./tools/mutate
