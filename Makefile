@@ -30,7 +30,7 @@ BUDGET       ?= 3m
 # The first seed is derived from the commit, so each commit explores new seeds, and a repeated run starts with the same ones.
 FIRST        ?= $(shell commit=$$(git rev-parse HEAD 2>/dev/null || echo 0) && echo $$((0x$${commit:0:7} + 1)))
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
-PARALLEL     ?= 3
+PARALLEL     ?= 4
 DEV_ARGS     ?=
 # Restricts make bench-compare to one part: JetStream, Kafka, Alone, Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
@@ -80,7 +80,6 @@ test-unit:
 main-job:
 	cd integration && $(TEST) -timeout $(TEST_TIMEOUT) ./mainjob
 
-# The race detector is CPU-bound. With more parallelism, the tests would starve each other's Raft elections.
 # The packages in SEQUENTIAL start no goroutines, so the detector could find nothing in them.
 SEQUENTIAL := storage/record|fsm/access|fsm/schemas|schema|node/config|internal/archtest|internal/lines|tools/mutate
 # The tests in RACE_NIGHTLY move many megabytes, which takes the detector minutes. CI runs them only without it.
@@ -89,7 +88,7 @@ RACE_NIGHTLY := $(RACE_NIGHTLY)|TestThousandReadersDoNotThrash|TestRandomHistori
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestExpensiveInputIsLimited|TestCheckStopsAtItsLimit|TestTextAndDescriptorAreOneSchema
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestLargeClusterConvergesAndRests
 test-race:
-	$(TEST) -parallel 1 -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
+	$(TEST) -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
 
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
 	@[ $(SEED) != 0 ] || echo "simulating from FIRST=$(FIRST)"
@@ -106,11 +105,11 @@ lint: $(BIN)/golangci-lint $(BIN)/buf $(BIN)/linters/.installed ## Run all linte
 
 generate: $(BIN)/buf $(BIN)/protoc-gen-go $(BIN)/protoc-gen-go-grpc ## Generate the protobuf code, documentation tables, CLI reference, dashboards and console
 	$(BIN)/buf generate
-	$(GO) test -count=1 ./broker/httpapi -run TestOpenAPI -update
-	$(GO) test -count=1 ./node/config -run TestDocumentation -update-docs
-	$(GO) test -count=1 ./cmd/streamhouse -run 'TestDocumentation|TestHelp' -update
-	cd integration && $(GO) test -count=1 ./kafka/matrix -run TestDocumentation -update-docs
-	cd grafana && $(GO) test -count=1 -run TestDashboardsAreGenerated -update .
+	$(TEST) -count=1 ./broker/httpapi -run TestOpenAPI -update
+	$(TEST) -count=1 ./node/config -run TestDocumentation -update-docs
+	$(TEST) -count=1 ./cmd/streamhouse -run 'TestDocumentation|TestHelp' -update
+	cd integration && $(TEST) -count=1 ./kafka/matrix -run TestDocumentation -update-docs
+	cd grafana && $(TEST) -count=1 -run TestDashboardsAreGenerated -update .
 	$(MAKE) console
 
 # The work tree is compared with itself instead of with the last commit, so uncommitted work does not fail the check.
@@ -149,15 +148,20 @@ bench-smoke: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Run each benchma
 	if [ -n "$$dirs" ]; then set -x; $(TEST) -run '^$$' -bench . -benchtime 1x -short -timeout $(TEST_TIMEOUT) $$dirs; fi
 	cd integration && $(TEST) -bench . -benchtime 1x -short -timeout $(TEST_TIMEOUT) ./benchmarks
 
-# These tests take minutes each. CI still checks every alert with promtool, and upgrades from the oldest and the newest release.
-INTEGRATION_NIGHTLY := ^TestAlerts$$|^TestMigrationToTLSAndACLs$$|^TestUpgradeFromReleases$$/2072b31
+# These slow tests run only in make nightly. CI still checks every alert with promtool, upgrades from the oldest and the
+# newest release, rotates certificates, and covers kills, corruption and moves in TestFaults, shorter tests and the simulation.
+INTEGRATION_NIGHTLY := TestAlerts TestMigrationToTLSAndACLs TestUpgradeFromReleases/2072b31 TestClusterRecoversFromExpiredCertificates \
+	TestKillEveryFiveSeconds TestNemesis TestRollingRestartUnderLoad TestCorruptReplicaNeverVotes/(truncated|missing)_file \
+	TestSlotMovesAndRecovery TestUnusableObjectStorePreventsStartup/unreachable_endpoint TestUnavailableOTLPEndpointCausesNoDelay
+space := $() $()
 integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration tests, with real nodes and a real S3 server
 	@tools/kafkaclients.sh kcat curl jq
-	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$$tag" -parallel $(PARALLEL) -skip '$(INTEGRATION_NIGHTLY)' -timeout 40m . ./harness/...
+	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$$tag" -parallel $(PARALLEL) \
+	-skip '$(subst $(space),|,$(INTEGRATION_NIGHTLY:%=^%$$))' -timeout 40m . ./harness/...
 
 kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare responses with Apache Kafka
 	@tools/kafkaclients.sh
-	cd integration && $(TEST) -parallel $(PARALLEL) -timeout 30m ./kafka
+	cd integration && $(TEST) -timeout 30m ./kafka
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./kafka/matrix
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./schemas
 
