@@ -103,6 +103,15 @@ func backoffAfter(n int) time.Duration {
 	return d/2 + rand.N(d/2+1)
 }
 
+// contextError is like ctx.Err, but reports a deadline as soon as it has passed. gRPC compares the deadline with the
+// clock, so a request can time out before the context's timer fires.
+func contextError(ctx context.Context) error {
+	if deadline, ok := ctx.Deadline(); ok && ctx.Err() == nil && !time.Now().Before(deadline) {
+		return context.DeadlineExceeded
+	}
+	return ctx.Err()
+}
+
 // call runs fn against one node, and retries on the next node after each retryable error. If ctx is canceled, it
 // returns the context's error. If the deadline expires or all nodes are unreachable, it returns the last error that has
 // a Reason, or the first error if none has one.
@@ -139,7 +148,7 @@ func call[T any](ctx context.Context, c *Client, policy retryPolicy, fn func(con
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return zero, ctx.Err()
 		}
-		expired := ctx.Err() != nil || !time.Now().Before(deadline) // gRPC compares the deadline with the clock, so it can time out before the context's timer fires
+		expired := contextError(ctx) != nil
 		if !retryable(err, policy) && !expired {
 			return zero, err
 		}

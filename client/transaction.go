@@ -156,8 +156,8 @@ func (s *transactionSession) outcome(ctx context.Context, err error) error {
 	} else if errors.Is(err, ErrOutcomeUnknown) { // only InitTransactions had an unknown outcome
 		err = &Error{Code: codes.Unavailable, Reason: ErrNoLeader, Message: "failed to start a transaction: the coordinator did not respond"}
 	}
-	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
-		return fmt.Errorf("%w: %w", ctx.Err(), err)
+	if ctxErr := contextError(ctx); ctxErr != nil && !errors.Is(err, ctxErr) {
+		return fmt.Errorf("%w: %w", ctxErr, err)
 	}
 	return err
 }
