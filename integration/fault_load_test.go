@@ -238,14 +238,9 @@ func (l *load) readBack(n *harness.Node) {
 	l.t.Helper()
 	ends, err := n.HighWatermarks(l.t.Context(), loadTopic)
 	require.NoErrorf(l.t, err, "high watermarks through %s", n.ID)
-	ctx, cancel := context.WithCancel(l.t.Context())
-	defer cancel()
-	watchdog := time.AfterFunc(clientTimeout, cancel) // The timeout restarts with each record, because reading back all records of a long test can take longer.
-	defer watchdog.Stop()
 	for partition, end := range ends {
 		records := make([]history.Record, 0, end)
-		err := n.Read(ctx, loadTopic, partition, 0, end, func(r *consumedRecord) error {
-			watchdog.Reset(clientTimeout)
+		err := n.ReadBack(l.t.Context(), loadTopic, partition, end, func(r *consumedRecord) error {
 			records = append(records, history.Record{Offset: r.GetOffset(), Value: string(r.GetValue())})
 			return nil
 		})

@@ -194,19 +194,9 @@ func (l *Ledger) compareDigest(node string, partition int32, end int64, sum stri
 
 // verifyPartition reads a partition up to end and returns a digest of it.
 func (l *Ledger) verifyPartition(ctx context.Context, n *Node, partition int32, end int64) (string, error) {
-	// The timeout restarts with each record, because a long test has gigabytes to read.
-	const stallTimeout = 2 * time.Minute
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	watchdog := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("no record for %v", stallTimeout)) })
-	defer watchdog.Stop()
 	v := l.newCheck(partition)
-	err := n.Read(ctx, l.Topic, partition, 0, end, func(r *streamhousev1.ConsumedRecord) error {
-		watchdog.Reset(stallTimeout)
-		return v.checkRecord(r)
-	})
-	if err != nil {
-		return "", errors.Join(err, context.Cause(ctx))
+	if err := n.ReadBack(ctx, l.Topic, partition, end, v.checkRecord); err != nil {
+		return "", err
 	}
 	return l.checkAcked(v, end)
 }
