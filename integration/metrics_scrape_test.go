@@ -71,9 +71,13 @@ func TestUnknownNamesCreateNoSeries(t *testing.T) {
 		}
 		return sum
 	}
-	harness.Eventually(t, time.Minute, "all reads are counted without a group", func(context.Context) error {
+	// A request that names a group is counted only after the node has asked the coordinator whether the group exists.
+	harness.Eventually(t, time.Minute, "all reads and commits are counted without a group", func(context.Context) error {
 		if n := totalIncrease("streamhouse_consumer_records_total", harness.Labels{"topic": "orders", "consumer_group": ""}); n != names {
-			return fmt.Errorf("counted %v", n)
+			return fmt.Errorf("counted %v records", n)
+		}
+		if n := totalIncrease("streamhouse_consumer_errors_total", harness.Labels{"topic": "orders", "consumer_group": ""}); n != names {
+			return fmt.Errorf("counted %v failed commits", n)
 		}
 		return nil
 	})
