@@ -14,10 +14,19 @@ function cut(text) { return length(text) > width ? substr(text, 1, width) "..." 
   indent = RLENGTH
   while (depth > 0 && indent <= indents[open[depth]]) depth--
 }
+# With -v, the messages of a test come before its result, each time after a line that names the test.
+/^=== RUN / { running[$3] = ++tests }
+/^=== (RUN|CONT|NAME) / && ($3 in running) {
+  open[++depth] = running[$3]
+  next
+}
+/^ *--- (PASS|SKIP): / { delete running[$3] }
 /^ *--- FAIL: / {
-  open[++depth] = ++entries
+  test = ($3 in running) ? running[$3] : ++tests
+  delete running[$3]
+  open[++depth] = failed[++entries] = test
   header[entries] = cut($0)
-  indents[entries] = indent
+  indents[test] = indent
   next
 }
 # A panic, a timeout or a build error may leave no such header.
@@ -38,8 +47,9 @@ depth == 0 { next }
 }
 END {
   if (entries > 0) print "== failed tests"
-  for (test = 1; test <= entries; test++) {
-    print header[test]
+  for (entry = 1; entry <= entries; entry++) {
+    print header[entry]
+    test = failed[entry]
     for (i = 1; i <= messages[test]; i++) {
       if (i <= first || i > messages[test] - last) printf "%s", text[test, i]
       else if (i == first + 1) printf "%" (indents[test] + 4) "s(%d more messages)\n", "", messages[test] - first - last
