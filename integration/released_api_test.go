@@ -28,7 +28,7 @@ func publicAPI(t *testing.T, root string) map[string]*types.Package {
 		patterns = append(patterns, "./"+p)
 	}
 	loaded, err := packages.Load(&packages.Config{
-		Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedExportFile, Dir: root, Env: append(os.Environ(), "GOFLAGS=-mod=mod"),
+		Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedExportFile, Dir: root, Env: append(os.Environ(), "GOFLAGS=-mod=mod -trimpath"),
 	}, patterns...)
 	require.NoError(t, err)
 	api := make(map[string]*types.Package)
@@ -40,9 +40,9 @@ func publicAPI(t *testing.T, root string) map[string]*types.Package {
 	return api
 }
 
-// An application that was written for a release still compiles with this version.
+// An application that was written for a release still compiles with this version. The test runs alone, because the
+// compiler would starve the clusters of other tests.
 func TestReleasedAPIRemains(t *testing.T) {
-	t.Parallel()
 	root, err := harness.Root()
 	require.NoError(t, err)
 	current := publicAPI(t, root)

@@ -24,6 +24,9 @@ import (
 // leader.
 var oneShard = map[string]string{"shards": "1"}
 
+// oneStableShard adds long Raft timeouts, for tests in which a busy machine must not cause an election.
+var oneStableShard = map[string]string{"shards": "1", "raft-heartbeat-timeout": "3s", "raft-election-timeout": "3s", "raft-lease-timeout": "3s"}
+
 // transferShard moves the leadership of shard 0 to the next node, and returns the previous leader.
 func (c *cluster) transferShard(t *testing.T) (previous *harness.Node) {
 	t.Helper()
@@ -47,7 +50,7 @@ func (c *cluster) transferShard(t *testing.T) (previous *harness.Node) {
 // application, so no commit may fail with that error.
 func TestKafkaGoReadsThroughLeaderTransfers(t *testing.T) {
 	t.Parallel()
-	c := startClusterWith(t, oneShard)
+	c := startClusterWith(t, oneStableShard)
 	newTopic(t, c.addrs[0], "payments", 1)
 	producer := c.kgo(t)
 	write := func(records int) {
@@ -116,7 +119,7 @@ func TestKafkaGoReadsThroughLeaderTransfers(t *testing.T) {
 // of the client's user. A node that never coordinated the group responds with NOT_COORDINATOR, as in Kafka.
 func TestForwardedCommitIsAuthorizedAsClientUser(t *testing.T) {
 	t.Parallel()
-	c := &cluster{Cluster: harness.NewCluster(t, harness.Options{Enforce: true, Flags: oneShard})}
+	c := &cluster{Cluster: harness.NewCluster(t, harness.Options{Enforce: true, Flags: oneStableShard})}
 	c.addrs = c.ListenKafka()
 	c.Start()
 	c.WaitInSync(syncTimeout)

@@ -63,6 +63,10 @@ func TestListenersZonesAndProduceOptions(t *testing.T) {
 				require.NotEmpty(t, fetched.RecordBatches)
 				continue
 			}
+			require.Eventually(t, func() bool { // the leader redirects only to a follower that is in sync
+				fetched = request(t, leader, read).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+				return fetched.PreferredReadReplica >= 0
+			}, syncTimeout, 10*time.Millisecond)
 			require.Empty(t, fetched.RecordBatches)
 			require.Equal(t, metadata(leader, nil).Brokers[i].NodeID, fetched.PreferredReadReplica)
 			beyond := fetch(0, 100)("t").(*kmsg.FetchRequest)
