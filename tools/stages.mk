@@ -67,7 +67,7 @@ RACE_SCENARIOS := $(RACE_SCENARIOS)|TestCertificateRotationUnderLoad|TestRevocat
 nightly-race: $(BIN)/versitygw
 	@tools/kafkaclients.sh
 	@tools/kafkaclients.sh curl jq
-	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_RACE=1 $(TEST) -v -tags "$$tag" -p 1 -parallel 1 -count=1 -timeout 50m \
+	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_RACE=1 $(TEST) -race -v -tags "$$tag" -p 1 -parallel 1 -count=1 -timeout 50m \
 	-run '^($(RACE_SCENARIOS))$$' . ./kafka ./combined
 
 nightly-kafka: $(BIN)/versitygw
