@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 
@@ -176,6 +177,8 @@ func FuzzApply(f *testing.F) {
 	}, {
 		initCluster(1), setLevel(FeatureLevelMerges), createTopic(1, "t", 1, compactPolicy), commit("o", 0, segment(1, 0, 5)),
 		compacting(merge("m", []string{"o"}, mergedSegment(1, 0, 5, 50))), note(1, 5, 0, true, 9), expire(1, 5),
+	}, {
+		initCluster(1), setLevel(FeatureLevel + 1),
 	}} {
 		var all []byte
 		for _, c := range commands {
@@ -197,6 +200,10 @@ func FuzzApply(f *testing.F) {
 				require.NoError(t, s.View().Check(), "%v", &cmd)
 			}
 			raw = raw[1+n:]
+		}
+		if s.View().FeatureLevel() > FeatureLevel { // Only a newer version proposes such a level, or can restore it.
+			require.ErrorIs(t, New().Restore(bytes.NewReader(snapshotOf(t, s.View()))), ErrFeatureLevel)
+			return
 		}
 		require.Equal(t, dump(s.View()), dump(restoreView(t, snapshotOf(t, s.View()))))
 	})
