@@ -45,9 +45,11 @@ nightly-unit:
 	$(TEST) -tags nightly -timeout 30m ./cluster/balancer
 	$(MAKE) test-race RACE_NIGHTLY=
 
+# In Go 1.26, the timers of a synctest bubble share one context of the race detector, which can crash if two threads fire
+# timers at once. The detector finds races on one thread too.
 nightly-simulation:
 	$(MAKE) simulate BUDGET=20m
-	cd integration && $(TEST) -race -count=1 -timeout 35m ./simulation/...
+	cd integration && $(TEST) -race -cpu 1 -count=1 -timeout 35m ./simulation/...
 
 nightly-fuzz:
 	$(MAKE) fuzz FUZZTIME=20s
