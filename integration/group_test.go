@@ -281,7 +281,11 @@ func TestGroupUnderFailures(t *testing.T) {
 		isolateCoordinator(t, c, a)
 		waitForStableGroup(t, a, 10)
 
-		killed, paused, leaver := all[len(all)-1], all[len(all)-2], all[len(all)-3]
+		// The check of the owners allows for one interruption of each consumer.
+		healthy := slices.DeleteFunc(slices.Clone(all), func(m *harness.Consumer) bool {
+			return !m.Running() || !interrupted[m.Name].IsZero()
+		})
+		killed, paused, leaver := healthy[len(healthy)-1], healthy[len(healthy)-2], healthy[len(healthy)-3]
 		interrupted[killed.Name], interrupted[paused.Name] = time.Now(), time.Now()
 		killed.Kill()
 		require.NoError(t, paused.Pause())
