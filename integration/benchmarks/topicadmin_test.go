@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -35,7 +34,7 @@ func topicNames(count int) []string {
 	return names
 }
 
-func createInOneRequest(b *testing.B, cl *kgo.Client, names []string) {
+func createInOneRequest(b *testing.B, cl kmsg.Requestor, names []string) {
 	b.Helper()
 	r := &kmsg.CreateTopicsRequest{TimeoutMillis: 60_000}
 	for _, name := range names {
@@ -49,7 +48,7 @@ func createInOneRequest(b *testing.B, cl *kgo.Client, names []string) {
 	}
 }
 
-func deleteInOneRequest(b *testing.B, cl *kgo.Client, names []string) {
+func deleteInOneRequest(b *testing.B, cl kmsg.Requestor, names []string) {
 	b.Helper()
 	r := &kmsg.DeleteTopicsRequest{TimeoutMillis: 60_000}
 	for i := range names {
@@ -167,9 +166,14 @@ func compareTopicAdminWithKafka(b *testing.B) {
 		b.Log("skipped with -short, because the comparison requires Apache Kafka")
 		return
 	}
-	_, addrs := newComparedCluster(b, nil)
-	var create, remove [2][]float64 // milliseconds for StreamHouse and for Apache Kafka
-	clients := [2]*kgo.Client{kafkaClient(b, addrs), kafkaClient(b, kafka.Start(b))}
+	// A client may choose any node. A follower responds only after it has learned of the commit, so the metadata leader
+	// and a follower are measured separately.
+	c, addrs := newComparedCluster(b, nil)
+	apache := kafkaClient(b, kafka.Start(b))
+	leader := slices.Index(c.Nodes, c.MetadataLeader())
+	node := func(i int) kmsg.Requestor { return kafkaClient(b, addrs[i:i+1]).SeedBrokers()[0] }
+	clients := [3]kmsg.Requestor{node(leader), node((leader + 1) % len(addrs)), apache}
+	var create, remove [3][]float64 // milliseconds for each client
 	timed := func(work func()) float64 {
 		startedAt := time.Now()
 		work()
@@ -188,9 +192,11 @@ func compareTopicAdminWithKafka(b *testing.B) {
 			}
 		}
 	}
-	for i, ms := range [][2][]float64{create, remove} {
-		ours, theirs := median(ms[0]), median(ms[1])
-		label := "Apache Kafka: " + []string{"create", "delete"}[i] + " 500 topics in one request"
-		addResult(result{label: label, value: ours / theirs, target: atMost(1), medians: fmt.Sprintf("%s : %s ms", formatValue(ours), formatValue(theirs))})
+	for i, ms := range [][3][]float64{create, remove} {
+		for j, role := range []string{"the metadata leader", "a follower"} {
+			ours, theirs := median(ms[j]), median(ms[2])
+			label := "Apache Kafka: " + []string{"create", "delete"}[i] + " 500 topics in one request to " + role
+			addResult(result{label: label, value: ours / theirs, target: atMost(1), medians: fmt.Sprintf("%s : %s ms", formatValue(ours), formatValue(theirs))})
+		}
 	}
 }
