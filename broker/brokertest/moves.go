@@ -52,9 +52,10 @@ func (c *Cluster) Fence(t *testing.T, id uint64) (finish func()) {
 				moved.Batches, l.forgotten = slices.Clone(l.Batches), true
 			}
 		})
+		// A real destination holds the requests that arrive before it has applied the outcome, so none is rejected there.
+		to.Set(func() { to.Logs[id], to.Away[id] = &moved, false })
 		c.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_FinishMove{FinishMove: &metav1.FinishMove{
 			Move: move, FromTerm: 1, ToTerm: 1, TimeMs: time.Now().UnixMilli(),
 		}}})
-		to.Set(func() { to.Logs[id], to.Away[id] = &moved, false })
 	}
 }
