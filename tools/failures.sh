@@ -39,7 +39,7 @@ depth == 0 { next }
     if (kept == 0) messages[test]++
   }
   # The stack and the name that testify adds would take the place of its message.
-  if (kept >= lines || /^[ \t]*(Error Trace:|Test:|\/[^ ]*\.go:[0-9]+$|$)/) next
+  if (kept >= lines || /^[ \t]*(Error Trace:|Test:|[^ ]*\/[^ ]*\.go:[0-9]+$|$)/) next
   kept++
   gsub(/ *\t[ \t]*/, " ")
   if ($0 !~ /^    /) $0 = sprintf("%" (indents[test] + 7) "s", "") $0
