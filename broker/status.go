@@ -147,9 +147,16 @@ func (b *Broker) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus 
 	return s
 }
 
+// Outdated reports whether this node knows no metadata leader, so that its metadata may be stale. A node that was removed
+// from the cluster stays in this state until it is stopped.
+func (b *Broker) Outdated() bool {
+	_, ok := b.meta.Leader()
+	return !ok
+}
+
 // catchUp waits briefly for a metadata barrier, and reports whether it succeeded.
 func (b *Broker) catchUp(ctx context.Context) bool {
-	if _, ok := b.meta.Leader(); !ok {
+	if b.Outdated() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)

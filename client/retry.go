@@ -135,6 +135,10 @@ func call[T any](ctx context.Context, c *Client, policy retryPolicy, fn func(con
 		cancel()
 		if err == nil {
 			c.recordSuccess()
+			// A node that is cut off or decommissioned keeps responding, so a caller that polls would never see a change.
+			if res, ok := any(out).(interface{ GetOutdated() bool }); ok && res.GetOutdated() {
+				c.rotateFrom(node)
+			}
 			return out, nil
 		}
 		e, ok := errors.AsType[*Error](err)

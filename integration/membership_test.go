@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -94,6 +97,7 @@ func TestJoinDrainAndDecommission(t *testing.T) {
 		_, err := cl.DecommissionNode(ctx, &streamhousev1.DecommissionNodeRequest{NodeId: n.ID})
 		return err
 	})
+	requireClientsLeave(t, c, n)
 	waitNodeRemoved(t, c, n)
 	n.Start()
 	harness.Eventually(t, 30*time.Second, "the removed node cannot rejoin", func(context.Context) error {
@@ -113,6 +117,61 @@ func TestJoinDrainAndDecommission(t *testing.T) {
 		_, err = c.Nodes[0].DrainNode(callContext(t), &streamhousev1.DrainNodeRequest{NodeId: "n2"})
 		require.True(t, harness.IsCode(err, codes.FailedPrecondition, "CANNOT_PLACE_REPLICAS"), harness.Describe(err))
 	})
+}
+
+// requireClientsLeave checks that clients that start at a decommissioned node see later changes, although that node keeps
+// running with its last metadata.
+func requireClientsLeave(t *testing.T, c *harness.Cluster, removed *harness.Node) {
+	t.Helper()
+	waitStatus(t, c, "the node has lost the metadata group", func(st *streamhousev1.GetClusterStatusResponse) error {
+		own, err := removed.ClusterStatus(callContext(t))
+		if err == nil && (own.GetMetadataLeader() != "" || nodeStatus(st, removed.ID) != nil) {
+			err = errors.New("the node is still a member")
+		}
+		return err
+	})
+	newAdmin := func(addrs ...string) *client.Admin {
+		cl, err := client.New(client.Config{Addrs: addrs, TLSFiles: client.TLSFiles(c.UserFiles())})
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = cl.Close() })
+		return client.NewAdmin(cl)
+	}
+	member := newAdmin(c.Nodes[0].GRPCAddr)
+	changed, err := member.AlterTopic(t.Context(), "orders", client.TopicChange{Set: map[string]string{"retention.ms": "86400000"}})
+	require.NoError(t, err)
+	var moves []client.Move
+	harness.Eventually(t, syncTimeout, "a move starts", func(ctx context.Context) (err error) {
+		moves, err = member.MovePartitions(ctx, "orders", client.ToShard(changed.Partitions[0].Shard^1), 0)
+		return err
+	})
+
+	for name, isCurrent := range map[string]func(context.Context, *client.Admin) (bool, error){
+		"DescribeTopic": func(ctx context.Context, a *client.Admin) (bool, error) {
+			topic, err := a.DescribeTopic(ctx, "orders")
+			return maps.Equal(topic.Config, changed.Config), err
+		},
+		"ListTopics": func(ctx context.Context, a *client.Admin) (bool, error) {
+			topics, err := a.ListTopics(ctx)
+			return len(topics) == 1 && maps.Equal(topics[0].Config, changed.Config), err
+		},
+		"ListMoves": func(ctx context.Context, a *client.Admin) (bool, error) {
+			listed, err := a.ListMoves(ctx)
+			return slices.ContainsFunc(listed, func(mv client.Move) bool { return mv.ID == moves[0].ID }), err
+		},
+		"ClusterStatus": func(ctx context.Context, a *client.Admin) (bool, error) {
+			status, err := a.ClusterStatus(ctx)
+			return !status.Outdated, err
+		},
+	} {
+		admin := newAdmin(removed.GRPCAddr, c.Nodes[0].GRPCAddr)
+		harness.Eventually(t, 30*time.Second, name+" returns current metadata", func(ctx context.Context) error {
+			current, err := isCurrent(ctx, admin)
+			if err == nil && !current {
+				err = errors.New("the response is stale")
+			}
+			return err
+		})
+	}
 }
 
 // waitNodeRemoved waits until a decommissioned node has left the cluster, and stops its process.

@@ -27,6 +27,7 @@ func (s *service) GetTopic(ctx context.Context, req *streamhousev1.GetTopicReque
 	limits := s.broker.Limits(t.Topic)
 	res := &streamhousev1.GetTopicResponse{
 		Topic: topicToProto(t), MaxRecordBytes: int64(limits.RecordBytes), MaxRequestBytes: int64(limits.RequestBytes),
+		Outdated: s.broker.Outdated(),
 	}
 	if req.GetIncludeCompaction() {
 		for i, c := range s.broker.DescribeCompaction(ctx, t) {
@@ -49,7 +50,7 @@ func (s *service) ListTopics(ctx context.Context, _ *streamhousev1.ListTopicsReq
 	if err != nil {
 		return nil, err
 	}
-	res := &streamhousev1.ListTopicsResponse{Topics: make([]*streamhousev1.TopicSummary, len(topics))}
+	res := &streamhousev1.ListTopicsResponse{Topics: make([]*streamhousev1.TopicSummary, len(topics)), Outdated: s.broker.Outdated()}
 	for i, t := range topics {
 		res.Topics[i] = &streamhousev1.TopicSummary{
 			Name: t.Name, Uuid: t.UUID[:], Partitions: int32(len(t.PartitionIDs)), Config: t.Config, CreatedMs: t.CreatedMs,

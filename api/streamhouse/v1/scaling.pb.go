@@ -390,8 +390,10 @@ func (*ListMovesRequest) Descriptor() ([]byte, []int) {
 
 // ListMovesResponse lists moves, newest first.
 type ListMovesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Moves         []*Move                `protobuf:"bytes,1,rep,name=moves,proto3" json:"moves,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Moves []*Move                `protobuf:"bytes,1,rep,name=moves,proto3" json:"moves,omitempty"`
+	// True if the responding node knows no metadata leader, so this response may be stale. Prefer another node next time.
+	Outdated      bool `protobuf:"varint,2,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -431,6 +433,13 @@ func (x *ListMovesResponse) GetMoves() []*Move {
 		return x.Moves
 	}
 	return nil
+}
+
+func (x *ListMovesResponse) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
 }
 
 // CancelMoveRequest names a move.
@@ -1494,9 +1503,10 @@ const file_streamhouse_v1_scaling_proto_rawDesc = "" +
 	"\vdestination\"D\n" +
 	"\x16MovePartitionsResponse\x12*\n" +
 	"\x05moves\x18\x01 \x03(\v2\x14.streamhouse.v1.MoveR\x05moves\"\x12\n" +
-	"\x10ListMovesRequest\"?\n" +
+	"\x10ListMovesRequest\"[\n" +
 	"\x11ListMovesResponse\x12*\n" +
-	"\x05moves\x18\x01 \x03(\v2\x14.streamhouse.v1.MoveR\x05moves\"#\n" +
+	"\x05moves\x18\x01 \x03(\v2\x14.streamhouse.v1.MoveR\x05moves\x12\x1a\n" +
+	"\boutdated\x18\x02 \x01(\bR\boutdated\"#\n" +
 	"\x11CancelMoveRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\"\x14\n" +
 	"\x12CancelMoveResponse\"d\n" +

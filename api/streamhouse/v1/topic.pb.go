@@ -535,8 +535,10 @@ type GetTopicResponse struct {
 	MaxRecordBytes int64 `protobuf:"varint,3,opt,name=max_record_bytes,json=maxRecordBytes,proto3" json:"max_record_bytes,omitempty"`
 	// The maximum size of the record batches in one request, in bytes.
 	MaxRequestBytes int64 `protobuf:"varint,4,opt,name=max_request_bytes,json=maxRequestBytes,proto3" json:"max_request_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// True if the responding node knows no metadata leader, so this response may be stale. Prefer another node next time.
+	Outdated      bool `protobuf:"varint,5,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetTopicResponse) Reset() {
@@ -595,6 +597,13 @@ func (x *GetTopicResponse) GetMaxRequestBytes() int64 {
 		return x.MaxRequestBytes
 	}
 	return 0
+}
+
+func (x *GetTopicResponse) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
 }
 
 // NodeAddress is the address at which a node serves gRPC clients.
@@ -692,7 +701,9 @@ func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
 type ListTopicsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topics, sorted by name.
-	Topics        []*TopicSummary `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	Topics []*TopicSummary `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// True if the responding node knows no metadata leader, so this response may be stale. Prefer another node next time.
+	Outdated      bool `protobuf:"varint,2,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -732,6 +743,13 @@ func (x *ListTopicsResponse) GetTopics() []*TopicSummary {
 		return x.Topics
 	}
 	return nil
+}
+
+func (x *ListTopicsResponse) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
 }
 
 // TopicSummary describes a topic without the details of its partitions. The fields have the same meaning as in Topic.
@@ -1088,18 +1106,20 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\"T\n" +
 	"\x0fGetTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
-	"\x12include_compaction\x18\x02 \x01(\bR\x11includeCompaction\"\xc8\x01\n" +
+	"\x12include_compaction\x18\x02 \x01(\bR\x11includeCompaction\"\xe4\x01\n" +
 	"\x10GetTopicResponse\x12+\n" +
 	"\x05topic\x18\x01 \x01(\v2\x15.streamhouse.v1.TopicR\x05topic\x121\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x1b.streamhouse.v1.NodeAddressR\x05nodes\x12(\n" +
 	"\x10max_record_bytes\x18\x03 \x01(\x03R\x0emaxRecordBytes\x12*\n" +
-	"\x11max_request_bytes\x18\x04 \x01(\x03R\x0fmaxRequestBytes\"C\n" +
+	"\x11max_request_bytes\x18\x04 \x01(\x03R\x0fmaxRequestBytes\x12\x1a\n" +
+	"\boutdated\x18\x05 \x01(\bR\boutdated\"C\n" +
 	"\vNodeAddress\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1b\n" +
 	"\tgrpc_addr\x18\x02 \x01(\tR\bgrpcAddr\"\x13\n" +
-	"\x11ListTopicsRequest\"J\n" +
+	"\x11ListTopicsRequest\"f\n" +
 	"\x12ListTopicsResponse\x124\n" +
-	"\x06topics\x18\x01 \x03(\v2\x1c.streamhouse.v1.TopicSummaryR\x06topics\"\xf2\x01\n" +
+	"\x06topics\x18\x01 \x03(\v2\x1c.streamhouse.v1.TopicSummaryR\x06topics\x12\x1a\n" +
+	"\boutdated\x18\x02 \x01(\bR\boutdated\"\xf2\x01\n" +
 	"\fTopicSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12\x1e\n" +
