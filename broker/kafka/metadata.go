@@ -99,6 +99,9 @@ func metadataCode(name *string, err error) int16 {
 
 // brokers returns the live nodes. It always includes this node, even during shutdown. It also includes the leaders of
 // the given topics, because clients fail on a leader that is not in the list.
+//
+// Without a metadata leader, it returns all nodes. This node may be the one that is cut off, and a client that forgot
+// the others could not find the cluster again.
 func (c *requestContext) brokers(nodes map[string]endpoint, topics []kmsg.MetadataResponseTopic) []kmsg.MetadataResponseBroker {
 	isLeader := make(map[int32]bool)
 	for i := range topics {
@@ -109,7 +112,7 @@ func (c *requestContext) brokers(nodes map[string]endpoint, topics []kmsg.Metada
 	var all []kmsg.MetadataResponseBroker
 	for _, id := range sortedKeys(nodes) {
 		e := nodes[id]
-		if isLeader[e.number] || id == c.cfg.NodeID || c.broker.Alive(id) {
+		if isLeader[e.number] || id == c.cfg.NodeID || c.broker.Alive(id) || c.broker.Outdated() {
 			b := kmsg.NewMetadataResponseBroker()
 			b.NodeID, b.Host, b.Port, b.Rack = e.number, e.host, e.port, e.rack
 			all = append(all, b)

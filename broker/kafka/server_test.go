@@ -141,6 +141,9 @@ func TestMetadataOmitsDeadNodes(t *testing.T) {
 	require.Len(t, c.brokers(nodes, nil), 2)
 	topic := kmsg.MetadataResponseTopic{Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: 3}}}
 	require.Len(t, c.brokers(nodes, []kmsg.MetadataResponseTopic{topic}), 3)
+
+	f.Meta.LeaderID = ""
+	require.Len(t, c.brokers(nodes, nil), 3, "a node that may be cut off cannot tell which nodes are dead")
 }
 
 // Clients that announce large requests and then stall cannot exceed the memory limit, and eventually time out.
