@@ -139,9 +139,11 @@ func requireClientsLeave(t *testing.T, c *harness.Cluster, removed *harness.Node
 	member := newAdmin(c.Nodes[0].GRPCAddr)
 	changed, err := member.AlterTopic(t.Context(), "orders", client.TopicChange{Set: map[string]string{"retention.ms": "86400000"}})
 	require.NoError(t, err)
-	var moves []client.Move
-	harness.Eventually(t, syncTimeout, "a move starts", func(ctx context.Context) (err error) {
-		moves, err = member.MovePartitions(ctx, "orders", client.ToShard(changed.Partitions[0].Shard^1), 0)
+	harness.Eventually(t, syncTimeout, "a partition moves", func(ctx context.Context) error {
+		moves, err := member.MovePartitions(ctx, "orders", client.ToShard(changed.Partitions[0].Shard^1), 0)
+		if err == nil {
+			_, err = member.AwaitMoves(ctx, moves)
+		}
 		return err
 	})
 
@@ -156,7 +158,7 @@ func requireClientsLeave(t *testing.T, c *harness.Cluster, removed *harness.Node
 		},
 		"ListMoves": func(ctx context.Context, a *client.Admin) (bool, error) {
 			listed, err := a.ListMoves(ctx)
-			return slices.ContainsFunc(listed, func(mv client.Move) bool { return mv.ID == moves[0].ID }), err
+			return slices.ContainsFunc(listed, func(mv client.Move) bool { return mv.Cause == "operator" }), err
 		},
 		"ClusterStatus": func(ctx context.Context, a *client.Admin) (bool, error) {
 			status, err := a.ClusterStatus(ctx)

@@ -106,7 +106,10 @@ func (a *app) nodeChangeCommand(c *connection, change func(*client.Admin, contex
 func waitStatus(ctx context.Context, admin *client.Admin, name, id string, finished func(client.Cluster, string) bool) error {
 	for {
 		c, err := admin.ClusterStatus(ctx)
-		if err == nil && finished(c, id) {
+		// A stale status may be older than the node, and then lacks it too. Only the node itself is believed without a
+		// metadata leader, because it loses the leader when it is removed.
+		reliable := !c.Outdated || c.AskedNode == id && len(c.Nodes) > 0
+		if err == nil && reliable && finished(c, id) {
 			return nil
 		}
 		if err == nil && isCanceled(c, name, id) {
@@ -116,12 +119,18 @@ func waitStatus(ctx context.Context, admin *client.Admin, name, id string, finis
 			return err
 		}
 		if pause.For(ctx, statusPollInterval) != nil {
-			if err == nil {
+			if err == nil && c.Outdated {
+				err = outdatedError(c)
+			} else if err == nil {
 				err = fmt.Errorf("the node still has %s", output.Count(replicaCount(c, id), "replica"))
 			}
 			return fmt.Errorf("timed out waiting for the %s of %s, which continues in the background: %w", name, id, err)
 		}
 	}
+}
+
+func outdatedError(c client.Cluster) error {
+	return fmt.Errorf("%s cannot reach the metadata group, so its status may be stale", c.AskedNode)
 }
 
 // isCanceled reports whether a node has left the state into which the named command put it.

@@ -114,12 +114,19 @@ func (a *app) setShardCount(ctx context.Context, admin *client.Admin, format out
 	return a.printResult(format, shardCountJSON{Target: count, Done: true}, "the cluster has %s", output.Count(count, "shard"))
 }
 
+// wasRemovedByShrink reports whether the responding node has seen the cluster shrink to another node.
+func wasRemovedByShrink(c client.Cluster) bool {
+	return len(c.Nodes) == 1 && c.Nodes[0].ID != c.AskedNode
+}
+
 // awaitCluster polls the cluster status until remaining, which describes what is left of a change, returns "". It fails
 // if requested reports that the cluster's settings no longer call for the change.
 func awaitCluster(ctx context.Context, admin *client.Admin, change string, requested func(client.Balance) bool, remaining func(client.Cluster) string) error {
 	var last error
 	for superseded := false; ; {
 		switch c, err := admin.ClusterStatus(ctx); {
+		case err == nil && c.Outdated && !wasRemovedByShrink(c):
+			last = outdatedError(c)
 		case err == nil && remaining(c) == "":
 			return nil
 		case err == nil && superseded && !c.Outdated:

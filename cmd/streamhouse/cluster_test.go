@@ -1,10 +1,17 @@
 package main
 
 import (
+	"context"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client"
 )
 
 func TestWaitingDrainNoticesAnUndrain(t *testing.T) {
@@ -18,4 +25,51 @@ func TestWaitingDrainNoticesAnUndrain(t *testing.T) {
 	r := <-done
 	require.Equal(t, exitFailed, r.code)
 	require.Contains(t, r.stderr, "the drain of n1 was canceled by another request")
+}
+
+// reconnectingNode is the node n2. It lists only the given member, and its first status is outdated.
+type reconnectingNode struct {
+	streamhousev1.UnimplementedClusterServiceServer
+
+	member   string
+	requests atomic.Int32
+}
+
+func (n *reconnectingNode) GetClusterStatus(context.Context, *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
+	return &streamhousev1.GetClusterStatusResponse{
+		NodeId: "n2", Outdated: n.requests.Add(1) == 1, Nodes: []*streamhousev1.NodeStatus{{NodeId: n.member}},
+	}, nil
+}
+
+func TestWaitAcceptsOutdatedStatusOnlyFromRemovedNode(t *testing.T) {
+	t.Parallel()
+	removal := func(id string) func(*client.Admin) error {
+		return func(a *client.Admin) error { return waitStatus(t.Context(), a, "decommission", id, isRemoved) }
+	}
+	shrink := func(a *client.Admin) error {
+		return awaitCluster(t.Context(), a, "the shrink", nil, func(client.Cluster) string { return "" })
+	}
+	for name, tc := range map[string]struct {
+		member   string
+		wait     func(*client.Admin) error
+		requests int32
+	}{
+		"removal of another node": {"n2", removal("n4"), 2},
+		"its own removal":         {"n1", removal("n2"), 1},
+		"shrink to itself":        {"n2", shrink, 2},
+		"shrink to another node":  {"n1", shrink, 1},
+	} {
+		l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		server, node := grpc.NewServer(), &reconnectingNode{member: tc.member}
+		streamhousev1.RegisterClusterServiceServer(server, node)
+		go func() { _ = server.Serve(l) }()
+		t.Cleanup(server.Stop)
+		c, err := client.New(client.Config{Addrs: []string{l.Addr().String()}})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, c.Close()) })
+
+		require.NoError(t, tc.wait(client.NewAdmin(c)), name)
+		require.Equal(t, tc.requests, node.requests.Load(), name)
+	}
 }
