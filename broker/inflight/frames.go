@@ -1,6 +1,9 @@
 package inflight
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"sync"
+)
 
 // HTTP/2 framing (RFC 9113). A client sends a preface and then a sequence of frames. Each frame header holds the
 // payload length (3 bytes), the type, the flags and the stream id (4 bytes).
@@ -28,7 +31,8 @@ func (h *frameHeader) flags() byte    { return h[4] }
 func (h *frameHeader) stream() uint32 { return binary.BigEndian.Uint32(h[5:]) &^ (1 << 31) }
 
 // frameParser parses a client's byte stream just far enough to learn each message's length when its first bytes arrive.
-// Input that is not valid HTTP/2 is harmless, because gRPC closes the connection.
+// Input that is not valid HTTP/2 is harmless, because gRPC closes the connection. Only forget may be called
+// concurrently with other methods.
 type frameParser struct {
 	// onMessage is called for each message that extends beyond its first frame.
 	onMessage func(stream uint32, bytes int64) *Transfer
@@ -45,7 +49,10 @@ type frameParser struct {
 	padding int
 	message message
 
-	incomplete map[uint32]message // incomplete messages from earlier frames, by stream
+	mu sync.Mutex
+	// open has the streams on which the client may still send, each with the incomplete message from its earlier frames.
+	// Frames that are in flight when the server resets a stream must not start a message, because nothing would end it.
+	open map[uint32]message
 }
 
 // message tracks how much of a gRPC message has been received.
@@ -57,7 +64,7 @@ type message struct {
 }
 
 func newFrameParser(onMessage func(uint32, int64) *Transfer) *frameParser {
-	return &frameParser{onMessage: onMessage, skip: prefaceBytes, incomplete: make(map[uint32]message)}
+	return &frameParser{onMessage: onMessage, skip: prefaceBytes, open: make(map[uint32]message)}
 }
 
 // read parses the next bytes of the connection.
@@ -92,23 +99,30 @@ func (f *frameParser) read(b []byte) {
 
 // startFrame handles a complete frame header.
 func (f *frameParser) startFrame() {
-	length := f.header.length()
-	if f.header.kind() != frameData {
-		f.skip = length
-		switch f.header.kind() {
-		case frameHeaders:
-			f.rpcs++
-		case frameRSTStream:
-			f.forget(f.header.stream())
+	length, stream := f.header.length(), f.header.stream()
+	isOpenData := false
+	switch f.header.kind() {
+	case frameHeaders:
+		f.rpcs++
+		if f.header.flags()&flagEndStream == 0 {
+			f.mu.Lock()
+			f.open[stream] = message{}
+			f.mu.Unlock()
 		}
+	case frameRSTStream:
+		f.forget(stream)
+	case frameData:
+		f.mu.Lock()
+		f.message, isOpenData = f.open[stream]
+		f.mu.Unlock()
+	}
+	if !isOpenData {
+		f.skip = length
 		return
 	}
 	f.data, f.padding, f.padded = length, 0, f.header.flags()&flagPadded != 0 && length > 0
 	if f.padded {
 		f.data--
-	}
-	if len(f.incomplete) > 0 {
-		f.message = f.incomplete[f.header.stream()]
 	}
 	f.endData()
 }
@@ -148,22 +162,31 @@ func (f *frameParser) endData() {
 	}
 	f.skip = f.padding
 	stream := f.header.stream()
-	if f.message.prefixBytes > 0 {
-		f.incomplete[stream] = f.message
-		f.message = message{}
-	} else if len(f.incomplete) > 0 {
-		delete(f.incomplete, stream)
+	f.mu.Lock()
+	_, isOpen := f.open[stream] // The server may have reset the stream during this frame.
+	if isOpen = isOpen && f.header.flags()&flagEndStream == 0; isOpen {
+		f.open[stream] = f.message
+	} else {
+		delete(f.open, stream)
 	}
-	if f.header.flags()&flagEndStream != 0 {
-		f.forget(stream)
+	f.mu.Unlock()
+	if !isOpen {
+		f.message.abandon()
 	}
 }
 
-// forget drops a stream's incomplete message, because the rest will not arrive.
+// forget closes a stream that the client or the server has reset.
 func (f *frameParser) forget(stream uint32) {
-	m, ok := f.incomplete[stream]
-	if ok && m.transfer != nil {
+	f.mu.Lock()
+	m := f.open[stream]
+	delete(f.open, stream)
+	f.mu.Unlock()
+	m.abandon()
+}
+
+// abandon stops counting a message whose rest will not arrive.
+func (m *message) abandon() {
+	if m.transfer != nil {
 		m.transfer.End()
 	}
-	delete(f.incomplete, stream)
 }

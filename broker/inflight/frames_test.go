@@ -56,7 +56,8 @@ func TestFramesReportMultiFrameMessages(t *testing.T) {
 		frame(frameData, flagPadded, 3, "\x00") +
 		frame(frameData, 0, 3, messageOf(60, 2)) +
 		frame(frameData, flagEndStream, 3, "") +
-		frame(frameData, flagEndStream, 5, messageOf(3, 3))
+		frame(frameHeaders, flagEndStream, 7, "headers") +
+		frame(frameHeaders, 4, 9, "headers") + frame(frameData, flagEndStream, 9, messageOf(3, 3))
 	chunked(t, sent, func(t *testing.T, pieces [][]byte) {
 		t.Helper()
 		l := NewLimiter(1000)
@@ -70,7 +71,7 @@ func TestFramesReportMultiFrameMessages(t *testing.T) {
 			f.read(p)
 		}
 		require.Equal(t, []string{"1: 30", "3: 40", "1: 50", "3: 60"}, reported)
-		require.Empty(t, f.incomplete)
+		require.Empty(t, f.open)
 		require.EqualValues(t, 70, l.Bytes(), "two messages arrived and await admission; the other two were abandoned")
 		require.True(t, l.Admit(t.Context(), 30))
 		require.True(t, l.Admit(t.Context(), 40))
@@ -79,6 +80,22 @@ func TestFramesReportMultiFrameMessages(t *testing.T) {
 		l.Release(40)
 		require.Zero(t, l.Bytes())
 	})
+}
+
+// The client keeps sending until the server's reset reaches it, so the reset can fall at any byte of a request.
+func TestResetByServerLeavesNothingCounted(t *testing.T) {
+	data := []byte(frame(frameData, 0, 1, messageOf(500, 5)) + frame(frameData, 0, 1, messageOf(300, 5)))
+	for at := range len(data) + 1 {
+		l := NewLimiter(1000)
+		f := newFrameParser(func(_ uint32, bytes int64) *Transfer { return l.Begin(int(bytes), nil) })
+		f.read(append(make([]byte, prefaceBytes), frame(frameHeaders, 4, 1, "headers")...))
+		f.read(data[:at])
+		require.Equal(t, at >= frameHeaderBytes+messagePrefixBytes, l.Bytes() == 500)
+		f.forget(1)
+		f.read(data[at:])
+		require.Zero(t, l.Bytes(), "reset at byte %d", at)
+		require.Empty(t, f.open)
+	}
 }
 
 // A held stream gets no window updates, all other frames pass unchanged, and a released update never splits a frame.

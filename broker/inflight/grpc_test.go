@@ -82,6 +82,7 @@ func TestServerResetsRejectedStream(t *testing.T) {
 		client, recorded := dialRecording(t, s.inner)
 		err := client.Invoke(t.Context(), rejectedMethod, &wrapperspb.BytesValue{Value: make([]byte, mib)}, &wrapperspb.BytesValue{})
 		require.Equal(t, codes.PermissionDenied, status.Code(err))
+		synctest.Wait() // The client can get the status before the server has finished with the stream.
 		require.Positive(t, recorded.count(frameRSTStream))
 		require.Zero(t, s.Requests.Bytes())
 	})

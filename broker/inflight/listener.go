@@ -33,7 +33,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	c := &conn{Conn: inner, listener: l, closed: make(chan struct{})}
-	c.frames, c.updates = newFrameParser(c.onMessage), newWindowUpdateFilter(inner, c.onReset)
+	c.frames = newFrameParser(c.onMessage)
+	c.updates = newWindowUpdateFilter(inner, c.frames.forget)
 	return c, nil
 }
 
@@ -42,7 +43,7 @@ type conn struct {
 	net.Conn
 
 	listener   *Listener
-	frames     *frameParser // used only by Read, which gRPC calls from one goroutine
+	frames     *frameParser // fed by Read, which gRPC calls from one goroutine
 	updates    *windowUpdateFilter
 	rejections rejectionThrottle
 
@@ -93,7 +94,7 @@ func (c *conn) onMessage(stream uint32, bytes int64) *Transfer {
 		return nil
 	}
 	l := c.listener.Requests
-	t := l.register(&Transfer{conn: c, onStall: c.evictStalled, stream: stream, bytes: bytes})
+	t := l.register(&Transfer{conn: c, onStall: c.evictStalled, bytes: bytes})
 	if l.acquireOrCheckStalled(bytes) {
 		return t.markCounted()
 	}
@@ -117,10 +118,6 @@ func (c *conn) onMessage(stream uint32, bytes int64) *Transfer {
 	})
 	return t
 }
-
-// onReset is called for each stream that the server resets. It stops counting the stream's incomplete message, because
-// the client may never send the rest.
-func (c *conn) onReset(stream uint32) { c.listener.Requests.endStream(c, stream) }
 
 func (c *conn) evictStalled() {
 	c.evict("a request or response stalled while other clients were waiting for memory", "patience", stallTimeout)

@@ -16,7 +16,6 @@ type Transfer struct {
 	limiter *Limiter
 	conn    *conn  // nil if the server has no Listener
 	onStall func() // closes the connection if the transfer stalls; may be nil
-	stream  uint32
 	bytes   int64
 	ended   chan struct{}
 
@@ -163,19 +162,10 @@ func (t *Transfer) Put(buf *[]byte) {
 
 // endConn ends the transfers of a closed connection.
 func (l *Limiter) endConn(c *conn) {
-	l.end(func(t *Transfer) bool { return t.conn == c })
-}
-
-// endStream ends the request that was being received on a stream.
-func (l *Limiter) endStream(c *conn, stream uint32) {
-	l.end(func(t *Transfer) bool { return t.conn == c && t.stream == stream && !t.arrived })
-}
-
-func (l *Limiter) end(match func(*Transfer) bool) {
 	var bytes int64
 	l.mu.Lock()
 	for t := range l.transfers {
-		if match(t) {
+		if t.conn == c {
 			bytes += l.forgetLocked(t)
 		}
 	}
