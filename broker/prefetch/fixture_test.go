@@ -43,15 +43,18 @@ type store struct {
 	bytes   int64
 	// fault, if set, returns an additional delay or an error for the GET with the given number.
 	fault func(get int) (time.Duration, error)
+	// failOnce has errors for the next GET of an object. The numbers of concurrent GETs depend on the scheduler.
+	failOnce map[string]error
 }
 
 func (s *store) Stream(ctx context.Context, name string, offset, length int64, dst io.ReaderFrom) error {
 	s.mu.Lock()
 	s.gets++
 	o, get, fault := s.objects[name], s.gets, s.fault
+	err := s.failOnce[name]
+	delete(s.failOnce, name)
 	s.mu.Unlock()
 	var delay time.Duration
-	var err error
 	if fault != nil {
 		delay, err = fault(get)
 	}

@@ -249,11 +249,9 @@ func TestFailedPrefetchesDoNotFailReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, defaultCapacity)
 		ps := f.addShard(1, 16, mib)
-		f.store.fault = func(get int) (time.Duration, error) {
-			if get >= 5 && get <= 10 { // the second read has opened the window
-				return 0, object.ErrUnavailable
-			}
-			return 0, nil
+		f.store.failOnce = make(map[string]error)
+		for i := 2; i < 8; i++ { // The second read opens the window, and prefetches these segments.
+			f.store.failOnce[ps[0].Segments[i].Object] = object.ErrUnavailable
 		}
 		_, offset := f.readAt(request(ps[0], 0, mib))
 		for offset < ps[0].UploadedEnd {
