@@ -41,7 +41,9 @@ func listen(t *testing.T, s *grpc.Server, wrap func(net.Listener) net.Listener) 
 	t.Cleanup(func() {
 		_ = conn.Close()
 		s.Stop()
-		require.NoError(t, <-done)
+		if err := <-done; err != nil { // A test that never uses the server can finish before it has started.
+			require.ErrorIs(t, err, grpc.ErrServerStopped)
+		}
 	})
 	return conn
 }
