@@ -19,14 +19,18 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// newThreeNodes starts a shard with three replicas.
+// newThreeNodes starts a shard with three replicas. Its leader keeps the lease even if the machine stalls for several
+// seconds. A test that needs an election must configure shorter timeouts.
 func newThreeNodes(t *testing.T, change func(*Config)) []*node {
 	t.Helper()
 	m, bucket := newMetadata(t, 1, 1), object.NewMemory()
 	var nodes []*node
 	peers := make(map[string]string)
 	for _, id := range []string{"n1", "n2", "n3"} {
-		n := newIdleNode(t, id, m, bucket, change)
+		n := newIdleNode(t, id, m, bucket, func(c *Config) {
+			c.Replica.Timeouts = replicaTimeouts(20 * time.Second)
+			change(c)
+		})
 		peers[id] = n.tr.Addr().String()
 		nodes = append(nodes, n)
 	}
@@ -35,6 +39,7 @@ func newThreeNodes(t *testing.T, change func(*Config)) []*node {
 		n.start()
 	}
 	require.NoError(t, nodes[0].shard.Replica().Bootstrap())
+	nodes[0].campaign()
 	nodes[0].waitLeader()
 	for _, n := range nodes[1:] {
 		for _, step := range []nodev1.MembershipChange{
@@ -48,6 +53,15 @@ func newThreeNodes(t *testing.T, change func(*Config)) []*node {
 		}
 	}
 	return nodes
+}
+
+// campaign makes a replica that has never heard from a leader start an election immediately. Raft checks for a missing
+// leader whenever its heartbeat timeout is reduced.
+func (n *node) campaign() {
+	r := n.shard.Replica().Raft()
+	cfg := r.ReloadableConfig()
+	cfg.HeartbeatTimeout -= time.Nanosecond
+	require.NoError(n.t, r.ReloadConfig(cfg))
 }
 
 // leaderOf waits for a leader that is ready to serve, and returns it.
@@ -168,8 +182,7 @@ func (s *workload) requireStored(n int) {
 // an idempotent producer are stored in order and exactly once. See nil-at-election in docs/internals/traps.md.
 func TestOperationsDuringLeaderChanges(t *testing.T) {
 	t.Parallel()
-	// The test changes leaders by transfer, which needs no timeout. Long timeouts let a CPU-starved leader keep its
-	// lease.
+	// The test changes leaders by transfer, but an election follows if a transfer fails.
 	nodes := newThreeNodes(t, func(c *Config) { c.Replica.Timeouts = replicaTimeouts(time.Second) })
 	s := &workload{t: t, nodes: nodes}
 	ctx, stop := context.WithCancel(t.Context())

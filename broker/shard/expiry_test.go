@@ -83,10 +83,7 @@ func TestQuietShardExpiresRecords(t *testing.T) {
 // leader has taken another snapshot.
 func TestExpiryKeepsFollowersLastEntry(t *testing.T) {
 	t.Parallel()
-	nodes := newThreeNodes(t, func(c *Config) {
-		retainFor(0)(c) // with this age, a call of expire removes all records
-		c.Replica.Timeouts = replicaTimeouts(time.Second)
-	})
+	nodes := newThreeNodes(t, retainFor(0)) // with this age, a call of expire removes all records
 	leader := leaderOf(nodes)
 	follower := nodes[(slices.Index(nodes, leader)+1)%len(nodes)]
 	leader.write(1, 1, secret, true)
