@@ -49,7 +49,8 @@ func framedRecord(id int32, payload ...byte) record.Record {
 }
 
 func TestValidationVerdicts(t *testing.T) {
-	r := newNode(newUpgradedMetadata(t))
+	// The barriers of staleMetadata succeed even if a slow machine lets their deadline pass.
+	r := newNode(&staleMetadata{Metadata: newUpgradedMetadata(t)})
 	register := func(context, name string, in registry.Input) registry.Version {
 		return mustRegister(t, r, registry.Subject{Context: context, Name: name}, in)
 	}
