@@ -66,9 +66,9 @@ type ServerConfig struct {
 	Digests  Digests
 	// Report returns this node's report; see host.Reporter. It may be nil.
 	Report func(ctx context.Context) *NodeReport
-	// Lag describes the consumer groups that this node coordinates. If it is nil, those requests are not implemented.
+	// Lag describes the consumer groups that this node coordinates. If it is nil, requests for them fail.
 	Lag LagMonitor
-	// Balancer describes the load. If it is nil, those requests are not implemented.
+	// Balancer describes the load. If it is nil, requests for the load and the balance plan fail.
 	Balancer Balancer
 	// Events holds this node's recent events. It may be nil.
 	Events *events.Log
