@@ -21,6 +21,11 @@ func newUpdatedShell(t *testing.T, keys ...string) *shell {
 	s.ok("a:a\nb:b\nc:c\n", "produce", "t", "--key-separator", ":")
 	var due atomic.Bool
 	var mu sync.Mutex
+	t.Cleanup(func() { // A read can outlive its command, and its write must finish before the node stops.
+		mu.Lock()
+		defer mu.Unlock()
+		keys = nil
+	})
 	s.node.Before = func(method string) error {
 		switch method {
 		case "ListEnds":

@@ -95,8 +95,9 @@ func (s *shell) write(topic string, r client.Record) {
 	p, err := client.NewProducer(c, client.ProducerConfig{})
 	require.NoError(s.t, err)
 	r.Topic, r.Timestamp = topic, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	require.NoError(s.t, p.ProduceSync(s.t.Context(), &r))
-	require.NoError(s.t, p.Close(s.t.Context()))
+	ctx := context.WithoutCancel(s.t.Context()) // A hook of the node may still be writing when the test returns.
+	require.NoError(s.t, p.ProduceSync(ctx, &r))
+	require.NoError(s.t, p.Close(ctx))
 	require.NoError(s.t, c.Close())
 }
 
