@@ -4,14 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/streamhouse/streamhouse/client"
-	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
-	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
@@ -66,8 +63,6 @@ func replicaCount(c client.Cluster, id string) int {
 	return n
 }
 
-const statusPollInterval = 500 * time.Millisecond
-
 // changeJSON is the output of -o json for a change to a node. Its field names are stable.
 type changeJSON struct {
 	Node string `json:"node"`
@@ -104,38 +99,27 @@ func (a *app) nodeChangeCommand(c *connection, change func(*client.Admin, contex
 
 // waitStatus polls the cluster status until the change to a node is complete.
 func waitStatus(ctx context.Context, admin *client.Admin, name, id string, finished func(client.Cluster, string) bool) error {
-	for {
-		c, err := admin.ClusterStatus(ctx)
-		// A stale status may be older than the node, and then lacks it too. Only the node itself is believed without a
-		// metadata leader, because it loses the leader when it is removed.
-		reliable := !c.Outdated || c.AskedNode == id && len(c.Nodes) > 0
-		if err == nil && reliable && finished(c, id) {
-			return nil
+	change := fmt.Sprintf("the %s of %s", name, id)
+	return pollChange(ctx, admin, change, func(c client.Cluster) (string, error) {
+		// A stale status may predate the node's join, so the node's absence proves nothing. The exception is a node
+		// that reports its own removal, which also costs it the metadata leader.
+		reliable := !c.Outdated || c.AskedNode == id && len(c.Nodes) > 0 && isRemoved(c, id)
+		switch {
+		case reliable && finished(c, id):
+			return "", nil
+		case c.Outdated:
+			return describeOutdated(c), nil
+		case isCanceled(c, name, id):
+			return "", fmt.Errorf("%s was canceled by another request, and the node stays in the cluster", change)
+		default:
+			return "the node still has " + output.Count(replicaCount(c, id), "replica"), nil
 		}
-		if err == nil && isCanceled(c, name, id) {
-			return fmt.Errorf("the %s of %s was canceled by another request, and the node stays in the cluster", name, id)
-		}
-		if err != nil && !clienterr.IsUnavailable(err) {
-			return err
-		}
-		if pause.For(ctx, statusPollInterval) != nil {
-			if err == nil && c.Outdated {
-				err = outdatedError(c)
-			} else if err == nil {
-				err = fmt.Errorf("the node still has %s", output.Count(replicaCount(c, id), "replica"))
-			}
-			return fmt.Errorf("timed out waiting for the %s of %s, which continues in the background: %w", name, id, err)
-		}
-	}
-}
-
-func outdatedError(c client.Cluster) error {
-	return fmt.Errorf("%s cannot reach the metadata group, so its status may be stale", c.AskedNode)
+	})
 }
 
 // isCanceled reports whether a node has left the state into which the named command put it.
 func isCanceled(c client.Cluster, name, id string) bool {
-	return !c.Outdated && slices.ContainsFunc(c.Nodes, func(n client.Node) bool {
+	return slices.ContainsFunc(c.Nodes, func(n client.Node) bool {
 		return n.ID == id && (n.State == client.NodeActive || n.State == client.NodeDraining && name == "decommission")
 	})
 }

@@ -103,7 +103,9 @@ func currentStatus(ctx context.Context, admin *client.Admin) (client.Cluster, er
 		if err != nil || c.Founding == nil && !c.Outdated && len(c.JoiningNodes) == 0 {
 			return c, err
 		}
-		if pause.For(ctx, statusPollInterval) != nil {
+		if err := pause.For(ctx, statusPollInterval); errors.Is(err, context.Canceled) {
+			return c, err
+		} else if err != nil {
 			return c, fmt.Errorf("timed out waiting for a current status: %s cannot reach the metadata group, or nodes are still joining", c.AskedNode)
 		}
 	}

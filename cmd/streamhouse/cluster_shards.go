@@ -15,7 +15,6 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
-	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 // These types are the output of -o json. Their field names are stable.
@@ -102,53 +101,44 @@ func (a *app) setShardCount(ctx context.Context, admin *client.Admin, format out
 		return a.printResult(format, shardCountJSON{Target: count}, "the cluster is changing to %s; follow its progress with streamhouse cluster shards", output.Count(count, "shard"))
 	}
 	requested := func(b client.Balance) bool { return b.ShardTarget == int(count) }
-	err := awaitCluster(ctx, admin, "the change of the shards", requested, func(c client.Cluster) string {
-		if len(c.Shards) == int(count) && len(shardsIn(c.Shards, client.ShardActive)) == int(count) {
-			return ""
-		}
-		return strings.Join(append([]string{"the cluster has " + output.Count(len(c.Shards), "shard")}, shardTransitions(c.Shards)...), ", ")
-	})
-	if err != nil {
+	if err := awaitCluster(ctx, admin, "the change of the shards", requested, remainingShardChange(int(count))); err != nil {
 		return err
 	}
 	return a.printResult(format, shardCountJSON{Target: count, Done: true}, "the cluster has %s", output.Count(count, "shard"))
 }
 
-// wasRemovedByShrink reports whether the responding node has seen the cluster shrink to another node.
-func wasRemovedByShrink(c client.Cluster) bool {
-	return len(c.Nodes) == 1 && c.Nodes[0].ID != c.AskedNode
+// remainingShardChange returns the function for awaitCluster that waits for the given number of active shards.
+func remainingShardChange(count int) func(client.Cluster) string {
+	return func(c client.Cluster) string {
+		if c.Outdated {
+			return describeOutdated(c)
+		}
+		if len(c.Shards) == count && len(shardsIn(c.Shards, client.ShardActive)) == count {
+			return ""
+		}
+		return strings.Join(append([]string{"the cluster has " + output.Count(len(c.Shards), "shard")}, shardTransitions(c.Shards)...), ", ")
+	}
 }
 
 // awaitCluster polls the cluster status until remaining, which describes what is left of a change, returns "". It fails
 // if requested reports that the cluster's settings no longer call for the change.
 func awaitCluster(ctx context.Context, admin *client.Admin, change string, requested func(client.Balance) bool, remaining func(client.Cluster) string) error {
-	var last error
-	for superseded := false; ; {
-		switch c, err := admin.ClusterStatus(ctx); {
-		case err == nil && c.Outdated && !wasRemovedByShrink(c):
-			last = outdatedError(c)
-		case err == nil && remaining(c) == "":
-			return nil
-		case err == nil && superseded && !c.Outdated:
-			return fmt.Errorf("%s was canceled by another request: %s", change, remaining(c))
-		case err == nil:
-			last = errors.New(remaining(c))
-			// The next status decides, because the settings also change when a shrink finishes.
-			balanceCtx, cancel := context.WithTimeout(ctx, detailTimeout)
-			b, err := admin.GetBalance(balanceCtx)
-			cancel()
-			superseded = err == nil && !requested(b)
-		case ctx.Err() == nil && !clienterr.IsUnavailable(err):
-			return err
-		case last == nil || ctx.Err() == nil:
-			last = err
+	superseded := false
+	return pollChange(ctx, admin, change, func(c client.Cluster) (string, error) {
+		left := remaining(c)
+		if left == "" || c.Outdated {
+			return left, nil
 		}
-		if err := pause.For(ctx, statusPollInterval); errors.Is(err, context.Canceled) {
-			return err
-		} else if err != nil {
-			return fmt.Errorf("timed out waiting for %s, which continues in the background: %w", change, last)
+		if superseded {
+			return "", fmt.Errorf("%s was canceled by another request: %s", change, left)
 		}
-	}
+		// The next status decides, because the settings also change when a shrink finishes.
+		balanceCtx, cancel := context.WithTimeout(ctx, detailTimeout)
+		defer cancel()
+		b, err := admin.GetBalance(balanceCtx)
+		superseded = err == nil && !requested(b)
+		return left, nil
+	})
 }
 
 // shardState returns the state of a shard. A node of an older release reports none, because all its shards are active.

@@ -84,14 +84,22 @@ func (a *app) shrinkTo(ctx context.Context, admin *client.Admin, format output.F
 		return a.printResult(format, shrinkJSON{Node: node}, "started to shrink the cluster to %s; follow its progress with streamhouse cluster status", node)
 	}
 	requested := func(b client.Balance) bool { return b.ShrinkTo == node }
-	err := awaitCluster(ctx, admin, "the shrink", requested, func(c client.Cluster) string {
-		if len(c.Nodes) == 1 && c.Nodes[0].ID == node && c.MetadataVoters == 1 {
-			return ""
-		}
-		return fmt.Sprintf("the cluster still has %s and %s", output.Count(len(c.Nodes), "node"), output.Count(c.MetadataVoters, "metadata voter"))
-	})
-	if err != nil {
+	if err := awaitCluster(ctx, admin, "the shrink", requested, remainingShrink(node)); err != nil {
 		return err
 	}
 	return a.printResult(format, shrinkJSON{Node: node, Done: true}, "%s is the only node; you can stop the others", node)
+}
+
+// remainingShrink returns the function for awaitCluster that waits until the given node is the only one.
+func remainingShrink(node string) func(client.Cluster) string {
+	return func(c client.Cluster) string {
+		// A node that the shrink has removed has no metadata leader anymore, so its status is always outdated.
+		if len(c.Nodes) == 1 && c.Nodes[0].ID == node && c.MetadataVoters == 1 && (!c.Outdated || c.AskedNode != node) {
+			return ""
+		}
+		if c.Outdated {
+			return describeOutdated(c)
+		}
+		return fmt.Sprintf("the cluster still has %s and %s", output.Count(len(c.Nodes), "node"), output.Count(c.MetadataVoters, "metadata voter"))
+	}
 }

@@ -251,7 +251,9 @@ func assessUntilOK(ctx context.Context, admin *client.Admin) (client.Cluster, he
 		case last.AskedNode != "":
 			err = fmt.Errorf("the last known state of the cluster is %s: %s", report.State, strings.Join(report.Problems, "; "))
 		}
-		if pause.For(ctx, statusPollInterval) != nil {
+		if stopped := pause.For(ctx, statusPollInterval); errors.Is(stopped, context.Canceled) {
+			return last, report, stopped
+		} else if stopped != nil {
 			return last, report, fmt.Errorf("timed out waiting for the cluster to be ok: %w", err)
 		}
 	}

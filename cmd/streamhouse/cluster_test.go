@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,6 +28,37 @@ func TestWaitingDrainNoticesAnUndrain(t *testing.T) {
 	require.Contains(t, r.stderr, "the drain of n1 was canceled by another request")
 }
 
+func TestWaitNamesWhatRemainsIfItsLastRequestTimesOut(t *testing.T) {
+	s := newParallelShell(t)
+	var requests atomic.Int32
+	s.node.Before = func(method string) error {
+		if method == "GetClusterStatus" && requests.Add(1) > 2 {
+			<-t.Context().Done()
+		}
+		return nil
+	}
+	r := s.run("", "cluster", "drain", "n1", "--wait", "--timeout", "5s")
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stderr, "continues in the background: the node still has 1 replica")
+	require.Greater(t, requests.Load(), int32(2))
+}
+
+func TestInterruptedWaitIsNotATimeout(t *testing.T) {
+	for _, command := range []string{"cluster drain n1 --wait", "cluster status --wait ok"} {
+		s := newShell(t)
+		ctx, interrupt := context.WithCancel(t.Context())
+		s.node.Before = func(method string) error {
+			if method == "GetClusterStatus" {
+				// The interrupt normally arrives between two polls, but the result must be the same at any time.
+				time.AfterFunc(statusPollInterval/2, interrupt)
+			}
+			return nil
+		}
+		r := runWith(ctx, "", strings.Fields(command)...)
+		require.Equal(t, exitInterrupted, r.code, "%s: %s", command, r.stderr)
+	}
+}
+
 // reconnectingNode is the node n2. It lists only the given member, and its first status is outdated.
 type reconnectingNode struct {
 	streamhousev1.UnimplementedClusterServiceServer
@@ -37,7 +69,8 @@ type reconnectingNode struct {
 
 func (n *reconnectingNode) GetClusterStatus(context.Context, *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
 	return &streamhousev1.GetClusterStatusResponse{
-		NodeId: "n2", Outdated: n.requests.Add(1) == 1, Nodes: []*streamhousev1.NodeStatus{{NodeId: n.member}},
+		NodeId: "n2", Outdated: n.requests.Add(1) == 1, Nodes: []*streamhousev1.NodeStatus{{NodeId: n.member, MetadataRole: "voter"}},
+		MetadataVoters: 1, Shards: []*streamhousev1.ShardStatus{{}},
 	}, nil
 }
 
@@ -46,18 +79,23 @@ func TestWaitAcceptsOutdatedStatusOnlyFromRemovedNode(t *testing.T) {
 	removal := func(id string) func(*client.Admin) error {
 		return func(a *client.Admin) error { return waitStatus(t.Context(), a, "decommission", id, isRemoved) }
 	}
-	shrink := func(a *client.Admin) error {
-		return awaitCluster(t.Context(), a, "the shrink", nil, func(client.Cluster) string { return "" })
+	drain := func(a *client.Admin) error {
+		return waitStatus(t.Context(), a, "drain", "n2", func(client.Cluster, string) bool { return true })
+	}
+	await := func(remaining func(client.Cluster) string) func(*client.Admin) error {
+		return func(a *client.Admin) error { return awaitCluster(t.Context(), a, "the change", nil, remaining) }
 	}
 	for name, tc := range map[string]struct {
 		member   string
 		wait     func(*client.Admin) error
 		requests int32
 	}{
-		"removal of another node": {"n2", removal("n4"), 2},
-		"its own removal":         {"n1", removal("n2"), 1},
-		"shrink to itself":        {"n2", shrink, 2},
-		"shrink to another node":  {"n1", shrink, 1},
+		"removal of another node":  {"n2", removal("n4"), 2},
+		"its own removal":          {"n1", removal("n2"), 1},
+		"shrink to itself":         {"n2", await(remainingShrink("n2")), 2},
+		"shrink to another node":   {"n1", await(remainingShrink("n1")), 1},
+		"its own drain":            {"n2", drain, 2},
+		"shards after its removal": {"n1", await(remainingShardChange(1)), 2},
 	} {
 		l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 		require.NoError(t, err)
