@@ -102,6 +102,12 @@ func TestDescribeClusterListsFencedBrokersOnRequest(t *testing.T) {
 	require.Equal(t, []bool{false, true, false}, []bool{brokers[0].IsFenced, brokers[1].IsFenced, brokers[2].IsFenced})
 }
 
+func TestDescribeClusterFencesNoNodeWithoutMetadataLeader(t *testing.T) {
+	f := newAdminFixture(t)
+	f.deadNode, f.Meta.LeaderID = "n2", ""
+	require.Len(t, roundTrip(t, f.dial(t), &kmsg.DescribeClusterRequest{}, &kmsg.DescribeClusterResponse{}).Brokers, 3)
+}
+
 // With any page size, following the cursor yields each visible partition once and in order.
 func TestDescribeTopicPartitionsPages(t *testing.T) {
 	f := newAdminFixture(t)

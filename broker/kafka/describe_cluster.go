@@ -36,7 +36,7 @@ func (c *requestContext) describeCluster(ctx context.Context, r *kmsg.DescribeCl
 	nodes := c.endpoints(view)
 	res.ClusterID, res.ControllerID = view.ClusterID(), nodes[c.cfg.NodeID].number
 	for _, id := range sortedKeys(nodes) {
-		e, fenced := nodes[id], id != c.cfg.NodeID && !c.broker.Alive(id)
+		e, fenced := nodes[id], c.isFenced(id)
 		if !fenced || r.IncludeFencedBrokers {
 			res.Brokers = append(res.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: e.number, Host: e.host, Port: e.port, Rack: e.rack, IsFenced: fenced})
 		}

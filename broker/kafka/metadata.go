@@ -97,11 +97,14 @@ func metadataCode(name *string, err error) int16 {
 	return code
 }
 
-// brokers returns the live nodes. It always includes this node, even during shutdown. It also includes the leaders of
-// the given topics, because clients fail on a leader that is not in the list.
-//
-// Without a metadata leader, it returns all nodes. This node may be the one that is cut off, and a client that forgot
-// the others could not find the cluster again.
+// isFenced reports whether another node is known to be down or shutting down. Without a metadata leader, none is. This
+// node may be the one that is cut off, and a client that forgot the others could not find the cluster again.
+func (c *requestContext) isFenced(id string) bool {
+	return id != c.cfg.NodeID && !c.broker.Alive(id) && !c.broker.Outdated()
+}
+
+// brokers returns the nodes that are not fenced. It also includes the leaders of the given topics, because clients fail
+// on a leader that is not in the list.
 func (c *requestContext) brokers(nodes map[string]endpoint, topics []kmsg.MetadataResponseTopic) []kmsg.MetadataResponseBroker {
 	isLeader := make(map[int32]bool)
 	for i := range topics {
@@ -112,7 +115,7 @@ func (c *requestContext) brokers(nodes map[string]endpoint, topics []kmsg.Metada
 	var all []kmsg.MetadataResponseBroker
 	for _, id := range sortedKeys(nodes) {
 		e := nodes[id]
-		if isLeader[e.number] || id == c.cfg.NodeID || c.broker.Alive(id) || c.broker.Outdated() {
+		if isLeader[e.number] || !c.isFenced(id) {
 			b := kmsg.NewMetadataResponseBroker()
 			b.NodeID, b.Host, b.Port, b.Rack = e.number, e.host, e.port, e.rack
 			all = append(all, b)
