@@ -38,6 +38,8 @@ type frameParser struct {
 	onMessage func(stream uint32, bytes int64) *Transfer
 	// rpcs counts the RPCs that have started.
 	rpcs int64
+	// lastOpened is the newest stream. Stream ids only increase, so repeated headers do not open a stream again.
+	lastOpened uint32
 
 	skip        int // bytes to skip
 	header      frameHeader
@@ -50,7 +52,7 @@ type frameParser struct {
 	message message
 
 	mu sync.Mutex
-	// open has the streams on which the client may still send, each with the incomplete message from its earlier frames.
+	// open has the streams on which the client may still send, each with its incomplete message.
 	// Frames that are in flight when the server resets a stream must not start a message, because nothing would end it.
 	open map[uint32]message
 }
@@ -80,12 +82,12 @@ func (f *frameParser) read(b []byte) {
 			f.padded = false
 			f.padding = min(int(b[0]), f.data)
 			f.data -= f.padding
-			f.endData()
+			f.saveData()
 		case f.data > 0:
 			n = min(f.data, len(b))
 			f.data -= n
 			f.readData(b[:n])
-			f.endData()
+			f.saveData()
 		default:
 			n = copy(f.header[f.headerBytes:], b)
 			if f.headerBytes += n; f.headerBytes == frameHeaderBytes {
@@ -104,7 +106,8 @@ func (f *frameParser) startFrame() {
 	switch f.header.kind() {
 	case frameHeaders:
 		f.rpcs++
-		if f.header.flags()&flagEndStream == 0 {
+		if stream > f.lastOpened && f.header.flags()&flagEndStream == 0 {
+			f.lastOpened = stream
 			f.mu.Lock()
 			f.open[stream] = message{}
 			f.mu.Unlock()
@@ -124,7 +127,9 @@ func (f *frameParser) startFrame() {
 	if f.padded {
 		f.data--
 	}
-	f.endData()
+	if length == 0 {
+		f.saveData()
+	}
 }
 
 // readData tracks the messages in part of a DATA frame's payload.
@@ -155,16 +160,17 @@ func (f *frameParser) readData(b []byte) {
 	}
 }
 
-// endData finishes the current DATA frame if nothing but padding remains.
-func (f *frameParser) endData() {
-	if f.data > 0 || f.padded {
-		return
+// saveData records the progress of the current DATA frame, so that a reset finds its message even if the client stalls
+// within the frame. It finishes the frame if nothing but padding remains.
+func (f *frameParser) saveData() {
+	isComplete := f.data == 0 && !f.padded
+	if isComplete {
+		f.skip = f.padding
 	}
-	f.skip = f.padding
 	stream := f.header.stream()
 	f.mu.Lock()
 	_, isOpen := f.open[stream] // The server may have reset the stream during this frame.
-	if isOpen = isOpen && f.header.flags()&flagEndStream == 0; isOpen {
+	if isOpen = isOpen && (!isComplete || f.header.flags()&flagEndStream == 0); isOpen {
 		f.open[stream] = f.message
 	} else {
 		delete(f.open, stream)

@@ -84,7 +84,7 @@ func TestFramesReportMultiFrameMessages(t *testing.T) {
 
 // The client keeps sending until the server's reset reaches it, so the reset can fall at any byte of a request.
 func TestResetByServerLeavesNothingCounted(t *testing.T) {
-	data := []byte(frame(frameData, 0, 1, messageOf(500, 5)) + frame(frameData, 0, 1, messageOf(300, 5)))
+	data := []byte(frame(frameData, 0, 1, messageOf(500, 5)) + frame(frameHeaders, 4, 1, "again") + frame(frameData, 0, 1, messageOf(300, 5)))
 	for at := range len(data) + 1 {
 		l := NewLimiter(1000)
 		f := newFrameParser(func(_ uint32, bytes int64) *Transfer { return l.Begin(int(bytes), nil) })
@@ -92,6 +92,7 @@ func TestResetByServerLeavesNothingCounted(t *testing.T) {
 		f.read(data[:at])
 		require.Equal(t, at >= frameHeaderBytes+messagePrefixBytes, l.Bytes() == 500)
 		f.forget(1)
+		require.Zero(t, l.Bytes(), "reset at byte %d of a stalled client", at)
 		f.read(data[at:])
 		require.Zero(t, l.Bytes(), "reset at byte %d", at)
 		require.Empty(t, f.open)
