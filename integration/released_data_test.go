@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -141,9 +142,16 @@ func recoverReleasedData(t *testing.T, r release, archive []byte) {
 	want := c.unpack(t, archive, false)
 	_, _, err := runRecover(t, c.Cluster, "--execute")
 	require.NoError(t, err)
+	// The archive's deleted records are older than --purge-within, so a purge would change the segments at once. Compare
+	// them first, and then check that the purge changes nothing else.
+	c.node.SetFlag("merge-bytes-per-second", "0")
 	c.start(t)
 	waitFeatureLevel(t, c.Cluster)
-	c.requireOutput(t, want.Output, "has_password", "members", "member_id", "state", "epoch", "partitions", "lag")
+	ignored := []string{"has_password", "members", "member_id", "state", "epoch", "partitions", "lag"}
+	c.requireOutput(t, want.Output, ignored...)
+	c.purge(t)
+	c.requireOutput(t, want.Output, append(ignored, "segments", "segment_bytes")...)
+
 	admin := client.NewAdmin(c.Client(client.Config{}))
 	for _, s := range want.Sets {
 		_, err := admin.SetPassword(callContext(t), s.Name, s.Password)
@@ -155,6 +163,25 @@ func recoverReleasedData(t *testing.T, r release, archive []byte) {
 			c.requireSchemasAndTransactions(t, s)
 		}
 	}
+}
+
+// purge restarts the node with purges enabled, and waits until no object holds deleted records.
+func (c *dataCluster) purge(t *testing.T) {
+	t.Helper()
+	c.node.Stop()
+	c.node.SetFlag("merge-bytes-per-second", "")
+	c.node.SetFlag("purge-within", "1s")
+	c.start(t)
+	admin := client.NewAdmin(c.Client(client.Config{}))
+	harness.Eventually(t, syncTimeout, "the deleted records are purged", func(ctx context.Context) error {
+		storage, err := admin.ClusterStorage(ctx)
+		for _, shard := range storage.Shards {
+			if shard.DeadBytes > 0 {
+				return fmt.Errorf("shard %d has %d dead bytes", shard.Number, shard.DeadBytes)
+			}
+		}
+		return err
+	})
 }
 
 // requireKafkaState checks what a data set's user sees: credentials, ACLs, leader epochs, records and committed offsets.
