@@ -291,6 +291,8 @@ func classicRebalance(g *groupRun) {
 	r.MemberID = g.send(r).(*kmsg.JoinGroupResponse).MemberID
 	joined := g.send(r).(*kmsg.JoinGroupResponse)
 	g.observed["protocol"] = joined.Protocol
+	// Apache Kafka can respond to JoinGroup before the new group's record is committed, and it reads only committed groups.
+	require.Eventually(g.t, func() bool { return len(g.listing()) > 0 }, time.Minute, 10*time.Millisecond)
 	g.observed["listing"] = g.listing("CompletingRebalance")
 	described := g.send(&kmsg.DescribeGroupsRequest{Groups: []string{g.group}}).(*kmsg.DescribeGroupsResponse).Groups[0]
 	g.observed["description"] = fmt.Sprintf("%s %q %q", described.State, described.Protocol, described.Members[0].ProtocolMetadata)
