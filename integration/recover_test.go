@@ -41,9 +41,10 @@ type recoverOutput struct {
 // runRecover runs `cluster recover`, and returns its parsed output and its stderr.
 func runRecover(t *testing.T, c *harness.Cluster, args ...string) (r recoverOutput, stderrText string, err error) {
 	t.Helper()
+	binary := harness.Binary(t) // The first call builds the server, which must not count against the timeout.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, harness.Binary(t), append([]string{
+	cmd := exec.CommandContext(ctx, binary, append([]string{
 		"cluster", "recover", "--object-store", c.ObjectStore(), "--settle", "1s", "-o", "json",
 	}, args...)...)
 	cmd.Env = append(os.Environ(), harness.S3Env()...)
