@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -83,7 +84,21 @@ type Rewrites struct {
 	Passes int
 }
 
-// countRewrites sums the metrics of all incarnations, which must have exited.
+// awaitRewrites waits until the nodes have merged or purged an object, and have finished a compaction pass. Faults can
+// prevent that during the whole workload, and a node that the store has throttled pauses its rewrites for a while longer.
+func (s *sim) awaitRewrites(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+	defer cancel()
+	return retry(ctx, func(context.Context) error {
+		r, err := s.countRewrites()
+		if err == nil && (r.Merges+r.Purges == 0 || r.Passes == 0) {
+			err = fmt.Errorf("rewrites are missing, although all faults are healed: %+v", r)
+		}
+		return err
+	})
+}
+
+// countRewrites sums the metrics of all incarnations.
 func (s *sim) countRewrites() (r Rewrites, _ error) {
 	families, err := s.c.Metrics()
 	for _, f := range families {

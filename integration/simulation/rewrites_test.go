@@ -18,7 +18,7 @@ type rewriteCounts struct {
 	workload                      time.Duration
 }
 
-// add adds the counts of a checked run. Faults can prevent a kind of rewrite in a run, but not all of them.
+// add adds the counts of a checked run.
 func (c *rewriteCounts) add(t *testing.T, plan Plan, result *Result) {
 	t.Helper()
 	r := result.Rewrites

@@ -433,6 +433,11 @@ func (s *sim) verify(ctx context.Context) error {
 	if err := s.readAllBack(ctx); err != nil {
 		return err
 	}
+	if s.withCleanup && s.mover == nil { // a move run is too short to be sure that a rewrite is due
+		if err := s.awaitRewrites(ctx); err != nil {
+			return err
+		}
+	}
 	if err := s.awaitUploads(ctx); err != nil {
 		return err
 	}
