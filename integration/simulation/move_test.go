@@ -16,11 +16,7 @@ var moveRegressionSeeds = map[uint64]string{
 	673: "a starting shard lost the disk of its only voter, and could never be activated or retired",
 }
 
-// minMoveCoverage is like minCoverage, for move runs.
-var minMoveCoverage = []struct {
-	event   string
-	perSeed float64
-}{
+var minMoveCoverage = coverageLimits{
 	{finishedMoves, 2},
 	{copyingMoves, 1},
 	{slotMoves, 0.4},
@@ -68,11 +64,7 @@ func simulateMoves(t *testing.T, deadline time.Time) {
 	if seedsRun > 1 {
 		require.Positive(t, total[finishedMoves], "no move has finished")
 	}
-	for _, c := range minMoveCoverage {
-		if seedsRun >= minSeedsForCoverage {
-			require.GreaterOrEqual(t, float64(total[c.event]), c.perSeed*n, "too few %s", c.event)
-		}
-	}
+	require.Empty(t, minMoveCoverage.tooRare(total, seedsRun), "these events were too rare")
 	for _, step := range moveSteps {
 		for _, role := range moveRoles {
 			if seedsRun >= minSeedsForCrashes {

@@ -13,12 +13,7 @@ import (
 // transactionRegressionSeeds is like regressionSeeds, for transaction runs.
 var transactionRegressionSeeds = map[uint64]string{}
 
-// minCoverage lists how often each event must occur per seed, on average. The invariants prove nothing about a case that
-// the runs no longer reach. The limits are at most a quarter of the usual rates.
-var minCoverage = []struct {
-	event   string
-	perSeed float64
-}{
+var minCoverage = coverageLimits{
 	{commits, 8},
 	{aborts, 3},
 	{unknownOutcomes, 0.5},
@@ -32,9 +27,6 @@ var minCoverage = []struct {
 	{merges, 0.4},
 	{compactions, 0.4},
 }
-
-// minSeedsForCoverage is the number of seeds from which the averages are reliable.
-const minSeedsForCoverage = 100
 
 func simulateTransactions(t *testing.T, deadline time.Time) {
 	t.Helper()
@@ -66,11 +58,7 @@ func simulateTransactions(t *testing.T, deadline time.Time) {
 	if seedsRun > 1 {
 		require.Positive(t, total[commits], "no transaction was committed")
 	}
-	for _, c := range minCoverage {
-		if seedsRun >= minSeedsForCoverage {
-			require.GreaterOrEqual(t, float64(total[c.event]), c.perSeed*n, "too few %s", c.event)
-		}
-	}
+	require.Empty(t, minCoverage.tooRare(total, seedsRun), "these events were too rare")
 }
 
 func TestTransactionPlansAreDeterministicAndValid(t *testing.T) {
