@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/streamhouse/streamhouse/broker/charts"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 // errorCounters counts errors by topic, error type and optionally consumer group. Every topic exports all error types
@@ -17,7 +17,7 @@ import (
 // for concurrent use.
 type errorCounters struct {
 	desc    *prometheus.Desc
-	field   *charts.Field
+	field   sampling.Field
 	types   []string
 	byGroup bool
 	vec     *prometheus.CounterVec // creates the counters; not registered itself
@@ -30,12 +30,12 @@ type errorCounters struct {
 
 var (
 	_ prometheus.Collector = (*errorCounters)(nil)
-	_ charts.Source        = (*errorCounters)(nil)
+	_ sampling.Source      = (*errorCounters)(nil)
 )
 
 // newErrorCounters creates the counters and registers them unless reg is nil. The labels must be in this order: topic,
 // consumer group (optional), error type.
-func newErrorCounters(reg prometheus.Registerer, field *charts.Field, opts prometheus.CounterOpts, labels, types []string) *errorCounters {
+func newErrorCounters(reg prometheus.Registerer, field sampling.Field, opts prometheus.CounterOpts, labels, types []string) *errorCounters {
 	c := &errorCounters{
 		desc: prometheus.NewDesc(opts.Name, opts.Help, labels, nil), field: field, types: types, byGroup: slices.Contains(labels, "consumer_group"),
 		vec: prometheus.NewCounterVec(opts, labels), used: make(map[topicGroup]map[string]prometheus.Counter),
@@ -87,13 +87,13 @@ func (c *errorCounters) labels(pair topicGroup, errType string) []string {
 	return []string{pair.topic, errType}
 }
 
-// Sample implements charts.Source.
-func (c *errorCounters) Sample(add charts.AddFunc) {
-	allocated := make(map[charts.Key]prometheus.Counter)
+// Sample implements sampling.Source.
+func (c *errorCounters) Sample(add sampling.AddFunc) {
+	allocated := make(map[sampling.Key]prometheus.Counter)
 	c.mu.Lock()
 	for pair, counters := range c.used {
 		for errType, counter := range counters {
-			allocated[charts.Key{Topic: pair.topic, Group: pair.group, Detail: errType}] = counter
+			allocated[sampling.Key{Topic: pair.topic, Group: pair.group, Detail: errType}] = counter
 		}
 	}
 	c.mu.Unlock()

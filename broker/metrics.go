@@ -8,9 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 )
 
@@ -134,13 +134,13 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := promauto.With(reg)
 	m := &Metrics{
-		producerErrors: newErrorCounters(reg, charts.ProducerErrors, prometheus.CounterOpts{
+		producerErrors: newErrorCounters(reg, sampling.ProducerErrors, prometheus.CounterOpts{
 			Name: "streamhouse_producer_errors_total", Help: "Total number of produce requests to this node that failed or were rejected.",
 		}, []string{"topic", "error_type"}, producerErrorTypes),
 		consumerRecords: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "streamhouse_consumer_records_total", Help: "Total number of records that this node served to consumers.",
 		}, []string{"topic", "consumer_group"}),
-		consumerErrors: newErrorCounters(reg, charts.ConsumerErrors, prometheus.CounterOpts{
+		consumerErrors: newErrorCounters(reg, sampling.ConsumerErrors, prometheus.CounterOpts{
 			Name: "streamhouse_consumer_errors_total", Help: "Total number of consume and offset commit requests to this node that failed.",
 		}, []string{"topic", "consumer_group", "error_type"}, consumerErrorTypes),
 		validations: newValidationCounters(f),

@@ -23,7 +23,7 @@ var orders = Key{Topic: "orders"}
 // writeOrders counts 10 records per second on each node.
 func (c *testCluster) writeOrders() {
 	for _, n := range c.nodes() {
-		n.count(ProducedRecords, orders, 10)
+		n.count(producedRecords, orders, 10)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestCountersThatAppearOrResetCountFromZero(t *testing.T) {
 		c.run(4, func() {})
 		for _, value := range []float64{100, 20, -1, 40} {
 			c.run(1, func() {
-				if c.n2.set(ProducedRecords, orders, value); value < 0 {
+				if c.n2.set(producedRecords, orders, value); value < 0 {
 					clear(c.n2.values) // the topic is deleted
 				}
 			})
@@ -126,10 +126,10 @@ func TestSeriesIsCompleteWhereItIsNotAmongTheBusiest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		c.run(2, func() {
-			c.n1.count(ProducedRecords, orders, 1000)
-			c.n2.count(ProducedRecords, orders, 1)
+			c.n1.count(producedRecords, orders, 1000)
+			c.n2.count(producedRecords, orders, 1)
 			for i := range 2 * maxCandidates {
-				c.n2.count(ProducedRecords, Key{Topic: fmt.Sprint("t", i)}, 10)
+				c.n2.count(producedRecords, Key{Topic: fmt.Sprint("t", i)}, 10)
 			}
 		})
 		got := c.latest("producer", "throughput-by-topic", Request{})
@@ -196,10 +196,10 @@ func TestQuantilesComeFromSummedBuckets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		c.run(1, func() {
-			c.n1.set(BatchSizes, orders, 20, 0, 0, 0, 0, 0, 0, 0, 0, 0)
-			c.n2.set(BatchSizes, orders, 0, 0, 60, 0, 0, 0, 0, 0, 0, 0) // from 4 to 16 records
-			c.n3.set(BatchSizes, orders, 0, 0, 0, 0, 0, 0, 0, 0, 0, 20)
-			c.n3.set(ProducedRecords, orders, 700)
+			c.n1.set(batchSizes, orders, 20, 0, 0, 0, 0, 0, 0, 0, 0, 0)
+			c.n2.set(batchSizes, orders, 0, 0, 60, 0, 0, 0, 0, 0, 0, 0) // from 4 to 16 records
+			c.n3.set(batchSizes, orders, 0, 0, 0, 0, 0, 0, 0, 0, 0, 20)
+			c.n3.set(producedRecords, orders, 700)
 		})
 		require.Equal(t, last{"p50": 10, "p95": 65536, "p99": 65536, "average": 7}, c.latest("producer", "batch-sizes", Request{}))
 		c.run(windowTicks, func() {})
@@ -213,7 +213,7 @@ func TestTopicWithoutOwnMetricsIsUnknown(t *testing.T) {
 		selected, err := topiclabel.Parse("orders")
 		require.NoError(t, err)
 		c.n1.cfg.Topics = selected
-		c.run(1, func() { c.n1.count(ProducedRecords, Key{Topic: other}, 5) })
+		c.run(1, func() { c.n1.count(producedRecords, Key{Topic: other}, 5) })
 		_, p := c.query("overview", "producer-throughput", Request{Topic: "clicks", Range: Interval})
 		require.True(t, p.Incomplete)
 		require.Equal(t, []float32{null}, p.lines()["records"])
@@ -244,7 +244,7 @@ func TestTopicRatesCoverHalfAMinute(t *testing.T) {
 
 		c.run(2*rateTicks, func() {
 			c.writeOrders()
-			c.n2.count(ProducedBytes, orders, 500)
+			c.n2.count(producedBytes, orders, 500)
 			c.n2.count(servedRecords, orders, 1)
 			c.n2.count(servedRecords, Key{Topic: "orders", Group: "billing"}, 2)
 		})

@@ -1,15 +1,13 @@
 package charts
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
 
-// Key identifies a series of a Field. Labels that the field does not have are left empty.
-type Key struct {
-	// Topic, Group and Number form the name of the series. Number is a partition or a shard.
-	Topic, Group string
-	Number       int32
-	// Detail holds the labels that have few values, such as the error type. It survives when the series is folded.
-	Detail string
-}
+	"github.com/streamhouse/streamhouse/internal/sampling"
+)
+
+// Key identifies a series of a Field.
+type Key = sampling.Key
 
 // labelSet is a set of the labels that form the name of a series.
 type labelSet uint8
@@ -50,7 +48,7 @@ type Field struct {
 	// id identifies the field in requests between nodes, and must not change.
 	id     string
 	schema *schema
-	// metric is the name of the Prometheus metric that the field is read from. It is empty if a Source reports the field.
+	// metric is the name of the Prometheus metric that the field is read from. It is empty if a sampling.Source reports the field.
 	metric string
 	// details lists the labels that form Key.Detail.
 	details []string
@@ -89,17 +87,16 @@ var (
 	segments = &schema{labels: byTopic, maxSeries: 5000, maxColumns: 100, selected: true}
 )
 
-// The fields that a Source reports. A histogram has one value for each bucket, including +Inf, and the values are not
-// cumulative.
+// The fields that a sampling.Source reports.
 var (
-	ProducedRecords = addField(produced, Field{id: "producer_records"})
-	ProducedBytes   = addField(produced, Field{id: "producer_bytes"})
-	ProducerLatency = addField(batches, Field{id: "producer_latency", bounds: prometheus.ExponentialBuckets(0.0005, 2, 16)})
-	BatchSizes      = addField(batches, Field{id: "producer_batch_size", bounds: prometheus.ExponentialBuckets(1, 4, 9)})
-	SegmentWrites   = addField(segments, Field{id: "segment_writes"})
-	SegmentFlushes  = addField(segments, Field{id: "segment_flushes"})
-	ProducerErrors  = addField(&schema{labels: byTopic, maxSeries: 500, maxColumns: 30, detailed: true, selected: true}, Field{id: "producer_errors"})
-	ConsumerErrors  = addField(&schema{labels: byTopic | byGroup, maxSeries: 500, maxColumns: 30, detailed: true, selected: true}, Field{id: "consumer_errors"})
+	producedRecords = addField(produced, Field{id: string(sampling.ProducedRecords)})
+	producedBytes   = addField(produced, Field{id: string(sampling.ProducedBytes)})
+	producerLatency = addField(batches, Field{id: string(sampling.ProducerLatency), bounds: prometheus.ExponentialBuckets(0.0005, 2, 16)})
+	batchSizes      = addField(batches, Field{id: string(sampling.BatchSizes), bounds: prometheus.ExponentialBuckets(1, 4, 9)})
+	segmentWrites   = addField(segments, Field{id: string(sampling.SegmentWrites)})
+	segmentFlushes  = addField(segments, Field{id: string(sampling.SegmentFlushes)})
+	producerErrors  = addField(&schema{labels: byTopic, maxSeries: 500, maxColumns: 30, detailed: true, selected: true}, Field{id: string(sampling.ProducerErrors)})
+	consumerErrors  = addField(&schema{labels: byTopic | byGroup, maxSeries: 500, maxColumns: 30, detailed: true, selected: true}, Field{id: string(sampling.ConsumerErrors)})
 )
 
 // The fields that are read from Prometheus collectors.
@@ -138,9 +135,9 @@ var (
 	hedgesWon      = metricField(&schema{}, "cache_hedges_won_total")
 )
 
-// OldestOpenTransaction is reported by a Source, which may omit the topics without an open transaction.
-var OldestOpenTransaction = addField(&schema{kind: maxGauge, labels: byTopic, maxSeries: 200, maxColumns: 20, selected: true},
-	Field{id: "transaction_oldest_open_seconds"})
+// oldestOpenTransaction is reported by a sampling.Source, which may omit the topics without an open transaction.
+var oldestOpenTransaction = addField(&schema{kind: maxGauge, labels: byTopic, maxSeries: 200, maxColumns: 20, selected: true},
+	Field{id: string(sampling.OldestOpenTransaction)})
 
 // The other fields of transactions are read from Prometheus collectors.
 var (

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 // testNode is a sampler whose metrics a test sets directly.
@@ -39,9 +40,9 @@ func newTestNode() *testNode {
 func (*testNode) Describe(chan<- *prometheus.Desc) {}
 func (*testNode) Collect(chan<- prometheus.Metric) {}
 
-func (n *testNode) Sample(add AddFunc) {
+func (n *testNode) Sample(add sampling.AddFunc) {
 	for k, values := range n.values {
-		add(k.field, k.key, values...)
+		add(sampling.Field(k.field.id), k.key, values...)
 	}
 }
 

@@ -40,7 +40,7 @@ func (r recentRates) observe(seq int32, table *schema, s *series, values []float
 		r[s.key.Topic] = new([rateTicks]increases)
 	}
 	if in := &r[s.key.Topic][seq%rateTicks]; table == produced {
-		in.recordsIn, in.bytesIn = float32(values[ProducedRecords.offset]), float32(values[ProducedBytes.offset])
+		in.recordsIn, in.bytesIn = float32(values[producedRecords.offset]), float32(values[producedBytes.offset])
 	} else {
 		in.recordsOut += float32(values[0])
 	}

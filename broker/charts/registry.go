@@ -2,25 +2,18 @@ package charts
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
-// AddFunc reports the current values of a series. Values with the same field and key are combined. It does not retain
-// the slice.
-type AddFunc func(f *Field, key Key, values ...float64)
-
-// Source is a prometheus.Collector that reports its samples directly. A collector with several series for each topic
-// should implement it, because creating a prometheus.Metric costs far more than reading a value.
-type Source interface {
-	// Sample reports the current values. It may omit counters that are 0, but must report all others.
-	Sample(add AddFunc)
-}
+// addFunc is like sampling.AddFunc, for any field.
+type addFunc func(f *Field, key Key, values ...float64)
 
 // Registry is a Prometheus registry that remembers which of its collectors the charts need, so that a sample does not
 // have to gather all metrics. It is safe for concurrent use.
@@ -28,7 +21,7 @@ type Registry struct {
 	*prometheus.Registry
 
 	mu         sync.Mutex
-	sources    []Source           // guarded by mu
+	sources    []sampling.Source  // guarded by mu
 	collectors []sampledCollector // guarded by mu
 }
 
@@ -48,7 +41,7 @@ func (r *Registry) Register(c prometheus.Collector) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if source, ok := c.(Source); ok {
+	if source, ok := c.(sampling.Source); ok {
 		r.sources = append(r.sources, source)
 	} else if fields := describedFields(c); len(fields) > 0 {
 		r.collectors = append(r.collectors, sampledCollector{c, fields})
@@ -89,12 +82,12 @@ func receive[T any](send func(chan<- T)) <-chan T {
 // sample reports all sampled metrics, and returns how many prometheus.Metric values that took. It omits the series of
 // shards for which leads returns false: a former leader exports them until its next survey, which would count them
 // twice.
-func (r *Registry) sample(add AddFunc, leads func(shard uint32) bool) (collected int) {
+func (r *Registry) sample(add addFunc, leads func(shard uint32) bool) (collected int) {
 	r.mu.Lock()
 	sources, collectors := slices.Clone(r.sources), slices.Clone(r.collectors)
 	r.mu.Unlock()
 	for _, s := range sources {
-		s.Sample(add)
+		s.Sample(func(id sampling.Field, key Key, values ...float64) { add(fieldsByID[string(id)], key, values...) })
 	}
 	var m dto.Metric
 	var values []float64
@@ -109,7 +102,7 @@ func (r *Registry) sample(add AddFunc, leads func(shard uint32) bool) (collected
 			if shard, ok := numberLabel(&m, "shard"); ok && !leads(uint32(shard)) {
 				continue
 			}
-			values = AppendValues(values[:0], &m)
+			values = sampling.AppendValues(values[:0], &m)
 			for _, f := range fields {
 				if f.operation == "" || f.operation == label(&m, "operation") {
 					add(f, f.keyOf(&m), values...)
@@ -118,21 +111,6 @@ func (r *Registry) sample(add AddFunc, leads func(shard uint32) bool) (collected
 		}
 	}
 	return collected
-}
-
-// AppendValues appends the values of a counter, a gauge or a histogram in the form that an AddFunc takes.
-func AppendValues(values []float64, m *dto.Metric) []float64 {
-	h := m.GetHistogram()
-	if h == nil {
-		return append(values, m.GetCounter().GetValue()+m.GetGauge().GetValue())
-	}
-	var below uint64
-	for _, b := range h.GetBucket() {
-		if !math.IsInf(b.GetUpperBound(), 1) { // +Inf is listed only if it has an exemplar
-			values, below = append(values, float64(b.GetCumulativeCount()-below)), b.GetCumulativeCount()
-		}
-	}
-	return append(values, float64(h.GetSampleCount()-below))
 }
 
 func (f *Field) keyOf(m *dto.Metric) (key Key) {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/internal/cputime"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 const memoryLimit = 16 << 20
@@ -24,12 +25,14 @@ func liveHeap() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// sourceFunc is a Source without metrics to scrape.
-type sourceFunc func(add AddFunc)
+// sourceFunc is a sampling.Source without metrics to scrape.
+type sourceFunc func(add addFunc)
 
 func (sourceFunc) Describe(chan<- *prometheus.Desc) {}
 func (sourceFunc) Collect(chan<- prometheus.Metric) {}
-func (f sourceFunc) Sample(add AddFunc)             { f(add) }
+func (f sourceFunc) Sample(add sampling.AddFunc) {
+	f(func(field *Field, key Key, values ...float64) { add(sampling.Field(field.id), key, values...) })
+}
 
 func numbered(prefix string, n int) []string {
 	names := make([]string, n)
@@ -45,7 +48,7 @@ func TestMemoryLimit(t *testing.T) {
 	before := liveHeap()
 	n := newTestNode()
 	round := 0
-	n.cfg.Registry.MustRegister(sourceFunc(func(add AddFunc) {
+	n.cfg.Registry.MustRegister(sourceFunc(func(add addFunc) {
 		for _, f := range fieldsByID {
 			values := make([]float64, f.width)
 			for i := range max(f.schema.maxSeries+10, 12) {
@@ -122,14 +125,14 @@ func (n *busyNode) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (n *busyNode) sample(add AddFunc) {
+func (n *busyNode) sample(add addFunc) {
 	n.round++
-	values := make([]float64, ProducerLatency.width)
+	values := make([]float64, producerLatency.width)
 	for i, topic := range n.topics {
 		for j := range 5 {
 			values[j] = n.round * float64(1+i%997)
 		}
-		for _, f := range []*Field{ProducedRecords, ProducedBytes, ProducerLatency, BatchSizes, SegmentWrites, SegmentFlushes} {
+		for _, f := range []*Field{producedRecords, producedBytes, producerLatency, batchSizes, segmentWrites, segmentFlushes} {
 			add(f, Key{Topic: topic}, values[:f.width]...)
 		}
 	}

@@ -26,7 +26,7 @@ func TestFoldingKeepsTotalsAndNeverInventsValues(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTestCluster(t)
 			random := rand.New(rand.NewPCG(seed, 0))
-			c.shrink(ProducedRecords, []int{topics, 20}[seed%2], 6)
+			c.shrink(producedRecords, []int{topics, 20}[seed%2], 6)
 			rates := make(map[string][]float64) // by topic and tick; the empty topic is the total
 			for i := range topics {
 				rates[fmt.Sprint("t", i)] = make([]float64, ticks)
@@ -36,7 +36,7 @@ func TestFoldingKeepsTotalsAndNeverInventsValues(t *testing.T) {
 				c.run(1, func() {
 					for range 12 {
 						topic, rate := fmt.Sprint("t", (tick/4+random.IntN(15))%topics), float64(random.IntN(4<<(tick/10)))
-						c.nodes()[random.IntN(2)].count(ProducedRecords, Key{Topic: topic}, rate)
+						c.nodes()[random.IntN(2)].count(producedRecords, Key{Topic: topic}, rate)
 						rates[topic][tick] += rate
 						rates[""][tick] += rate
 					}

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/streamhouse/streamhouse/broker/charts"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 // sizeBuckets is the number of finite buckets in the batch size histogram. Their upper bounds are the powers of 4,
@@ -56,15 +56,15 @@ func newSizeCollector(topics *sync.Map) *sizeCollector {
 
 var (
 	_ prometheus.Collector = (*sizeCollector)(nil)
-	_ charts.Source        = (*sizeCollector)(nil)
+	_ sampling.Source      = (*sizeCollector)(nil)
 )
 
-// Sample implements charts.Source. It reports everything that topicMetrics counts.
-func (c *sizeCollector) Sample(add charts.AddFunc) {
+// Sample implements sampling.Source. It reports everything that topicMetrics counts.
+func (c *sizeCollector) Sample(add sampling.AddFunc) {
 	var values []float64
 	for name, value := range c.topics.Range {
-		key, t := charts.Key{Topic: name.(string)}, value.(*topicMetrics)
-		report := func(f *charts.Field, counters ...*atomic.Uint64) {
+		key, t := sampling.Key{Topic: name.(string)}, value.(*topicMetrics)
+		report := func(f sampling.Field, counters ...*atomic.Uint64) {
 			values = values[:0]
 			for _, counter := range counters {
 				values = append(values, float64(counter.Load()))
@@ -72,23 +72,23 @@ func (c *sizeCollector) Sample(add charts.AddFunc) {
 			add(f, key, values...)
 		}
 		if t.segmentWrites.Load() > 0 {
-			report(charts.SegmentWrites, &t.segmentWrites)
-			report(charts.SegmentFlushes, &t.segmentFlushes)
+			report(sampling.SegmentWrites, &t.segmentWrites)
+			report(sampling.SegmentFlushes, &t.segmentFlushes)
 		}
 		if t.sizes.records.Load() == 0 {
 			continue
 		}
-		report(charts.ProducedRecords, &t.sizes.records)
-		report(charts.ProducedBytes, &t.sizes.bytes)
+		report(sampling.ProducedRecords, &t.sizes.records)
+		report(sampling.ProducedBytes, &t.sizes.bytes)
 		var batches [sizeBuckets + 1]*atomic.Uint64
 		for i := range batches {
 			batches[i] = &t.sizes.batches[i]
 		}
-		report(charts.BatchSizes, batches[:]...)
+		report(sampling.BatchSizes, batches[:]...)
 		var latency dto.Metric
 		if t.latency.(prometheus.Metric).Write(&latency) == nil {
-			values = charts.AppendValues(values[:0], &latency)
-			add(charts.ProducerLatency, key, values...)
+			values = sampling.AppendValues(values[:0], &latency)
+			add(sampling.ProducerLatency, key, values...)
 		}
 	}
 }

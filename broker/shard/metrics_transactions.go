@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 // abortOutcomes holds the value of the outcome label for each cause of an abort.
@@ -170,10 +170,10 @@ func (c oldestOpenCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// Sample implements charts.Source.
-func (c oldestOpenCollector) Sample(add charts.AddFunc) {
+// Sample implements sampling.Source.
+func (c oldestOpenCollector) Sample(add sampling.AddFunc) {
 	for label, age := range c.ages() {
-		add(charts.OldestOpenTransaction, charts.Key{Topic: label}, age.Seconds())
+		add(sampling.OldestOpenTransaction, sampling.Key{Topic: label}, age.Seconds())
 	}
 }
 

@@ -34,6 +34,7 @@ var areas = []area{
 	{"internal/pause", 0},
 	{"internal/units", 0},
 	{"internal/ranges", 0},
+	{"internal/sampling", 0},
 	{"internal/topiclabel", 0},
 	{"internal/buffers", 0},
 	{"internal/connlimit", 0},
