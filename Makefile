@@ -105,7 +105,7 @@ lint: $(BIN)/golangci-lint $(BIN)/buf $(BIN)/linters/.installed ## Run all linte
 
 generate: $(BIN)/buf $(BIN)/protoc-gen-go $(BIN)/protoc-gen-go-grpc ## Generate the protobuf code, documentation tables, CLI reference, dashboards and console
 	$(BIN)/buf generate
-	$(TEST) -count=1 ./broker/httpapi -run TestOpenAPI -update
+	$(TEST) -count=1 ./listener/httpapi -run TestOpenAPI -update
 	$(TEST) -count=1 ./node/config -run TestDocumentation -update-docs
 	$(TEST) -count=1 ./cmd/streamhouse -run 'TestDocumentation|TestHelp' -update
 	cd integration && $(TEST) -count=1 ./kafka/matrix -run TestDocumentation -update-docs
@@ -133,7 +133,7 @@ bench-compare: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Compare with J
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(filter-out Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-merge: $(BIN)/versitygw ## Run the merge policy for weeks on a virtual clock, then merge and compact with real nodes
-	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./broker/merge
+	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./shard/merge
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkMerge$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
 bench-release: $(BIN)/versitygw $(RELEASED) ## Compare the performance of this version with the latest release

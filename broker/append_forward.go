@@ -6,9 +6,9 @@ import (
 	"sync"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // appendOnLeader appends batches on the leader of their shard, which may be another node, and records their outcomes. If

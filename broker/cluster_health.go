@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/health"
+	"github.com/streamhouse/streamhouse/admin/health"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"

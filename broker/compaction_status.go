@@ -6,9 +6,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/units"
+	"github.com/streamhouse/streamhouse/shard/merge"
 )
 
 // CompactionInfo describes the compaction of a partition to an operator.

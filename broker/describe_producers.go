@@ -3,8 +3,8 @@ package broker
 import (
 	"context"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // PartitionProducers holds the input and the result of DescribeProducers for one partition.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"github.com/streamhouse/streamhouse/broker/group"
-	"github.com/streamhouse/streamhouse/broker/group/classic"
-	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/group/classic"
+	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
 // LocalGroup is a handle to a consumer group that this node coordinates. It serves listeners whose clients connect

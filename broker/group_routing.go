@@ -3,11 +3,11 @@ package broker
 import (
 	"context"
 
-	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/group"
 )
 
 // groupShard returns the shard that coordinates a consumer group. A node that has just started may not know the shards

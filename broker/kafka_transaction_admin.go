@@ -5,11 +5,11 @@ import (
 	"slices"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/slots"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/slots"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 // DescribeLocalTransaction returns the state of a transactional id that this node coordinates, if the caller may

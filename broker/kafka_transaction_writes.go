@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/group"
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 // CoordinatorError means that a write was not attempted, because the coordinator of its transaction rejected it or was

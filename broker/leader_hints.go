@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // leaderHintTimeout limits how long a response waits for the lookup of the new leader. After a leader transfer, the

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // runConcurrently starts f and waits up to 100 ms for it to finish. That wait times out if f needs a lock that the

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/streamhouse/streamhouse/broker/group"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/txn"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 

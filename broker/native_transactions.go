@@ -4,10 +4,10 @@ import (
 	"context"
 	"math"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 // nativeTimeoutMs is the transaction timeout that is recorded for a native client. The coordinator never applies it,

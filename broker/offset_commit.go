@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/streamhouse/streamhouse/broker/group"
-	"github.com/streamhouse/streamhouse/broker/group/classic"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
 
 // maxCommitOffsets limits the number of offsets in a gRPC commit.

@@ -3,9 +3,9 @@ package broker
 import (
 	"context"
 
-	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/shard/group"
 )
 
 // CommittedOffsets returns a group's committed offsets for the given partitions of a topic, or for all of its

@@ -3,7 +3,7 @@ package broker
 import (
 	"context"
 
-	"github.com/streamhouse/streamhouse/broker/offsetreset"
+	"github.com/streamhouse/streamhouse/admin/offsetreset"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 

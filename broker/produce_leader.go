@@ -5,9 +5,9 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // PartitionWrite is the part of a produce request that concerns one partition.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // This file lets the writes of Kafka clients follow moves. They are never forwarded, so a write either reaches a shard

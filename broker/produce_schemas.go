@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 

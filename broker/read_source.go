@@ -2,8 +2,8 @@ package broker
 
 import (
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // readSource says where the record at an offset can be read, or why there is no such record.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/slots"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
 // checkDrainFits rejects a number of shards that cannot hold the cluster's consumer groups and transactions. It only

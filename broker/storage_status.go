@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/merge"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/shard/merge"
 )
 
 // StorageStatus describes the records in the object store.

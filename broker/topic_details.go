@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // bytesPerGB is the gigabyte of Config.BucketPrice.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 const (

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/streamhouse/streamhouse/auth"
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 // TransactionState is the state of a transaction, as an operator sees it.

@@ -9,11 +9,11 @@ import (
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 func TestUnfinishedTransactionsAreOrderedAndNamed(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 // planInShardZero plans a transaction that writes to partition 0 of topic t, and whose coordinator is shard 0.

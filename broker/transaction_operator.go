@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/slots"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/slots"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 // mayDescribeTransaction reports whether a caller may see a transactional id. No ACL can name a generated id in

@@ -3,10 +3,10 @@ package broker
 import (
 	"context"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/txn"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 // transactionShard returns the shard that coordinates a transactional id. It fails if the id is invalid or the cluster

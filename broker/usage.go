@@ -8,9 +8,9 @@ import (
 	"sync"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // Gaps says why figures are absent from a result. Both lists are sorted.

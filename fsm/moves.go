@@ -9,7 +9,7 @@ import (
 )
 
 // The metadata is the only place in which a move is decided. StartMove opens it, and whichever of FinishMove and
-// CancelMove is applied first closes it. The two shards do everything else; see broker/shard/MOVES.md.
+// CancelMove is applied first closes it. The two shards do everything else; see shard/MOVES.md.
 
 // Limits on moves. Like all limits in Apply, these can change only with a new feature level.
 const (

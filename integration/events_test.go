@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker/httpapi"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/listener/httpapi"
 )
 
 // waitEvents waits until `cluster events` prints a line that matches each pattern.

@@ -52,7 +52,7 @@ func splitAlternatives(pattern string) []string {
 func nodeSource(t *testing.T, root string) string {
 	t.Helper()
 	var all strings.Builder
-	for _, dir := range []string{"broker", "cluster", "internal", "node", "observability", "storage", "api"} {
+	for _, dir := range []string{"listener", "admin", "broker", "shard", "cluster", "internal", "node", "observability", "storage", "api"} {
 		require.NoError(t, filepath.WalkDir(filepath.Join(root, dir), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker/httpapi"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/listener/httpapi"
 )
 
 // The sizes and offsets that any node reports over HTTP agree with topic describe. Without a quorum, a node still

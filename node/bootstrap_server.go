@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	clientgrpc "github.com/streamhouse/streamhouse/broker/grpc"
+	clientgrpc "github.com/streamhouse/streamhouse/listener/grpc"
 )
 
 // interruptibleListener is a listener whose Accept can be interrupted without closing the listener.

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/streamhouse/streamhouse/auth"
-	clientgrpc "github.com/streamhouse/streamhouse/broker/grpc"
-	"github.com/streamhouse/streamhouse/broker/httpapi"
 	"github.com/streamhouse/streamhouse/console"
 	"github.com/streamhouse/streamhouse/fsm"
+	clientgrpc "github.com/streamhouse/streamhouse/listener/grpc"
+	"github.com/streamhouse/streamhouse/listener/httpapi"
 	"github.com/streamhouse/streamhouse/observability"
 )
 

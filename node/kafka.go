@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/kafka"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/listener/kafka"
 )
 
 // kafkaPollInterval is how often a starting node checks whether its listeners are registered in the metadata.

@@ -15,7 +15,6 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
-	clientgrpc "github.com/streamhouse/streamhouse/broker/grpc"
 	"github.com/streamhouse/streamhouse/broker/host"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/registry"
@@ -25,6 +24,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/gossip"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
+	clientgrpc "github.com/streamhouse/streamhouse/listener/grpc"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )

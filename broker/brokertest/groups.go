@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/group"
 )
 
 // groupLog is a group.Log that is always ready, and applies each entry immediately.

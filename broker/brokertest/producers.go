@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 

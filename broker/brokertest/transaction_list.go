@@ -3,7 +3,7 @@ package brokertest
 import (
 	"context"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // Transactions implements routing.Replica. The fake has no transactional ids.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/streamhouse/streamhouse/broker/group"
-	"github.com/streamhouse/streamhouse/broker/shard"
-	"github.com/streamhouse/streamhouse/broker/txn"
+	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 // errNoTransactions is the error of every request that would change a transaction. Tests of transactions use real

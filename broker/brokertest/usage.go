@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
-	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // Usage implements routing.Replica. All records of the log count as pending, whatever the manifest lists.

@@ -3,7 +3,7 @@ package host
 import (
 	"math"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // minLogCacheBytes is the minimum size of a replica's cache of log entries, which serves followers and uploads. The

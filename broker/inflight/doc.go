@@ -37,7 +37,7 @@
 //     connection's transfers. See TestHalfSentRequests.
 //  11. The server frees a response's buffer to its mem.BufferPool once the response is written or the stream is closed,
 //     and not earlier (loopyWriter.processData and cleanupStreamHandler). See TestUnreadResponsesAreLimited in
-//     broker/grpc.
+//     listener/grpc.
 //
 // It also depends on these properties of the protocols, which TestFramesReportMultiFrameMessages and
 // TestWindowsWithholdUpdatesOfHeldStreams spell out byte by byte:

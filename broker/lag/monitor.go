@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/group"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/group"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/group"
 )
 
 // Summary is a group in a list.

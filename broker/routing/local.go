@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // ErrLocalLeader means that this node leads the shard, so the caller should read from the local replica.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // Polls lets a server end all of its long polls before it shuts down. It is safe for concurrent use.

@@ -2,7 +2,7 @@ package routing
 
 import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker/slots"
+	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
 // ShardLimit is the usage of one limit of a shard.

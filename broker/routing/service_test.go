@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // deposedReplica has no records, and loses leadership as soon as a read waits for one.

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
-	"github.com/streamhouse/streamhouse/broker/shard"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // ErrNoUsage means that the node runs a release that does not report the usage of partitions.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 const (

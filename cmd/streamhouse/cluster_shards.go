@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/streamhouse/streamhouse/broker/health"
+	"github.com/streamhouse/streamhouse/admin/health"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"

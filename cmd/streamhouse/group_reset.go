@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/streamhouse/streamhouse/broker/offsetreset"
+	"github.com/streamhouse/streamhouse/admin/offsetreset"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"

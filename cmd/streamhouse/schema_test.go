@@ -18,9 +18,9 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
-	brokergrpc "github.com/streamhouse/streamhouse/broker/grpc"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
+	brokergrpc "github.com/streamhouse/streamhouse/listener/grpc"
 )
 
 const (

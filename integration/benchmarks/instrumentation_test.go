@@ -73,7 +73,7 @@ func benchmarkSteps(b *testing.B) (nanos, allocs map[string]float64) {
 	root, err := harness.Root()
 	require.NoError(b, err)
 	cmd := exec.CommandContext(b.Context(), "go", "test", "-run", "^$", "-bench", "^BenchmarkInstrumentation$", "-benchmem", "-cpu", "1",
-		"-benchtime", "20000x", "-count", fullOrShort("60", "1"), "./broker", "./broker/grpcserver", "./broker/shard")
+		"-benchtime", "20000x", "-count", fullOrShort("60", "1"), "./broker", "./broker/grpcserver", "./shard")
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "GOFLAGS=")
 	out, err := cmd.CombinedOutput()

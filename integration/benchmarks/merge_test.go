@@ -16,7 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
-// BenchmarkMerge measures merges and compaction with real nodes. BenchmarkPolicy in broker/merge covers the weeks of
+// BenchmarkMerge measures merges and compaction with real nodes. BenchmarkPolicy in shard/merge covers the weeks of
 // uploads that a real run cannot.
 func BenchmarkMerge(b *testing.B) {
 	b.Run("beside", measureBesideMerges)

@@ -29,13 +29,13 @@ var (
 			"(*Metrics)", "(*Broker).countConsumed", "(*Broker).Count", "(*pipeline).startSpan", "(*mergedAppend).selectSpan",
 			"(*mergedAppend).context",
 		},
-		"broker/grpc":       {"(*errorCounter).count"},
+		"listener/grpc":     {"(*errorCounter).count"},
 		"broker/grpcserver": {"(*requestLog)"},
-		"broker/shard":      {"(*Metrics)", "(*batchCounts)", "(*proposer).markProposed", "(*waitingTraces)", "monotonicNow"},
+		"shard":             {"(*Metrics)", "(*batchCounts)", "(*proposer).markProposed", "(*waitingTraces)", "monotonicNow"},
 	}
 	wrappers = symbols{
-		"broker/grpc":    {"(*errorCounter)"},
-		"broker/shard":   {"(*proposer).traceCommit"},
+		"listener/grpc":  {"(*errorCounter)"},
+		"shard":          {"(*proposer).traceCommit"},
 		"storage/object": {"(*meteredBucket)", "(*meteredReader)", "(*tracedBucket)", "(*tracedReader)"},
 	}
 )

@@ -24,7 +24,7 @@ type moveStep struct {
 
 var fenceStep = moveStep{name: "fence", logged: "step=fence"}
 
-// moveSteps lists the steps in their order; see broker/shard/MOVES.md.
+// moveSteps lists the steps in their order; see shard/MOVES.md.
 var moveSteps = []moveStep{
 	{name: "start", logged: "step=start"},
 	{name: "copy", logged: "step=copy"},

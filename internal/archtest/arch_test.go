@@ -55,28 +55,28 @@ var areas = []area{
 	{"auth", 15},
 	{"cluster/balancer", 21}, // nothing else in cluster/ may depend on it
 	{"cluster/", 20},
-	{"broker/health", 25},      // uses only the client
-	{"broker/offsetreset", 25}, // uses only the client
-	{"broker/slots", 26},
-	{"broker/txn", 27},
-	{"broker/group", 28}, // a pure state machine that shards apply
+	{"shard/slots", 22},
+	{"shard/txn", 23},
+	{"shard/group", 24}, // a pure state machine that shards apply
+	{"shard/upload", 24},
+	{"shard/merge", 25},
+	{"shard", 25},
 	{"broker/charts", 28},
 	{"broker/inflight", 28},
 	{"broker/prefetch", 28},
 	{"broker/registry", 28},
-	{"broker/upload", 28},
-	{"broker/shard", 29},
-	{"broker/merge", 29},
 	{"broker/lag", 29},
 	{"broker/grpcserver", 30},
 	{"broker/routing", 31},
 	{"broker/host", 32},
 	{"broker/scrub", 32},
 	{"broker/brokertest", 32},
-	{"broker/grpc", 34},
-	{"broker/kafka", 34},
-	{"broker/httpapi", 34},
 	{"broker", 33},
+	{"admin/health", 25},      // uses only the client
+	{"admin/offsetreset", 25}, // uses only the client
+	{"listener/grpc", 37},
+	{"listener/kafka", 37},
+	{"listener/httpapi", 37},
 	{"node/config", 38},
 	{"node", 40},
 	{"cmd/", 50},

@@ -24,7 +24,7 @@ import (
 )
 
 // Each row of docs/reference/limits.md ends with a comment that names the sources of its figures: constants, as in
-// broker/txn.MaxIDs, the defaults of settings, as in setting:log-max-bytes, or Go files that have a figure as a literal. A figure
+// shard/txn.MaxIDs, the defaults of settings, as in setting:log-max-bytes, or Go files that have a figure as a literal. A figure
 // that the code computes from the other sources is marked as in derived:20s.
 //
 // Every figure in the Value column must come from a source, and every constant and default must appear in the row.

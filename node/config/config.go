@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
-	"github.com/streamhouse/streamhouse/broker/shard"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/internal/certs"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/internal/units"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // Config holds all settings of a node. Load reads it from flags, the environment and a YAML file. The settings method

@@ -1,0 +1,122 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/group"
+)
+
+// GroupOffsets holds committed offsets of a consumer group for one topic.
+type GroupOffsets struct {
+	Offsets []GroupOffset `json:"offsets" doc:"The offsets. A response omits the partitions without a committed offset."`
+}
+
+// GroupOffset is the next offset that a consumer group will read in a partition.
+type GroupOffset struct {
+	Partition int32  `json:"partition" minimum:"0" doc:"The partition number."`
+	Offset    Offset `json:"offset" doc:"The next offset to read. It must not be above the high watermark."`
+	Metadata  string `json:"metadata,omitzero" doc:"Text that is stored with the offset, at most 4,096 bytes."`
+}
+
+// ResetRequest describes where to move the offsets of a consumer group.
+type ResetRequest struct {
+	Topic       string  `json:"topic" example:"orders" doc:"The topic whose offsets to move."`
+	Partition   *int32  `json:"partition,omitzero" minimum:"0" doc:"The partition whose offset to move. The default is all partitions."`
+	To          string  `json:"to" enum:"start,end,offset,timestamp" doc:"The new position."`
+	Offset      *Offset `json:"offset,omitzero" doc:"The new offset, if to is offset. An offset outside the log is moved to the nearer end."`
+	TimestampMs *int64  `json:"timestamp_ms,omitzero" minimum:"0" doc:"If to is timestamp, the group moves to the first record with this timestamp or a later one."`
+}
+
+// ResetPlan lists the offsets that a reset would commit.
+type ResetPlan struct {
+	Topic   string `json:"topic" example:"orders" doc:"The name of the topic."`
+	Moves   []Move `json:"moves" doc:"The changes, sorted by partition."`
+	Members int    `json:"members" doc:"The number of members of the group. Unless it is 0, committing the offsets fails with GROUP_NOT_EMPTY."`
+}
+
+// Move is the change to the committed offset of one partition.
+type Move struct {
+	Partition int32   `json:"partition" doc:"The partition number."`
+	From      *Offset `json:"from,omitzero" doc:"The committed offset. It is absent if the group has committed none."`
+	To        Offset  `json:"to" doc:"The new offset."`
+}
+
+// OffsetsPath selects the offsets of a consumer group for one topic.
+type OffsetsPath struct {
+	GroupPath
+
+	Topic string `path:"topic" example:"orders" doc:"The name of the topic."`
+}
+
+type commitOffsetsInput struct {
+	OffsetsPath
+
+	Body GroupOffsets
+}
+
+type planResetInput struct {
+	GroupPath
+
+	Body ResetRequest
+}
+
+func (s *Server) registerOffsets() {
+	handle(s, route{
+		ID: "GetOffsets", Method: http.MethodGet, Path: "/groups/{group}/offsets/{topic}", Tag: "Groups", Summary: "Get committed offsets",
+	}, s.getOffsets)
+	handle(s, route{
+		ID: "CommitOffsets", Method: http.MethodPut, Path: "/groups/{group}/offsets/{topic}", Tag: "Groups", Summary: "Commit offsets",
+		Description: "The offsets are committed atomically, and other partitions keep theirs. The group must have no members. It is created if it does not exist.",
+	}, s.commitOffsets)
+	handle(s, route{
+		ID: "PlanReset", Method: http.MethodPost, Path: "/groups/{group}/reset-plan", Tag: "Groups", Summary: "Plan a reset of offsets",
+		Description: "This route changes nothing. To execute the plan, commit its offsets.",
+	}, s.planReset)
+}
+
+func (s *Server) getOffsets(ctx context.Context, in *OffsetsPath) (*GroupOffsets, error) {
+	offsets, err := s.broker.CommittedOffsets(ctx, in.Group, in.Topic, nil)
+	out := &GroupOffsets{}
+	for _, o := range offsets {
+		out.Offsets = append(out.Offsets, GroupOffset{Partition: o.Partition, Offset: Offset(o.Offset), Metadata: o.Metadata})
+	}
+	return out, err
+}
+
+func (s *Server) commitOffsets(ctx context.Context, in *commitOffsetsInput) (*noContent, error) {
+	partitions := make([]broker.PartitionCommit, len(in.Body.Offsets))
+	for i, o := range in.Body.Offsets {
+		partitions[i] = broker.PartitionCommit{Partition: o.Partition, Offset: group.Offset{Offset: int64(o.Offset), Metadata: o.Metadata}}
+	}
+	return nil, s.broker.CommitOffsets(ctx, &broker.OffsetCommit{Group: in.Group, Topics: []broker.TopicCommit{{Topic: in.Topic, Partitions: partitions}}})
+}
+
+func (s *Server) planReset(ctx context.Context, in *planResetInput) (*ResetPlan, error) {
+	r := &in.Body
+	reset := broker.OffsetReset{Group: in.Group, Topic: r.Topic, To: broker.Earliest, Offset: (*int64)(r.Offset)}
+	switch {
+	case (r.To == "offset") != (r.Offset != nil):
+		return nil, reason.Invalid("offset", `must be present if and only if to is "offset"`)
+	case (r.To == "timestamp") != (r.TimestampMs != nil):
+		return nil, reason.Invalid("timestamp_ms", `must be present if and only if to is "timestamp"`)
+	case r.To == "timestamp":
+		reset.To = broker.AtTime(*r.TimestampMs)
+	case r.To == "end":
+		reset.To = broker.Latest
+	}
+	if r.Partition != nil {
+		reset.Partitions = []int32{*r.Partition}
+	}
+	plan, err := s.broker.PlanReset(ctx, reset)
+	if err != nil {
+		return nil, err
+	}
+	out := &ResetPlan{Topic: plan.Topic, Members: plan.Members}
+	for _, m := range plan.Moves {
+		out.Moves = append(out.Moves, Move{Partition: m.Partition, From: (*Offset)(m.From), To: Offset(m.To)})
+	}
+	return out, nil
+}

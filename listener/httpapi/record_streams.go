@@ -1,0 +1,160 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"net/http"
+	"strings"
+
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/listener/httpapi/browse"
+)
+
+// TailOpen is the first event of a tail. Every record that is acknowledged after it is sent or counted as skipped.
+type TailOpen struct{}
+
+// RecordsEvent holds records that a tail or a search has found.
+type RecordsEvent struct {
+	Records []Record `json:"records" doc:"The records. Those of one partition are in order."`
+	Skipped int64    `json:"skipped,omitzero" doc:"How many records a tail has passed over because of max_per_second, or because they were deleted first or lost. They may not match the filter."`
+}
+
+// SearchProgress describes how far a search has come.
+type SearchProgress struct {
+	ScannedRecords        int64   `json:"scanned_records" doc:"How many offsets have been scanned, including those of records that compaction has removed. Transaction markers and hidden aborted records count only in a compacted topic."`
+	ScannedBytes          int64   `json:"scanned_bytes" doc:"How many stored bytes have been read. They count against the caller's consume quota."`
+	TotalRecords          int64   `json:"total_records" doc:"How many offsets the search covers. It decreases as the search passes offsets that scanned_records does not count."`
+	ExaminedRecords       int64   `json:"examined_records" doc:"How many records have been compared with the filter."`
+	Matches               int     `json:"matches" doc:"How many records have been sent."`
+	Skipped               int64   `json:"skipped,omitzero" doc:"How many of the scanned offsets could not be searched, because their records were deleted first, or lost before a recovery of the cluster."`
+	UnavailablePartitions []int32 `json:"unavailable_partitions,omitzero" doc:"The partitions whose leaders did not respond. Their newest records may not be scanned."`
+}
+
+// SearchDone is the last event of a search.
+type SearchDone struct {
+	SearchProgress
+
+	Reason string `json:"reason" enum:"end,limit" doc:"Whether the search has scanned everything, or has found as many matches as its limit."`
+}
+
+// FilterParams select the records that meet all given conditions.
+type FilterParams struct {
+	Key       string `query:"key" doc:"The exact key. With decode, it may also be the JSON of a key, or the content of a key that decodes to a string."`
+	KeyBase64 string `query:"key_base64" doc:"The exact key as base64, instead of key."`
+	Header    string `query:"header" doc:"The name of a header that the record must have, optionally followed by = and its exact value."`
+	Text      string `query:"text" doc:"A substring of the key, the value or a header, or of their JSON with decode. ASCII case, JSON escapes and the whitespace between JSON tokens are ignored. Binary data also matches in hexadecimal, as in ca fe."`
+	Field     string `query:"field" doc:"A condition on a JSON or decoded value: a path such as items.0.price, optionally followed by =, !=, <, <=, > or >= and a value."`
+}
+
+func (p FilterParams) filter() (f browse.Filter, err error) {
+	switch {
+	case p.Key != "" && p.KeyBase64 != "":
+		return f, reason.Invalid("key_base64", "must not be set together with key")
+	case p.Key != "":
+		f.Key = []byte(p.Key)
+	case p.KeyBase64 != "":
+		if f.Key, err = base64.StdEncoding.DecodeString(p.KeyBase64); err != nil {
+			return f, reason.Invalid("key_base64", "%s", err)
+		}
+	}
+	name, value, hasValue := strings.Cut(p.Header, "=")
+	if hasValue && name == "" {
+		return f, reason.Invalid("header", "got %.64q; expected NAME or NAME=VALUE", p.Header)
+	}
+	if hasValue {
+		f.HeaderValue = []byte(value)
+	}
+	f.HeaderKey, f.Text = name, p.Text
+	if p.Field != "" {
+		f.Field, err = browse.ParseField(p.Field)
+	}
+	return f, err
+}
+
+type tailInput struct {
+	SourceParams
+	FilterParams
+
+	Partition    Optional[int32] `query:"partition" minimum:"0" doc:"The partition to follow. The default is all partitions, up to 2,000."`
+	MaxPerSecond int             `query:"max_per_second" minimum:"0" doc:"If more records arrive, the node sends the newest and counts the others as skipped. 0 means that nothing is skipped."`
+	Cursor       string          `query:"cursor" doc:"Starts after the event with this id, or after the forward page with this next_cursor. The Last-Event-ID header takes precedence."`
+}
+
+type searchInput struct {
+	SourceParams
+	PositionParams
+	FilterParams
+
+	Limit int `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"The number of matches after which the search stops."`
+}
+
+func (s *Server) registerRecordStreams() {
+	handleStream(s, route{
+		ID: "TailRecords", Method: http.MethodGet, Path: "/topics/{topic}/tail", Tag: "Records", Summary: "Follow new records", ReturnsRecords: true,
+		Description: "Without max_per_second, every event has an id. A client that reconnects with the last id, to any node, misses " +
+			"and repeats nothing. While a filter matches nothing, an event without records advances the id every few seconds.",
+	}, map[string]any{"open": TailOpen{}, "records": RecordsEvent{}}, s.tailRecords)
+	handleStream(s, route{
+		ID: "SearchRecords", Method: http.MethodGet, Path: "/topics/{topic}/search", Tag: "Records", Summary: "Search records", ReturnsRecords: true,
+		Description: "The node scans the records that exist when the search starts. Partitions take turns, so matches are in order " +
+			"only within a partition. Closing the connection stops the search.",
+	}, map[string]any{"records": RecordsEvent{}, "progress": SearchProgress{}, "done": SearchDone{}}, s.searchRecords)
+}
+
+func (s *Server) tailRecords(ctx context.Context, in *tailInput, events *eventStream) error {
+	filter, err := in.filter()
+	if err != nil {
+		return err
+	}
+	cursor := cmp.Or(exchangeOf(ctx).r.Header.Get("Last-Event-ID"), in.Cursor)
+	tail, err := s.browser.Tail(ctx, browse.TailRequest{Source: in.source(in.Partition), Filter: filter, Cursor: cursor, MaxPerSecond: in.MaxPerSecond})
+	if err != nil {
+		return err
+	}
+	send := func(name string, data any) error {
+		if in.MaxPerSecond > 0 {
+			return events.send(name, data)
+		}
+		return events.sendWithID(name, tail.Cursor(), data)
+	}
+	err = send("open", TailOpen{})
+	for err == nil {
+		var event browse.TailEvent
+		if event, err = tail.Next(ctx); err == nil {
+			err = send("records", RecordsEvent{Records: recordsOf(event.Records), Skipped: event.Skipped})
+		}
+	}
+	return err
+}
+
+func (s *Server) searchRecords(ctx context.Context, in *searchInput, events *eventStream) error {
+	filter, err := in.filter()
+	if err != nil {
+		return err
+	}
+	search, err := s.browser.Search(ctx, browse.SearchRequest{Source: in.source(in.Partition), Position: in.position(), Filter: filter, Limit: in.Limit})
+	if err != nil {
+		return err
+	}
+	defer search.Close()
+	progressOf := func(p browse.Progress) SearchProgress {
+		return SearchProgress{
+			ScannedRecords: p.Scanned, ScannedBytes: p.Bytes, TotalRecords: p.Total, Matches: p.Matches, Skipped: p.Skipped,
+			ExaminedRecords: p.Examined, UnavailablePartitions: search.Unconfirmed,
+		}
+	}
+	err = search.Run(ctx,
+		func(records []browse.Record) error {
+			return events.send("records", RecordsEvent{Records: recordsOf(records)})
+		},
+		func(p browse.Progress) error { return events.send("progress", progressOf(p)) })
+	if err != nil {
+		return err
+	}
+	done := SearchDone{SearchProgress: progressOf(search.Progress()), Reason: "end"}
+	if done.Matches == in.Limit {
+		done.Reason = "limit"
+	}
+	return events.send("done", done)
+}

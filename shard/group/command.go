@@ -1,0 +1,143 @@
+package group
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/group/classic"
+)
+
+// Command is a change to a group. Exactly one of the fields from Heartbeat to Expire is set.
+type Command struct {
+	Group     string
+	Heartbeat *Heartbeat
+	Leave     *Leave
+	Delete    *Delete
+	// Classic is a completed generation of a classic group.
+	Classic *classic.State
+	// DeleteOffsets lists the partitions whose committed offsets are deleted.
+	DeleteOffsets []uint64
+	// Commit is an offset commit from a Kafka client, unless Native is set. It is applied by Registry.Commit, not by
+	// Registry.Apply.
+	Commit *Commit
+	Expire *Expire
+
+	// Native is set together with a Commit that is not from a Kafka client, and implies Commit.LimitGrowthOnly.
+	Native bool
+	// KafkaExpiry may be set together with Classic. It makes the group and its offsets expire by Kafka's rule; see
+	// expiry.go.
+	KafkaExpiry bool
+	// DiscardPending may be set together with Delete or DeleteOffsets. It extends the deletion to the offsets of
+	// undecided transactions, which would otherwise restore what was deleted when they commit.
+	DiscardPending bool
+}
+
+// Leave is the command that removes a member from its group; see Group.Leave.
+type Leave struct {
+	MemberID string
+	Epoch    int32
+	// Temporary is set if a static member leaves only temporarily and keeps its partitions.
+	Temporary bool
+}
+
+// Delete is the command that deletes an empty group and its committed offsets. If UnchangedSinceMs is not 0, a group
+// that was used after that time is kept.
+type Delete struct{ UnchangedSinceMs int64 }
+
+// Encode returns the command in the format used in the log and between nodes.
+func (c *Command) Encode() ([]byte, error) {
+	out := &metav1.GroupCommand{Group: c.Group, KafkaRules: c.KafkaExpiry, DiscardPending: c.DiscardPending}
+	switch {
+	case c.Heartbeat != nil:
+		h := c.Heartbeat
+		out.Command = &metav1.GroupCommand_Heartbeat{Heartbeat: &metav1.GroupHeartbeat{
+			Member: specToProto(h.Spec), Sequence: h.Sequence, Epoch: h.Epoch, Owned: h.Owned, Topics: topicsToProto(h.Topics),
+		}}
+	case c.Leave != nil:
+		out.Command = &metav1.GroupCommand_Leave{Leave: &metav1.GroupLeave{MemberId: c.Leave.MemberID, Epoch: c.Leave.Epoch, Away: c.Leave.Temporary}}
+	case c.Delete != nil:
+		out.Command = &metav1.GroupCommand_Delete{Delete: &metav1.GroupDelete{UnchangedSinceMs: c.Delete.UnchangedSinceMs}}
+	case c.Classic != nil:
+		out.Command = &metav1.GroupCommand_Classic{Classic: c.Classic.Proto()}
+	case c.DeleteOffsets != nil:
+		out.Command = &metav1.GroupCommand_Forget{Forget: &metav1.GroupForget{PartitionIds: c.DeleteOffsets}}
+	case c.Native:
+		kind, body := c.Commit.Encode()
+		out.Command = &metav1.GroupCommand_NativeCommit{NativeCommit: &metav1.GroupNativeCommit{Kind: uint32(kind), Body: body}}
+	case c.Commit != nil:
+		out.Command = &metav1.GroupCommand_Commit{Commit: commitToProto(c.Commit)}
+	case c.Expire != nil:
+		e := c.Expire
+		out.Command = &metav1.GroupCommand_Expire{Expire: &metav1.GroupExpire{
+			PartitionIds: e.PartitionIDs, CommittedUntilMs: e.CommittedUntilMs, Epoch: e.Epoch, Generation: e.Generation, UnchangedSinceMs: e.UnchangedSinceMs,
+		}}
+	}
+	return proto.MarshalOptions{Deterministic: true}.Marshal(out)
+}
+
+// DecodeCommand is the inverse of Encode. Its errors have the reason INVALID_FIELD.
+func DecodeCommand(data []byte) (Command, error) {
+	in := &metav1.GroupCommand{}
+	if err := proto.Unmarshal(data, in); err != nil {
+		return Command{}, reason.Invalid("command", "failed to decode: %s", err)
+	}
+	c := Command{Group: in.GetGroup(), KafkaExpiry: in.GetKafkaRules(), DiscardPending: in.GetDiscardPending()}
+	switch cmd := in.GetCommand().(type) {
+	case *metav1.GroupCommand_Heartbeat:
+		h := cmd.Heartbeat
+		c.Heartbeat = &Heartbeat{
+			Spec: specFromProto(h.GetMember()), Sequence: h.GetSequence(), Epoch: h.GetEpoch(), Owned: h.GetOwned(), Topics: topicsFromProto(h.GetTopics()),
+		}
+	case *metav1.GroupCommand_Leave:
+		c.Leave = &Leave{MemberID: cmd.Leave.GetMemberId(), Epoch: cmd.Leave.GetEpoch(), Temporary: cmd.Leave.GetAway()}
+	case *metav1.GroupCommand_Delete:
+		c.Delete = &Delete{UnchangedSinceMs: cmd.Delete.GetUnchangedSinceMs()}
+	case *metav1.GroupCommand_Classic:
+		c.Classic = classic.FromProto(cmd.Classic)
+	case *metav1.GroupCommand_Forget:
+		c.DeleteOffsets = append([]uint64{}, cmd.Forget.GetPartitionIds()...)
+	case *metav1.GroupCommand_Commit:
+		c.Commit = commitFromProto(c.Group, cmd.Commit)
+	case *metav1.GroupCommand_NativeCommit:
+		commit, err := DecodeCommit(Kind(cmd.NativeCommit.GetKind()), cmd.NativeCommit.GetBody())
+		if err != nil {
+			return Command{}, reason.Invalid("command", "failed to decode: %s", err)
+		}
+		commit.Group, commit.LimitGrowthOnly = c.Group, true
+		c.Commit, c.Native = &commit, true
+	case *metav1.GroupCommand_Expire:
+		e := cmd.Expire
+		c.Expire = &Expire{
+			PartitionIDs: e.GetPartitionIds(), CommittedUntilMs: e.GetCommittedUntilMs(), Epoch: e.GetEpoch(), Generation: e.GetGeneration(),
+			UnchangedSinceMs: e.GetUnchangedSinceMs(),
+		}
+	default:
+		return Command{}, reason.Invalid("command", "unknown command type")
+	}
+	if c.Group == "" {
+		return Command{}, reason.Invalid("group", "must be set")
+	}
+	return c, nil
+}
+
+func commitToProto(c *Commit) *metav1.GroupKafkaCommit {
+	out := &metav1.GroupKafkaCommit{MemberId: c.Committer.MemberID, MemberEpoch: c.Committer.Epoch, LimitGrowthOnly: c.LimitGrowthOnly}
+	for _, o := range c.Offsets {
+		out.Offsets = append(out.Offsets, &metav1.GroupKafkaOffset{
+			PartitionId: o.PartitionID, Offset: o.Offset, Metadata: o.Metadata, LeaderEpoch: o.LeaderEpoch, ExpiresMs: o.ExpiresMs,
+		})
+	}
+	return out
+}
+
+func commitFromProto(name string, in *metav1.GroupKafkaCommit) *Commit {
+	c := &Commit{Group: name, Committer: Committer{MemberID: in.GetMemberId(), Epoch: in.GetMemberEpoch()}, Kafka: true, LimitGrowthOnly: in.GetLimitGrowthOnly()}
+	for _, o := range in.GetOffsets() {
+		c.Offsets = append(c.Offsets, Offset{
+			PartitionID: o.GetPartitionId(), Offset: o.GetOffset(), Metadata: o.GetMetadata(),
+			Kafka: true, LeaderEpoch: o.GetLeaderEpoch(), ExpiresMs: o.GetExpiresMs(),
+		})
+	}
+	return c
+}

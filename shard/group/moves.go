@@ -1,0 +1,138 @@
+package group
+
+import (
+	"maps"
+	"time"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/slots"
+)
+
+// A group moves to another shard together with its slot. For the members, that is the same as a change of the shard's
+// leader: the replicated state continues, and the sessions and any classic rebalance start over.
+
+// SlotItems returns the part of Items that belongs to some slots.
+func (r *Registry) SlotItems(set *slots.Set) []*metav1.ShardSnapshotItem {
+	part := NewRegistry()
+	part.include(r, set)
+	return part.Items()
+}
+
+// Adopt replaces the groups of some slots with those in from, which must not be used afterward. It omits the offsets
+// of dropped partitions. It ignores the limits, because the move is already decided. A shard that exceeds a limit
+// rejects further growth.
+func (r *Registry) Adopt(from *Registry, set *slots.Set, dropped func(partitionID uint64) bool) {
+	deleted := make(map[uint64]bool)
+	for _, g := range from.groups {
+		for id := range g.offsets {
+			deleted[id] = dropped(id)
+		}
+	}
+	for _, p := range from.Pending() {
+		for _, o := range p.Offsets {
+			deleted[o.PartitionID] = dropped(o.PartitionID)
+		}
+	}
+	from.Drop(deleted)
+	r.Forget(set)
+	r.include(from, set)
+}
+
+// include adds the groups that from has in some slots, without copying them.
+func (r *Registry) include(from *Registry, set *slots.Set) {
+	for name, g := range from.groups {
+		if set.Has(name) {
+			r.groups[name] = g
+			r.offsets += len(g.offsets)
+			r.updateSize(Size{}, g)
+		}
+	}
+	for name, commits := range from.pending {
+		for i := 0; i < len(commits) && set.Has(name); i++ {
+			r.appendPending(commits[i])
+		}
+	}
+}
+
+// Forget removes the groups of slots that have moved to another shard.
+func (r *Registry) Forget(set *slots.Set) {
+	for name, g := range r.groups {
+		if set.Has(name) {
+			r.offsets -= len(g.offsets)
+			r.size = r.size.Sub(g.membership.Size())
+			delete(r.groups, name)
+		}
+	}
+	for name, commits := range r.pending {
+		if set.Has(name) {
+			for i := range commits {
+				r.pendingOffsets -= len(commits[i].Offsets)
+			}
+			delete(r.pending, name)
+		}
+	}
+}
+
+// readGroup calls f like Log.Read, unless the shard does not hold the group. The check uses the same state as f, so a
+// group that has moved never looks empty.
+func (c *Coordinator) readGroup(name string, f func(r *Registry)) (err error) {
+	c.log.Read(func(r *Registry) {
+		if err = r.Slots.Check(name); err == nil {
+			f(r)
+		}
+	})
+	return err
+}
+
+// ready returns nil if this replica coordinates a group, and the group's sessions date from after its last move.
+func (c *Coordinator) ready(name string) error {
+	if err := c.log.Ready(); err != nil {
+		return err
+	}
+	custody := c.custody(name)
+	if !c.tracker.Current(name, custody) {
+		c.FollowMoves()
+	}
+	return custody.Check()
+}
+
+func isMoved(err error) bool { return err != nil && reason.Of(err).Reason == reason.Moved }
+
+func (c *Coordinator) custody(name string) (custody slots.Custody) {
+	c.log.Read(func(r *Registry) { custody = r.Slots.Of(name) })
+	return custody
+}
+
+func (c *Coordinator) slotTable() (t slots.Table) {
+	c.log.Read(func(r *Registry) { t = r.Slots.Table() })
+	return t
+}
+
+// FollowMoves discards the in-memory state of the slots that have left or arrived, which fails their waiting requests,
+// and starts sessions for the members that have arrived. Requests and the periodic check also call it.
+func (c *Coordinator) FollowMoves() {
+	c.tracker.Update(c.slotTable, func(changed *slots.Set) {
+		c.sessions.resetSlots(changed, c.members(), time.Now().Add(inheritedGrace))
+		c.history.forgetSlots(changed)
+		c.classic.FollowMoves()
+	})
+}
+
+// resetSlots is like reset, but affects only the members of some slots.
+func (s *sessions) resetSlots(set *slots.Set, members []knownMember, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.all, func(key memberKey, _ *session) bool { return set.Has(key.group) })
+	for _, m := range members {
+		if set.Has(m.key.group) {
+			s.all[m.key] = &session{lastSeen: now}
+		}
+	}
+}
+
+func (h *rebalanceHistory) forgetSlots(set *slots.Set) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.groups, func(name string, _ []Rebalance) bool { return set.Has(name) })
+}

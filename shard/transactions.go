@@ -1,0 +1,252 @@
+package shard
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/hashicorp/raft"
+	"go.opentelemetry.io/otel/trace"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/txn"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// transactionMachine hosts the transactional ids that the shard coordinates, and the fences of its participants.
+type transactionMachine struct{}
+
+func (transactionMachine) owns(kind entryKind) bool { return kind == kindSteps }
+
+func (transactionMachine) applyLocked(f *replicaFSM, l *raft.Log, _ entryKind, body []byte) (applyResult, error) {
+	return f.applyStepsLocked(l, body)
+}
+
+func (transactionMachine) items(s *state) []*metav1.ShardSnapshotItem {
+	return append(s.transactions.Items(), s.fences.items(math.MinInt64)...)
+}
+
+func (transactionMachine) restorer(s *state) func(*metav1.ShardSnapshotItem) (bool, error) {
+	return func(item *metav1.ShardSnapshotItem) (bool, error) {
+		switch it := item.GetItem().(type) {
+		case *metav1.ShardSnapshotItem_TransactionalId:
+			return true, s.transactions.Restore(it.TransactionalId)
+		case *metav1.ShardSnapshotItem_Fence:
+			s.fences.raise(txn.RefFromProto(it.Fence.GetTransaction()), it.Fence.GetTimeMs())
+			return true, nil
+		default:
+			return false, nil
+		}
+	}
+}
+
+func (transactionMachine) lead(ctx context.Context, s *Shard) []func() {
+	return []func(){s.transactions.Lead(ctx), func() { s.runReports(ctx) }}
+}
+
+// TransactionRequest is a request to the coordinator of a transactional id.
+type TransactionRequest struct {
+	txn.Command
+	// Writes and Offsets may be set for txn.OpCommit. They are stored in the entry that decides the transaction, so their
+	// partitions and group must belong to the coordinator's shard.
+	Writes  []AppendBatch
+	Offsets *group.Commit
+}
+
+func (s *Shard) newTransactionCoordinator() *txn.Coordinator {
+	return txn.NewCoordinator(transactionLog{s}, txn.Config{
+		IDRetention:  s.cfg.TransactionalIDRetention,
+		FeatureLevel: func() uint32 { return s.cfg.Metadata.View().FeatureLevel() },
+		OnEvicted:    func(ids int) { s.cfg.Metrics.transactions.evicted.Add(float64(ids)) },
+		Logger:       s.log,
+	})
+}
+
+// TransactionCoordinator returns the coordinator of the shard's transactional ids.
+func (s *Shard) TransactionCoordinator() *txn.Coordinator { return s.transactions }
+
+// RunTransaction executes a request on the coordinator. Every request is safe to retry.
+func (s *Shard) RunTransaction(ctx context.Context, r TransactionRequest) (txn.Result, error) {
+	if err := s.checkTransactionRequest(&r); err != nil {
+		return txn.Result{}, err
+	}
+	s.proposer.awaitHolds(ctx, r.Writes)
+	if err := s.checkHere(s.cfg.Metadata.View(), r.Writes); err != nil {
+		return txn.Result{}, err
+	}
+	if err := s.awaitPreviousParts(ctx, r.Writes); err != nil {
+		return txn.Result{}, err
+	}
+	return s.transactions.DoWith(ctx, r.Command, func(ctx context.Context, cmd *txn.Command) (txn.Outcome, error) {
+		return s.proposeCommand(ctx, cmd, r.Writes, r.Offsets)
+	})
+}
+
+// checkTransactionRequest rejects requests that start new work while the shard is full. It never rejects a request that
+// only ends a transaction.
+func (s *Shard) checkTransactionRequest(r *TransactionRequest) error {
+	view := s.cfg.Metadata.View()
+	if err := CheckTransactionLevel(view); err != nil {
+		return err
+	}
+	if len(r.Writes) == 0 && r.Offsets == nil {
+		return nil
+	}
+	if r.Op != txn.OpCommit {
+		return reason.Invalid("op", "operation %d cannot include writes or offsets", r.Op)
+	}
+	if r.Offsets != nil {
+		if err := r.Offsets.Check(); err != nil {
+			return err
+		}
+	}
+	for i := range r.Writes {
+		b := &r.Writes[i]
+		_, listed := slices.BinarySearch(r.Participants.Partitions, b.PartitionID)
+		if !listed || b.Transaction == nil || *b.Transaction != (txn.Ref{ID: r.ID, Name: txn.Name{Producer: r.Producer}}) {
+			return reason.Invalid("writes", "the batch for partition id %d does not belong to the transaction", b.PartitionID)
+		}
+		if why := s.rejectReason(view, b); why != reason.None {
+			return reason.New(why, "the write to partition id %d was rejected with %s", b.PartitionID, why)
+		}
+	}
+	if len(r.Writes) == 0 {
+		return nil
+	}
+	return s.cfg.Budget.Check()
+}
+
+// CheckTransactionLevel returns an error if the cluster may contain nodes that do not support transactions.
+func CheckTransactionLevel(view *fsm.View) error {
+	if level := view.FeatureLevel(); level < fsm.FeatureLevelTransactions {
+		return reason.New(reason.FeatureLevelTooLow, "transactions require feature level %d, but the cluster is at level %d; upgrade or remove the older nodes",
+			fsm.FeatureLevelTransactions, level)
+	}
+	return nil
+}
+
+// proposeCommand logs a command of the coordinator. If the command is expected to end a transaction, the same entry
+// includes the markers for this shard, so a transaction within one shard needs no further entry.
+func (s *Shard) proposeCommand(ctx context.Context, cmd *txn.Command, writes []AppendBatch, offsets *group.Commit) (txn.Outcome, error) {
+	s.fsm.mu.RLock()
+	m, ends := s.fsm.state.transactions.Predict(cmd)
+	s.fsm.mu.RUnlock()
+	st := step{command: cmd, offsets: offsets}
+	if ends {
+		byShard, _ := splitParticipants(s.cfg.Metadata.View(), m.Participants)
+		if m.Participants = byShard[s.cfg.Shard]; m.Len() > 0 {
+			st.marker = &m
+		}
+	}
+	start := monotonicNow()
+	o, err := s.proposeStep(ctx, &st, writes)
+	if o.Decision != nil && o.Decision.Commit {
+		s.cfg.Metrics.transactions.commitLatency.Observe((monotonicNow() - start).Seconds())
+	}
+	return o, err
+}
+
+// WriteMarker applies a marker to partitions and consumer groups of this shard. It succeeds even if they have no open
+// part of the transaction, so it is safe to retry. It fails with ErrMoved unless the shard holds all of them, but it
+// still marks those that the shard holds, so that their readers do not wait for the move.
+func (s *Shard) WriteMarker(ctx context.Context, m txn.Marker) error {
+	if err := s.checkLeader(); err != nil {
+		return err
+	}
+	if err := txn.ValidateID(m.ID); err != nil {
+		return reason.Invalid("transactional_id", "%s", err)
+	}
+	s.fsm.mu.RLock()
+	here := s.fsm.state.heldOf(m.Participants)
+	futile := here.Len() < m.Len() && !s.fsm.state.hasOpenPart(m.Ref, here)
+	s.fsm.mu.RUnlock()
+	if futile { // the sender retries often, which should not grow the log
+		return ErrMoved
+	}
+	o, err := s.proposeStep(ctx, &step{marker: &m}, nil)
+	if err != nil {
+		return err
+	}
+	return o.Rejection
+}
+
+// hasOpenPart reports whether a transaction has records or offsets in one of the participants that await its marker.
+func (s *state) hasOpenPart(ref txn.Ref, in txn.Participants) bool {
+	return slices.ContainsFunc(in.Partitions, func(id uint64) bool {
+		open := s.partitions[id].openPart(ref.Producer.ID)
+		return open != nil && open.Ref == ref
+	}) || slices.ContainsFunc(in.Groups, func(name string) bool { return len(s.groups.PendingOffsets(name, ref)) > 0 })
+}
+
+// CommitPending stores the offsets that a Kafka client commits within a transaction. p must come from
+// group.Coordinator.PrepareTransactional, and its transaction from the transaction's coordinator.
+func (s *Shard) CommitPending(ctx context.Context, p group.PendingCommit) error {
+	if err := s.checkLeader(); err != nil {
+		return err
+	}
+	if err := CheckTransactionLevel(s.cfg.Metadata.View()); err != nil {
+		return err
+	}
+	o, err := s.proposeStep(ctx, &step{pending: &p}, nil)
+	if err != nil {
+		return err
+	}
+	return o.Rejection
+}
+
+// proposeStep logs a step with its writes and control batches, in order with the shard's appends. Steps are small and
+// must succeed while the log is full, so they may use the disk space that is reserved for consumer groups.
+func (s *Shard) proposeStep(ctx context.Context, st *step, writes []AppendBatch) (txn.Outcome, error) {
+	if err := s.cfg.Budget.CheckGroups(); err != nil {
+		return txn.Outcome{}, err
+	}
+	start := monotonicNow()
+	st.writes = len(writes)
+	batches := slices.Clip(writes)
+	if m := st.marker; m != nil {
+		control := record.NewMarker(m.Producer.ID, m.Producer.Epoch, m.Commit, s.nowMs())
+		for _, id := range m.Partitions {
+			batches = append(batches, AppendBatch{PartitionID: id, Data: control})
+		}
+	}
+	r, err := s.proposer.beginStep(st, batches)
+	if err != nil {
+		return txn.Outcome{}, err
+	}
+	results, err := s.proposer.wait(ctx, r)
+	if err != nil {
+		return txn.Outcome{}, s.withLeader(err)
+	}
+	for i := range r.counts {
+		if results[i].Reason == reason.None && !results[i].Duplicate {
+			r.counts[i].observeLatency(monotonicNow()-start, trace.SpanContextFromContext(ctx))
+		}
+	}
+	return r.outcome, nil
+}
+
+// transactionLog exposes the shard's log to the transaction coordinator.
+type transactionLog struct{ *Shard }
+
+var _ txn.Log = transactionLog{}
+
+// Ready implements txn.Log.
+func (l transactionLog) Ready() error { return l.checkLeader() }
+
+// Read implements txn.Log.
+func (l transactionLog) Read(f func(r *txn.Registry)) {
+	l.fsm.mu.RLock()
+	defer l.fsm.mu.RUnlock()
+	f(l.fsm.state.transactions)
+}
+
+// Propose implements txn.Log.
+func (l transactionLog) Propose(ctx context.Context, cmd *txn.Command) (txn.Outcome, error) {
+	return l.proposeCommand(ctx, cmd, nil, nil)
+}
+
+// Deliver implements txn.Log.
+func (l transactionLog) Deliver(ctx context.Context, m txn.Marker) error { return l.deliver(ctx, m) }
