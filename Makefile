@@ -27,6 +27,10 @@ FAMILY       ?=
 SEED         ?= 0
 SEEDS        ?= 0
 BUDGET       ?= 3m
+# The first REPLAYS seeds of each family run twice, and must give equal traces.
+REPLAYS      ?= 2
+# If empty, the seeds run on the ordinary runtime, with several threads and preemption, and do not replay.
+SEEDED       ?= yes
 # The first seed is derived from the commit, so each commit explores new seeds, and a repeated run starts with the same ones.
 FIRST        ?= $(shell commit=$$(git rev-parse HEAD 2>/dev/null || echo 0) && echo $$((0x$${commit:0:7} + 1)))
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
@@ -92,7 +96,8 @@ test-race:
 
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
 	@[ $(SEED) != 0 ] || echo "simulating from FIRST=$(FIRST)"
-	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' -family '$(FAMILY)' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET)
+	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' $(if $(SEEDED),$$($(GO) run ./seeded $(BIN)/seeded)) \
+	-family '$(FAMILY)' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET) -replays $(REPLAYS)
 
 lint: $(BIN)/golangci-lint $(BIN)/buf $(BIN)/linters/.installed ## Run all linters, and check the protobufs for breaking changes since each release
 	tools/lint/run.sh $(BIN)/linters

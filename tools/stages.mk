@@ -48,7 +48,8 @@ nightly-unit:
 # In Go 1.26, the timers of a synctest bubble share one context of the race detector, which can crash if two threads fire
 # timers at once. The detector finds races on one thread too.
 nightly-simulation:
-	$(MAKE) simulate BUDGET=20m
+	$(MAKE) simulate BUDGET=15m REPLAYS=100
+	$(MAKE) simulate BUDGET=10m SEEDED=
 	cd integration && $(TEST) -race -cpu 1 -count=1 -timeout 35m ./simulation/...
 
 nightly-fuzz:

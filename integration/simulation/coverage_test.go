@@ -1,6 +1,8 @@
 package simulation
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -19,6 +21,15 @@ const (
 type coverageLimits []struct {
 	event   string
 	perSeed float64
+}
+
+// format lists how often each event has occurred.
+func (limits coverageLimits) format(total Coverage) string {
+	var counts []string
+	for _, l := range limits {
+		counts = append(counts, fmt.Sprintf("%d %s", total[l.event], l.event))
+	}
+	return strings.Join(counts, ", ")
 }
 
 // tooRare returns the events that have missed their limit in a run of the given number of seeds.

@@ -3,12 +3,16 @@ package simulation
 import (
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
+
+var moveFamily = seedFamily{
+	name: "moves", share: 0.25, regressions: moveRegressionSeeds, checkCoverage: checkMoveCoverage,
+	plan: func(seed uint64) fmt.Stringer { return NewMovePlan(seed) },
+	run:  func(seed uint64, dir string, trace *Trace) *Result { return RunMoves(NewMovePlan(seed), dir, trace) },
+}
 
 // moveRegressionSeeds is like regressionSeeds, for move runs.
 var moveRegressionSeeds = map[uint64]string{
@@ -38,28 +42,8 @@ var minMoveCoverage = coverageLimits{
 // minSeedsForCrashes is the number of seeds from which every role must have crashed after every step.
 const minSeedsForCrashes = 400
 
-func simulateMoves(t *testing.T, deadline time.Time) {
+func checkMoveCoverage(t *testing.T, total Coverage, seedsRun int) {
 	t.Helper()
-	var mu sync.Mutex
-	var virtual time.Duration
-	total := make(Coverage)
-	seedsRun, took := runSeeds(t, moveFamily, chosenSeeds(moveRegressionSeeds, deadline), func(t *testing.T, seed uint64) {
-		t.Helper()
-		plan := NewMovePlan(seed)
-		description := fmt.Sprintf("%s\nto repeat: make simulate FAMILY=%s SEED=%d", plan, moveFamily, seed)
-		result := runAndCheck(t, fmt.Sprintf("moves-%d", seed), description, new(searchCounts), func(dir string, trace *Trace) *Result {
-			return RunMoves(plan, dir, trace)
-		})
-		t.Logf("%s, faults: %v, %v", result.Virtual.Round(time.Millisecond), plan.Kinds(), result.Coverage)
-		mu.Lock()
-		defer mu.Unlock()
-		virtual += result.Virtual
-		for event, n := range result.Coverage {
-			total[event] += n
-		}
-	})
-	n := float64(max(seedsRun, 1))
-	fmt.Printf("\nmoves: %d seeds in %s, %.2f s of wall time and %.1f s of virtual time each\n", seedsRun, took.Round(time.Second), took.Seconds()/n, virtual.Seconds()/n)
 	printMoveCoverage(total)
 	if seedsRun > 1 {
 		require.Positive(t, total[finishedMoves], "no move has finished")
@@ -75,10 +59,7 @@ func simulateMoves(t *testing.T, deadline time.Time) {
 }
 
 func printMoveCoverage(total Coverage) {
-	var counts, crashes []string
-	for _, c := range minMoveCoverage {
-		counts = append(counts, fmt.Sprintf("%d %s", total[c.event], c.event))
-	}
+	var crashes []string
 	for _, step := range moveSteps {
 		var byRole []string
 		for _, role := range moveRoles {
@@ -86,7 +67,7 @@ func printMoveCoverage(total Coverage) {
 		}
 		crashes = append(crashes, step.name+" "+strings.Join(byRole, "/"))
 	}
-	fmt.Printf("moves: %s\nmoves: crashes of the %s by step: %s\n", strings.Join(counts, ", "), strings.Join(moveRoles, "/"), strings.Join(crashes, ", "))
+	fmt.Printf("moves: %s\nmoves: crashes of the %s by step: %s\n", minMoveCoverage.format(total), strings.Join(moveRoles, "/"), strings.Join(crashes, ", "))
 }
 
 func TestMovePlansAreDeterministicAndValid(t *testing.T) {

@@ -41,7 +41,7 @@ func runScript(t *testing.T, script func(ctx context.Context, s *scenario)) {
 func runScriptWithFlags(t *testing.T, flags map[string]string, script func(ctx context.Context, s *scenario)) {
 	t.Helper()
 	t.Parallel()
-	runAndCheck(t, strings.ReplaceAll(t.Name(), "/", "-"), "script: "+t.Name(), new(searchCounts), func(dir string, trace *Trace) *Result {
+	runAndCheck(t, func(dir string, trace *Trace) *Result {
 		s := &scenario{sim: newSim(Plan{Seed: 1}, trace)}
 		s.flags = flags
 		s.nemesis = newNemesis(s.sim)

@@ -20,7 +20,7 @@ import (
 func runTransactionScript(t *testing.T, uploadInterval time.Duration, script func(ctx context.Context, x *transactionRun) error) {
 	t.Helper()
 	t.Parallel()
-	runAndCheck(t, t.Name(), "script: "+t.Name(), new(searchCounts), func(dir string, trace *Trace) *Result {
+	runAndCheck(t, func(dir string, trace *Trace) *Result {
 		x := newTransactionRun(TransactionPlan{Plan: Plan{Seed: 1, PurgeWithin: time.Hour}, UploadInterval: uploadInterval}, trace)
 		x.writers = new(clientGroup)
 		return x.execute(dir, func(ctx context.Context) error {

@@ -2,13 +2,18 @@ package simulation
 
 import (
 	"fmt"
-	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
+
+var transactionFamily = seedFamily{
+	name: "transactions", share: 0.25, regressions: transactionRegressionSeeds, checkCoverage: checkTransactionCoverage,
+	plan: func(seed uint64) fmt.Stringer { return NewTransactionPlan(seed) },
+	run: func(seed uint64, dir string, trace *Trace) *Result {
+		return RunTransactions(NewTransactionPlan(seed), dir, trace)
+	},
+}
 
 // transactionRegressionSeeds is like regressionSeeds, for transaction runs.
 var transactionRegressionSeeds = map[uint64]string{}
@@ -28,33 +33,9 @@ var minCoverage = coverageLimits{
 	{compactions, 0.4},
 }
 
-func simulateTransactions(t *testing.T, deadline time.Time) {
+func checkTransactionCoverage(t *testing.T, total Coverage, seedsRun int) {
 	t.Helper()
-	var mu sync.Mutex
-	var virtual time.Duration
-	total := make(Coverage)
-	seedsRun, took := runSeeds(t, transactionFamily, chosenSeeds(transactionRegressionSeeds, deadline), func(t *testing.T, seed uint64) {
-		t.Helper()
-		plan := NewTransactionPlan(seed)
-		description := fmt.Sprintf("%s\nto repeat: make simulate FAMILY=%s SEED=%d", plan, transactionFamily, seed)
-		result := runAndCheck(t, fmt.Sprintf("transactions-%d", seed), description, new(searchCounts), func(dir string, trace *Trace) *Result {
-			return RunTransactions(plan, dir, trace)
-		})
-		t.Logf("%s, faults: %v, %v", result.Virtual.Round(time.Millisecond), plan.Kinds(), result.Coverage)
-		mu.Lock()
-		defer mu.Unlock()
-		virtual += result.Virtual
-		for event, n := range result.Coverage {
-			total[event] += n
-		}
-	})
-	var counts []string
-	for _, c := range minCoverage {
-		counts = append(counts, fmt.Sprintf("%d %s", total[c.event], c.event))
-	}
-	n := float64(max(seedsRun, 1))
-	fmt.Printf("\ntransactions: %d seeds in %s, %.2f s of wall time and %.1f s of virtual time each\ntransactions: %s\n",
-		seedsRun, took.Round(time.Second), took.Seconds()/n, virtual.Seconds()/n, strings.Join(counts, ", "))
+	fmt.Println("transactions:", minCoverage.format(total))
 	if seedsRun > 1 {
 		require.Positive(t, total[commits], "no transaction was committed")
 	}

@@ -11,7 +11,8 @@ type Space struct {
 }
 
 // StatSpace returns the capacity of the file system that contains dir. It blocks while the disk is stalled.
-func StatSpace(dir string) (Space, error) {
+// It is a variable only for the simulation, whose runs must not depend on the free space of the machine.
+var StatSpace = func(dir string) (Space, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
 		return Space{}, err //nolint:wrapcheck // callers name the directory

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/grpc"
 
@@ -189,6 +191,10 @@ func (c *Cluster) MissesCompaction(nodeID, topic string, number int32) bool {
 func (c *Cluster) Metrics() (all []*dto.MetricFamily, _ error) {
 	for _, inc := range c.allIncarnations() {
 		if gatherer := inc.node.Metrics(); gatherer != nil {
+			// These collectors measure the real process, which differs between two runs of a seed.
+			registry := gatherer.(prometheus.Registerer)
+			registry.Unregister(collectors.NewGoCollector())
+			registry.Unregister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 			families, err := gatherer.Gather()
 			if err != nil {
 				return nil, err
