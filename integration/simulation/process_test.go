@@ -19,6 +19,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"github.com/streamhouse/streamhouse/internal/disk"
 )
@@ -76,10 +77,7 @@ const gcPercent = 1000
 // runChild is the process that runProcess starts.
 func runChild(t *testing.T, f seedFamily, seed uint64) {
 	t.Helper()
-	cryptotest.SetGlobalRandom(t, seed)
-	// The package has seeded its generator with the real time.
-	ulid.DefaultEntropy().(*ulid.LockedMonotonicReader).MonotonicReader = ulid.Monotonic(cryptorand.Reader, 0)
-	disk.StatSpace = func(string) (disk.Space, error) { return disk.Space{Free: 90 << 30, Size: 100 << 30}, nil }
+	isolateFromMachine(t, seed)
 	require.NoError(t, os.Mkdir(nodesDir, 0o755))
 	result := runInBubble(t, nodesDir, traceFile, func(dir string, trace *Trace) *Result {
 		if *seededRuntime {
@@ -105,6 +103,22 @@ func runChild(t *testing.T, f seedFamily, seed uint64) {
 	text, err := json.Marshal(report)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(reportFile, text, 0o644))
+}
+
+// isolateFromMachine removes the inputs outside the runtime that differ between two processes.
+func isolateFromMachine(t *testing.T, seed uint64) {
+	t.Helper()
+	cryptotest.SetGlobalRandom(t, seed)
+	// The package has seeded its generator with the real time.
+	ulid.DefaultEntropy().(*ulid.LockedMonotonicReader).MonotonicReader = ulid.Monotonic(cryptorand.Reader, 0)
+	disk.StatSpace = func(string) (disk.Space, error) { return disk.Space{Free: 90 << 30, Size: 100 << 30}, nil }
+	// Package unix keeps bbolt's mappings in a map by address. The kernel randomizes these addresses, and with them the
+	// moment at which the map grows, so the map is grown in advance.
+	for range 500 {
+		page, err := unix.Mmap(-1, 0, 1, unix.PROT_READ, unix.MAP_ANON|unix.MAP_PRIVATE)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, unix.Munmap(page)) }() //nolint:gocritic // all pages must be mapped at the same time
+	}
 }
 
 // requireReplay runs a seed again, and requires the trace of its first run.
