@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
@@ -63,7 +64,7 @@ func (p *partitionBatch) failure() error {
 	case reason.OffsetConflict:
 		e = p.conflictError()
 	case reason.PartitionNotFound:
-		return partitionNotFound(p.batch.Topic, p.number)
+		return locate.PartitionNotFound(p.batch.Topic, p.number)
 	default:
 		e.Message = "the batch was rejected"
 	}
@@ -133,7 +134,7 @@ func (r *appendRequest) run(ctx context.Context) {
 // finishOrRetry handles the result of the first attempt on the local replica. It returns true if the append must be
 // retried on the shard's leader, and otherwise records the outcome, which may be MOVED.
 func (r *appendRequest) finishOrRetry(results []shard.AppendResult, err error) (retry bool) {
-	if err != nil && !isMoved(err) {
+	if err != nil && !locate.IsMoved(err) {
 		switch routing.Decide(reason.Of(err).Reason, r.idempotent) {
 		case routing.Retry:
 			return true
@@ -152,7 +153,7 @@ func (r *appendRequest) setOutcome(results []shard.AppendResult, err error) {
 		switch {
 		case err == nil:
 			p.result = results[i]
-		case isMoved(err):
+		case locate.IsMoved(err):
 			p.result = shard.AppendResult{Reason: reason.Moved}
 		default:
 			p.err = reason.Of(err)

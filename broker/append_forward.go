@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -76,7 +77,7 @@ func (r *appendRequest) appendOnShard(ctx context.Context, batches []*partitionB
 		if err = shard.ErrMoved; t.Shard == first.shard {
 			results, err = t.Append(ctx, data, r.durable)
 		}
-		if isMoved(err) { // the caller regroups the batches
+		if locate.IsMoved(err) { // the caller regroups the batches
 			results, err = slices.Repeat([]shard.AppendResult{{Reason: reason.Moved}}, len(data)), nil
 		}
 		return err
@@ -122,7 +123,7 @@ func (b *Broker) awaitMovedBatches(ctx context.Context, batches []*partitionBatc
 		_, open := view.MoveOfPartition(p.batch.PartitionID)
 		return open || p.shardIn(view) != p.shard
 	}))]
-	if b.awaitMove(ctx, cause.batch.PartitionID, cause.shard) != nil {
+	if b.locator.AwaitMove(ctx, cause.batch.PartitionID, cause.shard) != nil {
 		return nil
 	}
 	return moved

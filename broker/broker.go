@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/lag"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -23,7 +24,8 @@ import (
 type Broker struct {
 	cfg        Config
 	log        *slog.Logger
-	meta       Metadata
+	meta       locate.Metadata
+	locator    *locate.Locator
 	auth       *auth.Authorizer
 	router     *routing.Router
 	watermarks *routing.Watermarks
@@ -49,6 +51,7 @@ func New(cfg Config) (*Broker, error) {
 		cfg:        cfg,
 		log:        cfg.Logger.With("logger", "broker"),
 		meta:       cfg.Metadata,
+		locator:    locate.New(cfg.NodeID, cfg.Metadata, cfg.Auth, cfg.Router, cfg.Alive),
 		auth:       cfg.Auth,
 		ids:        producerIDs{allocating: make(chan struct{}, 1)},
 		router:     cfg.Router,
@@ -100,11 +103,11 @@ func (b *Broker) View() *fsm.View { return b.meta.View() }
 // Auth returns the authorizer that the broker uses.
 func (b *Broker) Auth() *auth.Authorizer { return b.auth }
 
+// Locator returns the locator that the broker uses.
+func (b *Broker) Locator() *locate.Locator { return b.locator }
+
 // Registry returns the schema registry.
 func (b *Broker) Registry() *registry.Registry { return b.cfg.Registry }
-
-// Alive reports whether this node considers another node to be up and not leaving.
-func (b *Broker) Alive(nodeID string) bool { return b.cfg.Alive(nodeID) }
 
 // EndPolls makes all current and future long polls and follow-mode streams return without waiting. It is idempotent.
 func (b *Broker) EndPolls() { b.polls.End() }

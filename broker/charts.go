@@ -45,13 +45,13 @@ func (b *Broker) Charts(ctx context.Context, req charts.Request) (*charts.Dashbo
 		}
 	}
 	if req.Topic != "" {
-		if _, err := b.findTopic(ctx, req.Topic); err != nil {
+		if _, err := b.locator.Topic(ctx, req.Topic); err != nil {
 			return nil, err
 		}
 	}
-	req.OnlyFiltered = b.isHidden(ctx, access.Cluster)
+	req.OnlyFiltered = b.locator.IsHidden(ctx, access.Cluster)
 	req.Visible = func(topic, group string) bool {
-		return (topic == "" || !b.isHidden(ctx, access.Topic(topic))) && (group == "" || !b.isHidden(ctx, access.Group(group)))
+		return (topic == "" || !b.locator.IsHidden(ctx, access.Topic(topic))) && (group == "" || !b.locator.IsHidden(ctx, access.Group(group)))
 	}
 	return b.charts.Dashboard(ctx, req)
 }

@@ -58,7 +58,7 @@ func (b *Broker) ClusterEvents(ctx context.Context, limit int) (*ClusterEvents, 
 		if e.TransactionalID != "" && !mayDescribeTransaction(scope, e.TransactionalID) {
 			continue
 		}
-		if e.Group == "" || !b.isHidden(ctx, access.Group(e.Group)) {
+		if e.Group == "" || !b.locator.IsHidden(ctx, access.Group(e.Group)) {
 			out.Events = append(out.Events, e)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/admin/health"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
@@ -72,7 +73,8 @@ func TestFrozenLeaderDelaysHealthByOneTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		lastContact := time.Now()
-		f.meta, f.cfg.CurrentAt = frozenLeader{f.Meta}, func() time.Time { return lastContact }
+		f.locator = locate.New("n1", frozenLeader{f.Meta}, f.auth, f.Router, f.cfg.Alive)
+		f.cfg.CurrentAt = func() time.Time { return lastContact }
 		f.Meta.LeaderID, f.Peers["n2"].Stalled = "n2", true
 		h, took := f.timedHealth(t)
 		require.Equal(t, routing.QueryTimeout, took)

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/units"
 	"github.com/streamhouse/streamhouse/shard/merge"
@@ -23,7 +24,7 @@ type CompactionInfo struct {
 
 // DescribeCompaction returns the compaction state of each of t.Partitions, or nil if the topic does not have the compact
 // policy. t must come from Topic, which authorizes the caller.
-func (b *Broker) DescribeCompaction(ctx context.Context, t *TopicInfo) []CompactionInfo {
+func (b *Broker) DescribeCompaction(ctx context.Context, t *locate.TopicInfo) []CompactionInfo {
 	if !t.EffectiveConfig().Compacted {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/lag"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -22,19 +23,6 @@ import (
 	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
-
-// Metadata gives read access to the metadata group. *metadata.Group implements it. Implementations must be safe for
-// concurrent use.
-type Metadata interface {
-	// View returns the state that this node has applied. It never blocks.
-	View() *fsm.View
-	// Watch returns a channel that is closed at the next change of View.
-	Watch() <-chan struct{}
-	// Barrier blocks until View reflects everything that was committed before the call. It fails if ctx is done first.
-	Barrier(ctx context.Context) error
-	// Leader returns the last known leader of the metadata group.
-	Leader() (nodeID string, ok bool)
-}
 
 // Commands proposes metadata changes to the metadata leader. Each method returns once View reflects the change, or
 // returns a *fsm.Rejection if the change was rejected. metadata.Commands implements it. Implementations must be safe
@@ -73,7 +61,7 @@ type History interface {
 type Config struct {
 	// NodeID is the id of this node.
 	NodeID   string
-	Metadata Metadata
+	Metadata locate.Metadata
 	Commands Commands
 	// Auth authorizes each request for the caller in the request's context.
 	Auth *auth.Authorizer

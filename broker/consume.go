@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -150,14 +151,14 @@ func (b *Broker) readStream(ctx context.Context, t *streamTrace, r Read, follow 
 func (c *cursor) leaderEnd(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, routing.LeaderTimeout)
 	defer cancel()
-	ends, err := c.b.router.Ends(ctx, c.ref.partition)
+	ends, err := c.b.router.Ends(ctx, c.ref.Partition)
 	return c.isolation.End(ends), err
 }
 
 // cursor reads a partition in order.
 type cursor struct {
 	b        *Broker
-	ref      partitionRef
+	ref      locate.PartitionRef
 	offset   int64 // where the next read starts
 	end      int64 // offset after the last record to read
 	maxBytes int
@@ -177,11 +178,11 @@ func (b *Broker) newCursor(ctx context.Context, r Read) (*cursor, error) {
 		return nil, reason.Invalid("max_bytes", "got %d; must not be negative", r.MaxBytes)
 	}
 	if r.Group != "" {
-		if err := checkGroupName(r.Group); err != nil {
+		if err := locate.CheckGroupName(r.Group); err != nil {
 			return nil, err
 		}
 	}
-	ref, err := b.partitionWithID(ctx, r.Topic, r.Partition, r.PartitionID)
+	ref, err := b.locator.PartitionWithID(ctx, r.Topic, r.Partition, r.PartitionID)
 	if err != nil {
 		return nil, err
 	}
@@ -218,19 +219,19 @@ func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandl
 	if err != nil {
 		return 0, err
 	}
-	if err := c.b.stillMayRead(ctx, c.ref.topic.Name, c.group); err != nil {
+	if err := c.b.stillMayRead(ctx, c.ref.Topic.Name, c.group); err != nil {
 		return 0, err
 	}
 	c.b.auth.Charge(ctx, access.ConsumeBytes, len(f.Batches))
-	c.b.cfg.Meter.CountOut(c.ref.partition.ID, len(f.Batches))
+	c.b.cfg.Meter.CountOut(c.ref.Partition.ID, len(f.Batches))
 	f.End, f.MaxBytes = c.end, c.maxBytes
 	next, records, err := handle(&f)
 	if errors.Is(err, ErrUndecodable) {
-		e := reason.New(reason.CorruptData, "failed to read topic %q, partition %d: %s", c.ref.topic.Name, c.ref.partition.Number, err)
+		e := reason.New(reason.CorruptData, "failed to read topic %q, partition %d: %s", c.ref.Topic.Name, c.ref.Partition.Number, err)
 		e.Cause = err
 		return 0, e
 	}
-	c.b.countConsumed(c.ref.topic.Name, c.group, records)
+	c.b.countConsumed(c.ref.Topic.Name, c.group, records)
 	c.offset = next
 	return f.HighWatermark, err
 }
@@ -244,6 +245,6 @@ var ErrUndecodable = errors.New("cannot decode the stored batches")
 
 // refresh reloads the partition's metadata. It fails if the topic was deleted or recreated.
 func (c *cursor) refresh(ctx context.Context) (err error) {
-	c.ref, err = c.b.partitionWithID(ctx, c.ref.topic.Name, c.ref.partition.Number, c.ref.partition.ID)
+	c.ref, err = c.b.locator.PartitionWithID(ctx, c.ref.Topic.Name, c.ref.Partition.Number, c.ref.Partition.ID)
 	return err
 }

@@ -32,8 +32,8 @@ func (b *Broker) traceStream(ctx context.Context) (context.Context, *streamTrace
 // that spans never retain arbitrary names from a client.
 func (t *streamTrace) setPartition(c *cursor) {
 	if t.span.IsRecording() {
-		t.span.SetAttributes(attribute.String("messaging.destination.name", c.ref.topic.Name),
-			attribute.String("messaging.destination.partition.id", strconv.Itoa(int(c.ref.partition.Number))), attribute.Int64("streamhouse.offset", c.offset))
+		t.span.SetAttributes(attribute.String("messaging.destination.name", c.ref.Topic.Name),
+			attribute.String("messaging.destination.partition.id", strconv.Itoa(int(c.ref.Partition.Number))), attribute.Int64("streamhouse.offset", c.offset))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -17,11 +18,11 @@ import (
 // batch first, which works only if this node is the leader. If the upload takes longer than uploadTimeout, the earlier
 // batches are still deleted and the error is DEADLINE_EXCEEDED.
 func (b *Broker) DeleteRecords(ctx context.Context, topic string, number int32, before int64, uploadTimeout time.Duration) (logStart int64, err error) {
-	ref, err := b.authorizedPartition(ctx, access.Delete, topic, number)
+	ref, err := b.locator.FindPartition(ctx, access.Delete, topic, number)
 	if err != nil {
 		return 0, err
 	}
-	p := ref.partition
+	p := ref.Partition
 	end, err := b.router.HighWatermark(ctx, p)
 	if err != nil {
 		return 0, err
@@ -57,19 +58,19 @@ func (b *Broker) DeleteRecords(ctx context.Context, topic string, number int32, 
 }
 
 // flush blocks until the partition is uploaded up to end. This node must be the leader.
-func (b *Broker) flush(ctx context.Context, ref partitionRef, end int64, timeout time.Duration) error {
+func (b *Broker) flush(ctx context.Context, ref locate.PartitionRef, end int64, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		p := b.relocate(ref.partition)
-		local, err := b.requireLeader(p.Shard)
+		p := b.locator.Relocate(ref.Partition)
+		local, err := b.locator.RequireLeader(p.Shard)
 		if err == nil {
 			err = local.Flush(ctx, p.ID, end)
 		}
-		if !isMoved(err) {
+		if !locate.IsMoved(err) {
 			return err
 		}
-		if err := b.awaitMove(ctx, p.ID, p.Shard); err != nil {
+		if err := b.locator.AwaitMove(ctx, p.ID, p.Shard); err != nil {
 			return err
 		}
 	}
@@ -78,7 +79,7 @@ func (b *Broker) flush(ctx context.Context, ref partitionRef, end int64, timeout
 // findTimeFrom scans from start to end for the first record whose timestamp is at least timestampMs. It returns end and
 // -1 if there is none. It is used when a shard leader with stale metadata has returned a record that was deleted or
 // removed by compaction.
-func (b *Broker) findTimeFrom(ctx context.Context, ref partitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
+func (b *Broker) findTimeFrom(ctx context.Context, ref locate.PartitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
 	for offset = start; offset < end; {
 		found, err := b.read(ctx, ref, offset, scanBytes)
 		if err != nil {

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/shard"
 )
@@ -25,10 +26,10 @@ func (b *Broker) DescribeProducers(ctx context.Context, partitions []PartitionPr
 	ids, indexes := make(map[uint32][]uint64), make(map[uint32][]int)
 	for i := range partitions {
 		p := &partitions[i]
-		var ref partitionRef
-		if ref, p.Err = b.authorizedPartition(ctx, access.Read, p.Topic, p.Partition); p.Err == nil {
-			number := ref.partition.Shard
-			ids[number], indexes[number] = append(ids[number], ref.partition.ID), append(indexes[number], i)
+		var ref locate.PartitionRef
+		if ref, p.Err = b.locator.FindPartition(ctx, access.Read, p.Topic, p.Partition); p.Err == nil {
+			number := ref.Partition.Shard
+			ids[number], indexes[number] = append(ids[number], ref.Partition.ID), append(indexes[number], i)
 		}
 	}
 	for number := range ids {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/shard"
@@ -40,7 +41,7 @@ type PartitionRead struct {
 
 	ReadOutcome
 
-	ref partitionRef
+	ref locate.PartitionRef
 	// watchedShard is the shard whose replica wakes the request if the partition gets new records.
 	watchedShard uint32
 }
@@ -59,7 +60,7 @@ type ReadOutcome struct {
 	// Diverged means that the client's offset is past the end that the log had in LastEpoch. Only a cluster recovery
 	// can cause this.
 	Diverged bool
-	LeaderHint
+	locate.LeaderHint
 	Err error
 
 	follower  bool            // the local replica is a follower
@@ -78,7 +79,7 @@ type ReadSource struct {
 
 // Source identifies the partition that was read. It may be called only if the read returned records.
 func (r *PartitionRead) Source() ReadSource {
-	return ReadSource{r.Topic, r.Partition, r.ref.partition.ID}
+	return ReadSource{r.Topic, r.Partition, r.ref.Partition.ID}
 }
 
 // Bytes returns the size of the batches.
@@ -126,18 +127,18 @@ func (b *Broker) ReadPartitions(ctx context.Context, reads []PartitionRead, minB
 	if bytes > 0 && !b.auth.TryCharge(ctx, access.ConsumeBytes, bytes) {
 		dropRecords(ctx, reads)
 	}
-	hints := make(leaderHints)
+	hints := make(locate.LeaderHints)
 	for i := range reads {
 		r := &reads[i]
 		b.countConsumed(r.Topic, "", r.Records.Records) // a fetch request does not name the group
 		if r.Bytes() > 0 {
-			b.cfg.Meter.CountOut(r.ref.partition.ID, r.Bytes())
+			b.cfg.Meter.CountOut(r.ref.Partition.ID, r.Bytes())
 		}
-		if r.ref.partition != nil && !errors.Is(r.Err, ErrUnknownEpoch) {
-			hints.add(r.ref.partition.ID, &r.LeaderHint, r.Err)
+		if r.ref.Partition != nil && !errors.Is(r.Err, locate.ErrUnknownEpoch) {
+			hints.Add(r.ref.Partition.ID, &r.LeaderHint, r.Err)
 		}
 	}
-	b.fillLeaderHints(ctx, hints)
+	b.locator.FillLeaderHints(ctx, hints)
 	redirected := false
 	for i := range reads {
 		redirected = b.redirectFromFormerReplica(&reads[i]) || redirected
@@ -162,7 +163,7 @@ func (b *Broker) poll(ctx context.Context, reads []PartitionRead, minBytes, maxB
 		if pass.bytes >= min(minBytes, max(pass.maxBytes, 1)) || remaining <= 0 || len(reads) == 0 || b.polls.Ended() || ctx.Err() != nil {
 			return pass.bytes
 		}
-		if first || slices.ContainsFunc(reads, func(r PartitionRead) bool { return r.ref.partition.Shard != r.watchedShard }) {
+		if first || slices.ContainsFunc(reads, func(r PartitionRead) bool { return r.ref.Partition.Shard != r.watchedShard }) {
 			stop()
 			stop = b.watch(reads, changed)
 			continue // read again, in case records arrived before the watch was set
@@ -183,9 +184,9 @@ func dropRecords(ctx context.Context, reads []PartitionRead) {
 
 // readBatches reads from memory without copying if it can, and otherwise from the local log or the object store. local
 // may be nil.
-func (b *Broker) readBatches(ctx context.Context, local routing.Replica, ref partitionRef, offset int64, maxBytes int) (record.SharedBatches, error) {
+func (b *Broker) readBatches(ctx context.Context, local routing.Replica, ref locate.PartitionRef, offset int64, maxBytes int) (record.SharedBatches, error) {
 	if local != nil {
-		if found, ok := local.ReadShared(ref.partition.ID, offset, maxBytes); ok {
+		if found, ok := local.ReadShared(ref.Partition.ID, offset, maxBytes); ok {
 			return found, nil
 		}
 	}
@@ -200,16 +201,16 @@ func (b *Broker) readBatches(ctx context.Context, local routing.Replica, ref par
 // works even if leadership has moved, and it neither checks permissions nor counts the records again. If records were
 // deleted or compacted in the meantime, it fails or returns different batches.
 func (b *Broker) Reread(ctx context.Context, from ReadSource, offset int64, n int) (record.SharedBatches, error) {
-	ref, err := b.partitionWithID(ctx, from.Topic, from.Partition, from.id)
+	ref, err := b.locator.PartitionWithID(ctx, from.Topic, from.Partition, from.id)
 	if err != nil {
 		return record.SharedBatches{}, err
 	}
-	local, ok := b.router.Local(ref.partition.Shard)
+	local, ok := b.router.Local(ref.Partition.Shard)
 	if !ok {
 		local = nil
 	}
 	var all record.SharedBatches
-	for offset = max(offset, ref.partition.LogStart); all.Bytes < n; { // the log may start inside the first batch
+	for offset = max(offset, ref.Partition.LogStart); all.Bytes < n; { // the log may start inside the first batch
 		found, err := b.readBatches(ctx, local, ref, offset, n-all.Bytes) // a read stops at a segment boundary, which the original read may have crossed
 		if err != nil || found.Bytes == 0 {
 			return all, err
@@ -226,7 +227,7 @@ func (b *Broker) Reread(ctx context.Context, from ReadSource, offset int64, n in
 func (b *Broker) watch(reads []PartitionRead, changed chan<- struct{}) (stop func()) {
 	byShard := make(map[uint32][]uint64)
 	for i := range reads {
-		p := reads[i].ref.partition
+		p := reads[i].ref.Partition
 		byShard[p.Shard], reads[i].watchedShard = append(byShard[p.Shard], p.ID), p.Shard
 	}
 	var stops []func()

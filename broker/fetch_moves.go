@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -13,14 +14,14 @@ func (p *readPass) resolveAcrossMoves(ctx context.Context, r *PartitionRead) err
 	for {
 		r.ReadOutcome = ReadOutcome{}
 		err := p.resolve(ctx, r)
-		if err == nil || !isMoved(err) && !p.mayLeadSoon(r, err) {
+		if err == nil || !locate.IsMoved(err) && !p.mayLeadSoon(r, err) {
 			return err
 		}
 		if p.movesUntil.IsZero() {
-			p.movesUntil = time.Now().Add(moveTimeout)
+			p.movesUntil = time.Now().Add(locate.MoveTimeout)
 		}
 		waitCtx, cancel := context.WithDeadline(ctx, p.movesUntil)
-		waitErr := p.awaitMove(waitCtx, r.ref.partition.ID, r.ref.partition.Shard)
+		waitErr := p.locator.AwaitMove(waitCtx, r.ref.Partition.ID, r.ref.Partition.Shard)
 		cancel()
 		if waitErr != nil {
 			return err
@@ -30,8 +31,8 @@ func (p *readPass) resolveAcrossMoves(ctx context.Context, r *PartitionRead) err
 
 // mayLeadSoon reports whether a read has failed only because a move to this node has not finished in its view.
 func (p *readPass) mayLeadSoon(r *PartitionRead, err error) bool {
-	return r.ref.partition != nil && reason.Of(err).Reason == reason.NotLeader && p.isArriving(p.meta.View(), r.ref.partition.ID) &&
-		!p.Leads(r.ref.partition.Shard)
+	return r.ref.Partition != nil && reason.Of(err).Reason == reason.NotLeader && p.locator.IsArriving(p.meta.View(), r.ref.Partition.ID) &&
+		!p.locator.Leads(r.ref.Partition.Shard)
 }
 
 // redirectFromFormerReplica replaces an error that names another leader with a redirect to it, if the client may be

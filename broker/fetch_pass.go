@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -74,7 +75,7 @@ func (p *readPass) prepareHistory(ctx context.Context, reads []PartitionRead) (d
 	var owners []*PartitionRead
 	for i := range reads {
 		r := &reads[i]
-		partition := r.ref.partition
+		partition := r.ref.Partition
 		if r.replica == nil || r.Offset >= partition.UploadedEnd {
 			continue
 		}
@@ -134,7 +135,7 @@ func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
 // applyIsolation updates the ends, because the log may have grown during the read. For a committed read, it also drops
 // the records from the last stable offset onwards, and finds the aborted ranges.
 func (p *readPass) applyIsolation(ctx context.Context, r *PartitionRead) error {
-	partition := r.ref.partition
+	partition := r.ref.Partition
 	if !r.Committed {
 		r.raiseEnds(r.replica.Bounds(partition.ID))
 		return nil
@@ -173,36 +174,36 @@ func (p *readPass) resolve(ctx context.Context, r *PartitionRead) error {
 	if err := p.auth.Authorize(ctx, access.Read, access.Topic(r.Topic)); err != nil {
 		return err
 	}
-	ref, err := p.partitionOf(ctx, r.Topic, r.Partition)
+	ref, err := p.locator.Partition(ctx, r.Topic, r.Partition)
 	if err != nil {
 		return err
 	}
-	if r.TopicID != [16]byte{} && r.TopicID != ref.topic.UUID {
-		return topicNotFound(r.Topic)
+	if r.TopicID != [16]byte{} && r.TopicID != ref.Topic.UUID {
+		return locate.TopicNotFound(r.Topic)
 	}
-	r.ref, r.LogStart = ref, ref.partition.LogStart
-	local, err := p.requireLeader(ref.partition.Shard)
+	r.ref, r.LogStart = ref, ref.Partition.LogStart
+	local, err := p.locator.RequireLeader(ref.Partition.Shard)
 	if err == nil {
 		return p.resolveOnLeader(local, r)
 	}
-	if follower, ok := p.router.Local(ref.partition.Shard); ok && r.AnyReplica {
+	if follower, ok := p.router.Local(ref.Partition.Shard); ok && r.AnyReplica {
 		return p.resolveOnFollower(ctx, follower, r, err)
 	}
 	return err
 }
 
 func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) error {
-	ends, err := local.LeaderBounds(r.ref.partition.ID)
+	ends, err := local.LeaderBounds(r.ref.Partition.ID)
 	if err != nil {
 		return err
 	}
 	r.raiseEnds(ends)
-	readable := leaderRange(ends, r.ref.partition)
+	readable := leaderRange(ends, r.ref.Partition)
 	epoch := int32(-1)
 	if r.CurrentEpoch > 0 || r.LastEpoch > 0 {
-		epoch = p.localLeaderEpoch(local, r.ref.partition)
+		epoch = p.locator.LocalLeaderEpoch(local, r.ref.Partition)
 	}
-	if err := compareEpochs(r.CurrentEpoch, epoch); err != nil {
+	if err := locate.CompareEpochs(r.CurrentEpoch, epoch); err != nil {
 		return err
 	}
 	hasLast := r.LastEpoch > 0 && epoch > 0
@@ -215,7 +216,7 @@ func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) erro
 	}
 	if len(r.PreferredNodes) > 0 {
 		inSync := local.InSync()
-		if i := slices.IndexFunc(r.PreferredNodes, func(node string) bool { return hasReplicaOn(inSync, node) }); i >= 0 {
+		if i := slices.IndexFunc(r.PreferredNodes, func(node string) bool { return locate.HasReplicaOn(inSync, node) }); i >= 0 {
 			r.Redirect = r.PreferredNodes[i]
 			return nil
 		}
@@ -228,7 +229,7 @@ func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) erro
 // serve the client. Epochs are not checked, because a follower cannot tell its leader's term. Instead, the follower
 // queries the leader before it reports an offset as out of range.
 func (p *readPass) resolveOnFollower(ctx context.Context, local routing.Replica, r *PartitionRead, notLeader error) error {
-	partition := r.ref.partition
+	partition := r.ref.Partition
 	if !local.Holds(partition.ID) {
 		return shard.ErrMoved
 	}
@@ -309,7 +310,7 @@ func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *Pa
 // limit and tailBytes. Otherwise it returns none.
 func (p *readPass) readTail(local routing.Replica, r *PartitionRead, limit int) record.SharedBatches {
 	if limit = min(limit, tailBytes-p.bytes); limit > 0 {
-		if found, ok := local.ReadShared(r.ref.partition.ID, r.Offset, limit); ok && found.Bytes <= limit && found.End >= r.end() {
+		if found, ok := local.ReadShared(r.ref.Partition.ID, r.Offset, limit); ok && found.Bytes <= limit && found.End >= r.end() {
 			r.HighWatermark = max(r.HighWatermark, found.End)
 			return found
 		}

@@ -142,7 +142,7 @@ func (b *Broker) GroupConfigs(ctx context.Context, op access.Operation, group st
 	if group == "" {
 		return nil, reason.Invalid("group", "the name is empty; there is no default resource for groups")
 	}
-	view, _ := b.CurrentView(ctx)
+	view, _ := b.locator.CurrentView(ctx)
 	return effectiveGroupConfigs(view.GroupConfig(group)), nil
 }
 

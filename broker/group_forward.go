@@ -8,16 +8,10 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// Leads reports whether this node leads a shard and is ready to serve its requests.
-func (b *Broker) Leads(shard uint32) bool {
-	local, ok := b.router.Local(shard)
-	return ok && local.LedTerm() > 0
-}
-
 // Coordinates reports whether this node leads the shard of a slot and is ready to serve its requests.
 func (b *Broker) Coordinates(slot uint32) bool {
 	number, ok := b.meta.View().SlotShard(slot)
-	return ok && b.Leads(number)
+	return ok && b.locator.Leads(number)
 }
 
 // OnCoordinatorNode calls attempt with the id of the node that leads the shard of a slot. It retries until attempt

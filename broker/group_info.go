@@ -62,7 +62,7 @@ func (b *Broker) addClassicMembers(g *group.NamedState) {
 // FilterTopics returns a copy of a group without the topics and partitions that the caller may not describe.
 func (b *Broker) FilterTopics(ctx context.Context, g group.NamedState) group.NamedState {
 	view := b.meta.View()
-	hidden := func(topic string) bool { return b.isHidden(ctx, access.Topic(topic)) }
+	hidden := func(topic string) bool { return b.locator.IsHidden(ctx, access.Topic(topic)) }
 	g.Members = slices.Clone(g.Members)
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -86,7 +86,7 @@ type GroupSummary struct {
 
 // Groups returns the consumer groups that the caller may describe, sorted by name.
 func (b *Broker) Groups(ctx context.Context) ([]GroupSummary, error) {
-	view, err := b.viewWithShards(ctx)
+	view, err := b.locator.ViewWithShards(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func (b *Broker) Groups(ctx context.Context) ([]GroupSummary, error) {
 	for range listAttempts {
 		err = b.collectGroups(ctx, view, byName)
 		if view.CheckMoves() == nil {
-			b.catchUp(ctx) // a source may have released a slot before this node has learned that the move is finished
+			b.locator.CatchUp(ctx) // a source may have released a slot before this node has learned that the move is finished
 		}
 		latest := b.meta.View()
 		if slots.MovedBetween(view, latest) == (slots.Set{}) {
@@ -123,7 +123,7 @@ func (b *Broker) collectGroups(ctx context.Context, view *fsm.View, byName map[s
 			mu.Lock()
 			defer mu.Unlock()
 			for _, g := range found {
-				if !b.isHidden(ctx, access.Group(g.Name)) {
+				if !b.locator.IsHidden(ctx, access.Group(g.Name)) {
 					byName[g.Name] = GroupSummary{b.FilterTopics(ctx, g), number}
 				}
 			}
@@ -236,7 +236,7 @@ func (b *Broker) groupState(ctx context.Context, name string) (state GroupSummar
 	if err := checkKafkaGroupName(name); err != nil {
 		return state, "", err
 	}
-	number, err := b.groupShard(ctx, name)
+	number, err := b.locator.GroupShard(ctx, name)
 	if err != nil {
 		return state, "", err
 	}
@@ -308,7 +308,7 @@ func (b *Broker) groupPartitions(ctx context.Context, g *group.NamedState, offse
 	var out []GroupPartition
 	for id, p := range all {
 		var ok bool
-		if p.Topic, p.Partition, ok = view.PartitionName(id); !ok || b.isHidden(ctx, access.Topic(p.Topic)) {
+		if p.Topic, p.Partition, ok = view.PartitionName(id); !ok || b.locator.IsHidden(ctx, access.Topic(p.Topic)) {
 			continue
 		}
 		stored, _ := view.Partition(id)

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/streamhouse/streamhouse/broker/lag"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/shard"
@@ -45,20 +46,20 @@ func (b *Broker) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map
 		defer cancel()
 		report, _ = b.router.GroupReport(ctx, b.lagMonitor, g.Shard, g.Name) // without a report, its values are unknown
 	})
-	var usage usageByShard
+	var usage locate.UsageByShard
 	wg.Go(func() {
 		ctx, cancel := context.WithTimeout(probeCtx, routing.QueryTimeout)
 		defer cancel()
-		usage = b.queryUsage(ctx, b.usageQueriesFor(ids))
+		usage = b.locator.QueryUsage(ctx, b.locator.UsageQueriesFor(ids))
 	})
 	failed = b.addHighWatermarks(probeCtx, g.Partitions)
 	wg.Wait()
 
 	g.Rebalances = report.Rebalances
-	reported, responses := usage.byPartition(), usage.responses()
+	reported, responses := usage.ByPartition(), usage.Responses()
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
-		if s := responses[p.id]; s != nil && s.reported {
+		if s := responses[p.id]; s != nil && s.Reported {
 			p.setLogEnd(reported[p.id].Bounds())
 		}
 		found := report.Partitions[p.id]
@@ -166,7 +167,7 @@ type GroupList struct {
 func (b *Broker) FindGroups(ctx context.Context, q GroupQuery) (*GroupList, error) {
 	queryCtx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
 	defer cancel()
-	view, err := b.viewWithShards(queryCtx)
+	view, err := b.locator.ViewWithShards(queryCtx)
 	if err != nil {
 		return nil, err
 	}

@@ -34,11 +34,11 @@ func (b *Broker) LocalGroup(ctx context.Context, op access.Operation, name strin
 
 // localCoordinator returns the coordinator of a consumer group, or an error if the coordinator is not on this node.
 func (b *Broker) localCoordinator(ctx context.Context, name string) (*group.Coordinator, error) {
-	number, err := b.groupShard(ctx, name)
+	number, err := b.locator.GroupShard(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	sh, err := b.requireLeader(number)
+	sh, err := b.locator.RequireLeader(number)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (b *Broker) LocalGroups(ctx context.Context) ([]ListedGroup, error) {
 	return slices.DeleteFunc(all, func(g ListedGroup) bool {
 		repeated := seen[g.Name]
 		seen[g.Name] = true
-		return repeated || b.isHidden(ctx, access.Group(g.Name))
+		return repeated || b.locator.IsHidden(ctx, access.Group(g.Name))
 	}), nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -135,7 +136,7 @@ func normalizeSubscription(names []string) ([]string, error) {
 }
 
 func checkMember(groupName, memberID string, epoch int32) error {
-	if err := checkGroupName(groupName); err != nil {
+	if err := locate.CheckGroupName(groupName); err != nil {
 		return err
 	}
 	if err := group.ValidateName(memberID); err != nil {
@@ -202,15 +203,8 @@ func checkKafkaGroupName(name string) error {
 // groupNotFound returns the error for a missing group. If the name is valid only under Kafka's rules, it returns an
 // invalid name error instead.
 func groupNotFound(name string) error {
-	if err := checkGroupName(name); err != nil {
+	if err := locate.CheckGroupName(name); err != nil {
 		return err
 	}
 	return reason.New(reason.GroupNotFound, "consumer group %q does not exist: it has no members and no committed offsets", name)
-}
-
-func checkGroupName(name string) error {
-	if err := group.ValidateName(name); err != nil {
-		return reason.Invalid("group", "%s", err)
-	}
-	return nil
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -11,18 +10,6 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 )
-
-// inSync returns the nodes that are alive and whose replicas of a shard are in sync, according to the shard's leader.
-// If there is no leader, or the leader's release does not report in-sync replicas, it returns all nodes that are alive.
-func (b *Broker) inSync(nodes []string, leader routing.LeaderInfo) []string {
-	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
-		return node != leader.NodeID && (!b.Alive(node) || len(leader.InSync) > 0 && !hasReplicaOn(leader.InSync, node))
-	})
-}
-
-func hasReplicaOn(replicaIDs []string, node string) bool {
-	return slices.ContainsFunc(replicaIDs, func(id string) bool { return fsm.NodeOf(id) == node })
-}
 
 // lagCheckInterval is how often a follower that serves consumers queries its leader's applied index.
 const lagCheckInterval = time.Second

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -15,7 +16,7 @@ import (
 // DescribeLocalTransaction returns the state of a transactional id that this node coordinates, if the caller may
 // describe the id.
 func (b *Broker) DescribeLocalTransaction(ctx context.Context, id string) (txn.State, error) {
-	replica, err := b.localTransactionReplica(ctx, access.Describe, id)
+	replica, err := b.locator.LocalTransactionReplica(ctx, access.Describe, id)
 	if err != nil {
 		return txn.State{}, err
 	}
@@ -28,7 +29,7 @@ func (b *Broker) DescribeLocalTransaction(ctx context.Context, id string) (txn.S
 // call therefore fails if a shard with slots has no leader, or if slots move meanwhile, because no node might list their
 // ids.
 func (b *Broker) ListLocalTransactions(ctx context.Context) ([]txn.State, error) {
-	view, err := b.viewWithShards(ctx)
+	view, err := b.locator.ViewWithShards(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +58,7 @@ func (b *Broker) ListLocalTransactions(ctx context.Context) ([]txn.State, error)
 	return slices.DeleteFunc(all, func(s txn.State) bool {
 		repeated := seen[s.ID]
 		seen[s.ID] = true
-		return repeated || b.isHidden(ctx, access.TransactionalID(s.ID))
+		return repeated || b.locator.IsHidden(ctx, access.TransactionalID(s.ID))
 	}), nil
 }
 
@@ -79,7 +80,7 @@ func (b *Broker) AbortInPartition(ctx context.Context, topic string, number int3
 	if open.Producer != producer {
 		return reason.New(reason.ProducerFenced, "the open transaction of producer %d has epoch %d, not %d", producer.ID, open.Producer.Epoch, producer.Epoch)
 	}
-	coordinator, err := b.transactionShard(ctx, open.ID)
+	coordinator, err := b.locator.TransactionShard(ctx, open.ID)
 	if err != nil {
 		return err
 	}
@@ -95,10 +96,10 @@ func (b *Broker) openInPartition(topic string, number int32, producerID int64) (
 	view := b.meta.View()
 	id, ok := view.PartitionID(topic, number)
 	if !ok {
-		return open, false, errUnknownPartition
+		return open, false, locate.ErrUnknownPartition
 	}
 	partition, _ := view.Partition(id)
-	local, err := b.requireLeader(partition.Shard)
+	local, err := b.locator.RequireLeader(partition.Shard)
 	if err == nil {
 		_, err = local.LeaderBounds(id) // fails unless the replica's state is current
 	}

@@ -71,14 +71,14 @@ func (b *Broker) assignTransaction(ctx context.Context, p KafkaProducer, writes 
 	var ids []uint64
 	for _, w := range writes {
 		batch := w.planned.batches[0]
-		local, err := b.requireLeader(batch.shard)
+		local, err := b.locator.RequireLeader(batch.shard)
 		if err != nil {
 			batch.err = err
 			continue
 		}
 		// A leader that has not applied all earlier entries may still have the part of the previous transaction. So
 		// may a shard that the partition is leaving.
-		if b.Leads(batch.shard) && local.Holds(batch.batch.PartitionID) {
+		if b.locator.Leads(batch.shard) && local.Holds(batch.batch.PartitionID) {
 			if open, ok := local.OpenTransaction(batch.batch.PartitionID, p.Producer.ID); ok && open.ID == p.ID && open.Producer == p.Producer {
 				batch.batch.Transaction = &open
 				continue
@@ -115,11 +115,11 @@ func (b *Broker) checkTransactionalWrites(ctx context.Context, id string, writes
 
 // commitPending stores the offsets of a Kafka commit until its transaction ends.
 func (b *Broker) commitPending(ctx context.Context, c *OffsetCommit, offsets []group.Offset) error {
-	number, err := b.groupShard(ctx, c.Group)
+	number, err := b.locator.GroupShard(ctx, c.Group)
 	if err != nil {
 		return err
 	}
-	local, err := b.requireLeader(number)
+	local, err := b.locator.RequireLeader(number)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -62,7 +63,7 @@ func (b *Broker) TransactionCoordinator(ctx context.Context, id string, announce
 		// The client may reach a coordinator that this node cannot, so a failure does not fail the lookup.
 		_, _ = b.runTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpExpect, Ref: txn.Ref{ID: id}}})
 	}
-	number, err := b.groupShard(ctx, txn.RoutingKey(id))
+	number, err := b.locator.GroupShard(ctx, txn.RoutingKey(id))
 	if err != nil {
 		return "", err
 	}
@@ -83,24 +84,11 @@ type LocalTransaction struct {
 // LocalTransaction returns a handle to a transactional id that this node coordinates, if the caller may write to it.
 // The id need not exist.
 func (b *Broker) LocalTransaction(ctx context.Context, p KafkaProducer) (*LocalTransaction, error) {
-	replica, err := b.localTransactionReplica(ctx, access.Write, p.ID)
+	replica, err := b.locator.LocalTransactionReplica(ctx, access.Write, p.ID)
 	if err != nil {
 		return nil, err
 	}
 	return &LocalTransaction{p, b, replica}, nil
-}
-
-// localTransactionReplica returns the replica that coordinates a transactional id, if it is on this node and the caller
-// may perform op on the id.
-func (b *Broker) localTransactionReplica(ctx context.Context, op access.Operation, id string) (routing.Replica, error) {
-	if err := b.auth.Authorize(ctx, op, access.TransactionalID(id)); err != nil {
-		return nil, err
-	}
-	number, err := b.transactionShard(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	return b.requireLeader(number)
 }
 
 func (t *LocalTransaction) run(ctx context.Context, cmd txn.Command) (txn.Producer, error) {
@@ -182,7 +170,7 @@ func (t *LocalTransaction) AddPartitions(ctx context.Context, partitions []Added
 		if ok {
 			ids = append(ids, id)
 		} else {
-			p.Err = errUnknownPartition
+			p.Err = locate.ErrUnknownPartition
 		}
 	}
 	if len(ids) < len(partitions) {

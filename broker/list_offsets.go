@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -60,7 +61,7 @@ type PartitionOffset struct {
 
 // ListOffsets resolves a position in the given partitions of a topic, or in all partitions if none are given.
 func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32, position Position) ([]PartitionOffset, error) {
-	t, err := b.FindTopic(ctx, access.Describe, topic)
+	t, err := b.locator.FindTopic(ctx, access.Describe, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -75,18 +76,18 @@ func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32,
 	eg.SetLimit(listConcurrency)
 	for i, number := range numbers {
 		eg.Go(func() error {
-			ref, err := b.partitionOf(egCtx, t.Name, number)
+			ref, err := b.locator.Partition(egCtx, t.Name, number)
 			if err != nil {
 				return err
 			}
-			out[i] = PartitionOffset{Partition: number, PartitionID: ref.partition.ID, TimestampMs: -1}
+			out[i] = PartitionOffset{Partition: number, PartitionID: ref.Partition.ID, TimestampMs: -1}
 			switch position.With(ReadCommitted) {
 			case Earliest:
-				out[i].Offset = ref.partition.LogStart
+				out[i].Offset = ref.Partition.LogStart
 			case Latest:
 				var ends shard.Bounds
-				if ends, err = b.router.Ends(egCtx, ref.partition); err == nil {
-					out[i].Offset = max(position.isolation.End(b.watermarks.Raise(ref.partition.ID, ends)), ref.partition.LogStart)
+				if ends, err = b.router.Ends(egCtx, ref.Partition); err == nil {
+					out[i].Offset = max(position.isolation.End(b.watermarks.Raise(ref.Partition.ID, ends)), ref.Partition.LogStart)
 				}
 			case Newest:
 				out[i].Offset, out[i].TimestampMs, err = b.findHighestTime(egCtx, ref, position.isolation)
@@ -104,8 +105,8 @@ func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32,
 
 // findTime returns the first record whose timestamp is at least timestampMs, or the end of the partition and -1 if
 // there is none. With ReadCommitted, it skips markers and aborted records. Otherwise they can match, as in Kafka.
-func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int64, isolation Isolation) (offset, foundMs int64, err error) {
-	leaderResult, err := b.findTimeOnLeader(ctx, ref.partition, timestampMs)
+func (b *Broker) findTime(ctx context.Context, ref locate.PartitionRef, timestampMs int64, isolation Isolation) (offset, foundMs int64, err error) {
+	leaderResult, err := b.findTimeOnLeader(ctx, ref.Partition, timestampMs)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -113,12 +114,12 @@ func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int
 	if err != nil || isolation == ReadUncommitted || !leaderResult.Transactional {
 		return offset, foundMs, err
 	}
-	end := max(isolation.End(leaderResult.Bounds), ref.partition.LogStart)
+	end := max(isolation.End(leaderResult.Bounds), ref.Partition.LogStart)
 	if offset < end && isolation == ReadCommitted {
-		if ref, err = b.partitionWithID(ctx, ref.topic.Name, ref.partition.Number, ref.partition.ID); err != nil {
+		if ref, err = b.locator.PartitionWithID(ctx, ref.Topic.Name, ref.Partition.Number, ref.Partition.ID); err != nil {
 			return 0, 0, err
 		}
-		offset, foundMs, err = b.findVisibleTime(ctx, ref, timestampMs, max(offset, ref.partition.LogStart), end)
+		offset, foundMs, err = b.findVisibleTime(ctx, ref, timestampMs, max(offset, ref.Partition.LogStart), end)
 	}
 	if offset >= end {
 		return end, -1, err
@@ -128,9 +129,9 @@ func (b *Broker) findTime(ctx context.Context, ref partitionRef, timestampMs int
 
 // findVisibleTime searches the committed records from start for the first one whose timestamp is at least timestampMs.
 // If none is below end, the offset that it returns is at least end.
-func (b *Broker) findVisibleTime(ctx context.Context, ref partitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
+func (b *Broker) findVisibleTime(ctx context.Context, ref locate.PartitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
 	for offset = start; offset < end; {
-		if next := b.skipOlder(ctx, ref.partition, offset, timestampMs); next > offset {
+		if next := b.skipOlder(ctx, ref.Partition, offset, timestampMs); next > offset {
 			offset = next
 			continue
 		}
@@ -182,13 +183,13 @@ func (b *Broker) skipOlder(ctx context.Context, p *fsm.Partition, offset, timest
 // findStoredTime returns the first stored record whose timestamp is at least timestampMs, or the high watermark if there
 // is none. The leader must have searched the shard. The manifest is searched after a barrier, so the search cannot miss
 // records that the shard uploads and truncates in the meantime.
-func (b *Broker) findStoredTime(ctx context.Context, ref partitionRef, timestampMs int64, leaderResult routing.FindTimeResult) (offset, foundMs int64, err error) {
+func (b *Broker) findStoredTime(ctx context.Context, ref locate.PartitionRef, timestampMs int64, leaderResult routing.FindTimeResult) (offset, foundMs int64, err error) {
 	var found bool
 	for retry := true; retry; {
-		if ref, err = b.refreshPartition(ctx, ref); err != nil {
+		if ref, err = b.locator.RefreshPartition(ctx, ref); err != nil {
 			return 0, 0, err
 		}
-		offset, foundMs, found, err = b.findTimeInSegments(ctx, ref.partition, timestampMs)
+		offset, foundMs, found, err = b.findTimeInSegments(ctx, ref.Partition, timestampMs)
 		retry = errors.Is(err, routing.ErrBelowLocalLogStart) // segments were deleted during the search
 	}
 	if err != nil {
@@ -200,10 +201,10 @@ func (b *Broker) findStoredTime(ctx context.Context, ref partitionRef, timestamp
 	if leaderResult.Offset < 0 {
 		// Return the leader's value, not the cached one: the cache may include newer records that the leader did not
 		// search.
-		b.watermarks.Raise(ref.partition.ID, leaderResult.Bounds)
+		b.watermarks.Raise(ref.Partition.ID, leaderResult.Bounds)
 		return leaderResult.HighWatermark, -1, nil
 	}
-	if start := max(ref.partition.LogStart, ref.partition.CompactedEnd); leaderResult.Offset < start {
+	if start := max(ref.Partition.LogStart, ref.Partition.CompactedEnd); leaderResult.Offset < start {
 		return b.findTimeFrom(ctx, ref, timestampMs, start, leaderResult.HighWatermark)
 	}
 	return leaderResult.Offset, leaderResult.TimestampMs, nil
@@ -212,7 +213,7 @@ func (b *Broker) findStoredTime(ctx context.Context, ref partitionRef, timestamp
 // findHighestTime returns the first record with the highest timestamp, or -1 and -1 if the partition is empty. No index
 // holds that timestamp, so it is found by an exponential search followed by a binary search, both using findTime.
 // As in Kafka, the result is also -1 and -1 if that record is at or after the end for the isolation.
-func (b *Broker) findHighestTime(ctx context.Context, ref partitionRef, isolation Isolation) (offset, foundMs int64, err error) {
+func (b *Broker) findHighestTime(ctx context.Context, ref locate.PartitionRef, isolation Isolation) (offset, foundMs int64, err error) {
 	offset, foundMs = -1, -1
 	for step, upperBound := int64(1), int64(math.MaxInt64-1); foundMs < upperBound-1; {
 		probe := foundMs + min(step, (upperBound-foundMs)/2)
@@ -227,7 +228,7 @@ func (b *Broker) findHighestTime(ctx context.Context, ref partitionRef, isolatio
 		}
 	}
 	if offset >= 0 && isolation != ReadUncommitted {
-		if ends, err := b.router.Ends(ctx, ref.partition); err != nil || offset >= isolation.End(ends) {
+		if ends, err := b.router.Ends(ctx, ref.Partition); err != nil || offset >= isolation.End(ends) {
 			return -1, -1, err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/sampling"
@@ -290,7 +291,7 @@ func (b *Broker) CountProduceError(topic string, err error) {
 
 // CountConsumeError counts a failed consume or commit request. If the group name is invalid, the group label is empty.
 func (b *Broker) CountConsumeError(topic, group string, err error) {
-	if checkGroupName(group) != nil {
+	if locate.CheckGroupName(group) != nil {
 		group = ""
 	}
 	topic = b.metrics.addTopic(topic, b.meta.View)

@@ -13,6 +13,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -43,9 +44,9 @@ func TestMetricsFollowTopics(t *testing.T) {
 		synctest.Wait()
 		require.InDelta(t, 2, testutil.ToFloat64(f.metrics.consumerRecords.WithLabelValues("t", "g")), 0)
 		f.CountProduceError("t", routing.NoLeader(1, nil))
-		f.CountProduceError("nope", topicNotFound("nope"))
+		f.CountProduceError("nope", locate.TopicNotFound("nope"))
 		f.CountConsumeError("t", "g", outOfRange(1, 2, 3))
-		f.CountConsumeError("nope", "a b", topicNotFound("nope"))
+		f.CountConsumeError("nope", "a b", locate.TopicNotFound("nope"))
 		require.InDelta(t, 1, testutil.ToFloat64(f.metrics.producerErrors.WithLabelValues("t", typeUnavailable)), 0)
 		require.InDelta(t, 1, testutil.ToFloat64(f.metrics.producerErrors.WithLabelValues("", typeNotFound)), 0)
 		require.InDelta(t, 1, testutil.ToFloat64(f.metrics.consumerErrors.WithLabelValues("t", "g", typeOutOfRange)), 0)

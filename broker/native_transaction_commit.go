@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -188,7 +189,7 @@ func abortedBecause(cause *reason.Error) *reason.Error {
 // abortOrphans aborts the parts for which the coordinator will send no marker, such as those of a fenced producer. It
 // ignores failures, because the leaders of the parts do the same a few seconds later.
 func (b *Broker) abortOrphans(ctx context.Context, p *plannedTransaction) {
-	byShard := groupIDsByShard(b.meta.View(), p.partitions)
+	byShard := locate.GroupIDsByShard(b.meta.View(), p.partitions)
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(byShard)), func(number uint32) bool { return number == p.coordinator })
 	if len(others) == 0 {
 		return
@@ -230,7 +231,7 @@ func (b *Broker) awaitFlushed(ctx context.Context, p *plannedTransaction) error 
 		return err
 	}
 	shards, ctx := errgroup.WithContext(ctx)
-	for _, number := range slices.Sorted(maps.Keys(groupIDsByShard(view, p.partitions))) {
+	for _, number := range slices.Sorted(maps.Keys(locate.GroupIDsByShard(view, p.partitions))) {
 		shards.Go(func() error { return b.router.AwaitTransactions(ctx, number, shard.StageFlushed, "") })
 	}
 	return shards.Wait()
@@ -242,7 +243,7 @@ func (b *Broker) awaitFlushed(ctx context.Context, p *plannedTransaction) error 
 func (b *Broker) awaitInstalled(ctx context.Context, view *fsm.View, ids []uint64) error {
 	partitions, ctx := errgroup.WithContext(ctx)
 	partitions.SetLimit(listConcurrency)
-	for p := range partitionsOf(view, ids) {
+	for p := range locate.PartitionsOf(view, ids) {
 		if p.MovedMs != 0 {
 			partitions.Go(func() error { _, err := b.router.Ends(ctx, p); return err })
 		}

@@ -66,7 +66,7 @@ func (b *Broker) planTransaction(ctx context.Context, p *plannedTransaction, t *
 	if p.Ref, err = t.Producer.ref(); err != nil {
 		return err
 	}
-	if p.coordinator, err = b.transactionShard(ctx, p.ID); err != nil {
+	if p.coordinator, err = b.locator.TransactionShard(ctx, p.ID); err != nil {
 		return err
 	}
 	if len(t.Writes) > txn.MaxParticipants {
@@ -115,13 +115,13 @@ func (b *Broker) planTransactionWrites(ctx context.Context, p *plannedTransactio
 		if err := b.auth.Authorize(ctx, access.Write, access.Topic(w.Topic)); err != nil {
 			return err
 		}
-		ref, err := b.partitionWithID(ctx, w.Topic, w.Partition, w.PartitionID)
+		ref, err := b.locator.PartitionWithID(ctx, w.Topic, w.Partition, w.PartitionID)
 		switch {
 		case err != nil:
 			return err
 		case len(w.Records) == 0:
 			err = reason.Invalid("writes.records", "must not be empty")
-		case seen[ref.partition.ID]:
+		case seen[ref.Partition.ID]:
 			err = reason.Invalid("writes.partition", "must not appear twice")
 		default:
 			err = b.buildBatch(ctx, &p.write, ref, config, w.Records)
@@ -130,7 +130,7 @@ func (b *Broker) planTransactionWrites(ctx context.Context, p *plannedTransactio
 			return inPartition(err, w.Topic, w.Partition)
 		}
 		p.write.batches[len(p.write.batches)-1].batch.Transaction = &p.Ref
-		p.partitions, seen[ref.partition.ID] = append(p.partitions, ref.partition.ID), true
+		p.partitions, seen[ref.Partition.ID] = append(p.partitions, ref.Partition.ID), true
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
@@ -46,7 +47,7 @@ func (b *Broker) InitTransactions(ctx context.Context, id string) (NativeProduce
 
 // InitGroupTransactions generates a transactional id that can commit offsets for a consumer group.
 func (b *Broker) InitGroupTransactions(ctx context.Context, group string) (NativeProducer, error) {
-	if err := checkGroupName(group); err != nil {
+	if err := locate.CheckGroupName(group); err != nil {
 		return NativeProducer{}, err
 	}
 	return b.InitTransactions(ctx, txn.GenerateID(group))
@@ -83,7 +84,7 @@ func (b *Broker) authorizeNativeID(ctx context.Context, id string) error {
 	if !generated {
 		return b.auth.Authorize(ctx, access.Write, access.TransactionalID(id))
 	}
-	if err := checkGroupName(group); err != nil {
+	if err := locate.CheckGroupName(group); err != nil {
 		return err
 	}
 	return b.auth.Authorize(ctx, access.Read, access.Group(group))

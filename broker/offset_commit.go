@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -15,12 +16,8 @@ import (
 // maxCommitOffsets limits the number of offsets in a gRPC commit.
 const maxCommitOffsets = 10_000
 
-var (
-	// ErrMetadataTooLarge means that the metadata of an offset in a Kafka commit exceeds the limit.
-	ErrMetadataTooLarge = reason.Invalid("metadata", "exceeds the limit of %d characters", group.MaxCommitMetadata)
-	// errUnknownPartition means that a Kafka commit names a partition that this node does not know.
-	errUnknownPartition = reason.Sentinel(reason.PartitionNotFound, "the partition does not exist")
-)
+// ErrMetadataTooLarge means that the metadata of an offset in a Kafka commit exceeds the limit.
+var ErrMetadataTooLarge = reason.Invalid("metadata", "exceeds the limit of %d characters", group.MaxCommitMetadata)
 
 // OffsetCommit is a request to store offsets of a consumer group. The gRPC listener uses the default options. The Kafka
 // listener sets AllowPartial, SkipRangeCheck and KafkaMember to behave like a Kafka broker.
@@ -133,7 +130,7 @@ func (b *Broker) checkCommitTopic(ctx context.Context, c *OffsetCommit, t TopicC
 	if err := b.auth.Authorize(ctx, access.Read, access.Topic(t.Topic)); err != nil || c.KafkaMember != nil {
 		return err
 	}
-	if err := checkGroupName(c.Group); err != nil {
+	if err := locate.CheckGroupName(c.Group); err != nil {
 		return err
 	}
 	if n := len(t.Partitions); n == 0 || n > maxCommitOffsets {
@@ -165,13 +162,13 @@ func (b *Broker) commitTarget(ctx context.Context, c *OffsetCommit, topic string
 		if n := len(p.Offset.Metadata); n > group.MaxCommitMetadata {
 			return nil, reason.Invalid("offsets.metadata", "got %d bytes; the limit is %d", n, group.MaxCommitMetadata)
 		}
-		ref, err := b.partitionWithID(ctx, topic, p.Partition, p.Offset.PartitionID)
-		return ref.partition, err
+		ref, err := b.locator.PartitionWithID(ctx, topic, p.Partition, p.Offset.PartitionID)
+		return ref.Partition, err
 	}
 	view := b.meta.View()
 	id, ok := view.PartitionID(topic, p.Partition)
 	if !ok {
-		return nil, errUnknownPartition
+		return nil, locate.ErrUnknownPartition
 	}
 	if !group.MetadataFits(p.Offset.Metadata, view.FeatureLevel()) {
 		return nil, ErrMetadataTooLarge
@@ -206,7 +203,7 @@ func (b *Broker) checkHighWatermark(ctx context.Context, p *fsm.Partition, offse
 
 // forwardCommit stores offsets on the group's coordinator, which may be another node.
 func (b *Broker) forwardCommit(ctx context.Context, c *OffsetCommit, offsets []group.Offset) error {
-	number, err := b.groupShard(ctx, c.Group)
+	number, err := b.locator.GroupShard(ctx, c.Group)
 	if err != nil {
 		return err
 	}

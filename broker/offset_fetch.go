@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -14,20 +15,20 @@ func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, parti
 	if err := b.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {
 		return nil, err
 	}
-	if err := checkGroupName(name); err != nil {
+	if err := locate.CheckGroupName(name); err != nil {
 		return nil, err
 	}
-	t, err := b.FindTopic(ctx, access.Describe, topic)
+	t, err := b.locator.FindTopic(ctx, access.Describe, topic)
 	if err != nil {
 		return nil, err
 	}
 	ids := make([]uint64, 0, len(partitions))
 	for _, number := range partitions {
-		ref, err := b.partitionOf(ctx, t.Name, number)
+		ref, err := b.locator.Partition(ctx, t.Name, number)
 		if err != nil {
 			return nil, err
 		}
-		ids = append(ids, ref.partition.ID)
+		ids = append(ids, ref.Partition.ID)
 	}
 	offsets, err := b.fetchCommitted(ctx, name, ids)
 	if err != nil {
@@ -46,7 +47,7 @@ func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, parti
 // fetchCommitted queries a group's coordinator for the offsets of the given partitions, or of all partitions if ids is
 // empty.
 func (b *Broker) fetchCommitted(ctx context.Context, name string, ids []uint64) (offsets []group.Offset, err error) {
-	number, err := b.groupShard(ctx, name)
+	number, err := b.locator.GroupShard(ctx, name)
 	if err != nil {
 		return nil, err
 	}

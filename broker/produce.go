@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -166,7 +167,7 @@ func (b *Broker) planWith(ctx context.Context, w *Write, validator **registry.Va
 
 // planBatches validates the record batches that a client built.
 func (b *Broker) planBatches(ctx context.Context, planned *plannedWrite, w *Write) error {
-	ref, err := b.partitionOf(ctx, w.Topic, w.Partition)
+	ref, err := b.locator.Partition(ctx, w.Topic, w.Partition)
 	if err != nil {
 		return err
 	}
@@ -176,7 +177,7 @@ func (b *Broker) planBatches(ctx context.Context, planned *plannedWrite, w *Writ
 	}
 	planned.batches = make([]*partitionBatch, 0, len(batches))
 	limits := record.Limits{
-		MaxRecordBytes: b.maxRecordBytes(ref.topic), MaxBatchBytes: b.cfg.MaxRequestBytes, RequireKeys: ref.topic.EffectiveConfig().Compacted,
+		MaxRecordBytes: b.maxRecordBytes(ref.Topic), MaxBatchBytes: b.cfg.MaxRequestBytes, RequireKeys: ref.Topic.EffectiveConfig().Compacted,
 	}
 	for _, batch := range batches {
 		if w.Rules != shard.NativeRules {
@@ -185,10 +186,10 @@ func (b *Broker) planBatches(ctx context.Context, planned *plannedWrite, w *Writ
 			}
 			continue
 		}
-		limits.Inspector = b.beginValidation(ctx, planned, ref.topic)
+		limits.Inspector = b.beginValidation(ctx, planned, ref.Topic)
 		stats, err := batch.Check(limits)
 		if tooLarge, ok := errors.AsType[*record.TooLargeError](err); ok && tooLarge.What == "record" {
-			err = b.withRecordLimit(reason.Of(err), ref.topic)
+			err = b.withRecordLimit(reason.Of(err), ref.Topic)
 		}
 		if err != nil {
 			return reason.Of(err).With("field", "record_batches")
@@ -212,7 +213,7 @@ func (b *Broker) planRecords(ctx context.Context, planned *plannedWrite, w *Writ
 		return err
 	}
 	build := func(number int32, records []record.Record) error {
-		ref, err := b.partitionOf(ctx, w.Topic, number)
+		ref, err := b.locator.Partition(ctx, w.Topic, number)
 		if err != nil {
 			return err
 		}
@@ -221,7 +222,7 @@ func (b *Broker) planRecords(ctx context.Context, planned *plannedWrite, w *Writ
 	if w.Partition != AnyPartition {
 		return build(w.Partition, w.Records)
 	}
-	t, err := b.findTopic(ctx, w.Topic)
+	t, err := b.locator.Topic(ctx, w.Topic)
 	if err != nil {
 		return err
 	}
@@ -289,15 +290,15 @@ func builderConfig(w *Write) (record.BuilderConfig, error) {
 }
 
 // buildBatch validates the records of one partition, and adds them to the write as one batch.
-func (b *Broker) buildBatch(ctx context.Context, planned *plannedWrite, ref partitionRef, c record.BuilderConfig, records []record.Record) error {
+func (b *Broker) buildBatch(ctx context.Context, planned *plannedWrite, ref locate.PartitionRef, c record.BuilderConfig, records []record.Record) error {
 	bl := builders.Get().(*record.Builder)
 	planned.builders = append(planned.builders, bl)
 	bl.Reset(c)
-	limit, compacted := b.maxRecordBytes(ref.topic), ref.topic.EffectiveConfig().Compacted
+	limit, compacted := b.maxRecordBytes(ref.Topic), ref.Topic.EffectiveConfig().Compacted
 	stats := record.Stats{Records: int32(len(records)), OldestMs: math.MaxInt64}
 	for i := range records {
 		r := &records[i]
-		bytes, err := b.checkRecord(r, ref.topic, limit, compacted)
+		bytes, err := b.checkRecord(r, ref.Topic, limit, compacted)
 		if err != nil {
 			return err
 		}
@@ -313,7 +314,7 @@ func (b *Broker) buildBatch(ctx context.Context, planned *plannedWrite, ref part
 	if planned.bytes > b.cfg.MaxRequestBytes {
 		return reason.TooLarge(reason.RequestTooLarge, "the request, encoded as record batches,", planned.bytes, b.cfg.MaxRequestBytes)
 	}
-	if b.beginValidation(ctx, planned, ref.topic) != nil {
+	if b.beginValidation(ctx, planned, ref.Topic) != nil {
 		for i := range records {
 			planned.validator.InspectRecord(int32(i), &records[i]) //nolint:contextcheck // beginValidation has passed the context
 		}
@@ -342,8 +343,8 @@ func (b *Broker) checkRecord(r *record.Record, t *fsm.Topic, limit int, compacte
 }
 
 // add applies the topic's timestamp rules to a validated batch, and adds the batch to the write.
-func (w *plannedWrite) add(ref partitionRef, batch record.Batch, stats record.Stats, nowMs int64) error {
-	if err := applyTimestampRules(ref.topic, batch, stats, nowMs); err != nil {
+func (w *plannedWrite) add(ref locate.PartitionRef, batch record.Batch, stats record.Stats, nowMs int64) error {
+	if err := applyTimestampRules(ref.Topic, batch, stats, nowMs); err != nil {
 		return err
 	}
 	w.addBatch(ref, batch, stats)
@@ -351,11 +352,11 @@ func (w *plannedWrite) add(ref partitionRef, batch record.Batch, stats record.St
 }
 
 // addBatch adds a batch that has passed all checks.
-func (w *plannedWrite) addBatch(ref partitionRef, batch record.Batch, stats record.Stats) {
+func (w *plannedWrite) addBatch(ref locate.PartitionRef, batch record.Batch, stats record.Stats) {
 	batch.SetLeaderEpoch(w.batchEpoch)
 	w.batches = append(w.batches, &partitionBatch{
-		number: ref.partition.Number, shard: ref.partition.Shard, records: stats.Records,
-		batch: shard.AppendBatch{PartitionID: ref.partition.ID, Topic: ref.topic.Name, Data: batch, PayloadBytes: stats.PayloadBytes, Rules: w.rules},
+		number: ref.Partition.Number, shard: ref.Partition.Shard, records: stats.Records,
+		batch: shard.AppendBatch{PartitionID: ref.Partition.ID, Topic: ref.Topic.Name, Data: batch, PayloadBytes: stats.PayloadBytes, Rules: w.rules},
 	})
 }
 
@@ -375,4 +376,17 @@ func applyTimestampRules(t *fsm.Topic, batch record.Batch, s record.Stats, nowMs
 		return reason.Invalid("records.timestamp_ms", "%d is more than %d ms in the future, the limit set by the topic's %s", s.NewestMs, c.TimestampAfterMs, fsm.ConfigTimestampAfter)
 	}
 	return nil
+}
+
+// batchLeaderEpoch returns the leader epoch to store in a batch. Leaders never truncate readable records, so all
+// batches can use the same epoch.
+//
+// The epoch is 0 rather than -1, because franz-go 1.7 to 1.20 sorts a position with epoch -1 before offset 0 of epoch
+// 0, and then commits offset 0 when it closes. Older nodes store -1, and clients expect that epochs never decrease
+// within a partition, so the epoch stays -1 until the upgrade is complete.
+func batchLeaderEpoch(view *fsm.View) int32 {
+	if view.FeatureLevel() < fsm.FeatureLevelKafkaRules {
+		return -1
+	}
+	return 0
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
@@ -13,11 +14,11 @@ import (
 )
 
 // planKafkaBatch validates and normalizes the batch of a Kafka client, and adds it to a write.
-func (b *Broker) planKafkaBatch(ctx context.Context, planned *plannedWrite, ref partitionRef, batch record.Batch, nowMs int64) error {
-	c := ref.topic.EffectiveConfig()
+func (b *Broker) planKafkaBatch(ctx context.Context, planned *plannedWrite, ref locate.PartitionRef, batch record.Batch, nowMs int64) error {
+	c := ref.Topic.EffectiveConfig()
 	rules := record.KafkaRules{
-		MaxMessageBytes: b.maxRecordBytes(ref.topic), MaxBatchBytes: b.cfg.MaxRequestBytes, RequireKeys: c.Compacted, AppendTime: c.AppendTime,
-		MinTimestampMs: math.MinInt64, MaxTimestampMs: math.MaxInt64, Inspector: b.beginValidation(ctx, planned, ref.topic),
+		MaxMessageBytes: b.maxRecordBytes(ref.Topic), MaxBatchBytes: b.cfg.MaxRequestBytes, RequireKeys: c.Compacted, AppendTime: c.AppendTime,
+		MinTimestampMs: math.MinInt64, MaxTimestampMs: math.MaxInt64, Inspector: b.beginValidation(ctx, planned, ref.Topic),
 	}
 	if c.TimestampBeforeMs != fsm.Unlimited {
 		rules.MinTimestampMs = nowMs - c.TimestampBeforeMs
@@ -27,7 +28,7 @@ func (b *Broker) planKafkaBatch(ctx context.Context, planned *plannedWrite, ref 
 	}
 	normalized, stats, err := batch.Normalize(rules)
 	if tooLarge, ok := errors.AsType[*record.TooLargeError](err); ok {
-		return b.kafkaBatchTooLarge(ref.topic, len(batch), tooLarge)
+		return b.kafkaBatchTooLarge(ref.Topic, len(batch), tooLarge)
 	}
 	if err != nil {
 		return reason.Of(err)
@@ -52,16 +53,16 @@ func (b *Broker) planKafkaBatch(ctx context.Context, planned *plannedWrite, ref 
 
 // mayHaveWrittenElsewhere reports whether the batches before this one may have been stored where the partition cannot know
 // of them: before a recovery or an upgrade, in a deleted topic with the same name, or in another cluster.
-func (b *Broker) mayHaveWrittenElsewhere(ctx context.Context, ref partitionRef, batch record.Batch) bool {
+func (b *Broker) mayHaveWrittenElsewhere(ctx context.Context, ref locate.PartitionRef, batch record.Batch) bool {
 	id, view := batch.ProducerID(), b.meta.View()
 	switch {
 	case batch.BaseSequence() == 0:
 		return false
 	case id < view.NextProducerID():
-		return id < max(view.FirstProducerID(), ref.topic.FirstProducerID)
+		return id < max(view.FirstProducerID(), ref.Topic.FirstProducerID)
 	}
 	// Either another cluster has allocated the id, or this node's metadata lags. Only a first batch is worth a barrier.
-	if local, ok := b.router.Local(ref.partition.Shard); !ok || local.HasProducer(ref.partition.ID, id) {
+	if local, ok := b.router.Local(ref.Partition.Shard); !ok || local.HasProducer(ref.Partition.ID, id) {
 		return false
 	}
 	return b.meta.Barrier(ctx) == nil && id >= b.meta.View().NextProducerID()

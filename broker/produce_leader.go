@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -17,7 +18,7 @@ type PartitionWrite struct {
 	// order.
 	Stored []StoredBatch
 	Err    error
-	LeaderHint
+	locate.LeaderHint
 	// LogStart is the partition's log start offset, or -1 if it is unknown.
 	LogStart int64
 	// AppendTimeMs is the timestamp that the broker gave the first batch, or -1 if the records keep the producer's
@@ -79,18 +80,18 @@ func (b *Broker) beginPlanned(ctx context.Context, writes []PartitionWrite) (wai
 		for _, a := range started {
 			a.setOutcome(a.wait(ctx))
 		}
-		hints := make(leaderHints)
+		hints := make(locate.LeaderHints)
 		for i := range writes {
 			if w := &writes[i]; w.Err == nil {
 				w.Stored, w.Err = w.planned.outcome()
 				if first := w.planned.batches[0]; first.batch.Data.HasAppendTime() {
 					w.AppendTimeMs = cmp.Or(first.result.MaxTimestampMs, first.batch.Data.MaxTimestamp()) // a duplicate reports the time of the original
 				}
-				hints.add(w.planned.batches[0].batch.PartitionID, &w.LeaderHint, w.Err)
+				hints.Add(w.planned.batches[0].batch.PartitionID, &w.LeaderHint, w.Err)
 				w.planned.release()
 			}
 		}
-		b.fillLeaderHints(ctx, hints)
+		b.locator.FillLeaderHints(ctx, hints)
 	}
 }
 
@@ -112,14 +113,6 @@ func (b *Broker) logStartOf(w *PartitionWrite) int64 {
 
 // CheckWritable returns an error unless the partition exists and the caller may write to it.
 func (b *Broker) CheckWritable(ctx context.Context, topic string, number int32) error {
-	_, err := b.authorizedPartition(ctx, access.Write, topic, number)
+	_, err := b.locator.FindPartition(ctx, access.Write, topic, number)
 	return err
-}
-
-// authorizedPartition returns a partition, if the caller may perform op on its topic.
-func (b *Broker) authorizedPartition(ctx context.Context, op access.Operation, topic string, number int32) (partitionRef, error) {
-	if err := b.auth.Authorize(ctx, op, access.Topic(topic)); err != nil {
-		return partitionRef{}, err
-	}
-	return b.partitionOf(ctx, topic, number)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 )
@@ -28,15 +29,15 @@ func (b *Broker) awaitArrivals(ctx context.Context, writes []PartitionWrite) {
 	if len(b.meta.View().OpenMoves()) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, locate.MoveTimeout)
 	defer cancel()
 	for i := range writes {
 		if writes[i].Err != nil {
 			continue
 		}
 		batches := writes[i].planned.batches
-		if p := batches[0]; b.isArriving(b.meta.View(), p.batch.PartitionID) && !b.Leads(p.shard) {
-			_ = b.awaitMove(ctx, p.batch.PartitionID, p.shard) // after a timeout, the client gets a leader hint
+		if p := batches[0]; b.locator.IsArriving(b.meta.View(), p.batch.PartitionID) && !b.locator.Leads(p.shard) {
+			_ = b.locator.AwaitMove(ctx, p.batch.PartitionID, p.shard) // after a timeout, the client gets a leader hint
 		}
 		regroup(b.meta.View(), batches)
 	}
@@ -46,7 +47,7 @@ func (b *Broker) awaitArrivals(ctx context.Context, writes []PartitionWrite) {
 // submits the other batches again, and those of the moved partitions to their new shards. It adds the submitted appends
 // to started.
 func (r *appendRequest) beginOnLeader(ctx context.Context, started []startedAppend, reroutes int) []startedAppend {
-	local, err := r.b.requireLeader(r.shard)
+	local, err := r.b.locator.RequireLeader(r.shard)
 	if err == nil {
 		var wait func(context.Context) ([]shard.AppendResult, error)
 		if wait, err = local.BeginAppend(ctx, wireBatches(r.batches), r.durable); err == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard"
@@ -29,21 +30,21 @@ func (b *Broker) beginValidation(ctx context.Context, planned *plannedWrite, t *
 // A retry must not be rejected if an earlier attempt was stored before the config or the registry changed. The producer
 // would report stored records as failed, and would send the batches after them again with new sequence numbers. Such a
 // batch therefore passes, and the shard responds to it as to any duplicate.
-func (b *Broker) endValidation(planned *plannedWrite, ref partitionRef, batch record.Batch) error {
+func (b *Broker) endValidation(planned *plannedWrite, ref locate.PartitionRef, batch record.Batch) error {
 	counts, err := planned.validator.End()
 	if err != nil && batch.ProducerID() >= 0 {
-		number := ref.partition.Shard
+		number := ref.Partition.Shard
 		// This check comes before the lookup, because it means that all acknowledged batches are applied.
-		leads := b.leadsWithLease(ref.partition)
-		if local, ok := b.router.Local(number); ok && local.HasBatch(ref.partition.ID, batch) {
+		leads := b.leadsWithLease(ref.Partition)
+		if local, ok := b.router.Local(number); ok && local.HasBatch(ref.Partition.ID, batch) {
 			return nil
 		}
 		// A Kafka client does not remember that an attempt may have succeeded, so only the leader may reject its batch.
-		if planned.rules != shard.NativeRules && (!leads || !b.leadsWithLease(ref.partition)) {
+		if planned.rules != shard.NativeRules && (!leads || !b.leadsWithLease(ref.Partition)) {
 			return &shard.NotLeaderError{Shard: number}
 		}
 	}
-	b.metrics.countValidated(b.metrics.addTopic(ref.topic.Name, b.meta.View), counts)
+	b.metrics.countValidated(b.metrics.addTopic(ref.Topic.Name, b.meta.View), counts)
 	return err
 }
 

@@ -63,10 +63,3 @@ func (b *Broker) Quorum(ctx context.Context) (*Quorum, error) {
 	})
 	return q, nil
 }
-
-// CurrentView waits until this node has applied all committed metadata changes, and returns the view. If the metadata
-// group has no leader or the wait takes longer than a second, the view may be stale and current is false.
-func (b *Broker) CurrentView(ctx context.Context) (view *fsm.View, current bool) {
-	current = b.catchUp(ctx)
-	return b.meta.View(), current
-}

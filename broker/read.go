@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -35,7 +36,7 @@ const (
 var errLagging = errors.New("replica is lagging")
 
 // read is readStored for a caller that needs every batch up to the high watermark.
-func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBytes int) (ReadResult, error) {
+func (b *Broker) read(ctx context.Context, ref locate.PartitionRef, offset int64, maxBytes int) (ReadResult, error) {
 	return b.readStored(ctx, ref, readQuery{offset: offset, maxBytes: maxBytes, isolation: ReadUncommitted})
 }
 
@@ -43,24 +44,24 @@ func (b *Broker) read(ctx context.Context, ref partitionRef, offset int64, maxBy
 // The partition ends where q.isolation says, which is ReadCommitted or ReadUncommitted. Between that end and the high
 // watermark, readStored waits for a record for at most q.wait. It returns an empty result only if the shard's leader
 // has confirmed during this call that there are no more records.
-func (b *Broker) readStored(ctx context.Context, ref partitionRef, q readQuery) (f ReadResult, err error) {
+func (b *Broker) readStored(ctx context.Context, ref locate.PartitionRef, q readQuery) (f ReadResult, err error) {
 	ctx, span := b.tracer.Child(ctx, "read")
 	if span.IsRecording() {
 		defer func() {
-			span.SetAttributes(attribute.String("messaging.destination.name", ref.topic.Name),
-				attribute.String("messaging.destination.partition.id", strconv.Itoa(int(ref.partition.Number))), attribute.Int64("streamhouse.offset", q.offset),
+			span.SetAttributes(attribute.String("messaging.destination.name", ref.Topic.Name),
+				attribute.String("messaging.destination.partition.id", strconv.Itoa(int(ref.Partition.Number))), attribute.Int64("streamhouse.offset", q.offset),
 				attribute.Int("streamhouse.bytes", len(f.Batches)))
 			tracing.End(span, err)
 		}()
 	}
 	until, retried := time.Now().Add(q.wait), false
 	for {
-		p := ref.partition
+		p := ref.Partition
 		if q.offset < p.LogStart {
 			return ReadResult{}, outOfRange(q.offset, p.LogStart, q.end(p, b.router.LikelyEnds(ctx, b.watermarks, p)))
 		}
 		if local, ok := b.router.Local(p.Shard); ok {
-			if f, err = b.readLocal(ctx, local, p, q, until); isMoved(err) {
+			if f, err = b.readLocal(ctx, local, p, q, until); locate.IsMoved(err) {
 				f, err = b.readRemote(ctx, p, q, until) // the partition has left the replica, or has not reached it yet
 			}
 		} else {
@@ -74,11 +75,11 @@ func (b *Broker) readStored(ctx context.Context, ref partitionRef, q readQuery) 
 				return ReadResult{}, err
 			}
 		case errors.Is(err, routing.ErrLocalLeader), replicaClosed(err) && !b.polls.Ended():
-			if ref.partition = b.relocate(p); ref.partition != p {
+			if ref.Partition = b.locator.Relocate(p); ref.Partition != p {
 				continue
 			}
 			if b.meta.View().PartitionDeleted(p.ID) {
-				return ReadResult{}, topicNotFound(ref.topic.Name)
+				return ReadResult{}, locate.TopicNotFound(ref.Topic.Name)
 			}
 			if err := pause.For(ctx, readRetryDelay); err != nil {
 				return ReadResult{}, err
@@ -131,18 +132,18 @@ func replicaClosed(err error) bool {
 
 // refreshManifest reloads the partition after a barrier. It fails if the partition has not moved, and neither its log
 // start offset nor its uploaded range has changed.
-func (b *Broker) refreshManifest(ctx context.Context, ref partitionRef, offset int64) (partitionRef, error) {
-	old := ref.partition
+func (b *Broker) refreshManifest(ctx context.Context, ref locate.PartitionRef, offset int64) (locate.PartitionRef, error) {
+	old := ref.Partition
 	if err := b.meta.Barrier(ctx); err != nil {
-		return partitionRef{}, err
+		return locate.PartitionRef{}, err
 	}
-	ref, err := b.partitionWithID(ctx, ref.topic.Name, old.Number, old.ID)
+	ref, err := b.locator.PartitionWithID(ctx, ref.Topic.Name, old.Number, old.ID)
 	if err != nil {
-		return partitionRef{}, err
+		return locate.PartitionRef{}, err
 	}
-	p := ref.partition
-	if p.LogStart == old.LogStart && p.UploadedEnd == old.UploadedEnd && !hasMoved(old, p) {
-		return partitionRef{}, reason.New(reason.Internal,
+	p := ref.Partition
+	if p.LogStart == old.LogStart && p.UploadedEnd == old.UploadedEnd && !locate.HasMoved(old, p) {
+		return locate.PartitionRef{}, reason.New(reason.Internal,
 			"offset %d of partition id %d is in neither a replica nor the manifest, which covers offsets %d to %d",
 			offset, p.ID, p.LogStart, p.UploadedEnd)
 	}
@@ -245,7 +246,7 @@ func (b *Broker) readRemote(ctx context.Context, p *fsm.Partition, q readQuery, 
 		case errors.Is(err, routing.ErrBelowLocalLogStart):
 			return b.completeFetch(ctx, p, q, f)
 		case err != nil:
-			if f, ok := b.router.FetchAny(ctx, b.relocate(p).Shard, req); ok {
+			if f, ok := b.router.FetchAny(ctx, b.locator.Relocate(p).Shard, req); ok {
 				return b.completeFetch(ctx, p, q, f)
 			}
 			_, hasDeadline := ctx.Deadline()
@@ -292,7 +293,7 @@ func (b *Broker) fetchLeader(ctx context.Context, p *fsm.Partition, req routing.
 	var redirectErr error // set if the caller must read from another source
 	err = b.router.OnLeader(pollCtx, call, func(ctx context.Context, t routing.Target) error {
 		f, err = t.Fetch(ctx, req)
-		if isMoved(err) {
+		if locate.IsMoved(err) {
 			req.WaitMs = max(time.Until(until).Milliseconds(), 0) // the new shard continues the wait instead of repeating it
 		}
 		if errors.Is(err, routing.ErrBelowLocalLogStart) || errors.Is(err, routing.ErrLocalLeader) {

@@ -20,7 +20,7 @@ func TestCommittedReadersCrossTheGapBeforeAnOpenTransaction(t *testing.T) {
 			f.UploadAs(t, "b", id, 5)
 			f.Compact(t, id, "a", 0)
 			require.Equal(t, []int64{0}, fetchedOffsets(t, f.fetchCommitted(t, 0, 0)), name)
-			ref, err := f.partitionOf(t.Context(), "t", 0)
+			ref, err := f.locator.Partition(t.Context(), "t", 0)
 			require.NoError(t, err)
 			for offset := int64(1); offset < 3; offset++ {
 				r := f.fetchCommitted(t, offset, 0)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -45,7 +46,7 @@ type readQuery struct {
 // readVisible is like readStored, but returns no markers, and with ReadCommitted no aborted batches. The result may be
 // empty before the end of the partition. Its Offset is then after the requested one. The caller needs no records from
 // the offset end onwards.
-func (b *Broker) readVisible(ctx context.Context, ref partitionRef, q readQuery, end int64) (ReadResult, error) {
+func (b *Broker) readVisible(ctx context.Context, ref locate.PartitionRef, q readQuery, end int64) (ReadResult, error) {
 	var skippingSince time.Time
 	for skipped, rereads := 0, 0; ; q.wait = 0 {
 		f, err := b.readStored(ctx, ref, q)
@@ -57,7 +58,7 @@ func (b *Broker) readVisible(ctx context.Context, ref partitionRef, q readQuery,
 		if errors.Is(err, errReadAgain) && rereads < maxRereads {
 			rereads++
 			if err = pause.For(ctx, readRetryDelay); err == nil {
-				ref, err = b.partitionWithID(ctx, ref.topic.Name, ref.partition.Number, ref.partition.ID)
+				ref, err = b.locator.PartitionWithID(ctx, ref.Topic.Name, ref.Partition.Number, ref.Partition.ID)
 			}
 			if err == nil {
 				continue

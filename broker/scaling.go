@@ -118,11 +118,11 @@ func (b *Broker) GetBalance(ctx context.Context) (*balancer.Report, error) {
 	}
 	for i := range r.Shards {
 		s := &r.Shards[i]
-		s.Busiest = slices.DeleteFunc(s.Busiest, func(p balancer.PartitionLoad) bool { return b.isHidden(ctx, access.Topic(p.Topic)) })
+		s.Busiest = slices.DeleteFunc(s.Busiest, func(p balancer.PartitionLoad) bool { return b.locator.IsHidden(ctx, access.Topic(p.Topic)) })
 	}
 	for i := range r.Plan {
 		s := &r.Plan[i]
-		s.Partitions = slices.DeleteFunc(s.Partitions, func(p PartitionSet) bool { return b.isHidden(ctx, access.Topic(p.Topic)) })
+		s.Partitions = slices.DeleteFunc(s.Partitions, func(p PartitionSet) bool { return b.locator.IsHidden(ctx, access.Topic(p.Topic)) })
 	}
 	return r, nil
 }

@@ -38,7 +38,7 @@ func (b *Broker) ListMoves(ctx context.Context) ([]MoveInfo, error) {
 	if err := b.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
-	b.catchUp(ctx)
+	b.locator.CatchUp(ctx)
 	view := b.meta.View()
 	var all []MoveInfo
 	for _, mv := range slices.Concat(view.OpenMoves(), view.ClosedMoves()) {
@@ -49,7 +49,7 @@ func (b *Broker) ListMoves(ctx context.Context) ([]MoveInfo, error) {
 }
 
 func (b *Broker) describeMove(ctx context.Context, view *fsm.View, mv *fsm.Move) MoveInfo {
-	sets := slices.DeleteFunc(partitionSets(view, mv.Partitions), func(s PartitionSet) bool { return b.isHidden(ctx, access.Topic(s.Topic)) })
+	sets := slices.DeleteFunc(partitionSets(view, mv.Partitions), func(s PartitionSet) bool { return b.locator.IsHidden(ctx, access.Topic(s.Topic)) })
 	return MoveInfo{Move: mv, Topics: sets}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -78,14 +79,14 @@ func selectPartitions(view *fsm.View, topic string, numbers []int32) ([]uint64, 
 	case topic == "":
 		return nil, reason.Invalid("topic", "must be set")
 	case !ok:
-		return nil, topicNotFound(topic)
+		return nil, locate.TopicNotFound(topic)
 	case len(numbers) == 0:
 		return slices.Clone(t.PartitionIDs), nil
 	}
 	var ids []uint64
 	for _, number := range slices.Compact(slices.Sorted(slices.Values(numbers))) {
 		if number < 0 || int(number) >= len(t.PartitionIDs) {
-			return nil, partitionNotFound(topic, number)
+			return nil, locate.PartitionNotFound(topic, number)
 		}
 		ids = append(ids, t.PartitionIDs[number])
 	}
@@ -106,7 +107,7 @@ func (b *Broker) Placements(ctx context.Context, view *fsm.View, shards []uint32
 	leaders := b.leadersOf(ctx, shards)
 	all := make([]Placement, len(shards))
 	for i, number := range shards {
-		all[i] = Placement{Shard: number, Leader: leaders[number].NodeID, Replicas: replicaNodes(view, number), Partitions: view.ShardPartitions(number)}
+		all[i] = Placement{Shard: number, Leader: leaders[number].NodeID, Replicas: locate.ReplicaNodes(view, number), Partitions: view.ShardPartitions(number)}
 	}
 	slices.SortStableFunc(all, func(a, b Placement) int { return cmp.Compare(a.Partitions, b.Partitions) })
 	return all
@@ -117,7 +118,7 @@ func (b *Broker) leadersOf(ctx context.Context, shards []uint32) map[uint32]*rou
 	for _, number := range shards {
 		leaders[number] = new(routing.LeaderInfo)
 	}
-	b.findLeaders(ctx, leaders)
+	b.locator.FindLeaders(ctx, leaders)
 	return leaders
 }
 
@@ -183,7 +184,7 @@ func planMoves(view *fsm.View, ids []uint64, to uint32) ([]*fsm.Move, error) {
 		return nil, err
 	}
 	bySource := make(map[uint32][]uint64)
-	for p := range partitionsOf(view, ids) {
+	for p := range locate.PartitionsOf(view, ids) {
 		if open, ok := view.MoveOfPartition(p.ID); ok {
 			topic, _, _ := view.PartitionName(p.ID)
 			return nil, cannotMove("partition %d of topic %s is already moving to shard %d in move %d", p.Number, topic, open.To, open.ID)

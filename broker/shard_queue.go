@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
@@ -250,7 +251,7 @@ func (a *mergedAppend) mustRetry() bool {
 
 // metMove reports whether the first attempt was rejected, as a whole or in part, because a partition is moving.
 func (a *mergedAppend) metMove() bool {
-	return isMoved(a.err) || slices.ContainsFunc(a.results, func(r shard.AppendResult) bool { return r.Reason == reason.Moved })
+	return locate.IsMoved(a.err) || slices.ContainsFunc(a.results, func(r shard.AppendResult) bool { return r.Reason == reason.Moved })
 }
 
 // recordFirstAttempt records the outcome of the first attempt in the batches. It returns the batches that were rejected

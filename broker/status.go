@@ -93,7 +93,7 @@ func (b *Broker) clusterStatus(ctx context.Context) *ClusterStatus {
 	defer cancel()
 	fresh := b.cfg.FreshNodes() // read first, so that the view includes every node that has already joined
 	current := make(chan bool, 1)
-	go func() { current <- b.catchUp(ctx) }()
+	go func() { current <- b.locator.CatchUp(ctx) }()
 	s := b.queryNodes(ctx, b.meta.View())
 	outdated := !<-current
 	view := b.meta.View()
@@ -145,23 +145,6 @@ func (b *Broker) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus 
 		})
 	}
 	return s
-}
-
-// Outdated reports whether this node knows no metadata leader, so that its metadata may be stale. A node that was removed
-// from the cluster stays in this state until it is stopped.
-func (b *Broker) Outdated() bool {
-	_, ok := b.meta.Leader()
-	return !ok
-}
-
-// catchUp waits briefly for a metadata barrier, and reports whether it succeeded.
-func (b *Broker) catchUp(ctx context.Context) bool {
-	if b.Outdated() {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
-	defer cancel()
-	return b.meta.Barrier(ctx) == nil
 }
 
 // unregistered returns the ids of the fresh nodes that have not joined the cluster yet. fresh maps node ids to

@@ -52,11 +52,11 @@ func (b *Broker) StorageStatus(ctx context.Context) (*StorageStatus, error) {
 	if err := b.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
-	current := b.catchUp(ctx)
+	current := b.locator.CatchUp(ctx)
 	view := b.meta.View()
 	s := &StorageStatus{
 		Time: time.Now(), ObjectStore: cmp.Or(b.cfg.ObjectStore, view.ObjectStore()), Outdated: !current, Policy: b.cfg.MergePolicy,
-		HeldTopics: slices.DeleteFunc(merge.HeldTopics(view), func(name string) bool { return b.isHidden(ctx, access.Topic(name)) }),
+		HeldTopics: slices.DeleteFunc(merge.HeldTopics(view), func(name string) bool { return b.locator.IsHidden(ctx, access.Topic(name)) }),
 	}
 	s.countReleased(view, b.oldestOverdueMarkMs(ctx))
 	surveyed := make(map[uint32]*merge.Shard)
@@ -109,7 +109,7 @@ func (b *Broker) shardLeaders(ctx context.Context, view *fsm.View) map[uint32]st
 	for _, sh := range view.Shards() {
 		found[sh.Number] = new(routing.LeaderInfo)
 	}
-	b.findLeaders(ctx, found)
+	b.locator.FindLeaders(ctx, found)
 	leaders := make(map[uint32]string, len(found))
 	for number, leader := range found {
 		leaders[number] = leader.NodeID

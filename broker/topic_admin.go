@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -50,10 +51,11 @@ type TopicChange struct {
 // topicRequest collects the changes of one request, so that they are committed together. Each topic succeeds or fails
 // on its own.
 type topicRequest struct {
-	*topicFinder
+	b *Broker
+	*locate.TopicFinder
 	AdminOptions
 
-	results  []TopicResult
+	results  []locate.TopicResult
 	commands []fsm.TopicCommand
 	// finish holds, for each command, the function that receives its outcome.
 	finish []func(error)
@@ -65,7 +67,7 @@ type topicRequest struct {
 }
 
 func (b *Broker) newTopicRequest(topics int, options AdminOptions) *topicRequest {
-	return &topicRequest{topicFinder: b.newTopicFinder(), AdminOptions: options, results: make([]TopicResult, topics), reserve: b.auth.ReservePartitions}
+	return &topicRequest{b: b, TopicFinder: b.locator.NewTopicFinder(), AdminOptions: options, results: make([]locate.TopicResult, topics), reserve: b.auth.ReservePartitions}
 }
 
 // add queues the command for topic i. partitions is the number of partitions that the command adds or deletes. audit is
@@ -87,13 +89,13 @@ func (r *topicRequest) add(ctx context.Context, i, partitions int, command fsm.T
 	r.finish = append(r.finish, func(err error) {
 		finishQuota(err)
 		if audit(err) != nil {
-			r.results[i] = TopicResult{Err: err}
+			r.results[i] = locate.TopicResult{Err: err}
 		}
 	})
 	return nil
 }
 
-func (r *topicRequest) commit(ctx context.Context) []TopicResult {
+func (r *topicRequest) commit(ctx context.Context) []locate.TopicResult {
 	for i, err := range r.b.cfg.Commands.ChangeTopics(ctx, r.b.meta.View().FeatureLevel(), r.commands) {
 		r.finish[i](err)
 	}
@@ -102,7 +104,7 @@ func (r *topicRequest) commit(ctx context.Context) []TopicResult {
 
 // CreateTopics creates topics and returns one result for each. With ValidateOnly, the returned topics have no partition
 // ids.
-func (b *Broker) CreateTopics(ctx context.Context, topics []NewTopic, options AdminOptions) []TopicResult {
+func (b *Broker) CreateTopics(ctx context.Context, topics []NewTopic, options AdminOptions) []locate.TopicResult {
 	r := b.newTopicRequest(len(topics), options)
 	planned := make(map[string]bool)
 	for i, t := range topics {
@@ -134,7 +136,7 @@ func (r *topicRequest) create(ctx context.Context, i int, t NewTopic, planned ma
 	}
 	config, invalidErr := r.checkNewTopic(t)
 	if r.ValidateOnly || invalidErr != nil && r.KafkaRules {
-		switch _, err := r.find(ctx, TopicRef{Name: &t.Name}); {
+		switch _, err := r.Find(ctx, locate.TopicRef{Name: &t.Name}); {
 		case err == nil:
 			return nil, topicExists(t.Name)
 		case invalidErr == nil && reason.Of(err).Reason != reason.TopicNotFound:
@@ -215,7 +217,7 @@ func (r *topicRequest) parseConfig(input map[string]string) (config map[string]s
 }
 
 // AlterTopics changes topics. Each result holds the topic as it was before the change.
-func (b *Broker) AlterTopics(ctx context.Context, changes []TopicChange, options AdminOptions) []TopicResult {
+func (b *Broker) AlterTopics(ctx context.Context, changes []TopicChange, options AdminOptions) []locate.TopicResult {
 	r := b.newTopicRequest(len(changes), options)
 	for i, c := range changes {
 		r.results[i].Topic, r.results[i].Err = r.alter(ctx, i, c)
@@ -227,7 +229,7 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange) (*fsm.To
 	if err := r.authorizeChange(ctx, c); err != nil {
 		return nil, err
 	}
-	t, err := r.find(ctx, TopicRef{Name: &c.Name})
+	t, err := r.Find(ctx, locate.TopicRef{Name: &c.Name})
 	if err != nil {
 		return nil, err
 	}
@@ -294,18 +296,18 @@ func (r *topicRequest) authorizeChange(ctx context.Context, c TopicChange) error
 // DeleteTopics deletes the referenced topics. The references are resolved when the request arrives, so a topic that is
 // recreated afterward is not deleted. A lagging node may still know a previous topic of the same name, so the request
 // first waits for a barrier. A reference with both a name and an id is rejected unless they belong to the same topic.
-func (b *Broker) DeleteTopics(ctx context.Context, refs []TopicRef) []TopicResult {
+func (b *Broker) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []locate.TopicResult {
 	r := b.newTopicRequest(len(refs), AdminOptions{})
-	r.latest, r.reserve = true, b.auth.ReserveDeletedPartitions
+	r.Latest, r.reserve = true, b.auth.ReserveDeletedPartitions
 	planned := make(map[[16]byte]bool)
 	for i, ref := range refs {
-		t, err := r.findAuthorized(ctx, access.Delete, ref)
+		t, err := r.FindAuthorized(ctx, access.Delete, ref)
 		switch {
 		case err != nil:
 		case ref.ID != [16]byte{} && ref.ID != t.UUID:
 			err = reason.Invalid("topic_id", "got %s, but topic %q has the ID %s", uuid.UUID(ref.ID), t.Name, uuid.UUID(t.UUID))
 		case planned[t.UUID]:
-			err = topicNotFound(t.Name)
+			err = locate.TopicNotFound(t.Name)
 		default:
 			err = r.add(ctx, i, t.NumPartitions(), fsm.DeleteTopicCommand(t.Name, t.UUID), func(err error) error {
 				return b.auth.AuditChange(ctx, err, "delete topic %s", t.Name)

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -53,16 +54,16 @@ func (b *Broker) summarizeTopic(t *fsm.Topic, bucketBytes int64, rates *TopicRat
 // come from a method that authorizes the caller. A caller that has changed the topic, but may not describe it, gets
 // only the figures from the metadata, as in the responses of the gRPC API.
 func (b *Broker) TopicDetails(ctx context.Context, t *fsm.Topic) *TopicDetails {
-	usage, rates := usageByShard{}, &TopicRates{}
-	hidden := b.isHidden(ctx, access.Topic(t.Name))
+	usage, rates := locate.UsageByShard{}, &TopicRates{}
+	hidden := b.locator.IsHidden(ctx, access.Topic(t.Name))
 	if !hidden {
-		usage, rates = b.queryUsageAndRates(ctx, b.usageQueriesFor(t.PartitionIDs))
+		usage, rates = b.queryUsageAndRates(ctx, b.locator.UsageQueriesFor(t.PartitionIDs))
 	}
-	view, reported := b.meta.View(), usage.byPartition()
+	view, reported := b.meta.View(), usage.ByPartition()
 	d := &TopicDetails{BucketPrice: b.cfg.BucketPrice, Gaps: b.gaps(view, usage, rates.MissingNodes)}
 	var sum TopicUsage
 	var bucketBytes, retainedBytes int64
-	for p := range partitionsOf(view, t.PartitionIDs) {
+	for p := range locate.PartitionsOf(view, t.PartitionIDs) {
 		u := reported[p.ID]
 		d.Segments += int64(len(p.Segments))
 		bucketBytes += p.SegmentBytes()
@@ -77,14 +78,6 @@ func (b *Broker) TopicDetails(ctx context.Context, t *fsm.Topic) *TopicDetails {
 		d.RetainedBytes, d.Usage = &retainedBytes, &sum
 	}
 	return d
-}
-
-func (b *Broker) usageQueriesFor(partitionIDs []uint64) usageQueries {
-	queries := make(usageQueries)
-	for p := range partitionsOf(b.meta.View(), partitionIDs) {
-		queries.add(p, false)
-	}
-	return queries
 }
 
 // PartitionDetails describes a partition and its size.
@@ -110,13 +103,13 @@ func (d *PartitionDetails) setEnds(ends shard.Bounds) {
 func (b *Broker) PartitionDetails(ctx context.Context, ids []uint64) []PartitionDetails {
 	ctx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
 	defer cancel()
-	usage := b.queryUsage(ctx, b.usageQueriesFor(ids))
-	view, reported, responses := b.meta.View(), usage.byPartition(), usage.responses()
+	usage := b.locator.QueryUsage(ctx, b.locator.UsageQueriesFor(ids))
+	view, reported, responses := b.meta.View(), usage.ByPartition(), usage.Responses()
 	out := make([]PartitionDetails, 0, len(ids))
-	for p := range partitionsOf(view, ids) {
-		d := PartitionDetails{Partition: p, Replicas: replicaNodes(view, p.Shard)}
+	for p := range locate.PartitionsOf(view, ids) {
+		d := PartitionDetails{Partition: p, Replicas: locate.ReplicaNodes(view, p.Shard)}
 		if s := responses[p.ID]; s != nil {
-			if d.Leader = s.leader; s.reported {
+			if d.Leader = s.Leader; s.Reported {
 				u := reported[p.ID]
 				d.setEnds(u.Bounds())
 				d.RetainedBytes = &u.RetainedBytes

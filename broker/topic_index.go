@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -67,7 +68,7 @@ func newTopicTable(view *fsm.View) *topicTable {
 	for topic := range view.Topics() {
 		row := len(t.rows)
 		t.rows = append(t.rows, topicRow{name: topic.Name, lowerName: strings.ToLower(topic.Name), partitions: topic.NumPartitions()})
-		for p := range partitionsOf(view, topic.PartitionIDs) {
+		for p := range locate.PartitionsOf(view, topic.PartitionIDs) {
 			t.partitions[p.ID] = indexedPartition{row, p.SegmentBytes()}
 			t.bucketBytes[row] += p.SegmentBytes()
 		}
@@ -87,7 +88,7 @@ func (t *topicTable) update(latest func() *fsm.View) (*fsm.View, bool) {
 	if !ok {
 		return nil, false
 	}
-	for p := range partitionsOf(view, ids) {
+	for p := range locate.PartitionsOf(view, ids) {
 		known, ok := t.partitions[p.ID]
 		if !ok {
 			return nil, false
@@ -125,14 +126,14 @@ func (t *topicTable) visibleTo(scope auth.Scope) []bool {
 type topicSize struct{ bucket, retained int64 }
 
 // sizes returns the size of each topic by row. A partition that its leader did not mention counts as uploaded.
-func (t *topicTable) sizes(usage usageByShard) []topicSize {
+func (t *topicTable) sizes(usage locate.UsageByShard) []topicSize {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	sizes := make([]topicSize, len(t.rows))
 	for i, bytes := range t.bucketBytes {
 		sizes[i] = topicSize{bytes, bytes}
 	}
-	for id, u := range usage.byPartition() { // both shards of a move may report a partition
+	for id, u := range usage.ByPartition() { // both shards of a move may report a partition
 		if p, ok := t.partitions[id]; ok {
 			sizes[p.row].retained += u.RetainedBytes - p.bucketBytes
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard"
 )
@@ -108,8 +109,8 @@ func (b *Broker) ListTopics(ctx context.Context, q TopicQuery) (*TopicPage, erro
 }
 
 // allPending returns the queries for all partitions that have pending records.
-func allPending(view *fsm.View) usageQueries {
-	queries := make(usageQueries)
+func allPending(view *fsm.View) locate.UsageQueries {
+	queries := make(locate.UsageQueries)
 	for _, sh := range view.Shards() {
 		queries[sh.Number] = shard.UsageQuery{PendingOnly: true}
 	}
@@ -117,15 +118,15 @@ func allPending(view *fsm.View) usageQueries {
 }
 
 // pendingOf returns the queries for the pending records of some topics, or false if they have too many partitions.
-func (t *topicTable) pendingOf(view *fsm.View, rows []rankedRow) (usageQueries, bool) {
-	queries, partitions := make(usageQueries), 0
+func (t *topicTable) pendingOf(view *fsm.View, rows []rankedRow) (locate.UsageQueries, bool) {
+	queries, partitions := make(locate.UsageQueries), 0
 	for _, r := range rows {
 		topic, _ := view.Topic(t.rows[r.row].name)
 		if partitions += topic.NumPartitions(); partitions > maxNamedPartitions {
 			return nil, false
 		}
-		for p := range partitionsOf(view, topic.PartitionIDs) {
-			queries.add(p, true)
+		for p := range locate.PartitionsOf(view, topic.PartitionIDs) {
+			queries.Add(p, true)
 		}
 	}
 	return queries, true
@@ -135,7 +136,7 @@ func usesAnyShard(view *fsm.View, t *fsm.Topic, shards []uint32) bool {
 	if len(shards) == 0 {
 		return false
 	}
-	for p := range partitionsOf(view, t.PartitionIDs) {
+	for p := range locate.PartitionsOf(view, t.PartitionIDs) {
 		if slices.Contains(shards, p.Shard) {
 			return true
 		}

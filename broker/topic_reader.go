@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -41,7 +42,7 @@ type TopicReader struct {
 
 // OpenTopic returns a reader of the named topic, if the caller may read it.
 func (b *Broker) OpenTopic(ctx context.Context, name string) (*TopicReader, error) {
-	t, err := b.FindTopic(ctx, access.Read, name)
+	t, err := b.locator.FindTopic(ctx, access.Read, name)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +62,7 @@ func (r *TopicReader) Refresh(ctx context.Context) error {
 	}
 	ref, err := r.partition(ctx, 0)
 	if err == nil {
-		r.topic = ref.topic
+		r.topic = ref.Topic
 	}
 	return err
 }
@@ -75,10 +76,10 @@ func (r *TopicReader) Require(ctx context.Context, number int32) error {
 	return r.Refresh(ctx)
 }
 
-func (r *TopicReader) partition(ctx context.Context, number int32) (partitionRef, error) {
-	ref, err := r.b.partitionOf(ctx, r.topic.Name, number)
-	if err == nil && ref.topic.PartitionIDs[0] != r.topic.PartitionIDs[0] {
-		err = topicNotFound(r.topic.Name)
+func (r *TopicReader) partition(ctx context.Context, number int32) (locate.PartitionRef, error) {
+	ref, err := r.b.locator.Partition(ctx, r.topic.Name, number)
+	if err == nil && ref.Topic.PartitionIDs[0] != r.topic.PartitionIDs[0] {
+		err = locate.TopicNotFound(r.topic.Name)
 	}
 	return ref, err
 }
@@ -119,10 +120,10 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 		if err != nil {
 			return nil, err
 		}
-		p := ref.partition
+		p := ref.Partition
 		out[i] = Bounds{Start: p.LogStart, End: p.LogStart}
 		out[i].raise(routing.ManifestBounds(p), r.isolation)
-		local, ok := r.b.holder(p)
+		local, ok := r.b.locator.Holder(p)
 		if ok {
 			out[i].raise(local.Bounds(p.ID), r.isolation)
 		}
@@ -152,14 +153,14 @@ func (b *Broker) confirmBounds(ctx context.Context, bounds map[*fsm.Partition]*B
 		bounds[p].Confirmed = true
 	}
 	if len(bounds) > maxSingleQueries {
-		query := make(usageQueries)
+		query := make(locate.UsageQueries)
 		for p := range bounds {
-			query.add(p, false)
+			query.Add(p, false)
 		}
-		usage := b.queryUsage(ctx, query)
-		byID, responses := usage.byPartition(), usage.responses()
+		usage := b.locator.QueryUsage(ctx, query)
+		byID, responses := usage.ByPartition(), usage.Responses()
 		for p := range bounds {
-			if s := responses[p.ID]; s != nil && s.reported {
+			if s := responses[p.ID]; s != nil && s.Reported {
 				confirm(p, byID[p.ID].Bounds())
 				delete(bounds, p)
 			}
@@ -221,15 +222,15 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64,
 	if err != nil {
 		return TopicRead{}, err
 	}
-	if start := ref.partition.LogStart; offset < start {
+	if start := ref.Partition.LogStart; offset < start {
 		return TopicRead{Offset: start, LogStart: start}, nil
 	}
 	ctx, cancel := context.WithTimeout(inflight.WithoutResponse(ctx), routing.DefaultDeadline) // a stream has no deadline
 	defer cancel()
 	f, err := r.b.readVisible(withPrefetchEnd(ctx, end), ref, readQuery{offset: offset, maxBytes: maxBytes, isolation: r.isolation}, end)
 	if next, ok := endOfGap(err); ok {
-		gap := TopicRead{Offset: next, LogStart: ref.partition.LogStart, Lost: err, LostFrom: offset}
-		if s, ok := ref.partition.FindSegment(next - 1); ok { // the read may have skipped segments that compaction has emptied
+		gap := TopicRead{Offset: next, LogStart: ref.Partition.LogStart, Lost: err, LostFrom: offset}
+		if s, ok := ref.Partition.FindSegment(next - 1); ok { // the read may have skipped segments that compaction has emptied
 			gap.LostFrom = max(offset, s.BaseOffset)
 		}
 		return gap, nil
@@ -248,7 +249,7 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64,
 		out.Offset = max(out.Offset, end)
 	}
 	r.b.auth.Charge(ctx, access.ConsumeBytes, len(out.Batches))
-	r.b.cfg.Meter.CountOut(ref.partition.ID, len(out.Batches))
+	r.b.cfg.Meter.CountOut(ref.Partition.ID, len(out.Batches))
 	return out, nil
 }
 
@@ -302,17 +303,17 @@ func (r *TopicReader) Await(ctx context.Context, numbers []int32, offsets []int6
 		if err != nil {
 			return err
 		}
-		local, ok := r.b.router.Local(ref.partition.Shard)
+		local, ok := r.b.router.Local(ref.Partition.Shard)
 		if !ok {
 			polled++
 			continue
 		}
-		w := shards[ref.partition.Shard]
+		w := shards[ref.Partition.Shard]
 		if w == nil {
 			w = &watched{replica: local}
-			shards[ref.partition.Shard] = w
+			shards[ref.Partition.Shard] = w
 		}
-		w.ids, w.offsets = append(w.ids, ref.partition.ID), append(w.offsets, offsets[i])
+		w.ids, w.offsets = append(w.ids, ref.Partition.ID), append(w.offsets, offsets[i])
 	}
 	if polled > 0 {
 		d = min(d, max(minPollInterval, time.Duration(polled)*pollIntervalPerPartition))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -107,11 +108,11 @@ func (b *Broker) FindTransactions(ctx context.Context, f TransactionFilter) (*Tr
 		if err := b.auth.Authorize(ctx, access.Describe, access.Topic(f.Topic)); err != nil {
 			return nil, err
 		}
-		if _, err := b.findTopic(ctx, f.Topic); err != nil {
+		if _, err := b.locator.Topic(ctx, f.Topic); err != nil {
 			return nil, err
 		}
 	}
-	view, err := b.viewWithShards(ctx)
+	view, err := b.locator.ViewWithShards(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +135,7 @@ func (b *Broker) shardTransactions(ctx context.Context, number uint32, q shard.T
 	if err != nil && b.meta.View().ShardState(number) == fsm.ShardRetired { // it was empty, and is not unavailable
 		return shard.TransactionPage{}, "", nil
 	}
-	if isMoved(err) { // the handover of the selected id is stuck
+	if locate.IsMoved(err) { // the handover of the selected id is stuck
 		err = routing.NoLeader(number, err)
 	}
 	return page, leader, err

@@ -76,7 +76,7 @@ func (b *Broker) InspectTransaction(ctx context.Context, id string) (*Transactio
 	if err := b.authorizeAny(ctx, transactionPermissions(id, access.Describe, access.Describe)); err != nil {
 		return nil, err
 	}
-	number, err := b.transactionShard(ctx, id)
+	number, err := b.locator.TransactionShard(ctx, id)
 	if err != nil {
 		return nil, err
 	}

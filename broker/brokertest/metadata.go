@@ -109,7 +109,7 @@ func (m *Metadata) SimulateRecovery(t *testing.T) {
 	m.publishLocked()
 }
 
-// View implements broker.Metadata.
+// View implements locate.Metadata.
 func (m *Metadata) View() *fsm.View {
 	m.mu.Lock()
 	view, hook := m.visible, m.onView
@@ -151,7 +151,7 @@ func (m *Metadata) publishLocked() {
 	m.changed = make(chan struct{})
 }
 
-// Barrier implements broker.Metadata.
+// Barrier implements locate.Metadata.
 func (m *Metadata) Barrier(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -184,7 +184,7 @@ func (m *Metadata) Propose(_ context.Context, cmd *metav1.Command) (*metav1.Resu
 	return res, nil
 }
 
-// Leader implements broker.Metadata.
+// Leader implements locate.Metadata.
 func (m *Metadata) Leader() (string, bool) { return m.LeaderID, m.LeaderID != "" }
 
 // Replicas holds the replicas on the broker's node.

@@ -71,7 +71,8 @@ var areas = []area{
 	{"broker/host", 32},
 	{"broker/scrub", 32},
 	{"broker/brokertest", 32},
-	{"broker", 33},
+	{"broker/locate", 32},
+	{"broker", 34},
 	{"admin/health", 25},      // uses only the client
 	{"admin/offsetreset", 25}, // uses only the client
 	{"listener/grpc", 37},

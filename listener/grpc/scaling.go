@@ -29,7 +29,7 @@ func (s *scalingService) MovePartitions(ctx context.Context, req *streamhousev1.
 // ListMoves implements streamhousev1.ScalingServiceServer.
 func (s *scalingService) ListMoves(ctx context.Context, _ *streamhousev1.ListMovesRequest) (*streamhousev1.ListMovesResponse, error) {
 	moves, err := s.broker.ListMoves(ctx)
-	return &streamhousev1.ListMovesResponse{Moves: movesToProto(moves), Outdated: s.broker.Outdated()}, err
+	return &streamhousev1.ListMovesResponse{Moves: movesToProto(moves), Outdated: s.broker.Locator().Outdated()}, err
 }
 
 func movesToProto(moves []broker.MoveInfo) []*streamhousev1.Move {

@@ -5,6 +5,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -27,7 +28,7 @@ func (s *service) GetTopic(ctx context.Context, req *streamhousev1.GetTopicReque
 	limits := s.broker.Limits(t.Topic)
 	res := &streamhousev1.GetTopicResponse{
 		Topic: topicToProto(t), MaxRecordBytes: int64(limits.RecordBytes), MaxRequestBytes: int64(limits.RequestBytes),
-		Outdated: s.broker.Outdated(),
+		Outdated: s.broker.Locator().Outdated(),
 	}
 	if req.GetIncludeCompaction() {
 		for i, c := range s.broker.DescribeCompaction(ctx, t) {
@@ -50,7 +51,7 @@ func (s *service) ListTopics(ctx context.Context, _ *streamhousev1.ListTopicsReq
 	if err != nil {
 		return nil, err
 	}
-	res := &streamhousev1.ListTopicsResponse{Topics: make([]*streamhousev1.TopicSummary, len(topics)), Outdated: s.broker.Outdated()}
+	res := &streamhousev1.ListTopicsResponse{Topics: make([]*streamhousev1.TopicSummary, len(topics)), Outdated: s.broker.Locator().Outdated()}
 	for i, t := range topics {
 		res.Topics[i] = &streamhousev1.TopicSummary{
 			Name: t.Name, Uuid: t.UUID[:], Partitions: int32(len(t.PartitionIDs)), Config: t.Config, CreatedMs: t.CreatedMs,
@@ -76,7 +77,7 @@ func (s *service) DeleteTopic(ctx context.Context, req *streamhousev1.DeleteTopi
 	return &streamhousev1.DeleteTopicResponse{}, s.broker.DeleteTopic(ctx, req.GetName())
 }
 
-func topicToProto(t *broker.TopicInfo) *streamhousev1.Topic {
+func topicToProto(t *locate.TopicInfo) *streamhousev1.Topic {
 	out := &streamhousev1.Topic{
 		Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, CompactionHeld: t.CompactionHeld,
 		Partitions: make([]*streamhousev1.Partition, len(t.Partitions)),

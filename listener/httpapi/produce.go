@@ -103,7 +103,7 @@ func (s *Server) produce(ctx context.Context, in *produceInput) (*WrittenRecords
 		return nil, err
 	}
 	if in.EncodingParams != (EncodingParams{}) {
-		if _, err := s.broker.FindTopic(ctx, access.Write, in.Topic); err != nil { // before the cost of encoding
+		if _, err := s.locator.FindTopic(ctx, access.Write, in.Topic); err != nil { // before the cost of encoding
 			return nil, err
 		}
 		reserved, err := s.encodeRecords(ctx, in.EncodingParams, req.Records)

@@ -18,6 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -77,8 +78,9 @@ type Server struct {
 	metrics  metrics
 	tracer   tracing.Tracer
 
-	// Start sets broker and backend, and then started. A route with WhileStarting must check started before using them.
+	// Start sets these fields, and then started. A route with WhileStarting must check started before using them.
 	broker  *broker.Broker
+	locator *locate.Locator
 	browser *browse.Browser
 	backend Backend
 	started atomic.Bool
@@ -122,7 +124,7 @@ func (s *Server) PathPrefix() string { return s.cfg.PathPrefix }
 
 // Start makes the server accept all requests. It must be called at most once.
 func (s *Server) Start(b Backend) {
-	s.broker, s.backend = b.Broker, b
+	s.broker, s.locator, s.backend = b.Broker, b.Broker.Locator(), b
 	s.browser = browse.New(b.Broker, b.Responses)
 	s.started.Store(true)
 }

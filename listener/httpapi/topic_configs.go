@@ -71,7 +71,7 @@ func (ConfigValue) Schema(huma.Registry) *huma.Schema {
 }
 
 func (s *Server) getTopicConfigs(ctx context.Context, in *TopicPath) (*TopicConfigs, error) {
-	t, err := s.broker.FindTopic(ctx, access.DescribeConfigs, in.Topic)
+	t, err := s.locator.FindTopic(ctx, access.DescribeConfigs, in.Topic)
 	if err != nil {
 		return nil, err
 	}

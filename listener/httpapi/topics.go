@@ -188,7 +188,7 @@ func (s *Server) createTopic(ctx context.Context, in *struct{ Body NewTopic }) (
 }
 
 func (s *Server) getTopic(ctx context.Context, in *TopicPath) (*Topic, error) {
-	t, err := s.broker.FindTopic(ctx, access.Describe, in.Topic)
+	t, err := s.locator.FindTopic(ctx, access.Describe, in.Topic)
 	if err != nil {
 		return nil, err
 	}
@@ -239,7 +239,7 @@ type listPartitionsInput struct {
 }
 
 func (s *Server) listPartitions(ctx context.Context, in *listPartitionsInput) (*PartitionList, error) {
-	t, err := s.broker.FindTopic(ctx, access.Describe, in.Topic)
+	t, err := s.locator.FindTopic(ctx, access.Describe, in.Topic)
 	if err != nil {
 		return nil, err
 	}

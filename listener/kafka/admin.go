@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -25,7 +25,7 @@ func (c *requestContext) clusterView(ctx context.Context, op access.Operation) (
 	if err := c.auth.Authorize(ctx, op, access.Cluster); err != nil {
 		return nil, err
 	}
-	view, _ := c.broker.CurrentView(ctx)
+	view, _ := c.locator.CurrentView(ctx)
 	return view, nil
 }
 
@@ -71,9 +71,9 @@ func existingTopicCode(err error) int16 {
 
 // findForChange looks up the topics that a request is about to change. Unless validateOnly is set, it reads the latest
 // metadata, because a change based on stale metadata could undo a recent change.
-func (c *requestContext) findForChange(ctx context.Context, op access.Operation, refs []broker.TopicRef, validateOnly bool) []broker.TopicResult {
+func (c *requestContext) findForChange(ctx context.Context, op access.Operation, refs []locate.TopicRef, validateOnly bool) []locate.TopicResult {
 	if validateOnly {
-		return c.broker.FindTopics(ctx, op, refs)
+		return c.locator.FindTopics(ctx, op, refs)
 	}
-	return c.broker.FindLatestTopics(ctx, op, refs)
+	return c.locator.FindLatestTopics(ctx, op, refs)
 }

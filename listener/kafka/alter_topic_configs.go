@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -27,11 +28,11 @@ func (c *requestContext) alterTopicConfigs(ctx context.Context, changes []*confi
 
 // tryTopicConfigChanges derives the changes from the topics' latest configs, and returns a result for each topic.
 func (c *requestContext) tryTopicConfigChanges(ctx context.Context, changes []*configChange, validateOnly bool) map[string]error {
-	var refs []broker.TopicRef
+	var refs []locate.TopicRef
 	byTopic := make(map[string][]*configChange)
 	for _, change := range changes {
 		if byTopic[change.name] == nil {
-			refs = append(refs, broker.TopicRef{Name: &change.name})
+			refs = append(refs, locate.TopicRef{Name: &change.name})
 		}
 		byTopic[change.name] = append(byTopic[change.name], change)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -30,14 +31,14 @@ type topicLookup struct {
 // findOrCreateTopics returns one result for each topic of the request. It creates the missing topics if the client and
 // the node allow it.
 func (c *requestContext) findOrCreateTopics(ctx context.Context, r *kmsg.MetadataRequest) []topicLookup {
-	refs := make([]broker.TopicRef, len(r.Topics))
+	refs := make([]locate.TopicRef, len(r.Topics))
 	for i, t := range r.Topics {
-		refs[i] = broker.TopicRef{Name: t.Topic, ID: t.TopicID}
+		refs[i] = locate.TopicRef{Name: t.Topic, ID: t.TopicID}
 	}
 	lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	results := make([]topicLookup, len(refs))
-	for i, found := range c.broker.FindTopics(lookupCtx, access.Describe, refs) {
+	for i, found := range c.locator.FindTopics(lookupCtx, access.Describe, refs) {
 		results[i] = topicLookup{found.Topic, found.Err}
 	}
 	if c.cfg.AutoCreatePartitions > 0 && (r.AllowAutoTopicCreation || r.Version < 4) { // versions below 4 lack the field and always allow creation
@@ -47,7 +48,7 @@ func (c *requestContext) findOrCreateTopics(ctx context.Context, r *kmsg.Metadat
 }
 
 // createMissing creates the topics that were not found, in a single metadata command, and updates their results.
-func (c *requestContext) createMissing(ctx context.Context, refs []broker.TopicRef, results []topicLookup) {
+func (c *requestContext) createMissing(ctx context.Context, refs []locate.TopicRef, results []topicLookup) {
 	var topics []broker.NewTopic
 	var indexes []int
 	for i, ref := range refs {

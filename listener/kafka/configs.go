@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -15,13 +15,13 @@ import (
 // cannot produce a huge response. Clients look results up by resource, so each entry still gets its configs.
 func (c *requestContext) describeConfigs(ctx context.Context, r *kmsg.DescribeConfigsRequest) (kmsg.Response, error) {
 	r.Resources = mergeRepeatedResources(r.Resources)
-	var refs []broker.TopicRef
+	var refs []locate.TopicRef
 	for i := range r.Resources {
 		if r.Resources[i].ResourceType == kmsg.ConfigResourceTypeTopic {
-			refs = append(refs, broker.TopicRef{Name: &r.Resources[i].ResourceName})
+			refs = append(refs, locate.TopicRef{Name: &r.Resources[i].ResourceName})
 		}
 	}
-	topics := c.broker.FindTopics(ctx, access.DescribeConfigs, refs)
+	topics := c.locator.FindTopics(ctx, access.DescribeConfigs, refs)
 	res := kmsg.NewPtrDescribeConfigsResponse()
 	for i := range r.Resources {
 		requested := &r.Resources[i]

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -15,7 +16,7 @@ import (
 func (c *requestContext) createPartitions(ctx context.Context, r *kmsg.CreatePartitionsRequest) (kmsg.Response, error) {
 	ctx, cancel := withAdminTimeout(ctx, r.TimeoutMillis)
 	defer cancel()
-	refs := make([]broker.TopicRef, len(r.Topics))
+	refs := make([]locate.TopicRef, len(r.Topics))
 	for i := range r.Topics {
 		refs[i].Name = &r.Topics[i].Topic
 	}

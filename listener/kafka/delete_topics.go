@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -15,12 +15,12 @@ import (
 func (c *requestContext) deleteTopics(ctx context.Context, r *kmsg.DeleteTopicsRequest) (kmsg.Response, error) {
 	ctx, cancel := withAdminTimeout(ctx, r.TimeoutMillis)
 	defer cancel()
-	refs := make([]broker.TopicRef, 0, len(r.TopicNames)+len(r.Topics))
+	refs := make([]locate.TopicRef, 0, len(r.TopicNames)+len(r.Topics))
 	for i := range r.TopicNames {
-		refs = append(refs, broker.TopicRef{Name: &r.TopicNames[i]})
+		refs = append(refs, locate.TopicRef{Name: &r.TopicNames[i]})
 	}
 	for _, t := range r.Topics {
-		refs = append(refs, broker.TopicRef{Name: t.Topic, ID: t.TopicID})
+		refs = append(refs, locate.TopicRef{Name: t.Topic, ID: t.TopicID})
 	}
 	res := kmsg.NewPtrDeleteTopicsResponse()
 	for i, result := range c.broker.DeleteTopics(ctx, refs) {
@@ -29,7 +29,7 @@ func (c *requestContext) deleteTopics(ctx context.Context, r *kmsg.DeleteTopicsR
 	return res, nil
 }
 
-func (c *requestContext) deletedTopic(ctx context.Context, ref broker.TopicRef, result broker.TopicResult) kmsg.DeleteTopicsResponseTopic {
+func (c *requestContext) deletedTopic(ctx context.Context, ref locate.TopicRef, result locate.TopicResult) kmsg.DeleteTopicsResponseTopic {
 	out := kmsg.NewDeleteTopicsResponseTopic()
 	out.Topic, out.TopicID = ref.Name, ref.ID
 	out.ErrorCode, out.ErrorMessage = existingTopicCode(result.Err), c.message(ctx, result.Err)

@@ -20,7 +20,7 @@ func (c *requestContext) describeProducers(ctx context.Context, r *kmsg.Describe
 	seen := make(map[uint64]bool)
 	for i, t := range r.Topics {
 		out := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
-		topic, err := c.broker.FindTopic(ctx, access.Read, t.Topic)
+		topic, err := c.locator.FindTopic(ctx, access.Read, t.Topic)
 		for _, number := range t.Partitions {
 			switch {
 			case err != nil:

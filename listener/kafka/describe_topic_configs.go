@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -102,7 +102,7 @@ func (c *requestContext) topicConfig(t *fsm.Topic, key string) (string, kmsg.Con
 // describeTopicConfigs returns the part of a DescribeConfigs response for one topic. An empty list of names selects all
 // configs.
 func (c *requestContext) describeTopicConfigs(
-	ctx context.Context, r *kmsg.DescribeConfigsRequest, requested *kmsg.DescribeConfigsRequestResource, found broker.TopicResult,
+	ctx context.Context, r *kmsg.DescribeConfigsRequest, requested *kmsg.DescribeConfigsRequestResource, found locate.TopicResult,
 ) kmsg.DescribeConfigsResponseResource {
 	out := kmsg.NewDescribeConfigsResponseResource()
 	out.ResourceType, out.ResourceName = requested.ResourceType, requested.ResourceName

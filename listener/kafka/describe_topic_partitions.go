@@ -19,7 +19,7 @@ const maxPagePartitions = 2000
 // not need them.
 func (c *requestContext) describeTopicPartitions(ctx context.Context, r *kmsg.DescribeTopicPartitionsRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrDescribeTopicPartitionsResponse()
-	view, current := c.broker.CurrentView(ctx)
+	view, current := c.locator.CurrentView(ctx)
 	names, valid := c.topicsFromCursor(ctx, view, r)
 	if !valid {
 		for _, t := range r.Topics {

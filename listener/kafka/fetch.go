@@ -127,7 +127,7 @@ func (c *requestContext) zoneRouting(view *fsm.View, rack string) (inZone bool, 
 	}
 	nodes := c.endpoints(view)
 	for _, id := range sortedKeys(nodes) {
-		if zone := nodes[id].rack; zone != nil && *zone == rack && c.broker.Alive(id) {
+		if zone := nodes[id].rack; zone != nil && *zone == rack && c.locator.Alive(id) {
 			zoneNodes = append(zoneNodes, id)
 		}
 	}
@@ -194,7 +194,7 @@ func fillPartition(req *kmsg.FetchRequest, p *kmsg.FetchResponseTopicPartition, 
 
 // topicNameByID returns the name of the topic with the given id, or an error code.
 func (c *requestContext) topicNameByID(ctx context.Context, id [16]byte) (string, int16) {
-	t, err := c.broker.FindTopicByID(ctx, access.Read, id)
+	t, err := c.locator.FindTopicByID(ctx, access.Read, id)
 	if codeOf(err) == codeTopicAuthorization {
 		return "", codeTopicAuthorization
 	}

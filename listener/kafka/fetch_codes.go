@@ -3,7 +3,7 @@ package kafka
 import (
 	"errors"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -14,9 +14,9 @@ func readCode(err error) int16 {
 	switch {
 	case err == nil:
 		return 0
-	case errors.Is(err, broker.ErrFencedEpoch):
+	case errors.Is(err, locate.ErrFencedEpoch):
 		return codeFencedLeaderEpoch
-	case errors.Is(err, broker.ErrUnknownEpoch):
+	case errors.Is(err, locate.ErrUnknownEpoch):
 		return codeUnknownLeaderEpoch
 	case reason.Of(err).Reason == reason.InvalidField: // an invalid topic name or a negative partition
 		return codeUnknownTopicOrPartition

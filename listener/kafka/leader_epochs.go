@@ -38,7 +38,7 @@ func (c *requestContext) offsetForLeaderEpoch(ctx context.Context, r *kmsg.Offse
 func (c *requestContext) endOfEpoch(ctx context.Context, topic string, p kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	out := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	out.Partition, out.LeaderEpoch, out.EndOffset = p.Partition, -1, -1
-	current, err := c.broker.CheckLeaderEpoch(ctx, topic, p.Partition, p.CurrentLeaderEpoch)
+	current, err := c.locator.CheckLeaderEpoch(ctx, topic, p.Partition, p.CurrentLeaderEpoch)
 	if out.ErrorCode = readCode(err); err != nil || current >= 0 && (p.LeaderEpoch < 0 || p.LeaderEpoch > current) {
 		return out
 	}

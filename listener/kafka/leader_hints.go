@@ -1,6 +1,6 @@
 package kafka
 
-import "github.com/streamhouse/streamhouse/broker"
+import "github.com/streamhouse/streamhouse/broker/locate"
 
 // leaderHints collects the current partition leaders to report to a client that contacted the wrong node. Reporting
 // them saves the client a Metadata request (KIP-951).
@@ -10,7 +10,7 @@ type leaderHints struct {
 }
 
 // leader returns the broker id and epoch of a partition's leader, or -1 and -1 if the leader is unknown.
-func (h *leaderHints) leader(c *requestContext, next broker.LeaderHint) (id, epoch int32) {
+func (h *leaderHints) leader(c *requestContext, next locate.LeaderHint) (id, epoch int32) {
 	if next.LeaderID == "" {
 		return -1, -1
 	}

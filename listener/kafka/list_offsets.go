@@ -67,7 +67,7 @@ func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.Li
 		return out
 	}
 	if p.CurrentLeaderEpoch > 0 {
-		if _, err := c.broker.CheckLeaderEpoch(ctx, topic, p.Partition, p.CurrentLeaderEpoch); err != nil {
+		if _, err := c.locator.CheckLeaderEpoch(ctx, topic, p.Partition, p.CurrentLeaderEpoch); err != nil {
 			out.ErrorCode = readCode(err)
 			return out
 		}

@@ -29,7 +29,7 @@ func (c *requestContext) describeLogDirs(ctx context.Context, r *kmsg.DescribeLo
 	for _, t := range r.Topics {
 		requested[t.Topic] = append(requested[t.Topic], t.Partitions...)
 	}
-	view, _ := c.broker.CurrentView(ctx)
+	view, _ := c.locator.CurrentView(ctx)
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir, dir.TotalBytes, dir.UsableBytes = logDir, -1, -1
 	if self, ok := view.Node(c.cfg.NodeID); ok {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -26,7 +26,7 @@ func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) 
 		if err != nil {
 			return nil, err
 		}
-		for _, t := range c.broker.DescribeTopics(ctx, topics) {
+		for _, t := range c.locator.DescribeTopics(ctx, topics) {
 			res.Topics = append(res.Topics, c.describeTopic(t, nodes))
 		}
 	} else {
@@ -78,7 +78,7 @@ func (c *requestContext) namedTopics(ctx context.Context, r *kmsg.MetadataReques
 		}
 		all = append(all, out)
 	}
-	described := c.broker.DescribeTopics(ctx, found) // one call, so that a leaderless shard delays the response only once
+	described := c.locator.DescribeTopics(ctx, found) // one call, so that a leaderless shard delays the response only once
 	for i := range all {
 		if all[i].ErrorCode == 0 {
 			all[i], described = c.describeTopic(described[0], nodes), described[1:]
@@ -100,7 +100,7 @@ func metadataCode(name *string, err error) int16 {
 // isFenced reports whether another node is known to be down or shutting down. Without a metadata leader, none is. This
 // node may be the one that is cut off, and a client that forgot the others could not find the cluster again.
 func (c *requestContext) isFenced(id string) bool {
-	return id != c.cfg.NodeID && !c.broker.Alive(id) && !c.broker.Outdated()
+	return id != c.cfg.NodeID && !c.locator.Alive(id) && !c.locator.Outdated()
 }
 
 // brokers returns the nodes that are not fenced. It also includes the leaders of the given topics, because clients fail
@@ -134,7 +134,7 @@ func topicRefCode(name *string, err error) int16 {
 
 // describeTopic converts a topic to the response format, which identifies nodes by broker id. It omits nodes that lack
 // the request's listener, because clients fail on a leader that is not in the list of brokers.
-func (c *requestContext) describeTopic(t *broker.TopicInfo, nodes map[string]endpoint) kmsg.MetadataResponseTopic {
+func (c *requestContext) describeTopic(t *locate.TopicInfo, nodes map[string]endpoint) kmsg.MetadataResponseTopic {
 	out := kmsg.NewMetadataResponseTopic()
 	out.Topic, out.TopicID = &t.Name, t.UUID
 	for i := range t.Partitions {
@@ -153,7 +153,7 @@ func (c *requestContext) describeTopic(t *broker.TopicInfo, nodes map[string]end
 				continue
 			case slices.Contains(p.InSync, id):
 				d.ISR = append(d.ISR, e.number)
-			case !c.broker.Alive(id):
+			case !c.locator.Alive(id):
 				d.OfflineReplicas = append(d.OfflineReplicas, e.number)
 			}
 			d.Replicas = append(d.Replicas, e.number)

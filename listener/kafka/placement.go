@@ -22,7 +22,7 @@ func (c *requestContext) placements(ctx context.Context, view *fsm.View, names [
 		}
 	}
 	nodes := c.endpoints(view)
-	for _, t := range c.broker.DescribeTopics(ctx, topics) {
+	for _, t := range c.locator.DescribeTopics(ctx, topics) {
 		all[t.Name] = c.describeTopic(t, nodes).Partitions
 	}
 	return all

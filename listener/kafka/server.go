@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/disk"
 )
@@ -61,6 +62,7 @@ type Server struct {
 	cfg          Config
 	log          *slog.Logger
 	broker       *broker.Broker
+	locator      *locate.Locator
 	auth         *auth.Authorizer
 	apis         map[kmsg.Key]api
 	sessions     *sessionCache
@@ -104,7 +106,8 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	responses := inflight.NewLimiter(cfg.MaxInflightBytes)
 	return &Server{
-		cfg: cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
+		locator: cfg.Broker.Locator(),
+		cfg:     cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
 		apisWithoutTransactions: apisWithoutTransactions(), staleConnections: newStaleConnectionCounter(cfg.Registerer),

@@ -21,7 +21,7 @@ type topicIDs map[string][16]byte
 // resolveTopic returns the name of a topic and adds it to ids. It returns an error code if the topic does not exist or
 // the caller may not perform op on it.
 func (c *requestContext) resolveTopic(ctx context.Context, ids topicIDs, op access.Operation, id [16]byte) (name string, code int16) {
-	t, err := c.broker.FindTopicByID(ctx, op, id)
+	t, err := c.locator.FindTopicByID(ctx, op, id)
 	switch {
 	case err == nil:
 		ids[t.Name] = id

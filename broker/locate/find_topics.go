@@ -1,4 +1,4 @@
-package broker
+package locate
 
 import (
 	"context"
@@ -24,58 +24,60 @@ type TopicResult struct {
 
 // FindTopics looks up several topics by name or id, and checks that the caller may perform op on each. It waits for at
 // most one barrier, even if several topics are missing.
-func (b *Broker) FindTopics(ctx context.Context, op access.Operation, refs []TopicRef) []TopicResult {
-	return b.newTopicFinder().findAll(ctx, op, refs)
+func (l *Locator) FindTopics(ctx context.Context, op access.Operation, refs []TopicRef) []TopicResult {
+	return l.NewTopicFinder().findAll(ctx, op, refs)
 }
 
 // FindLatestTopics is like FindTopics, but reflects every change that was committed before the call.
-func (b *Broker) FindLatestTopics(ctx context.Context, op access.Operation, refs []TopicRef) []TopicResult {
-	f := b.newTopicFinder()
-	f.latest = true
+func (l *Locator) FindLatestTopics(ctx context.Context, op access.Operation, refs []TopicRef) []TopicResult {
+	f := l.NewTopicFinder()
+	f.Latest = true
 	return f.findAll(ctx, op, refs)
 }
 
-// topicFinder looks up the topics of one request. All of its lookups share one barrier.
-type topicFinder struct {
-	b *Broker
-	// latest forces a barrier even if this node already knows the topic.
-	latest bool
+// TopicFinder looks up the topics of one request. All of its lookups share one barrier.
+type TopicFinder struct {
+	l *Locator
+	// Latest forces a barrier even if this node already knows the topic.
+	Latest bool
 
 	waited     bool
 	barrierErr error
 }
 
-func (b *Broker) newTopicFinder() *topicFinder { return &topicFinder{b: b} }
+// NewTopicFinder returns a finder for one request.
+func (l *Locator) NewTopicFinder() *TopicFinder { return &TopicFinder{l: l} }
 
-func (f *topicFinder) findAll(ctx context.Context, op access.Operation, refs []TopicRef) []TopicResult {
+func (f *TopicFinder) findAll(ctx context.Context, op access.Operation, refs []TopicRef) []TopicResult {
 	results := make([]TopicResult, len(refs))
 	for i, ref := range refs {
-		results[i].Topic, results[i].Err = f.findAuthorized(ctx, op, ref)
+		results[i].Topic, results[i].Err = f.FindAuthorized(ctx, op, ref)
 	}
 	return results
 }
 
-// findAuthorized finds a topic and checks the caller's permission. If ref has a name, the check comes first, so that an
+// FindAuthorized finds a topic and checks the caller's permission. If ref has a name, the check comes first, so that an
 // unauthorized caller does not learn whether the topic exists.
-func (f *topicFinder) findAuthorized(ctx context.Context, op access.Operation, ref TopicRef) (*fsm.Topic, error) {
+func (f *TopicFinder) FindAuthorized(ctx context.Context, op access.Operation, ref TopicRef) (*fsm.Topic, error) {
 	if ref.Name != nil {
-		if err := f.b.auth.Authorize(ctx, op, access.Topic(*ref.Name)); err != nil {
+		if err := f.l.auth.Authorize(ctx, op, access.Topic(*ref.Name)); err != nil {
 			return nil, err
 		}
-		return f.find(ctx, ref)
+		return f.Find(ctx, ref)
 	}
-	t, err := f.find(ctx, ref)
+	t, err := f.Find(ctx, ref)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.b.auth.Authorize(ctx, op, access.Topic(t.Name)); err != nil {
+	if err := f.l.auth.Authorize(ctx, op, access.Topic(t.Name)); err != nil {
 		return nil, err
 	}
 	return t, nil
 }
 
-func (f *topicFinder) find(ctx context.Context, ref TopicRef) (*fsm.Topic, error) {
-	if t, ok := ref.lookup(f.b.meta.View()); ok && !f.latest {
+// Find finds a topic without checking a permission.
+func (f *TopicFinder) Find(ctx context.Context, ref TopicRef) (*fsm.Topic, error) {
+	if t, ok := ref.lookup(f.l.meta.View()); ok && !f.Latest {
 		return t, nil
 	}
 	if ref.Name != nil {
@@ -84,16 +86,16 @@ func (f *topicFinder) find(ctx context.Context, ref TopicRef) (*fsm.Topic, error
 		}
 	}
 	if !f.waited {
-		f.waited, f.barrierErr = true, f.b.meta.Barrier(ctx)
+		f.waited, f.barrierErr = true, f.l.meta.Barrier(ctx)
 	}
 	if f.barrierErr != nil {
 		return nil, f.barrierErr
 	}
-	if t, ok := ref.lookup(f.b.meta.View()); ok {
+	if t, ok := ref.lookup(f.l.meta.View()); ok {
 		return t, nil
 	}
 	if ref.Name != nil {
-		return nil, topicNotFound(*ref.Name)
+		return nil, TopicNotFound(*ref.Name)
 	}
 	return nil, reason.New(reason.TopicNotFound, "topic with id %s does not exist", uuid.UUID(ref.ID))
 }

@@ -1,10 +1,7 @@
-package broker
+package locate
 
 import (
 	"context"
-	"maps"
-	"slices"
-	"sync"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -30,14 +27,14 @@ type PartitionInfo struct {
 }
 
 // DescribeTopics describes topics and their partitions, including the current leaders.
-func (b *Broker) DescribeTopics(ctx context.Context, topics []*fsm.Topic) []*TopicInfo {
-	view := b.meta.View()
+func (l *Locator) DescribeTopics(ctx context.Context, topics []*fsm.Topic) []*TopicInfo {
+	view := l.meta.View()
 	out := make([]*TopicInfo, len(topics))
 	leaders := make(map[uint32]*routing.LeaderInfo)
 	for i, t := range topics {
 		out[i] = describePartitions(view, t, leaders)
 	}
-	b.findLeaders(ctx, leaders)
+	l.FindLeaders(ctx, leaders)
 	inSync := make(map[uint32][]string, len(leaders))
 	for _, t := range out {
 		for i := range t.Partitions {
@@ -45,21 +42,12 @@ func (b *Broker) DescribeTopics(ctx context.Context, topics []*fsm.Topic) []*Top
 			leader := leaders[p.Shard]
 			p.Leader, p.LeaderEpoch = leader.NodeID, leaderEpoch(view, p.Partition, *leader)
 			if inSync[p.Shard] == nil {
-				inSync[p.Shard] = b.inSync(p.Replicas, *leader)
+				inSync[p.Shard] = l.inSync(p.Replicas, *leader)
 			}
 			p.InSync = inSync[p.Shard]
 		}
 	}
 	return out
-}
-
-// findLeaders looks up the leaders of the given shards concurrently.
-func (b *Broker) findLeaders(ctx context.Context, leaders map[uint32]*routing.LeaderInfo) {
-	var wg sync.WaitGroup
-	for number, leader := range leaders {
-		wg.Go(func() { *leader = b.router.LiveLeader(ctx, number) })
-	}
-	wg.Wait()
 }
 
 // leaderEpoch converts a leader's Raft term to a Kafka leader epoch.
@@ -73,30 +61,11 @@ func leaderEpoch(view *fsm.View, p *fsm.Partition, leader routing.LeaderInfo) in
 // describePartitions describes a topic's partitions except for their leaders, and adds their shards to leaders.
 func describePartitions(view *fsm.View, t *fsm.Topic, leaders map[uint32]*routing.LeaderInfo) *TopicInfo {
 	out := &TopicInfo{Topic: t, Partitions: make([]PartitionInfo, 0, len(t.PartitionIDs))}
-	for p := range partitionsOf(view, t.PartitionIDs) {
+	for p := range PartitionsOf(view, t.PartitionIDs) {
 		if leaders[p.Shard] == nil {
 			leaders[p.Shard] = new(routing.LeaderInfo)
 		}
-		out.Partitions = append(out.Partitions, PartitionInfo{Partition: p, Replicas: replicaNodes(view, p.Shard)})
-	}
-	return out
-}
-
-// ReplicaNodes returns the nodes that host a topic's partitions, sorted by id.
-func (b *Broker) ReplicaNodes(t *TopicInfo) []*fsm.Node {
-	ids := make(map[string]bool)
-	for _, p := range t.Partitions {
-		ids[p.Leader] = true
-		for _, id := range p.Replicas {
-			ids[id] = true
-		}
-	}
-	view := b.meta.View()
-	var out []*fsm.Node
-	for _, id := range slices.Sorted(maps.Keys(ids)) {
-		if n, ok := view.Node(id); ok {
-			out = append(out, n)
-		}
+		out.Partitions = append(out.Partitions, PartitionInfo{Partition: p, Replicas: ReplicaNodes(view, p.Shard)})
 	}
 	return out
 }
