@@ -4,14 +4,9 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
 	"github.com/streamhouse/streamhouse/auth"
-	"github.com/streamhouse/streamhouse/broker/charts"
-	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -34,11 +29,6 @@ type Broker struct {
 	tracer     tracing.Tracer
 	polls      *routing.Polls
 	lags       followerLags
-	lagMonitor *lag.Monitor
-	assessing  singleflight.Group // see ClusterHealth
-	lastHealth atomic.Pointer[ClusterHealth]
-	charts     *charts.Cluster
-	topicIndex topicIndex
 }
 
 // New returns a Broker. It starts no goroutines.
@@ -59,8 +49,6 @@ func New(cfg Config) (*Broker, error) {
 		metrics:    cfg.Metrics,
 		tracer:     tracing.New(cfg.TracerProvider),
 		polls:      routing.NewPolls(),
-		lagMonitor: newLagMonitor(&cfg),
-		charts:     newCharts(&cfg),
 	}, nil
 }
 
@@ -72,14 +60,12 @@ const (
 	watermarkSweepInterval = time.Minute
 )
 
-// Run adds and removes metric series as topics and consumer groups come and go, and samples the lag of the groups. It
-// returns nil when ctx is done. Requests are served even if Run is not running.
+// Run adds and removes metric series as topics and consumer groups come and go. It returns nil when ctx is done.
+// Requests are served even if Run is not running.
 func (b *Broker) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { b.syncGroupSeries(ctx) })
-	wg.Go(func() { b.lagMonitor.Run(ctx) })
-	wg.Go(func() { b.charts.Run(ctx) })
 	sweep := time.NewTicker(watermarkSweepInterval)
 	defer sweep.Stop()
 	for {

@@ -4,23 +4,16 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/auth"
-	"github.com/streamhouse/streamhouse/broker/charts"
-	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/balancer"
-	"github.com/streamhouse/streamhouse/cluster/replica"
-	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/internal/events"
-	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -28,13 +21,8 @@ import (
 // returns a *fsm.Rejection if the change was rejected. metadata.Commands implements it. Implementations must be safe
 // for concurrent use.
 type Commands interface {
-	ScalingCommands
-	// ChangeTopics applies the changes in order and returns one error for each.
-	ChangeTopics(ctx context.Context, featureLevel uint32, changes []fsm.TopicCommand) []error
 	TrimPartition(ctx context.Context, partitionID uint64, logStart int64) error
 	AllocateProducerIDs(ctx context.Context, count uint32) (first int64, err error)
-	AlterGroupConfig(ctx context.Context, group string, change fsm.GroupConfigChange) error
-	SetNodeState(ctx context.Context, nodeID string, state fsm.NodeState, down []string) error
 }
 
 // History reads uploaded records from their segments in the object store. *prefetch.History implements it.
@@ -57,7 +45,7 @@ type History interface {
 	Aborted(ctx context.Context, p *fsm.Partition, from, to int64) (ranges []record.AbortedRange, complete bool, err error)
 }
 
-// Config configures a Broker. NodeID, Metadata, Commands, Auth, Router, History and Status are required.
+// Config configures a Broker. NodeID, Metadata, Commands, Auth, Router and History are required.
 type Config struct {
 	// NodeID is the id of this node.
 	NodeID   string
@@ -70,41 +58,10 @@ type Config struct {
 	// Router sends requests to shard leaders.
 	Router  *routing.Router
 	History History
-	// Segments reads the timestamps of uploaded records, to find the lag of consumer groups in seconds. It may be nil.
-	Segments lag.Segments
-	// Status returns the status of this node's replica of a Raft group, or an error if the node has no such replica.
-	Status func(g transport.Group) (*replica.Status, error)
 	// Alive reports whether gossip considers a node alive. If nil, all nodes count as alive.
 	Alive func(nodeID string) bool
-	// RejectsWrites reports whether a node has announced that its disk or its log is full. It may be nil.
-	RejectsWrites func(nodeID string) bool
-	// DownSince returns when a node went down, and CurrentAt when this node last knew that its metadata was current. Both
-	// return the zero time if that is unknown, and may be nil.
-	DownSince func(nodeID string) time.Time
-	CurrentAt func() time.Time
-	// CanLeave returns an error if a node's replicas cannot be moved to other nodes. If nil, every node can leave.
-	CanLeave func(nodeID string) error
-	// FreshNodes returns the live nodes that have not joined a cluster yet, as a map from node id to incarnation. It
-	// may be nil.
-	FreshNodes func() map[string]string
-	// HoldUpgrade pins the cluster to its current feature level, or releases the hold. If nil, requests to hold an
-	// upgrade fail.
-	HoldUpgrade func(ctx context.Context, hold bool) error
-	// ObjectStore is the URL of this node's object store, without credentials. If empty, the status shows the URL that
-	// the cluster was bootstrapped with.
-	ObjectStore string
-	// Report returns this node's report for the cluster status. It may be nil.
-	Report func(ctx context.Context) *routing.NodeReport
-	// Balance returns the balancer's report. If nil, requests for it fail.
-	Balance func(ctx context.Context) (*balancer.Report, error)
 	// Meter counts the bytes that consumers receive, for the balancer. It may be nil.
 	Meter *balancer.Meter
-	// Events holds the recent events of this node. It may be nil.
-	Events *events.Log
-	// MergePolicy determines which merges, purges and compactions are reported as due.
-	MergePolicy merge.Policy
-	// BucketPrice is the price of storing one gigabyte in the object store for a month.
-	BucketPrice float64
 	// MaxRecordBytes limits the size of a record. The default is 8 MiB.
 	MaxRecordBytes int
 	// MaxRequestBytes limits the size of a request, and of the batches that one read returns. The default is 16 MiB.
@@ -112,8 +69,6 @@ type Config struct {
 	Logger          *slog.Logger
 	// Metrics receives the broker's counts. If nil, no metrics are exported.
 	Metrics *Metrics
-	// Sampler holds this node's samples for the charts. If nil, the node has none.
-	Sampler *charts.Sampler
 	// TracerProvider creates the spans of requests. It may be nil.
 	TracerProvider trace.TracerProvider
 }
@@ -130,32 +85,8 @@ func (c *Config) setDefaults() {
 	if c.Alive == nil {
 		c.Alive = func(string) bool { return true }
 	}
-	if c.RejectsWrites == nil {
-		c.RejectsWrites = func(string) bool { return false }
-	}
-	if c.DownSince == nil {
-		c.DownSince = func(string) time.Time { return time.Time{} }
-	}
-	if c.CurrentAt == nil {
-		c.CurrentAt = func() time.Time { return time.Time{} }
-	}
-	if c.CanLeave == nil {
-		c.CanLeave = func(string) error { return nil }
-	}
-	if c.FreshNodes == nil {
-		c.FreshNodes = func() map[string]string { return nil }
-	}
-	if c.HoldUpgrade == nil {
-		c.HoldUpgrade = func(context.Context, bool) error { return errors.New("this node does not support holding an upgrade") }
-	}
-	if c.Report == nil {
-		c.Report = func(context.Context) *routing.NodeReport { return nil }
-	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	if c.Sampler == nil {
-		c.Sampler = charts.NewSampler(charts.SamplerConfig{})
 	}
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(nil)
@@ -177,8 +108,6 @@ func (c *Config) Validate() error {
 		return errors.New("broker: Router must be set")
 	case c.History == nil:
 		return errors.New("broker: History must be set")
-	case c.Status == nil:
-		return errors.New("broker: Status must be set")
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	c := brokertest.NewCluster(t, true)
 	b, err := New(Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: c.History, Status: c.Status,
+		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: c.History,
 		Auth: auth.New(auth.Config{Metadata: c.Meta}),
 	})
 	require.NoError(t, err)

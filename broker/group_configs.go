@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -112,9 +110,10 @@ func consumerTimeouts(config map[string]string) ConsumerTimeouts {
 }
 
 // DefaultGroupConfigs returns the default value of every group config, sorted by name.
-func DefaultGroupConfigs() []GroupConfig { return effectiveGroupConfigs(nil) }
+func DefaultGroupConfigs() []GroupConfig { return EffectiveGroupConfigs(nil) }
 
-func effectiveGroupConfigs(set map[string]string) []GroupConfig {
+// EffectiveGroupConfigs returns all configs of a group that sets the given ones, sorted by name.
+func EffectiveGroupConfigs(set map[string]string) []GroupConfig {
 	var all []GroupConfig
 	for _, name := range slices.Sorted(maps.Keys(groupConfigDefs)) {
 		def := groupConfigDefs[name]
@@ -133,30 +132,13 @@ func effectiveGroupConfigs(set map[string]string) []GroupConfig {
 	return all
 }
 
-// GroupConfigs returns all configs of a group, sorted by name. The caller must be allowed to perform op on the group.
-// The group need not exist.
-func (b *Broker) GroupConfigs(ctx context.Context, op access.Operation, group string) ([]GroupConfig, error) {
-	if err := b.auth.Authorize(ctx, op, access.Group(group)); err != nil {
-		return nil, err
-	}
-	if group == "" {
-		return nil, reason.Invalid("group", "the name is empty; there is no default resource for groups")
-	}
-	view, _ := b.locator.CurrentView(ctx)
-	return effectiveGroupConfigs(view.GroupConfig(group)), nil
-}
-
-// AlterGroupConfigs atomically changes the configs of a group. The group need not exist, and deleting the group does
-// not delete its configs.
-func (b *Broker) AlterGroupConfigs(ctx context.Context, group string, change fsm.GroupConfigChange, validateOnly bool) error {
-	if err := b.auth.Authorize(ctx, access.AlterConfigs, access.Group(group)); err != nil {
-		return err
-	}
+// ParseGroupConfigChange validates the values of a change, and returns the change in the form in which it is stored.
+func ParseGroupConfigChange(change fsm.GroupConfigChange) (fsm.GroupConfigChange, error) {
 	set := make(map[string]string, len(change.Set))
 	for name, value := range change.Set {
 		var err error
 		if set[name], err = parseGroupConfig(name, value); err != nil {
-			return err
+			return change, err
 		}
 	}
 	change.Set = set
@@ -164,34 +146,16 @@ func (b *Broker) AlterGroupConfigs(ctx context.Context, group string, change fsm
 		_, known := groupConfigDefs[name]
 		return !known
 	})
-	for {
-		if err := b.tryGroupConfigChange(ctx, group, change, validateOnly); !fsm.IsConfigConflict(err) {
-			return err
-		}
-	}
+	return change, nil
 }
 
-// tryGroupConfigChange checks a change against the group's latest configs, and makes it unless they have changed since.
-func (b *Broker) tryGroupConfigChange(ctx context.Context, group string, change fsm.GroupConfigChange, validateOnly bool) error {
-	if err := b.meta.Barrier(ctx); err != nil {
-		return err
-	}
-	view := b.meta.View()
-	change.BasedOn = fsm.ConfigChecksum(view.GroupConfig(group))
-	// PreviewGroupConfig also checks the feature level, because a replica of an older release would halt on the
-	// command.
-	config, err := view.PreviewGroupConfig(group, change)
-	if err != nil {
-		return err
-	}
+// CheckGroupConfigs returns an error if the configs of a group contradict each other.
+func CheckGroupConfigs(config map[string]string) error {
 	if t := consumerTimeouts(config); t.Heartbeat >= t.Session {
 		return reason.Invalid("config", "invalid %s %d: must be less than %s, which is %d",
 			GroupHeartbeatIntervalMs, t.Heartbeat.Milliseconds(), GroupSessionTimeoutMs, t.Session.Milliseconds())
 	}
-	if validateOnly {
-		return nil
-	}
-	return b.auth.AuditChange(ctx, b.cfg.Commands.AlterGroupConfig(ctx, group, change), "set the configs of %s to %q", access.Group(group), config)
+	return nil
 }
 
 // parseGroupConfig validates a value and returns the form in which it is stored.

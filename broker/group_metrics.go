@@ -252,7 +252,7 @@ func (b *Broker) syncGroups(ctx context.Context) {
 
 // syncShardGroups does the work of syncGroups for the groups that one shard coordinates.
 func (b *Broker) syncShardGroups(ctx context.Context, number uint32, names []string) {
-	found, _, err := b.shardGroups(ctx, number, names...)
+	found, _, err := b.ShardGroups(ctx, number, names...)
 	if err != nil {
 		for _, name := range names {
 			b.metrics.flushErrors(name)

@@ -43,7 +43,8 @@ func TestGroupDeletionRemovesSeries(t *testing.T) {
 	require.InDelta(t, 7, testutil.ToFloat64(f.metrics.consumerRecords.WithLabelValues("t", "g")), 0)
 
 	require.NoError(t, f.LeaveGroup(t.Context(), "g", group.Leave{MemberID: "m", Epoch: 1}))
-	require.NoError(t, f.DeleteGroup(t.Context(), "g"))
+	_, err := f.RunGroupCommand(t.Context(), group.Command{Group: "g", Delete: &group.Delete{}})
+	require.NoError(t, err)
 	for range 2 {
 		f.syncGroups(t.Context())
 		require.Equal(t, before, count())

@@ -68,7 +68,7 @@ func (b *Broker) Heartbeat(ctx context.Context, h *Heartbeat) (*Assignment, erro
 	if err != nil {
 		return nil, err
 	}
-	result, err := b.runGroupCommand(ctx, group.Command{Group: h.Group, Heartbeat: &group.Heartbeat{
+	result, err := b.RunGroupCommand(ctx, group.Command{Group: h.Group, Heartbeat: &group.Heartbeat{
 		Spec: h.Member, Sequence: h.Sequence, Epoch: h.Epoch, Owned: owned,
 	}})
 	if err != nil {
@@ -169,42 +169,9 @@ func (b *Broker) LeaveGroup(ctx context.Context, name string, l group.Leave) err
 	if err := checkMember(name, l.MemberID, l.Epoch); err != nil {
 		return err
 	}
-	_, err := b.runGroupCommand(ctx, group.Command{Group: name, Leave: &l})
+	_, err := b.RunGroupCommand(ctx, group.Command{Group: name, Leave: &l})
 	if err != nil && reason.Of(err).Reason == reason.UnknownMember {
 		return nil
 	}
 	return err
-}
-
-// DeleteGroup deletes an empty group and its committed offsets.
-func (b *Broker) DeleteGroup(ctx context.Context, name string) error {
-	if err := b.auth.Authorize(ctx, access.Delete, access.Group(name)); err != nil {
-		return err
-	}
-	if err := checkKafkaGroupName(name); err != nil {
-		return err
-	}
-	_, err := b.runGroupCommand(ctx, group.Command{Group: name, Delete: &group.Delete{}})
-	if err != nil && reason.Of(err).Reason == reason.GroupNotFound {
-		return groupNotFound(name)
-	}
-	return b.auth.AuditChange(ctx, err, "delete group %s", name)
-}
-
-// checkKafkaGroupName validates a group name by Kafka's rules. Every name that the gRPC API accepts is also valid under
-// these rules.
-func checkKafkaGroupName(name string) error {
-	if err := group.ValidateKafkaName(name); err != nil {
-		return reason.Invalid("group", "%s", err)
-	}
-	return nil
-}
-
-// groupNotFound returns the error for a missing group. If the name is valid only under Kafka's rules, it returns an
-// invalid name error instead.
-func groupNotFound(name string) error {
-	if err := locate.CheckGroupName(name); err != nil {
-		return err
-	}
-	return reason.New(reason.GroupNotFound, "consumer group %q does not exist: it has no members and no committed offsets", name)
 }

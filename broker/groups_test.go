@@ -8,19 +8,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/internal/reason"
-	"github.com/streamhouse/streamhouse/shard/group"
 )
-
-// For a group that never had members, only the partitions with committed offsets are described.
-func TestDescribeGroupWithoutMembers(t *testing.T) {
-	f := newFixture(t)
-	topic := f.Meta.CreateTopic(t, "t", 3, nil)
-	offsets := []group.Offset{{PartitionID: topic.PartitionIDs[1]}}
-	for epoch, want := range []int{1, 3} {
-		partitions := f.groupPartitions(t.Context(), &group.NamedState{Name: "g", State: group.State{Epoch: int32(epoch)}}, offsets)
-		require.Len(t, partitions, want, "in epoch %d", epoch)
-	}
-}
 
 // An owned partition of a topic that this node does not know yet must not count as revoked.
 func TestOwnedPartitionOfUnknownTopic(t *testing.T) {

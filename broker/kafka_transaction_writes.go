@@ -32,7 +32,7 @@ func (b *Broker) joinTransaction(ctx context.Context, p *KafkaProducer, particip
 		cmd.Op = txn.OpEnlist
 	}
 	cmd.Participants = participants
-	result, err := b.runTransaction(ctx, shard.TransactionRequest{Command: cmd})
+	result, err := b.RunTransaction(ctx, shard.TransactionRequest{Command: cmd})
 	if err != nil {
 		return txn.Ref{}, &CoordinatorError{err}
 	}

@@ -61,7 +61,7 @@ func (b *Broker) TransactionCoordinator(ctx context.Context, id string, announce
 		ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 		defer cancel()
 		// The client may reach a coordinator that this node cannot, so a failure does not fail the lookup.
-		_, _ = b.runTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpExpect, Ref: txn.Ref{ID: id}}})
+		_, _ = b.RunTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpExpect, Ref: txn.Ref{ID: id}}})
 	}
 	number, err := b.locator.GroupShard(ctx, txn.RoutingKey(id))
 	if err != nil {

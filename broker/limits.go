@@ -10,6 +10,11 @@ import (
 // Limits holds the maximum sizes of a record and a request.
 type Limits struct{ RecordBytes, RequestBytes int }
 
+// NodeLimits returns the limits of this node, which a topic can only lower.
+func (b *Broker) NodeLimits() Limits {
+	return Limits{RecordBytes: b.cfg.MaxRecordBytes, RequestBytes: b.cfg.MaxRequestBytes}
+}
+
 // Limits returns the limits of a topic on this node.
 func (b *Broker) Limits(t *fsm.Topic) Limits {
 	return Limits{RecordBytes: b.maxRecordBytes(t), RequestBytes: b.cfg.MaxRequestBytes}

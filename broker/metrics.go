@@ -274,6 +274,9 @@ func (m *Metrics) addTopic(topic string, latestView func() *fsm.View) (label str
 	return topic
 }
 
+// ExportTopic creates the series of a new topic without waiting for Run.
+func (b *Broker) ExportTopic(name string) { b.metrics.addTopic(name, b.meta.View) }
+
 // countConsumed counts records that were served.
 func (b *Broker) countConsumed(topic, group string, records int) {
 	if records == 0 {

@@ -194,7 +194,7 @@ func (b *Broker) abortOrphans(ctx context.Context, p *plannedTransaction) {
 	if len(others) == 0 {
 		return
 	}
-	res, err := b.runTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpResolve, Ref: p.Ref}})
+	res, err := b.RunTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpResolve, Ref: p.Ref}})
 	if err != nil || !res.Orphan {
 		return
 	}

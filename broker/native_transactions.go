@@ -67,7 +67,7 @@ func (b *Broker) ResumeTransactions(ctx context.Context, previous NativeProducer
 }
 
 func (b *Broker) initNative(ctx context.Context, ref txn.Ref) (NativeProducer, error) {
-	res, err := b.runTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpInit, Ref: ref, TimeoutMs: nativeTimeoutMs}})
+	res, err := b.RunTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpInit, Ref: ref, TimeoutMs: nativeTimeoutMs}})
 	if err != nil {
 		return NativeProducer{}, err
 	}

@@ -30,7 +30,7 @@ func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, parti
 		}
 		ids = append(ids, ref.Partition.ID)
 	}
-	offsets, err := b.fetchCommitted(ctx, name, ids)
+	offsets, err := b.FetchCommitted(ctx, name, ids)
 	if err != nil {
 		return nil, err
 	}
@@ -44,9 +44,10 @@ func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, parti
 	return out, nil
 }
 
-// fetchCommitted queries a group's coordinator for the offsets of the given partitions, or of all partitions if ids is
+// FetchCommitted queries a group's coordinator for the offsets of the given partitions, or of all partitions if ids is
 // empty.
-func (b *Broker) fetchCommitted(ctx context.Context, name string, ids []uint64) (offsets []group.Offset, err error) {
+// It checks no permissions.
+func (b *Broker) FetchCommitted(ctx context.Context, name string, ids []uint64) (offsets []group.Offset, err error) {
 	number, err := b.locator.GroupShard(ctx, name)
 	if err != nil {
 		return nil, err

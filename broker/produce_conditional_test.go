@@ -69,8 +69,6 @@ func TestConditionsNeedTheFeatureLevel(t *testing.T) {
 		brokertest.RequireReason(t, reason.FeatureLevelTooLow, err)
 		require.Empty(t, f.Shards[partition].Appends)
 	}
-	_, err := f.AlterTopic(t.Context(), TopicChange{Name: "c", Set: map[string]string{fsm.ConfigConditionalAppend: "true"}})
-	brokertest.RequireReason(t, reason.FeatureLevelTooLow, err)
 }
 
 func TestConflictAfterUnknownAttemptIsFinalOnlyPastTheExpectedOffset(t *testing.T) {

@@ -30,8 +30,7 @@ func newValidationFixture(t *testing.T) (f *fixture, valid string) {
 
 func (f *fixture) setValidation(t *testing.T, mode string) {
 	t.Helper()
-	_, err := f.AlterTopic(t.Context(), TopicChange{Name: "v", Set: map[string]string{fsm.ConfigSchemaValidation: mode}})
-	require.NoError(t, err)
+	f.Meta.MustApply(t, fsm.AlterTopicCommand("v", 0, map[string]string{fsm.ConfigSchemaValidation: mode}, nil)(2))
 }
 
 func (f *fixture) writeAsKafka(t *testing.T, writes ...PartitionWrite) []PartitionWrite {
@@ -41,17 +40,6 @@ func (f *fixture) writeAsKafka(t *testing.T, writes ...PartitionWrite) []Partiti
 	}
 	f.BeginWrites(t.Context(), writes)(t.Context())
 	return writes
-}
-
-func TestValidationNeedsTheFeatureLevel(t *testing.T) {
-	f := newFixture(t)
-	f.Meta.SetFeatureLevel(t, fsm.FeatureLevelSchemas-1)
-	f.Meta.CreateTopic(t, "v", 1, nil)
-	for key, value := range map[string]string{fsm.ConfigSchemaValidation: "observe", fsm.ConfigKeyValidation: "true", fsm.ConfigValueValidation: "True"} {
-		_, err := f.AlterTopic(t.Context(), TopicChange{Name: "v", Set: map[string]string{key: value}})
-		brokertest.RequireReason(t, reason.FeatureLevelTooLow, err)
-	}
-	f.setValidation(t, "off")
 }
 
 func TestInvalidRecordIsNamedByItsIndexInTheRequest(t *testing.T) {
@@ -129,6 +117,6 @@ func TestValidationSeriesFollowTheTopic(t *testing.T) {
 	require.InDelta(t, 2, testutil.ToFloat64(vec.WithLabelValues("v", "no_schema_id")), 0)
 	require.InDelta(t, 1, testutil.ToFloat64(vec.WithLabelValues("v", "valid")), 0)
 	requireTopics(2)
-	require.NoError(t, f.DeleteTopic(t.Context(), "v"))
+	f.Meta.DeleteTopic(t, "v")
 	requireTopics(1)
 }

@@ -39,7 +39,7 @@ func TestOnlyProducersWithAnUnknownPastMayStartLate(t *testing.T) {
 	f.Meta.CreateTopic(t, "t", 1, nil)
 	require.False(t, mayStartLate("t", beforeUpgrade), "the producer is older than the topic, but the topic is the first of its name")
 
-	require.NoError(t, f.DeleteTopic(t.Context(), "t"))
+	f.Meta.DeleteTopic(t, "t")
 	afterDeletion := f.initProducer(t)
 	f.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 		Name: "t", Uuid: []byte("the second topic"), Partitions: 1,

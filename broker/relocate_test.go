@@ -99,7 +99,7 @@ func TestWriteThatCannotFollowMove(t *testing.T) {
 	})
 	withMoves(t, "deleted topic", func(t *testing.T, f *fixture, ids []uint64) {
 		f.Fence(t, ids[0])
-		time.AfterFunc(fenceTime, func() { assert.NoError(t, f.DeleteTopic(t.Context(), "t")) })
+		time.AfterFunc(fenceTime, func() { f.Meta.DeleteTopic(t, "t") })
 		brokertest.RequireReason(t, reason.TopicNotFound, write(t, f))
 	})
 }
@@ -297,10 +297,6 @@ func TestEndsFollowMove(t *testing.T) {
 			found, err := f.Router.Probe(t.Context(), p.Shard, []lag.Probe{{PartitionID: p.ID + 2, Offset: -1}, {PartitionID: p.ID, Offset: -1}})
 			require.NoError(t, err)
 			return found[1].HighWatermark
-		},
-		"details": func(t *testing.T, f *fixture, p *fsm.Partition) int64 {
-			t.Helper()
-			return *f.PartitionDetails(t.Context(), []uint64{p.ID})[0].HighWatermark
 		},
 		"bounds": func(t *testing.T, f *fixture, _ *fsm.Partition) int64 {
 			t.Helper()

@@ -57,13 +57,4 @@ func TestTransactionsDuringMoves(t *testing.T) {
 		require.NoError(t, f.awaitFlushed(t.Context(), f.planInShardZero(t)))
 		require.GreaterOrEqual(t, time.Since(start), fenceTime)
 	})
-	withMoves(t, "a shard that retires during a listing is not unavailable", func(t *testing.T, f *fixture, _ []uint64) {
-		f.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_AddShard{AddShard: &metav1.AddShard{Shard: 2}}})
-		f.Meta.MustApply(t, fsm.ShardStateCommand(2, fsm.ShardDraining, 0))
-		_, _, err := f.shardTransactions(t.Context(), 2, shard.TransactionQuery{})
-		require.Error(t, err)
-		f.Meta.MustApply(t, fsm.ShardStateCommand(2, fsm.ShardRetired, 1))
-		_, _, err = f.shardTransactions(t.Context(), 2, shard.TransactionQuery{})
-		require.NoError(t, err)
-	})
 }

@@ -15,9 +15,9 @@ func (b *Broker) addProducerID(ctx context.Context, cmd *txn.Command) (err error
 	return err
 }
 
-// runTransaction executes a request on the coordinator of its transactional id, on whichever node that is. It checks no
+// RunTransaction executes a request on the coordinator of its transactional id, on whichever node that is. It checks no
 // permissions.
-func (b *Broker) runTransaction(ctx context.Context, r shard.TransactionRequest) (txn.Result, error) {
+func (b *Broker) RunTransaction(ctx context.Context, r shard.TransactionRequest) (txn.Result, error) {
 	number, err := b.locator.TransactionShard(ctx, r.ID)
 	if err == nil {
 		err = b.addProducerID(ctx, &r.Command)

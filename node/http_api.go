@@ -35,7 +35,7 @@ func (n *Node) startAPI(ctx context.Context, st *stack, clientServer *clientgrpc
 	if n.api == nil {
 		return
 	}
-	backend := httpapi.Backend{Broker: n.broker, GRPCAddr: n.listeners[fsm.ListenerGRPC], KafkaAddr: n.listeners[fsm.ListenerKafka]}
+	backend := httpapi.Backend{Broker: n.broker, Admin: n.admin, GRPCAddr: n.listeners[fsm.ListenerGRPC], KafkaAddr: n.listeners[fsm.ListenerKafka]}
 	backend.Requests, backend.Responses = clientServer.Limiters()
 	n.api.Start(backend)
 	st.push("http api", func() error {

@@ -40,7 +40,7 @@ func (n *Node) listenKafka(ctx context.Context, st *stack) error {
 // nodes by their listeners.
 func (n *Node) startKafka(ctx context.Context, st *stack) error {
 	server, err := kafka.NewServer(kafka.Config{
-		Broker: n.broker, NodeID: n.cfg.NodeID, MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
+		Broker: n.broker, Admin: n.admin, NodeID: n.cfg.NodeID, MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		AutoCreatePartitions: int32(n.cfg.KafkaPartitions), GroupRetention: n.cfg.GroupOffsetsRetention, Logger: n.log, //nolint:gosec // the setting is at most 100000
 		MaxTransactionTimeout: n.cfg.TransactionMaxTimeout, DisableConnectionRule: !n.cfg.TransactionConnectionRule,
 		TransactionalIDRetention: n.cfg.TransactionalIDRetention, LogLevel: n.logger.Level, Registerer: n.reg,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/charts"
@@ -103,6 +104,7 @@ type Node struct {
 	shards         *host.Host
 	groups         *host.Replicas
 	broker         *broker.Broker
+	admin          *admin.Admin
 	api            *httpapi.Server // nil without --http-api
 	kafkaServer    *kafka.Server   // nil without a Kafka listener
 	scrubber       *scrub.Scrubber

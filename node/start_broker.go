@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/streamhouse/streamhouse/admin"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/host"
@@ -67,34 +68,48 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	}
 	n.broker, err = broker.New(broker.Config{
 		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: metadata.Commands{Proposer: n.group}, Auth: n.auth, Router: router,
-		Registry:    registry.New(registry.Config{Metadata: n.group, Auth: n.auth, Registerer: n.reg}),
-		History:     prefetch.New(n.blockCache),
+		Registry:       registry.New(registry.Config{Metadata: n.group, Auth: n.auth, Registerer: n.reg}),
+		History:        prefetch.New(n.blockCache),
+		Meter:          &n.meter,
+		Alive:          n.alive,
+		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
+		Logger: n.log, Metrics: n.clientMetrics, TracerProvider: n.tracing.Provider(),
+	})
+	if err != nil {
+		return err
+	}
+	st.push("broker", serve(ctx, "broker", n.fatal, n.broker.Run).stop)
+	return n.startAdmin(ctx, st, router)
+}
+
+// startAdmin starts the component that serves the requests of operators.
+func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router) (err error) {
+	n.admin, err = admin.New(admin.Config{
+		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: metadata.Commands{Proposer: n.group}, Broker: n.broker, Router: router,
 		Segments:    segment.NewReader(object.RangeReader{Getter: n.bucket}, lagIndexCacheBytes),
 		Status:      n.groups.Status,
 		FreshNodes:  n.freshNodes,
 		ObjectStore: object.Redact(n.cfg.ObjectStore),
 		Report:      n.reporter.Report,
 		Balance:     n.balancer.Report,
-		Meter:       &n.meter,
 		Events:      &n.events,
 		MergePolicy: n.mergePolicy(),
 		BucketPrice: n.cfg.ObjectStorePrice,
 		HoldUpgrade: func(ctx context.Context, hold bool) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)
 		},
-		Alive:          n.alive,
-		RejectsWrites:  n.gossip.RejectsWrites,
-		DownSince:      n.liveness.DownSince,
-		CurrentAt:      n.group.CurrentAt,
-		CanLeave:       n.canLeave,
-		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
-		Logger: n.log, Metrics: n.clientMetrics, Sampler: n.sampler, TracerProvider: n.tracing.Provider(),
+		RejectsWrites: n.gossip.RejectsWrites,
+		DownSince:     n.liveness.DownSince,
+		CurrentAt:     n.group.CurrentAt,
+		CanLeave:      n.canLeave,
+		Sampler:       n.sampler,
+		Logger:        n.log,
 	})
 	if err != nil {
 		return err
 	}
-	n.reg.MustRegister(n.broker.LagMonitor())
-	st.push("broker", serve(ctx, "broker", n.fatal, n.broker.Run).stop)
+	n.reg.MustRegister(n.admin.LagMonitor())
+	st.push("admin", serve(ctx, "admin", n.fatal, n.admin.Run).stop)
 	return nil
 }
 
@@ -117,7 +132,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 	peerServer, err := routing.NewServer(routing.ServerConfig{
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
-		Lag: n.broker.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
+		Lag: n.admin.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
 		Events: &n.events, Sampler: n.sampler, Balancer: n.balancer,
 	})
 	if err != nil {
@@ -129,7 +144,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 	st.push("node polls", func() error { peerServer.EndPolls(); return nil })
 
 	clientServer, err := clientgrpc.NewServer(clientgrpc.Config{
-		Broker: n.broker, MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, MaxWaitingBytes: n.maxWaitingBytes(),
+		Broker: n.broker, Admin: n.admin, MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, MaxWaitingBytes: n.maxWaitingBytes(),
 		Logger: n.log, TracerProvider: n.tracing.Provider(), Registerer: n.reg,
 	})
 	if err != nil {
@@ -143,12 +158,12 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 	hs := health.NewServer()
 	healthpb.RegisterHealthServer(grpcServer, hs)
 	listeners := []net.Listener{clientServer.Listener(&clientListener{n.forClients(n.grpc, n.ports.grpc), n.conns, callerOf})}
-	admin, err := n.listenAdmin(ctx)
+	socket, err := n.listenAdmin(ctx)
 	if err != nil {
 		return err
 	}
-	if admin != nil {
-		listeners = append(listeners, clientServer.Listener(admin))
+	if socket != nil {
+		listeners = append(listeners, clientServer.Listener(socket))
 	}
 	n.serveGRPC(ctx, st, "client gRPC server", grpcServer, clientGracePeriod, clientServer.Idle, listeners...)
 	n.startAPI(ctx, st, clientServer)

@@ -96,6 +96,25 @@ func (m *Metadata) CreateTopic(t *testing.T, name string, partitions uint32, con
 	return topic
 }
 
+// DeleteTopic deletes a topic and returns it.
+func (m *Metadata) DeleteTopic(t *testing.T, name string) *fsm.Topic {
+	t.Helper()
+	topic, ok := m.State.View().Topic(name)
+	require.True(t, ok)
+	m.MustApply(t, fsm.DeleteTopicCommand(name, topic.UUID)(2))
+	return topic
+}
+
+// RecreateTopic replaces a topic with a new incarnation, which it returns.
+func (m *Metadata) RecreateTopic(t *testing.T, name string, partitions int32) *fsm.Topic {
+	t.Helper()
+	id := m.DeleteTopic(t, name).UUID
+	id[15]++
+	m.MustApply(t, fsm.CreateTopicCommand(name, id, partitions, nil)(2))
+	topic, _ := m.State.View().Topic(name)
+	return topic
+}
+
 // SimulateRecovery replaces the metadata with the state after a cluster recovery.
 func (m *Metadata) SimulateRecovery(t *testing.T) {
 	t.Helper()

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/streamhouse/streamhouse/admin"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
@@ -46,11 +47,15 @@ func newRegistryShell(t *testing.T) *registryShell {
 	c.Meta.FinishUpgrade(t)
 	authorizer := auth.New(auth.Config{Metadata: c.Meta})
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: c.History, Status: c.Status,
-		Auth: authorizer, CanLeave: func(string) error { return nil }, Registry: registry.New(registry.Config{Metadata: c.Meta, Auth: authorizer}),
+		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: c.History,
+		Auth: authorizer, Registry: registry.New(registry.Config{Metadata: c.Meta, Auth: authorizer}),
 	})
 	require.NoError(t, err)
-	services, err := brokergrpc.NewServer(brokergrpc.Config{Broker: b})
+	a, err := admin.New(admin.Config{
+		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, Status: c.Status, Broker: b,
+	})
+	require.NoError(t, err)
+	services, err := brokergrpc.NewServer(brokergrpc.Config{Broker: b, Admin: a})
 	require.NoError(t, err)
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -75,6 +75,7 @@ var areas = []area{
 	{"broker", 34},
 	{"admin/health", 25},      // uses only the client
 	{"admin/offsetreset", 25}, // uses only the client
+	{"admin", 35},
 	{"listener/grpc", 37},
 	{"listener/kafka", 37},
 	{"listener/httpapi", 37},
@@ -167,6 +168,22 @@ func TestBrokerImportsNoProtocol(t *testing.T) {
 		return
 	}
 	t.Fatal("package broker was not found")
+}
+
+// The data path must not depend on administration. The ranks alone would allow the client and the packages in admin/
+// that use only the client.
+func TestBrokerImportsNeitherAdminNorClient(t *testing.T) {
+	top := func(path string) string {
+		dir, _, _ := strings.Cut(strings.TrimPrefix(path, module), "/")
+		return dir
+	}
+	for _, p := range packages(t) {
+		for _, i := range p.Imports {
+			if top(p.ImportPath) == "broker" && (top(i) == "admin" || top(i) == "client") {
+				t.Errorf("%s imports %s; move the operation to admin instead", p.ImportPath, i)
+			}
+		}
+	}
 }
 
 // The packages in internal/ are low-level helpers. They may import each other and the generated protobufs in api/.

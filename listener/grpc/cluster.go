@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/streamhouse/streamhouse/admin"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/merge"
 )
@@ -14,14 +14,14 @@ import (
 type clusterService struct {
 	streamhousev1.UnimplementedClusterServiceServer
 
-	broker *broker.Broker
+	admin *admin.Admin
 }
 
 var _ streamhousev1.ClusterServiceServer = (*clusterService)(nil)
 
 // GetClusterStatus implements streamhousev1.ClusterServiceServer.
 func (s *clusterService) GetClusterStatus(ctx context.Context, _ *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
-	c, err := s.broker.ClusterStatus(ctx)
+	c, err := s.admin.ClusterStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ var nodeStates = map[fsm.NodeState]streamhousev1.NodeState{
 	fsm.NodeDecommissioning: streamhousev1.NodeState_NODE_STATE_DECOMMISSIONING,
 }
 
-func shardToProto(s *broker.ShardStatus) *streamhousev1.ShardStatus {
+func shardToProto(s *admin.ShardStatus) *streamhousev1.ShardStatus {
 	out := &streamhousev1.ShardStatus{
 		Shard: s.Number, State: string(s.State), Leader: s.Leader, Term: s.MostRecent.Term, CommitIndex: s.MostRecent.CommitIndex,
 		UploadBacklogBytes: s.MostRecent.UploadBacklogBytes, LogBytes: s.MostRecent.LogBytes,
@@ -68,7 +68,7 @@ func shardToProto(s *broker.ShardStatus) *streamhousev1.ShardStatus {
 
 // ListClusterEvents implements streamhousev1.ClusterServiceServer.
 func (s *clusterService) ListClusterEvents(ctx context.Context, req *streamhousev1.ListClusterEventsRequest) (*streamhousev1.ListClusterEventsResponse, error) {
-	history, err := s.broker.ClusterEvents(ctx, int(req.GetLimit()))
+	history, err := s.admin.ClusterEvents(ctx, int(req.GetLimit()))
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (s *clusterService) ListClusterEvents(ctx context.Context, req *streamhouse
 
 // GetClusterStorage implements streamhousev1.ClusterServiceServer.
 func (s *clusterService) GetClusterStorage(ctx context.Context, _ *streamhousev1.GetClusterStorageRequest) (*streamhousev1.GetClusterStorageResponse, error) {
-	c, err := s.broker.StorageStatus(ctx)
+	c, err := s.admin.StorageStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -110,27 +110,27 @@ func (s *clusterService) GetClusterStorage(ctx context.Context, _ *streamhousev1
 
 // DrainNode implements streamhousev1.ClusterServiceServer.
 func (s *clusterService) DrainNode(ctx context.Context, req *streamhousev1.DrainNodeRequest) (*streamhousev1.DrainNodeResponse, error) {
-	return &streamhousev1.DrainNodeResponse{}, s.broker.EvacuateNode(ctx, req.GetNodeId(), fsm.NodeDraining)
+	return &streamhousev1.DrainNodeResponse{}, s.admin.EvacuateNode(ctx, req.GetNodeId(), fsm.NodeDraining)
 }
 
 // DecommissionNode implements streamhousev1.ClusterServiceServer.
 func (s *clusterService) DecommissionNode(ctx context.Context, req *streamhousev1.DecommissionNodeRequest) (*streamhousev1.DecommissionNodeResponse, error) {
-	return &streamhousev1.DecommissionNodeResponse{}, s.broker.EvacuateNode(ctx, req.GetNodeId(), fsm.NodeDecommissioning)
+	return &streamhousev1.DecommissionNodeResponse{}, s.admin.EvacuateNode(ctx, req.GetNodeId(), fsm.NodeDecommissioning)
 }
 
 // UndrainNode implements streamhousev1.ClusterServiceServer.
 func (s *clusterService) UndrainNode(ctx context.Context, req *streamhousev1.UndrainNodeRequest) (*streamhousev1.UndrainNodeResponse, error) {
-	return &streamhousev1.UndrainNodeResponse{}, s.broker.UndrainNode(ctx, req.GetNodeId())
+	return &streamhousev1.UndrainNodeResponse{}, s.admin.UndrainNode(ctx, req.GetNodeId())
 }
 
 // TransferLeader implements streamhousev1.ClusterServiceServer.
 func (s *clusterService) TransferLeader(ctx context.Context, req *streamhousev1.TransferLeaderRequest) (*streamhousev1.TransferLeaderResponse, error) {
-	return &streamhousev1.TransferLeaderResponse{}, s.broker.TransferLeader(ctx, req.GetShard(), req.GetNodeId())
+	return &streamhousev1.TransferLeaderResponse{}, s.admin.TransferLeader(ctx, req.GetShard(), req.GetNodeId())
 }
 
 // HoldUpgrade implements streamhousev1.ClusterServiceServer.
 func (s *clusterService) HoldUpgrade(ctx context.Context, req *streamhousev1.HoldUpgradeRequest) (*streamhousev1.HoldUpgradeResponse, error) {
-	level, err := s.broker.HoldUpgrade(ctx, req.GetHold())
+	level, err := s.admin.HoldUpgrade(ctx, req.GetHold())
 	if err != nil {
 		return nil, err
 	}

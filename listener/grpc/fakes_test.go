@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/streamhouse/streamhouse/admin"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
@@ -87,12 +88,16 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	router, err := routing.New(routing.Config{NodeID: "n1", View: f.Meta.View, Replicas: f.Local, Peers: singlePeer{c.node}})
 	require.NoError(t, err)
 	c.broker, err = broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: router, History: f.History, Status: f.Status,
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: router, History: f.History,
 		Auth:    auth.New(auth.Config{Metadata: f.Meta}),
 		Metrics: broker.NewMetrics(c.reg), TracerProvider: cfg.TracerProvider,
 	})
 	require.NoError(t, err)
-	cfg.Broker = c.broker
+	a, err := admin.New(admin.Config{
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: router, Status: f.Status, Broker: c.broker,
+	})
+	require.NoError(t, err)
+	cfg.Broker, cfg.Admin = c.broker, a
 	s, err := NewServer(cfg)
 	require.NoError(t, err)
 	c.server = s

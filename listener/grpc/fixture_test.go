@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
@@ -30,13 +31,17 @@ func newFixture(t *testing.T, replicas bool) *fixture {
 	f := &fixture{Cluster: brokertest.NewCluster(t, replicas)}
 	var err error
 	f.broker, err = broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History, Status: f.Status,
-		Auth:     auth.New(auth.Config{Metadata: f.Meta}),
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
+		Auth: auth.New(auth.Config{Metadata: f.Meta}),
+	})
+	require.NoError(t, err)
+	a, err := admin.New(admin.Config{
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status, Broker: f.broker,
 		CanLeave: func(string) error { return f.canLeaveErr },
 	})
 	require.NoError(t, err)
-	f.service = &service{broker: f.broker, guard: grpcserver.NewGuard(grpcserver.Config{MaxRequestBytes: 16 << 20})}
-	f.clusterService = &clusterService{broker: f.broker}
+	f.service = &service{admin: a, broker: f.broker, guard: grpcserver.NewGuard(grpcserver.Config{MaxRequestBytes: 16 << 20})}
+	f.clusterService = &clusterService{admin: a}
 	return f
 }
 

@@ -91,12 +91,12 @@ func (s *service) LeaveGroup(ctx context.Context, req *streamhousev1.LeaveGroupR
 
 // DeleteGroup implements streamhousev1.StreamHouseServiceServer.
 func (s *service) DeleteGroup(ctx context.Context, req *streamhousev1.DeleteGroupRequest) (*streamhousev1.DeleteGroupResponse, error) {
-	return &streamhousev1.DeleteGroupResponse{}, s.broker.DeleteGroup(ctx, req.GetGroup())
+	return &streamhousev1.DeleteGroupResponse{}, s.admin.DeleteGroup(ctx, req.GetGroup())
 }
 
 // ListGroups implements streamhousev1.StreamHouseServiceServer.
 func (s *service) ListGroups(ctx context.Context, _ *streamhousev1.ListGroupsRequest) (*streamhousev1.ListGroupsResponse, error) {
-	groups, err := s.broker.Groups(ctx)
+	groups, err := s.admin.ListGroups(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func groupState(g *group.State) streamhousev1.GroupState {
 
 // DescribeGroup implements streamhousev1.StreamHouseServiceServer.
 func (s *service) DescribeGroup(ctx context.Context, req *streamhousev1.DescribeGroupRequest) (*streamhousev1.DescribeGroupResponse, error) {
-	g, err := s.broker.Group(ctx, req.GetGroup())
+	g, err := s.admin.Group(ctx, req.GetGroup())
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/streamhouse/streamhouse/admin"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
@@ -29,6 +30,7 @@ const (
 // Config configures the public services.
 type Config struct {
 	Broker *broker.Broker
+	Admin  *admin.Admin
 	// MaxInflightBytes limits the total size of requests in flight. The same limit applies separately to unread
 	// responses. The default is 64 MiB.
 	MaxInflightBytes int64
@@ -62,8 +64,8 @@ type Server struct {
 
 // NewServer returns the public services. To serve them, create a grpc.Server with Options and pass it to Register.
 func NewServer(cfg Config) (*Server, error) {
-	if cfg.Broker == nil {
-		return nil, errors.New("grpc: Broker must be set")
+	if cfg.Broker == nil || cfg.Admin == nil {
+		return nil, errors.New("grpc: Broker and Admin must be set")
 	}
 	if cfg.MaxRequestBytes <= 0 {
 		cfg.MaxRequestBytes = routing.DefaultMaxRequestBytes
@@ -75,7 +77,7 @@ func NewServer(cfg Config) (*Server, error) {
 	counter := &errorCounter{broker: cfg.Broker}
 	admit := &admission{auth: cfg.Broker.Auth(), undecided: newSlots(maxUndecided), unauthenticated: newSlots(maxUnauthenticated)}
 	s := &Server{
-		guard: g, errorCounter: counter, admission: admit, service: &service{broker: cfg.Broker, guard: g},
+		guard: g, errorCounter: counter, admission: admit, service: &service{broker: cfg.Broker, admin: cfg.Admin, guard: g},
 		maxMessageBytes: 2 * cfg.MaxRequestBytes, maxWaitingBytes: cfg.MaxWaitingBytes,
 	}
 	s.options = []grpc.ServerOption{
@@ -113,8 +115,8 @@ func (s *Server) Idle() bool { return s.guard.Idle() }
 // Register registers the services, including server reflection.
 func (s *Server) Register(r reflection.GRPCServer) {
 	r.RegisterService(s.errorCounter.service(*s.admission.service(*s.guard.Service(streamhousev1.StreamHouseService_ServiceDesc))), s.service)
-	r.RegisterService(s.admission.service(streamhousev1.ClusterService_ServiceDesc), &clusterService{broker: s.service.broker})
-	r.RegisterService(s.admission.service(streamhousev1.ScalingService_ServiceDesc), &scalingService{broker: s.service.broker})
+	r.RegisterService(s.admission.service(streamhousev1.ClusterService_ServiceDesc), &clusterService{admin: s.service.admin})
+	r.RegisterService(s.admission.service(streamhousev1.ScalingService_ServiceDesc), &scalingService{admin: s.service.admin, broker: s.service.broker})
 	r.RegisterService(s.admission.service(streamhousev1.SecurityService_ServiceDesc), &securityService{admin: s.admission.auth.Admin()})
 	if schemas := s.service.broker.Registry(); schemas != nil {
 		r.RegisterService(s.admission.service(streamhousev1.SchemaService_ServiceDesc), &schemaService{registry: schemas})
@@ -127,6 +129,7 @@ type service struct {
 	streamhousev1.UnimplementedStreamHouseServiceServer
 
 	broker *broker.Broker
+	admin  *admin.Admin
 	guard  *grpcserver.Guard
 }
 

@@ -3,6 +3,7 @@ package grpc
 import (
 	"context"
 
+	"github.com/streamhouse/streamhouse/admin"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/locate"
@@ -12,7 +13,7 @@ import (
 
 // CreateTopic implements streamhousev1.StreamHouseServiceServer.
 func (s *service) CreateTopic(ctx context.Context, req *streamhousev1.CreateTopicRequest) (*streamhousev1.CreateTopicResponse, error) {
-	t, err := s.broker.CreateTopic(ctx, req.GetName(), req.GetPartitions(), req.GetConfig())
+	t, err := s.admin.CreateTopic(ctx, req.GetName(), req.GetPartitions(), req.GetConfig())
 	if err != nil {
 		return nil, err
 	}
@@ -21,7 +22,7 @@ func (s *service) CreateTopic(ctx context.Context, req *streamhousev1.CreateTopi
 
 // GetTopic implements streamhousev1.StreamHouseServiceServer.
 func (s *service) GetTopic(ctx context.Context, req *streamhousev1.GetTopicRequest) (*streamhousev1.GetTopicResponse, error) {
-	t, err := s.broker.Topic(ctx, req.GetName())
+	t, err := s.admin.Topic(ctx, req.GetName())
 	if err != nil {
 		return nil, err
 	}
@@ -31,7 +32,7 @@ func (s *service) GetTopic(ctx context.Context, req *streamhousev1.GetTopicReque
 		Outdated: s.broker.Locator().Outdated(),
 	}
 	if req.GetIncludeCompaction() {
-		for i, c := range s.broker.DescribeCompaction(ctx, t) {
+		for i, c := range s.admin.DescribeCompaction(ctx, t) {
 			p := &t.Partitions[i]
 			res.Topic.Partitions[i].Compaction = &streamhousev1.PartitionCompaction{
 				State: c.State.String(), Explanation: c.Explanation, CompactedEndOffset: p.CompactedEnd, DirtyRatio: c.DirtyRatio,
@@ -39,7 +40,7 @@ func (s *service) GetTopic(ctx context.Context, req *streamhousev1.GetTopicReque
 			}
 		}
 	}
-	for _, n := range s.broker.ReplicaNodes(t) {
+	for _, n := range s.admin.ReplicaNodes(t) {
 		res.Nodes = append(res.Nodes, &streamhousev1.NodeAddress{NodeId: n.ID, GrpcAddr: n.Listeners[fsm.ListenerGRPC]})
 	}
 	return res, nil
@@ -47,7 +48,7 @@ func (s *service) GetTopic(ctx context.Context, req *streamhousev1.GetTopicReque
 
 // ListTopics implements streamhousev1.StreamHouseServiceServer.
 func (s *service) ListTopics(ctx context.Context, _ *streamhousev1.ListTopicsRequest) (*streamhousev1.ListTopicsResponse, error) {
-	topics, err := s.broker.Topics(ctx)
+	topics, err := s.admin.VisibleTopics(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +63,7 @@ func (s *service) ListTopics(ctx context.Context, _ *streamhousev1.ListTopicsReq
 
 // AlterTopic implements streamhousev1.StreamHouseServiceServer.
 func (s *service) AlterTopic(ctx context.Context, req *streamhousev1.AlterTopicRequest) (*streamhousev1.AlterTopicResponse, error) {
-	t, err := s.broker.AlterTopic(ctx, broker.TopicChange{
+	t, err := s.admin.AlterTopic(ctx, admin.TopicChange{
 		Name: req.GetName(), Partitions: req.GetPartitions(), Set: req.GetSetConfig(), Unset: req.GetUnsetConfig(),
 		EnableCompaction: req.GetEnableCompaction(),
 	})
@@ -74,7 +75,7 @@ func (s *service) AlterTopic(ctx context.Context, req *streamhousev1.AlterTopicR
 
 // DeleteTopic implements streamhousev1.StreamHouseServiceServer.
 func (s *service) DeleteTopic(ctx context.Context, req *streamhousev1.DeleteTopicRequest) (*streamhousev1.DeleteTopicResponse, error) {
-	return &streamhousev1.DeleteTopicResponse{}, s.broker.DeleteTopic(ctx, req.GetName())
+	return &streamhousev1.DeleteTopicResponse{}, s.admin.DeleteTopic(ctx, req.GetName())
 }
 
 func topicToProto(t *locate.TopicInfo) *streamhousev1.Topic {

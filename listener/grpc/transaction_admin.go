@@ -4,13 +4,13 @@ import (
 	"context"
 	"strings"
 
+	"github.com/streamhouse/streamhouse/admin"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker"
 )
 
 // ListTransactions implements streamhousev1.StreamHouseServiceServer.
 func (s *service) ListTransactions(ctx context.Context, req *streamhousev1.ListTransactionsRequest) (*streamhousev1.ListTransactionsResponse, error) {
-	list, err := s.broker.FindTransactions(ctx, broker.TransactionFilter{
+	list, err := s.admin.FindTransactions(ctx, admin.TransactionFilter{
 		Topic: req.GetTopic(), OlderThanMs: req.GetOlderThanMs(), Blocking: req.GetBlocking(), All: req.GetAll(),
 		After: req.GetAfter(), Limit: int(req.GetLimit()),
 	})
@@ -26,7 +26,7 @@ func (s *service) ListTransactions(ctx context.Context, req *streamhousev1.ListT
 
 // DescribeTransaction implements streamhousev1.StreamHouseServiceServer.
 func (s *service) DescribeTransaction(ctx context.Context, req *streamhousev1.DescribeTransactionRequest) (*streamhousev1.DescribeTransactionResponse, error) {
-	t, err := s.broker.InspectTransaction(ctx, req.GetTransactionalId())
+	t, err := s.admin.InspectTransaction(ctx, req.GetTransactionalId())
 	if err != nil {
 		return nil, err
 	}
@@ -37,18 +37,18 @@ func (s *service) DescribeTransaction(ctx context.Context, req *streamhousev1.De
 
 // AbortTransaction implements streamhousev1.StreamHouseServiceServer.
 func (s *service) AbortTransaction(ctx context.Context, req *streamhousev1.AbortTransactionRequest) (*streamhousev1.AbortTransactionResponse, error) {
-	producer, err := broker.ExpectedProducer(req.ProducerId, req.GetProducerEpoch())
+	producer, err := admin.ExpectedProducer(req.ProducerId, req.GetProducerEpoch())
 	if err != nil {
 		return nil, err
 	}
-	return &streamhousev1.AbortTransactionResponse{}, s.broker.ForceAbort(ctx, req.GetTransactionalId(), producer)
+	return &streamhousev1.AbortTransactionResponse{}, s.admin.ForceAbort(ctx, req.GetTransactionalId(), producer)
 }
 
-func transactionStateToProto(s broker.TransactionState) streamhousev1.TransactionState {
+func transactionStateToProto(s admin.TransactionState) streamhousev1.TransactionState {
 	return streamhousev1.TransactionState(streamhousev1.TransactionState_value["TRANSACTION_STATE_"+strings.ToUpper(string(s))])
 }
 
-func transactionToProto(t *broker.TransactionInfo) *streamhousev1.TransactionDescription {
+func transactionToProto(t *admin.TransactionInfo) *streamhousev1.TransactionDescription {
 	out := &streamhousev1.TransactionDescription{
 		TransactionalId: t.ID, State: transactionStateToProto(t.State), ProducerId: t.Producer.ID, ProducerEpoch: int32(t.Producer.Epoch),
 		TimeoutMs: t.TimeoutMs, StartTimeMs: t.StartedMs, Shard: t.Shard, Coordinator: t.Coordinator,

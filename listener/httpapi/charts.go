@@ -90,7 +90,7 @@ func (s *Server) registerCharts() {
 }
 
 func (s *Server) getCharts(ctx context.Context, in *getChartsInput) (*Dashboard, error) {
-	d, err := s.broker.Charts(ctx, charts.Request{
+	d, err := s.admin.Charts(ctx, charts.Request{
 		Dashboard: in.Dashboard, Panels: in.Panel, Range: time.Duration(in.RangeMs) * time.Millisecond, Topic: in.Topic, Group: in.Group,
 	})
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -110,23 +110,23 @@ func (s *Server) registerCluster() {
 	handle(s, route{
 		ID: "DrainNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/drain", Tag: tag, Summary: "Start moving all replicas and leaders off a node",
 	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
-		return nil, s.broker.EvacuateNode(ctx, in.Node, fsm.NodeDraining)
+		return nil, s.admin.EvacuateNode(ctx, in.Node, fsm.NodeDraining)
 	})
 	handle(s, route{
 		ID: "UndrainNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/undrain", Tag: tag, Summary: "Let a drained node hold replicas again",
 	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
-		return nil, s.broker.UndrainNode(ctx, in.Node)
+		return nil, s.admin.UndrainNode(ctx, in.Node)
 	})
 	handle(s, route{
 		ID: "DecommissionNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/decommission", Tag: tag, Summary: "Drain a node and then remove it from the cluster",
 	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
-		return nil, s.broker.EvacuateNode(ctx, in.Node, fsm.NodeDecommissioning)
+		return nil, s.admin.EvacuateNode(ctx, in.Node, fsm.NodeDecommissioning)
 	})
 	handle(s, route{ID: "TransferLeader", Method: http.MethodPut, Path: "/cluster/shards/{shard}/leader", Tag: tag, Summary: "Transfer the leadership of a shard"}, s.transferLeader)
 }
 
 func (s *Server) getCluster(ctx context.Context, _ *noInput) (*Cluster, error) {
-	h, err := s.broker.ClusterHealth(ctx)
+	h, err := s.admin.ClusterHealth(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -147,11 +147,11 @@ func millisOrZero(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-func newNodes(h *broker.ClusterHealth) []Node {
+func newNodes(h *admin.ClusterHealth) []Node {
 	nodes := make([]Node, len(h.Nodes))
 	for i, n := range h.Nodes {
 		nodes[i] = Node{
-			ID: n.ID, Zone: n.Zone, State: string(broker.NodeStates[n.State]), Alive: n.Alive, DownSinceMs: millisOrZero(n.DownSince),
+			ID: n.ID, Zone: n.Zone, State: string(admin.NodeStates[n.State]), Alive: n.Alive, DownSinceMs: millisOrZero(n.DownSince),
 			MetadataRole: n.MetadataRole, Listeners: n.Listeners, Replicas: n.Replicas, Leaders: n.Leaders,
 			StopImpact: StopImpact(h.Report.StopImpacts[n.ID]),
 		}
@@ -165,7 +165,7 @@ func newNodes(h *broker.ClusterHealth) []Node {
 	return nodes
 }
 
-func newShards(h *broker.ClusterHealth) []Shard {
+func newShards(h *admin.ClusterHealth) []Shard {
 	type replicaKey struct {
 		shard      uint32
 		node, role string
@@ -194,5 +194,5 @@ type transferLeaderInput struct {
 }
 
 func (s *Server) transferLeader(ctx context.Context, in *transferLeaderInput) (*noContent, error) {
-	return nil, s.broker.TransferLeader(ctx, in.Shard, in.Body.Node)
+	return nil, s.admin.TransferLeader(ctx, in.Shard, in.Body.Node)
 }

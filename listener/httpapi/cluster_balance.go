@@ -88,18 +88,18 @@ func (s *Server) registerBalance() {
 	handle(s, route{
 		ID: "SetBalanceMode", Method: http.MethodPut, Path: "/cluster/balance/mode", Tag: tag, Summary: "Set the mode of the balancer",
 	}, func(ctx context.Context, in *setBalanceModeInput) (*noContent, error) {
-		return nil, s.broker.SetBalanceMode(ctx, in.Body.Mode)
+		return nil, s.admin.SetBalanceMode(ctx, in.Body.Mode)
 	})
 	handle(s, route{
 		ID: "SetShardCount", Method: http.MethodPut, Path: "/cluster/shard-count", Tag: tag, Summary: "Set the number of shards",
 		Description: "The cluster adds or drains shards in the background.",
 	}, func(ctx context.Context, in *setShardCountInput) (*noContent, error) {
-		return nil, s.broker.SetShardCount(ctx, in.Body.Shards, in.Body.Auto)
+		return nil, s.admin.SetShardCount(ctx, in.Body.Shards, in.Body.Auto)
 	})
 }
 
 func (s *Server) getBalance(ctx context.Context, _ *noInput) (*Balance, error) {
-	r, err := s.broker.GetBalance(ctx)
+	r, err := s.admin.GetBalance(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ type listClusterEventsInput struct {
 }
 
 func (s *Server) listClusterEvents(ctx context.Context, in *listClusterEventsInput) (*EventList, error) {
-	history, err := s.broker.ClusterEvents(ctx, in.Limit)
+	history, err := s.admin.ClusterEvents(ctx, in.Limit)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 )
 
 // MoveList lists moves.
@@ -62,29 +62,29 @@ func (s *Server) registerMoves() {
 		ID: "ListMoves", Method: http.MethodGet, Path: "/cluster/moves", Tag: tag, Summary: "List the open and the recent moves",
 		Description: "The list has the open moves and the 128 most recently closed ones, newest first.",
 	}, func(ctx context.Context, _ *noInput) (*MoveList, error) {
-		moves, err := s.broker.ListMoves(ctx)
+		moves, err := s.admin.ListMoves(ctx)
 		return newMoveList(moves), err
 	})
 	handle(s, route{
 		ID: "MovePartitions", Method: http.MethodPost, Path: "/cluster/moves", Tag: tag, Summary: "Start to move partitions to another shard",
 		Description: "The response has a move for each source shard, and does not wait for them. It is empty if the partitions are already there.",
 	}, func(ctx context.Context, in *movePartitionsInput) (*MoveList, error) {
-		moves, err := s.broker.MovePartitions(ctx, broker.MoveRequest{Topic: in.Body.Topic, Partitions: in.Body.Partitions, Shard: in.Body.Shard, NodeID: in.Body.Node})
+		moves, err := s.admin.MovePartitions(ctx, admin.MoveRequest{Topic: in.Body.Topic, Partitions: in.Body.Partitions, Shard: in.Body.Shard, NodeID: in.Body.Node})
 		return newMoveList(moves), err
 	})
 	handle(s, route{
 		ID: "CancelMove", Method: http.MethodPost, Path: "/cluster/moves/{move}/cancel", Tag: tag, Summary: "Cancel an open move",
 	}, func(ctx context.Context, in *cancelMoveInput) (*noContent, error) {
-		return nil, s.broker.CancelMove(ctx, in.Move)
+		return nil, s.admin.CancelMove(ctx, in.Move)
 	})
 	handle(s, route{
 		ID: "PinPartitions", Method: http.MethodPatch, Path: "/cluster/pins", Tag: tag, Summary: "Keep the balancer from moving partitions, or allow it again",
 	}, func(ctx context.Context, in *pinPartitionsInput) (*noContent, error) {
-		return nil, s.broker.PinPartitions(ctx, in.Body.Topic, in.Body.Partitions, in.Body.Pinned)
+		return nil, s.admin.PinPartitions(ctx, in.Body.Topic, in.Body.Partitions, in.Body.Pinned)
 	})
 }
 
-func newMoveList(moves []broker.MoveInfo) *MoveList {
+func newMoveList(moves []admin.MoveInfo) *MoveList {
 	out := &MoveList{Moves: make([]ShardMove, len(moves))}
 	for i, mv := range moves {
 		out.Moves[i] = ShardMove{
@@ -95,7 +95,7 @@ func newMoveList(moves []broker.MoveInfo) *MoveList {
 	return out
 }
 
-func newPartitionSets(sets []broker.PartitionSet) []PartitionSet {
+func newPartitionSets(sets []admin.PartitionSet) []PartitionSet {
 	out := make([]PartitionSet, len(sets))
 	for i, set := range sets {
 		out[i] = PartitionSet(set)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/cluster/balancer"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -53,8 +52,8 @@ func TestScalingSettingRoutes(t *testing.T) {
 
 func TestBalanceAndMovesHideTopics(t *testing.T) {
 	traffic := balancer.Traffic{In: 3, Out: 4}
-	f := newFixture(t, func(c *broker.Config) {
-		c.Balance = func(context.Context) (*balancer.Report, error) {
+	f := newFixture(t, func(c *backendConfig) {
+		c.admin.Balance = func(context.Context) (*balancer.Report, error) {
 			return &balancer.Report{
 				Mode: "plan", Imbalance: 2, PlannedImbalance: 1, Window: time.Second,
 				Nodes:  []balancer.NodeLoad{{NodeID: "n1", Reported: true, Traffic: traffic, LedShards: 1}, {NodeID: "n2"}},

@@ -48,7 +48,7 @@ type MergeFailure struct {
 }
 
 func (s *Server) getClusterStorage(ctx context.Context, _ *noInput) (*ClusterStorage, error) {
-	c, err := s.broker.StorageStatus(ctx)
+	c, err := s.admin.StorageStatus(ctx)
 	if err != nil {
 		return nil, err
 	}

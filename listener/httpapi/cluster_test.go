@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/events"
 )
@@ -35,7 +34,7 @@ func TestEventsHideGroupsAndNameMissingNodes(t *testing.T) {
 	for i, group := range []string{"", "visible", "secret"} {
 		log.Record(events.Event{Time: time.UnixMilli(int64(i + 1)), Kind: events.KindRebalance, Group: group, Message: "About " + group})
 	}
-	f := newFixture(t, func(c *broker.Config) { c.Events = &log })
+	f := newFixture(t, func(c *backendConfig) { c.admin.Events = &log })
 	f.Peers["n2"].OldRelease, f.Peers["n3"].Down = true, true
 	f.enforce("viewer",
 		access.ACL{User: "viewer", Operation: access.Describe, Type: access.Clusters},

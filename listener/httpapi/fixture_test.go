@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
@@ -26,6 +27,7 @@ type fixture struct {
 	t       *testing.T
 	auth    *auth.Authorizer
 	broker  *broker.Broker
+	admin   *admin.Admin
 	backend Backend
 	server  *Server
 	http    *httptest.Server
@@ -33,8 +35,14 @@ type fixture struct {
 	header http.Header
 }
 
-// newFixture returns a started server on loopback. The options may change the configuration of its broker.
-func newFixture(t *testing.T, options ...func(*broker.Config)) *fixture {
+// backendConfig configures the broker and the admin of a fixture.
+type backendConfig struct {
+	broker.Config
+	admin admin.Config
+}
+
+// newFixture returns a started server on loopback. The options may change the configuration of its backend.
+func newFixture(t *testing.T, options ...func(*backendConfig)) *fixture {
 	t.Helper()
 	f := newUnstartedFixture(t, Config{}, options...)
 	f.start()
@@ -42,21 +50,27 @@ func newFixture(t *testing.T, options ...func(*broker.Config)) *fixture {
 }
 
 // newUnstartedFixture returns a fixture whose server neither listens nor has a backend.
-func newUnstartedFixture(t *testing.T, cfg Config, options ...func(*broker.Config)) *fixture {
+func newUnstartedFixture(t *testing.T, cfg Config, options ...func(*backendConfig)) *fixture {
 	t.Helper()
 	f := &fixture{Cluster: brokertest.NewCluster(t, true), t: t, header: http.Header{}}
-	brokerConfig := broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History, Status: f.Status,
-		Auth: auth.New(auth.Config{Metadata: f.Meta}), CanLeave: func(string) error { return nil },
+	var c backendConfig
+	c.admin = admin.Config{
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status,
+	}
+	c.Config = broker.Config{
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
+		Auth: auth.New(auth.Config{Metadata: f.Meta}),
 	}
 	for _, option := range options {
-		option(&brokerConfig)
+		option(&c)
 	}
 	var err error
-	f.broker, err = broker.New(brokerConfig)
+	f.broker, err = broker.New(c.Config)
 	require.NoError(t, err)
-	f.auth = brokerConfig.Auth
-	f.backend = Backend{Broker: f.broker, Requests: inflight.NewLimiter(64 << 20), Responses: inflight.NewLimiter(64 << 20), GRPCAddr: "n1:9090"}
+	f.auth, c.admin.Broker = c.Auth, f.broker
+	f.admin, err = admin.New(c.admin)
+	require.NoError(t, err)
+	f.backend = Backend{Admin: f.admin, Broker: f.broker, Requests: inflight.NewLimiter(64 << 20), Responses: inflight.NewLimiter(64 << 20), GRPCAddr: "n1:9090"}
 	cfg.NodeID, cfg.Version, cfg.Auth = "n1", "test", f.auth
 	cfg.WaitingFor = func() string { return "the other nodes" }
 	cfg.CallerOf = func(r *http.Request) auth.Caller {

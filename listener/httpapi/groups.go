@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -130,11 +131,11 @@ func (s *Server) registerGroups() {
 }
 
 func (s *Server) listGroups(ctx context.Context, in *listGroupsInput) (*GroupList, error) {
-	query := broker.GroupQuery{Search: in.Search, Topic: in.Topic, ByLag: in.Sort == "lag"}
+	query := admin.GroupQuery{Search: in.Search, Topic: in.Topic, ByLag: in.Sort == "lag"}
 	if in.Cursor == "" {
 		query.Limit = in.Limit + 1 // the extra group shows that there is another page
 	}
-	found, err := s.broker.FindGroups(ctx, query)
+	found, err := s.admin.FindGroups(ctx, query)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +178,7 @@ func newGroupMembership(g group.Summary) GroupMembership {
 }
 
 func (s *Server) getGroup(ctx context.Context, in *GroupPath) (*Group, error) {
-	g, err := s.broker.PartialGroup(ctx, in.Group)
+	g, err := s.admin.PartialGroup(ctx, in.Group)
 	if err != nil {
 		return nil, err
 	}
@@ -231,5 +232,5 @@ func newRebalance(r group.Rebalance) Rebalance {
 }
 
 func (s *Server) deleteGroup(ctx context.Context, in *GroupPath) (*noContent, error) {
-	return nil, s.broker.DeleteGroup(ctx, in.Group)
+	return nil, s.admin.DeleteGroup(ctx, in.Group)
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -156,7 +156,7 @@ func (f *fixture) addGroups(n int) {
 func TestCoordinatorsRankTheirGroups(t *testing.T) {
 	f := newGroupFixture(t)
 	f.addGroups(30)
-	found, err := f.broker.FindGroups(f.asSocket(), broker.GroupQuery{ByLag: true, Limit: 2})
+	found, err := f.admin.FindGroups(f.asSocket(), admin.GroupQuery{ByLag: true, Limit: 2})
 	require.NoError(t, err)
 	require.Len(t, found.Groups, 2*2, "each shard returns only its first groups")
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -96,7 +97,7 @@ func (s *Server) commitOffsets(ctx context.Context, in *commitOffsetsInput) (*no
 
 func (s *Server) planReset(ctx context.Context, in *planResetInput) (*ResetPlan, error) {
 	r := &in.Body
-	reset := broker.OffsetReset{Group: in.Group, Topic: r.Topic, To: broker.Earliest, Offset: (*int64)(r.Offset)}
+	reset := admin.OffsetReset{Group: in.Group, Topic: r.Topic, To: broker.Earliest, Offset: (*int64)(r.Offset)}
 	switch {
 	case (r.To == "offset") != (r.Offset != nil):
 		return nil, reason.Invalid("offset", `must be present if and only if to is "offset"`)
@@ -110,7 +111,7 @@ func (s *Server) planReset(ctx context.Context, in *planResetInput) (*ResetPlan,
 	if r.Partition != nil {
 		reset.Partitions = []int32{*r.Partition}
 	}
-	plan, err := s.broker.PlanReset(ctx, reset)
+	plan, err := s.admin.PlanReset(ctx, reset)
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ import (
 
 const recordsPath = "/topics/t/records"
 
-func newRecordsFixture(t *testing.T, options ...func(*broker.Config)) *fixture {
+func newRecordsFixture(t *testing.T, options ...func(*backendConfig)) *fixture {
 	t.Helper()
 	f := newFixture(t, options...)
 	f.Meta.CreateTopic(t, "t", 4, nil)
@@ -165,7 +165,7 @@ func TestSearchEvents(t *testing.T) {
 
 func TestRecordRoutesCountInCoreMetrics(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	f := newRecordsFixture(t, func(c *broker.Config) { c.Metrics = broker.NewMetrics(reg) })
+	f := newRecordsFixture(t, func(c *backendConfig) { c.Metrics = broker.NewMetrics(reg) })
 	call[WrittenRecords](f, http.MethodPost, recordsPath, `{"records":[{"value":"a"},{"value":"b"},{"value":"c"}]}`)
 	call[RecordPage](f, http.MethodGet, recordsPath+"?limit=2", "")
 	f.do(http.MethodGet, "/topics/t/search?text=c", "")

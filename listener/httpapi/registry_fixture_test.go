@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/registry"
 )
 
@@ -26,7 +25,7 @@ type registryFixture struct {
 func newRegistryFixture(t *testing.T) *registryFixture {
 	t.Helper()
 	f := &registryFixture{base: "https://localhost"}
-	f.fixture = newUnstartedFixture(t, Config{}, func(cfg *broker.Config) {
+	f.fixture = newUnstartedFixture(t, Config{}, func(cfg *backendConfig) {
 		cfg.Registry = registry.New(registry.Config{Metadata: cfg.Metadata.(registry.Metadata), Auth: cfg.Auth})
 	})
 	f.Meta.FinishUpgrade(t)

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/inflight"
@@ -56,6 +57,7 @@ type Config struct {
 // Backend holds the components that exist only once the node has joined a cluster.
 type Backend struct {
 	Broker *broker.Broker
+	Admin  *admin.Admin
 	// Requests and Responses limit the bytes in flight. They are shared with the gRPC listener.
 	Requests, Responses *inflight.Limiter
 	// GRPCAddr and KafkaAddr are the node's advertised addresses. KafkaAddr may be empty.
@@ -80,6 +82,7 @@ type Server struct {
 
 	// Start sets these fields, and then started. A route with WhileStarting must check started before using them.
 	broker  *broker.Broker
+	admin   *admin.Admin
 	locator *locate.Locator
 	browser *browse.Browser
 	backend Backend
@@ -125,7 +128,7 @@ func (s *Server) PathPrefix() string { return s.cfg.PathPrefix }
 // Start makes the server accept all requests. It must be called at most once.
 func (s *Server) Start(b Backend) {
 	s.broker, s.locator, s.backend = b.Broker, b.Broker.Locator(), b
-	s.browser = browse.New(b.Broker, b.Responses)
+	s.admin, s.browser = b.Admin, browse.New(b.Broker, b.Responses)
 	s.started.Store(true)
 }
 

@@ -355,7 +355,7 @@ func TestPanicIsLoggedAndRedacted(t *testing.T) {
 
 func TestFailuresCountAsProducerAndConsumerErrors(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	f := newFixture(t, func(c *broker.Config) { c.Metrics = broker.NewMetrics(reg) })
+	f := newFixture(t, func(c *backendConfig) { c.Metrics = broker.NewMetrics(reg) })
 	f.Meta.CreateTopic(t, "t", 1, nil)
 	f.do(http.MethodPost, "/topics/t/records", "{").requireError(http.StatusBadRequest, "INVALID_FIELD")
 	f.do(http.MethodGet, "/topics/t/records?limit=x", "").requireError(http.StatusBadRequest, "INVALID_FIELD")

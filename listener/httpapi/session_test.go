@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/auth"
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -104,7 +103,7 @@ func TestStaleCookieIsIgnoredInAnOpenCluster(t *testing.T) {
 func TestFailedLoginsAreAudited(t *testing.T) {
 	t.Parallel()
 	var audit lockedText
-	f := newFixture(t, func(c *broker.Config) {
+	f := newFixture(t, func(c *backendConfig) {
 		c.Auth = auth.New(auth.Config{Metadata: c.Metadata.(auth.Metadata), Audit: slog.New(slog.NewTextHandler(&audit, nil))})
 	})
 	f.enforce("alice")

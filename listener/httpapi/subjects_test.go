@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -22,7 +21,7 @@ const (
 // newSubjectsFixture returns a fixture with a registry and the topic t. wrap may replace the registry's metadata.
 func newSubjectsFixture(t *testing.T, wrap ...func(registry.Metadata) registry.Metadata) *fixture {
 	t.Helper()
-	f := newRecordsFixture(t, func(cfg *broker.Config) {
+	f := newRecordsFixture(t, func(cfg *backendConfig) {
 		meta := cfg.Metadata.(registry.Metadata)
 		for _, w := range wrap {
 			meta = w(meta)

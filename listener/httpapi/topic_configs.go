@@ -8,7 +8,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -84,7 +84,7 @@ type alterTopicConfigsInput struct {
 }
 
 func (s *Server) alterTopicConfigs(ctx context.Context, in *alterTopicConfigsInput) (*TopicConfigs, error) {
-	t, err := s.broker.AlterTopic(ctx, broker.TopicChange{Name: in.Topic, Set: in.Body.Set.strings(), Unset: in.Body.Unset})
+	t, err := s.admin.AlterTopic(ctx, admin.TopicChange{Name: in.Topic, Set: in.Body.Set.strings(), Unset: in.Body.Unset})
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (s *Server) alterTopicConfigs(ctx context.Context, in *alterTopicConfigsInp
 
 func (s *Server) describeTopicConfigs(ctx context.Context, t *fsm.Topic) *TopicConfigs {
 	out := new(TopicConfigs)
-	for _, c := range s.broker.TopicConfigs(ctx, t) {
+	for _, c := range s.admin.TopicConfigs(ctx, t) {
 		out.Configs = append(out.Configs, TopicConfig{
 			Name: c.Name, Value: c.Value, Default: c.Default, Explicit: c.Explicit,
 			HasEffect: fsm.ConfigHasEffect(c.Name), Description: fsm.ConfigDescription(c.Name),

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -123,14 +123,14 @@ type listTopicsInput struct {
 	Paging
 }
 
-var topicOrders = map[string]broker.TopicOrder{"name": broker.ByName, "size": broker.BySize, "rate": broker.ByRate, "partitions": broker.ByPartitions}
+var topicOrders = map[string]admin.TopicOrder{"name": admin.ByName, "size": admin.BySize, "rate": admin.ByRate, "partitions": admin.ByPartitions}
 
 func (s *Server) listTopics(ctx context.Context, in *listTopicsInput) (*TopicList, error) {
 	after, err := parseTopicCursor(in.Sort, in.Cursor)
 	if err != nil {
 		return nil, err
 	}
-	page, err := s.broker.ListTopics(ctx, broker.TopicQuery{Search: in.Search, Order: topicOrders[in.Sort], After: after, Limit: in.Limit})
+	page, err := s.admin.SearchTopics(ctx, admin.TopicQuery{Search: in.Search, Order: topicOrders[in.Sort], After: after, Limit: in.Limit})
 	if err != nil {
 		return nil, err
 	}
@@ -145,14 +145,14 @@ func (s *Server) listTopics(ctx context.Context, in *listTopicsInput) (*TopicLis
 }
 
 // formatTopicCursor encodes a position as SORT:VALUE:NAME, or returns "" for nil.
-func formatTopicCursor(sort string, p *broker.TopicPosition) string {
+func formatTopicCursor(sort string, p *admin.TopicPosition) string {
 	if p == nil {
 		return ""
 	}
 	return base64.RawURLEncoding.EncodeToString([]byte(sort + ":" + strconv.FormatFloat(p.Value, 'g', -1, 64) + ":" + p.Name))
 }
 
-func parseTopicCursor(sort, cursor string) (*broker.TopicPosition, error) {
+func parseTopicCursor(sort, cursor string) (*admin.TopicPosition, error) {
 	if cursor == "" {
 		return nil, nil
 	}
@@ -165,10 +165,10 @@ func parseTopicCursor(sort, cursor string) (*broker.TopicPosition, error) {
 	if err != nil || math.IsNaN(value) {
 		return nil, errInvalidCursor
 	}
-	return &broker.TopicPosition{Value: value, Name: fields[2]}, nil
+	return &admin.TopicPosition{Value: value, Name: fields[2]}, nil
 }
 
-func newTopicSummary(t *broker.TopicSummary) TopicSummary {
+func newTopicSummary(t *admin.TopicSummary) TopicSummary {
 	out := TopicSummary{
 		Name: t.Name, Partitions: t.NumPartitions(), CreatedMs: t.CreatedMs, SizeBytes: t.RetainedBytes, BucketBytes: t.BucketBytes, MonthlyCost: t.MonthlyCost,
 		CleanupPolicy: cmp.Or(t.Config[fsm.ConfigCleanupPolicy], fsm.ConfigDefault(fsm.ConfigCleanupPolicy)),
@@ -180,7 +180,7 @@ func newTopicSummary(t *broker.TopicSummary) TopicSummary {
 }
 
 func (s *Server) createTopic(ctx context.Context, in *struct{ Body NewTopic }) (*Topic, error) {
-	t, err := s.broker.CreateTopic(ctx, in.Body.Name, cmp.Or(in.Body.Partitions, 1), in.Body.Configs.strings())
+	t, err := s.admin.CreateTopic(ctx, in.Body.Name, cmp.Or(in.Body.Partitions, 1), in.Body.Configs.strings())
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +201,7 @@ type alterTopicInput struct {
 }
 
 func (s *Server) alterTopic(ctx context.Context, in *alterTopicInput) (*Topic, error) {
-	t, err := s.broker.AlterTopic(ctx, broker.TopicChange{Name: in.Topic, Partitions: in.Body.Partitions, EnableCompaction: in.Body.EnableCompaction})
+	t, err := s.admin.AlterTopic(ctx, admin.TopicChange{Name: in.Topic, Partitions: in.Body.Partitions, EnableCompaction: in.Body.EnableCompaction})
 	if err != nil {
 		return nil, err
 	}
@@ -209,13 +209,13 @@ func (s *Server) alterTopic(ctx context.Context, in *alterTopicInput) (*Topic, e
 }
 
 func (s *Server) deleteTopic(ctx context.Context, in *TopicPath) (*noContent, error) {
-	return nil, s.broker.DeleteTopic(ctx, in.Topic)
+	return nil, s.admin.DeleteTopic(ctx, in.Topic)
 }
 
 var topicOperations = []access.Operation{access.Read, access.Write, access.Alter, access.DescribeConfigs, access.AlterConfigs, access.Delete}
 
 func (s *Server) describeTopic(ctx context.Context, t *fsm.Topic) *Topic {
-	d := s.broker.TopicDetails(ctx, t)
+	d := s.admin.TopicDetails(ctx, t)
 	out := &Topic{
 		TopicSummary: newTopicSummary(&d.TopicSummary), CompactionHeld: t.CompactionHeld, MaxRecordBytes: s.broker.Limits(t).RecordBytes,
 		Storage:      TopicStorage{BucketBytes: d.BucketBytes, Segments: d.Segments, PricePerGBMonth: d.BucketPrice},
@@ -248,7 +248,7 @@ func (s *Server) listPartitions(ctx context.Context, in *listPartitionsInput) (*
 		return nil, err
 	}
 	out := &PartitionList{Page: page}
-	for _, p := range s.broker.PartitionDetails(ctx, ids) {
+	for _, p := range s.admin.PartitionDetails(ctx, ids) {
 		out.Partitions = append(out.Partitions, Partition{
 			Partition: p.Number, Shard: p.Shard, Pinned: p.Pinned, Leader: p.Leader, Replicas: p.Replicas,
 			LogStartOffset: Offset(p.LogStart), HighWatermark: (*Offset)(p.HighWatermark), UploadedEndOffset: Offset(p.UploadedEnd),

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -73,7 +72,7 @@ func TestTopicConfigs(t *testing.T) {
 }
 
 func TestTopicListOrders(t *testing.T) {
-	f := newFixture(t, func(c *broker.Config) { c.BucketPrice = 2e6 })
+	f := newFixture(t, func(c *backendConfig) { c.admin.BucketPrice = 2e6 })
 	ids := make(map[string]uint64)
 	for i, name := range []string{"b-pending", "C-uploaded", "a-empty", "d-wide"} {
 		ids[name] = f.Meta.CreateTopic(t, name, []uint32{1, 2, 1, 3000}[i], nil).PartitionIDs[0]
@@ -125,7 +124,7 @@ func TestTopicWithoutTheReportOfAShard(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
 			old := fault == "older release"
-			f := newFixture(t, func(c *broker.Config) { c.Alive = func(node string) bool { return old || node != "n2" } })
+			f := newFixture(t, func(c *backendConfig) { c.Alive = func(node string) bool { return old || node != "n2" } })
 			f.Meta.CreateTopic(t, "t", 2, nil)
 			f.Meta.CreateTopic(t, "unaffected", 1, nil)
 			n2 := f.Peers["n2"]

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
@@ -110,7 +110,7 @@ func (s *Server) listTransactions(ctx context.Context, in *listTransactionsInput
 	if err != nil || in.Cursor != "" && txn.ValidateID(string(after)) != nil {
 		return nil, errInvalidCursor
 	}
-	list, err := s.broker.FindTransactions(ctx, broker.TransactionFilter{
+	list, err := s.admin.FindTransactions(ctx, admin.TransactionFilter{
 		Topic: in.Topic, OlderThanMs: in.OlderThanMs, Blocking: in.Blocking, All: in.All, After: string(after), Limit: in.Limit,
 	})
 	if err != nil {
@@ -125,7 +125,7 @@ func (s *Server) listTransactions(ctx context.Context, in *listTransactionsInput
 	return out, nil
 }
 
-func newTransaction(t *broker.TransactionInfo) Transaction {
+func newTransaction(t *admin.TransactionInfo) Transaction {
 	out := Transaction{
 		ID: t.ID, State: string(t.State), StartTimeMs: t.StartedMs, TimeoutMs: t.TimeoutMs,
 		ProducerID: strconv.FormatInt(t.Producer.ID, 10), ProducerEpoch: int32(t.Producer.Epoch), Shard: t.Shard, Coordinator: t.Coordinator,
@@ -145,12 +145,12 @@ func newTransaction(t *broker.TransactionInfo) Transaction {
 }
 
 func (s *Server) getTransaction(ctx context.Context, in *getTransactionInput) (*TransactionDetails, error) {
-	t, err := s.broker.InspectTransaction(ctx, in.ID)
+	t, err := s.admin.InspectTransaction(ctx, in.ID)
 	if err != nil {
 		return nil, err
 	}
 	out := &TransactionDetails{Transaction: newTransaction(&t.TransactionInfo), UnavailableShards: t.UnavailableShards, TimeMs: t.TimeMs}
-	if t.Open && s.broker.MayAbortTransaction(ctx, t.ID) {
+	if t.Open && s.admin.MayAbortTransaction(ctx, t.ID) {
 		out.Actions = append(out.Actions, "abort")
 	}
 	return out, nil
@@ -165,9 +165,9 @@ func (s *Server) abortTransaction(ctx context.Context, in *abortTransactionInput
 		}
 		producerID = &n
 	}
-	producer, err := broker.ExpectedProducer(producerID, in.Body.ProducerEpoch)
+	producer, err := admin.ExpectedProducer(producerID, in.Body.ProducerEpoch)
 	if err != nil {
 		return nil, err
 	}
-	return nil, s.broker.ForceAbort(ctx, in.Body.ID, producer)
+	return nil, s.admin.ForceAbort(ctx, in.Body.ID, producer)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/admin"
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -177,7 +177,7 @@ func TestLogDirListsOnlyLocalReplicas(t *testing.T) {
 
 func TestQuorumShowsLaggingAndReplacedReplicas(t *testing.T) {
 	f := newAdminFixture(t)
-	state, nodes := quorumState(f.Meta.View(), &broker.Quorum{Leader: "n2", Term: 4, CommitIndex: 9, Members: []broker.QuorumMember{
+	state, nodes := quorumState(f.Meta.View(), &admin.Quorum{Leader: "n2", Term: 4, CommitIndex: 9, Members: []admin.QuorumMember{
 		{ReplicaID: "n1/m", Voter: true, Responded: true, Following: true, LastIndex: 5},
 		{ReplicaID: "n2/m", Voter: true, Responded: true, Following: true, CaughtUp: true, LastIndex: 9},
 		{ReplicaID: "n3/lost", Voter: true},

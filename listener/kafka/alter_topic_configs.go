@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -37,7 +37,7 @@ func (c *requestContext) tryTopicConfigChanges(ctx context.Context, changes []*c
 		byTopic[change.name] = append(byTopic[change.name], change)
 	}
 	errs := make(map[string]error)
-	var valid []broker.TopicChange
+	var valid []admin.TopicChange
 	for i, found := range c.findForChange(ctx, access.AlterConfigs, refs, validateOnly) {
 		name := *refs[i].Name
 		if errs[name] = found.Err; found.Err != nil {
@@ -48,7 +48,7 @@ func (c *requestContext) tryTopicConfigChanges(ctx context.Context, changes []*c
 			valid = append(valid, change)
 		}
 	}
-	for i, result := range c.broker.AlterTopics(ctx, valid, broker.AdminOptions{KafkaRules: true, ValidateOnly: validateOnly}) {
+	for i, result := range c.admin.AlterTopics(ctx, valid, admin.TopicOptions{KafkaRules: true, ValidateOnly: validateOnly}) {
 		errs[valid[i].Name] = result.Err
 	}
 	return errs
@@ -66,7 +66,7 @@ type configEdit struct {
 	derived bool
 }
 
-func editTopicConfigs(t *fsm.Topic, changes []*configChange) (broker.TopicChange, error) {
+func editTopicConfigs(t *fsm.Topic, changes []*configChange) (admin.TopicChange, error) {
 	e := configEdit{topic: t, set: make(map[string]string), unset: make(map[string]bool)}
 	for _, change := range changes {
 		if change.replace {
@@ -81,11 +81,11 @@ func editTopicConfigs(t *fsm.Topic, changes []*configChange) (broker.TopicChange
 				continue
 			}
 			if err := e.apply(op); err != nil {
-				return broker.TopicChange{}, err
+				return admin.TopicChange{}, err
 			}
 		}
 	}
-	result := broker.TopicChange{Name: t.Name, Set: e.set, Unset: slices.Sorted(maps.Keys(e.unset))}
+	result := admin.TopicChange{Name: t.Name, Set: e.set, Unset: slices.Sorted(maps.Keys(e.unset))}
 	if e.derived {
 		result.BasedOn = fsm.ConfigChecksum(t.Config)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -49,17 +49,17 @@ func (c *requestContext) findOrCreateTopics(ctx context.Context, r *kmsg.Metadat
 
 // createMissing creates the topics that were not found, in a single metadata command, and updates their results.
 func (c *requestContext) createMissing(ctx context.Context, refs []locate.TopicRef, results []topicLookup) {
-	var topics []broker.NewTopic
+	var topics []admin.NewTopic
 	var indexes []int
 	for i, ref := range refs {
 		if err := results[i].err; err != nil && reason.Of(err).Reason == reason.TopicNotFound && ref.Name != nil && canAutoCreate(*ref.Name) {
-			topics, indexes = append(topics, broker.NewTopic{Name: *ref.Name, Partitions: c.cfg.AutoCreatePartitions}), append(indexes, i)
+			topics, indexes = append(topics, admin.NewTopic{Name: *ref.Name, Partitions: c.cfg.AutoCreatePartitions}), append(indexes, i)
 		}
 	}
 	if len(topics) == 0 {
 		return
 	}
-	for i, created := range c.broker.CreateTopics(ctx, topics, broker.AdminOptions{KafkaRules: true}) {
+	for i, created := range c.admin.CreateTopics(ctx, topics, admin.TopicOptions{KafkaRules: true}) {
 		switch t, exists := c.broker.View().Topic(topics[i].Name); {
 		case exists: // This request or a concurrent one created it.
 			results[indexes[i]] = topicLookup{topic: t}

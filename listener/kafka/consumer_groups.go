@@ -111,7 +111,7 @@ func (c *requestContext) consumerGroupDescribe(ctx context.Context, r *kmsg.Cons
 		out.Group = name
 		found, err := c.consumerGroup(ctx, name)
 		if out.ErrorCode, out.ErrorMessage = groupCode(err), c.message(ctx, err); err == nil {
-			c.describeConsumerGroup(&out, new(c.broker.FilterTopics(ctx, found)))
+			c.describeConsumerGroup(&out, new(c.admin.FilterTopics(ctx, found)))
 			if r.IncludeAuthorizedOperations {
 				out.AuthorizedOperations = c.authorizedOperations(ctx, access.Group(name))
 			}

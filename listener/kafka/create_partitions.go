@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -23,7 +23,7 @@ func (c *requestContext) createPartitions(ctx context.Context, r *kmsg.CreatePar
 	results := c.findForChange(ctx, access.Alter, refs, r.ValidateOnly)
 	brokers := c.brokerIDs()
 	counts := make(map[string]int) // partition counts after the preceding entries
-	var changes []broker.TopicChange
+	var changes []admin.TopicChange
 	var indexes []int
 	for i := range r.Topics {
 		t, result := &r.Topics[i], &results[i]
@@ -32,10 +32,10 @@ func (c *requestContext) createPartitions(ctx context.Context, r *kmsg.CreatePar
 		}
 		if result.Err == nil {
 			counts[t.Topic] = int(t.Count)
-			changes, indexes = append(changes, broker.TopicChange{Name: t.Topic, Partitions: t.Count}), append(indexes, i)
+			changes, indexes = append(changes, admin.TopicChange{Name: t.Topic, Partitions: t.Count}), append(indexes, i)
 		}
 	}
-	for i, result := range c.broker.AlterTopics(ctx, changes, broker.AdminOptions{KafkaRules: true, ValidateOnly: r.ValidateOnly}) {
+	for i, result := range c.admin.AlterTopics(ctx, changes, admin.TopicOptions{KafkaRules: true, ValidateOnly: r.ValidateOnly}) {
 		results[indexes[i]] = result
 	}
 	res := kmsg.NewPtrCreatePartitionsResponse()

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -22,13 +22,13 @@ func (c *requestContext) createTopics(ctx context.Context, r *kmsg.CreateTopicsR
 	ctx, cancel := withAdminTimeout(ctx, r.TimeoutMillis)
 	defer cancel()
 	brokers := c.brokerIDs()
-	topics := make([]broker.NewTopic, len(r.Topics))
+	topics := make([]admin.NewTopic, len(r.Topics))
 	for i := range r.Topics {
 		topics[i] = c.newTopic(&r.Topics[i], brokers)
 	}
 	res := kmsg.NewPtrCreateTopicsResponse()
 	var defaults []kmsg.CreateTopicsResponseTopicConfig
-	for i, result := range c.broker.CreateTopics(ctx, topics, broker.AdminOptions{KafkaRules: true, ValidateOnly: r.ValidateOnly}) {
+	for i, result := range c.admin.CreateTopics(ctx, topics, admin.TopicOptions{KafkaRules: true, ValidateOnly: r.ValidateOnly}) {
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic, out.Configs = topics[i].Name, []kmsg.CreateTopicsResponseTopicConfig{}
 		out.ErrorCode, out.ErrorMessage = topicAdminCode(result.Err), c.message(ctx, result.Err)
@@ -46,8 +46,8 @@ func (c *requestContext) createTopics(ctx context.Context, r *kmsg.CreateTopicsR
 	return res, nil
 }
 
-func (c *requestContext) newTopic(t *kmsg.CreateTopicsRequestTopic, brokers brokerIDs) broker.NewTopic {
-	out := broker.NewTopic{Name: t.Topic, Partitions: t.NumPartitions, Config: make(map[string]string, len(t.Configs))}
+func (c *requestContext) newTopic(t *kmsg.CreateTopicsRequestTopic, brokers brokerIDs) admin.NewTopic {
+	out := admin.NewTopic{Name: t.Topic, Partitions: t.NumPartitions, Config: make(map[string]string, len(t.Configs))}
 	if len(t.ReplicaAssignment) > 0 {
 		out.Partitions, out.ValidationErr = int32(len(t.ReplicaAssignment)), brokers.checkNewTopic(t) //nolint:gosec // limited by the request size
 	} else if t.NumPartitions == -1 {

@@ -23,7 +23,7 @@ func (c *requestContext) deleteTopics(ctx context.Context, r *kmsg.DeleteTopicsR
 		refs = append(refs, locate.TopicRef{Name: t.Topic, ID: t.TopicID})
 	}
 	res := kmsg.NewPtrDeleteTopicsResponse()
-	for i, result := range c.broker.DeleteTopics(ctx, refs) {
+	for i, result := range c.admin.DeleteTopics(ctx, refs) {
 		res.Topics = append(res.Topics, c.deletedTopic(ctx, refs[i], result))
 	}
 	return res, nil

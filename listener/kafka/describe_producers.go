@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -15,7 +15,7 @@ import (
 // A partition that the request repeats is described once, so that a small request cannot produce a huge response.
 func (c *requestContext) describeProducers(ctx context.Context, r *kmsg.DescribeProducersRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrDescribeProducersResponse()
-	var partitions []broker.PartitionProducers
+	var partitions []admin.PartitionProducers
 	var topicIndexes []int // for each partition, the index of its topic in the response
 	seen := make(map[uint64]bool)
 	for i, t := range r.Topics {
@@ -29,12 +29,12 @@ func (c *requestContext) describeProducers(ctx context.Context, r *kmsg.Describe
 				out.Partitions = append(out.Partitions, kmsg.DescribeProducersResponseTopicPartition{Partition: number, ErrorCode: codeUnknownTopicOrPartition})
 			case !seen[topic.PartitionIDs[number]]:
 				seen[topic.PartitionIDs[number]] = true
-				partitions, topicIndexes = append(partitions, broker.PartitionProducers{Topic: t.Topic, Partition: number}), append(topicIndexes, i)
+				partitions, topicIndexes = append(partitions, admin.PartitionProducers{Topic: t.Topic, Partition: number}), append(topicIndexes, i)
 			}
 		}
 		res.Topics = append(res.Topics, out)
 	}
-	c.broker.DescribeProducers(ctx, partitions)
+	c.admin.DescribeProducers(ctx, partitions)
 	for i, p := range partitions {
 		out := kmsg.DescribeProducersResponseTopicPartition{Partition: p.Partition, ErrorCode: codeOf(p.Err), ErrorMessage: c.message(ctx, p.Err)}
 		for _, producer := range p.Producers {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -24,7 +24,7 @@ const metadataTopic = "__cluster_metadata"
 //     last caught-up time is the current time for a replica that is caught up. Otherwise these times are unknown.
 func (c *requestContext) describeQuorum(ctx context.Context, r *kmsg.DescribeQuorumRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrDescribeQuorumResponse()
-	quorum, err := c.broker.Quorum(ctx)
+	quorum, err := c.admin.Quorum(ctx)
 	if err != nil && reason.Of(err).Reason != reason.NoLeader {
 		res.ErrorCode, res.ErrorMessage = c.clusterError(ctx, err)
 		return res, nil
@@ -49,7 +49,7 @@ func (c *requestContext) describeQuorum(ctx context.Context, r *kmsg.DescribeQuo
 	return res, nil
 }
 
-func quorumState(view *fsm.View, q *broker.Quorum, now time.Time) (out kmsg.DescribeQuorumResponseTopicPartition, voters []kmsg.DescribeQuorumResponseNode) {
+func quorumState(view *fsm.View, q *admin.Quorum, now time.Time) (out kmsg.DescribeQuorumResponseTopicPartition, voters []kmsg.DescribeQuorumResponseNode) {
 	number := func(nodeID string) int32 {
 		if n, ok := view.Node(nodeID); ok {
 			return n.Number

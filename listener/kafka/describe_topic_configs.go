@@ -96,7 +96,7 @@ func (c *requestContext) topicConfig(t *fsm.Topic, key string) (string, kmsg.Con
 	if value, set := t.Config[key]; set {
 		return value, kmsg.ConfigSourceDynamicTopicConfig
 	}
-	return c.broker.DefaultTopicConfig(key), kmsg.ConfigSourceDefaultConfig
+	return c.admin.DefaultTopicConfig(key), kmsg.ConfigSourceDefaultConfig
 }
 
 // describeTopicConfigs returns the part of a DescribeConfigs response for one topic. An empty list of names selects all
@@ -125,7 +125,7 @@ func (c *requestContext) describeTopicConfigs(
 		}
 		if r.IncludeSynonyms && info.synonym != "" {
 			d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
-				Name: info.synonym, Value: new(c.broker.DefaultTopicConfig(key)), Source: kmsg.ConfigSourceDefaultConfig,
+				Name: info.synonym, Value: new(c.admin.DefaultTopicConfig(key)), Source: kmsg.ConfigSourceDefaultConfig,
 			})
 		}
 		if r.IncludeDocumentation {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/admin"
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
@@ -64,12 +65,16 @@ func newPipeFixture(t *testing.T) *pipeFixture {
 		}}})
 	}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History, Status: f.Status,
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
 		Auth: auth.New(auth.Config{Metadata: f.Meta}),
 	})
 	require.NoError(t, err)
+	a, err := admin.New(admin.Config{
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status, Broker: b,
+	})
+	require.NoError(t, err)
 	f.Server, err = NewServer(Config{
-		Broker: b, NodeID: "n1", MaxInflightBytes: pipeMemoryBytes, MaxRequestBytes: pipeMemoryBytes / 2, AutoCreatePartitions: 1, Logger: slog.New(slog.NewTextHandler(f.log, nil)),
+		Broker: b, Admin: a, NodeID: "n1", MaxInflightBytes: pipeMemoryBytes, MaxRequestBytes: pipeMemoryBytes / 2, AutoCreatePartitions: 1, Logger: slog.New(slog.NewTextHandler(f.log, nil)),
 	})
 	require.NoError(t, err)
 	serveErr := make(chan error, 1)

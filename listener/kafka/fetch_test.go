@@ -135,9 +135,7 @@ func TestFetchByIDFailsAfterTopicRecreation(t *testing.T) {
 		r.Version, r.MaxWaitMillis, r.Topics[0].TopicID = 15, 10_000, f.Meta.CreateTopic(t, "t", 1, nil).UUID
 		sendRequest(t, c, r)
 		synctest.Wait()
-		require.NoError(t, f.broker.DeleteTopic(t.Context(), "t"))
-		created, err := f.broker.CreateTopic(t.Context(), "t", 1, nil)
-		require.NoError(t, err)
+		created := f.Meta.RecreateTopic(t, "t", 1)
 		f.Store(t, created.PartitionIDs[0], "new")
 		for _, s := range f.Shards {
 			s.Set(func() {})

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
@@ -72,12 +73,16 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	f := &fixture{Cluster: brokertest.NewCluster(t, true), log: &lockedBuffer{}}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History, Status: f.Status,
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
 		Auth:  auth.New(auth.Config{Metadata: f.Meta}),
 		Alive: func(nodeID string) bool { return nodeID != f.deadNode },
 	})
 	require.NoError(t, err)
-	f.Server, err = NewServer(Config{Broker: b, NodeID: "n1", MaxRequestBytes: 1 << 20, AutoCreatePartitions: 1, Logger: slog.New(slog.NewTextHandler(f.log, nil))})
+	a, err := admin.New(admin.Config{
+		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status, Broker: b,
+	})
+	require.NoError(t, err)
+	f.Server, err = NewServer(Config{Broker: b, Admin: a, NodeID: "n1", MaxRequestBytes: 1 << 20, AutoCreatePartitions: 1, Logger: slog.New(slog.NewTextHandler(f.log, nil))})
 	require.NoError(t, err)
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -66,7 +66,7 @@ func (c *requestContext) describeGroup(ctx context.Context, out *kmsg.DescribeGr
 	case err != nil:
 		return err
 	case len(found.Members) > 0:
-		c.describeAsClassic(out, new(c.broker.FilterTopics(ctx, found)))
+		c.describeAsClassic(out, new(c.admin.FilterTopics(ctx, found)))
 	default:
 		out.State, out.ProtocolType = "Empty", protocolTypeOf(&found.State)
 	}
@@ -201,7 +201,7 @@ func (c *requestContext) deleteGroup(ctx context.Context, name string) error {
 			return group.ErrNotEmpty
 		}
 	}
-	err := c.broker.DeleteGroup(ctx, name)
+	err := c.admin.DeleteGroup(ctx, name)
 	if groupCode(err) == codeInvalidGroup { // a group with an invalid name cannot exist
 		return group.ErrNoGroup
 	}

@@ -22,7 +22,7 @@ var groupConfigTypes = map[broker.GroupConfigType]kmsg.ConfigType{
 
 // describeGroupConfigs returns all configs of a group (KIP-848). The group does not have to exist.
 func (c *requestContext) describeGroupConfigs(ctx context.Context, group string) ([]configEntry, error) {
-	configs, err := c.broker.GroupConfigs(ctx, access.DescribeConfigs, group)
+	configs, err := c.admin.GroupConfigs(ctx, access.DescribeConfigs, group)
 	all := make([]configEntry, len(configs))
 	for i := range configs {
 		config := &configs[i]
@@ -35,7 +35,7 @@ func (c *requestContext) describeGroupConfigs(ctx context.Context, group string)
 }
 
 func (c *requestContext) alterGroupConfigs(ctx context.Context, change *configChange) error {
-	configs, err := c.broker.GroupConfigs(ctx, access.AlterConfigs, change.name)
+	configs, err := c.admin.GroupConfigs(ctx, access.AlterConfigs, change.name)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (c *requestContext) alterGroupConfigs(ctx context.Context, change *configCh
 			out.Set[op.Name] = editGroupList(configs[i].Value, *op.Value, op.Op == kmsg.IncrementalAlterConfigOpAppend)
 		}
 	}
-	return c.broker.AlterGroupConfigs(ctx, change.name, out, change.validateOnly)
+	return c.admin.AlterGroupConfigs(ctx, change.name, out, change.validateOnly)
 }
 
 // editGroupList adds items to a comma-separated list, or removes them from it.

@@ -39,7 +39,7 @@ func (c *requestContext) listTransactions(ctx context.Context, r *kmsg.ListTrans
 	if !c.transactionsEnabled() {
 		return res, nil
 	}
-	states, err := c.broker.ListLocalTransactions(ctx)
+	states, err := c.admin.ListLocalTransactions(ctx)
 	for i := 0; i < len(states) && err == nil; i++ {
 		if s := &states[i]; filter.matches(s) {
 			res.TransactionStates = append(res.TransactionStates, kmsg.ListTransactionsResponseTransactionState{

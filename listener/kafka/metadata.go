@@ -22,7 +22,7 @@ func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) 
 	nodes := c.endpoints(view)
 	res.ClusterID, res.ControllerID = new(view.ClusterID()), nodes[c.cfg.NodeID].number
 	if r.Topics == nil || r.Version == 0 && len(r.Topics) == 0 {
-		topics, err := c.broker.Topics(ctx)
+		topics, err := c.admin.VisibleTopics(ctx)
 		if err != nil {
 			return nil, err
 		}

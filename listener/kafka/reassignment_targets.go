@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -45,7 +45,7 @@ func (c *requestContext) newReassignmentTargets(ctx context.Context, view *fsm.V
 	}
 	t.shards = sync.OnceValue(func() map[uint32]*shardTarget {
 		all := make(map[uint32]*shardTarget)
-		for _, p := range c.broker.Placements(ctx, view, t.numbers) {
+		for _, p := range c.admin.Placements(ctx, view, t.numbers) {
 			all[p.Shard] = newShardTarget(view, p, nodes)
 		}
 		return all
@@ -54,7 +54,7 @@ func (c *requestContext) newReassignmentTargets(ctx context.Context, view *fsm.V
 	return t
 }
 
-func newShardTarget(view *fsm.View, p broker.Placement, nodes map[string]endpoint) *shardTarget {
+func newShardTarget(view *fsm.View, p admin.Placement, nodes map[string]endpoint) *shardTarget {
 	s := &shardTarget{number: p.Shard, active: view.ShardState(p.Shard) == fsm.ShardActive, partitions: p.Partitions}
 	for _, id := range p.Replicas {
 		if e, ok := nodes[id]; ok {

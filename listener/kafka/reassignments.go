@@ -113,7 +113,7 @@ func (c *requestContext) cancelReplacedMoves(ctx context.Context, view *fsm.View
 		if !slices.ContainsFunc(mv.Partitions, func(id uint64) bool { return changes[id] != nil }) {
 			continue
 		}
-		err := c.broker.CancelMove(ctx, mv.ID)
+		err := c.admin.CancelMove(ctx, mv.ID)
 		alreadyClosed := err != nil && reason.Of(err).Reason == reason.CannotMove
 		for _, id := range mv.Partitions {
 			switch change := changes[id]; {
@@ -148,7 +148,7 @@ func (c *requestContext) startReassignments(ctx context.Context, changes map[uin
 		ids[r] = append(ids[r], id)
 	}
 	for _, r := range routes {
-		if _, err := c.broker.MovePartitionsByID(ctx, ids[r], r.to); err != nil {
+		if _, err := c.admin.MovePartitionsByID(ctx, ids[r], r.to); err != nil {
 			code, message := c.reassignmentError(ctx, err)
 			for _, id := range ids[r] {
 				changes[id].result.ErrorCode, changes[id].result.ErrorMessage = code, message

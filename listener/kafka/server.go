@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/inflight"
@@ -20,9 +21,10 @@ import (
 	"github.com/streamhouse/streamhouse/internal/disk"
 )
 
-// Config configures a Server. Broker must be set.
+// Config configures a Server. Broker and Admin must be set.
 type Config struct {
 	Broker *broker.Broker
+	Admin  *admin.Admin
 	// NodeID is the id of this node.
 	NodeID string
 	// MaxInflightBytes limits the total size of the requests in flight. The same limit applies separately to responses.
@@ -62,6 +64,7 @@ type Server struct {
 	cfg          Config
 	log          *slog.Logger
 	broker       *broker.Broker
+	admin        *admin.Admin
 	locator      *locate.Locator
 	auth         *auth.Authorizer
 	apis         map[kmsg.Key]api
@@ -89,8 +92,8 @@ type Server struct {
 
 // NewServer returns a server. It accepts no connections until Serve is called.
 func NewServer(cfg Config) (*Server, error) {
-	if cfg.Broker == nil {
-		return nil, errors.New("kafka: Broker must be set")
+	if cfg.Broker == nil || cfg.Admin == nil {
+		return nil, errors.New("kafka: Broker and Admin must be set")
 	}
 	if cfg.MaxInflightBytes <= 0 {
 		cfg.MaxInflightBytes = defaultMaxInflightBytes
@@ -106,8 +109,8 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	responses := inflight.NewLimiter(cfg.MaxInflightBytes)
 	return &Server{
-		locator: cfg.Broker.Locator(),
-		cfg:     cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
+		admin: cfg.Admin, locator: cfg.Broker.Locator(),
+		cfg: cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
 		apisWithoutTransactions: apisWithoutTransactions(), staleConnections: newStaleConnectionCounter(cfg.Registerer),

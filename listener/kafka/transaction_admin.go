@@ -44,7 +44,7 @@ func (c *requestContext) describeTransactions(ctx context.Context, r *kmsg.Descr
 			continue
 		}
 		seen[id] = true
-		s, err := c.broker.DescribeLocalTransaction(ctx, id)
+		s, err := c.admin.DescribeLocalTransaction(ctx, id)
 		out := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: transactionCode(err, r)}
 		if err == nil {
 			out.State, out.TimeoutMillis, out.StartTimestamp = transactionState(&s), s.TimeoutMs, -1
@@ -87,7 +87,7 @@ func (c *requestContext) writeTxnMarkers(ctx context.Context, r *kmsg.WriteTxnMa
 				if m.Committed {
 					err = errCommitMarker
 				} else {
-					err = c.broker.AbortInPartition(ctx, t.Topic, number, txn.Producer{ID: m.ProducerID, Epoch: m.ProducerEpoch})
+					err = c.admin.AbortInPartition(ctx, t.Topic, number, txn.Producer{ID: m.ProducerID, Epoch: m.ProducerEpoch})
 				}
 				out.Partitions = append(out.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: number, ErrorCode: participantCode(err, r, codeNotLeader)})
 			}

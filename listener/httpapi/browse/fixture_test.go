@@ -61,7 +61,7 @@ func newFixture(t *testing.T, partitions uint32, replicas bool) *fixture {
 	c := brokertest.NewCluster(t, replicas)
 	history := &recordingHistory{History: c.History}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: history, Status: c.Status,
+		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: history,
 		Auth: auth.New(auth.Config{Metadata: c.Meta}),
 	})
 	require.NoError(t, err)

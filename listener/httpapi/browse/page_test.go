@@ -14,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -158,17 +158,14 @@ func TestCursorFollowsChangesOfTopic(t *testing.T) {
 	page := f.page(PageRequest{Limit: 1})
 
 	f.trim(0, 3)
-	_, err := f.broker.AlterTopic(t.Context(), broker.TopicChange{Name: "t", Partitions: 2})
-	require.NoError(t, err)
+	f.Meta.MustApply(t, fsm.AlterTopicCommand("t", 2, nil, nil)(2))
 	f.store(1, batchShape{}, record.Record{TimestampMs: 9, Value: []byte("e")})
 	page = f.page(PageRequest{Cursor: page.Cursor})
 	require.Equal(t, "d e", values(page.Records))
 	require.EqualValues(t, 2, page.Skipped)
 
-	require.NoError(t, f.broker.DeleteTopic(t.Context(), "t"))
-	_, err = f.broker.CreateTopic(t.Context(), "t", 2, nil)
-	require.NoError(t, err)
-	_, err = f.Page(t.Context(), PageRequest{Source: all, Cursor: page.Cursor, Limit: 1})
+	f.Meta.RecreateTopic(t, "t", 2)
+	_, err := f.Page(t.Context(), PageRequest{Source: all, Cursor: page.Cursor, Limit: 1})
 	require.ErrorContains(t, err, "recreated")
 }
 
@@ -215,9 +212,8 @@ func TestPageOfManyPartitions(t *testing.T) {
 			require.Less(t, len(page.Cursor), 3000)
 			require.Equal(t, oldRelease, f.Peers["n2"].Count("GetHighWatermark") > 0)
 
-			_, err := f.broker.AlterTopic(t.Context(), broker.TopicChange{Name: "t", Partitions: MaxMergedPartitions + 1})
-			require.NoError(t, err)
-			_, err = f.Page(t.Context(), PageRequest{Source: all, Limit: 1})
+			f.Meta.MustApply(t, fsm.AlterTopicCommand("t", MaxMergedPartitions+1, nil, nil)(2))
+			_, err := f.Page(t.Context(), PageRequest{Source: all, Limit: 1})
 			require.Equal(t, "2000", brokertest.RequireReason(t, reason.InvalidField, err)["limit"])
 		})
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -94,12 +93,7 @@ func TestIdleTailEnds(t *testing.T) {
 	for want, end := range map[reason.Reason]func(f *fixture, revoke func()){
 		reason.PermissionDenied: func(_ *fixture, revoke func()) { revoke() },
 		reason.ShuttingDown:     func(f *fixture, _ func()) { f.broker.EndPolls() },
-		reason.TopicNotFound: func(f *fixture, _ func()) {
-			ctx := auth.WithCall(f.t.Context(), auth.SocketCaller(), "")
-			require.NoError(f.t, f.broker.DeleteTopic(ctx, "t"))
-			_, err := f.broker.CreateTopic(ctx, "t", 1, nil)
-			require.NoError(f.t, err)
-		},
+		reason.TopicNotFound:    func(f *fixture, _ func()) { f.Meta.RecreateTopic(f.t, "t", 1) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, 1, true)

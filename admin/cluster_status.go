@@ -1,0 +1,351 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+)
+
+// Cluster describes the cluster, and changes the state of its nodes.
+type Cluster struct {
+	*core
+	assessing  singleflight.Group // see ClusterHealth
+	lastHealth atomic.Pointer[ClusterHealth]
+}
+
+// Roles of a replica in its Raft group.
+const (
+	roleVoter    = "voter"
+	roleNonVoter = "non-voter"
+	roleAssigned = "wished" // assigned, but not yet added to the Raft group
+)
+
+// statusConcurrency limits the concurrent queries of a status request.
+const statusConcurrency = 32
+
+// ClusterStatus describes the cluster, its nodes and its shards.
+type ClusterStatus struct {
+	// View is the metadata on which the status is based.
+	View *fsm.View
+	// Outdated means that this node could not confirm that View is current. OutdatedSince is when it last knew that, or
+	// the zero time if it has not caught up since it started.
+	Outdated      bool
+	OutdatedSince time.Time
+	// WaitsFor says what the node is waiting for, until the cluster has been bootstrapped.
+	WaitsFor       string
+	NodeID         string
+	MetadataLeader string
+	// MetadataVoters counts all voters of the metadata group, including replicas that have been replaced but not yet
+	// removed.
+	MetadataVoters int
+	ObjectStore    string
+	// JoiningNodes lists the nodes that are visible in gossip but have not joined the cluster yet.
+	JoiningNodes []string
+	Nodes        []NodeStatus
+	Shards       []ShardStatus
+}
+
+// NodeStatus describes a node.
+type NodeStatus struct {
+	*fsm.Node
+
+	Alive             bool
+	MetadataRole      string
+	Replicas, Leaders int32
+	// DownSince is the zero time if the node is alive, or was already down when this node started.
+	DownSince time.Time
+	// Report is what the node reports about itself, or nil if it did not respond.
+	Report *routing.NodeReport
+}
+
+// ShardStatus describes a shard according to its most up-to-date replica.
+type ShardStatus struct {
+	Number     uint32
+	State      client.ShardState
+	Leader     string // node id, or "" if unknown
+	MostRecent replica.Status
+	Replicas   []ReplicaStatus
+}
+
+// ReplicaStatus describes a replica of a shard.
+type ReplicaStatus struct {
+	ReplicaID    string
+	Role         string
+	AppliedIndex uint64
+}
+
+// ClusterStatus queries every node for its replicas and its report. A node that does not respond within a second is
+// described from this node's metadata.
+func (a *Cluster) ClusterStatus(ctx context.Context) (*ClusterStatus, error) {
+	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
+		return nil, err
+	}
+	return a.clusterStatus(ctx), nil
+}
+
+// clusterStatus catches up with the metadata group while it queries the nodes, so that an unresponsive metadata leader
+// costs one timeout and not two. It repeats the queries in the rare case that the nodes or replicas have changed.
+func (a *Cluster) clusterStatus(ctx context.Context) *ClusterStatus {
+	ctx, cancel := context.WithTimeout(ctx, 3*routing.QueryTimeout)
+	defer cancel()
+	fresh := a.cfg.FreshNodes() // read first, so that the view includes every node that has already joined
+	current := make(chan bool, 1)
+	go func() { current <- a.locator.CatchUp(ctx) }()
+	s := a.queryNodes(ctx, a.meta.View())
+	outdated := !<-current
+	view := a.meta.View()
+	if !view.SamePlacement(s.View) {
+		s = a.queryNodes(ctx, view)
+	}
+	s.View, s.NodeID, s.JoiningNodes = view, a.cfg.NodeID, unregistered(fresh, view)
+	s.ObjectStore = cmp.Or(a.cfg.ObjectStore, view.ObjectStore())
+	s.MetadataLeader, _ = a.meta.Leader()
+	if outdated {
+		s.Outdated, s.OutdatedSince = true, a.cfg.CurrentAt()
+	}
+	if view.ClusterID() == "" {
+		s.WaitsFor = "the first entry of the metadata group"
+	}
+	return s
+}
+
+// queryNodes returns a status that describes the nodes and shards of a view.
+func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus {
+	s := &ClusterStatus{View: view}
+	leader, _ := a.meta.Leader()
+	nodes := view.Nodes()
+	reports := make([]*routing.NodeReport, len(nodes))
+	var metaRoles map[string]string
+	var wg sync.WaitGroup
+	wg.Go(func() { forEachConcurrently(len(nodes), func(i int) { reports[i] = a.report(ctx, nodes[i].ID) }) })
+	wg.Go(func() { metaRoles = a.metadataRoles(ctx, leader) })
+	s.Shards = a.shardStatus(ctx, view)
+	wg.Wait()
+	for _, role := range metaRoles {
+		if role == roleVoter {
+			s.MetadataVoters++
+		}
+	}
+	replicas, leaders := make(map[string]int32), make(map[string]int32)
+	for _, sh := range s.Shards {
+		leaders[sh.Leader]++
+	}
+	for _, sh := range view.Shards() {
+		for _, r := range sh.Replicas {
+			replicas[r.GetNodeId()]++
+		}
+	}
+	for i, n := range nodes {
+		s.Nodes = append(s.Nodes, NodeStatus{
+			Node: n, Alive: a.locator.Alive(n.ID), DownSince: a.cfg.DownSince(n.ID), MetadataRole: metaRoles[n.MetadataReplicaID],
+			Replicas: replicas[n.ID], Leaders: leaders[n.ID], Report: reports[i],
+		})
+	}
+	return s
+}
+
+// unregistered returns the ids of the fresh nodes that have not joined the cluster yet. fresh maps node ids to
+// incarnations.
+func unregistered(fresh map[string]string, view *fsm.View) []string {
+	var ids []string
+	for id, incarnation := range fresh {
+		if n, ok := view.Node(id); !ok || n.Incarnation != incarnation {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// metadataRoles returns the roles in the metadata group by replica id. It queries the leader, and falls back to the
+// local replica.
+func (a *Cluster) metadataRoles(ctx context.Context, leader string) map[string]string {
+	s := a.replicaStatus(ctx, leader, transport.Metadata)
+	if s == nil {
+		s = a.replicaStatus(ctx, a.cfg.NodeID, transport.Metadata)
+	}
+	return roles(s)
+}
+
+func roles(s *replica.Status) map[string]string {
+	out := make(map[string]string)
+	if s == nil {
+		return out
+	}
+	for _, server := range s.Servers {
+		out[server.ReplicaID] = roleNonVoter
+		if server.Voter {
+			out[server.ReplicaID] = roleVoter
+		}
+	}
+	return out
+}
+
+// replicaStatus returns the status of a node's replica of a Raft group, or nil if the node does not respond.
+func (a *Cluster) replicaStatus(ctx context.Context, nodeID string, g transport.Group) *replica.Status {
+	if nodeID == a.cfg.NodeID {
+		s, err := a.cfg.Status(g)
+		if err != nil {
+			return nil
+		}
+		return s
+	}
+	if nodeID == "" || !a.locator.Alive(nodeID) {
+		return nil
+	}
+	return a.router.Status(ctx, nodeID, g)
+}
+
+// shardReplica identifies a replica by its id and by the index of its shard in a view.
+type shardReplica struct {
+	index int
+	id    string
+}
+
+// shardStatus queries the assigned replicas of every shard, and then any other replicas that their responses mention. A
+// replica that is being removed may still be the leader.
+func (a *Cluster) shardStatus(ctx context.Context, view *fsm.View) []ShardStatus {
+	shards := listedShards(view)
+	statuses := make([]map[string]*replica.Status, len(shards)) // by shard index and queried replica id
+	var assigned, others []shardReplica
+	for i, sh := range shards {
+		statuses[i] = make(map[string]*replica.Status)
+		for _, r := range sh.Replicas {
+			assigned = append(assigned, shardReplica{i, r.GetReplicaId()})
+		}
+	}
+	unresponsive := a.queryReplicas(ctx, shards, assigned, statuses)
+	for i := range shards {
+		mentioned := roles(mostRecentStatus(statuses[i]))
+		for _, status := range statuses[i] {
+			if status != nil && status.LeaderReplicaID != "" {
+				mentioned[status.LeaderReplicaID] = ""
+			}
+		}
+		for id := range mentioned {
+			if _, queried := statuses[i][id]; !queried && !unresponsive[fsm.NodeOf(id)] {
+				others = append(others, shardReplica{i, id})
+			}
+		}
+	}
+	a.queryReplicas(ctx, shards, others, statuses)
+	out := make([]ShardStatus, len(shards))
+	for i, sh := range shards {
+		out[i] = describeShard(sh, statuses[i])
+		out[i].State = shardStates[view.ShardState(sh.Number)]
+	}
+	return out
+}
+
+var shardStates = map[fsm.ShardState]client.ShardState{
+	fsm.ShardStarting: client.ShardStarting, fsm.ShardActive: client.ShardActive, fsm.ShardDraining: client.ShardDraining,
+}
+
+// listedShards returns the shards that a status lists. It includes a starting shard that has no replica yet, because
+// clients would otherwise report that shard as missing.
+func listedShards(view *fsm.View) []*fsm.Shard {
+	var shards []*fsm.Shard
+	for _, number := range view.ShardNumbers() {
+		if sh, ok := view.Shard(number); ok {
+			shards = append(shards, sh)
+		} else if view.ShardState(number) == fsm.ShardStarting {
+			shards = append(shards, &fsm.Shard{Number: number})
+		}
+	}
+	return shards
+}
+
+// queryReplicas stores the status of each replica in statuses, or nil if the replica does not respond. It sends one
+// request to each node, and returns the nodes that did not respond.
+func (a *Cluster) queryReplicas(ctx context.Context, shards []*fsm.Shard, replicas []shardReplica, statuses []map[string]*replica.Status) map[string]bool {
+	wanted := make(map[string][]uint32)
+	for _, r := range replicas {
+		wanted[fsm.NodeOf(r.id)] = append(wanted[fsm.NodeOf(r.id)], shards[r.index].Number)
+	}
+	nodes := slices.Sorted(maps.Keys(wanted))
+	responses := make([]map[uint32]*replica.Status, len(nodes))
+	forEachConcurrently(len(nodes), func(i int) { responses[i] = a.shardStatuses(ctx, nodes[i], wanted[nodes[i]]) })
+	unresponsive := make(map[string]bool)
+	for _, r := range replicas {
+		i, _ := slices.BinarySearch(nodes, fsm.NodeOf(r.id))
+		statuses[r.index][r.id] = responses[i][shards[r.index].Number]
+		unresponsive[nodes[i]] = responses[i] == nil
+	}
+	return unresponsive
+}
+
+// shardStatuses returns the status of a node's replicas of the given shards, or nil if the node does not respond.
+func (a *Cluster) shardStatuses(ctx context.Context, nodeID string, shards []uint32) map[uint32]*replica.Status {
+	if nodeID != a.cfg.NodeID {
+		if !a.locator.Alive(nodeID) {
+			return nil
+		}
+		return a.router.ShardStatuses(ctx, nodeID, shards)
+	}
+	out := make(map[uint32]*replica.Status, len(shards))
+	for _, number := range shards {
+		out[number] = a.replicaStatus(ctx, nodeID, transport.Shard(number))
+	}
+	return out
+}
+
+// forEachConcurrently calls fn for each i from 0 to n-1, with at most statusConcurrency calls at a time, and waits for
+// all calls to return.
+func forEachConcurrently(n int, fn func(i int)) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	slots := make(chan struct{}, statusConcurrency)
+	for i := range n {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			fn(i)
+		})
+	}
+}
+
+// mostRecentStatus returns the most up-to-date status, or nil if no replica responded. Sorting by id makes ties
+// deterministic.
+func mostRecentStatus(byID map[string]*replica.Status) *replica.Status {
+	statuses := make([]*replica.Status, 0, len(byID))
+	for _, id := range slices.Sorted(maps.Keys(byID)) {
+		statuses = append(statuses, byID[id])
+	}
+	return replica.MostRecent(statuses)
+}
+
+func describeShard(sh *fsm.Shard, statuses map[string]*replica.Status) ShardStatus {
+	s := ShardStatus{Number: sh.Number}
+	if best := mostRecentStatus(statuses); best != nil {
+		s.MostRecent, s.Leader = *best, fsm.NodeOf(best.LeaderReplicaID)
+	}
+	applied := make(map[string]uint64)
+	for _, status := range statuses {
+		if status != nil {
+			applied[status.ReplicaID] = status.AppliedIndex
+		}
+	}
+	role := roles(&s.MostRecent)
+	for _, r := range sh.Replicas {
+		if role[r.GetReplicaId()] == "" {
+			role[r.GetReplicaId()] = roleAssigned
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(role)) {
+		s.Replicas = append(s.Replicas, ReplicaStatus{ReplicaID: id, Role: role[id], AppliedIndex: applied[id]})
+	}
+	return s
+}

@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// GroupConfigs returns all configs of a group, sorted by name. The caller must be allowed to perform op on the group.
+// The group need not exist.
+func (a *Groups) GroupConfigs(ctx context.Context, op access.Operation, group string) ([]broker.GroupConfig, error) {
+	if err := a.auth.Authorize(ctx, op, access.Group(group)); err != nil {
+		return nil, err
+	}
+	if group == "" {
+		return nil, reason.Invalid("group", "the name is empty; there is no default resource for groups")
+	}
+	view, _ := a.locator.CurrentView(ctx)
+	return broker.EffectiveGroupConfigs(view.GroupConfig(group)), nil
+}
+
+// AlterGroupConfigs atomically changes the configs of a group. The group need not exist, and deleting the group does
+// not delete its configs.
+func (a *Groups) AlterGroupConfigs(ctx context.Context, group string, change fsm.GroupConfigChange, validateOnly bool) error {
+	if err := a.auth.Authorize(ctx, access.AlterConfigs, access.Group(group)); err != nil {
+		return err
+	}
+	change, err := broker.ParseGroupConfigChange(change)
+	if err != nil {
+		return err
+	}
+	for {
+		if err := a.tryGroupConfigChange(ctx, group, change, validateOnly); !fsm.IsConfigConflict(err) {
+			return err
+		}
+	}
+}
+
+// tryGroupConfigChange checks a change against the group's latest configs, and makes it unless they have changed since.
+func (a *Groups) tryGroupConfigChange(ctx context.Context, group string, change fsm.GroupConfigChange, validateOnly bool) error {
+	if err := a.meta.Barrier(ctx); err != nil {
+		return err
+	}
+	view := a.meta.View()
+	change.BasedOn = fsm.ConfigChecksum(view.GroupConfig(group))
+	// PreviewGroupConfig also checks the feature level, because a replica of an older release would halt on the
+	// command.
+	config, err := view.PreviewGroupConfig(group, change)
+	if err != nil {
+		return err
+	}
+	if err := broker.CheckGroupConfigs(config); err != nil {
+		return err
+	}
+	if validateOnly {
+		return nil
+	}
+	return a.auth.AuditChange(ctx, a.cfg.Commands.AlterGroupConfig(ctx, group, change), "set the configs of %s to %q", access.Group(group), config)
+}

@@ -1,0 +1,97 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// report returns a node's report, or nil if the node does not respond or its release does not support reports.
+func (a *core) report(ctx context.Context, nodeID string) *routing.NodeReport {
+	if nodeID == a.cfg.NodeID {
+		return a.cfg.Report(ctx)
+	}
+	if !a.locator.Alive(nodeID) {
+		return nil
+	}
+	return a.router.Report(ctx, nodeID)
+}
+
+// checkCanLead returns an error if a node would serve fewer clients as a shard's leader than another node.
+func (a *core) checkCanLead(nodeID, otherID string) error {
+	view := a.meta.View()
+	rejects, otherRejects := a.cfg.RejectsWrites(nodeID), a.cfg.RejectsWrites(otherID)
+	if view.LeaderHandicap(nodeID, rejects) <= view.LeaderHandicap(otherID, otherRejects) {
+		return nil
+	}
+	cause := "it rejects writes, because its disk or its log is full"
+	if rejects == otherRejects {
+		cause = "it lacks the listener " + strings.Join(view.MissingListeners(nodeID), " and ") + "; set --kafka-addr as on the other nodes"
+	}
+	return reason.New(reason.WrongNodeState, "node %s cannot lead a shard: %s", nodeID, cause).With("node_id", nodeID)
+}
+
+// MergeProgress is what a shard's leader reports about the shard's merges, purges and compaction.
+type MergeProgress struct {
+	// Obstacle explains why the work does not run or may not run. It is "" if no obstacle is known.
+	Obstacle string
+	// LastFailure is nil if there was none, or the leader did not respond.
+	LastFailure *routing.MergeFailure
+}
+
+// mergeProgress asks each of the given leaders for its report, and returns the result by shard.
+func (a *core) mergeProgress(ctx context.Context, view *fsm.View, leaders map[uint32]string) map[uint32]MergeProgress {
+	nodes := slices.Compact(slices.Sorted(maps.Values(leaders)))
+	reports := make([]*routing.NodeReport, len(nodes))
+	forEachConcurrently(len(nodes), func(i int) {
+		if nodes[i] != "" {
+			reports[i] = a.report(ctx, nodes[i])
+		}
+	})
+	out := make(map[uint32]MergeProgress, len(leaders))
+	for number, leader := range leaders {
+		report := reports[slices.Index(nodes, leader)]
+		out[number] = MergeProgress{Obstacle: mergeObstacle(view.FeatureLevel(), leader, report), LastFailure: lastFailure(report, number)}
+	}
+	return out
+}
+
+// mergeObstacle explains why a leader does not merge. report is nil if the leader did not respond. A leader that runs a
+// release without merges keeps the feature level too low.
+func mergeObstacle(featureLevel uint32, leader string, report *routing.NodeReport) string {
+	switch {
+	case featureLevel < fsm.FeatureLevelMerges:
+		return fmt.Sprintf("the cluster is at feature level %d, but merges and compaction require level %d; upgrade all nodes and finish the upgrade",
+			featureLevel, fsm.FeatureLevelMerges)
+	case leader == "":
+		return "no leader"
+	case report == nil || report.Merges == nil:
+		return fmt.Sprintf("the leader %s did not respond", leader)
+	case report.Merges.Disabled:
+		return fmt.Sprintf("merges and compaction are disabled on the leader %s (--merge-bytes-per-second 0)", leader)
+	case report.ObjectStoreError != "":
+		return fmt.Sprintf("the leader %s cannot reach the object store", leader)
+	case report.Merges.Paused:
+		return fmt.Sprintf("paused on the leader %s while uploads are behind or the object store throttles it", leader)
+	default:
+		return ""
+	}
+}
+
+func lastFailure(report *routing.NodeReport, shard uint32) *routing.MergeFailure {
+	if report == nil || report.Merges == nil {
+		return nil
+	}
+	for _, f := range report.Merges.Failures {
+		if f.Shard == shard {
+			return &f
+		}
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/cluster/balancer"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// Scaling moves partitions, and controls the number of shards and the balancer.
+type Scaling struct{ *core }
+
+// ScalingCommands is the part of Commands that moves partitions and changes the scaling settings.
+type ScalingCommands interface {
+	StartMove(ctx context.Context, mv fsm.Move) (id uint64, err error)
+	CancelMove(ctx context.Context, id uint64, message string) error
+	PinPartitions(ctx context.Context, ids []uint64, pinned bool) error
+	// SetShardTarget sets the number of shards. A target of 0 lets the controller add shards as nodes join.
+	SetShardTarget(ctx context.Context, target uint32) error
+	SetShrinkTo(ctx context.Context, nodeID string) error
+	SetBalanceMode(ctx context.Context, mode fsm.BalanceMode) error
+}
+
+var balanceModes = map[string]fsm.BalanceMode{"on": fsm.BalanceOn, "plan": fsm.BalancePlan, "off": fsm.BalanceOff}
+
+// viewForScaling authorizes a change to the cluster, and returns the latest metadata. It fails while the cluster has
+// older nodes, which would exit if they had to apply one of the commands.
+func (a *Scaling) viewForScaling(ctx context.Context) (*fsm.View, error) {
+	if err := a.auth.Authorize(ctx, access.Alter, access.Cluster); err != nil {
+		return nil, err
+	}
+	if err := a.meta.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	view := a.meta.View()
+	return view, view.CheckMoves()
+}
+
+// PinPartitions excludes partitions from the balancer's moves, or includes them again. If partitions is empty, it
+// applies to all current partitions of the topic.
+func (a *Scaling) PinPartitions(ctx context.Context, topic string, partitions []int32, pinned bool) error {
+	view, err := a.viewForScaling(ctx)
+	if err != nil {
+		return err
+	}
+	ids, err := selectPartitions(view, topic, partitions)
+	if err != nil {
+		return err
+	}
+	return a.auth.AuditChange(ctx, a.cfg.Commands.PinPartitions(ctx, ids, pinned), "set pinned=%t for the partitions %v", pinned, partitionSets(view, ids))
+}
+
+// SetShardCount sets the number of shards, or lets the cluster add shards as nodes join if auto is set. The controller
+// then adds or drains shards.
+func (a *Scaling) SetShardCount(ctx context.Context, shards uint32, auto bool) error {
+	view, err := a.viewForScaling(ctx)
+	switch {
+	case err != nil:
+		return err
+	case auto && shards != 0:
+		return reason.Invalid("shards", "got %d; must be 0 if auto is set", shards)
+	case auto:
+		return a.auth.AuditChange(ctx, a.cfg.Commands.SetShardTarget(ctx, 0), "add shards as nodes join")
+	}
+	if err := view.CheckShardCount(shards); err != nil {
+		return err
+	}
+	if err := a.checkDrainFits(ctx, view, int(shards)); err != nil {
+		return err
+	}
+	return a.auth.AuditChange(ctx, a.cfg.Commands.SetShardTarget(ctx, shards), "set the number of shards to %d", shards)
+}
+
+// ShrinkCluster starts to reduce the cluster to one node. An empty nodeID cancels the shrink.
+func (a *Scaling) ShrinkCluster(ctx context.Context, nodeID string) error {
+	view, err := a.viewForScaling(ctx)
+	if err != nil {
+		return err
+	}
+	if nodeID == "" {
+		return a.auth.AuditChange(ctx, a.cfg.Commands.SetShrinkTo(ctx, ""), "cancel the shrink of the cluster")
+	}
+	if err := view.CheckShrink(nodeID); err != nil {
+		return err
+	}
+	if !a.locator.Alive(nodeID) {
+		return reason.New(reason.WrongNodeState, "cannot shrink to node %s: the node is down", nodeID).With("node_id", nodeID)
+	}
+	for _, other := range view.Nodes() {
+		if err := a.checkCanLead(nodeID, other.ID); err != nil {
+			return err
+		}
+	}
+	return a.auth.AuditChange(ctx, a.cfg.Commands.SetShrinkTo(ctx, nodeID), "shrink the cluster to node %s", nodeID)
+}
+
+// SetBalanceMode sets the mode of the balancer, which is "on", "plan" or "off".
+func (a *Scaling) SetBalanceMode(ctx context.Context, name string) error {
+	if _, err := a.viewForScaling(ctx); err != nil {
+		return err
+	}
+	mode, ok := balanceModes[name]
+	if !ok {
+		return reason.Invalid("mode", "got %.32q; must be on, plan or off", name)
+	}
+	return a.auth.AuditChange(ctx, a.cfg.Commands.SetBalanceMode(ctx, mode), "set the mode of the balancer to %s", name)
+}
+
+// GetBalance returns the load of the cluster and the balancer's plan. The figures include all topics, but the report
+// names only those that the caller may describe.
+func (a *Scaling) GetBalance(ctx context.Context) (*balancer.Report, error) {
+	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
+		return nil, err
+	}
+	if a.cfg.Balance == nil {
+		return nil, errors.New("this node has no balancer")
+	}
+	r, err := a.cfg.Balance(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range r.Shards {
+		s := &r.Shards[i]
+		s.Busiest = slices.DeleteFunc(s.Busiest, func(p balancer.PartitionLoad) bool { return a.locator.IsHidden(ctx, access.Topic(p.Topic)) })
+	}
+	for i := range r.Plan {
+		s := &r.Plan[i]
+		s.Partitions = slices.DeleteFunc(s.Partitions, func(p PartitionSet) bool { return a.locator.IsHidden(ctx, access.Topic(p.Topic)) })
+	}
+	return r, nil
+}

@@ -1,0 +1,59 @@
+package admin
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/slots"
+)
+
+func TestDecommissionCountsWhatHappensAfterItsCheck(t *testing.T) {
+	f := newScalingFixture(t, 1)
+	f.Meta.RegisterNode(t, "n4")
+	f.Meta.RegisterNode(t, "n5")
+	f.alive = func(id string) bool { return id != "n5" }
+	f.cfg.CanLeave = func(id string) error {
+		require.NoError(t, f.Meta.View().CheckDrain(id, f.alive))
+		return f.setNodeState(t.Context(), "n2", fsm.NodeDraining)
+	}
+	require.ErrorContains(t, f.EvacuateNode(t.Context(), "n3", fsm.NodeDecommissioning), "2 other active nodes are alive")
+}
+
+func TestOperatorCannotChooseAnUnfitLeader(t *testing.T) {
+	f := newScalingFixture(t, 1)
+	f.Meta.RegisterNode(t, "n1", "kafka/out")
+	f.Meta.RegisterNode(t, "n3", "kafka/out")
+	f.cfg.RejectsWrites = func(id string) bool { return id == "n3" }
+	for node, want := range map[string]string{"n2": "lacks the listener kafka/out", "n3": "rejects writes"} {
+		require.ErrorContains(t, f.TransferLeader(t.Context(), 0, node), want)
+		require.ErrorContains(t, f.ShrinkCluster(t.Context(), node), want)
+	}
+	require.Empty(t, f.Shards[0].TransferTargets)
+	f.cfg.RejectsWrites = func(string) bool { return true }
+	require.NoError(t, f.TransferLeader(t.Context(), 0, "n3"), "the leader is just as full")
+}
+
+func TestShardCountMustHoldTheGroups(t *testing.T) {
+	for _, c := range []struct {
+		stays, moves int64
+		fits         bool
+	}{{500, 450, true}, {500, 451, false}, {0, 990, false}, {1200, 0, true}} {
+		f := newScalingFixture(t, 1)
+		f.cfg.Report = func(context.Context) *routing.NodeReport {
+			return &routing.NodeReport{ShardLimits: []routing.ShardLimit{
+				{Shard: 0, Usage: slots.Usage{Name: "group members", Used: c.stays, Limit: 1000}},
+				{Shard: 1, Usage: slots.Usage{Name: "group members", Used: c.moves, Limit: 1000}},
+			}}
+		}
+		require.NoError(t, f.SetShardCount(t.Context(), 3, false))
+		if err := f.SetShardCount(t.Context(), 1, false); c.fits {
+			require.NoError(t, err)
+		} else {
+			require.ErrorContains(t, err, "group members would have to move")
+		}
+	}
+}

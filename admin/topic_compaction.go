@@ -1,0 +1,98 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/units"
+	"github.com/streamhouse/streamhouse/shard/merge"
+)
+
+// CompactionInfo describes the compaction of a partition to an operator.
+type CompactionInfo struct {
+	merge.Compaction
+
+	// Explanation says what the next pass is waiting for.
+	Explanation string
+	// TombstonesUntilMs is the earliest time at which the waiting tombstones are removed, or 0 if none are waiting.
+	TombstonesUntilMs int64
+}
+
+// DescribeCompaction returns the compaction state of each of t.Partitions, or nil if the topic does not have the compact
+// policy. t must come from Topic, which authorizes the caller.
+func (a *Topics) DescribeCompaction(ctx context.Context, t *locate.TopicInfo) []CompactionInfo {
+	if !t.EffectiveConfig().Compacted {
+		return nil
+	}
+	leaders := make(map[uint32]string)
+	for _, p := range t.Partitions {
+		leaders[p.Shard] = p.Leader
+	}
+	view := a.meta.View()
+	progress := a.mergeProgress(ctx, view, leaders)
+	config, _ := t.CompactionConfig()
+	policy, now := a.cfg.MergePolicy, time.Now()
+	out := make([]CompactionInfo, len(t.Partitions))
+	for i, p := range t.Partitions {
+		c := &out[i]
+		c.Compaction = policy.Compaction(view, t.Topic, p.Partition, now)
+		c.Explanation = explainCompaction(t.Topic, p.Partition, c.Compaction, progress[p.Shard], now)
+		if p.Tombstones.End > 0 {
+			c.TombstonesUntilMs = policy.TombstonesUntilMs(p.Tombstones, config)
+		}
+	}
+	return out
+}
+
+// explainCompaction says what the next pass over a partition is waiting for. It omits the text of a failure, because the
+// caller may lack the permission to describe the cluster.
+func explainCompaction(t *fsm.Topic, p *fsm.Partition, c merge.Compaction, progress MergeProgress, now time.Time) string {
+	switch {
+	case t.CompactionHeld:
+		return "held since the upgrade"
+	case c.State == merge.CompactionHeld:
+		return progress.Obstacle // the feature level
+	}
+	config, _ := t.CompactionConfig()
+	text, f := explainState(config, p, c, now), progress.LastFailure
+	switch {
+	case progress.Obstacle != "":
+		return text + "; " + progress.Obstacle
+	case c.State != merge.CompactionDue:
+		return text
+	case f != nil && f.Reason == merge.Compact.String() && f.TimeMs >= c.DueSinceMs:
+		return fmt.Sprintf("%s; a pass in this shard failed %s ago, see streamhouse cluster storage", text, units.FormatAge(now.Sub(time.UnixMilli(f.TimeMs))))
+	default:
+		return text + "; running or waiting for its turn"
+	}
+}
+
+func explainState(config fsm.CompactionConfig, p *fsm.Partition, c merge.Compaction, now time.Time) string {
+	untilDue := time.UnixMilli(c.DueSinceMs).Sub(now)
+	switch c.State {
+	case merge.CompactionClean:
+		if len(p.Segments) == 0 {
+			return "no uploaded records"
+		}
+		return "all uploaded records are compacted"
+	case merge.CompactionOpenTransaction:
+		return "the new records wait for an open transaction to end"
+	case merge.CompactionTooYoung:
+		return "the new records are younger than min.compaction.lag.ms"
+	case merge.CompactionBelowRatio:
+		// Rounding down keeps a share just below the threshold from looking as if it had reached it.
+		text := fmt.Sprintf("dirty %.0f%% of %.4g%% (min.cleanable.dirty.ratio)", math.Floor(100*c.DirtyRatio), 100*config.MinDirtyRatio)
+		if c.DueSinceMs != 0 {
+			text += ", or in " + units.FormatAge(untilDue)
+		}
+		return text
+	case merge.CompactionSettling:
+		return "few new records; waiting up to " + units.FormatAge(untilDue) + " for more"
+	default:
+		return "due for " + units.FormatAge(-untilDue)
+	}
+}
