@@ -3,7 +3,9 @@ package admin
 import (
 	"cmp"
 	"context"
+	"strings"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -14,18 +16,11 @@ const (
 	maxEventLimit     = 1000
 )
 
-// ClusterEvents is the recent history of a cluster.
-type ClusterEvents struct {
-	// Events is sorted by time, newest first.
-	Events []events.Event
-	// MissingNodes lists the nodes that did not respond, or run a release that records no events.
-	MissingNodes []string
-}
-
-// ClusterEvents collects the events of all nodes and returns the newest limit of them. A limit of 0 means 100. The
+// ListClusterEvents collects the events of all nodes and returns the newest limit of them. A limit of 0 means 100. The
 // result omits the consumer groups and transactional ids that the caller may not describe. It does not need a metadata
 // leader.
-func (a *Cluster) ClusterEvents(ctx context.Context, limit int) (*ClusterEvents, error) {
+func (a *Cluster) ListClusterEvents(ctx context.Context, r *streamhousev1.ListClusterEventsRequest) (*streamhousev1.ListClusterEventsResponse, error) {
+	limit := int(r.GetLimit())
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
@@ -41,7 +36,7 @@ func (a *Cluster) ClusterEvents(ctx context.Context, limit int) (*ClusterEvents,
 			responded[i] = err == nil
 		}
 	})
-	out := new(ClusterEvents)
+	out := new(streamhousev1.ListClusterEventsResponse)
 	byNode := map[string][]events.Event{a.cfg.NodeID: a.cfg.Events.Events()}
 	for i, n := range nodes {
 		if responded[i] {
@@ -59,7 +54,10 @@ func (a *Cluster) ClusterEvents(ctx context.Context, limit int) (*ClusterEvents,
 			continue
 		}
 		if e.Group == "" || !a.locator.IsHidden(ctx, access.Group(e.Group)) {
-			out.Events = append(out.Events, e)
+			out.Events = append(out.Events, &streamhousev1.ClusterEvent{
+				TimeMs: e.Time.UnixMilli(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
+				NodeId: e.Node, Shards: e.Shards, Group: strings.ToValidUTF8(e.Group, "?"),
+			})
 		}
 	}
 	return out, nil

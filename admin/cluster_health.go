@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/admin/health"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
@@ -80,39 +80,41 @@ func (a *Cluster) assess(ctx context.Context, previous *ClusterHealth) *ClusterH
 	return h
 }
 
-// NodeStates maps the state of a node to its name in the public APIs.
-var NodeStates = map[fsm.NodeState]client.NodeState{
-	fsm.NodeActive: client.NodeActive, fsm.NodeDraining: client.NodeDraining, fsm.NodeDecommissioning: client.NodeDecommissioning,
+// NodeStates maps the state of a node to its name in the client and in the HTTP API.
+var NodeStates = map[streamhousev1.NodeState]client.NodeState{
+	streamhousev1.NodeState_NODE_STATE_ACTIVE:          client.NodeActive,
+	streamhousev1.NodeState_NODE_STATE_DRAINING:        client.NodeDraining,
+	streamhousev1.NodeState_NODE_STATE_DECOMMISSIONING: client.NodeDecommissioning,
 }
 
 // forAssessment returns the fields of the status that health.Assess reads, as a client would receive them.
 func (s *ClusterStatus) forAssessment() client.Cluster {
-	c := client.Cluster{AskedNode: s.NodeID, MetadataLeader: s.MetadataLeader, Standing: client.Standing{
-		JoiningNodes: s.JoiningNodes, WantedShards: len(s.View.ShardNumbers()), MetadataVoters: s.MetadataVoters, Outdated: s.Outdated,
+	c := client.Cluster{AskedNode: s.NodeId, MetadataLeader: s.MetadataLeader, Standing: client.Standing{
+		JoiningNodes: s.JoiningNodes, WantedShards: int(s.WantedShards), MetadataVoters: int(s.MetadataVoters), Outdated: s.Outdated,
 	}}
-	if s.WaitsFor != "" {
-		c.Founding = &client.Founding{WaitsFor: s.WaitsFor}
+	if s.Founding != nil {
+		c.Founding = &client.Founding{WaitsFor: s.Founding.WaitsFor}
 	}
-	c.FeatureLevel, c.Listeners = s.View.FeatureLevel(), make(map[string]map[string]string)
+	c.FeatureLevel, c.Listeners = s.FeatureLevel, make(map[string]map[string]string)
 	for _, n := range s.Nodes {
-		c.Listeners[n.ID] = n.Listeners
-		node := client.Node{ID: n.ID, Zone: n.Zone, State: NodeStates[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders)}
+		c.Listeners[n.NodeId] = n.Listeners
+		node := client.Node{ID: n.NodeId, Zone: n.Zone, State: NodeStates[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders)}
 		if r := n.Report; r != nil {
 			for _, l := range r.ShardLimits {
 				c.ShardLimits = append(c.ShardLimits, client.ShardLimit{Shard: l.Shard, Name: l.Name, Used: l.Used, Limit: l.Limit})
 			}
 			node.Report = client.NodeReport{
-				Version: r.Version, RefusalMessage: r.RejectMessage, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError,
+				Version: r.Version, RefusalMessage: r.RefusalMessage, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError,
 			}
 		}
 		c.Nodes = append(c.Nodes, node)
 	}
 	for _, sh := range s.Shards {
 		shard := client.Shard{
-			Number: sh.Number, State: sh.State, Leader: sh.Leader, CommitIndex: sh.MostRecent.CommitIndex, UploadBacklogBytes: sh.MostRecent.UploadBacklogBytes,
+			Number: sh.Shard, State: client.ShardState(sh.State), Leader: sh.Leader, CommitIndex: sh.CommitIndex, UploadBacklogBytes: sh.UploadBacklogBytes,
 		}
 		for _, r := range sh.Replicas {
-			shard.Replicas = append(shard.Replicas, client.Replica{Node: fsm.NodeOf(r.ReplicaID), Role: r.Role, AppliedIndex: r.AppliedIndex})
+			shard.Replicas = append(shard.Replicas, client.Replica{Node: r.NodeId, Role: r.Role, AppliedIndex: r.AppliedIndex})
 		}
 		c.Shards = append(c.Shards, shard)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/admin/health"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -87,10 +88,10 @@ func TestFrozenLeaderDelaysHealthByOneTimeout(t *testing.T) {
 func TestStatusQueriesEachReplicaOfAnOlderNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // virtual time, because a slow node counts as unresponsive
 		f := newFixture(t)
-		want, err := f.ClusterStatus(t.Context())
+		want, err := f.GetClusterStatus(t.Context(), &streamhousev1.GetClusterStatusRequest{})
 		require.NoError(t, err)
 		f.Peers["n2"].OldRelease = true
-		got, err := f.ClusterStatus(t.Context())
+		got, err := f.GetClusterStatus(t.Context(), &streamhousev1.GetClusterStatusRequest{})
 		require.NoError(t, err)
 		require.Equal(t, "n2", got.Shards[1].Leader)
 		require.Equal(t, want.Shards[1].Replicas, got.Shards[1].Replicas)

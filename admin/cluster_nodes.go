@@ -4,16 +4,25 @@ import (
 	"context"
 	"fmt"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// EvacuateNode starts moving a node's replicas and leaderships to other nodes, and fails if the other nodes cannot take
-// the replicas. state is either fsm.NodeDraining or fsm.NodeDecommissioning. The latter also removes the node from the
-// cluster once the node is empty.
-func (a *Cluster) EvacuateNode(ctx context.Context, nodeID string, state fsm.NodeState) error {
+// DrainNode starts moving a node's replicas and leaderships to other nodes.
+func (a *Cluster) DrainNode(ctx context.Context, r *streamhousev1.DrainNodeRequest) (*streamhousev1.DrainNodeResponse, error) {
+	return &streamhousev1.DrainNodeResponse{}, a.evacuate(ctx, r.GetNodeId(), fsm.NodeDraining)
+}
+
+// DecommissionNode drains a node, and removes it from the cluster once it is empty.
+func (a *Cluster) DecommissionNode(ctx context.Context, r *streamhousev1.DecommissionNodeRequest) (*streamhousev1.DecommissionNodeResponse, error) {
+	return &streamhousev1.DecommissionNodeResponse{}, a.evacuate(ctx, r.GetNodeId(), fsm.NodeDecommissioning)
+}
+
+// evacuate puts a node into a state in which it loses its replicas. It fails if the other nodes cannot hold them.
+func (a *Cluster) evacuate(ctx context.Context, nodeID string, state fsm.NodeState) error {
 	if err := a.auth.Authorize(ctx, access.Alter, access.Cluster); err != nil {
 		return err
 	}
@@ -35,14 +44,14 @@ func (a *Cluster) EvacuateNode(ctx context.Context, nodeID string, state fsm.Nod
 }
 
 // UndrainNode lets a drained node hold replicas again.
-func (a *Cluster) UndrainNode(ctx context.Context, nodeID string) error {
+func (a *Cluster) UndrainNode(ctx context.Context, r *streamhousev1.UndrainNodeRequest) (*streamhousev1.UndrainNodeResponse, error) {
 	if err := a.auth.Authorize(ctx, access.Alter, access.Cluster); err != nil {
-		return err
+		return nil, err
 	}
-	if err := a.checkNodeExists(ctx, nodeID); err != nil {
-		return err
+	if err := a.checkNodeExists(ctx, r.GetNodeId()); err != nil {
+		return nil, err
 	}
-	return a.setNodeState(ctx, nodeID, fsm.NodeActive)
+	return &streamhousev1.UndrainNodeResponse{}, a.setNodeState(ctx, r.GetNodeId(), fsm.NodeActive)
 }
 
 func (a *Cluster) setNodeState(ctx context.Context, nodeID string, state fsm.NodeState) error {
@@ -79,25 +88,26 @@ func (a *Cluster) checkNodeExists(ctx context.Context, nodeID string) error {
 }
 
 // TransferLeader transfers a shard's leadership to the replica on the given node.
-func (a *Cluster) TransferLeader(ctx context.Context, number uint32, nodeID string) error {
+func (a *Cluster) TransferLeader(ctx context.Context, r *streamhousev1.TransferLeaderRequest) (*streamhousev1.TransferLeaderResponse, error) {
+	number, nodeID := r.GetShard(), r.GetNodeId()
 	if err := a.auth.Authorize(ctx, access.Alter, access.Cluster); err != nil {
-		return err
+		return nil, err
 	}
 	if err := a.checkNodeExists(ctx, nodeID); err != nil {
-		return err
+		return nil, err
 	}
 	sh, ok := a.meta.View().Shard(number)
 	if !ok {
-		return reason.New(reason.ShardNotFound, "shard %d does not exist", number)
+		return nil, reason.New(reason.ShardNotFound, "shard %d does not exist", number)
 	}
 	replicaID := ""
-	for _, r := range sh.Replicas {
-		if r.GetNodeId() == nodeID {
-			replicaID = r.GetReplicaId()
+	for _, assigned := range sh.Replicas {
+		if assigned.GetNodeId() == nodeID {
+			replicaID = assigned.GetReplicaId()
 		}
 	}
 	if replicaID == "" {
-		return reason.New(reason.ReplicaNotReady, "node %q has no replica of shard %d", nodeID, number)
+		return nil, reason.New(reason.ReplicaNotReady, "node %q has no replica of shard %d", nodeID, number)
 	}
 	err := a.router.OnLeader(ctx, routing.Call{Shard: number}, func(ctx context.Context, t routing.Target) error {
 		if t.NodeID == nodeID {
@@ -108,5 +118,5 @@ func (a *Cluster) TransferLeader(ctx context.Context, number uint32, nodeID stri
 		}
 		return t.TransferLeadership(ctx, replicaID)
 	})
-	return a.auth.AuditChange(ctx, err, "transfer the leadership of shard %d to node %s", number, nodeID)
+	return &streamhousev1.TransferLeaderResponse{}, a.auth.AuditChange(ctx, err, "transfer the leadership of shard %d to node %s", number, nodeID)
 }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cluster/replica"
@@ -36,64 +37,32 @@ const (
 // statusConcurrency limits the concurrent queries of a status request.
 const statusConcurrency = 32
 
-// ClusterStatus describes the cluster, its nodes and its shards.
+// ClusterStatus adds to the status of the gRPC API what only the HTTP API reports.
 type ClusterStatus struct {
+	*streamhousev1.GetClusterStatusResponse
 	// View is the metadata on which the status is based.
 	View *fsm.View
-	// Outdated means that this node could not confirm that View is current. OutdatedSince is when it last knew that, or
-	// the zero time if it has not caught up since it started.
-	Outdated      bool
+	// OutdatedSince is when an outdated node last knew that its metadata was current, or the zero time if it has not
+	// caught up since it started.
 	OutdatedSince time.Time
-	// WaitsFor says what the node is waiting for, until the cluster has been bootstrapped.
-	WaitsFor       string
-	NodeID         string
-	MetadataLeader string
-	// MetadataVoters counts all voters of the metadata group, including replicas that have been replaced but not yet
-	// removed.
-	MetadataVoters int
-	ObjectStore    string
-	// JoiningNodes lists the nodes that are visible in gossip but have not joined the cluster yet.
-	JoiningNodes []string
-	Nodes        []NodeStatus
-	Shards       []ShardStatus
+	// DownSince holds, by node id, when a node went down. It is the zero time if the node is alive, or was already down
+	// when this node started.
+	DownSince map[string]time.Time
 }
 
-// NodeStatus describes a node.
-type NodeStatus struct {
-	*fsm.Node
-
-	Alive             bool
-	MetadataRole      string
-	Replicas, Leaders int32
-	// DownSince is the zero time if the node is alive, or was already down when this node started.
-	DownSince time.Time
-	// Report is what the node reports about itself, or nil if it did not respond.
-	Report *routing.NodeReport
+var nodeStates = map[fsm.NodeState]streamhousev1.NodeState{
+	fsm.NodeActive:          streamhousev1.NodeState_NODE_STATE_ACTIVE,
+	fsm.NodeDraining:        streamhousev1.NodeState_NODE_STATE_DRAINING,
+	fsm.NodeDecommissioning: streamhousev1.NodeState_NODE_STATE_DECOMMISSIONING,
 }
 
-// ShardStatus describes a shard according to its most up-to-date replica.
-type ShardStatus struct {
-	Number     uint32
-	State      client.ShardState
-	Leader     string // node id, or "" if unknown
-	MostRecent replica.Status
-	Replicas   []ReplicaStatus
-}
-
-// ReplicaStatus describes a replica of a shard.
-type ReplicaStatus struct {
-	ReplicaID    string
-	Role         string
-	AppliedIndex uint64
-}
-
-// ClusterStatus queries every node for its replicas and its report. A node that does not respond within a second is
+// GetClusterStatus queries every node for its replicas and its report. A node that does not respond within a second is
 // described from this node's metadata.
-func (a *Cluster) ClusterStatus(ctx context.Context) (*ClusterStatus, error) {
+func (a *Cluster) GetClusterStatus(ctx context.Context, _ *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
-	return a.clusterStatus(ctx), nil
+	return a.clusterStatus(ctx).GetClusterStatusResponse, nil
 }
 
 // clusterStatus catches up with the metadata group while it queries the nodes, so that an unresponsive metadata leader
@@ -110,21 +79,23 @@ func (a *Cluster) clusterStatus(ctx context.Context) *ClusterStatus {
 	if !view.SamePlacement(s.View) {
 		s = a.queryNodes(ctx, view)
 	}
-	s.View, s.NodeID, s.JoiningNodes = view, a.cfg.NodeID, unregistered(fresh, view)
+	s.View, s.NodeId, s.JoiningNodes = view, a.cfg.NodeID, unregistered(fresh, view)
+	s.ClusterId, s.ClusterName = view.ClusterID(), view.ClusterName()
+	s.FeatureLevel, s.WantedShards = view.FeatureLevel(), uint32(len(view.ShardNumbers()))
 	s.ObjectStore = cmp.Or(a.cfg.ObjectStore, view.ObjectStore())
 	s.MetadataLeader, _ = a.meta.Leader()
 	if outdated {
 		s.Outdated, s.OutdatedSince = true, a.cfg.CurrentAt()
 	}
 	if view.ClusterID() == "" {
-		s.WaitsFor = "the first entry of the metadata group"
+		s.Founding = &streamhousev1.Founding{WaitsFor: "the first entry of the metadata group"}
 	}
 	return s
 }
 
 // queryNodes returns a status that describes the nodes and shards of a view.
 func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus {
-	s := &ClusterStatus{View: view}
+	s := &ClusterStatus{GetClusterStatusResponse: new(streamhousev1.GetClusterStatusResponse), View: view, DownSince: make(map[string]time.Time)}
 	leader, _ := a.meta.Leader()
 	nodes := view.Nodes()
 	reports := make([]*routing.NodeReport, len(nodes))
@@ -149,9 +120,11 @@ func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus
 		}
 	}
 	for i, n := range nodes {
-		s.Nodes = append(s.Nodes, NodeStatus{
-			Node: n, Alive: a.locator.Alive(n.ID), DownSince: a.cfg.DownSince(n.ID), MetadataRole: metaRoles[n.MetadataReplicaID],
-			Replicas: replicas[n.ID], Leaders: leaders[n.ID], Report: reports[i],
+		s.DownSince[n.ID] = a.cfg.DownSince(n.ID)
+		s.Nodes = append(s.Nodes, &streamhousev1.NodeStatus{
+			NodeId: n.ID, Zone: n.Zone, State: nodeStates[n.State], Alive: a.locator.Alive(n.ID), MetadataRole: metaRoles[n.MetadataReplicaID],
+			GrpcAddr: n.Listeners[fsm.ListenerGRPC], HttpAddr: n.Listeners[fsm.ListenerHTTP], RaftAddr: n.RaftAddr, Listeners: n.Listeners,
+			Replicas: replicas[n.ID], Leaders: leaders[n.ID], FeatureLevel: n.FeatureLevel, Report: reports[i].Proto(),
 		})
 	}
 	return s
@@ -217,7 +190,7 @@ type shardReplica struct {
 
 // shardStatus queries the assigned replicas of every shard, and then any other replicas that their responses mention. A
 // replica that is being removed may still be the leader.
-func (a *Cluster) shardStatus(ctx context.Context, view *fsm.View) []ShardStatus {
+func (a *Cluster) shardStatus(ctx context.Context, view *fsm.View) []*streamhousev1.ShardStatus {
 	shards := listedShards(view)
 	statuses := make([]map[string]*replica.Status, len(shards)) // by shard index and queried replica id
 	var assigned, others []shardReplica
@@ -242,10 +215,10 @@ func (a *Cluster) shardStatus(ctx context.Context, view *fsm.View) []ShardStatus
 		}
 	}
 	a.queryReplicas(ctx, shards, others, statuses)
-	out := make([]ShardStatus, len(shards))
+	out := make([]*streamhousev1.ShardStatus, len(shards))
 	for i, sh := range shards {
 		out[i] = describeShard(sh, statuses[i])
-		out[i].State = shardStates[view.ShardState(sh.Number)]
+		out[i].State = string(shardStates[view.ShardState(sh.Number)])
 	}
 	return out
 }
@@ -327,10 +300,12 @@ func mostRecentStatus(byID map[string]*replica.Status) *replica.Status {
 	return replica.MostRecent(statuses)
 }
 
-func describeShard(sh *fsm.Shard, statuses map[string]*replica.Status) ShardStatus {
-	s := ShardStatus{Number: sh.Number}
-	if best := mostRecentStatus(statuses); best != nil {
-		s.MostRecent, s.Leader = *best, fsm.NodeOf(best.LeaderReplicaID)
+// describeShard describes a shard according to its most up-to-date replica.
+func describeShard(sh *fsm.Shard, statuses map[string]*replica.Status) *streamhousev1.ShardStatus {
+	best := cmp.Or(mostRecentStatus(statuses), new(replica.Status))
+	s := &streamhousev1.ShardStatus{
+		Shard: sh.Number, Leader: fsm.NodeOf(best.LeaderReplicaID), Term: best.Term, CommitIndex: best.CommitIndex,
+		UploadBacklogBytes: best.UploadBacklogBytes, LogBytes: best.LogBytes,
 	}
 	applied := make(map[string]uint64)
 	for _, status := range statuses {
@@ -338,14 +313,14 @@ func describeShard(sh *fsm.Shard, statuses map[string]*replica.Status) ShardStat
 			applied[status.ReplicaID] = status.AppliedIndex
 		}
 	}
-	role := roles(&s.MostRecent)
+	role := roles(best)
 	for _, r := range sh.Replicas {
 		if role[r.GetReplicaId()] == "" {
 			role[r.GetReplicaId()] = roleAssigned
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(role)) {
-		s.Replicas = append(s.Replicas, ReplicaStatus{ReplicaID: id, Role: role[id], AppliedIndex: applied[id]})
+		s.Replicas = append(s.Replicas, &streamhousev1.ReplicaStatus{ReplicaId: id, NodeId: fsm.NodeOf(id), Role: role[id], AppliedIndex: applied[id]})
 	}
 	return s
 }

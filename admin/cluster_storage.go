@@ -6,77 +6,68 @@ import (
 	"slices"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/shard/merge"
 )
 
-// StorageStatus describes the records in the object store.
-type StorageStatus struct {
-	Time        time.Time
-	ObjectStore string
-	// Outdated means that this node could not confirm that its metadata is current.
-	Outdated bool
-	Policy   merge.Policy
-	Shards   []ShardStorage
-	// ReleasedObjects counts the objects that only await their deletion. OldestMarkedMs is when the oldest of them was
-	// marked for deletion, or 0 if none is marked.
-	ReleasedObjects int
-	OldestMarkedMs  int64
-	// HeldTopics lists the topics whose compaction is held, as far as the caller may describe them.
-	HeldTopics []string
-}
-
-// ShardStorage describes what a shard stores, and whether its leader works on what is due.
-type ShardStorage struct {
-	*merge.Shard
-	MergeProgress
-
-	Leader string // node id, or "" if unknown
-}
-
-// StorageStatus surveys all shards. The figures come from this node's metadata, so they are complete even if a shard has
+// GetClusterStorage surveys all shards. The figures come from this node's metadata, so they are complete even if a shard has
 // no leader.
-func (a *Cluster) StorageStatus(ctx context.Context) (*StorageStatus, error) {
+func (a *Cluster) GetClusterStorage(ctx context.Context, _ *streamhousev1.GetClusterStorageRequest) (*streamhousev1.GetClusterStorageResponse, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
 	current := a.locator.CatchUp(ctx)
-	view := a.meta.View()
-	s := &StorageStatus{
-		Time: time.Now(), ObjectStore: cmp.Or(a.cfg.ObjectStore, view.ObjectStore()), Outdated: !current, Policy: a.cfg.MergePolicy,
+	view, now, policy := a.meta.View(), time.Now(), a.cfg.MergePolicy
+	s := &streamhousev1.GetClusterStorageResponse{
+		TimeMs: now.UnixMilli(), ObjectStore: cmp.Or(a.cfg.ObjectStore, view.ObjectStore()), Outdated: !current,
+		ObjectGraceMs: policy.ObjectGrace.Milliseconds(), PurgeWithinMs: policy.PurgeWithin.Milliseconds(),
 		HeldTopics: slices.DeleteFunc(merge.HeldTopics(view), func(name string) bool { return a.locator.IsHidden(ctx, access.Topic(name)) }),
 	}
-	s.countReleased(view, a.oldestOverdueMarkMs(ctx))
+	s.ReleasedObjects, s.OldestMarkedMs = countReleased(view, now.Add(-policy.ObjectGrace), a.oldestOverdueMarkMs(ctx))
 	surveyed := make(map[uint32]*merge.Shard)
-	for _, sh := range s.Policy.Survey(view, s.Time, merge.Scope{}) {
+	for _, sh := range policy.Survey(view, now, merge.Scope{}) {
 		surveyed[sh.Number] = sh
 	}
 	leaders := a.shardLeaders(ctx, view)
-	progress := a.mergeProgress(ctx, view, leaders)
+	progress := a.queryMergeProgress(ctx, view, leaders)
 	for _, sh := range view.Shards() {
-		s.Shards = append(s.Shards, ShardStorage{
-			Shard:  cmp.Or(surveyed[sh.Number], &merge.Shard{Number: sh.Number}), // a survey omits the shards without partitions
-			Leader: leaders[sh.Number], MergeProgress: progress[sh.Number],
-		})
+		found := cmp.Or(surveyed[sh.Number], &merge.Shard{Number: sh.Number}) // a survey omits the shards without partitions
+		s.Shards = append(s.Shards, describeStorage(found, leaders[sh.Number], progress[sh.Number]))
 	}
 	return s, nil
 }
 
-// countReleased counts the objects that await their deletion. The metadata keeps an object's mark for days after the
-// deletion, so an object counts as deleted after its grace period, unless the janitor is stuck at an older or equal mark.
-func (s *StorageStatus) countReleased(view *fsm.View, oldestOverdueMarkMs int64) {
-	for range view.UnusedObjects() {
-		s.ReleasedObjects++
+func describeStorage(sh *merge.Shard, leader string, progress mergeProgress) *streamhousev1.ShardStorage {
+	out := &streamhousev1.ShardStorage{
+		Shard: sh.Number, Leader: leader, Objects: int64(sh.Objects), Segments: int64(sh.Segments),
+		LiveBytes: sh.LiveBytes, DeadBytes: sh.DeadBytes, DeadSinceMs: sh.DeadSinceMs,
+		Obstacle: progress.Obstacle, LastFailure: progress.LastFailure.Proto(),
 	}
-	fromMs := cmp.Or(oldestOverdueMarkMs, s.Time.Add(-s.Policy.ObjectGrace).UnixMilli())
-	for o := range view.DroppedObjects() {
-		if o.DroppedMs >= fromMs {
-			s.ReleasedObjects++
-			s.OldestMarkedMs = min(cmp.Or(s.OldestMarkedMs, o.DroppedMs), o.DroppedMs)
+	for _, why := range merge.Reasons {
+		if due := sh.Due[why]; due.Items > 0 {
+			out.Due = append(out.Due, &streamhousev1.DueWork{Reason: why.String(), Items: int64(due.Items), SinceMs: due.SinceMs})
 		}
 	}
+	return out
+}
+
+// countReleased counts the objects that await their deletion. The metadata keeps an object's mark for days after the
+// deletion, so an object counts as deleted after its grace period, unless the janitor is stuck at an older or equal mark.
+func countReleased(view *fsm.View, graceStart time.Time, oldestOverdueMarkMs int64) (objects, oldestMarkedMs int64) {
+	for range view.UnusedObjects() {
+		objects++
+	}
+	fromMs := cmp.Or(oldestOverdueMarkMs, graceStart.UnixMilli())
+	for o := range view.DroppedObjects() {
+		if o.DroppedMs >= fromMs {
+			objects++
+			oldestMarkedMs = min(cmp.Or(oldestMarkedMs, o.DroppedMs), o.DroppedMs)
+		}
+	}
+	return objects, oldestMarkedMs
 }
 
 // oldestOverdueMarkMs asks the metadata leader, whose janitor deletes the objects. It returns 0 if no deletion is overdue,

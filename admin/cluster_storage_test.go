@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 )
@@ -22,13 +23,15 @@ func TestStorageStatusWithoutLeaderReport(t *testing.T) {
 	f.Store(t, id, "a")
 	f.Upload(t, id, 1)
 
-	s, err := f.StorageStatus(t.Context())
+	s, err := f.GetClusterStorage(t.Context(), &streamhousev1.GetClusterStorageRequest{})
 	require.NoError(t, err)
 	require.Len(t, s.Shards, 2)
-	require.Equal(t, MergeProgress{LastFailure: &failure}, s.Shards[0].MergeProgress)
+	require.Equal(t, failure.Proto(), s.Shards[0].LastFailure)
+	require.Empty(t, s.Shards[0].Obstacle)
 	other := s.Shards[1]
-	require.Equal(t, MergeProgress{Obstacle: "the leader n2 did not respond"}, other.MergeProgress)
-	require.Equal(t, 1, other.Segments)
+	require.Equal(t, "the leader n2 did not respond", other.Obstacle)
+	require.Nil(t, other.LastFailure)
+	require.Equal(t, int64(1), other.Segments)
 	require.Equal(t, int64(1000), other.LiveBytes+other.DeadBytes)
 }
 

@@ -38,3 +38,6 @@ func newFixture(t *testing.T) *fixture {
 	f.Admin, f.core = a, a.Topics.core
 	return f
 }
+
+// errorOf discards the response of an operation.
+func errorOf(_ any, err error) error { return err }

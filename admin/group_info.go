@@ -32,7 +32,7 @@ func (a *Groups) FilterTopics(ctx context.Context, g group.NamedState) group.Nam
 	return g
 }
 
-// GroupSummary is an entry in the list of consumer groups.
+// GroupSummary is the replicated state of a consumer group, and the shard that stores it.
 type GroupSummary struct {
 	group.NamedState
 	Shard uint32
@@ -96,9 +96,9 @@ func (p *GroupPartition) LagEnd() int64 {
 	return max(p.HighWatermark, min(p.Committed, *p.LogEnd))
 }
 
-// Group returns a group with its members, assignments, offsets and lag. It fails if the leader of a partition does not
+// completeGroup returns a group with its members, assignments, offsets and lag. It fails if the leader of a partition does not
 // respond, unless the group has never read that partition. In that case it omits the partition.
-func (a *Groups) Group(ctx context.Context, name string) (*GroupInfo, error) {
+func (a *Groups) completeGroup(ctx context.Context, name string) (*GroupInfo, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (a *Groups) Group(ctx context.Context, name string) (*GroupInfo, error) {
 	return g, nil
 }
 
-// PartialGroup is like Group, but waits only about a second for other nodes. It includes the partitions whose leader
+// PartialGroup is like DescribeGroup, but waits only about a second for other nodes. It includes the partitions whose leader
 // did not respond, without their lag.
 func (a *Groups) PartialGroup(ctx context.Context, name string) (*GroupInfo, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {

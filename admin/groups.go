@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -25,12 +27,12 @@ type Groups struct {
 }
 
 // ListGroups returns the consumer groups that the caller may describe, sorted by name.
-func (a *Groups) ListGroups(ctx context.Context) ([]GroupSummary, error) {
+func (a *Groups) ListGroups(ctx context.Context, _ *streamhousev1.ListGroupsRequest) (*streamhousev1.ListGroupsResponse, error) {
 	view, err := a.locator.ViewWithShards(ctx)
 	if err != nil {
 		return nil, err
 	}
-	byName := make(map[string]GroupSummary)
+	byName := make(map[string]*streamhousev1.GroupListing)
 	for range listAttempts {
 		err = a.collectGroups(ctx, view, byName)
 		if view.CheckMoves() == nil {
@@ -45,7 +47,8 @@ func (a *Groups) ListGroups(ctx context.Context) ([]GroupSummary, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.SortedFunc(maps.Values(byName), func(x, y GroupSummary) int { return cmp.Compare(x.Name, y.Name) }), nil
+	groups := slices.SortedFunc(maps.Values(byName), func(x, y *streamhousev1.GroupListing) int { return cmp.Compare(x.Group, y.Group) })
+	return &streamhousev1.ListGroupsResponse{Groups: groups}, nil
 }
 
 // listAttempts limits how often a listing is repeated because slots have moved, and it may have missed their groups.
@@ -53,7 +56,7 @@ const listAttempts = 3
 
 // collectGroups adds the groups of all shards that the caller may describe to byName. Both shards of a move may list a
 // group.
-func (a *Groups) collectGroups(ctx context.Context, view *fsm.View, byName map[string]GroupSummary) error {
+func (a *Groups) collectGroups(ctx context.Context, view *fsm.View, byName map[string]*streamhousev1.GroupListing) error {
 	var mu sync.Mutex
 	eg, egCtx := errgroup.WithContext(ctx)
 	eg.SetLimit(statusConcurrency)
@@ -64,7 +67,7 @@ func (a *Groups) collectGroups(ctx context.Context, view *fsm.View, byName map[s
 			defer mu.Unlock()
 			for _, g := range found {
 				if !a.locator.IsHidden(ctx, access.Group(g.Name)) {
-					byName[g.Name] = GroupSummary{a.FilterTopics(ctx, g), number}
+					byName[g.Name] = &streamhousev1.GroupListing{Group: g.Name, State: groupStateToProto(&g.State), Members: int32(len(g.Members)), Shard: number}
 				}
 			}
 			return err
@@ -73,19 +76,66 @@ func (a *Groups) collectGroups(ctx context.Context, view *fsm.View, byName map[s
 	return eg.Wait()
 }
 
+// DescribeGroup returns a group with its members, assignments, offsets and lag.
+func (a *Groups) DescribeGroup(ctx context.Context, r *streamhousev1.DescribeGroupRequest) (*streamhousev1.DescribeGroupResponse, error) {
+	g, err := a.completeGroup(ctx, r.GetGroup())
+	if err != nil {
+		return nil, err
+	}
+	res := &streamhousev1.DescribeGroupResponse{
+		Group: g.Name, State: groupStateToProto(&g.State), Epoch: g.Epoch, Shard: g.Shard, Coordinator: g.Coordinator,
+	}
+	for _, m := range g.Members {
+		res.Members = append(res.Members, &streamhousev1.GroupMember{
+			MemberId: m.Spec.MemberID, InstanceId: m.Spec.InstanceID, ClientId: m.Spec.ClientID, ClientHost: m.Spec.ClientHost,
+			MemberEpoch: m.Epoch, Topics: m.Spec.Topics, Away: m.Away,
+			Assigned: PartitionsToProto(m.Assigned), Revoking: PartitionsToProto(m.Revoking),
+		})
+	}
+	for _, p := range g.Partitions {
+		res.Partitions = append(res.Partitions, &streamhousev1.GroupPartition{
+			Topic: p.Topic, Partition: p.Partition, CommittedOffset: p.Committed, Metadata: p.Metadata,
+			LogStartOffset: p.LogStart, HighWatermark: p.HighWatermark, Lag: p.Lag, LagSeconds: p.LagSeconds, MemberId: p.MemberID,
+			LogEndOffset: p.LogEnd,
+		})
+	}
+	return res, nil
+}
+
+func groupStateToProto(g *group.State) streamhousev1.GroupState {
+	switch {
+	case len(g.Members) == 0:
+		return streamhousev1.GroupState_GROUP_STATE_EMPTY
+	case g.Reconciling:
+		return streamhousev1.GroupState_GROUP_STATE_REBALANCING
+	default:
+		return streamhousev1.GroupState_GROUP_STATE_STABLE
+	}
+}
+
+// PartitionsToProto converts an assignment to its messages.
+func PartitionsToProto(list []broker.TopicPartitions) []*streamhousev1.TopicPartitions {
+	var out []*streamhousev1.TopicPartitions
+	for _, tp := range list {
+		out = append(out, &streamhousev1.TopicPartitions{Topic: tp.Topic, Partitions: tp.Partitions, PartitionIds: tp.IDs})
+	}
+	return out
+}
+
 // DeleteGroup deletes an empty group and its committed offsets.
-func (a *Groups) DeleteGroup(ctx context.Context, name string) error {
+func (a *Groups) DeleteGroup(ctx context.Context, r *streamhousev1.DeleteGroupRequest) (*streamhousev1.DeleteGroupResponse, error) {
+	name := r.GetGroup()
 	if err := a.auth.Authorize(ctx, access.Delete, access.Group(name)); err != nil {
-		return err
+		return nil, err
 	}
 	if err := checkKafkaGroupName(name); err != nil {
-		return err
+		return nil, err
 	}
 	_, err := a.broker.RunGroupCommand(ctx, group.Command{Group: name, Delete: &group.Delete{}})
 	if err != nil && reason.Of(err).Reason == reason.GroupNotFound {
-		return groupNotFound(name)
+		return nil, groupNotFound(name)
 	}
-	return a.auth.AuditChange(ctx, err, "delete group %s", name)
+	return &streamhousev1.DeleteGroupResponse{}, a.auth.AuditChange(ctx, err, "delete group %s", name)
 }
 
 // checkKafkaGroupName validates a group name by Kafka's rules. Every name that the gRPC API accepts is also valid under

@@ -37,16 +37,16 @@ func (a *core) checkCanLead(nodeID, otherID string) error {
 	return reason.New(reason.WrongNodeState, "node %s cannot lead a shard: %s", nodeID, cause).With("node_id", nodeID)
 }
 
-// MergeProgress is what a shard's leader reports about the shard's merges, purges and compaction.
-type MergeProgress struct {
+// mergeProgress is what a shard's leader reports about the shard's merges, purges and compaction.
+type mergeProgress struct {
 	// Obstacle explains why the work does not run or may not run. It is "" if no obstacle is known.
 	Obstacle string
 	// LastFailure is nil if there was none, or the leader did not respond.
 	LastFailure *routing.MergeFailure
 }
 
-// mergeProgress asks each of the given leaders for its report, and returns the result by shard.
-func (a *core) mergeProgress(ctx context.Context, view *fsm.View, leaders map[uint32]string) map[uint32]MergeProgress {
+// queryMergeProgress asks each of the given leaders for its report, and returns the result by shard.
+func (a *core) queryMergeProgress(ctx context.Context, view *fsm.View, leaders map[uint32]string) map[uint32]mergeProgress {
 	nodes := slices.Compact(slices.Sorted(maps.Values(leaders)))
 	reports := make([]*routing.NodeReport, len(nodes))
 	forEachConcurrently(len(nodes), func(i int) {
@@ -54,10 +54,10 @@ func (a *core) mergeProgress(ctx context.Context, view *fsm.View, leaders map[ui
 			reports[i] = a.report(ctx, nodes[i])
 		}
 	})
-	out := make(map[uint32]MergeProgress, len(leaders))
+	out := make(map[uint32]mergeProgress, len(leaders))
 	for number, leader := range leaders {
 		report := reports[slices.Index(nodes, leader)]
-		out[number] = MergeProgress{Obstacle: mergeObstacle(view.FeatureLevel(), leader, report), LastFailure: lastFailure(report, number)}
+		out[number] = mergeProgress{Obstacle: mergeObstacle(view.FeatureLevel(), leader, report), LastFailure: lastFailure(report, number)}
 	}
 	return out
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/cluster/balancer"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -42,77 +43,83 @@ func (a *Scaling) viewForScaling(ctx context.Context) (*fsm.View, error) {
 
 // PinPartitions excludes partitions from the balancer's moves, or includes them again. If partitions is empty, it
 // applies to all current partitions of the topic.
-func (a *Scaling) PinPartitions(ctx context.Context, topic string, partitions []int32, pinned bool) error {
+func (a *Scaling) PinPartitions(ctx context.Context, r *streamhousev1.PinPartitionsRequest) (*streamhousev1.PinPartitionsResponse, error) {
 	view, err := a.viewForScaling(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	ids, err := selectPartitions(view, topic, partitions)
+	ids, err := selectPartitions(view, r.GetTopic(), r.GetPartitions())
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return a.auth.AuditChange(ctx, a.cfg.Commands.PinPartitions(ctx, ids, pinned), "set pinned=%t for the partitions %v", pinned, partitionSets(view, ids))
+	err = a.cfg.Commands.PinPartitions(ctx, ids, r.GetPinned())
+	return &streamhousev1.PinPartitionsResponse{}, a.auth.AuditChange(ctx, err, "set pinned=%t for the partitions %v", r.GetPinned(), partitionSets(view, ids))
 }
 
 // SetShardCount sets the number of shards, or lets the cluster add shards as nodes join if auto is set. The controller
 // then adds or drains shards.
-func (a *Scaling) SetShardCount(ctx context.Context, shards uint32, auto bool) error {
+func (a *Scaling) SetShardCount(ctx context.Context, r *streamhousev1.SetShardCountRequest) (*streamhousev1.SetShardCountResponse, error) {
+	shards := r.GetShards()
 	view, err := a.viewForScaling(ctx)
 	switch {
 	case err != nil:
-		return err
-	case auto && shards != 0:
-		return reason.Invalid("shards", "got %d; must be 0 if auto is set", shards)
-	case auto:
-		return a.auth.AuditChange(ctx, a.cfg.Commands.SetShardTarget(ctx, 0), "add shards as nodes join")
+		return nil, err
+	case r.GetAuto() && shards != 0:
+		return nil, reason.Invalid("shards", "got %d; must be 0 if auto is set", shards)
+	case r.GetAuto():
+		return &streamhousev1.SetShardCountResponse{}, a.auth.AuditChange(ctx, a.cfg.Commands.SetShardTarget(ctx, 0), "add shards as nodes join")
 	}
 	if err := view.CheckShardCount(shards); err != nil {
-		return err
+		return nil, err
 	}
 	if err := a.checkDrainFits(ctx, view, int(shards)); err != nil {
-		return err
+		return nil, err
 	}
-	return a.auth.AuditChange(ctx, a.cfg.Commands.SetShardTarget(ctx, shards), "set the number of shards to %d", shards)
+	err = a.cfg.Commands.SetShardTarget(ctx, shards)
+	return &streamhousev1.SetShardCountResponse{}, a.auth.AuditChange(ctx, err, "set the number of shards to %d", shards)
 }
 
-// ShrinkCluster starts to reduce the cluster to one node. An empty nodeID cancels the shrink.
-func (a *Scaling) ShrinkCluster(ctx context.Context, nodeID string) error {
+// ShrinkCluster starts to reduce the cluster to one node. An empty node id cancels the shrink.
+func (a *Scaling) ShrinkCluster(ctx context.Context, r *streamhousev1.ShrinkClusterRequest) (*streamhousev1.ShrinkClusterResponse, error) {
+	nodeID := r.GetNodeId()
 	view, err := a.viewForScaling(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if nodeID == "" {
-		return a.auth.AuditChange(ctx, a.cfg.Commands.SetShrinkTo(ctx, ""), "cancel the shrink of the cluster")
+		return &streamhousev1.ShrinkClusterResponse{}, a.auth.AuditChange(ctx, a.cfg.Commands.SetShrinkTo(ctx, ""), "cancel the shrink of the cluster")
 	}
 	if err := view.CheckShrink(nodeID); err != nil {
-		return err
+		return nil, err
 	}
 	if !a.locator.Alive(nodeID) {
-		return reason.New(reason.WrongNodeState, "cannot shrink to node %s: the node is down", nodeID).With("node_id", nodeID)
+		return nil, reason.New(reason.WrongNodeState, "cannot shrink to node %s: the node is down", nodeID).With("node_id", nodeID)
 	}
 	for _, other := range view.Nodes() {
 		if err := a.checkCanLead(nodeID, other.ID); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return a.auth.AuditChange(ctx, a.cfg.Commands.SetShrinkTo(ctx, nodeID), "shrink the cluster to node %s", nodeID)
+	err = a.cfg.Commands.SetShrinkTo(ctx, nodeID)
+	return &streamhousev1.ShrinkClusterResponse{}, a.auth.AuditChange(ctx, err, "shrink the cluster to node %s", nodeID)
 }
 
 // SetBalanceMode sets the mode of the balancer, which is "on", "plan" or "off".
-func (a *Scaling) SetBalanceMode(ctx context.Context, name string) error {
+func (a *Scaling) SetBalanceMode(ctx context.Context, r *streamhousev1.SetBalanceModeRequest) (*streamhousev1.SetBalanceModeResponse, error) {
 	if _, err := a.viewForScaling(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	mode, ok := balanceModes[name]
+	mode, ok := balanceModes[r.GetMode()]
 	if !ok {
-		return reason.Invalid("mode", "got %.32q; must be on, plan or off", name)
+		return nil, reason.Invalid("mode", "got %.32q; must be on, plan or off", r.GetMode())
 	}
-	return a.auth.AuditChange(ctx, a.cfg.Commands.SetBalanceMode(ctx, mode), "set the mode of the balancer to %s", name)
+	err := a.cfg.Commands.SetBalanceMode(ctx, mode)
+	return &streamhousev1.SetBalanceModeResponse{}, a.auth.AuditChange(ctx, err, "set the mode of the balancer to %s", r.GetMode())
 }
 
 // GetBalance returns the load of the cluster and the balancer's plan. The figures include all topics, but the report
 // names only those that the caller may describe.
-func (a *Scaling) GetBalance(ctx context.Context) (*balancer.Report, error) {
+func (a *Scaling) GetBalance(ctx context.Context, _ *streamhousev1.GetBalanceRequest) (*streamhousev1.GetBalanceResponse, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
@@ -129,7 +136,7 @@ func (a *Scaling) GetBalance(ctx context.Context) (*balancer.Report, error) {
 	}
 	for i := range r.Plan {
 		s := &r.Plan[i]
-		s.Partitions = slices.DeleteFunc(s.Partitions, func(p PartitionSet) bool { return a.locator.IsHidden(ctx, access.Topic(p.Topic)) })
+		s.Partitions = slices.DeleteFunc(s.Partitions, func(p balancer.PartitionSet) bool { return a.locator.IsHidden(ctx, access.Topic(p.Topic)) })
 	}
-	return r, nil
+	return r.Proto(), nil
 }

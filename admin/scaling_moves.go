@@ -9,40 +9,32 @@ import (
 	"strconv"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// MoveRequest names partitions of a topic and their destination, which is either Shard or NodeID.
-type MoveRequest struct {
-	Topic string
-	// Partitions is empty to select all partitions.
-	Partitions []int32
-	Shard      *uint32
-	// NodeID selects the shard with the fewest partitions among those that the node leads.
-	NodeID string
-}
-
 // MovePartitions starts to move partitions, and returns the moves without waiting for them. It skips the partitions that
 // are already at the destination.
-func (a *Scaling) MovePartitions(ctx context.Context, req MoveRequest) ([]MoveInfo, error) {
+func (a *Scaling) MovePartitions(ctx context.Context, r *streamhousev1.MovePartitionsRequest) (*streamhousev1.MovePartitionsResponse, error) {
 	view, err := a.viewForScaling(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if (req.Shard == nil) == (req.NodeID == "") {
+	_, toShard := r.GetDestination().(*streamhousev1.MovePartitionsRequest_Shard)
+	if !toShard && r.GetNodeId() == "" {
 		return nil, reason.Invalid("destination", "must be either a shard or a node")
 	}
-	ids, err := selectPartitions(view, req.Topic, req.Partitions)
+	ids, err := selectPartitions(view, r.GetTopic(), r.GetPartitions())
 	if err != nil {
 		return nil, err
 	}
-	if req.Shard != nil {
-		return a.startMoves(ctx, view, ids, *req.Shard)
+	if toShard {
+		return a.startMoves(ctx, view, ids, r.GetShard())
 	}
-	led, err := a.shardsLedBy(ctx, view, req.NodeID)
+	led, err := a.shardsLedBy(ctx, view, r.GetNodeId())
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +47,7 @@ func (a *Scaling) MovePartitions(ctx context.Context, req MoveRequest) ([]MoveIn
 }
 
 // MovePartitionsByID is like MovePartitions, but takes partitions of any topics. It skips deleted partitions.
-func (a *Scaling) MovePartitionsByID(ctx context.Context, ids []uint64, to uint32) ([]MoveInfo, error) {
+func (a *Scaling) MovePartitionsByID(ctx context.Context, ids []uint64, to uint32) (*streamhousev1.MovePartitionsResponse, error) {
 	view, err := a.viewForScaling(ctx)
 	if err != nil {
 		return nil, err
@@ -64,11 +56,13 @@ func (a *Scaling) MovePartitionsByID(ctx context.Context, ids []uint64, to uint3
 }
 
 // CancelMove cancels an open move. Canceling a move again succeeds.
-func (a *Scaling) CancelMove(ctx context.Context, id uint64) error {
+func (a *Scaling) CancelMove(ctx context.Context, r *streamhousev1.CancelMoveRequest) (*streamhousev1.CancelMoveResponse, error) {
+	id := r.GetId()
 	if _, err := a.viewForScaling(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	return a.auth.AuditChange(ctx, a.cfg.Commands.CancelMove(ctx, id, "an operator canceled it"), "cancel move %d", id)
+	err := a.cfg.Commands.CancelMove(ctx, id, "an operator canceled it")
+	return &streamhousev1.CancelMoveResponse{}, a.auth.AuditChange(ctx, err, "cancel move %d", id)
 }
 
 // selectPartitions returns the ids of the given partitions of a topic, or of all its partitions if numbers is empty. The
@@ -143,15 +137,15 @@ func (a *Scaling) shardsLedBy(ctx context.Context, view *fsm.View, nodeID string
 }
 
 // startMoves checks all moves before it opens the first, so that a rejected request normally changes nothing.
-func (a *Scaling) startMoves(ctx context.Context, view *fsm.View, ids []uint64, to uint32) ([]MoveInfo, error) {
+func (a *Scaling) startMoves(ctx context.Context, view *fsm.View, ids []uint64, to uint32) (*streamhousev1.MovePartitionsResponse, error) {
 	moves, err := planMoves(view, ids, to)
 	if err != nil || len(moves) == 0 {
-		return nil, err
+		return &streamhousev1.MovePartitionsResponse{}, err
 	}
 	if err := a.checkMoveLeaders(ctx, moves); err != nil {
 		return nil, err
 	}
-	started := make([]MoveInfo, 0, len(moves))
+	started := make([]*streamhousev1.Move, 0, len(moves))
 	for _, mv := range moves {
 		mv.StartedMs = time.Now().UnixMilli()
 		mv.ID, err = a.cfg.Commands.StartMove(ctx, *mv)
@@ -161,17 +155,17 @@ func (a *Scaling) startMoves(ctx context.Context, view *fsm.View, ids []uint64, 
 		}
 		started = append(started, a.describeMove(ctx, view, mv))
 	}
-	return started, nil
+	return &streamhousev1.MovePartitionsResponse{Moves: started}, nil
 }
 
 // withStartedMoves adds to an error the moves that the failed request has opened nevertheless.
-func withStartedMoves(err error, started []MoveInfo) error {
+func withStartedMoves(err error, started []*streamhousev1.Move) error {
 	if len(started) == 0 {
 		return err
 	}
 	ids := make([]uint64, len(started))
 	for i := range started {
-		ids[i] = started[i].ID
+		ids[i] = started[i].GetId()
 	}
 	e := *reason.Of(err)
 	e.Message += fmt.Sprintf("; the moves %v of other partitions have started", ids)

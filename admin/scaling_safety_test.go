@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/slots"
@@ -20,7 +21,7 @@ func TestDecommissionCountsWhatHappensAfterItsCheck(t *testing.T) {
 		require.NoError(t, f.Meta.View().CheckDrain(id, f.alive))
 		return f.setNodeState(t.Context(), "n2", fsm.NodeDraining)
 	}
-	require.ErrorContains(t, f.EvacuateNode(t.Context(), "n3", fsm.NodeDecommissioning), "2 other active nodes are alive")
+	require.ErrorContains(t, errorOf(f.DecommissionNode(t.Context(), &streamhousev1.DecommissionNodeRequest{NodeId: "n3"})), "2 other active nodes are alive")
 }
 
 func TestOperatorCannotChooseAnUnfitLeader(t *testing.T) {
@@ -29,12 +30,12 @@ func TestOperatorCannotChooseAnUnfitLeader(t *testing.T) {
 	f.Meta.RegisterNode(t, "n3", "kafka/out")
 	f.cfg.RejectsWrites = func(id string) bool { return id == "n3" }
 	for node, want := range map[string]string{"n2": "lacks the listener kafka/out", "n3": "rejects writes"} {
-		require.ErrorContains(t, f.TransferLeader(t.Context(), 0, node), want)
-		require.ErrorContains(t, f.ShrinkCluster(t.Context(), node), want)
+		require.ErrorContains(t, errorOf(f.TransferLeader(t.Context(), &streamhousev1.TransferLeaderRequest{Shard: 0, NodeId: node})), want)
+		require.ErrorContains(t, errorOf(f.ShrinkCluster(t.Context(), &streamhousev1.ShrinkClusterRequest{NodeId: node})), want)
 	}
 	require.Empty(t, f.Shards[0].TransferTargets)
 	f.cfg.RejectsWrites = func(string) bool { return true }
-	require.NoError(t, f.TransferLeader(t.Context(), 0, "n3"), "the leader is just as full")
+	require.NoError(t, errorOf(f.TransferLeader(t.Context(), &streamhousev1.TransferLeaderRequest{Shard: 0, NodeId: "n3"})), "the leader is just as full")
 }
 
 func TestShardCountMustHoldTheGroups(t *testing.T) {
@@ -49,8 +50,8 @@ func TestShardCountMustHoldTheGroups(t *testing.T) {
 				{Shard: 1, Usage: slots.Usage{Name: "group members", Used: c.moves, Limit: 1000}},
 			}}
 		}
-		require.NoError(t, f.SetShardCount(t.Context(), 3, false))
-		if err := f.SetShardCount(t.Context(), 1, false); c.fits {
+		require.NoError(t, errorOf(f.SetShardCount(t.Context(), &streamhousev1.SetShardCountRequest{Shards: 3})))
+		if err := errorOf(f.SetShardCount(t.Context(), &streamhousev1.SetShardCountRequest{Shards: 1})); c.fits {
 			require.NoError(t, err)
 		} else {
 			require.ErrorContains(t, err, "group members would have to move")

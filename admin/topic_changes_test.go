@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -15,10 +16,10 @@ func TestValidationNeedsTheFeatureLevel(t *testing.T) {
 	f.Meta.SetFeatureLevel(t, fsm.FeatureLevelSchemas-1)
 	f.Meta.CreateTopic(t, "v", 1, nil)
 	for key, value := range map[string]string{fsm.ConfigSchemaValidation: "observe", fsm.ConfigKeyValidation: "true", fsm.ConfigValueValidation: "True"} {
-		_, err := f.AlterTopic(t.Context(), TopicChange{Name: "v", Set: map[string]string{key: value}})
+		_, err := f.AlterTopic(t.Context(), &streamhousev1.AlterTopicRequest{Name: "v", SetConfig: map[string]string{key: value}})
 		brokertest.RequireReason(t, reason.FeatureLevelTooLow, err)
 	}
-	_, err := f.AlterTopic(t.Context(), TopicChange{Name: "v", Set: map[string]string{fsm.ConfigSchemaValidation: "off"}})
+	_, err := f.AlterTopic(t.Context(), &streamhousev1.AlterTopicRequest{Name: "v", SetConfig: map[string]string{fsm.ConfigSchemaValidation: "off"}})
 	require.NoError(t, err)
 }
 
@@ -26,6 +27,6 @@ func TestConditionalAppendNeedsTheFeatureLevel(t *testing.T) {
 	f := newFixture(t)
 	f.Meta.SetFeatureLevel(t, fsm.FeatureLevelTransactions-1)
 	f.Meta.CreateTopic(t, "c", 2, nil)
-	_, err := f.AlterTopic(t.Context(), TopicChange{Name: "c", Set: map[string]string{fsm.ConfigConditionalAppend: "true"}})
+	_, err := f.AlterTopic(t.Context(), &streamhousev1.AlterTopicRequest{Name: "c", SetConfig: map[string]string{fsm.ConfigConditionalAppend: "true"}})
 	brokertest.RequireReason(t, reason.FeatureLevelTooLow, err)
 }

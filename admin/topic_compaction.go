@@ -6,25 +6,16 @@ import (
 	"math"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/units"
 	"github.com/streamhouse/streamhouse/shard/merge"
 )
 
-// CompactionInfo describes the compaction of a partition to an operator.
-type CompactionInfo struct {
-	merge.Compaction
-
-	// Explanation says what the next pass is waiting for.
-	Explanation string
-	// TombstonesUntilMs is the earliest time at which the waiting tombstones are removed, or 0 if none are waiting.
-	TombstonesUntilMs int64
-}
-
-// DescribeCompaction returns the compaction state of each of t.Partitions, or nil if the topic does not have the compact
-// policy. t must come from Topic, which authorizes the caller.
-func (a *Topics) DescribeCompaction(ctx context.Context, t *locate.TopicInfo) []CompactionInfo {
+// describeCompaction returns the compaction state of each of t.Partitions, or nil if the topic does not have the compact
+// policy.
+func (a *Topics) describeCompaction(ctx context.Context, t *locate.TopicInfo) []*streamhousev1.PartitionCompaction {
 	if !t.EffectiveConfig().Compacted {
 		return nil
 	}
@@ -33,16 +24,19 @@ func (a *Topics) DescribeCompaction(ctx context.Context, t *locate.TopicInfo) []
 		leaders[p.Shard] = p.Leader
 	}
 	view := a.meta.View()
-	progress := a.mergeProgress(ctx, view, leaders)
+	progress := a.queryMergeProgress(ctx, view, leaders)
 	config, _ := t.CompactionConfig()
 	policy, now := a.cfg.MergePolicy, time.Now()
-	out := make([]CompactionInfo, len(t.Partitions))
+	out := make([]*streamhousev1.PartitionCompaction, len(t.Partitions))
 	for i, p := range t.Partitions {
-		c := &out[i]
-		c.Compaction = policy.Compaction(view, t.Topic, p.Partition, now)
-		c.Explanation = explainCompaction(t.Topic, p.Partition, c.Compaction, progress[p.Shard], now)
+		c := policy.Compaction(view, t.Topic, p.Partition, now)
+		out[i] = &streamhousev1.PartitionCompaction{
+			State: c.State.String(), Explanation: explainCompaction(t.Topic, p.Partition, c, progress[p.Shard], now),
+			CompactedEndOffset: p.CompactedEnd, DirtyRatio: c.DirtyRatio, LastPassMs: p.CompactedMs, DueMs: c.DueSinceMs,
+			TombstonesEndOffset: p.Tombstones.End,
+		}
 		if p.Tombstones.End > 0 {
-			c.TombstonesUntilMs = policy.TombstonesUntilMs(p.Tombstones, config)
+			out[i].TombstonesUntilMs = policy.TombstonesUntilMs(p.Tombstones, config)
 		}
 	}
 	return out
@@ -50,7 +44,7 @@ func (a *Topics) DescribeCompaction(ctx context.Context, t *locate.TopicInfo) []
 
 // explainCompaction says what the next pass over a partition is waiting for. It omits the text of a failure, because the
 // caller may lack the permission to describe the cluster.
-func explainCompaction(t *fsm.Topic, p *fsm.Partition, c merge.Compaction, progress MergeProgress, now time.Time) string {
+func explainCompaction(t *fsm.Topic, p *fsm.Partition, c merge.Compaction, progress mergeProgress, now time.Time) string {
 	switch {
 	case t.CompactionHeld:
 		return "held since the upgrade"

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -74,7 +75,7 @@ func TestTopicIndexFollowsTheMetadata(t *testing.T) {
 	check(false, 1000)
 	f.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: &metav1.TrimPartition{PartitionId: id, LogStartOffset: 1}}})
 	check(false, 500)
-	_, err := f.AlterTopic(t.Context(), TopicChange{Name: "t", Partitions: 3})
+	_, err := f.AlterTopic(t.Context(), &streamhousev1.AlterTopicRequest{Name: "t", Partitions: 3})
 	require.NoError(t, err)
 	check(true, 500)
 	f.Meta.DeleteTopic(t, "t")

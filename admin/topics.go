@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -21,19 +22,39 @@ type Topics struct {
 const listBarrierTimeout = time.Second
 
 // CreateTopic creates one topic with the validation rules of the gRPC API, and returns its description.
-func (a *Topics) CreateTopic(ctx context.Context, name string, partitions int32, config map[string]string) (*locate.TopicInfo, error) {
-	if err := a.CreateTopics(ctx, []NewTopic{{Name: name, Partitions: partitions, Config: config}}, TopicOptions{})[0].Err; err != nil {
+func (a *Topics) CreateTopic(ctx context.Context, r *streamhousev1.CreateTopicRequest) (*streamhousev1.CreateTopicResponse, error) {
+	topic := NewTopic{Name: r.GetName(), Partitions: r.GetPartitions(), Config: r.GetConfig()}
+	if err := a.CreateTopics(ctx, []NewTopic{topic}, TopicOptions{})[0].Err; err != nil {
 		return nil, err
 	}
-	return a.topicInfo(ctx, name)
+	t, err := a.topicInfo(ctx, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	return &streamhousev1.CreateTopicResponse{Topic: topicToProto(t)}, nil
 }
 
-// Topic describes a topic and its partitions.
-func (a *Topics) Topic(ctx context.Context, name string) (*locate.TopicInfo, error) {
-	if err := a.auth.Authorize(ctx, access.Describe, access.Topic(name)); err != nil {
+// GetTopic describes a topic and its partitions.
+func (a *Topics) GetTopic(ctx context.Context, r *streamhousev1.GetTopicRequest) (*streamhousev1.GetTopicResponse, error) {
+	if err := a.auth.Authorize(ctx, access.Describe, access.Topic(r.GetName())); err != nil {
 		return nil, err
 	}
-	return a.topicInfo(ctx, name)
+	t, err := a.topicInfo(ctx, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	limits := a.broker.Limits(t.Topic)
+	res := &streamhousev1.GetTopicResponse{
+		Topic: topicToProto(t), MaxRecordBytes: int64(limits.RecordBytes), MaxRequestBytes: int64(limits.RequestBytes),
+		Outdated: a.locator.Outdated(),
+	}
+	if r.GetIncludeCompaction() {
+		for i, c := range a.describeCompaction(ctx, t) {
+			res.Topic.Partitions[i].Compaction = c
+		}
+	}
+	res.Nodes = a.replicaAddresses(t)
+	return res, nil
 }
 
 func (a *Topics) topicInfo(ctx context.Context, name string) (*locate.TopicInfo, error) {
@@ -42,6 +63,21 @@ func (a *Topics) topicInfo(ctx context.Context, name string) (*locate.TopicInfo,
 		return nil, err
 	}
 	return a.locator.DescribeTopics(ctx, []*fsm.Topic{t})[0], nil
+}
+
+// ListTopics summarizes the VisibleTopics.
+func (a *Topics) ListTopics(ctx context.Context, _ *streamhousev1.ListTopicsRequest) (*streamhousev1.ListTopicsResponse, error) {
+	topics, err := a.VisibleTopics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	res := &streamhousev1.ListTopicsResponse{Topics: make([]*streamhousev1.TopicSummary, len(topics)), Outdated: a.locator.Outdated()}
+	for i, t := range topics {
+		res.Topics[i] = &streamhousev1.TopicSummary{
+			Name: t.Name, Uuid: t.UUID[:], Partitions: int32(len(t.PartitionIDs)), Config: t.Config, CreatedMs: t.CreatedMs,
+		}
+	}
+	return res, nil
 }
 
 // VisibleTopics returns the topics that the caller may describe, sorted by name. If the metadata leader does not respond, the
@@ -64,20 +100,28 @@ func (a *Topics) tryBarrier(ctx context.Context, timeout time.Duration) error {
 }
 
 // AlterTopic changes one topic with the validation rules of the gRPC API, and returns its description.
-func (a *Topics) AlterTopic(ctx context.Context, change TopicChange) (*locate.TopicInfo, error) {
+func (a *Topics) AlterTopic(ctx context.Context, r *streamhousev1.AlterTopicRequest) (*streamhousev1.AlterTopicResponse, error) {
+	change := TopicChange{
+		Name: r.GetName(), Partitions: r.GetPartitions(), Set: r.GetSetConfig(), Unset: r.GetUnsetConfig(),
+		EnableCompaction: r.GetEnableCompaction(),
+	}
 	if err := a.AlterTopics(ctx, []TopicChange{change}, TopicOptions{})[0].Err; err != nil {
 		return nil, err
 	}
-	return a.topicInfo(ctx, change.Name)
+	t, err := a.topicInfo(ctx, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	return &streamhousev1.AlterTopicResponse{Topic: topicToProto(t), CompactionEnabled: r.GetEnableCompaction()}, nil
 }
 
 // DeleteTopic deletes one topic.
-func (a *Topics) DeleteTopic(ctx context.Context, name string) error {
-	return a.DeleteTopics(ctx, []locate.TopicRef{{Name: &name}})[0].Err
+func (a *Topics) DeleteTopic(ctx context.Context, r *streamhousev1.DeleteTopicRequest) (*streamhousev1.DeleteTopicResponse, error) {
+	return &streamhousev1.DeleteTopicResponse{}, a.DeleteTopics(ctx, []locate.TopicRef{{Name: new(r.GetName())}})[0].Err
 }
 
-// ReplicaNodes returns the nodes that host a topic's partitions, sorted by id.
-func (a *Topics) ReplicaNodes(t *locate.TopicInfo) []*fsm.Node {
+// replicaAddresses returns the nodes that host a topic's partitions, sorted by id.
+func (a *Topics) replicaAddresses(t *locate.TopicInfo) []*streamhousev1.NodeAddress {
 	ids := make(map[string]bool)
 	for _, p := range t.Partitions {
 		ids[p.Leader] = true
@@ -86,10 +130,24 @@ func (a *Topics) ReplicaNodes(t *locate.TopicInfo) []*fsm.Node {
 		}
 	}
 	view := a.meta.View()
-	var out []*fsm.Node
+	var out []*streamhousev1.NodeAddress
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		if n, ok := view.Node(id); ok {
-			out = append(out, n)
+			out = append(out, &streamhousev1.NodeAddress{NodeId: n.ID, GrpcAddr: n.Listeners[fsm.ListenerGRPC]})
+		}
+	}
+	return out
+}
+
+func topicToProto(t *locate.TopicInfo) *streamhousev1.Topic {
+	out := &streamhousev1.Topic{
+		Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, CompactionHeld: t.CompactionHeld,
+		Partitions: make([]*streamhousev1.Partition, len(t.Partitions)),
+	}
+	for i, p := range t.Partitions {
+		out.Partitions[i] = &streamhousev1.Partition{
+			Partition: p.Number, Id: p.ID, Shard: p.Shard, LogStartOffset: p.LogStart, UploadedEndOffset: p.UploadedEnd,
+			Segments: int64(len(p.Segments)), SegmentBytes: p.SegmentBytes(), Leader: p.Leader, Replicas: p.Replicas, Pinned: p.Pinned,
 		}
 	}
 	return out

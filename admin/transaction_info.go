@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -13,67 +14,24 @@ import (
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
-// TransactionState is the state of a transaction, as an operator sees it.
-type TransactionState string
-
-// The states of a transaction.
+// Short names for the states of a transaction.
 const (
-	// TransactionEmpty means that the transactional id has not run a transaction yet.
-	TransactionEmpty TransactionState = "empty"
-	// TransactionOpen means that the producer has not ended the transaction.
-	TransactionOpen TransactionState = "open"
-	// TransactionUndecided means that a shard has a part that the coordinator does not track. It belongs to a native
-	// transaction whose commit has not arrived.
-	TransactionUndecided TransactionState = "undecided"
-	// TransactionCommitting and TransactionAborting mean that the outcome is decided, but markers are undelivered.
-	TransactionCommitting TransactionState = "committing"
-	TransactionAborting   TransactionState = "aborting"
-	// TransactionCommitted and TransactionAborted are the outcome of an idle id's last transaction.
-	TransactionCommitted TransactionState = "committed"
-	TransactionAborted   TransactionState = "aborted"
-	// TransactionUnknown means that a shard has an open part, and that its coordinator did not respond.
-	TransactionUnknown TransactionState = "unknown"
+	stateEmpty      = streamhousev1.TransactionState_TRANSACTION_STATE_EMPTY
+	stateOpen       = streamhousev1.TransactionState_TRANSACTION_STATE_OPEN
+	stateUndecided  = streamhousev1.TransactionState_TRANSACTION_STATE_UNDECIDED
+	stateCommitting = streamhousev1.TransactionState_TRANSACTION_STATE_COMMITTING
+	stateAborting   = streamhousev1.TransactionState_TRANSACTION_STATE_ABORTING
+	stateCommitted  = streamhousev1.TransactionState_TRANSACTION_STATE_COMMITTED
+	stateAborted    = streamhousev1.TransactionState_TRANSACTION_STATE_ABORTED
+	stateUnknown    = streamhousev1.TransactionState_TRANSACTION_STATE_UNKNOWN
 )
 
-// TransactionInfo describes a transactional id and its unfinished transactions. There can be several, because a
+// transactionInfo describes a transactional id and its unfinished transactions. There can be several, because a
 // producer may start a transaction while the markers of the previous one are in flight.
-type TransactionInfo struct {
-	ID string
-	// State and StartedMs describe the oldest unfinished transaction. If there is none, StartedMs is 0.
-	State     TransactionState
-	StartedMs int64
-	// Open means that the coordinator has an open transaction, which an operator can abort.
-	Open     bool
-	Producer txn.Producer
-	// TimeoutMs is 0 if it is unknown.
-	TimeoutMs int32
-	Shard     uint32
-	// Coordinator is empty if the shard's leader did not respond.
-	Coordinator string
-	// Partitions and Groups are sorted by name, and omit what the caller may not describe.
-	Partitions []TransactionPartitionInfo
-	Groups     []TransactionGroupInfo
-	// Last is the newest decision. Its Cause is 0 if there is none or it is unknown.
-	Last txn.Decision
-}
-
-// TransactionPartitionInfo describes a partition of an unfinished transaction.
-type TransactionPartitionInfo struct {
-	Topic     string
-	Partition int32
-	State     TransactionState
-	// FirstOffset is -1 if the partition has no open part, or if its leader did not respond.
-	FirstOffset int64
-	// Blocking means that FirstOffset is the partition's last stable offset.
-	Blocking bool
-}
-
-// TransactionGroupInfo describes a consumer group of an unfinished transaction.
-type TransactionGroupInfo struct {
-	Group string
-	State TransactionState
-	// Blocking means that the group has offsets that await the outcome.
-	Blocking bool
+type transactionInfo struct {
+	*streamhousev1.TransactionDescription
+	// open means that the coordinator has an open transaction, which an operator can abort.
+	open bool
 }
 
 // transactionFacts holds what the shards have reported about one transactional id.
@@ -86,13 +44,13 @@ type transactionFacts struct {
 // unfinishedTransaction is a transaction that is open, or whose outcome has not reached all participants.
 type unfinishedTransaction struct {
 	name         txn.Name
-	state        TransactionState
+	state        streamhousev1.TransactionState
 	startedMs    int64
 	participants txn.Participants
 	parts        []shard.ListedPart
 }
 
-func decidedState(d *txn.Decision, ifCommitted, ifAborted TransactionState) TransactionState {
+func decidedState(d *txn.Decision, ifCommitted, ifAborted streamhousev1.TransactionState) streamhousev1.TransactionState {
 	if d.Commit {
 		return ifCommitted
 	}
@@ -101,22 +59,22 @@ func decidedState(d *txn.Decision, ifCommitted, ifAborted TransactionState) Tran
 
 // unfinished returns the unfinished transactions, oldest first. untracked is the state of a transaction that only its
 // participants know.
-func (f *transactionFacts) unfinished(untracked TransactionState) (all []unfinishedTransaction) {
+func (f *transactionFacts) unfinished(untracked streamhousev1.TransactionState) (all []unfinishedTransaction) {
 	s := cmp.Or(f.state, new(txn.State))
 	for i := range s.Undelivered {
 		d := &s.Undelivered[i]
-		state := decidedState(d, TransactionCommitting, TransactionAborting)
+		state := decidedState(d, stateCommitting, stateAborting)
 		all = append(all, unfinishedTransaction{name: d.Name, state: state, startedMs: d.TimeMs, participants: d.Participants})
 	}
 	if s.Open {
-		all = append(all, unfinishedTransaction{name: s.Name, state: TransactionOpen, startedMs: s.StartedMs, participants: s.Participants})
+		all = append(all, unfinishedTransaction{name: s.Name, state: stateOpen, startedMs: s.StartedMs, participants: s.Participants})
 	}
 	for _, p := range f.parts {
 		i := slices.IndexFunc(all, func(t unfinishedTransaction) bool { return t.name == p.Name })
 		if i < 0 {
 			state := untracked
 			if s.Last.Cause != 0 && s.Last.Name == p.Name { // the participant responded before it got the marker
-				state = decidedState(&s.Last, TransactionCommitting, TransactionAborting)
+				state = decidedState(&s.Last, stateCommitting, stateAborting)
 			}
 			i, all = len(all), append(all, unfinishedTransaction{name: p.Name, state: state, startedMs: p.SinceMs})
 		}
@@ -129,45 +87,53 @@ func (f *transactionFacts) unfinished(untracked TransactionState) (all []unfinis
 }
 
 // describe combines the facts about an id. coordinators maps the shards that responded to their leaders.
-func (f *transactionFacts) describe(id string, view *fsm.View, scope auth.Scope, coordinators map[uint32]string) TransactionInfo {
-	t := TransactionInfo{ID: id, State: TransactionEmpty}
+func (f *transactionFacts) describe(id string, view *fsm.View, scope auth.Scope, coordinators map[uint32]string) transactionInfo {
+	t := transactionInfo{TransactionDescription: &streamhousev1.TransactionDescription{TransactionalId: id, State: stateEmpty}}
 	t.Shard, _ = view.GroupShard(txn.RoutingKey(id))
-	untracked := TransactionUnknown
+	untracked := stateUnknown
 	if t.Coordinator = coordinators[t.Shard]; t.Coordinator != "" {
-		untracked = TransactionUndecided
+		untracked = stateUndecided
 	}
 	unfinished := f.unfinished(untracked)
+	var producer txn.Producer
 	if len(unfinished) > 0 {
-		t.State, t.StartedMs, t.Producer = unfinished[0].state, unfinished[0].startedMs, unfinished[len(unfinished)-1].name.Producer
+		t.State, t.StartTimeMs, producer = unfinished[0].state, unfinished[0].startedMs, unfinished[len(unfinished)-1].name.Producer
 	}
 	if s := f.state; s != nil {
-		t.Open, t.Producer, t.TimeoutMs, t.Last = s.Open, s.Producer, s.TimeoutMs, s.Last
+		t.open, producer, t.TimeoutMs = s.Open, s.Producer, s.TimeoutMs
+		if s.Last.Cause != 0 {
+			t.Last = &streamhousev1.TransactionEnd{Committed: s.Last.Commit, Cause: s.Last.Cause.String(), TimeMs: s.Last.TimeMs}
+		}
 		if len(unfinished) == 0 && s.Last.Cause != 0 {
-			t.State = decidedState(&s.Last, TransactionCommitted, TransactionAborted)
+			t.State = decidedState(&s.Last, stateCommitted, stateAborted)
 		}
 	}
+	t.ProducerId, t.ProducerEpoch = producer.ID, int32(producer.Epoch)
 	t.addParticipants(unfinished, view, scope)
 	return t
 }
 
 // addParticipants lists each participant once: with its oldest open part if it has one, and otherwise with the newest
 // transaction that includes it.
-func (t *TransactionInfo) addParticipants(unfinished []unfinishedTransaction, view *fsm.View, scope auth.Scope) {
-	partitions, groups := make(map[uint64]TransactionPartitionInfo), make(map[string]TransactionGroupInfo)
+func (t *transactionInfo) addParticipants(unfinished []unfinishedTransaction, view *fsm.View, scope auth.Scope) {
+	partitions, groups := make(map[uint64]*streamhousev1.TransactionPartitionDescription), make(map[string]*streamhousev1.TransactionGroupDescription)
 	for _, u := range unfinished {
 		for _, id := range u.participants.Partitions {
-			partitions[id] = TransactionPartitionInfo{State: u.state, FirstOffset: -1}
+			partitions[id] = &streamhousev1.TransactionPartitionDescription{State: u.state}
 		}
 		for _, name := range u.participants.Groups {
-			groups[name] = TransactionGroupInfo{Group: name, State: u.state}
+			groups[name] = &streamhousev1.TransactionGroupDescription{Group: name, State: u.state}
 		}
 	}
 	for _, u := range slices.Backward(unfinished) {
 		for _, p := range u.parts {
 			if p.Group != "" {
-				groups[p.Group] = TransactionGroupInfo{Group: p.Group, State: u.state, Blocking: p.Blocking}
+				groups[p.Group] = &streamhousev1.TransactionGroupDescription{Group: p.Group, State: u.state, Blocking: p.Blocking}
 			} else {
-				partitions[p.PartitionID] = TransactionPartitionInfo{State: u.state, FirstOffset: p.FirstOffset, Blocking: p.Blocking}
+				partitions[p.PartitionID] = &streamhousev1.TransactionPartitionDescription{State: u.state, Blocking: p.Blocking}
+				if p.FirstOffset >= 0 {
+					partitions[p.PartitionID].FirstOffset = new(p.FirstOffset)
+				}
 			}
 		}
 	}
@@ -177,7 +143,7 @@ func (t *TransactionInfo) addParticipants(unfinished []unfinishedTransaction, vi
 			t.Partitions = append(t.Partitions, p)
 		}
 	}
-	slices.SortFunc(t.Partitions, func(a, b TransactionPartitionInfo) int {
+	slices.SortFunc(t.Partitions, func(a, b *streamhousev1.TransactionPartitionDescription) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	for _, name := range slices.Sorted(maps.Keys(groups)) {

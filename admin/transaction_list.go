@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -20,7 +21,7 @@ import (
 const (
 	defaultTransactionLimit = 100
 	maxTransactionLimit     = 1000
-	// maxListedBytes limits the names in one TransactionList, because a transaction can have thousands of partitions.
+	// maxListedBytes limits the names in one page, because a transaction can have thousands of partitions.
 	// Every participant counts as listedParticipantBytes in addition to its name.
 	maxListedBytes, listedParticipantBytes = 1 << 20, 32
 	// surveyBytes limits the pages of all shards that one request holds in memory at a time.
@@ -29,86 +30,63 @@ const (
 	surveyTimeout = 3 * routing.QueryTimeout
 )
 
-// TransactionFilter selects transactional ids. The zero value selects the ids with an unfinished transaction.
-type TransactionFilter struct {
-	// Topic selects the transactions that include one of its partitions.
-	Topic string
-	// OlderThanMs selects the transactions that started at least this long ago.
-	OlderThanMs int64
-	// Blocking selects the transactions that block a partition or a group. With Topic, it must be one of its partitions.
-	Blocking bool
-	// All includes idle ids. They match none of the filters above.
-	All bool
-	// After and Limit select a page. A Limit of 0 means 100.
-	After string
-	Limit int
-}
-
-func (f *TransactionFilter) check() error {
+func checkTransactionFilter(r *streamhousev1.ListTransactionsRequest) error {
 	switch {
-	case f.Limit < 0 || f.Limit > maxTransactionLimit:
-		return reason.Invalid("limit", "got %d; must be between 1 and %d", f.Limit, maxTransactionLimit)
-	case f.OlderThanMs < 0:
-		return reason.Invalid("older_than_ms", "got %d; must not be negative", f.OlderThanMs)
-	case f.After != "":
-		if err := txn.ValidateID(f.After); err != nil {
+	case r.GetLimit() < 0 || r.GetLimit() > maxTransactionLimit:
+		return reason.Invalid("limit", "got %d; must be between 1 and %d", r.GetLimit(), maxTransactionLimit)
+	case r.GetOlderThanMs() < 0:
+		return reason.Invalid("older_than_ms", "got %d; must not be negative", r.GetOlderThanMs())
+	case r.GetAfter() != "":
+		if err := txn.ValidateID(r.GetAfter()); err != nil {
 			return reason.Invalid("after", "%s", err)
 		}
 	}
 	return nil
 }
 
-func (f *TransactionFilter) matches(t *TransactionInfo, nowMs int64) bool {
-	if f.OlderThanMs > 0 && (t.StartedMs == 0 || nowMs-t.StartedMs < f.OlderThanMs) {
+func matchesFilter(r *streamhousev1.ListTransactionsRequest, t *streamhousev1.TransactionDescription, nowMs int64) bool {
+	if r.GetOlderThanMs() > 0 && (t.StartTimeMs == 0 || nowMs-t.StartTimeMs < r.GetOlderThanMs()) {
 		return false
 	}
-	if f.Topic == "" && (!f.Blocking || slices.ContainsFunc(t.Groups, func(g TransactionGroupInfo) bool { return g.Blocking })) {
+	if r.GetTopic() == "" && (!r.GetBlocking() || slices.ContainsFunc(t.Groups, func(g *streamhousev1.TransactionGroupDescription) bool { return g.Blocking })) {
 		return true
 	}
-	return slices.ContainsFunc(t.Partitions, func(p TransactionPartitionInfo) bool {
-		return (f.Topic == "" || p.Topic == f.Topic) && (!f.Blocking || p.Blocking)
+	return slices.ContainsFunc(t.Partitions, func(p *streamhousev1.TransactionPartitionDescription) bool {
+		return (r.GetTopic() == "" || p.Topic == r.GetTopic()) && (!r.GetBlocking() || p.Blocking)
 	})
 }
 
-// TransactionList is one page of transactional ids.
-type TransactionList struct {
-	// Transactions is sorted by id.
-	Transactions []TransactionInfo
-	// NextAfter is the TransactionFilter.After of the next page. It is empty on the last page.
-	NextAfter string
-	// UnavailableShards lists the shards whose leaders did not respond, in order.
-	UnavailableShards []uint32
-	// TimeMs is this node's clock.
-	TimeMs int64
-
+// transactionPage builds one page of transactional ids.
+type transactionPage struct {
+	streamhousev1.ListTransactionsResponse
 	bytes int
 }
 
 // add appends a transaction. If the page is full, it sets NextAfter instead.
-func (l *TransactionList) add(t *TransactionInfo, limit int) {
+func (l *transactionPage) add(t *streamhousev1.TransactionDescription, limit int) {
 	if n := len(l.Transactions); n == limit || l.bytes >= maxListedBytes {
-		l.NextAfter = l.Transactions[n-1].ID
+		l.NextAfter = l.Transactions[n-1].TransactionalId
 		return
 	}
-	l.Transactions, l.bytes = append(l.Transactions, *t), l.bytes+len(t.ID)
+	l.Transactions, l.bytes = append(l.Transactions, t), l.bytes+len(t.TransactionalId)
 	for _, p := range t.Partitions {
-		l.bytes += listedParticipantBytes + len(p.Topic)
+		l.bytes += listedParticipantBytes + len(p.GetTopic())
 	}
 	for _, g := range t.Groups {
-		l.bytes += listedParticipantBytes + len(g.Group)
+		l.bytes += listedParticipantBytes + len(g.GetGroup())
 	}
 }
 
-// FindTransactions returns the transactional ids that match a filter and that the caller may describe.
-func (a *Transactions) FindTransactions(ctx context.Context, f TransactionFilter) (*TransactionList, error) {
-	if err := f.check(); err != nil {
+// ListTransactions returns the transactional ids that match a filter and that the caller may describe.
+func (a *Transactions) ListTransactions(ctx context.Context, r *streamhousev1.ListTransactionsRequest) (*streamhousev1.ListTransactionsResponse, error) {
+	if err := checkTransactionFilter(r); err != nil {
 		return nil, err
 	}
-	if f.Topic != "" {
-		if err := a.auth.Authorize(ctx, access.Describe, access.Topic(f.Topic)); err != nil {
+	if r.GetTopic() != "" {
+		if err := a.auth.Authorize(ctx, access.Describe, access.Topic(r.GetTopic())); err != nil {
 			return nil, err
 		}
-		if _, err := a.locator.Topic(ctx, f.Topic); err != nil {
+		if _, err := a.locator.Topic(ctx, r.GetTopic()); err != nil {
 			return nil, err
 		}
 	}
@@ -117,10 +95,10 @@ func (a *Transactions) FindTransactions(ctx context.Context, f TransactionFilter
 		return nil, err
 	}
 	if view.FeatureLevel() < fsm.FeatureLevelTransactions { // no transaction can exist, and older nodes lack the RPC
-		return &TransactionList{TimeMs: time.Now().UnixMilli()}, nil
+		return &streamhousev1.ListTransactionsResponse{TimeMs: time.Now().UnixMilli()}, nil
 	}
 	s := &transactionSurvey{view: view, scope: a.auth.Scope(ctx), query: a.shardTransactions}
-	return s.list(ctx, f)
+	return s.list(ctx, r)
 }
 
 // shardTransactions queries the leader of a shard, and returns its node id with the page.
@@ -151,30 +129,30 @@ type transactionSurvey struct {
 	failed map[uint32]error
 }
 
-func (s *transactionSurvey) list(ctx context.Context, f TransactionFilter) (*TransactionList, error) {
-	list := new(TransactionList)
-	q := shard.TransactionQuery{After: f.After, Idle: f.All && f.Topic == "" && f.OlderThanMs == 0 && !f.Blocking}
+func (s *transactionSurvey) list(ctx context.Context, r *streamhousev1.ListTransactionsRequest) (*streamhousev1.ListTransactionsResponse, error) {
+	list := new(transactionPage)
+	q := shard.TransactionQuery{After: r.GetAfter(), Idle: r.GetAll() && r.GetTopic() == "" && r.GetOlderThanMs() == 0 && !r.GetBlocking()}
 	for more := true; more && list.NextAfter == ""; more = q.After != "" {
-		var found []TransactionInfo
+		var found []transactionInfo
 		if found, q.After = s.collect(ctx, q); ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 		list.TimeMs = time.Now().UnixMilli()
 		for i := 0; i < len(found) && list.NextAfter == ""; i++ {
-			if t := &found[i]; mayDescribeTransaction(s.scope, t.ID) && f.matches(t, list.TimeMs) {
-				list.add(t, cmp.Or(f.Limit, defaultTransactionLimit))
+			if t := found[i].TransactionDescription; mayDescribeTransaction(s.scope, t.TransactionalId) && matchesFilter(r, t, list.TimeMs) {
+				list.add(t, cmp.Or(int(r.GetLimit()), defaultTransactionLimit))
 			}
 		}
 	}
 	list.UnavailableShards = s.unavailableShards()
-	return list, nil
+	return &list.ListTransactionsResponse, nil
 }
 
 func (s *transactionSurvey) unavailableShards() []uint32 { return slices.Sorted(maps.Keys(s.failed)) }
 
 // collect gets one page from each shard, and returns the ids that all of these pages cover, in order. through is the
 // end of that range, or empty if no ids follow.
-func (s *transactionSurvey) collect(ctx context.Context, q shard.TransactionQuery) (found []TransactionInfo, through string) {
+func (s *transactionSurvey) collect(ctx context.Context, q shard.TransactionQuery) (found []transactionInfo, through string) {
 	pages, coordinators := s.queryShards(ctx, q)
 	for _, page := range pages {
 		if page.Through != "" && (through == "" || page.Through < through) {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/txn"
@@ -25,7 +26,7 @@ func TestUnfinishedTransactionsAreOrderedAndNamed(t *testing.T) {
 	}
 	commit := txn.Decision{Marker: txn.Marker{Ref: ref(1), Commit: true}, Cause: txn.CauseClient, TimeMs: 50}
 	type summary struct {
-		state     TransactionState
+		state     streamhousev1.TransactionState
 		startedMs int64
 	}
 	for name, c := range map[string]struct {
@@ -35,17 +36,17 @@ func TestUnfinishedTransactionsAreOrderedAndNamed(t *testing.T) {
 		"an idle id": {facts: transactionFacts{state: &txn.State{Ref: ref(2), Last: commit}}},
 		"an undelivered commit is as old as its first part": {
 			transactionFacts{&txn.State{Ref: ref(2), Open: true, StartedMs: 60, Undelivered: []txn.Decision{commit}}, []shard.ListedPart{part(2, 70), part(1, 10)}},
-			[]summary{{TransactionCommitting, 10}, {TransactionOpen, 60}},
+			[]summary{{stateCommitting, 10}, {stateOpen, 60}},
 		},
 		"a native transaction before its commit": {
-			transactionFacts{nil, []shard.ListedPart{part(3, 20), part(3, 15)}}, []summary{{TransactionUndecided, 15}},
+			transactionFacts{nil, []shard.ListedPart{part(3, 20), part(3, 15)}}, []summary{{stateUndecided, 15}},
 		},
 		"a participant responded before the marker arrived": {
-			transactionFacts{&txn.State{Ref: ref(2), Last: commit}, []shard.ListedPart{part(1, 10)}}, []summary{{TransactionCommitting, 10}},
+			transactionFacts{&txn.State{Ref: ref(2), Last: commit}, []shard.ListedPart{part(1, 10)}}, []summary{{stateCommitting, 10}},
 		},
 	} {
 		var got []summary
-		for _, u := range c.facts.unfinished(TransactionUndecided) {
+		for _, u := range c.facts.unfinished(stateUndecided) {
 			got = append(got, summary{u.state, u.startedMs})
 		}
 		require.Equal(t, c.want, got, name)
@@ -78,15 +79,15 @@ func TestListCombinesThePagesOfAllShards(t *testing.T) {
 			}
 			return page, "n1", nil
 		}
-		got, filter := []string{}, TransactionFilter{Limit: 1 + random.IntN(10)}
+		got, filter := []string{}, &streamhousev1.ListTransactionsRequest{Limit: int32(1 + random.IntN(10))}
 		for more := true; more; more = filter.After != "" {
 			list, err := (&transactionSurvey{view: view, scope: f.auth.Scope(t.Context()), query: query}).list(t.Context(), filter)
 			require.NoError(t, err)
-			require.LessOrEqual(t, len(list.Transactions), filter.Limit)
+			require.LessOrEqual(t, len(list.Transactions), int(filter.Limit))
 			for _, info := range list.Transactions {
-				require.Equal(t, TransactionOpen, info.State, "seed %d", seed)
+				require.Equal(t, stateOpen, info.State, "seed %d", seed)
 				require.Len(t, info.Partitions, 1, "seed %d", seed)
-				got = append(got, info.ID)
+				got = append(got, info.TransactionalId)
 			}
 			filter.After = list.NextAfter
 		}
@@ -95,9 +96,9 @@ func TestListCombinesThePagesOfAllShards(t *testing.T) {
 }
 
 func TestPageOfLargeTransactionsEndsEarly(t *testing.T) {
-	var list TransactionList
+	var list transactionPage
 	for i := 0; list.NextAfter == ""; i++ {
-		list.add(&TransactionInfo{ID: fmt.Sprint(i), Partitions: make([]TransactionPartitionInfo, txn.MaxParticipants)}, maxTransactionLimit)
+		list.add(&streamhousev1.TransactionDescription{TransactionalId: fmt.Sprint(i), Partitions: make([]*streamhousev1.TransactionPartitionDescription, txn.MaxParticipants)}, maxTransactionLimit)
 	}
 	require.Len(t, list.Transactions, 4)
 	require.Equal(t, "3", list.NextAfter)
@@ -114,4 +115,15 @@ func TestShardThatRetiresDuringAListingIsNotUnavailable(t *testing.T) {
 		_, _, err = f.shardTransactions(t.Context(), 2, shard.TransactionQuery{})
 		require.NoError(t, err)
 	})
+}
+
+func TestPartitionsOfATransactionAreSorted(t *testing.T) {
+	f := newFixture(t)
+	ids := slices.Concat(f.Meta.CreateTopic(t, "b", 2, nil).PartitionIDs, f.Meta.CreateTopic(t, "a", 2, nil).PartitionIDs)
+	facts := transactionFacts{state: &txn.State{Open: true, Participants: txn.NewParticipants(ids, nil)}}
+	var got []string
+	for _, p := range facts.describe("id", f.Meta.View(), f.auth.Scope(t.Context()), nil).Partitions {
+		got = append(got, fmt.Sprintf("%s/%d", p.Topic, p.Partition))
+	}
+	require.Equal(t, []string{"a/0", "a/1", "b/0", "b/1"}, got)
 }

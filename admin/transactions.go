@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -63,25 +64,22 @@ func transactionPermissions(id string, onID, onGroup access.Operation) []permiss
 	return needs
 }
 
-// TransactionDetails is the description of one transactional id.
-type TransactionDetails struct {
-	TransactionInfo
-
-	// UnavailableShards lists the shards whose leaders did not respond, in order.
-	UnavailableShards []uint32
-	// TimeMs is this node's clock.
-	TimeMs int64
+// DescribeTransaction describes a transactional id. If its coordinator does not respond, the call fails unless another
+// shard has an open part of the id.
+func (a *Transactions) DescribeTransaction(ctx context.Context, r *streamhousev1.DescribeTransactionRequest) (*streamhousev1.DescribeTransactionResponse, error) {
+	res, _, err := a.InspectTransaction(ctx, r.GetTransactionalId())
+	return res, err
 }
 
-// InspectTransaction describes a transactional id. If its coordinator does not respond, the call fails unless another
-// shard has an open part of the id.
-func (a *Transactions) InspectTransaction(ctx context.Context, id string) (*TransactionDetails, error) {
+// InspectTransaction is like DescribeTransaction, but also reports whether the id has an open transaction. The state
+// does not show that while the markers of an earlier transaction are in flight.
+func (a *Transactions) InspectTransaction(ctx context.Context, id string) (res *streamhousev1.DescribeTransactionResponse, open bool, err error) {
 	if err := a.authorizeAny(ctx, transactionPermissions(id, access.Describe, access.Describe)); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	number, err := a.locator.TransactionShard(ctx, id)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	s := &transactionSurvey{view: a.meta.View(), scope: a.auth.Scope(ctx), query: a.shardTransactions}
 	found, _ := s.collect(ctx, shard.TransactionQuery{ID: id})
@@ -91,16 +89,18 @@ func (a *Transactions) InspectTransaction(ctx context.Context, id string) (*Tran
 	}
 	switch {
 	case len(found) > 0:
-		return &TransactionDetails{TransactionInfo: found[0], UnavailableShards: s.unavailableShards(), TimeMs: time.Now().UnixMilli()}, nil
+		return &streamhousev1.DescribeTransactionResponse{
+			Transaction: found[0].TransactionDescription, UnavailableShards: s.unavailableShards(), TimeMs: time.Now().UnixMilli(),
+		}, found[0].open, nil
 	case s.failed[number] != nil:
-		return nil, s.failed[number]
+		return nil, false, s.failed[number]
 	default:
-		return nil, explainTransactionError(txn.ErrNotFound, id)
+		return nil, false, explainTransactionError(txn.ErrNotFound, id)
 	}
 }
 
-// ExpectedProducer returns the producer that an abort request names, or txn.NoProducer if id is nil.
-func ExpectedProducer(id *int64, epoch int32) (txn.Producer, error) {
+// expectedProducer returns the producer that an abort request names, or txn.NoProducer if id is nil.
+func expectedProducer(id *int64, epoch int32) (txn.Producer, error) {
 	switch {
 	case id == nil && epoch != 0:
 		return txn.NoProducer, reason.Invalid("producer_id", "must be set if producer_epoch is set")
@@ -115,16 +115,21 @@ func ExpectedProducer(id *int64, epoch int32) (txn.Producer, error) {
 	}
 }
 
-// ForceAbort aborts the open transaction of a transactional id for an operator, and fences its producer. Unless
-// producer is txn.NoProducer, the transaction must belong to it. The call returns once the decision is logged.
-func (a *Transactions) ForceAbort(ctx context.Context, id string, producer txn.Producer) error {
+// AbortTransaction aborts the open transaction of a transactional id for an operator, and fences its producer. If the
+// request names a producer, the transaction must belong to it. The call returns once the decision is logged.
+func (a *Transactions) AbortTransaction(ctx context.Context, r *streamhousev1.AbortTransactionRequest) (*streamhousev1.AbortTransactionResponse, error) {
+	producer, err := expectedProducer(r.ProducerId, r.GetProducerEpoch())
+	if err != nil {
+		return nil, err
+	}
+	id := r.GetTransactionalId()
 	needs := append(transactionPermissions(id, access.Write, access.Read), permission{access.Alter, access.Cluster})
 	if err := a.authorizeAny(ctx, needs); err != nil {
-		return err
+		return nil, err
 	}
 	cmd := txn.Command{Op: txn.OpAbort, Ref: txn.Ref{ID: id, Name: txn.Name{Producer: producer, Number: txn.AnyNumber}}}
-	_, err := a.broker.RunTransaction(ctx, shard.TransactionRequest{Command: cmd})
-	return a.auth.AuditChange(ctx, explainTransactionError(err, id), "abort the transaction of transactional id %+.1024q", id)
+	_, err = a.broker.RunTransaction(ctx, shard.TransactionRequest{Command: cmd})
+	return &streamhousev1.AbortTransactionResponse{}, a.auth.AuditChange(ctx, explainTransactionError(err, id), "abort the transaction of transactional id %+.1024q", id)
 }
 
 // explainTransactionError rewords a coordinator's rejection, which addresses a producer, for an operator.

@@ -18,7 +18,6 @@ import (
 type fixture struct {
 	*brokertest.Cluster
 	*service
-	*clusterService
 
 	broker *broker.Broker
 	// canLeaveErr is the result of Config.CanLeave for every node.
@@ -40,8 +39,7 @@ func newFixture(t *testing.T, replicas bool) *fixture {
 		CanLeave: func(string) error { return f.canLeaveErr },
 	})
 	require.NoError(t, err)
-	f.service = &service{admin: a, broker: f.broker, guard: grpcserver.NewGuard(grpcserver.Config{MaxRequestBytes: 16 << 20})}
-	f.clusterService = &clusterService{admin: a}
+	f.service = &service{Admin: a, broker: f.broker, guard: grpcserver.NewGuard(grpcserver.Config{MaxRequestBytes: 16 << 20})}
 	return f
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"github.com/streamhouse/streamhouse/admin"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -58,7 +59,7 @@ func (s *service) GroupHeartbeat(ctx context.Context, req *streamhousev1.GroupHe
 		return nil, err
 	}
 	return &streamhousev1.GroupHeartbeatResponse{
-		MemberEpoch: assignment.Epoch, HeartbeatIntervalMs: int32(assignment.Interval.Milliseconds()), Assigned: partitionsToProto(assignment.Assigned),
+		MemberEpoch: assignment.Epoch, HeartbeatIntervalMs: int32(assignment.Interval.Milliseconds()), Assigned: admin.PartitionsToProto(assignment.Assigned),
 	}, nil
 }
 
@@ -75,71 +76,8 @@ func clientHost(ctx context.Context) string {
 	return host
 }
 
-func partitionsToProto(list []broker.TopicPartitions) []*streamhousev1.TopicPartitions {
-	var out []*streamhousev1.TopicPartitions
-	for _, tp := range list {
-		out = append(out, &streamhousev1.TopicPartitions{Topic: tp.Topic, Partitions: tp.Partitions, PartitionIds: tp.IDs})
-	}
-	return out
-}
-
 // LeaveGroup implements streamhousev1.StreamHouseServiceServer.
 func (s *service) LeaveGroup(ctx context.Context, req *streamhousev1.LeaveGroupRequest) (*streamhousev1.LeaveGroupResponse, error) {
 	l := group.Leave{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Temporary: req.GetAway()}
 	return &streamhousev1.LeaveGroupResponse{}, s.broker.LeaveGroup(ctx, req.GetGroup(), l)
-}
-
-// DeleteGroup implements streamhousev1.StreamHouseServiceServer.
-func (s *service) DeleteGroup(ctx context.Context, req *streamhousev1.DeleteGroupRequest) (*streamhousev1.DeleteGroupResponse, error) {
-	return &streamhousev1.DeleteGroupResponse{}, s.admin.DeleteGroup(ctx, req.GetGroup())
-}
-
-// ListGroups implements streamhousev1.StreamHouseServiceServer.
-func (s *service) ListGroups(ctx context.Context, _ *streamhousev1.ListGroupsRequest) (*streamhousev1.ListGroupsResponse, error) {
-	groups, err := s.admin.ListGroups(ctx)
-	if err != nil {
-		return nil, err
-	}
-	res := &streamhousev1.ListGroupsResponse{}
-	for _, g := range groups {
-		res.Groups = append(res.Groups, &streamhousev1.GroupListing{Group: g.Name, State: groupState(&g.State), Members: int32(len(g.Members)), Shard: g.Shard})
-	}
-	return res, nil
-}
-
-func groupState(g *group.State) streamhousev1.GroupState {
-	switch {
-	case len(g.Members) == 0:
-		return streamhousev1.GroupState_GROUP_STATE_EMPTY
-	case g.Reconciling:
-		return streamhousev1.GroupState_GROUP_STATE_REBALANCING
-	default:
-		return streamhousev1.GroupState_GROUP_STATE_STABLE
-	}
-}
-
-// DescribeGroup implements streamhousev1.StreamHouseServiceServer.
-func (s *service) DescribeGroup(ctx context.Context, req *streamhousev1.DescribeGroupRequest) (*streamhousev1.DescribeGroupResponse, error) {
-	g, err := s.admin.Group(ctx, req.GetGroup())
-	if err != nil {
-		return nil, err
-	}
-	res := &streamhousev1.DescribeGroupResponse{
-		Group: g.Name, State: groupState(&g.State), Epoch: g.Epoch, Shard: g.Shard, Coordinator: g.Coordinator,
-	}
-	for _, m := range g.Members {
-		res.Members = append(res.Members, &streamhousev1.GroupMember{
-			MemberId: m.Spec.MemberID, InstanceId: m.Spec.InstanceID, ClientId: m.Spec.ClientID, ClientHost: m.Spec.ClientHost,
-			MemberEpoch: m.Epoch, Topics: m.Spec.Topics, Away: m.Away,
-			Assigned: partitionsToProto(m.Assigned), Revoking: partitionsToProto(m.Revoking),
-		})
-	}
-	for _, p := range g.Partitions {
-		res.Partitions = append(res.Partitions, &streamhousev1.GroupPartition{
-			Topic: p.Topic, Partition: p.Partition, CommittedOffset: p.Committed, Metadata: p.Metadata,
-			LogStartOffset: p.LogStart, HighWatermark: p.HighWatermark, Lag: p.Lag, LagSeconds: p.LagSeconds, MemberId: p.MemberID,
-			LogEndOffset: p.LogEnd,
-		})
-	}
-	return res, nil
 }

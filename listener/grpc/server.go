@@ -77,7 +77,7 @@ func NewServer(cfg Config) (*Server, error) {
 	counter := &errorCounter{broker: cfg.Broker}
 	admit := &admission{auth: cfg.Broker.Auth(), undecided: newSlots(maxUndecided), unauthenticated: newSlots(maxUnauthenticated)}
 	s := &Server{
-		guard: g, errorCounter: counter, admission: admit, service: &service{broker: cfg.Broker, admin: cfg.Admin, guard: g},
+		guard: g, errorCounter: counter, admission: admit, service: &service{broker: cfg.Broker, Admin: cfg.Admin, guard: g},
 		maxMessageBytes: 2 * cfg.MaxRequestBytes, maxWaitingBytes: cfg.MaxWaitingBytes,
 	}
 	s.options = []grpc.ServerOption{
@@ -115,8 +115,8 @@ func (s *Server) Idle() bool { return s.guard.Idle() }
 // Register registers the services, including server reflection.
 func (s *Server) Register(r reflection.GRPCServer) {
 	r.RegisterService(s.errorCounter.service(*s.admission.service(*s.guard.Service(streamhousev1.StreamHouseService_ServiceDesc))), s.service)
-	r.RegisterService(s.admission.service(streamhousev1.ClusterService_ServiceDesc), &clusterService{admin: s.service.admin})
-	r.RegisterService(s.admission.service(streamhousev1.ScalingService_ServiceDesc), &scalingService{admin: s.service.admin, broker: s.service.broker})
+	r.RegisterService(s.admission.service(streamhousev1.ClusterService_ServiceDesc), s.service)
+	r.RegisterService(s.admission.service(streamhousev1.ScalingService_ServiceDesc), s.service)
 	r.RegisterService(s.admission.service(streamhousev1.SecurityService_ServiceDesc), &securityService{admin: s.admission.auth.Admin()})
 	if schemas := s.service.broker.Registry(); schemas != nil {
 		r.RegisterService(s.admission.service(streamhousev1.SchemaService_ServiceDesc), &schemaService{registry: schemas})
@@ -124,13 +124,21 @@ func (s *Server) Register(r reflection.GRPCServer) {
 	reflection.Register(r)
 }
 
-// service implements StreamHouseService.
+// service implements StreamHouseService, ClusterService and ScalingService. It translates the requests of the data
+// path, and Admin serves the others directly.
 type service struct {
-	streamhousev1.UnimplementedStreamHouseServiceServer
+	// Unlike the Unimplemented types, these supply no RPCs, so a missing or misnamed method does not compile.
+	streamhousev1.UnsafeStreamHouseServiceServer
+	streamhousev1.UnsafeClusterServiceServer
+	streamhousev1.UnsafeScalingServiceServer
 
+	*admin.Admin
 	broker *broker.Broker
-	admin  *admin.Admin
 	guard  *grpcserver.Guard
 }
 
-var _ streamhousev1.StreamHouseServiceServer = (*service)(nil)
+var (
+	_ streamhousev1.StreamHouseServiceServer = (*service)(nil)
+	_ streamhousev1.ClusterServiceServer     = (*service)(nil)
+	_ streamhousev1.ScalingServiceServer     = (*service)(nil)
+)

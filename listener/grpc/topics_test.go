@@ -202,9 +202,9 @@ func TestNodeStates(t *testing.T) {
 	f := newFixture(t, true)
 	ctx := t.Context()
 	state := func() streamhousev1.NodeState {
-		n, ok := f.Meta.View().Node("n3")
-		require.True(t, ok)
-		return nodeStates[n.State]
+		res, err := f.GetClusterStatus(ctx, &streamhousev1.GetClusterStatusRequest{})
+		require.NoError(t, err)
+		return res.GetNodes()[2].GetState()
 	}
 	_, err := f.DrainNode(ctx, &streamhousev1.DrainNodeRequest{NodeId: "n3"})
 	require.NoError(t, err)

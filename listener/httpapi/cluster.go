@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/admin"
-	"github.com/streamhouse/streamhouse/fsm"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
 // Cluster is the state of the cluster as one node sees it.
@@ -110,17 +110,17 @@ func (s *Server) registerCluster() {
 	handle(s, route{
 		ID: "DrainNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/drain", Tag: tag, Summary: "Start moving all replicas and leaders off a node",
 	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
-		return nil, s.admin.EvacuateNode(ctx, in.Node, fsm.NodeDraining)
+		return withoutContent(s.admin.DrainNode(ctx, &streamhousev1.DrainNodeRequest{NodeId: in.Node}))
 	})
 	handle(s, route{
 		ID: "UndrainNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/undrain", Tag: tag, Summary: "Let a drained node hold replicas again",
 	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
-		return nil, s.admin.UndrainNode(ctx, in.Node)
+		return withoutContent(s.admin.UndrainNode(ctx, &streamhousev1.UndrainNodeRequest{NodeId: in.Node}))
 	})
 	handle(s, route{
 		ID: "DecommissionNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/decommission", Tag: tag, Summary: "Drain a node and then remove it from the cluster",
 	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
-		return nil, s.admin.EvacuateNode(ctx, in.Node, fsm.NodeDecommissioning)
+		return withoutContent(s.admin.DecommissionNode(ctx, &streamhousev1.DecommissionNodeRequest{NodeId: in.Node}))
 	})
 	handle(s, route{ID: "TransferLeader", Method: http.MethodPut, Path: "/cluster/shards/{shard}/leader", Tag: tag, Summary: "Transfer the leadership of a shard"}, s.transferLeader)
 }
@@ -133,7 +133,7 @@ func (s *Server) getCluster(ctx context.Context, _ *noInput) (*Cluster, error) {
 	view, report := h.View, &h.Report
 	return &Cluster{
 		State: string(report.State), Problems: report.Problems, ClusterID: view.ClusterID(), ClusterName: view.ClusterName(),
-		NodeID: h.NodeID, TimeMs: h.Time.UnixMilli(), Outdated: h.Outdated, OutdatedSinceMs: millisOrZero(h.OutdatedSince),
+		NodeID: h.NodeId, TimeMs: h.Time.UnixMilli(), Outdated: h.Outdated, OutdatedSinceMs: millisOrZero(h.OutdatedSince),
 		FeatureLevel: view.FeatureLevel(), ObjectStore: h.ObjectStore, Topics: view.NumTopics(), Partitions: view.NumPartitions(),
 		UploadBacklogBytes: report.UploadBacklogBytes, Metadata: MetadataGroup(report.Metadata), Nodes: newNodes(h), Shards: newShards(h),
 	}, nil
@@ -151,14 +151,14 @@ func newNodes(h *admin.ClusterHealth) []Node {
 	nodes := make([]Node, len(h.Nodes))
 	for i, n := range h.Nodes {
 		nodes[i] = Node{
-			ID: n.ID, Zone: n.Zone, State: string(admin.NodeStates[n.State]), Alive: n.Alive, DownSinceMs: millisOrZero(n.DownSince),
+			ID: n.NodeId, Zone: n.Zone, State: string(admin.NodeStates[n.State]), Alive: n.Alive, DownSinceMs: millisOrZero(h.DownSince[n.NodeId]),
 			MetadataRole: n.MetadataRole, Listeners: n.Listeners, Replicas: n.Replicas, Leaders: n.Leaders,
-			StopImpact: StopImpact(h.Report.StopImpacts[n.ID]),
+			StopImpact: StopImpact(h.Report.StopImpacts[n.NodeId]),
 		}
 		if r := n.Report; r != nil {
 			nodes[i].Responsive, nodes[i].Version = true, r.Version
-			if r.Disk.TotalBytes > 0 {
-				nodes[i].Disk = new(Disk(r.Disk))
+			if r.DiskTotalBytes > 0 {
+				nodes[i].Disk = &Disk{TotalBytes: r.DiskTotalBytes, FreeBytes: r.DiskFreeBytes, LogBytes: r.LogBytes}
 			}
 		}
 	}
@@ -177,12 +177,11 @@ func newShards(h *admin.ClusterHealth) []Shard {
 	shards := make([]Shard, len(h.Shards))
 	for i, sh := range h.Shards {
 		shards[i] = Shard{
-			Shard: sh.Number, State: string(sh.State), Leader: sh.Leader, Term: sh.MostRecent.Term, Partitions: h.ShardPartitions[sh.Number],
-			UploadBacklogBytes: sh.MostRecent.UploadBacklogBytes, LogBytes: sh.MostRecent.LogBytes,
+			Shard: sh.Shard, State: sh.State, Leader: sh.Leader, Term: sh.Term, Partitions: h.ShardPartitions[sh.Shard],
+			UploadBacklogBytes: sh.UploadBacklogBytes, LogBytes: sh.LogBytes,
 		}
 		for _, r := range sh.Replicas {
-			node := fsm.NodeOf(r.ReplicaID)
-			shards[i].Replicas = append(shards[i].Replicas, Replica{Node: node, Role: r.Role, Lagging: lagging[replicaKey{sh.Number, node, r.Role}]})
+			shards[i].Replicas = append(shards[i].Replicas, Replica{Node: r.NodeId, Role: r.Role, Lagging: lagging[replicaKey{sh.Shard, r.NodeId, r.Role}]})
 		}
 	}
 	return shards
@@ -194,5 +193,5 @@ type transferLeaderInput struct {
 }
 
 func (s *Server) transferLeader(ctx context.Context, in *transferLeaderInput) (*noContent, error) {
-	return nil, s.admin.TransferLeader(ctx, in.Shard, in.Body.Node)
+	return withoutContent(s.admin.TransferLeader(ctx, &streamhousev1.TransferLeaderRequest{Shard: in.Shard, NodeId: in.Body.Node}))
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/streamhouse/streamhouse/cluster/balancer"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
 // Balance describes the load of the cluster, and what the balancer would do about it.
@@ -88,48 +88,52 @@ func (s *Server) registerBalance() {
 	handle(s, route{
 		ID: "SetBalanceMode", Method: http.MethodPut, Path: "/cluster/balance/mode", Tag: tag, Summary: "Set the mode of the balancer",
 	}, func(ctx context.Context, in *setBalanceModeInput) (*noContent, error) {
-		return nil, s.admin.SetBalanceMode(ctx, in.Body.Mode)
+		return withoutContent(s.admin.SetBalanceMode(ctx, &streamhousev1.SetBalanceModeRequest{Mode: in.Body.Mode}))
 	})
 	handle(s, route{
 		ID: "SetShardCount", Method: http.MethodPut, Path: "/cluster/shard-count", Tag: tag, Summary: "Set the number of shards",
 		Description: "The cluster adds or drains shards in the background.",
 	}, func(ctx context.Context, in *setShardCountInput) (*noContent, error) {
-		return nil, s.admin.SetShardCount(ctx, in.Body.Shards, in.Body.Auto)
+		return withoutContent(s.admin.SetShardCount(ctx, &streamhousev1.SetShardCountRequest{Shards: in.Body.Shards, Auto: in.Body.Auto}))
 	})
 }
 
 func (s *Server) getBalance(ctx context.Context, _ *noInput) (*Balance, error) {
-	r, err := s.admin.GetBalance(ctx)
+	r, err := s.admin.GetBalance(ctx, &streamhousev1.GetBalanceRequest{})
 	if err != nil {
 		return nil, err
 	}
 	out := &Balance{
-		Mode: r.Mode, WaitingFor: r.WaitingFor, Imbalance: r.Imbalance, PlannedImbalance: r.PlannedImbalance, WindowMs: r.Window.Milliseconds(),
+		Mode: r.Mode, WaitingFor: r.WaitingFor, Imbalance: r.Imbalance, PlannedImbalance: r.PlannedImbalance, WindowMs: r.WindowMs,
 		AutoShards: r.AutoShards, ShardTarget: r.ShardTarget, ShrinkTo: r.ShrinkTo,
 	}
 	for _, n := range r.Nodes {
-		load := NodeLoad{Node: n.NodeID, Leaders: n.LedShards, Replicas: n.Replicas}
+		load := NodeLoad{Node: n.NodeId, Leaders: int(n.LedShards), Replicas: int(n.Replicas)}
 		if n.Reported {
-			load.Traffic = new(Traffic(n.Traffic))
+			load.Traffic = new(newTraffic(n.Traffic))
 		}
 		out.Nodes = append(out.Nodes, load)
 	}
-	for i := range r.Shards {
-		out.Shards = append(out.Shards, newShardLoad(&r.Shards[i]))
+	for _, sh := range r.Shards {
+		out.Shards = append(out.Shards, newShardLoad(sh))
 	}
 	for _, step := range r.Plan {
 		out.Plan = append(out.Plan, BalanceStep{
-			Kind: string(step.Kind), FromShard: step.FromShard, ToShard: step.ToShard, FromNode: step.FromNode, ToNode: step.ToNode,
-			Partitions: newPartitionSets(step.Partitions), Traffic: Traffic(step.Traffic),
+			Kind: step.Kind, FromShard: step.FromShard, ToShard: step.ToShard, FromNode: step.FromNode, ToNode: step.ToNode,
+			Partitions: newPartitionSets(step.Partitions), Traffic: newTraffic(step.Traffic),
 		})
 	}
 	return out, nil
 }
 
-func newShardLoad(s *balancer.ShardLoad) ShardLoad {
-	out := ShardLoad{Shard: s.Shard, State: s.State, Leader: s.Leader, Traffic: Traffic(s.Traffic), Partitions: s.Partitions, Slots: s.Slots}
+func newShardLoad(s *streamhousev1.ShardLoad) ShardLoad {
+	out := ShardLoad{Shard: s.Shard, State: s.State, Leader: s.Leader, Traffic: newTraffic(s.Traffic), Partitions: int(s.Partitions), Slots: int(s.Slots)}
 	for _, p := range s.Busiest {
-		out.Busiest = append(out.Busiest, PartitionLoad{Topic: p.Topic, Partition: p.Partition, Traffic: Traffic(p.Traffic), Pinned: p.Pinned})
+		out.Busiest = append(out.Busiest, PartitionLoad{Topic: p.Topic, Partition: p.Partition, Traffic: newTraffic(p.Traffic), Pinned: p.Pinned})
 	}
 	return out
+}
+
+func newTraffic(t *streamhousev1.Traffic) Traffic {
+	return Traffic{In: t.GetInBytesPerSecond(), Out: t.GetOutBytesPerSecond()}
 }

@@ -1,6 +1,10 @@
 package httpapi
 
-import "context"
+import (
+	"context"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+)
 
 // EventList is the recent history of the cluster.
 type EventList struct {
@@ -25,15 +29,15 @@ type listClusterEventsInput struct {
 }
 
 func (s *Server) listClusterEvents(ctx context.Context, in *listClusterEventsInput) (*EventList, error) {
-	history, err := s.admin.ClusterEvents(ctx, in.Limit)
+	history, err := s.admin.ListClusterEvents(ctx, &streamhousev1.ListClusterEventsRequest{Limit: int32(in.Limit)})
 	if err != nil {
 		return nil, err
 	}
 	out := &EventList{Events: make([]Event, len(history.Events)), MissingNodes: history.MissingNodes}
 	for i, e := range history.Events {
 		out.Events[i] = Event{
-			TimeMs: e.Time.UnixMilli(), Kind: string(e.Kind), Severity: string(e.Severity), Message: e.Message,
-			Node: e.Node, Shards: e.Shards, Group: e.Group,
+			TimeMs: e.TimeMs, Kind: e.Kind, Severity: e.Severity, Message: e.Message,
+			Node: e.NodeId, Shards: e.Shards, Group: e.Group,
 		}
 		if len(e.Shards) == 1 {
 			out.Events[i].Shard = &e.Shards[0]

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/streamhouse/streamhouse/admin"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
 // MoveList lists moves.
@@ -62,43 +62,52 @@ func (s *Server) registerMoves() {
 		ID: "ListMoves", Method: http.MethodGet, Path: "/cluster/moves", Tag: tag, Summary: "List the open and the recent moves",
 		Description: "The list has the open moves and the 128 most recently closed ones, newest first.",
 	}, func(ctx context.Context, _ *noInput) (*MoveList, error) {
-		moves, err := s.admin.ListMoves(ctx)
-		return newMoveList(moves), err
+		res, err := s.admin.ListMoves(ctx, &streamhousev1.ListMovesRequest{})
+		return newMoveList(res.GetMoves()), err
 	})
 	handle(s, route{
 		ID: "MovePartitions", Method: http.MethodPost, Path: "/cluster/moves", Tag: tag, Summary: "Start to move partitions to another shard",
 		Description: "The response has a move for each source shard, and does not wait for them. It is empty if the partitions are already there.",
-	}, func(ctx context.Context, in *movePartitionsInput) (*MoveList, error) {
-		moves, err := s.admin.MovePartitions(ctx, admin.MoveRequest{Topic: in.Body.Topic, Partitions: in.Body.Partitions, Shard: in.Body.Shard, NodeID: in.Body.Node})
-		return newMoveList(moves), err
-	})
+	}, s.movePartitions)
 	handle(s, route{
 		ID: "CancelMove", Method: http.MethodPost, Path: "/cluster/moves/{move}/cancel", Tag: tag, Summary: "Cancel an open move",
 	}, func(ctx context.Context, in *cancelMoveInput) (*noContent, error) {
-		return nil, s.admin.CancelMove(ctx, in.Move)
+		return withoutContent(s.admin.CancelMove(ctx, &streamhousev1.CancelMoveRequest{Id: in.Move}))
 	})
 	handle(s, route{
 		ID: "PinPartitions", Method: http.MethodPatch, Path: "/cluster/pins", Tag: tag, Summary: "Keep the balancer from moving partitions, or allow it again",
 	}, func(ctx context.Context, in *pinPartitionsInput) (*noContent, error) {
-		return nil, s.admin.PinPartitions(ctx, in.Body.Topic, in.Body.Partitions, in.Body.Pinned)
+		return withoutContent(s.admin.PinPartitions(ctx, &streamhousev1.PinPartitionsRequest{Topic: in.Body.Topic, Partitions: in.Body.Partitions, Pinned: in.Body.Pinned}))
 	})
 }
 
-func newMoveList(moves []admin.MoveInfo) *MoveList {
+func (s *Server) movePartitions(ctx context.Context, in *movePartitionsInput) (*MoveList, error) {
+	r := &streamhousev1.MovePartitionsRequest{Topic: in.Body.Topic, Partitions: in.Body.Partitions}
+	switch { // A body with both destinations gets neither, which the operation rejects after it has authorized the caller.
+	case in.Body.Shard == nil:
+		r.Destination = &streamhousev1.MovePartitionsRequest_NodeId{NodeId: in.Body.Node}
+	case in.Body.Node == "":
+		r.Destination = &streamhousev1.MovePartitionsRequest_Shard{Shard: *in.Body.Shard}
+	}
+	res, err := s.admin.MovePartitions(ctx, r)
+	return newMoveList(res.GetMoves()), err
+}
+
+func newMoveList(moves []*streamhousev1.Move) *MoveList {
 	out := &MoveList{Moves: make([]ShardMove, len(moves))}
 	for i, mv := range moves {
 		out.Moves[i] = ShardMove{
-			ID: mv.ID, State: mv.StateName(), Cause: mv.CauseName(), FromShard: mv.From, ToShard: mv.To, Partitions: newPartitionSets(mv.Topics),
+			ID: mv.Id, State: mv.State, Cause: mv.Cause, FromShard: mv.FromShard, ToShard: mv.ToShard, Partitions: newPartitionSets(mv.Partitions),
 			Slots: mv.Slots, StartedMs: mv.StartedMs, ClosedMs: mv.ClosedMs, Message: mv.Message, CopiedBytes: mv.CopiedBytes,
 		}
 	}
 	return out
 }
 
-func newPartitionSets(sets []admin.PartitionSet) []PartitionSet {
+func newPartitionSets(sets []*streamhousev1.PartitionSet) []PartitionSet {
 	out := make([]PartitionSet, len(sets))
 	for i, set := range sets {
-		out[i] = PartitionSet(set)
+		out[i] = PartitionSet{Topic: set.Topic, Partitions: set.Partitions}
 	}
 	return out
 }

@@ -19,6 +19,7 @@ func TestMoveRoutes(t *testing.T) {
 	f.do(http.MethodPost, "/cluster/moves", `{"topic":"t","shard":0}`).requireError(http.StatusConflict, "FEATURE_LEVEL_TOO_LOW")
 	f.Meta.FinishUpgrade(t)
 	f.do(http.MethodPost, "/cluster/moves", `{"topic":"t"}`).requireError(http.StatusBadRequest, "INVALID_FIELD")
+	f.do(http.MethodPost, "/cluster/moves", `{"topic":"t","shard":0,"node":"n1"}`).requireError(http.StatusBadRequest, "INVALID_FIELD")
 
 	started := call[MoveList](f, http.MethodPost, "/cluster/moves", `{"topic":"t","shard":0}`).Moves
 	require.Len(t, started, 1)

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"context"
 
-	"github.com/streamhouse/streamhouse/shard/merge"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
 // ClusterStorage describes the records in the object store.
@@ -48,24 +48,22 @@ type MergeFailure struct {
 }
 
 func (s *Server) getClusterStorage(ctx context.Context, _ *noInput) (*ClusterStorage, error) {
-	c, err := s.admin.StorageStatus(ctx)
+	c, err := s.admin.GetClusterStorage(ctx, &streamhousev1.GetClusterStorageRequest{})
 	if err != nil {
 		return nil, err
 	}
 	out := &ClusterStorage{
-		TimeMs: c.Time.UnixMilli(), ObjectStore: c.ObjectStore, Outdated: c.Outdated, HeldTopics: c.HeldTopics,
-		ReleasedObjects: c.ReleasedObjects, OldestMarkedMs: c.OldestMarkedMs,
-		ObjectGraceMs: c.Policy.ObjectGrace.Milliseconds(), PurgeWithinMs: c.Policy.PurgeWithin.Milliseconds(),
+		TimeMs: c.TimeMs, ObjectStore: c.ObjectStore, Outdated: c.Outdated, HeldTopics: c.HeldTopics,
+		ReleasedObjects: int(c.ReleasedObjects), OldestMarkedMs: c.OldestMarkedMs,
+		ObjectGraceMs: c.ObjectGraceMs, PurgeWithinMs: c.PurgeWithinMs,
 	}
 	for _, sh := range c.Shards {
 		shard := ShardStorage{
-			Shard: sh.Number, Leader: sh.Leader, Objects: sh.Objects, Segments: sh.Segments,
+			Shard: sh.Shard, Leader: sh.Leader, Objects: int(sh.Objects), Segments: int(sh.Segments),
 			LiveBytes: sh.LiveBytes, DeadBytes: sh.DeadBytes, DeadSinceMs: sh.DeadSinceMs, Obstacle: sh.Obstacle,
 		}
-		for _, reason := range merge.Reasons {
-			if due := sh.Due[reason]; due.Items > 0 {
-				shard.Due = append(shard.Due, DueWork{Reason: reason.String(), Items: due.Items, SinceMs: due.SinceMs})
-			}
+		for _, due := range sh.Due {
+			shard.Due = append(shard.Due, DueWork{Reason: due.Reason, Items: int(due.Items), SinceMs: due.SinceMs})
 		}
 		if f := sh.LastFailure; f != nil {
 			shard.LastFailure = &MergeFailure{TimeMs: f.TimeMs, Reason: f.Reason, Message: f.Message}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/streamhouse/streamhouse/admin"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -232,5 +233,5 @@ func newRebalance(r group.Rebalance) Rebalance {
 }
 
 func (s *Server) deleteGroup(ctx context.Context, in *GroupPath) (*noContent, error) {
-	return nil, s.admin.DeleteGroup(ctx, in.Group)
+	return withoutContent(s.admin.DeleteGroup(ctx, &streamhousev1.DeleteGroupRequest{Group: in.Group}))
 }

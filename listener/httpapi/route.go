@@ -120,3 +120,6 @@ func register[I any](s *Server, r route, success *huma.Response, handler func(co
 		})
 	})
 }
+
+// withoutContent discards the empty response of an operation.
+func withoutContent(_ any, err error) (*noContent, error) { return nil, err }

@@ -8,7 +8,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/streamhouse/streamhouse/admin"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -84,11 +84,15 @@ type alterTopicConfigsInput struct {
 }
 
 func (s *Server) alterTopicConfigs(ctx context.Context, in *alterTopicConfigsInput) (*TopicConfigs, error) {
-	t, err := s.admin.AlterTopic(ctx, admin.TopicChange{Name: in.Topic, Set: in.Body.Set.strings(), Unset: in.Body.Unset})
+	_, err := s.admin.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: in.Topic, SetConfig: in.Body.Set.strings(), UnsetConfig: in.Body.Unset})
 	if err != nil {
 		return nil, err
 	}
-	return s.describeTopicConfigs(ctx, t.Topic), nil
+	t, err := s.locator.Topic(ctx, in.Topic)
+	if err != nil {
+		return nil, err
+	}
+	return s.describeTopicConfigs(ctx, t), nil
 }
 
 func (s *Server) describeTopicConfigs(ctx context.Context, t *fsm.Topic) *TopicConfigs {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/streamhouse/streamhouse/admin"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -180,11 +181,17 @@ func newTopicSummary(t *admin.TopicSummary) TopicSummary {
 }
 
 func (s *Server) createTopic(ctx context.Context, in *struct{ Body NewTopic }) (*Topic, error) {
-	t, err := s.admin.CreateTopic(ctx, in.Body.Name, cmp.Or(in.Body.Partitions, 1), in.Body.Configs.strings())
+	_, err := s.admin.CreateTopic(ctx, &streamhousev1.CreateTopicRequest{
+		Name: in.Body.Name, Partitions: cmp.Or(in.Body.Partitions, 1), Config: in.Body.Configs.strings(),
+	})
 	if err != nil {
 		return nil, err
 	}
-	return s.describeTopic(ctx, t.Topic), nil
+	t, err := s.locator.Topic(ctx, in.Body.Name)
+	if err != nil {
+		return nil, err
+	}
+	return s.describeTopic(ctx, t), nil
 }
 
 func (s *Server) getTopic(ctx context.Context, in *TopicPath) (*Topic, error) {
@@ -201,15 +208,21 @@ type alterTopicInput struct {
 }
 
 func (s *Server) alterTopic(ctx context.Context, in *alterTopicInput) (*Topic, error) {
-	t, err := s.admin.AlterTopic(ctx, admin.TopicChange{Name: in.Topic, Partitions: in.Body.Partitions, EnableCompaction: in.Body.EnableCompaction})
+	_, err := s.admin.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{
+		Name: in.Topic, Partitions: in.Body.Partitions, EnableCompaction: in.Body.EnableCompaction,
+	})
 	if err != nil {
 		return nil, err
 	}
-	return s.describeTopic(ctx, t.Topic), nil
+	t, err := s.locator.Topic(ctx, in.Topic)
+	if err != nil {
+		return nil, err
+	}
+	return s.describeTopic(ctx, t), nil
 }
 
 func (s *Server) deleteTopic(ctx context.Context, in *TopicPath) (*noContent, error) {
-	return nil, s.admin.DeleteTopic(ctx, in.Topic)
+	return withoutContent(s.admin.DeleteTopic(ctx, &streamhousev1.DeleteTopicRequest{Name: in.Topic}))
 }
 
 var topicOperations = []access.Operation{access.Read, access.Write, access.Alter, access.DescribeConfigs, access.AlterConfigs, access.Delete}

@@ -5,8 +5,9 @@ import (
 	"encoding/base64"
 	"net/http"
 	"strconv"
+	"strings"
 
-	"github.com/streamhouse/streamhouse/admin"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
@@ -110,8 +111,8 @@ func (s *Server) listTransactions(ctx context.Context, in *listTransactionsInput
 	if err != nil || in.Cursor != "" && txn.ValidateID(string(after)) != nil {
 		return nil, errInvalidCursor
 	}
-	list, err := s.admin.FindTransactions(ctx, admin.TransactionFilter{
-		Topic: in.Topic, OlderThanMs: in.OlderThanMs, Blocking: in.Blocking, All: in.All, After: string(after), Limit: in.Limit,
+	list, err := s.admin.ListTransactions(ctx, &streamhousev1.ListTransactionsRequest{
+		Topic: in.Topic, OlderThanMs: in.OlderThanMs, Blocking: in.Blocking, All: in.All, After: string(after), Limit: int32(in.Limit),
 	})
 	if err != nil {
 		return nil, err
@@ -119,38 +120,42 @@ func (s *Server) listTransactions(ctx context.Context, in *listTransactionsInput
 	out := &TransactionList{
 		NextCursor: base64.RawURLEncoding.EncodeToString([]byte(list.NextAfter)), UnavailableShards: list.UnavailableShards, TimeMs: list.TimeMs,
 	}
-	for i := range list.Transactions {
-		out.Transactions = append(out.Transactions, newTransaction(&list.Transactions[i]))
+	for _, t := range list.Transactions {
+		out.Transactions = append(out.Transactions, newTransaction(t))
 	}
 	return out, nil
 }
 
-func newTransaction(t *admin.TransactionInfo) Transaction {
+func transactionStateName(s streamhousev1.TransactionState) string {
+	return strings.ToLower(strings.TrimPrefix(s.String(), "TRANSACTION_STATE_"))
+}
+
+func newTransaction(t *streamhousev1.TransactionDescription) Transaction {
 	out := Transaction{
-		ID: t.ID, State: string(t.State), StartTimeMs: t.StartedMs, TimeoutMs: t.TimeoutMs,
-		ProducerID: strconv.FormatInt(t.Producer.ID, 10), ProducerEpoch: int32(t.Producer.Epoch), Shard: t.Shard, Coordinator: t.Coordinator,
+		ID: t.TransactionalId, State: transactionStateName(t.State), StartTimeMs: t.StartTimeMs, TimeoutMs: t.TimeoutMs,
+		ProducerID: strconv.FormatInt(t.ProducerId, 10), ProducerEpoch: t.ProducerEpoch, Shard: t.Shard, Coordinator: t.Coordinator,
 	}
 	for _, p := range t.Partitions {
 		out.Partitions = append(out.Partitions, TransactionPartition{
-			Topic: p.Topic, Partition: p.Partition, State: string(p.State), FirstOffset: unlessNegative(Offset(p.FirstOffset)), Blocking: p.Blocking,
+			Topic: p.Topic, Partition: p.Partition, State: transactionStateName(p.State), FirstOffset: (*Offset)(p.FirstOffset), Blocking: p.Blocking,
 		})
 	}
 	for _, g := range t.Groups {
-		out.Groups = append(out.Groups, TransactionGroup{Group: g.Group, State: string(g.State), Blocking: g.Blocking})
+		out.Groups = append(out.Groups, TransactionGroup{Group: g.Group, State: transactionStateName(g.State), Blocking: g.Blocking})
 	}
-	if t.Last.Cause != 0 {
-		out.Last = &TransactionEnd{Committed: t.Last.Commit, Cause: t.Last.Cause.String(), TimeMs: t.Last.TimeMs}
+	if t.Last != nil {
+		out.Last = &TransactionEnd{Committed: t.Last.Committed, Cause: t.Last.Cause, TimeMs: t.Last.TimeMs}
 	}
 	return out
 }
 
 func (s *Server) getTransaction(ctx context.Context, in *getTransactionInput) (*TransactionDetails, error) {
-	t, err := s.admin.InspectTransaction(ctx, in.ID)
+	t, open, err := s.admin.InspectTransaction(ctx, in.ID)
 	if err != nil {
 		return nil, err
 	}
-	out := &TransactionDetails{Transaction: newTransaction(&t.TransactionInfo), UnavailableShards: t.UnavailableShards, TimeMs: t.TimeMs}
-	if t.Open && s.admin.MayAbortTransaction(ctx, t.ID) {
+	out := &TransactionDetails{Transaction: newTransaction(t.Transaction), UnavailableShards: t.UnavailableShards, TimeMs: t.TimeMs}
+	if open && s.admin.MayAbortTransaction(ctx, in.ID) {
 		out.Actions = append(out.Actions, "abort")
 	}
 	return out, nil
@@ -165,9 +170,7 @@ func (s *Server) abortTransaction(ctx context.Context, in *abortTransactionInput
 		}
 		producerID = &n
 	}
-	producer, err := admin.ExpectedProducer(producerID, in.Body.ProducerEpoch)
-	if err != nil {
-		return nil, err
-	}
-	return nil, s.admin.ForceAbort(ctx, in.Body.ID, producer)
+	return withoutContent(s.admin.AbortTransaction(ctx, &streamhousev1.AbortTransactionRequest{
+		TransactionalId: in.Body.ID, ProducerId: producerID, ProducerEpoch: in.Body.ProducerEpoch,
+	}))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -201,7 +202,7 @@ func (c *requestContext) deleteGroup(ctx context.Context, name string) error {
 			return group.ErrNotEmpty
 		}
 	}
-	err := c.admin.DeleteGroup(ctx, name)
+	_, err := c.admin.DeleteGroup(ctx, &streamhousev1.DeleteGroupRequest{Group: name})
 	if groupCode(err) == codeInvalidGroup { // a group with an invalid name cannot exist
 		return group.ErrNoGroup
 	}

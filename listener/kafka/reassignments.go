@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -113,7 +114,7 @@ func (c *requestContext) cancelReplacedMoves(ctx context.Context, view *fsm.View
 		if !slices.ContainsFunc(mv.Partitions, func(id uint64) bool { return changes[id] != nil }) {
 			continue
 		}
-		err := c.admin.CancelMove(ctx, mv.ID)
+		_, err := c.admin.CancelMove(ctx, &streamhousev1.CancelMoveRequest{Id: mv.ID})
 		alreadyClosed := err != nil && reason.Of(err).Reason == reason.CannotMove
 		for _, id := range mv.Partitions {
 			switch change := changes[id]; {

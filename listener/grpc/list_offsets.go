@@ -1,0 +1,37 @@
+package grpc
+
+import (
+	"context"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// ListOffsets implements streamhousev1.StreamHouseServiceServer.
+func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffsetsRequest) (*streamhousev1.ListOffsetsResponse, error) {
+	var at broker.Position
+	switch p := req.GetPosition().(type) {
+	case *streamhousev1.ListOffsetsRequest_Earliest:
+		at = broker.Earliest
+	case *streamhousev1.ListOffsetsRequest_Latest:
+		at = broker.Latest
+	case *streamhousev1.ListOffsetsRequest_TimestampMs:
+		at = broker.AtTime(p.TimestampMs)
+	default:
+		return nil, reason.Invalid("position", "must be set")
+	}
+	isolation, err := isolationFromProto(req.GetIsolation())
+	if err != nil {
+		return nil, err
+	}
+	offsets, err := s.broker.ListOffsets(ctx, req.GetTopic(), req.GetPartitions(), at.With(isolation))
+	if err != nil {
+		return nil, err
+	}
+	res := &streamhousev1.ListOffsetsResponse{Offsets: make([]*streamhousev1.ListedOffset, len(offsets))}
+	for i, o := range offsets {
+		res.Offsets[i] = &streamhousev1.ListedOffset{Partition: o.Partition, PartitionId: o.PartitionID, Offset: o.Offset, TimestampMs: o.TimestampMs}
+	}
+	return res, nil
+}
