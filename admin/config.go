@@ -26,6 +26,7 @@ type Commands interface {
 	ScalingCommands
 	// ChangeTopics applies the changes in order and returns one error for each.
 	ChangeTopics(ctx context.Context, featureLevel uint32, changes []fsm.TopicCommand) []error
+	TrimPartition(ctx context.Context, partitionID uint64, logStart int64) error
 	AlterGroupConfig(ctx context.Context, group string, change fsm.GroupConfigChange) error
 	SetNodeState(ctx context.Context, nodeID string, state fsm.NodeState, down []string) error
 }

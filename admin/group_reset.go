@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/admin/offsetreset"
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -14,7 +14,7 @@ type OffsetReset struct {
 	// Partitions is empty to select all partitions.
 	Partitions []int32
 	// To is the new position, unless Offset is set. An offset outside the log is clamped to the nearer end.
-	To     broker.Position
+	To     fetch.Position
 	Offset *int64
 }
 
@@ -47,14 +47,14 @@ func (a *Groups) PlanReset(ctx context.Context, r OffsetReset) (*ResetPlan, erro
 
 func (a *Groups) resetTargets(ctx context.Context, r OffsetReset) (map[int32]int64, error) {
 	if r.Offset == nil {
-		targets, err := a.broker.ListOffsets(ctx, r.Topic, r.Partitions, r.To)
+		targets, err := a.broker.Reader().ListOffsets(ctx, r.Topic, r.Partitions, r.To)
 		return byPartition(targets), err
 	}
-	ends, err := a.broker.ListOffsets(ctx, r.Topic, r.Partitions, broker.Latest.With(broker.ReadUncommitted))
+	ends, err := a.broker.Reader().ListOffsets(ctx, r.Topic, r.Partitions, fetch.Latest.With(fetch.ReadUncommitted))
 	if err != nil {
 		return nil, err
 	}
-	starts, err := a.broker.ListOffsets(ctx, r.Topic, r.Partitions, broker.Earliest)
+	starts, err := a.broker.Reader().ListOffsets(ctx, r.Topic, r.Partitions, fetch.Earliest)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (a *Groups) resetTargets(ctx context.Context, r OffsetReset) (map[int32]int
 	return targets, nil
 }
 
-func byPartition(offsets []broker.PartitionOffset) map[int32]int64 {
+func byPartition(offsets []fetch.PartitionOffset) map[int32]int64 {
 	m := make(map[int32]int64, len(offsets))
 	for _, o := range offsets {
 		m[o.Partition] = o.Offset

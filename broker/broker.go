@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -21,14 +22,13 @@ type Broker struct {
 	log        *slog.Logger
 	meta       locate.Metadata
 	locator    *locate.Locator
+	reader     *fetch.Reader
 	auth       *auth.Authorizer
 	router     *routing.Router
 	watermarks *routing.Watermarks
 	ids        producerIDs
 	metrics    *Metrics
 	tracer     tracing.Tracer
-	polls      *routing.Polls
-	lags       followerLags
 }
 
 // New returns a Broker. It starts no goroutines.
@@ -37,7 +37,7 @@ func New(cfg Config) (*Broker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	return &Broker{
+	b := &Broker{
 		cfg:        cfg,
 		log:        cfg.Logger.With("logger", "broker"),
 		meta:       cfg.Metadata,
@@ -48,8 +48,12 @@ func New(cfg Config) (*Broker, error) {
 		watermarks: routing.NewWatermarks(),
 		metrics:    cfg.Metrics,
 		tracer:     tracing.New(cfg.TracerProvider),
-		polls:      routing.NewPolls(),
-	}, nil
+	}
+	b.reader = fetch.New(fetch.Config{
+		NodeID: cfg.NodeID, Metadata: b.meta, Auth: b.auth, Router: b.router, Locator: b.locator, History: cfg.History,
+		Watermarks: b.watermarks, MaxRequestBytes: cfg.MaxRequestBytes, Meter: cfg.Meter, CountRecords: b.countConsumed, Tracer: b.tracer,
+	})
+	return b, nil
 }
 
 const (
@@ -92,8 +96,8 @@ func (b *Broker) Auth() *auth.Authorizer { return b.auth }
 // Locator returns the locator that the broker uses.
 func (b *Broker) Locator() *locate.Locator { return b.locator }
 
+// Reader returns the component that serves reads.
+func (b *Broker) Reader() *fetch.Reader { return b.reader }
+
 // Registry returns the schema registry.
 func (b *Broker) Registry() *registry.Registry { return b.cfg.Registry }
-
-// EndPolls makes all current and future long polls and follow-mode streams return without waiting. It is idempotent.
-func (b *Broker) EndPolls() { b.polls.End() }

@@ -3,5 +3,5 @@
 // their protocols into calls of a Broker.
 //
 // Every node runs a Broker. It finds partitions with package locate, and uses package routing to send each request to
-// the leader of the right shard.
+// the leader of the right shard. Package fetch serves its reads.
 package broker

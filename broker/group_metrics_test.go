@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -26,7 +27,7 @@ func TestGroupDeletionRemovesSeries(t *testing.T) {
 	f.Meta.CreateTopic(t, "t", 1, nil)
 	f.syncTopics()
 	f.countConsumed("t", "reader", 1)
-	f.CountConsumeError("t", "reader", outOfRange(1, 2, 3))
+	f.CountConsumeError("t", "reader", fetch.OutOfRange(1, 2, 3))
 	count := func() int { return testutil.CollectAndCount(f.metrics.consumerRecords) }
 	before := count()
 	f.syncGroups(t.Context())

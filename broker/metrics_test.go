@@ -13,6 +13,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -40,12 +41,12 @@ func TestMetricsFollowTopics(t *testing.T) {
 
 		f.write(t, "0", "1")
 		f.join(t)
-		require.NoError(t, f.Read(t.Context(), Read{Topic: "t", Group: "g"}, func(r *ReadResult) (int64, int, error) { return r.HighWatermark, 2, nil }))
+		require.NoError(t, f.reader.Read(t.Context(), fetch.Read{Topic: "t", Group: "g"}, func(r *fetch.ReadResult) (int64, int, error) { return r.HighWatermark, 2, nil }))
 		synctest.Wait()
 		require.InDelta(t, 2, testutil.ToFloat64(f.metrics.consumerRecords.WithLabelValues("t", "g")), 0)
 		f.CountProduceError("t", routing.NoLeader(1, nil))
 		f.CountProduceError("nope", locate.TopicNotFound("nope"))
-		f.CountConsumeError("t", "g", outOfRange(1, 2, 3))
+		f.CountConsumeError("t", "g", fetch.OutOfRange(1, 2, 3))
 		f.CountConsumeError("nope", "a b", locate.TopicNotFound("nope"))
 		require.InDelta(t, 1, testutil.ToFloat64(f.metrics.producerErrors.WithLabelValues("t", typeUnavailable)), 0)
 		require.InDelta(t, 1, testutil.ToFloat64(f.metrics.producerErrors.WithLabelValues("", typeNotFound)), 0)

@@ -24,6 +24,8 @@ const (
 	nativeCommitTimeout = 10 * time.Second
 	// nativeAbortTimeout limits the abort of a native transaction that has failed.
 	nativeAbortTimeout = 5 * time.Second
+	// installConcurrency limits how many moved partitions a durable commit queries concurrently.
+	installConcurrency = 32
 )
 
 // CommitTransaction atomically stores the records and offsets of a native transaction, and returns the producer of the
@@ -242,7 +244,7 @@ func (b *Broker) awaitFlushed(ctx context.Context, p *plannedTransaction) error 
 // written the markers.
 func (b *Broker) awaitInstalled(ctx context.Context, view *fsm.View, ids []uint64) error {
 	partitions, ctx := errgroup.WithContext(ctx)
-	partitions.SetLimit(listConcurrency)
+	partitions.SetLimit(installConcurrency)
 	for p := range locate.PartitionsOf(view, ids) {
 		if p.MovedMs != 0 {
 			partitions.Go(func() error { _, err := b.router.Ends(ctx, p); return err })

@@ -152,7 +152,7 @@ func (b *Broker) checkCommitPartition(ctx context.Context, c *OffsetCommit, topi
 	if c.SkipRangeCheck {
 		return nil
 	}
-	return b.checkHighWatermark(ctx, partition, p.Offset.Offset)
+	return b.reader.CheckHighWatermark(ctx, partition, p.Offset.Offset)
 }
 
 // commitTarget returns the partition that an offset belongs to, and checks the size of the offset's metadata. Both
@@ -175,30 +175,6 @@ func (b *Broker) commitTarget(ctx context.Context, c *OffsetCommit, topic string
 	}
 	partition, _ := view.Partition(id)
 	return partition, nil
-}
-
-// checkHighWatermark rejects an offset above the partition's high watermark. It queries the leader only if the offset
-// is above every high watermark that this node knows.
-func (b *Broker) checkHighWatermark(ctx context.Context, p *fsm.Partition, offset int64) error {
-	if offset <= p.UploadedEnd {
-		return nil
-	}
-	if local, ok := b.router.Local(p.Shard); ok && offset <= local.HighWatermark(p.ID) {
-		return nil
-	}
-	if known, _ := b.watermarks.Get(p.ID); offset <= known.HighWatermark {
-		return nil
-	}
-	ends, err := b.router.Ends(ctx, p)
-	if err != nil {
-		return err
-	}
-	b.watermarks.Record(p.ID, ends)
-	end := ends.HighWatermark
-	if offset > end {
-		return outOfRange(offset, p.LogStart, end)
-	}
-	return nil
 }
 
 // forwardCommit stores offsets on the group's coordinator, which may be another node.

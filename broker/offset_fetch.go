@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -11,7 +12,7 @@ import (
 
 // CommittedOffsets returns a group's committed offsets for the given partitions of a topic, or for all of its
 // partitions if none are given.
-func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, partitions []int32) ([]PartitionOffset, error) {
+func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, partitions []int32) ([]fetch.PartitionOffset, error) {
 	if err := b.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {
 		return nil, err
 	}
@@ -34,11 +35,11 @@ func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, parti
 	if err != nil {
 		return nil, err
 	}
-	var out []PartitionOffset
+	var out []fetch.PartitionOffset
 	view := b.meta.View()
 	for _, o := range offsets {
 		if p, ok := view.Partition(o.PartitionID); ok && p.TopicUUID == t.UUID {
-			out = append(out, PartitionOffset{Partition: p.Number, PartitionID: p.ID, Offset: o.Offset, TimestampMs: -1, Metadata: o.Metadata})
+			out = append(out, fetch.PartitionOffset{Partition: p.Number, PartitionID: p.ID, Offset: o.Offset, TimestampMs: -1, Metadata: o.Metadata})
 		}
 	}
 	return out, nil

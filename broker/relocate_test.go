@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -201,9 +202,9 @@ func TestKafkaWriteFollowsMove(t *testing.T) {
 }
 
 // readValues returns the values of one read.
-func (f *fixture) readValues(t *testing.T, r Read) (values string) {
+func (f *fixture) readValues(t *testing.T, r fetch.Read) (values string) {
 	t.Helper()
-	require.NoError(t, f.Read(t.Context(), r, func(found *ReadResult) (int64, int, error) {
+	require.NoError(t, f.reader.Read(t.Context(), r, func(found *fetch.ReadResult) (int64, int, error) {
 		batches, err := record.SplitStored(found.Batches)
 		for _, b := range batches {
 			for rec, err := range b.All() {
@@ -229,7 +230,7 @@ func TestReadFollowsMove(t *testing.T) {
 			f.Store(t, ids[number], "a")
 			f.moveAndStore(t, ids[number])
 			start := time.Now()
-			require.Equal(t, "b", f.readValues(t, Read{Topic: "t", Partition: number, Offset: 1, Wait: 4 * time.Second}))
+			require.Equal(t, "b", f.readValues(t, fetch.Read{Topic: "t", Partition: number, Offset: 1, Wait: 4 * time.Second}))
 			require.Equal(t, 2*time.Second, time.Since(start))
 			require.Less(t, f.Peers["n2"].Count("Fetch"), 20)
 		})
@@ -239,39 +240,39 @@ func TestReadFollowsMove(t *testing.T) {
 			f.Meta.Lag = true
 			finish()
 			time.AfterFunc(fenceTime, func() { assert.NoError(t, f.Meta.Barrier(t.Context())) })
-			require.Equal(t, "a", f.readValues(t, Read{Topic: "t", Partition: number}))
+			require.Equal(t, "a", f.readValues(t, fetch.Read{Topic: "t", Partition: number}))
 		})
 	}
 }
 
 func TestKafkaFetchFollowsMove(t *testing.T) {
-	fetch := func(t *testing.T, f *fixture, id uint64, r PartitionRead) PartitionRead {
+	read := func(t *testing.T, f *fixture, id uint64, r fetch.PartitionRead) fetch.PartitionRead {
 		t.Helper()
 		f.Store(t, id, "a")
 		f.moveAndStore(t, id)
 		r.Topic, r.Offset, r.MaxBytes = "t", 1, 1<<20
-		reads, start := []PartitionRead{r}, time.Now()
-		f.ReadPartitions(t.Context(), reads, 1, 1<<20, time.Minute)
+		reads, start := []fetch.PartitionRead{r}, time.Now()
+		f.reader.ReadPartitions(t.Context(), reads, 1, 1<<20, time.Minute)
 		require.LessOrEqual(t, time.Since(start), 2*time.Second)
 		<-time.After(2 * time.Second) // until moveAndStore has finished
 		return reads[0]
 	}
 	withMoves(t, "to another node", func(t *testing.T, f *fixture, ids []uint64) {
-		r := fetch(t, f, ids[0], PartitionRead{CurrentEpoch: 1})
+		r := read(t, f, ids[0], fetch.PartitionRead{CurrentEpoch: 1})
 		brokertest.RequireReason(t, reason.NotLeader, r.Err)
 		require.Equal(t, "n2", r.LeaderID)
 		require.Greater(t, r.LeaderEpoch, int32(1000))
 	})
 	withMoves(t, "within this node", func(t *testing.T, f *fixture, ids []uint64) {
 		f.Shards[1].LeaderID = "n1/r"
-		r := fetch(t, f, ids[0], PartitionRead{})
+		r := read(t, f, ids[0], fetch.PartitionRead{})
 		require.NoError(t, r.Err)
 		require.EqualValues(t, 2, r.Records.End)
 	})
 	withMoves(t, "away from a follower", func(t *testing.T, f *fixture, ids []uint64) {
 		f.Fence(t, ids[1])
-		reads := []PartitionRead{{Topic: "t", Partition: 1, AnyReplica: true}}
-		f.ReadPartitions(t.Context(), reads, 1, 1<<20, time.Minute)
+		reads := []fetch.PartitionRead{{Topic: "t", Partition: 1, AnyReplica: true}}
+		f.reader.ReadPartitions(t.Context(), reads, 1, 1<<20, time.Minute)
 		require.NoError(t, reads[0].Err)
 		require.Equal(t, "n2", reads[0].Redirect)
 	})
@@ -282,13 +283,13 @@ func TestEndsFollowMove(t *testing.T) {
 	ends := map[string]func(t *testing.T, f *fixture, p *fsm.Partition) int64{
 		"offsets": func(t *testing.T, f *fixture, _ *fsm.Partition) int64 {
 			t.Helper()
-			found, err := f.ListOffsets(t.Context(), "t", []int32{0}, Latest)
+			found, err := f.reader.ListOffsets(t.Context(), "t", []int32{0}, fetch.Latest)
 			require.NoError(t, err)
 			return found[0].Offset
 		},
 		"search": func(t *testing.T, f *fixture, _ *fsm.Partition) int64 {
 			t.Helper()
-			found, err := f.ListOffsets(t.Context(), "t", []int32{0}, AtTime(100))
+			found, err := f.reader.ListOffsets(t.Context(), "t", []int32{0}, fetch.AtTime(100))
 			require.NoError(t, err)
 			return found[0].Offset
 		},
@@ -300,7 +301,7 @@ func TestEndsFollowMove(t *testing.T) {
 		},
 		"bounds": func(t *testing.T, f *fixture, _ *fsm.Partition) int64 {
 			t.Helper()
-			r, err := f.OpenTopic(t.Context(), "t")
+			r, err := f.reader.OpenTopic(t.Context(), "t")
 			require.NoError(t, err)
 			bounds, err := r.Bounds(t.Context(), []int32{0, 2, 4, 6, 8, 10}, true)
 			require.NoError(t, err)

@@ -167,7 +167,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 	}
 	n.serveGRPC(ctx, st, "client gRPC server", grpcServer, clientGracePeriod, clientServer.Idle, listeners...)
 	n.startAPI(ctx, st, clientServer)
-	st.push("long polls", func() error { n.broker.EndPolls(); return nil })
+	st.push("long polls", func() error { n.broker.Reader().EndPolls(); return nil })
 	services := []string{"", streamhousev1.StreamHouseService_ServiceDesc.ServiceName, streamhousev1.ClusterService_ServiceDesc.ServiceName}
 	st.push("leader transfer", n.handOver)
 	st.push("grpc health", serve(ctx, "grpc health", n.fatal, func(ctx context.Context) error {

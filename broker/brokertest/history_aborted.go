@@ -10,7 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-// Aborted implements broker.History.
+// Aborted implements fetch.History.
 func (h *History) Aborted(ctx context.Context, p *fsm.Partition, from, to int64) ([]record.AbortedRange, bool, error) {
 	return aborts.Collect(ctx, h, p, from, to)
 }

@@ -462,7 +462,7 @@ type History struct {
 	Hangs bool
 }
 
-// Read implements broker.History.
+// Read implements fetch.History.
 func (h *History) Read(ctx context.Context, req prefetch.Request) ([]byte, error) {
 	s, offset, maxBytes := req.Segment, req.Offset, req.MaxBytes
 	if h.Hangs {
@@ -478,12 +478,12 @@ func (h *History) Read(ctx context.Context, req prefetch.Request) ([]byte, error
 	return readFrom(h.Logs[s.Object], offset, s.EndOffset, maxBytes), nil
 }
 
-// Prepare implements broker.History. All reads are ready unless the store hangs.
+// Prepare implements fetch.History. All reads are ready unless the store hangs.
 func (h *History) Prepare(_ context.Context, reqs []prefetch.Request, _ int) []bool {
 	return slices.Repeat([]bool{!h.Hangs}, len(reqs))
 }
 
-// SkipOlder implements broker.History, with an index entry for each batch.
+// SkipOlder implements fetch.History, with an index entry for each batch.
 func (h *History) SkipOlder(_ context.Context, _ uint64, s *fsm.Segment, offset, timestampMs int64) (int64, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -495,7 +495,7 @@ func (h *History) SkipOlder(_ context.Context, _ uint64, s *fsm.Segment, offset,
 	return s.EndOffset, h.Errs[s.Object]
 }
 
-// FindTime implements broker.History.
+// FindTime implements fetch.History.
 func (h *History) FindTime(_ context.Context, _ uint64, s *fsm.Segment, timestampMs int64) (int64, int64, bool, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

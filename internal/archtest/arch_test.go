@@ -72,6 +72,7 @@ var areas = []area{
 	{"broker/scrub", 32},
 	{"broker/brokertest", 32},
 	{"broker/locate", 32},
+	{"broker/fetch", 33},
 	{"broker", 34},
 	{"admin/health", 25},      // uses only the client
 	{"admin/offsetreset", 25}, // uses only the client
@@ -156,18 +157,19 @@ func TestImportsFlowDown(t *testing.T) {
 
 // The broker's API uses plain Go types. Protocol translation belongs in the listeners.
 func TestBrokerImportsNoProtocol(t *testing.T) {
+	dataPath, checked := []string{module + "broker", module + "broker/fetch", module + "broker/locate"}, 0
 	for _, p := range packages(t) {
-		if p.ImportPath != module+"broker" {
+		if !slices.Contains(dataPath, p.ImportPath) {
 			continue
 		}
 		for _, i := range p.Imports {
 			if strings.HasPrefix(i, module+"api/") || strings.HasPrefix(i, "google.golang.org/") {
-				t.Errorf("broker imports %s; translate the protocol in a listener instead", i)
+				t.Errorf("%s imports %s; translate the protocol in a listener instead", p.ImportPath, i)
 			}
 		}
-		return
+		checked++
 	}
-	t.Fatal("package broker was not found")
+	require.Len(t, dataPath, checked, "a package was not found")
 }
 
 // The data path must not depend on administration. The ranks alone would allow the client and the packages in admin/

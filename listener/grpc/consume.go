@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -33,7 +33,7 @@ func (s *service) Consume(ctx context.Context, req *streamhousev1.ConsumeRequest
 		return nil, err
 	}
 	res := &streamhousev1.ConsumeResponse{}
-	err = s.broker.Read(ctx, r, func(f *broker.ReadResult) (int64, int, error) {
+	err = s.broker.Reader().Read(ctx, r, func(f *fetch.ReadResult) (int64, int, error) {
 		records, next, err := recordsOf(f, int64(req.GetMaxRecords()))
 		res.Records, res.NextOffset, res.LogStartOffset, res.HighWatermark = records, next, f.LogStart, f.HighWatermark
 		res.LastStableOffset, res.LogEndOffset = f.Ends.LastStable, f.Ends.HighWatermark
@@ -53,10 +53,10 @@ func (s *service) ConsumeRecordBatches(ctx context.Context, req *streamhousev1.C
 	}
 	r.PartitionID = req.GetPartitionId()
 	res := &streamhousev1.ConsumeRecordBatchesResponse{}
-	err = s.broker.Read(ctx, r, func(f *broker.ReadResult) (int64, int, error) {
+	err = s.broker.Reader().Read(ctx, r, func(f *fetch.ReadResult) (int64, int, error) {
 		data, next, records, err := batchesOf(f, req.GetAcceptSparse())
 		if err != nil {
-			return f.Offset, 0, fmt.Errorf("%w: %w", broker.ErrUndecodable, err)
+			return f.Offset, 0, fmt.Errorf("%w: %w", fetch.ErrUndecodable, err)
 		}
 		res.RecordBatches, res.NextOffset, res.LogStartOffset, res.HighWatermark = data, next, f.LogStart, f.HighWatermark
 		res.LastStableOffset, res.LogEndOffset = f.Ends.LastStable, f.Ends.HighWatermark
@@ -95,7 +95,7 @@ func (s *service) consumeStream(ctx context.Context, req *streamhousev1.ConsumeS
 		return err
 	}
 	sentNext := int64(-1)
-	return s.broker.ReadStream(ctx, r, req.GetFollow(), func(f *broker.ReadResult) (int64, int, error) {
+	return s.broker.Reader().ReadStream(ctx, r, req.GetFollow(), func(f *fetch.ReadResult) (int64, int, error) {
 		records, next, err := recordsOf(f, remaining)
 		if err != nil || next == sentNext { // a response without records reports progress over markers and aborted records
 			return next, 0, err
@@ -107,7 +107,7 @@ func (s *service) consumeStream(ctx context.Context, req *streamhousev1.ConsumeS
 		})
 		if req.GetMaxRecords() > 0 && err == nil {
 			if remaining -= int64(len(records)); remaining <= 0 {
-				err = broker.ErrDone
+				err = fetch.ErrDone
 			}
 		}
 		return next, len(records), err
@@ -124,8 +124,8 @@ type readRequest interface {
 	GetIsolation() streamhousev1.Isolation
 }
 
-func readFromProto(req readRequest, wait *durationpb.Duration) (broker.Read, error) {
-	r := broker.Read{
+func readFromProto(req readRequest, wait *durationpb.Duration) (fetch.Read, error) {
+	r := fetch.Read{
 		Topic: req.GetTopic(), Partition: req.GetPartition(), Offset: req.GetOffset(), MaxBytes: req.GetMaxBytes(), Group: req.GetGroup(),
 	}
 	if wait != nil {
@@ -139,12 +139,12 @@ func readFromProto(req readRequest, wait *durationpb.Duration) (broker.Read, err
 	return r, err
 }
 
-func isolationFromProto(isolation streamhousev1.Isolation) (broker.Isolation, error) {
+func isolationFromProto(isolation streamhousev1.Isolation) (fetch.Isolation, error) {
 	switch isolation {
 	case streamhousev1.Isolation_ISOLATION_UNSPECIFIED, streamhousev1.Isolation_ISOLATION_READ_COMMITTED:
-		return broker.ReadCommitted, nil
+		return fetch.ReadCommitted, nil
 	case streamhousev1.Isolation_ISOLATION_READ_UNCOMMITTED:
-		return broker.ReadUncommitted, nil
+		return fetch.ReadUncommitted, nil
 	default:
 		return 0, reason.Invalid("isolation", "got %d; must be ISOLATION_READ_COMMITTED or ISOLATION_READ_UNCOMMITTED", isolation)
 	}
@@ -153,7 +153,7 @@ func isolationFromProto(isolation streamhousev1.Isolation) (broker.Isolation, er
 // batchesOf returns the batches to send for a read, the offset after them, and the number of their records from the
 // requested offset on. Unless the client accepts sparse batches, they are split into dense ones. Clients have always
 // accepted gaps between batches.
-func batchesOf(f *broker.ReadResult, acceptSparse bool) (data []byte, next int64, records int, err error) {
+func batchesOf(f *fetch.ReadResult, acceptSparse bool) (data []byte, next int64, records int, err error) {
 	batches, err := record.SplitVerified(f.Batches) // storage has verified the bytes, and the client verifies each batch
 	if err != nil || len(batches) == 0 {
 		return nil, f.Offset, 0, err
@@ -202,11 +202,11 @@ func recordsBelow(b record.Batch, offset int64) (n int, err error) {
 
 // recordsOf decodes the requested records from whole batches. It stops at the limits, but always returns the first
 // record. A maxRecords of 0 means no limit. The records alias the batches.
-func recordsOf(f *broker.ReadResult, maxRecords int64) (out []*streamhousev1.ConsumedRecord, next int64, err error) {
+func recordsOf(f *fetch.ReadResult, maxRecords int64) (out []*streamhousev1.ConsumedRecord, next int64, err error) {
 	next = f.Offset
 	batches, err := record.SplitStored(f.Batches)
 	if err != nil {
-		return nil, next, fmt.Errorf("%w: %w", broker.ErrUndecodable, err)
+		return nil, next, fmt.Errorf("%w: %w", fetch.ErrUndecodable, err)
 	}
 	bytes := 0
 	for _, batch := range batches {
@@ -216,7 +216,7 @@ func recordsOf(f *broker.ReadResult, maxRecords int64) (out []*streamhousev1.Con
 		var slab []streamhousev1.ConsumedRecord
 		for r, err := range batch.All() {
 			if err != nil {
-				return nil, next, fmt.Errorf("%w: %w", broker.ErrUndecodable, err)
+				return nil, next, fmt.Errorf("%w: %w", fetch.ErrUndecodable, err)
 			}
 			if r.Offset < next {
 				continue

@@ -16,8 +16,8 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -144,13 +144,13 @@ func TestShutdownEndsLongPolls(t *testing.T) {
 			f, _ := newTopicFixture(t, replicas, 1)
 			f.produce(t, 0, "x")
 			started := time.Now()
-			time.AfterFunc(3*time.Second, f.broker.EndPolls)
+			time.AfterFunc(3*time.Second, f.broker.Reader().EndPolls)
 			_, err := f.Consume(t.Context(), &streamhousev1.ConsumeRequest{Topic: "t", Offset: 1, MaxWait: durationpb.New(time.Minute)})
 			if err != nil {
 				brokertest.RequireReason(t, reason.ShuttingDown, err)
 			}
 			require.InDelta(t, 3, time.Since(started).Seconds(), 0.5)
-			f.broker.EndPolls()
+			f.broker.Reader().EndPolls()
 			err = f.consumeStream(t.Context(), &streamhousev1.ConsumeStreamRequest{Topic: "t", Follow: true}, func(*streamhousev1.ConsumeStreamResponse) error { return nil })
 			brokertest.RequireReason(t, reason.ShuttingDown, err)
 		})
@@ -378,7 +378,7 @@ func TestListOffsets(t *testing.T) {
 			require.Equal(t, tt.offset, offset, "at %d", tt.ms)
 			require.Equal(t, tt.foundMs, foundMs, "at %d", tt.ms)
 		}
-		highest, err := f.broker.ListOffsets(t.Context(), "t", nil, broker.Newest)
+		highest, err := f.broker.Reader().ListOffsets(t.Context(), "t", nil, fetch.Newest)
 		require.NoError(t, err)
 		require.Equal(t, []int64{3, 5000, -1, -1}, []int64{highest[0].Offset, highest[0].TimestampMs, highest[1].Offset, highest[1].TimestampMs})
 		f.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: &metav1.TrimPartition{PartitionId: topic.PartitionIDs[0], LogStartOffset: 1}}})

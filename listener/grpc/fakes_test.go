@@ -104,7 +104,7 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	grpcServer := grpc.NewServer(s.Options()...)
 	s.Register(grpcServer)
 	c.conn = listen(t, grpcServer, s.Listener)
-	t.Cleanup(c.broker.EndPolls)
+	t.Cleanup(c.broker.Reader().EndPolls)
 	c.client, c.admin = streamhousev1.NewStreamHouseServiceClient(c.conn), streamhousev1.NewClusterServiceClient(c.conn)
 	return c
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -91,14 +91,14 @@ func TestBatchesOfCountsRecords(t *testing.T) {
 	}
 	for offset := range int64(4) {
 		for _, acceptSparse := range []bool{true, false} {
-			_, next, records, err := batchesOf(&broker.ReadResult{Batches: data, Offset: offset, MaxBytes: 1000}, acceptSparse)
+			_, next, records, err := batchesOf(&fetch.ReadResult{Batches: data, Offset: offset, MaxBytes: 1000}, acceptSparse)
 			require.NoError(t, err)
 			require.EqualValues(t, 20, next)
 			require.Len(t, survivorsFrom(offset), records, "offset %d", offset)
 		}
 	}
 	for maxBytes := 100; maxBytes < 500; maxBytes += 10 {
-		dense, next, records, err := batchesOf(&broker.ReadResult{Batches: data, MaxBytes: maxBytes}, false)
+		dense, next, records, err := batchesOf(&fetch.ReadResult{Batches: data, MaxBytes: maxBytes}, false)
 		require.NoError(t, err)
 		require.LessOrEqual(t, len(dense), maxBytes)
 		require.Equal(t, survivors[:records], brokertest.Offsets(t, dense))

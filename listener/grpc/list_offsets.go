@@ -4,20 +4,20 @@ import (
 	"context"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // ListOffsets implements streamhousev1.StreamHouseServiceServer.
 func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffsetsRequest) (*streamhousev1.ListOffsetsResponse, error) {
-	var at broker.Position
+	var at fetch.Position
 	switch p := req.GetPosition().(type) {
 	case *streamhousev1.ListOffsetsRequest_Earliest:
-		at = broker.Earliest
+		at = fetch.Earliest
 	case *streamhousev1.ListOffsetsRequest_Latest:
-		at = broker.Latest
+		at = fetch.Latest
 	case *streamhousev1.ListOffsetsRequest_TimestampMs:
-		at = broker.AtTime(p.TimestampMs)
+		at = fetch.AtTime(p.TimestampMs)
 	default:
 		return nil, reason.Invalid("position", "must be set")
 	}
@@ -25,7 +25,7 @@ func (s *service) ListOffsets(ctx context.Context, req *streamhousev1.ListOffset
 	if err != nil {
 		return nil, err
 	}
-	offsets, err := s.broker.ListOffsets(ctx, req.GetTopic(), req.GetPartitions(), at.With(isolation))
+	offsets, err := s.broker.Reader().ListOffsets(ctx, req.GetTopic(), req.GetPartitions(), at.With(isolation))
 	if err != nil {
 		return nil, err
 	}

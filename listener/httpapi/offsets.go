@@ -6,6 +6,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
@@ -97,16 +98,16 @@ func (s *Server) commitOffsets(ctx context.Context, in *commitOffsetsInput) (*no
 
 func (s *Server) planReset(ctx context.Context, in *planResetInput) (*ResetPlan, error) {
 	r := &in.Body
-	reset := admin.OffsetReset{Group: in.Group, Topic: r.Topic, To: broker.Earliest, Offset: (*int64)(r.Offset)}
+	reset := admin.OffsetReset{Group: in.Group, Topic: r.Topic, To: fetch.Earliest, Offset: (*int64)(r.Offset)}
 	switch {
 	case (r.To == "offset") != (r.Offset != nil):
 		return nil, reason.Invalid("offset", `must be present if and only if to is "offset"`)
 	case (r.To == "timestamp") != (r.TimestampMs != nil):
 		return nil, reason.Invalid("timestamp_ms", `must be present if and only if to is "timestamp"`)
 	case r.To == "timestamp":
-		reset.To = broker.AtTime(*r.TimestampMs)
+		reset.To = fetch.AtTime(*r.TimestampMs)
 	case r.To == "end":
-		reset.To = broker.Latest
+		reset.To = fetch.Latest
 	}
 	if r.Partition != nil {
 		reset.Partitions = []int32{*r.Partition}

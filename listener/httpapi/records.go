@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/listener/httpapi/browse"
@@ -69,7 +69,7 @@ func (p SourceParams) source(partition Optional[int32]) browse.Source {
 	src := browse.Source{Topic: p.Topic, Partition: browse.AllPartitions, MaxValueBytes: p.MaxValueBytes, Decode: p.Decode}
 	src.KeyFormat, src.ValueFormat = browse.Format(p.KeyFormat), browse.Format(p.ValueFormat)
 	if p.Isolation == "read_uncommitted" {
-		src.Isolation = broker.ReadUncommitted
+		src.Isolation = fetch.ReadUncommitted
 	}
 	if partition.IsSet {
 		src.Partition = partition.Value

@@ -34,7 +34,7 @@ func (c *requestContext) deleteRecords(ctx context.Context, r *kmsg.DeleteRecord
 		out.Topic, out.Partitions = t.Topic, make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
 			eg.Go(func() error {
-				start, err := c.broker.DeleteRecords(ctx, t.Topic, p.Partition, p.Offset, time.Until(uploadDeadline))
+				start, err := c.admin.DeleteRecords(ctx, t.Topic, p.Partition, p.Offset, time.Until(uploadDeadline))
 				if err != nil {
 					start = -1
 				}

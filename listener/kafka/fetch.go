@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -46,7 +46,7 @@ func (c *requestContext) fetch(ctx context.Context, r *kmsg.FetchRequest) (kmsg.
 	}
 	reads, indexes := c.planReads(ctx, r, res)
 	wait := min(time.Duration(max(r.MaxWaitMillis, 0))*time.Millisecond, maxFetchWait)
-	c.broker.ReadPartitions(ctx, reads, int(r.MinBytes), min(int(r.MaxBytes), c.cfg.MaxRequestBytes), wait)
+	c.broker.Reader().ReadPartitions(ctx, reads, int(r.MinBytes), min(int(r.MaxBytes), c.cfg.MaxRequestBytes), wait)
 	res.memory.Shrink(c.fillResponse(r, res, reads, indexes))
 	if session != nil {
 		res.Topics = session.record(res.Topics, r.SessionEpoch > 0)
@@ -77,7 +77,7 @@ func dropDuplicates(topics []kmsg.FetchRequestTopic) {
 // planReads adds every partition of a request to the response. It returns a read for each one, unless its topic id
 // cannot be resolved. If the lookup of a topic id is denied, it sets r.MaxWaitMillis to 0. For each read, indexes
 // contains the positions of its topic and partition in the response.
-func (c *requestContext) planReads(ctx context.Context, r *kmsg.FetchRequest, res *fetchResponse) (reads []broker.PartitionRead, indexes [][2]int) {
+func (c *requestContext) planReads(ctx context.Context, r *kmsg.FetchRequest, res *fetchResponse) (reads []fetch.PartitionRead, indexes [][2]int) {
 	inZone, zoneNodes := c.zoneRouting(c.broker.View(), r.Rack)
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout) // shared by the lookups of all unknown topic ids
 	defer cancel()
@@ -103,7 +103,7 @@ func (c *requestContext) planReads(ctx context.Context, r *kmsg.FetchRequest, re
 			partition.HighWatermark, partition.LastStableOffset, partition.LogStartOffset = -1, -1, -1
 			out.Partitions = append(out.Partitions, partition)
 			if code == 0 {
-				reads = append(reads, broker.PartitionRead{
+				reads = append(reads, fetch.PartitionRead{
 					Topic: name, TopicID: t.TopicID, Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: int(p.PartitionMaxBytes),
 					CurrentEpoch: p.CurrentLeaderEpoch, LastEpoch: p.LastFetchedEpoch, AnyReplica: inZone, PreferredNodes: zoneNodes,
 					Committed: r.IsolationLevel == readCommitted, HasRack: r.Rack != "",
@@ -135,7 +135,7 @@ func (c *requestContext) zoneRouting(view *fsm.View, rack string) (inZone bool, 
 }
 
 // fillResponse copies the results of reads into the response, and returns the total size of their records.
-func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse, reads []broker.PartitionRead, indexes [][2]int) int {
+func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse, reads []fetch.PartitionRead, indexes [][2]int) int {
 	bytes := 0
 	var leaders leaderHints
 	var nodes map[string]endpoint
@@ -169,7 +169,7 @@ func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse
 }
 
 // fillPartition sets the error code and the offsets of one partition.
-func fillPartition(req *kmsg.FetchRequest, p *kmsg.FetchResponseTopicPartition, r *broker.PartitionRead) {
+func fillPartition(req *kmsg.FetchRequest, p *kmsg.FetchResponseTopicPartition, r *fetch.PartitionRead) {
 	p.ErrorCode = fetchCode(r.Err, req.Version)
 	if r.OffsetNotReached {
 		p.ErrorCode = codeOffsetNotAvailable // the client retries, and eventually returns to the leader

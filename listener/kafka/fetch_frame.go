@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 )
 
@@ -22,7 +22,7 @@ type fetchResponse struct {
 
 // fetchedRecords holds whole record batches of one partition. The buffers in parts may be shared with other readers.
 type fetchedRecords struct {
-	source broker.ReadSource
+	source fetch.ReadSource
 	parts  [][]byte
 }
 

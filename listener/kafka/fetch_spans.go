@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 )
 
 const (
@@ -22,7 +22,7 @@ type span struct {
 	size  int
 	parts [][]byte // nil for evicted batches
 	// source is nil for protocol fields, which are never evicted.
-	source *broker.ReadSource
+	source *fetch.ReadSource
 	// offset and checksum identify evicted batches. They are the base offset of the first batch and the CRC32C of all
 	// the batches.
 	offset   int64

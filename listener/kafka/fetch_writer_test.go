@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -268,7 +268,7 @@ func FuzzEvictedSpans(f *testing.F) {
 			b.SetBaseOffset(i)
 			all = append(all, b...)
 		}
-		whole := span{size: len(all), parts: slices.Collect(slices.Chunk(all, 1+random.IntN(200))), source: new(broker.ReadSource)}
+		whole := span{size: len(all), parts: slices.Collect(slices.Chunk(all, 1+random.IntN(200))), source: new(fetch.ReadSource)}
 		const limit = 700
 		for _, s := range whole.evictedSpans(limit) {
 			require.Equal(t, record.Batch(all).BaseOffset(), s.offset)

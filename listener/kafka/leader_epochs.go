@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 )
 
 // offsetForLeaderEpoch handles OffsetForLeaderEpoch v2-v4, which consumers use to detect log truncation (KIP-320).
@@ -42,7 +42,7 @@ func (c *requestContext) endOfEpoch(ctx context.Context, topic string, p kmsg.Of
 	if out.ErrorCode = readCode(err); err != nil || current >= 0 && (p.LeaderEpoch < 0 || p.LeaderEpoch > current) {
 		return out
 	}
-	end, err := c.broker.ListOffsets(ctx, topic, []int32{p.Partition}, broker.Latest.With(broker.ReadUncommitted))
+	end, err := c.broker.Reader().ListOffsets(ctx, topic, []int32{p.Partition}, fetch.Latest.With(fetch.ReadUncommitted))
 	if out.ErrorCode = readCode(err); err == nil {
 		out.LeaderEpoch, out.EndOffset = p.LeaderEpoch, end[0].Offset
 	}

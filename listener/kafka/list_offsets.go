@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 )
 
 // Special timestamps in a ListOffsets request.
@@ -36,9 +36,9 @@ const lookupParallelism = 32
 //   - Version 0 returns a single offset: the exact one, or the end of the log if no record matches.
 func (c *requestContext) listOffsets(ctx context.Context, r *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrListOffsetsResponse()
-	isolation := broker.ReadUncommitted
+	isolation := fetch.ReadUncommitted
 	if r.IsolationLevel == readCommitted {
-		isolation = broker.ReadStable
+		isolation = fetch.ReadStable
 	}
 	var lookups errgroup.Group
 	lookups.SetLimit(lookupParallelism)
@@ -58,7 +58,7 @@ func (c *requestContext) listOffsets(ctx context.Context, r *kmsg.ListOffsetsReq
 }
 
 // listOffset returns the offset of one partition.
-func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.ListOffsetsRequestTopicPartition, isolation broker.Isolation) kmsg.ListOffsetsResponseTopicPartition {
+func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.ListOffsetsRequestTopicPartition, isolation fetch.Isolation) kmsg.ListOffsetsResponseTopicPartition {
 	out := kmsg.NewListOffsetsResponseTopicPartition()
 	out.Partition, out.Offset, out.Timestamp, out.LeaderEpoch = p.Partition, -1, -1, -1
 	position, ok := positionForTimestamp(p.Timestamp)
@@ -72,7 +72,7 @@ func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.Li
 			return out
 		}
 	}
-	found, err := c.broker.ListOffsets(ctx, topic, []int32{p.Partition}, position.With(isolation))
+	found, err := c.broker.Reader().ListOffsets(ctx, topic, []int32{p.Partition}, position.With(isolation))
 	if out.ErrorCode = readCode(err); err != nil || p.Timestamp == latestTieredTimestamp || p.Timestamp == pendingUploadTimestamp {
 		return out
 	}
@@ -87,15 +87,15 @@ func (c *requestContext) listOffset(ctx context.Context, topic string, p kmsg.Li
 
 // positionForTimestamp returns the position that a timestamp selects, and reports whether the timestamp is valid. The
 // object store is not exposed as a storage tier, so all records appear to be local.
-func positionForTimestamp(timestamp int64) (broker.Position, bool) {
+func positionForTimestamp(timestamp int64) (fetch.Position, bool) {
 	switch timestamp {
 	case latestTimestamp, latestTieredTimestamp, pendingUploadTimestamp:
-		return broker.Latest, true
+		return fetch.Latest, true
 	case earliestTimestamp, earliestLocalTimestamp:
-		return broker.Earliest, true
+		return fetch.Earliest, true
 	case maxTimestamp:
-		return broker.Newest, true
+		return fetch.Newest, true
 	default:
-		return broker.AtTime(timestamp), timestamp >= 0
+		return fetch.AtTime(timestamp), timestamp >= 0
 	}
 }

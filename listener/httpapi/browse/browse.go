@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
@@ -57,8 +58,8 @@ type Source struct {
 	Partition int32
 	// MaxValueBytes truncates the keys, values and headers of the returned records. 0 means no limit.
 	MaxValueBytes int
-	// Isolation is broker.ReadCommitted or broker.ReadUncommitted.
-	Isolation broker.Isolation
+	// Isolation is fetch.ReadCommitted or fetch.ReadUncommitted.
+	Isolation fetch.Isolation
 	// Decode adds the JSON of the keys and values that name a schema, and makes a filter match that JSON too.
 	Decode bool
 	// KeyFormat and ValueFormat, unless they are empty, decode every key or value. They take precedence over a schema.
@@ -77,12 +78,12 @@ type Position struct {
 type scope struct {
 	Source
 	browser *Browser
-	reader  *broker.TopicReader
+	reader  *fetch.TopicReader
 	schemas *registry.Decoder // nil unless Decode is set
 }
 
 func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
-	reader, err := b.broker.OpenTopic(ctx, src.Topic)
+	reader, err := b.broker.Reader().OpenTopic(ctx, src.Topic)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +120,7 @@ func (s *scope) checkMergeable() error {
 }
 
 // locate returns the offset of a position in each partition, and the bounds of the partitions.
-func (s *scope) locate(ctx context.Context, at Position) (offsets []int64, bounds []broker.Bounds, err error) {
+func (s *scope) locate(ctx context.Context, at Position) (offsets []int64, bounds []fetch.Bounds, err error) {
 	numbers := s.partitions()
 	switch {
 	case at.Offset != nil && at.TimestampMs != nil:
@@ -148,7 +149,7 @@ func (s *scope) locate(ctx context.Context, at Position) (offsets []int64, bound
 }
 
 // lanes returns a lane for each partition, which runs from its offset to one of its bounds.
-func (s *scope) lanes(offsets []int64, bounds []broker.Bounds, backward bool) []*lane {
+func (s *scope) lanes(offsets []int64, bounds []fetch.Bounds, backward bool) []*lane {
 	if s.schemas != nil { // the new bounds may include records with new schemas
 		s.schemas.Reset()
 	}
@@ -167,7 +168,7 @@ func (s *scope) lanes(offsets []int64, bounds []broker.Bounds, backward bool) []
 }
 
 // unconfirmed returns the partitions whose leaders have not confirmed the bounds.
-func (s *scope) unconfirmed(bounds []broker.Bounds) (numbers []int32) {
+func (s *scope) unconfirmed(bounds []fetch.Bounds) (numbers []int32) {
 	for i, number := range s.partitions() {
 		if !bounds[i].Confirmed {
 			numbers = append(numbers, number)

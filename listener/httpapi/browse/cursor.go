@@ -7,7 +7,7 @@ import (
 	"hash/crc32"
 	"math"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -84,7 +84,7 @@ func parseCursor(text string) (c cursor, ok bool) {
 }
 
 // resume moves the scope to the partitions of a cursor, and returns the cursor and the bounds of those partitions.
-func (s *scope) resume(ctx context.Context, text string) (cursor, []broker.Bounds, error) {
+func (s *scope) resume(ctx context.Context, text string) (cursor, []fetch.Bounds, error) {
 	c, ok := parseCursor(text)
 	switch {
 	case !ok:
@@ -98,7 +98,7 @@ func (s *scope) resume(ctx context.Context, text string) (cursor, []broker.Bound
 	if err := s.reader.Require(ctx, max(c.partition, int32(len(c.offsets)-1))); err != nil {
 		return c, nil, err
 	}
-	var bounds []broker.Bounds
+	var bounds []fetch.Bounds
 	var err error
 	c.offsets, bounds, err = s.refresh(ctx, c.offsets, true)
 	return c, bounds, err
@@ -106,7 +106,7 @@ func (s *scope) resume(ctx context.Context, text string) (cursor, []broker.Bound
 
 // refresh returns the current bounds of the partitions. It extends offsets with the partitions that the topic has
 // gained. These start at offset 0, so a forward read returns all of their records, and a backward read none.
-func (s *scope) refresh(ctx context.Context, offsets []int64, confirm bool) ([]int64, []broker.Bounds, error) {
+func (s *scope) refresh(ctx context.Context, offsets []int64, confirm bool) ([]int64, []fetch.Bounds, error) {
 	if err := s.reader.Refresh(ctx); err != nil {
 		return nil, nil, err
 	}

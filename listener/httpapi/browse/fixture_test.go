@@ -16,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
@@ -42,7 +43,7 @@ type fixture struct {
 
 // recordingHistory notes up to which offset each read allows prefetching.
 type recordingHistory struct {
-	broker.History
+	fetch.History
 
 	mu   sync.Mutex
 	ends []int64

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -98,7 +98,7 @@ func (l *lane) skipped() int64 {
 }
 
 // noteGap records the lost offsets of a read that lie within the lane.
-func (l *lane) noteGap(f broker.TopicRead) {
+func (l *lane) noteGap(f fetch.TopicRead) {
 	if f.Lost == nil || f.LostFrom >= l.to {
 		return
 	}
@@ -217,7 +217,7 @@ func (l *lane) read(ctx context.Context, offset int64, s step, visit func(*recor
 }
 
 // decode is the part of read that examines the records.
-func (l *lane) decode(ctx context.Context, f broker.TopicRead, s step, visit func(*record.Record) bool) (readResult, error) {
+func (l *lane) decode(ctx context.Context, f fetch.TopicRead, s step, visit func(*record.Record) bool) (readResult, error) {
 	const minRecordBytes = 8
 	err := l.browser.decoders.acquire(ctx)
 	if err != nil {

@@ -3,7 +3,7 @@ package browse
 import (
 	"context"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 )
 
@@ -41,7 +41,7 @@ func (b *Browser) capped(bytes int) int { return min(bytes, int(b.memory.MaxByte
 // A read returns at least one whole batch, so it can exceed what was reserved for it. If there is no capacity for the
 // excess, the result is dropped and read again in the node's only slot for such reads. Large batches are thus read one
 // at a time, instead of exhausting the memory or failing every attempt.
-func (l *lane) fetch(ctx context.Context, offset int64, s step) (f broker.TopicRead, release func(), err error) {
+func (l *lane) fetch(ctx context.Context, offset int64, s step) (f fetch.TopicRead, release func(), err error) {
 	b, held := l.browser, 0
 	if s.reserves {
 		held = b.capped(s.readBytes)
@@ -58,7 +58,7 @@ func (l *lane) fetch(ctx context.Context, offset int64, s step) (f broker.TopicR
 		held += excess
 		return f, release, nil
 	}
-	f = broker.TopicRead{}
+	f = fetch.TopicRead{}
 	if err = b.oversized.acquire(ctx); err == nil {
 		if f, err = l.reader.Read(ctx, l.partition, offset, l.to, s.readBytes); err == nil {
 			return f, func() { b.oversized.release(); b.memory.Release(held) }, nil
@@ -66,5 +66,5 @@ func (l *lane) fetch(ctx context.Context, offset int64, s step) (f broker.TopicR
 		b.oversized.release()
 	}
 	release()
-	return broker.TopicRead{}, nil, err
+	return fetch.TopicRead{}, nil, err
 }

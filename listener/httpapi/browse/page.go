@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -41,8 +41,8 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 	if err := checkLimit(req.Limit); err != nil {
 		return nil, err
 	}
-	if req.Wait < 0 || req.Wait > broker.MaxWait {
-		return nil, reason.Invalid("wait_ms", "got %d; must be between 0 and %d", req.Wait.Milliseconds(), broker.MaxWait.Milliseconds())
+	if req.Wait < 0 || req.Wait > fetch.MaxWait {
+		return nil, reason.Invalid("wait_ms", "got %d; must be between 0 and %d", req.Wait.Milliseconds(), fetch.MaxWait.Milliseconds())
 	}
 	until := time.Now().Add(req.Wait)
 	s, err := b.open(ctx, req.Source)
@@ -50,7 +50,7 @@ func (b *Browser) Page(ctx context.Context, req PageRequest) (*Page, error) {
 		return nil, err
 	}
 	at := cursor{backward: req.Backward}
-	var bounds []broker.Bounds
+	var bounds []fetch.Bounds
 	if req.Cursor != "" {
 		at, bounds, err = s.resume(ctx, req.Cursor)
 	} else if err = s.checkMergeable(); err == nil {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/streamhouse/streamhouse/broker"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -150,7 +150,7 @@ func (t *Tail) round(ctx context.Context) (event TailEvent, err error) {
 }
 
 // sample reads the new records backward until the allowance is used up, and skips the rest.
-func (t *Tail) sample(ctx context.Context, bounds []broker.Bounds) (event TailEvent, err error) {
+func (t *Tail) sample(ctx context.Context, bounds []fetch.Bounds) (event TailEvent, err error) {
 	now, rate := time.Now(), float64(t.req.MaxPerSecond)
 	t.allowance, t.refilled = min(t.allowance+now.Sub(t.refilled).Seconds()*rate, rate), now
 	lanes := t.scope.lanes(t.offsets, bounds, false)

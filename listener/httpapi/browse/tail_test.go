@@ -92,7 +92,7 @@ func TestTailReportsDeletedRecords(t *testing.T) {
 func TestIdleTailEnds(t *testing.T) {
 	for want, end := range map[reason.Reason]func(f *fixture, revoke func()){
 		reason.PermissionDenied: func(_ *fixture, revoke func()) { revoke() },
-		reason.ShuttingDown:     func(f *fixture, _ func()) { f.broker.EndPolls() },
+		reason.ShuttingDown:     func(f *fixture, _ func()) { f.broker.Reader().EndPolls() },
 		reason.TopicNotFound:    func(f *fixture, _ func()) { f.Meta.RecreateTopic(f.t, "t", 1) },
 	} {
 		synctest.Test(t, func(t *testing.T) {

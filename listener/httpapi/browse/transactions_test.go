@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -54,7 +54,7 @@ func TestPagesAndSearchesSkipAbortedRecords(t *testing.T) {
 
 			slices.Reverse(want)
 			require.Equal(t, want, f.pageOffsets(all, true))
-			require.Len(t, f.pageOffsets(Source{Topic: "t", Isolation: broker.ReadUncommitted}, true), 105)
+			require.Len(t, f.pageOffsets(Source{Topic: "t", Isolation: fetch.ReadUncommitted}, true), 105)
 			for _, hidden := range []int64{1, 2, 106, 107} {
 				_, err := f.Record(t.Context(), Source{Topic: "t"}, hidden)
 				brokertest.RequireReason(t, reason.OffsetOutOfRange, err)

@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -23,8 +23,8 @@ type streamTrace struct {
 }
 
 // traceStream starts the span of a stream and returns a context that carries it.
-func (b *Broker) traceStream(ctx context.Context) (context.Context, *streamTrace) {
-	ctx, span := b.tracer.Request(ctx, "ConsumeStream", trace.SpanKindServer)
+func (rd *Reader) traceStream(ctx context.Context) (context.Context, *streamTrace) {
+	ctx, span := rd.tracer.Request(ctx, "ConsumeStream", trace.SpanKindServer)
 	return ctx, &streamTrace{span: span}
 }
 

@@ -1,15 +1,20 @@
-package broker
+package admin
 
 import (
+	"bytes"
 	"context"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // newThreeBatchFixture returns a fixture whose topic t has batches with offsets 0-2, 3-5 and 6-8. None of them is
@@ -19,7 +24,7 @@ func newThreeBatchFixture(t *testing.T) (f *fixture, id uint64) {
 	f = newFixture(t)
 	id = f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
 	for range 3 {
-		_, err := f.Write(t.Context(), &Write{Topic: "t", Records: records("a", "b", "c")})
+		_, err := f.broker.Write(t.Context(), &broker.Write{Topic: "t", Records: slices.Repeat([]record.Record{{TimestampMs: 1, Value: []byte("a")}}, 3)})
 		require.NoError(t, err)
 	}
 	return f, id
@@ -27,13 +32,13 @@ func newThreeBatchFixture(t *testing.T) (f *fixture, id uint64) {
 
 func (f *fixture) requireLogStart(t *testing.T, want int64) {
 	t.Helper()
-	for _, at := range []Position{Earliest, AtTime(0), Newest} {
-		found, err := f.ListOffsets(t.Context(), "t", nil, at)
+	for _, at := range []fetch.Position{fetch.Earliest, fetch.AtTime(0), fetch.Newest} {
+		found, err := f.broker.Reader().ListOffsets(t.Context(), "t", nil, at)
 		require.NoError(t, err)
 		require.Equal(t, want, found[0].Offset, "%+v", at)
 	}
-	reads := []PartitionRead{{Topic: "t", Offset: want - 1, MaxBytes: 1 << 10}}
-	f.ReadPartitions(t.Context(), reads, 1, 1<<10, 0)
+	reads := []fetch.PartitionRead{{Topic: "t", Offset: want - 1, MaxBytes: 1 << 10}}
+	f.broker.Reader().ReadPartitions(t.Context(), reads, 1, 1<<10, 0)
 	brokertest.RequireReason(t, reason.OffsetOutOfRange, reads[0].Err)
 }
 
@@ -82,4 +87,28 @@ func TestDeleteRecordsUploadTimeout(t *testing.T) {
 	_, err = f.DeleteRecords(t.Context(), "t", 0, 7, time.Millisecond)
 	brokertest.RequireReason(t, reason.DeadlineExceeded, err)
 	f.requireLogStart(t, 6)
+}
+
+func TestDeleteRecordsInsideGap(t *testing.T) {
+	for before, next := range map[int64]int64{1: 2, 3: 9, 5: 9, 11: 16} {
+		f := newFixture(t)
+		f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n1/r", "n1/r"
+		id := f.CreateCompactedTopic(t, "t")
+		for _, name := range []string{"a", "b", "c", "d"} {
+			f.Compact(t, id, name, 0, 2, 9, 10)
+		}
+		start, err := f.DeleteRecords(t.Context(), "t", 0, before, 0)
+		require.NoError(t, err)
+		require.Equal(t, before, start)
+		for at, want := range map[fetch.Position]int64{fetch.Earliest: before, fetch.AtTime(0): next} {
+			found, err := f.broker.Reader().ListOffsets(t.Context(), "t", nil, at)
+			require.NoError(t, err)
+			require.Equal(t, want, found[0].Offset)
+		}
+		reads := []fetch.PartitionRead{{Topic: "t", Offset: before, MaxBytes: 1}, {Topic: "t", Offset: before - 1, MaxBytes: 1}}
+		f.broker.Reader().ReadPartitions(t.Context(), reads, 1, 1000, 0)
+		require.NoError(t, reads[0].Err)
+		require.Contains(t, brokertest.Offsets(t, bytes.Join(reads[0].Records.Parts, nil)), next)
+		brokertest.RequireReason(t, reason.OffsetOutOfRange, reads[1].Err)
+	}
 }

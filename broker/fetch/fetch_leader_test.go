@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"errors"
@@ -18,10 +18,9 @@ func TestStoreFailureAffectsOnlyItsPartitions(t *testing.T) {
 	f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n1/r", "n1/r"
 	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
 	f.Meta.CreateTopic(t, "healthy", 1, nil)
-	f.write(t, "old", "new")
+	f.write(t, "t", "old", "new")
 	f.Upload(t, id, 2)
-	_, err := f.Write(t.Context(), &Write{Topic: "healthy", Records: records("here")})
-	require.NoError(t, err)
+	f.write(t, "healthy", "here")
 	read := func() []PartitionRead {
 		reads := []PartitionRead{{Topic: "t", MaxBytes: 1000}, {Topic: "healthy", MaxBytes: 1000}}
 		f.ReadPartitions(t.Context(), reads, 1, 1000, 0)
@@ -46,7 +45,7 @@ func TestFollowerFetchOffsetRange(t *testing.T) {
 	f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n2/r", "n2/r"
 	topic := f.Meta.CreateTopic(t, "t", 1, nil)
 	p, _ := f.Meta.View().Partition(topic.PartitionIDs[0])
-	f.write(t, "a", "b", "c")
+	f.write(t, "t", "a", "b", "c")
 	f.Shards[p.Shard].Applied["n1"] = 1
 	read := func(r PartitionRead) PartitionRead {
 		r.Topic, r.MaxBytes = "t", 1000
@@ -79,7 +78,7 @@ func TestShortReadsDoNotWait(t *testing.T) {
 	f := newFixture(t)
 	f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n1/r", "n1/r"
 	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
-	f.write(t, "a", "b", "c")
+	f.write(t, "t", "a", "b", "c")
 	for _, uploaded := range []bool{false, true} {
 		if uploaded {
 			f.Upload(t, id, 2)

@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -64,15 +64,15 @@ func (f *followerLags) record(shard uint32, leader *replica.Status) {
 
 // isStale reports whether this node's follower of a shard has been lagging or without a leader for longer than
 // replica.MaxLag.
-func (b *Broker) isStale(ctx context.Context, shard uint32, local routing.Replica) bool {
-	stale, query := b.lags.check(shard, local.AppliedIndex())
+func (rd *Reader) isStale(ctx context.Context, shard uint32, local routing.Replica) bool {
+	stale, query := rd.lags.check(shard, local.AppliedIndex())
 	if !query {
 		return stale
 	}
 	var status *replica.Status
 	if leader, ok := local.Leader(); ok {
-		status = b.router.Status(ctx, fsm.NodeOf(leader), transport.Shard(shard))
+		status = rd.router.Status(ctx, fsm.NodeOf(leader), transport.Shard(shard))
 	}
-	b.lags.record(shard, status)
+	rd.lags.record(shard, status)
 	return stale && !status.Leads()
 }

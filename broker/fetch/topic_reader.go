@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -35,18 +35,18 @@ const (
 //
 // Its reads reserve no memory, because they may run concurrently. The caller accounts for them.
 type TopicReader struct {
-	b         *Broker
+	rd        *Reader
 	topic     *fsm.Topic
 	isolation Isolation
 }
 
 // OpenTopic returns a reader of the named topic, if the caller may read it.
-func (b *Broker) OpenTopic(ctx context.Context, name string) (*TopicReader, error) {
-	t, err := b.locator.FindTopic(ctx, access.Read, name)
+func (rd *Reader) OpenTopic(ctx context.Context, name string) (*TopicReader, error) {
+	t, err := rd.locator.FindTopic(ctx, access.Read, name)
 	if err != nil {
 		return nil, err
 	}
-	return &TopicReader{b: b, topic: t}, nil
+	return &TopicReader{rd: rd, topic: t}, nil
 }
 
 // SetIsolation selects ReadCommitted, which is the default, or ReadUncommitted. Call it before the first read.
@@ -57,7 +57,7 @@ func (r *TopicReader) Topic() *fsm.Topic { return r.topic }
 
 // Refresh checks the caller's permission again, and picks up the partitions that the topic has gained.
 func (r *TopicReader) Refresh(ctx context.Context) error {
-	if err := r.b.stillMayRead(ctx, r.topic.Name, ""); err != nil {
+	if err := r.rd.stillMayRead(ctx, r.topic.Name, ""); err != nil {
 		return err
 	}
 	ref, err := r.partition(ctx, 0)
@@ -77,7 +77,7 @@ func (r *TopicReader) Require(ctx context.Context, number int32) error {
 }
 
 func (r *TopicReader) partition(ctx context.Context, number int32) (locate.PartitionRef, error) {
-	ref, err := r.b.locator.Partition(ctx, r.topic.Name, number)
+	ref, err := r.rd.locator.Partition(ctx, r.topic.Name, number)
 	if err == nil && ref.Topic.PartitionIDs[0] != r.topic.PartitionIDs[0] {
 		err = locate.TopicNotFound(r.topic.Name)
 	}
@@ -97,7 +97,7 @@ type Bounds struct {
 // Check returns an OFFSET_OUT_OF_RANGE error if a read cannot start at offset.
 func (b Bounds) Check(offset int64) error {
 	if offset < b.Start || offset > b.End+b.AfterEnd && b.Confirmed {
-		return outOfRange(offset, b.Start, b.End)
+		return OutOfRange(offset, b.Start, b.End)
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 		p := ref.Partition
 		out[i] = Bounds{Start: p.LogStart, End: p.LogStart}
 		out[i].raise(routing.ManifestBounds(p), r.isolation)
-		local, ok := r.b.locator.Holder(p)
+		local, ok := r.rd.locator.Holder(p)
 		if ok {
 			out[i].raise(local.Bounds(p.ID), r.isolation)
 		}
@@ -139,7 +139,7 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, bounds := range queries {
-		wg.Go(func() { r.b.confirmBounds(queryCtx, bounds, r.isolation) })
+		wg.Go(func() { r.rd.confirmBounds(queryCtx, bounds, r.isolation) })
 	}
 	wg.Wait()
 	return out, ctx.Err()
@@ -147,9 +147,9 @@ func (r *TopicReader) Bounds(ctx context.Context, numbers []int32, confirm bool)
 
 // confirmBounds queries a shard's leader for the ends of partitions. A failed query leaves its bounds
 // unconfirmed.
-func (b *Broker) confirmBounds(ctx context.Context, bounds map[*fsm.Partition]*Bounds, isolation Isolation) {
+func (rd *Reader) confirmBounds(ctx context.Context, bounds map[*fsm.Partition]*Bounds, isolation Isolation) {
 	confirm := func(p *fsm.Partition, ends shard.Bounds) {
-		bounds[p].raise(b.watermarks.Raise(p.ID, ends), isolation)
+		bounds[p].raise(rd.watermarks.Raise(p.ID, ends), isolation)
 		bounds[p].Confirmed = true
 	}
 	if len(bounds) > maxSingleQueries {
@@ -157,7 +157,7 @@ func (b *Broker) confirmBounds(ctx context.Context, bounds map[*fsm.Partition]*B
 		for p := range bounds {
 			query.Add(p, false)
 		}
-		usage := b.locator.QueryUsage(ctx, query)
+		usage := rd.locator.QueryUsage(ctx, query)
 		byID, responses := usage.ByPartition(), usage.Responses()
 		for p := range bounds {
 			if s := responses[p.ID]; s != nil && s.Reported {
@@ -173,7 +173,7 @@ func (b *Broker) confirmBounds(ctx context.Context, bounds map[*fsm.Partition]*B
 			break
 		}
 		eg.Go(func() error {
-			if ends, err := b.router.Ends(ctx, p); err == nil {
+			if ends, err := rd.router.Ends(ctx, p); err == nil {
 				confirm(p, ends)
 			}
 			return nil
@@ -192,7 +192,7 @@ func (r *TopicReader) FindTime(ctx context.Context, numbers []int32, timestampMs
 		eg.Go(func() error {
 			ref, err := r.partition(ctx, number)
 			if err == nil {
-				offsets[i], _, err = r.b.findTime(ctx, ref, timestampMs, r.isolation)
+				offsets[i], _, err = r.rd.findTime(ctx, ref, timestampMs, r.isolation)
 			}
 			return err
 		})
@@ -215,7 +215,7 @@ type TopicRead struct {
 // record at offset was deleted, lost or aborted, the result may have no batches. The caller will stop at end, so the batches
 // after it are neither prefetched, returned nor charged.
 func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64, maxBytes int) (TopicRead, error) {
-	if r.b.polls.Ended() {
+	if r.rd.polls.Ended() {
 		return TopicRead{}, errShuttingDown
 	}
 	ref, err := r.partition(ctx, number)
@@ -227,7 +227,7 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64,
 	}
 	ctx, cancel := context.WithTimeout(inflight.WithoutResponse(ctx), routing.DefaultDeadline) // a stream has no deadline
 	defer cancel()
-	f, err := r.b.readVisible(withPrefetchEnd(ctx, end), ref, readQuery{offset: offset, maxBytes: maxBytes, isolation: r.isolation}, end)
+	f, err := r.rd.readVisible(withPrefetchEnd(ctx, end), ref, readQuery{offset: offset, maxBytes: maxBytes, isolation: r.isolation}, end)
 	if next, ok := endOfGap(err); ok {
 		gap := TopicRead{Offset: next, LogStart: ref.Partition.LogStart, Lost: err, LostFrom: offset}
 		if s, ok := ref.Partition.FindSegment(next - 1); ok { // the read may have skipped segments that compaction has emptied
@@ -241,15 +241,15 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64,
 		}
 		return TopicRead{}, err
 	}
-	if err := r.b.stillMayRead(ctx, r.topic.Name, ""); err != nil {
+	if err := r.rd.stillMayRead(ctx, r.topic.Name, ""); err != nil {
 		return TopicRead{}, err
 	}
 	out := TopicRead{Batches: batchesBefore(f.Batches, end), Offset: f.Offset, LogStart: f.LogStart}
 	if len(out.Batches) == 0 && len(f.Batches) > 0 {
 		out.Offset = max(out.Offset, end)
 	}
-	r.b.auth.Charge(ctx, access.ConsumeBytes, len(out.Batches))
-	r.b.cfg.Meter.CountOut(ref.Partition.ID, len(out.Batches))
+	r.rd.auth.Charge(ctx, access.ConsumeBytes, len(out.Batches))
+	r.rd.cfg.Meter.CountOut(ref.Partition.ID, len(out.Batches))
 	return out, nil
 }
 
@@ -274,7 +274,7 @@ var errShuttingDown = reason.Sentinel(reason.ShuttingDown, "the node is shutting
 // skipped. It is 0 unless the topic is compacted. The partition's CompactedEnd would not do, because a pass raises it
 // only after it has removed the records.
 func (r *TopicReader) ReplacementsEnd(number int32) int64 {
-	p, ok := r.b.meta.View().Partition(r.topic.PartitionIDs[number])
+	p, ok := r.rd.meta.View().Partition(r.topic.PartitionIDs[number])
 	if !ok || !r.topic.EffectiveConfig().Compacted {
 		return 0
 	}
@@ -283,11 +283,11 @@ func (r *TopicReader) ReplacementsEnd(number int32) int64 {
 
 // Throttle waits until the caller's quota allows another read of the given size.
 func (r *TopicReader) Throttle(ctx context.Context, bytes int) error {
-	return r.b.auth.WaitForQuota(ctx, access.ConsumeBytes, bytes)
+	return r.rd.auth.WaitForQuota(ctx, access.ConsumeBytes, bytes)
 }
 
 // Count adds records that the caller receives to the consumer metrics.
-func (r *TopicReader) Count(records int) { r.b.countConsumed(r.topic.Name, "", records) }
+func (r *TopicReader) Count(records int) { r.rd.cfg.CountRecords(r.topic.Name, "", records) }
 
 // Await waits at most d for one of the given partitions to get a record at or after its offset. It may return early
 // without such a record, so the caller checks the bounds afterward.
@@ -303,7 +303,7 @@ func (r *TopicReader) Await(ctx context.Context, numbers []int32, offsets []int6
 		if err != nil {
 			return err
 		}
-		local, ok := r.b.router.Local(ref.Partition.Shard)
+		local, ok := r.rd.router.Local(ref.Partition.Shard)
 		if !ok {
 			polled++
 			continue
@@ -330,13 +330,13 @@ func (r *TopicReader) Await(ctx context.Context, numbers []int32, offsets []int6
 			}
 		}
 	}
-	waitCtx, cancel := r.b.polls.WithTimeout(ctx, d)
+	waitCtx, cancel := r.rd.polls.WithTimeout(ctx, d)
 	defer cancel()
 	select {
 	case <-changed:
 	case <-waitCtx.Done():
 	}
-	if r.b.polls.Ended() {
+	if r.rd.polls.Ended() {
 		return errShuttingDown
 	}
 	return ctx.Err()

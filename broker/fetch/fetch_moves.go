@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -40,8 +40,8 @@ func (p *readPass) mayLeadSoon(r *PartitionRead, err error) bool {
 //
 // An error does not bring such a client back, because the leader and its epoch stay the same when a replica is removed
 // or a node changes its zone. franz-go would keep using this node for 30 minutes, and older Java clients for five.
-func (b *Broker) redirectFromFormerReplica(r *PartitionRead) bool {
-	if r.LeaderID == "" || r.LeaderID == b.cfg.NodeID {
+func (rd *Reader) redirectFromFormerReplica(r *PartitionRead) bool {
+	if r.LeaderID == "" || r.LeaderID == rd.cfg.NodeID {
 		return false
 	}
 	// A client that has the current epoch knows the leader, so it does not take this node for it.

@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -122,54 +122,54 @@ const (
 // minBytes in total, a partition fails, or wait has elapsed. The total is at most maxBytes, unless the first batch is
 // larger. If the read of a partition times out, this response has no records for that partition, and the next request
 // finds the records in the cache. A caller that is over its quota gets no records.
-func (b *Broker) ReadPartitions(ctx context.Context, reads []PartitionRead, minBytes, maxBytes int, wait time.Duration) {
-	bytes := b.poll(ctx, reads, minBytes, maxBytes, wait)
-	if bytes > 0 && !b.auth.TryCharge(ctx, access.ConsumeBytes, bytes) {
+func (rd *Reader) ReadPartitions(ctx context.Context, reads []PartitionRead, minBytes, maxBytes int, wait time.Duration) {
+	bytes := rd.poll(ctx, reads, minBytes, maxBytes, wait)
+	if bytes > 0 && !rd.auth.TryCharge(ctx, access.ConsumeBytes, bytes) {
 		dropRecords(ctx, reads)
 	}
 	hints := make(locate.LeaderHints)
 	for i := range reads {
 		r := &reads[i]
-		b.countConsumed(r.Topic, "", r.Records.Records) // a fetch request does not name the group
+		rd.cfg.CountRecords(r.Topic, "", r.Records.Records) // a fetch request does not name the group
 		if r.Bytes() > 0 {
-			b.cfg.Meter.CountOut(r.ref.Partition.ID, r.Bytes())
+			rd.cfg.Meter.CountOut(r.ref.Partition.ID, r.Bytes())
 		}
 		if r.ref.Partition != nil && !errors.Is(r.Err, locate.ErrUnknownEpoch) {
 			hints.Add(r.ref.Partition.ID, &r.LeaderHint, r.Err)
 		}
 	}
-	b.locator.FillLeaderHints(ctx, hints)
+	rd.locator.FillLeaderHints(ctx, hints)
 	redirected := false
 	for i := range reads {
-		redirected = b.redirectFromFormerReplica(&reads[i]) || redirected
+		redirected = rd.redirectFromFormerReplica(&reads[i]) || redirected
 	}
 	if redirected && bytes == 0 {
-		b.awaitChange(ctx, nil, min(wait, redirectDelay))
+		rd.awaitChange(ctx, nil, min(wait, redirectDelay))
 	}
 }
 
 // poll reads the partitions until there are enough records or the wait is over, and returns the size of the records.
-func (b *Broker) poll(ctx context.Context, reads []PartitionRead, minBytes, maxBytes int, wait time.Duration) int {
+func (rd *Reader) poll(ctx context.Context, reads []PartitionRead, minBytes, maxBytes int, wait time.Duration) int {
 	started := time.Now()
 	changed := make(chan struct{}, 1)
 	stop := func() {}
 	defer func() { stop() }()
 	for first := true; ; first = false {
-		allowance := b.auth.MaxResponseBytes(ctx, access.ConsumeBytes)
-		pass := readPass{Broker: b, maxBytes: min(maxBytes, allowance), throttled: allowance == 0, wait: wait}
+		allowance := rd.auth.MaxResponseBytes(ctx, access.ConsumeBytes)
+		pass := readPass{Reader: rd, maxBytes: min(maxBytes, allowance), throttled: allowance == 0, wait: wait}
 		pass.readAll(ctx, reads, max(wait-time.Since(started), minReadTimeout))
 		wait = pass.wait
 		remaining := wait - time.Since(started)
-		if pass.bytes >= min(minBytes, max(pass.maxBytes, 1)) || remaining <= 0 || len(reads) == 0 || b.polls.Ended() || ctx.Err() != nil {
+		if pass.bytes >= min(minBytes, max(pass.maxBytes, 1)) || remaining <= 0 || len(reads) == 0 || rd.polls.Ended() || ctx.Err() != nil {
 			return pass.bytes
 		}
 		if first || slices.ContainsFunc(reads, func(r PartitionRead) bool { return r.ref.Partition.Shard != r.watchedShard }) {
 			stop()
-			stop = b.watch(reads, changed)
+			stop = rd.watch(reads, changed)
 			continue // read again, in case records arrived before the watch was set
 		}
 		dropRecords(ctx, reads) // the client chooses how long to wait, so hold no memory during the wait
-		if !b.awaitChange(ctx, changed, remaining) && pass.bytes == 0 {
+		if !rd.awaitChange(ctx, changed, remaining) && pass.bytes == 0 {
 			return 0
 		}
 	}
@@ -184,15 +184,15 @@ func dropRecords(ctx context.Context, reads []PartitionRead) {
 
 // readBatches reads from memory without copying if it can, and otherwise from the local log or the object store. local
 // may be nil.
-func (b *Broker) readBatches(ctx context.Context, local routing.Replica, ref locate.PartitionRef, offset int64, maxBytes int) (record.SharedBatches, error) {
+func (rd *Reader) readBatches(ctx context.Context, local routing.Replica, ref locate.PartitionRef, offset int64, maxBytes int) (record.SharedBatches, error) {
 	if local != nil {
 		if found, ok := local.ReadShared(ref.Partition.ID, offset, maxBytes); ok {
 			return found, nil
 		}
 	}
-	found, err := b.read(ctx, ref, offset, maxBytes)
+	found, err := rd.read(ctx, ref, offset, maxBytes)
 	if next, gap := endOfGap(err); gap { // Kafka clients continue after lost records, as in a compacted topic
-		found, err = b.read(ctx, ref, next, maxBytes)
+		found, err = rd.read(ctx, ref, next, maxBytes)
 	}
 	return record.Share(found.Batches), err
 }
@@ -200,18 +200,18 @@ func (b *Broker) readBatches(ctx context.Context, local routing.Replica, ref loc
 // Reread rereads n bytes of batches that ReadPartitions returned earlier, starting with the batch at offset. It
 // works even if leadership has moved, and it neither checks permissions nor counts the records again. If records were
 // deleted or compacted in the meantime, it fails or returns different batches.
-func (b *Broker) Reread(ctx context.Context, from ReadSource, offset int64, n int) (record.SharedBatches, error) {
-	ref, err := b.locator.PartitionWithID(ctx, from.Topic, from.Partition, from.id)
+func (rd *Reader) Reread(ctx context.Context, from ReadSource, offset int64, n int) (record.SharedBatches, error) {
+	ref, err := rd.locator.PartitionWithID(ctx, from.Topic, from.Partition, from.id)
 	if err != nil {
 		return record.SharedBatches{}, err
 	}
-	local, ok := b.router.Local(ref.Partition.Shard)
+	local, ok := rd.router.Local(ref.Partition.Shard)
 	if !ok {
 		local = nil
 	}
 	var all record.SharedBatches
 	for offset = max(offset, ref.Partition.LogStart); all.Bytes < n; { // the log may start inside the first batch
-		found, err := b.readBatches(ctx, local, ref, offset, n-all.Bytes) // a read stops at a segment boundary, which the original read may have crossed
+		found, err := rd.readBatches(ctx, local, ref, offset, n-all.Bytes) // a read stops at a segment boundary, which the original read may have crossed
 		if err != nil || found.Bytes == 0 {
 			return all, err
 		}
@@ -224,7 +224,7 @@ func (b *Broker) Reread(ctx context.Context, from ReadSource, offset int64, n in
 }
 
 // watch sends on the channel changed whenever one of the partitions gets new records.
-func (b *Broker) watch(reads []PartitionRead, changed chan<- struct{}) (stop func()) {
+func (rd *Reader) watch(reads []PartitionRead, changed chan<- struct{}) (stop func()) {
 	byShard := make(map[uint32][]uint64)
 	for i := range reads {
 		p := reads[i].ref.Partition
@@ -232,7 +232,7 @@ func (b *Broker) watch(reads []PartitionRead, changed chan<- struct{}) (stop fun
 	}
 	var stops []func()
 	for number, ids := range byShard {
-		if local, ok := b.router.Local(number); ok {
+		if local, ok := rd.router.Local(number); ok {
 			stops = append(stops, local.Watch(ids, changed))
 		}
 	}
@@ -245,8 +245,8 @@ func (b *Broker) watch(reads []PartitionRead, changed chan<- struct{}) (stop fun
 
 // awaitChange waits for new records or a leader change. It returns false if wait elapses, ctx is done or EndPolls is
 // called.
-func (b *Broker) awaitChange(ctx context.Context, changed <-chan struct{}, wait time.Duration) bool {
-	ctx, cancel := b.polls.WithTimeout(ctx, wait)
+func (rd *Reader) awaitChange(ctx context.Context, changed <-chan struct{}, wait time.Duration) bool {
+	ctx, cancel := rd.polls.WithTimeout(ctx, wait)
 	defer cancel()
 	select {
 	case <-changed:

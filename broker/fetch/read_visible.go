@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -46,19 +46,19 @@ type readQuery struct {
 // readVisible is like readStored, but returns no markers, and with ReadCommitted no aborted batches. The result may be
 // empty before the end of the partition. Its Offset is then after the requested one. The caller needs no records from
 // the offset end onwards.
-func (b *Broker) readVisible(ctx context.Context, ref locate.PartitionRef, q readQuery, end int64) (ReadResult, error) {
+func (rd *Reader) readVisible(ctx context.Context, ref locate.PartitionRef, q readQuery, end int64) (ReadResult, error) {
 	var skippingSince time.Time
 	for skipped, rereads := 0, 0; ; q.wait = 0 {
-		f, err := b.readStored(ctx, ref, q)
+		f, err := rd.readStored(ctx, ref, q)
 		if err != nil {
 			return ReadResult{}, err
 		}
 		stored := len(f.Batches)
-		err = b.removeHidden(ctx, &f, q.isolation)
+		err = rd.removeHidden(ctx, &f, q.isolation)
 		if errors.Is(err, errReadAgain) && rereads < maxRereads {
 			rereads++
 			if err = pause.For(ctx, readRetryDelay); err == nil {
-				ref, err = b.locator.PartitionWithID(ctx, ref.Topic.Name, ref.Partition.Number, ref.Partition.ID)
+				ref, err = rd.locator.PartitionWithID(ctx, ref.Topic.Name, ref.Partition.Number, ref.Partition.ID)
 			}
 			if err == nil {
 				continue
@@ -80,7 +80,7 @@ func (b *Broker) readVisible(ctx context.Context, ref locate.PartitionRef, q rea
 
 // removeHidden removes the batches that a reader must not see, and moves f.Offset past those at the start. It copies
 // the remaining batches only if it removes one between them.
-func (b *Broker) removeHidden(ctx context.Context, f *ReadResult, isolation Isolation) error {
+func (rd *Reader) removeHidden(ctx context.Context, f *ReadResult, isolation Isolation) error {
 	batches := record.Share(f.Batches)
 	if !hasTransactions(batches) {
 		return nil
@@ -89,9 +89,9 @@ func (b *Broker) removeHidden(ctx context.Context, f *ReadResult, isolation Isol
 	if isolation == ReadCommitted {
 		live := f.remote
 		if live == nil {
-			live = new(b.localAborted(f.manifest, f.Offset, batches.End))
+			live = new(rd.localAborted(f.manifest, f.Offset, batches.End))
 		}
-		ranges, err := b.abortedRanges(ctx, f.manifest, *live, f.Offset, batches)
+		ranges, err := rd.abortedRanges(ctx, f.manifest, *live, f.Offset, batches)
 		if err != nil {
 			return err
 		}
@@ -129,8 +129,8 @@ func appendRun(kept, run []byte, limit int) []byte {
 
 // localAborted returns what this node's replica knows about the offsets in [from, to), or the zero value if there is no
 // such replica.
-func (b *Broker) localAborted(p *fsm.Partition, from, to int64) shard.Aborted {
-	if local, ok := b.router.Local(p.Shard); ok {
+func (rd *Reader) localAborted(p *fsm.Partition, from, to int64) shard.Aborted {
+	if local, ok := rd.router.Local(p.Shard); ok {
 		return local.Aborted(p.ID, from, to)
 	}
 	return shard.Aborted{}

@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -28,10 +28,9 @@ func TestFetchDefersColdPartitions(t *testing.T) {
 	f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n1/r", "n1/r"
 	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
 	f.Meta.CreateTopic(t, "recent", 1, nil)
-	f.write(t, "old", "new")
+	f.write(t, "t", "old", "new")
 	f.Upload(t, id, 2)
-	_, err := f.Write(t.Context(), &Write{Topic: "recent", Records: records("here")})
-	require.NoError(t, err)
+	f.write(t, "recent", "here")
 	history := &coldHistory{History: f.History}
 	f.cfg.History = history
 

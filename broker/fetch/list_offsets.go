@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// listConcurrency limits how many partitions or shards a request queries concurrently.
+	// listConcurrency limits how many partitions a request queries concurrently.
 	listConcurrency = 32
 	// scanBytes is the size of each read when a search scans records.
 	scanBytes = 1 << 20
@@ -60,8 +60,8 @@ type PartitionOffset struct {
 }
 
 // ListOffsets resolves a position in the given partitions of a topic, or in all partitions if none are given.
-func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32, position Position) ([]PartitionOffset, error) {
-	t, err := b.locator.FindTopic(ctx, access.Describe, topic)
+func (rd *Reader) ListOffsets(ctx context.Context, topic string, numbers []int32, position Position) ([]PartitionOffset, error) {
+	t, err := rd.locator.FindTopic(ctx, access.Describe, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32,
 	eg.SetLimit(listConcurrency)
 	for i, number := range numbers {
 		eg.Go(func() error {
-			ref, err := b.locator.Partition(egCtx, t.Name, number)
+			ref, err := rd.locator.Partition(egCtx, t.Name, number)
 			if err != nil {
 				return err
 			}
@@ -86,13 +86,13 @@ func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32,
 				out[i].Offset = ref.Partition.LogStart
 			case Latest:
 				var ends shard.Bounds
-				if ends, err = b.router.Ends(egCtx, ref.Partition); err == nil {
-					out[i].Offset = max(position.isolation.End(b.watermarks.Raise(ref.Partition.ID, ends)), ref.Partition.LogStart)
+				if ends, err = rd.router.Ends(egCtx, ref.Partition); err == nil {
+					out[i].Offset = max(position.isolation.End(rd.watermarks.Raise(ref.Partition.ID, ends)), ref.Partition.LogStart)
 				}
 			case Newest:
-				out[i].Offset, out[i].TimestampMs, err = b.findHighestTime(egCtx, ref, position.isolation)
+				out[i].Offset, out[i].TimestampMs, err = rd.findHighestTime(egCtx, ref, position.isolation)
 			default:
-				out[i].Offset, out[i].TimestampMs, err = b.findTime(egCtx, ref, position.timestampMs, position.isolation)
+				out[i].Offset, out[i].TimestampMs, err = rd.findTime(egCtx, ref, position.timestampMs, position.isolation)
 			}
 			return err
 		})
@@ -105,21 +105,21 @@ func (b *Broker) ListOffsets(ctx context.Context, topic string, numbers []int32,
 
 // findTime returns the first record whose timestamp is at least timestampMs, or the end of the partition and -1 if
 // there is none. With ReadCommitted, it skips markers and aborted records. Otherwise they can match, as in Kafka.
-func (b *Broker) findTime(ctx context.Context, ref locate.PartitionRef, timestampMs int64, isolation Isolation) (offset, foundMs int64, err error) {
-	leaderResult, err := b.findTimeOnLeader(ctx, ref.Partition, timestampMs)
+func (rd *Reader) findTime(ctx context.Context, ref locate.PartitionRef, timestampMs int64, isolation Isolation) (offset, foundMs int64, err error) {
+	leaderResult, err := rd.findTimeOnLeader(ctx, ref.Partition, timestampMs)
 	if err != nil {
 		return 0, 0, err
 	}
-	offset, foundMs, err = b.findStoredTime(ctx, ref, timestampMs, leaderResult)
+	offset, foundMs, err = rd.findStoredTime(ctx, ref, timestampMs, leaderResult)
 	if err != nil || isolation == ReadUncommitted || !leaderResult.Transactional {
 		return offset, foundMs, err
 	}
 	end := max(isolation.End(leaderResult.Bounds), ref.Partition.LogStart)
 	if offset < end && isolation == ReadCommitted {
-		if ref, err = b.locator.PartitionWithID(ctx, ref.Topic.Name, ref.Partition.Number, ref.Partition.ID); err != nil {
+		if ref, err = rd.locator.PartitionWithID(ctx, ref.Topic.Name, ref.Partition.Number, ref.Partition.ID); err != nil {
 			return 0, 0, err
 		}
-		offset, foundMs, err = b.findVisibleTime(ctx, ref, timestampMs, max(offset, ref.Partition.LogStart), end)
+		offset, foundMs, err = rd.findVisibleTime(ctx, ref, timestampMs, max(offset, ref.Partition.LogStart), end)
 	}
 	if offset >= end {
 		return end, -1, err
@@ -129,13 +129,13 @@ func (b *Broker) findTime(ctx context.Context, ref locate.PartitionRef, timestam
 
 // findVisibleTime searches the committed records from start for the first one whose timestamp is at least timestampMs.
 // If none is below end, the offset that it returns is at least end.
-func (b *Broker) findVisibleTime(ctx context.Context, ref locate.PartitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
+func (rd *Reader) findVisibleTime(ctx context.Context, ref locate.PartitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
 	for offset = start; offset < end; {
-		if next := b.skipOlder(ctx, ref.Partition, offset, timestampMs); next > offset {
+		if next := rd.skipOlder(ctx, ref.Partition, offset, timestampMs); next > offset {
 			offset = next
 			continue
 		}
-		found, err := b.readVisible(ctx, ref, readQuery{offset: offset, maxBytes: scanBytes}, offset+1)
+		found, err := rd.readVisible(ctx, ref, readQuery{offset: offset, maxBytes: scanBytes}, offset+1)
 		if next, gap := endOfGap(err); gap {
 			offset = next
 			continue
@@ -165,7 +165,7 @@ func (b *Broker) findVisibleTime(ctx context.Context, ref locate.PartitionRef, t
 // skipOlder returns an offset up to which the records from offset on are markers or older than timestampMs, judging by
 // the manifest and one index. A marker has the time at which its transaction ended, so in a backfill every segment has a
 // timestamp that is newer than all records.
-func (b *Broker) skipOlder(ctx context.Context, p *fsm.Partition, offset, timestampMs int64) int64 {
+func (rd *Reader) skipOlder(ctx context.Context, p *fsm.Partition, offset, timestampMs int64) int64 {
 	s, ok := p.FindSegment(offset)
 	if !ok {
 		return offset
@@ -173,7 +173,7 @@ func (b *Broker) skipOlder(ctx context.Context, p *fsm.Partition, offset, timest
 	if s.MaxDataTimestampMs() < timestampMs || s.SizeBytes == 0 || fsm.IsLost(s.Object) {
 		return s.EndOffset
 	}
-	next, err := b.cfg.History.SkipOlder(ctx, p.ID, s, offset, timestampMs)
+	next, err := rd.cfg.History.SkipOlder(ctx, p.ID, s, offset, timestampMs)
 	if err != nil {
 		return offset // The read reports the error, unless it finds the records in a replica or a merged segment.
 	}
@@ -183,13 +183,13 @@ func (b *Broker) skipOlder(ctx context.Context, p *fsm.Partition, offset, timest
 // findStoredTime returns the first stored record whose timestamp is at least timestampMs, or the high watermark if there
 // is none. The leader must have searched the shard. The manifest is searched after a barrier, so the search cannot miss
 // records that the shard uploads and truncates in the meantime.
-func (b *Broker) findStoredTime(ctx context.Context, ref locate.PartitionRef, timestampMs int64, leaderResult routing.FindTimeResult) (offset, foundMs int64, err error) {
+func (rd *Reader) findStoredTime(ctx context.Context, ref locate.PartitionRef, timestampMs int64, leaderResult routing.FindTimeResult) (offset, foundMs int64, err error) {
 	var found bool
 	for retry := true; retry; {
-		if ref, err = b.locator.RefreshPartition(ctx, ref); err != nil {
+		if ref, err = rd.locator.RefreshPartition(ctx, ref); err != nil {
 			return 0, 0, err
 		}
-		offset, foundMs, found, err = b.findTimeInSegments(ctx, ref.Partition, timestampMs)
+		offset, foundMs, found, err = rd.findTimeInSegments(ctx, ref.Partition, timestampMs)
 		retry = errors.Is(err, routing.ErrBelowLocalLogStart) // segments were deleted during the search
 	}
 	if err != nil {
@@ -201,11 +201,11 @@ func (b *Broker) findStoredTime(ctx context.Context, ref locate.PartitionRef, ti
 	if leaderResult.Offset < 0 {
 		// Return the leader's value, not the cached one: the cache may include newer records that the leader did not
 		// search.
-		b.watermarks.Raise(ref.Partition.ID, leaderResult.Bounds)
+		rd.watermarks.Raise(ref.Partition.ID, leaderResult.Bounds)
 		return leaderResult.HighWatermark, -1, nil
 	}
 	if start := max(ref.Partition.LogStart, ref.Partition.CompactedEnd); leaderResult.Offset < start {
-		return b.findTimeFrom(ctx, ref, timestampMs, start, leaderResult.HighWatermark)
+		return rd.findTimeFrom(ctx, ref, timestampMs, start, leaderResult.HighWatermark)
 	}
 	return leaderResult.Offset, leaderResult.TimestampMs, nil
 }
@@ -213,11 +213,11 @@ func (b *Broker) findStoredTime(ctx context.Context, ref locate.PartitionRef, ti
 // findHighestTime returns the first record with the highest timestamp, or -1 and -1 if the partition is empty. No index
 // holds that timestamp, so it is found by an exponential search followed by a binary search, both using findTime.
 // As in Kafka, the result is also -1 and -1 if that record is at or after the end for the isolation.
-func (b *Broker) findHighestTime(ctx context.Context, ref locate.PartitionRef, isolation Isolation) (offset, foundMs int64, err error) {
+func (rd *Reader) findHighestTime(ctx context.Context, ref locate.PartitionRef, isolation Isolation) (offset, foundMs int64, err error) {
 	offset, foundMs = -1, -1
 	for step, upperBound := int64(1), int64(math.MaxInt64-1); foundMs < upperBound-1; {
 		probe := foundMs + min(step, (upperBound-foundMs)/2)
-		o, ms, err := b.findTime(ctx, ref, probe, ReadUncommitted)
+		o, ms, err := rd.findTime(ctx, ref, probe, ReadUncommitted)
 		switch {
 		case err != nil:
 			return 0, 0, err
@@ -228,7 +228,7 @@ func (b *Broker) findHighestTime(ctx context.Context, ref locate.PartitionRef, i
 		}
 	}
 	if offset >= 0 && isolation != ReadUncommitted {
-		if ends, err := b.router.Ends(ctx, ref.Partition); err != nil || offset >= isolation.End(ends) {
+		if ends, err := rd.router.Ends(ctx, ref.Partition); err != nil || offset >= isolation.End(ends) {
 			return -1, -1, err
 		}
 	}
@@ -236,10 +236,10 @@ func (b *Broker) findHighestTime(ctx context.Context, ref locate.PartitionRef, i
 }
 
 // findTimeOnLeader asks the shard's leader to search the records that have not been uploaded.
-func (b *Broker) findTimeOnLeader(ctx context.Context, p *fsm.Partition, timestampMs int64) (found routing.FindTimeResult, err error) {
+func (rd *Reader) findTimeOnLeader(ctx context.Context, p *fsm.Partition, timestampMs int64) (found routing.FindTimeResult, err error) {
 	ctx, cancel := routing.WithLeaderTimeout(ctx)
 	defer cancel()
-	err = b.router.OnLeader(ctx, routing.ReadOf(p, 0), func(ctx context.Context, t routing.Target) (err error) {
+	err = rd.router.OnLeader(ctx, routing.ReadOf(p, 0), func(ctx context.Context, t routing.Target) (err error) {
 		found, err = t.FindTime(ctx, p.ID, timestampMs)
 		return err
 	})
@@ -247,21 +247,21 @@ func (b *Broker) findTimeOnLeader(ctx context.Context, p *fsm.Partition, timesta
 }
 
 // findTimeInSegments searches the uploaded segments, skipping those whose records are all older than timestampMs.
-func (b *Broker) findTimeInSegments(ctx context.Context, p *fsm.Partition, timestampMs int64) (offset, foundMs int64, found bool, err error) {
+func (rd *Reader) findTimeInSegments(ctx context.Context, p *fsm.Partition, timestampMs int64) (offset, foundMs int64, found bool, err error) {
 	for i := range p.Segments {
 		s := &p.Segments[i]
 		if s.MaxTimestampMs < timestampMs || s.SizeBytes == 0 || fsm.IsLost(s.Object) {
 			continue
 		}
-		offset, foundMs, found, err = b.cfg.History.FindTime(ctx, p.ID, s, timestampMs)
+		offset, foundMs, found, err = rd.cfg.History.FindTime(ctx, p.ID, s, timestampMs)
 		if err == nil && found && offset < p.LogStart {
-			offset, foundMs, found, err = b.scanSegment(ctx, p, s, timestampMs)
+			offset, foundMs, found, err = rd.scanSegment(ctx, p, s, timestampMs)
 		}
 		if err != nil {
-			if p, err = b.afterReplacement(ctx, p, s, err); err != nil {
+			if p, err = rd.afterReplacement(ctx, p, s, err); err != nil {
 				return 0, 0, false, err
 			}
-			return b.findTimeInSegments(ctx, p, timestampMs)
+			return rd.findTimeInSegments(ctx, p, timestampMs)
 		}
 		if found {
 			return offset, foundMs, true, nil
@@ -271,9 +271,9 @@ func (b *Broker) findTimeInSegments(ctx context.Context, p *fsm.Partition, times
 }
 
 // scanSegment searches the segment that contains the log start offset, ignoring the deleted records before that offset.
-func (b *Broker) scanSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segment, timestampMs int64) (int64, int64, bool, error) {
+func (rd *Reader) scanSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segment, timestampMs int64) (int64, int64, bool, error) {
 	for offset := p.LogStart; offset < s.EndOffset; {
-		data, err := b.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: scanBytes, End: s.EndOffset})
+		data, err := rd.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: scanBytes, End: s.EndOffset})
 		if err != nil {
 			return 0, 0, false, err
 		}
@@ -294,4 +294,31 @@ func (b *Broker) scanSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segme
 		}
 	}
 	return 0, 0, false, nil
+}
+
+// findTimeFrom scans from start to end for the first record whose timestamp is at least timestampMs. It returns end and
+// -1 if there is none. It is used when a shard leader with stale metadata has returned a record that was deleted or
+// removed by compaction.
+func (rd *Reader) findTimeFrom(ctx context.Context, ref locate.PartitionRef, timestampMs, start, end int64) (offset, foundMs int64, err error) {
+	for offset = start; offset < end; {
+		found, err := rd.read(ctx, ref, offset, scanBytes)
+		if err != nil {
+			return 0, 0, err
+		}
+		batches, err := record.SplitStored(found.Batches)
+		if err != nil || len(batches) == 0 {
+			return offset, -1, err
+		}
+		for _, batch := range batches {
+			if offset = batch.NextOffset(); batch.MaxTimestamp() < timestampMs {
+				continue
+			}
+			for r, err := range batch.All() {
+				if err != nil || r.Offset >= start && r.TimestampMs >= timestampMs {
+					return r.Offset, r.TimestampMs, err
+				}
+			}
+		}
+	}
+	return offset, -1, nil
 }

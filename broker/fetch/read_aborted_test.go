@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-// newScriptFixture returns a broker that leads topic t, whose only partition has the batches of a script.
+// newScriptFixture returns the reader of a node that leads topic t, whose only partition has the batches of a script.
 func newScriptFixture(t *testing.T, script string) (f *fixture, id uint64) {
 	t.Helper()
 	f = newFixture(t)

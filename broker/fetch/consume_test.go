@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -24,7 +24,7 @@ func TestStreamSpansAreLimited(t *testing.T) {
 	f.tracer = tracing.New(p)
 	topic := f.Meta.CreateTopic(t, "t", 1, nil)
 	for range reads {
-		f.write(t, "x")
+		f.write(t, "t", "x")
 	}
 	f.Upload(t, topic.PartitionIDs[0], 1)
 	caller := trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{2}, TraceFlags: trace.FlagsSampled})

@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 // readHistory reads uploaded batches from the object store, starting with the first one that has a record at or after
 // offset. It skips the segments in which compaction has left no such record. The result is empty only if there is no
 // record between offset and p.UploadedEnd.
-func (b *Broker) readHistory(ctx context.Context, p *fsm.Partition, offset int64, maxBytes int) ([]byte, error) {
+func (rd *Reader) readHistory(ctx context.Context, p *fsm.Partition, offset int64, maxBytes int) ([]byte, error) {
 	for {
 		s, ok := p.FindSegment(offset)
 		if !ok {
@@ -28,10 +28,10 @@ func (b *Broker) readHistory(ctx context.Context, p *fsm.Partition, offset int64
 		if fsm.IsLost(s.Object) {
 			return nil, lostError(s)
 		}
-		data, err := b.readSegment(ctx, p, s, offset, maxBytes)
+		data, err := rd.readSegment(ctx, p, s, offset, maxBytes)
 		switch {
 		case err != nil:
-			if p, err = b.afterReplacement(ctx, p, s, err); err != nil {
+			if p, err = rd.afterReplacement(ctx, p, s, err); err != nil {
 				return nil, err
 			}
 		case len(data) > 0 || s.EndOffset >= p.UploadedEnd:
@@ -42,15 +42,15 @@ func (b *Broker) readHistory(ctx context.Context, p *fsm.Partition, offset int64
 	}
 }
 
-func (b *Broker) readSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segment, offset int64, maxBytes int) ([]byte, error) {
-	ctx, span := b.tracer.Child(ctx, "read history")
+func (rd *Reader) readSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segment, offset int64, maxBytes int) ([]byte, error) {
+	ctx, span := rd.tracer.Child(ctx, "read history")
 	if span.IsRecording() {
 		span.SetAttributes(attribute.String("streamhouse.object", s.Object))
 	}
 	err := inflight.Reserve(ctx, maxBytes)
 	var data []byte
 	if err == nil {
-		data, err = b.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: maxBytes, End: b.endOfPrefetch(ctx, p)})
+		data, err = rd.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: maxBytes, End: rd.endOfPrefetch(ctx, p)})
 	}
 	tracing.End(span, err)
 	return data, err
@@ -64,16 +64,16 @@ func withPrefetchEnd(ctx context.Context, end int64) context.Context {
 }
 
 // endOfPrefetch returns the offset from which a reader needs nothing from the object store.
-func (b *Broker) endOfPrefetch(ctx context.Context, p *fsm.Partition) int64 {
+func (rd *Reader) endOfPrefetch(ctx context.Context, p *fsm.Partition) int64 {
 	if end, ok := ctx.Value(prefetchEndKey{}).(int64); ok {
-		return min(end, b.endOfHistory(p))
+		return min(end, rd.endOfHistory(p))
 	}
-	return b.endOfHistory(p)
+	return rd.endOfHistory(p)
 }
 
 // endOfHistory returns the offset from which this node reads a partition without the object store.
-func (b *Broker) endOfHistory(p *fsm.Partition) int64 {
-	if local, ok := b.router.Local(p.Shard); ok && local.HighWatermark(p.ID) >= p.UploadedEnd {
+func (rd *Reader) endOfHistory(p *fsm.Partition) int64 {
+	if local, ok := rd.router.Local(p.Shard); ok && local.HighWatermark(p.ID) >= p.UploadedEnd {
 		return min(local.LocalStart(p.ID), p.UploadedEnd)
 	}
 	return p.UploadedEnd
@@ -101,14 +101,14 @@ func lostError(s *fsm.Segment) *reason.Error {
 // changed since p was taken. If a merge or a repair has replaced the segment, afterReplacement returns the current
 // state of the partition, with which the caller retries. If records were deleted, it returns
 // routing.ErrBelowLocalLogStart.
-func (b *Broker) afterReplacement(ctx context.Context, p *fsm.Partition, s *fsm.Segment, err error) (*fsm.Partition, error) {
+func (rd *Reader) afterReplacement(ctx context.Context, p *fsm.Partition, s *fsm.Segment, err error) (*fsm.Partition, error) {
 	if !errors.Is(err, object.ErrNotFound) {
 		return nil, err
 	}
-	if err := b.meta.Barrier(ctx); err != nil {
+	if err := rd.meta.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	current, ok := b.meta.View().Partition(p.ID)
+	current, ok := rd.meta.View().Partition(p.ID)
 	if !ok || current.LogStart != p.LogStart {
 		return nil, routing.ErrBelowLocalLogStart
 	}

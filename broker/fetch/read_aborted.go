@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -26,14 +26,14 @@ const maxListAttempts = 3
 //
 // p must have been taken before the batches were read, because a newer manifest may lack the range of a batch that
 // compaction has since removed. live is what a replica knows about these offsets, or the zero value.
-func (b *Broker) abortedRanges(ctx context.Context, p *fsm.Partition, live shard.Aborted, from int64, batches record.SharedBatches) ([]record.AbortedRange, error) {
+func (rd *Reader) abortedRanges(ctx context.Context, p *fsm.Partition, live shard.Aborted, from int64, batches record.SharedBatches) ([]record.AbortedRange, error) {
 	to := batches.End
 	ranges := slices.DeleteFunc(live.Ranges, func(r record.AbortedRange) bool { return r.First >= to })
 	if liveStable := live.LastStable >= to; !liveStable || from < live.CompleteFrom {
 		if !hasTransactions(batches) {
 			return nil, nil
 		}
-		listed, complete, err := b.listedRanges(ctx, p, live.CompleteFrom, from, to)
+		listed, complete, err := rd.listedRanges(ctx, p, live.CompleteFrom, from, to)
 		if unknown, ok := errors.AsType[*aborts.UnknownError](err); ok {
 			err = checkDecided(unknown.Parts, ranges, batches)
 		}
@@ -46,7 +46,7 @@ func (b *Broker) abortedRanges(ctx context.Context, p *fsm.Partition, live shard
 		ranges = segment.UniteRanges(append(listed, ranges...))
 	}
 	if len(ranges) > 0 {
-		if current, ok := b.meta.View().Partition(p.ID); !ok || from < current.CompactedEnd {
+		if current, ok := rd.meta.View().Partition(p.ID); !ok || from < current.CompactedEnd {
 			ranges = rangesInUse(ranges, batches)
 		}
 	}
@@ -55,18 +55,18 @@ func (b *Broker) abortedRanges(ctx context.Context, p *fsm.Partition, live shard
 
 // listedRanges returns the ranges that the segments list for the offsets in [from, to), as History.Aborted does. It
 // uses a manifest that reaches at least uploadedEnd, because the replica has already dropped the ranges below that.
-func (b *Broker) listedRanges(ctx context.Context, p *fsm.Partition, uploadedEnd, from, to int64) (ranges []record.AbortedRange, complete bool, err error) {
+func (rd *Reader) listedRanges(ctx context.Context, p *fsm.Partition, uploadedEnd, from, to int64) (ranges []record.AbortedRange, complete bool, err error) {
 	if p.UploadedEnd < uploadedEnd {
-		if p, err = b.newerManifest(ctx, p, from); err != nil {
+		if p, err = rd.newerManifest(ctx, p, from); err != nil {
 			return nil, false, err
 		}
 	}
 	for range maxListAttempts {
-		if ranges, complete, err = b.cfg.History.Aborted(ctx, p, from, to); !errors.Is(err, object.ErrNotFound) {
+		if ranges, complete, err = rd.cfg.History.Aborted(ctx, p, from, to); !errors.Is(err, object.ErrNotFound) {
 			return ranges, complete, err
 		}
 		var refreshErr error
-		if p, refreshErr = b.newerManifest(ctx, p, from); refreshErr != nil {
+		if p, refreshErr = rd.newerManifest(ctx, p, from); refreshErr != nil {
 			return nil, false, refreshErr
 		}
 	}
@@ -88,11 +88,11 @@ func checkDecided(parts, aborted []record.AbortedRange, batches record.SharedBat
 
 // newerManifest returns the partition after a barrier. It returns errReadAgain if retention or compaction may have
 // removed a range that old has for the records at offset from.
-func (b *Broker) newerManifest(ctx context.Context, old *fsm.Partition, from int64) (*fsm.Partition, error) {
-	if err := b.meta.Barrier(ctx); err != nil {
+func (rd *Reader) newerManifest(ctx context.Context, old *fsm.Partition, from int64) (*fsm.Partition, error) {
+	if err := rd.meta.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	p, ok := b.meta.View().Partition(old.ID)
+	p, ok := rd.meta.View().Partition(old.ID)
 	if !ok || from < p.LogStart || from < p.CompactedEnd && (p.CompactedEnd != old.CompactedEnd || p.CompactedMs != old.CompactedMs) {
 		return nil, errReadAgain
 	}

@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"cmp"
@@ -65,11 +65,11 @@ type ReadResult struct {
 type BatchHandler func(f *ReadResult) (next int64, records int, err error)
 
 // Read performs a single read, and waits up to r.Wait if there is no record yet.
-func (b *Broker) Read(ctx context.Context, r Read, handle BatchHandler) error {
+func (rd *Reader) Read(ctx context.Context, r Read, handle BatchHandler) error {
 	if r.Wait < 0 || r.Wait > MaxWait {
 		return reason.Invalid("max_wait", "got %s; must be between 0 and %s", r.Wait, MaxWait)
 	}
-	c, err := b.newCursor(ctx, r)
+	c, err := rd.newCursor(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -83,16 +83,16 @@ func (b *Broker) Read(ctx context.Context, r Read, handle BatchHandler) error {
 // ReadStream reads a partition continuously. With follow, it reads until ctx is done; otherwise it stops at the high
 // watermark as of the start of the stream. It calls handle from a single goroutine, and makes the first call even if
 // there are no records.
-func (b *Broker) ReadStream(ctx context.Context, r Read, follow bool, handle BatchHandler) error {
-	ctx, t := b.traceStream(ctx)
+func (rd *Reader) ReadStream(ctx context.Context, r Read, follow bool, handle BatchHandler) error {
+	ctx, t := rd.traceStream(ctx)
 	readCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var denyErr error
-	stop := auth.Watch(ctx, func(ctx context.Context) error { return b.stillMayRead(ctx, r.Topic, r.Group) }, func(err error) {
+	stop := auth.Watch(ctx, func(ctx context.Context) error { return rd.stillMayRead(ctx, r.Topic, r.Group) }, func(err error) {
 		denyErr = err
 		cancel()
 	})
-	err := b.readStream(readCtx, t, r, follow, handle)
+	err := rd.readStream(readCtx, t, r, follow, handle)
 	stop()
 	err = cmp.Or(denyErr, err)
 	if errors.Is(err, ErrDone) {
@@ -102,8 +102,8 @@ func (b *Broker) ReadStream(ctx context.Context, r Read, follow bool, handle Bat
 	return err
 }
 
-func (b *Broker) readStream(ctx context.Context, t *streamTrace, r Read, follow bool, handle BatchHandler) error {
-	c, err := b.newCursor(ctx, r)
+func (rd *Reader) readStream(ctx context.Context, t *streamTrace, r Read, follow bool, handle BatchHandler) error {
+	c, err := rd.newCursor(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -134,10 +134,10 @@ func (b *Broker) readStream(ctx context.Context, t *streamTrace, r Read, follow 
 				return err
 			}
 		}
-		if b.polls.Ended() {
+		if rd.polls.Ended() {
 			return reason.New(reason.ShuttingDown, "the node is shutting down; resume at offset %d on another node", c.offset)
 		}
-		if err := b.auth.Wait(ctx, b.auth.Delay(ctx)); err != nil {
+		if err := rd.auth.Wait(ctx, rd.auth.Delay(ctx)); err != nil {
 			return err
 		}
 		if err := c.refresh(ctx); err != nil {
@@ -151,13 +151,13 @@ func (b *Broker) readStream(ctx context.Context, t *streamTrace, r Read, follow 
 func (c *cursor) leaderEnd(ctx context.Context) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, routing.LeaderTimeout)
 	defer cancel()
-	ends, err := c.b.router.Ends(ctx, c.ref.Partition)
+	ends, err := c.rd.router.Ends(ctx, c.ref.Partition)
 	return c.isolation.End(ends), err
 }
 
 // cursor reads a partition in order.
 type cursor struct {
-	b        *Broker
+	rd       *Reader
 	ref      locate.PartitionRef
 	offset   int64 // where the next read starts
 	end      int64 // offset after the last record to read
@@ -167,8 +167,8 @@ type cursor struct {
 	isolation Isolation
 }
 
-func (b *Broker) newCursor(ctx context.Context, r Read) (*cursor, error) {
-	if err := b.mayRead(ctx, r.Topic, r.Group); err != nil {
+func (rd *Reader) newCursor(ctx context.Context, r Read) (*cursor, error) {
+	if err := rd.mayRead(ctx, r.Topic, r.Group); err != nil {
 		return nil, err
 	}
 	switch {
@@ -182,48 +182,48 @@ func (b *Broker) newCursor(ctx context.Context, r Read) (*cursor, error) {
 			return nil, err
 		}
 	}
-	ref, err := b.locator.PartitionWithID(ctx, r.Topic, r.Partition, r.PartitionID)
+	ref, err := rd.locator.PartitionWithID(ctx, r.Topic, r.Partition, r.PartitionID)
 	if err != nil {
 		return nil, err
 	}
-	c := &cursor{b: b, ref: ref, offset: r.Offset, end: math.MaxInt64, maxBytes: int(r.MaxBytes), group: r.Group, isolation: r.Isolation}
+	c := &cursor{rd: rd, ref: ref, offset: r.Offset, end: math.MaxInt64, maxBytes: int(r.MaxBytes), group: r.Group, isolation: r.Isolation}
 	if c.maxBytes == 0 {
 		c.maxBytes = defaultReadBytes
 	}
-	c.maxBytes = min(c.maxBytes, b.cfg.MaxRequestBytes)
+	c.maxBytes = min(c.maxBytes, rd.cfg.MaxRequestBytes)
 	return c, nil
 }
 
 // mayRead authorizes a read of a topic, on behalf of a consumer group unless group is empty.
-func (b *Broker) mayRead(ctx context.Context, topic, group string) error {
+func (rd *Reader) mayRead(ctx context.Context, topic, group string) error {
 	if group != "" {
-		if err := b.auth.Authorize(ctx, access.Read, access.Group(group)); err != nil {
+		if err := rd.auth.Authorize(ctx, access.Read, access.Group(group)); err != nil {
 			return err
 		}
 	}
-	return b.auth.Authorize(ctx, access.Read, access.Topic(topic))
+	return rd.auth.Authorize(ctx, access.Read, access.Topic(topic))
 }
 
 // stillMayRead repeats the check of mayRead after a wait, during which a permission may have been revoked. Unlike
 // mayRead, it does not audit unenforced denials, because the first check has already audited them.
-func (b *Broker) stillMayRead(ctx context.Context, topic, group string) error {
-	if b.auth.Allows(ctx, access.Read, access.Topic(topic)) && (group == "" || b.auth.Allows(ctx, access.Read, access.Group(group))) {
+func (rd *Reader) stillMayRead(ctx context.Context, topic, group string) error {
+	if rd.auth.Allows(ctx, access.Read, access.Topic(topic)) && (group == "" || rd.auth.Allows(ctx, access.Read, access.Group(group))) {
 		return nil
 	}
-	return b.mayRead(ctx, topic, group)
+	return rd.mayRead(ctx, topic, group)
 }
 
 // next reads at the cursor, passes the batches to handle and advances the cursor. It returns the high watermark.
 func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandler) (highWatermark int64, err error) {
-	f, err := c.b.readVisible(ctx, c.ref, readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation}, c.end)
+	f, err := c.rd.readVisible(ctx, c.ref, readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation}, c.end)
 	if err != nil {
 		return 0, err
 	}
-	if err := c.b.stillMayRead(ctx, c.ref.Topic.Name, c.group); err != nil {
+	if err := c.rd.stillMayRead(ctx, c.ref.Topic.Name, c.group); err != nil {
 		return 0, err
 	}
-	c.b.auth.Charge(ctx, access.ConsumeBytes, len(f.Batches))
-	c.b.cfg.Meter.CountOut(c.ref.Partition.ID, len(f.Batches))
+	c.rd.auth.Charge(ctx, access.ConsumeBytes, len(f.Batches))
+	c.rd.cfg.Meter.CountOut(c.ref.Partition.ID, len(f.Batches))
 	f.End, f.MaxBytes = c.end, c.maxBytes
 	next, records, err := handle(&f)
 	if errors.Is(err, ErrUndecodable) {
@@ -231,7 +231,7 @@ func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandl
 		e.Cause = err
 		return 0, e
 	}
-	c.b.countConsumed(c.ref.Topic.Name, c.group, records)
+	c.rd.cfg.CountRecords(c.ref.Topic.Name, c.group, records)
 	c.offset = next
 	return f.HighWatermark, err
 }
@@ -245,6 +245,6 @@ var ErrUndecodable = errors.New("cannot decode the stored batches")
 
 // refresh reloads the partition's metadata. It fails if the topic was deleted or recreated.
 func (c *cursor) refresh(ctx context.Context) (err error) {
-	c.ref, err = c.b.locator.PartitionWithID(ctx, c.ref.Topic.Name, c.ref.Partition.Number, c.ref.Partition.ID)
+	c.ref, err = c.rd.locator.PartitionWithID(ctx, c.ref.Topic.Name, c.ref.Partition.Number, c.ref.Partition.ID)
 	return err
 }

@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -36,16 +36,16 @@ const (
 var errLagging = errors.New("replica is lagging")
 
 // read is readStored for a caller that needs every batch up to the high watermark.
-func (b *Broker) read(ctx context.Context, ref locate.PartitionRef, offset int64, maxBytes int) (ReadResult, error) {
-	return b.readStored(ctx, ref, readQuery{offset: offset, maxBytes: maxBytes, isolation: ReadUncommitted})
+func (rd *Reader) read(ctx context.Context, ref locate.PartitionRef, offset int64, maxBytes int) (ReadResult, error) {
+	return rd.readStored(ctx, ref, readQuery{offset: offset, maxBytes: maxBytes, isolation: ReadUncommitted})
 }
 
 // readStored returns batches as they are stored, starting with the first one that has a record at or after q.offset.
 // The partition ends where q.isolation says, which is ReadCommitted or ReadUncommitted. Between that end and the high
 // watermark, readStored waits for a record for at most q.wait. It returns an empty result only if the shard's leader
 // has confirmed during this call that there are no more records.
-func (b *Broker) readStored(ctx context.Context, ref locate.PartitionRef, q readQuery) (f ReadResult, err error) {
-	ctx, span := b.tracer.Child(ctx, "read")
+func (rd *Reader) readStored(ctx context.Context, ref locate.PartitionRef, q readQuery) (f ReadResult, err error) {
+	ctx, span := rd.tracer.Child(ctx, "read")
 	if span.IsRecording() {
 		defer func() {
 			span.SetAttributes(attribute.String("messaging.destination.name", ref.Topic.Name),
@@ -58,27 +58,27 @@ func (b *Broker) readStored(ctx context.Context, ref locate.PartitionRef, q read
 	for {
 		p := ref.Partition
 		if q.offset < p.LogStart {
-			return ReadResult{}, outOfRange(q.offset, p.LogStart, q.end(p, b.router.LikelyEnds(ctx, b.watermarks, p)))
+			return ReadResult{}, OutOfRange(q.offset, p.LogStart, q.end(p, rd.router.LikelyEnds(ctx, rd.watermarks, p)))
 		}
-		if local, ok := b.router.Local(p.Shard); ok {
-			if f, err = b.readLocal(ctx, local, p, q, until); locate.IsMoved(err) {
-				f, err = b.readRemote(ctx, p, q, until) // the partition has left the replica, or has not reached it yet
+		if local, ok := rd.router.Local(p.Shard); ok {
+			if f, err = rd.readLocal(ctx, local, p, q, until); locate.IsMoved(err) {
+				f, err = rd.readRemote(ctx, p, q, until) // the partition has left the replica, or has not reached it yet
 			}
 		} else {
-			f, err = b.readRemote(ctx, p, q, until)
+			f, err = rd.readRemote(ctx, p, q, until)
 		}
 		switch {
 		case errors.Is(err, routing.ErrBelowLocalLogStart):
 			// This node's manifest is stale: the records have since been uploaded and truncated from the log, or
 			// deleted.
-			if ref, err = b.refreshManifest(ctx, ref, q.offset); err != nil {
+			if ref, err = rd.refreshManifest(ctx, ref, q.offset); err != nil {
 				return ReadResult{}, err
 			}
-		case errors.Is(err, routing.ErrLocalLeader), replicaClosed(err) && !b.polls.Ended():
-			if ref.Partition = b.locator.Relocate(p); ref.Partition != p {
+		case errors.Is(err, routing.ErrLocalLeader), replicaClosed(err) && !rd.polls.Ended():
+			if ref.Partition = rd.locator.Relocate(p); ref.Partition != p {
 				continue
 			}
-			if b.meta.View().PartitionDeleted(p.ID) {
+			if rd.meta.View().PartitionDeleted(p.ID) {
 				return ReadResult{}, locate.TopicNotFound(ref.Topic.Name)
 			}
 			if err := pause.For(ctx, readRetryDelay); err != nil {
@@ -90,7 +90,7 @@ func (b *Broker) readStored(ctx context.Context, ref locate.PartitionRef, q read
 			q.offset = min(p.UploadedEnd, f.limit) // the uploaded part of the log ends with a gap
 		default:
 			f.Offset, f.LogStart, f.manifest = q.offset, p.LogStart, p
-			f.Ends = b.watermarks.Raise(p.ID, routing.MaxBounds(f.Ends, routing.BoundsAt(p.LogStart)))
+			f.Ends = rd.watermarks.Raise(p.ID, routing.MaxBounds(f.Ends, routing.BoundsAt(p.LogStart)))
 			f.HighWatermark = q.isolation.End(f.Ends)
 			if len(f.Batches) > 0 || q.offset >= f.HighWatermark {
 				return f, nil
@@ -132,12 +132,12 @@ func replicaClosed(err error) bool {
 
 // refreshManifest reloads the partition after a barrier. It fails if the partition has not moved, and neither its log
 // start offset nor its uploaded range has changed.
-func (b *Broker) refreshManifest(ctx context.Context, ref locate.PartitionRef, offset int64) (locate.PartitionRef, error) {
+func (rd *Reader) refreshManifest(ctx context.Context, ref locate.PartitionRef, offset int64) (locate.PartitionRef, error) {
 	old := ref.Partition
-	if err := b.meta.Barrier(ctx); err != nil {
+	if err := rd.meta.Barrier(ctx); err != nil {
 		return locate.PartitionRef{}, err
 	}
-	ref, err := b.locator.PartitionWithID(ctx, ref.Topic.Name, old.Number, old.ID)
+	ref, err := rd.locator.PartitionWithID(ctx, ref.Topic.Name, old.Number, old.ID)
 	if err != nil {
 		return locate.PartitionRef{}, err
 	}
@@ -151,16 +151,16 @@ func (b *Broker) refreshManifest(ctx context.Context, ref locate.PartitionRef, o
 }
 
 // readLocal reads from this node's replica, or from the object store if the replica has already truncated the records.
-func (b *Broker) readLocal(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery, until time.Time) (ReadResult, error) {
+func (rd *Reader) readLocal(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery, until time.Time) (ReadResult, error) {
 	var leader shard.Bounds
 	switch replicaRange(local.Bounds(p.ID), p, q.isolation).source(q.offset) {
 	case fromHistory:
-		return b.readRemote(ctx, p, q, until)
+		return rd.readRemote(ctx, p, q, until)
 	case atEnd, pastEnd:
 		var err error
-		leader, err = b.awaitRecord(ctx, local, p, q, until)
+		leader, err = rd.awaitRecord(ctx, local, p, q, until)
 		if errors.Is(err, errLagging) {
-			return b.readRemote(ctx, p, q, until)
+			return rd.readRemote(ctx, p, q, until)
 		}
 		if err != nil {
 			return ReadResult{}, err
@@ -179,7 +179,7 @@ func (b *Broker) readLocal(ctx context.Context, local routing.Replica, p *fsm.Pa
 		if !local.Holds(p.ID) { // the records may be in the log of another shard instead of the object store
 			return ReadResult{}, shard.ErrMoved
 		}
-		data, err = b.readHistory(ctx, p, q.offset, q.maxBytes)
+		data, err = rd.readHistory(ctx, p, q.offset, q.maxBytes)
 	}
 	f := q.result(data, ends)
 	f.Ends = routing.MaxBounds(f.Ends, routing.ManifestBounds(p))
@@ -190,30 +190,30 @@ func (b *Broker) readLocal(ctx context.Context, local routing.Replica, p *fsm.Pa
 // the local replica has applied that record, or once the wait is over and the leader still has no such record. A
 // follower does not wait for new records, because it learns of commits later than the leader. On a follower,
 // awaitRecord returns errLagging so that the caller waits at the leader instead.
-func (b *Broker) awaitRecord(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery, until time.Time) (shard.Bounds, error) {
+func (rd *Reader) awaitRecord(ctx context.Context, local routing.Replica, p *fsm.Partition, q readQuery, until time.Time) (shard.Bounds, error) {
 	for {
-		ends, err := b.router.Ends(ctx, p)
+		ends, err := rd.router.Ends(ctx, p)
 		if err != nil {
 			return ends, err
 		}
 		switch {
 		case q.offset > ends.HighWatermark:
-			return ends, outOfRange(q.offset, p.LogStart, q.end(p, ends))
+			return ends, OutOfRange(q.offset, p.LogStart, q.end(p, ends))
 		case q.offset < q.isolation.End(ends):
 			// The record is acknowledged, and the local replica should apply it shortly.
-			if arrived, err := b.polls.Await(ctx, local, p.ID, q.isolation, q.offset, applyTimeout); arrived || err != nil {
+			if arrived, err := rd.polls.Await(ctx, local, p.ID, q.isolation, q.offset, applyTimeout); arrived || err != nil {
 				return ends, err
 			}
 			return ends, errLagging
 		}
 		pollTimeout := min(time.Until(until), pollRecheckInterval)
-		if pollTimeout <= 0 || b.polls.Ended() {
+		if pollTimeout <= 0 || rd.polls.Ended() {
 			return ends, nil
 		}
-		if leader, ok := local.Leader(); ok && fsm.NodeOf(leader) != b.cfg.NodeID {
+		if leader, ok := local.Leader(); ok && fsm.NodeOf(leader) != rd.cfg.NodeID {
 			return ends, errLagging
 		}
-		arrived, err := b.polls.Await(ctx, local, p.ID, q.isolation, q.offset, pollTimeout)
+		arrived, err := rd.polls.Await(ctx, local, p.ID, q.isolation, q.offset, pollTimeout)
 		if arrived || err != nil {
 			return ends, err
 		}
@@ -223,45 +223,45 @@ func (b *Broker) awaitRecord(ctx context.Context, local routing.Replica, p *fsm.
 // readRemote reads without the local replica. It reads uploaded records from the object store and newer ones from the
 // leader. While there is no leader, it reads the newer records from any replica that has them. A committed read also
 // needs a replica for uploaded records whose transaction was still open at the last upload.
-func (b *Broker) readRemote(ctx context.Context, p *fsm.Partition, q readQuery, until time.Time) (ReadResult, error) {
+func (rd *Reader) readRemote(ctx context.Context, p *fsm.Partition, q readQuery, until time.Time) (ReadResult, error) {
 	if uploaded := routing.ManifestBounds(p); q.offset < q.isolation.End(uploaded) {
-		data, err := b.readHistory(ctx, p, q.offset, q.maxBytes)
+		data, err := rd.readHistory(ctx, p, q.offset, q.maxBytes)
 		if err != nil {
 			return ReadResult{}, err
 		}
 		f := q.result(data, uploaded)
-		f.Ends = routing.MaxBounds(f.Ends, b.router.RecentEnds(ctx, b.watermarks, p))
+		f.Ends = routing.MaxBounds(f.Ends, rd.router.RecentEnds(ctx, rd.watermarks, p))
 		return f, nil
 	}
 	for {
 		pollTimeout := max(min(time.Until(until), pollRecheckInterval), 0)
-		if b.polls.Ended() {
+		if rd.polls.Ended() {
 			pollTimeout = 0
 		}
 		req := routing.Fetch{PartitionID: p.ID, Offset: q.offset, MaxBytes: q.maxBytes, WaitMs: pollTimeout.Milliseconds(), Committed: q.isolation == ReadCommitted}
-		f, err := b.fetchLeader(ctx, p, req, pollTimeout)
+		f, err := rd.fetchLeader(ctx, p, req, pollTimeout)
 		switch {
 		case errors.Is(err, routing.ErrLocalLeader):
 			return ReadResult{}, err
 		case errors.Is(err, routing.ErrBelowLocalLogStart):
-			return b.completeFetch(ctx, p, q, f)
+			return rd.completeFetch(ctx, p, q, f)
 		case err != nil:
-			if f, ok := b.router.FetchAny(ctx, b.locator.Relocate(p).Shard, req); ok {
-				return b.completeFetch(ctx, p, q, f)
+			if f, ok := rd.router.FetchAny(ctx, rd.locator.Relocate(p).Shard, req); ok {
+				return rd.completeFetch(ctx, p, q, f)
 			}
 			_, hasDeadline := ctx.Deadline()
-			if reason.Of(err).Reason == reason.NoLeader && hasDeadline && !b.polls.Ended() && pause.For(ctx, readRetryDelay) == nil {
+			if reason.Of(err).Reason == reason.NoLeader && hasDeadline && !rd.polls.Ended() && pause.For(ctx, readRetryDelay) == nil {
 				continue
 			}
 			return ReadResult{}, err
 		}
-		b.watermarks.Record(p.ID, f.Bounds)
+		rd.watermarks.Record(p.ID, f.Bounds)
 		switch {
 		case q.offset > f.HighWatermark:
-			return ReadResult{}, outOfRange(q.offset, p.LogStart, q.end(p, f.Bounds))
+			return ReadResult{}, OutOfRange(q.offset, p.LogStart, q.end(p, f.Bounds))
 		case len(f.Batches) > 0:
-			return b.completeFetch(ctx, p, q, f)
-		case time.Until(until) <= 0 || b.polls.Ended():
+			return rd.completeFetch(ctx, p, q, f)
+		case time.Until(until) <= 0 || rd.polls.Ended():
 			return q.result(nil, f.Bounds), nil
 		}
 		// A leader that is shutting down responds without waiting, so pause to avoid a busy loop.
@@ -273,9 +273,9 @@ func (b *Broker) readRemote(ctx context.Context, p *fsm.Partition, q readQuery, 
 
 // completeFetch returns the result of a fetch from a replica whose end is after the offset. If that replica has
 // truncated the batches, they are read from the object store.
-func (b *Broker) completeFetch(ctx context.Context, p *fsm.Partition, q readQuery, fetched routing.FetchResult) (f ReadResult, err error) {
+func (rd *Reader) completeFetch(ctx context.Context, p *fsm.Partition, q readQuery, fetched routing.FetchResult) (f ReadResult, err error) {
 	if len(fetched.Batches) == 0 {
-		if fetched.Batches, err = b.readHistory(ctx, p, q.offset, q.maxBytes); err != nil {
+		if fetched.Batches, err = rd.readHistory(ctx, p, q.offset, q.maxBytes); err != nil {
 			return ReadResult{}, err
 		}
 	}
@@ -285,13 +285,13 @@ func (b *Broker) completeFetch(ctx context.Context, p *fsm.Partition, q readQuer
 }
 
 // fetchLeader reads from the partition's leader. At the high watermark, the leader waits for new records.
-func (b *Broker) fetchLeader(ctx context.Context, p *fsm.Partition, req routing.Fetch, wait time.Duration) (f routing.FetchResult, err error) {
-	pollCtx, cancel := b.polls.WithTimeout(ctx, routing.LeaderTimeout+wait)
+func (rd *Reader) fetchLeader(ctx context.Context, p *fsm.Partition, req routing.Fetch, wait time.Duration) (f routing.FetchResult, err error) {
+	pollCtx, cancel := rd.polls.WithTimeout(ctx, routing.LeaderTimeout+wait)
 	defer cancel()
 	call := routing.ReadOf(p, routing.QueryTimeout+wait)
 	until := time.Now().Add(wait)
 	var redirectErr error // set if the caller must read from another source
-	err = b.router.OnLeader(pollCtx, call, func(ctx context.Context, t routing.Target) error {
+	err = rd.router.OnLeader(pollCtx, call, func(ctx context.Context, t routing.Target) error {
 		f, err = t.Fetch(ctx, req)
 		if locate.IsMoved(err) {
 			req.WaitMs = max(time.Until(until).Milliseconds(), 0) // the new shard continues the wait instead of repeating it
@@ -305,14 +305,9 @@ func (b *Broker) fetchLeader(ctx context.Context, p *fsm.Partition, req routing.
 	switch {
 	case redirectErr != nil:
 		return f, redirectErr
-	case err != nil && b.polls.Ended() && ctx.Err() == nil:
+	case err != nil && rd.polls.Ended() && ctx.Err() == nil:
 		return f, reason.New(reason.ShuttingDown, "the node is shutting down")
 	default:
 		return f, err
 	}
-}
-
-func outOfRange(offset, logStart, highWatermark int64) *reason.Error {
-	return reason.New(reason.OffsetOutOfRange, "offset %d is out of range; the log start offset is %d and the high watermark is %d", offset, logStart, highWatermark).
-		With("log_start_offset", strconv.FormatInt(logStart, 10)).With("high_watermark", strconv.FormatInt(highWatermark, 10))
 }

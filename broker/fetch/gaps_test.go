@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"bytes"
@@ -11,7 +11,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// newGapsFixture returns a broker that leads topic t, whose records are at the offsets 0, 2, 9, 10 and 16 to 19. The
+// newGapsFixture returns the reader of a node that leads topic t, whose records are at the offsets 0, 2, 9, 10 and 16 to 19. The
 // segments of the offsets 4 to 7 and 12 to 15 are empty.
 func newGapsFixture(t *testing.T) (f *fixture, id uint64) {
 	t.Helper()
@@ -81,19 +81,6 @@ func TestListOffsetsFindsNoRemovedRecord(t *testing.T) {
 		require.Equal(t, want, f.listOffset(t, AtTime(ms)), "timestamp %d", ms)
 	}
 	require.EqualValues(t, 19, f.listOffset(t, Newest))
-}
-
-func TestDeleteRecordsInsideGap(t *testing.T) {
-	for before, next := range map[int64]int64{1: 2, 3: 9, 5: 9, 11: 16} {
-		f, _ := newGapsFixture(t)
-		start, err := f.DeleteRecords(t.Context(), "t", 0, before, 0)
-		require.NoError(t, err)
-		require.Equal(t, before, start)
-		require.Equal(t, before, f.listOffset(t, Earliest))
-		require.Equal(t, next, f.listOffset(t, AtTime(0)))
-		require.Contains(t, fetchedOffsets(t, f.fetch(t, before)), next)
-		brokertest.RequireReason(t, reason.OffsetOutOfRange, f.fetch(t, before-1).Err)
-	}
 }
 
 // A node with a stale manifest finds that an object is gone. It reads the replacement instead of reporting corruption.

@@ -1,4 +1,4 @@
-package broker
+package fetch
 
 import (
 	"context"
@@ -27,7 +27,7 @@ const stragglerWait = 10 * time.Millisecond
 // has, in the order of the request. It waits for the object store only if that leaves the response empty. Otherwise,
 // the client's next request finds the remaining records in the cache.
 type readPass struct {
-	*Broker
+	*Reader
 
 	maxBytes  int
 	throttled bool          // the caller is over its quota, so no records are read
@@ -212,7 +212,7 @@ func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) erro
 		r.Diverged = true
 		return nil
 	case source == beforeStart, source == pastEnd, hasLast && r.LastEpoch > epoch:
-		return outOfRange(r.Offset, r.LogStart, r.HighWatermark)
+		return OutOfRange(r.Offset, r.LogStart, r.HighWatermark)
 	}
 	if len(r.PreferredNodes) > 0 {
 		inSync := local.InSync()
@@ -250,13 +250,13 @@ func (p *readPass) resolveOnFollower(ctx context.Context, local routing.Replica,
 	}
 	if source == pastEnd {
 		if end, err := p.router.HighWatermark(ctx, partition); err == nil && r.Offset > end {
-			return outOfRange(r.Offset, r.LogStart, end)
+			return OutOfRange(r.Offset, r.LogStart, end)
 		}
 		r.OffsetNotReached = true
 		return nil
 	}
 	if source == beforeStart {
-		return outOfRange(r.Offset, r.LogStart, r.HighWatermark)
+		return OutOfRange(r.Offset, r.LogStart, r.HighWatermark)
 	}
 	p.accept(local, r)
 	return nil
