@@ -12,7 +12,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/cluster/balancer"
 )
 
 // Commands proposes metadata changes to the metadata leader. Each method returns once View reflects the change, or
@@ -37,8 +36,8 @@ type Config struct {
 	History fetch.History
 	// Alive reports whether gossip considers a node alive. If nil, all nodes count as alive.
 	Alive func(nodeID string) bool
-	// Meter counts the bytes that consumers receive, for the balancer. It may be nil.
-	Meter *balancer.Meter
+	// CountBytes counts the bytes that consumers receive, for the balancer. It may be nil.
+	CountBytes func(partitionID uint64, bytes int)
 	// MaxRecordBytes limits the size of a record. The default is 8 MiB.
 	MaxRecordBytes int
 	// MaxRequestBytes limits the size of a request, and of the batches that one read returns. The default is 16 MiB.
@@ -61,6 +60,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Alive == nil {
 		c.Alive = func(string) bool { return true }
+	}
+	if c.CountBytes == nil {
+		c.CountBytes = func(uint64, int) {}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -70,7 +70,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: metadata.Commands{Proposer: n.group}, Auth: n.auth, Router: router,
 		Registry:       registry.New(registry.Config{Metadata: n.group, Auth: n.auth, Registerer: n.reg}),
 		History:        prefetch.New(n.blockCache),
-		Meter:          &n.meter,
+		CountBytes:     n.meter.CountOut,
 		Alive:          n.alive,
 		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		Logger: n.log, Metrics: n.clientMetrics, TracerProvider: n.tracing.Provider(),

@@ -7,7 +7,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/cluster/balancer"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -33,7 +32,7 @@ type History interface {
 	Aborted(ctx context.Context, p *fsm.Partition, from, to int64) (ranges []record.AbortedRange, complete bool, err error)
 }
 
-// Config configures a Reader. All fields except Meter are required.
+// Config configures a Reader. All fields except Tracer are required.
 type Config struct {
 	// NodeID is the id of this node.
 	NodeID   string
@@ -46,8 +45,8 @@ type Config struct {
 	Watermarks *routing.Watermarks
 	// MaxRequestBytes limits the size of the batches that one read returns.
 	MaxRequestBytes int
-	// Meter counts the bytes that consumers receive, for the balancer.
-	Meter *balancer.Meter
+	// CountBytes counts the bytes that consumers receive, for the balancer.
+	CountBytes func(partitionID uint64, bytes int)
 	// CountRecords counts the records that consumers receive. group may be empty. It must not block.
 	CountRecords func(topic, group string, records int)
 	Tracer       tracing.Tracer

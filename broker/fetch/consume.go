@@ -11,7 +11,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 )
@@ -194,36 +193,15 @@ func (rd *Reader) newCursor(ctx context.Context, r Read) (*cursor, error) {
 	return c, nil
 }
 
-// mayRead authorizes a read of a topic, on behalf of a consumer group unless group is empty.
-func (rd *Reader) mayRead(ctx context.Context, topic, group string) error {
-	if group != "" {
-		if err := rd.auth.Authorize(ctx, access.Read, access.Group(group)); err != nil {
-			return err
-		}
-	}
-	return rd.auth.Authorize(ctx, access.Read, access.Topic(topic))
-}
-
-// stillMayRead repeats the check of mayRead after a wait, during which a permission may have been revoked. Unlike
-// mayRead, it does not audit unenforced denials, because the first check has already audited them.
-func (rd *Reader) stillMayRead(ctx context.Context, topic, group string) error {
-	if rd.auth.Allows(ctx, access.Read, access.Topic(topic)) && (group == "" || rd.auth.Allows(ctx, access.Read, access.Group(group))) {
-		return nil
-	}
-	return rd.mayRead(ctx, topic, group)
-}
-
 // next reads at the cursor, passes the batches to handle and advances the cursor. It returns the high watermark.
 func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandler) (highWatermark int64, err error) {
 	f, err := c.rd.readVisible(ctx, c.ref, readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation}, c.end)
 	if err != nil {
 		return 0, err
 	}
-	if err := c.rd.stillMayRead(ctx, c.ref.Topic.Name, c.group); err != nil {
+	if err := c.rd.accountOne(ctx, served{ref: c.ref, group: c.group, bytes: len(f.Batches)}); err != nil {
 		return 0, err
 	}
-	c.rd.auth.Charge(ctx, access.ConsumeBytes, len(f.Batches))
-	c.rd.cfg.Meter.CountOut(c.ref.Partition.ID, len(f.Batches))
 	f.End, f.MaxBytes = c.end, c.maxBytes
 	next, records, err := handle(&f)
 	if errors.Is(err, ErrUndecodable) {

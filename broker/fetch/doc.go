@@ -4,4 +4,6 @@
 //   - Reader.Read and Reader.ReadStream read one partition through any node, for gRPC clients.
 //   - Reader.ReadPartitions reads many partitions of this node, for Kafka clients.
 //   - A TopicReader reads ranges of a topic, for the HTTP API.
+//
+// All of them end with Reader.account.
 package fetch

@@ -28,7 +28,7 @@ func newFixture(t *testing.T) *fixture {
 		NodeID: "n1", Metadata: c.Meta, Auth: authorizer, Router: c.Router, History: c.History,
 		Locator:    locate.New("n1", c.Meta, authorizer, c.Router, func(string) bool { return true }),
 		Watermarks: routing.NewWatermarks(), MaxRequestBytes: routing.DefaultMaxRequestBytes,
-		CountRecords: func(string, string, int) {},
+		CountBytes: func(uint64, int) {}, CountRecords: func(string, string, int) {},
 	})}
 }
 

@@ -241,15 +241,13 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64,
 		}
 		return TopicRead{}, err
 	}
-	if err := r.rd.stillMayRead(ctx, r.topic.Name, ""); err != nil {
-		return TopicRead{}, err
-	}
 	out := TopicRead{Batches: batchesBefore(f.Batches, end), Offset: f.Offset, LogStart: f.LogStart}
 	if len(out.Batches) == 0 && len(f.Batches) > 0 {
 		out.Offset = max(out.Offset, end)
 	}
-	r.rd.auth.Charge(ctx, access.ConsumeBytes, len(out.Batches))
-	r.rd.cfg.Meter.CountOut(ref.Partition.ID, len(out.Batches))
+	if err := r.rd.accountOne(ctx, served{ref: ref, bytes: len(out.Batches)}); err != nil {
+		return TopicRead{}, err
+	}
 	return out, nil
 }
 

@@ -80,6 +80,7 @@ var areas = []area{
 	{"listener/grpc", 37},
 	{"listener/kafka", 37},
 	{"listener/httpapi", 37},
+	{"listener", 38},
 	{"node/config", 38},
 	{"node", 40},
 	{"cmd/", 50},
