@@ -13,8 +13,8 @@ import (
 	"github.com/streamhouse/streamhouse/shard/merge"
 )
 
-// GetClusterStorage surveys all shards. The figures come from this node's metadata, so they are complete even if a shard has
-// no leader.
+// GetClusterStorage surveys all shards. The figures come from this node's metadata, so they are complete even if a
+// shard has no leader.
 func (a *Cluster) GetClusterStorage(ctx context.Context, _ *streamhousev1.GetClusterStorageRequest) (*streamhousev1.GetClusterStorageResponse, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
@@ -55,7 +55,8 @@ func describeStorage(sh *merge.Shard, leader string, progress mergeProgress) *st
 }
 
 // countReleased counts the objects that await their deletion. The metadata keeps an object's mark for days after the
-// deletion, so an object counts as deleted after its grace period, unless the janitor is stuck at an older or equal mark.
+// deletion, so an object counts as deleted after its grace period, unless the janitor is stuck at an older or equal
+// mark.
 func countReleased(view *fsm.View, graceStart time.Time, oldestOverdueMarkMs int64) (objects, oldestMarkedMs int64) {
 	for range view.UnusedObjects() {
 		objects++
@@ -70,8 +71,8 @@ func countReleased(view *fsm.View, graceStart time.Time, oldestOverdueMarkMs int
 	return objects, oldestMarkedMs
 }
 
-// oldestOverdueMarkMs asks the metadata leader, whose janitor deletes the objects. It returns 0 if no deletion is overdue,
-// or if the leader does not say.
+// oldestOverdueMarkMs asks the metadata leader, whose janitor deletes the objects. It returns 0 if no deletion is
+// overdue, or if the leader does not say.
 func (a *Cluster) oldestOverdueMarkMs(ctx context.Context) int64 {
 	leader, ok := a.meta.Leader()
 	if !ok {

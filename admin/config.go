@@ -47,8 +47,8 @@ type Config struct {
 	Status func(g transport.Group) (*replica.Status, error)
 	// RejectsWrites reports whether a node has announced that its disk or its log is full. It may be nil.
 	RejectsWrites func(nodeID string) bool
-	// DownSince returns when a node went down, and CurrentAt when this node last knew that its metadata was current. Both
-	// return the zero time if that is unknown, and may be nil.
+	// DownSince returns when a node went down, and CurrentAt when this node last knew that its metadata was current.
+	// Both return the zero time if that is unknown, and may be nil.
 	DownSince func(nodeID string) time.Time
 	CurrentAt func() time.Time
 	// CanLeave returns an error if a node's replicas cannot be moved to other nodes. If nil, every node can leave.

@@ -96,8 +96,8 @@ func (p *GroupPartition) LagEnd() int64 {
 	return max(p.HighWatermark, min(p.Committed, *p.LogEnd))
 }
 
-// completeGroup returns a group with its members, assignments, offsets and lag. It fails if the leader of a partition does not
-// respond, unless the group has never read that partition. In that case it omits the partition.
+// completeGroup returns a group with its members, assignments, offsets and lag. It fails if the leader of a partition
+// does not respond, unless the group has never read that partition. In that case it omits the partition.
 func (a *Groups) completeGroup(ctx context.Context, name string) (*GroupInfo, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {
 		return nil, err
@@ -118,8 +118,8 @@ func (a *Groups) completeGroup(ctx context.Context, name string) (*GroupInfo, er
 	return g, nil
 }
 
-// PartialGroup is like DescribeGroup, but waits only about a second for other nodes. It includes the partitions whose leader
-// did not respond, without their lag.
+// PartialGroup is like DescribeGroup, but waits only about a second for other nodes. It includes the partitions whose
+// leader did not respond, without their lag.
 func (a *Groups) PartialGroup(ctx context.Context, name string) (*GroupInfo, error) {
 	if err := a.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {
 		return nil, err

@@ -72,8 +72,8 @@ func (a *Groups) addLag(ctx, probeCtx context.Context, g *GroupInfo) (failed map
 	return failed
 }
 
-// setLogEnd adds ends that were queried concurrently with the data end. It keeps the newer of the two results, so that a
-// concurrent write does not look like an uncommitted record.
+// setLogEnd adds ends that were queried concurrently with the data end. It keeps the newer of the two results, so that
+// a concurrent write does not look like an uncommitted record.
 func (p *GroupPartition) setLogEnd(ends shard.Bounds) {
 	if p.HighWatermark < 0 {
 		return

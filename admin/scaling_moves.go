@@ -16,8 +16,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// MovePartitions starts to move partitions, and returns the moves without waiting for them. It skips the partitions that
-// are already at the destination.
+// MovePartitions starts to move partitions, and returns the moves without waiting for them. It skips the partitions
+// that are already at the destination.
 func (a *Scaling) MovePartitions(ctx context.Context, r *streamhousev1.MovePartitionsRequest) (*streamhousev1.MovePartitionsResponse, error) {
 	view, err := a.viewForScaling(ctx)
 	if err != nil {
@@ -65,8 +65,8 @@ func (a *Scaling) CancelMove(ctx context.Context, r *streamhousev1.CancelMoveReq
 	return &streamhousev1.CancelMoveResponse{}, a.auth.AuditChange(ctx, err, "cancel move %d", id)
 }
 
-// selectPartitions returns the ids of the given partitions of a topic, or of all its partitions if numbers is empty. The
-// caller may modify the result.
+// selectPartitions returns the ids of the given partitions of a topic, or of all its partitions if numbers is empty.
+// The caller may modify the result.
 func selectPartitions(view *fsm.View, topic string, numbers []int32) ([]uint64, error) {
 	t, ok := view.Topic(topic)
 	switch {

@@ -13,8 +13,8 @@ import (
 	"github.com/streamhouse/streamhouse/shard/merge"
 )
 
-// describeCompaction returns the compaction state of each of t.Partitions, or nil if the topic does not have the compact
-// policy.
+// describeCompaction returns the compaction state of each of t.Partitions, or nil if the topic does not have the
+// compact policy.
 func (a *Topics) describeCompaction(ctx context.Context, t *locate.TopicInfo) []*streamhousev1.PartitionCompaction {
 	if !t.EffectiveConfig().Compacted {
 		return nil
@@ -42,8 +42,8 @@ func (a *Topics) describeCompaction(ctx context.Context, t *locate.TopicInfo) []
 	return out
 }
 
-// explainCompaction says what the next pass over a partition is waiting for. It omits the text of a failure, because the
-// caller may lack the permission to describe the cluster.
+// explainCompaction says what the next pass over a partition is waiting for. It omits the text of a failure, because
+// the caller may lack the permission to describe the cluster.
 func explainCompaction(t *fsm.Topic, p *fsm.Partition, c merge.Compaction, progress mergeProgress, now time.Time) string {
 	switch {
 	case t.CompactionHeld:

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// pageBarrierTimeout limits how long SearchTopics waits for current metadata. It is short, because the queries to the
-	// shards follow.
+	// pageBarrierTimeout limits how long SearchTopics waits for current metadata. It is short, because the queries to
+	// the shards follow.
 	pageBarrierTimeout = 250 * time.Millisecond
-	// maxNamedPartitions is the largest number of partitions that SearchTopics names in its queries. For a page with more,
-	// it is cheaper to query the shards for all partitions that have pending records.
+	// maxNamedPartitions is the largest number of partitions that SearchTopics names in its queries. For a page with
+	// more, it is cheaper to query the shards for all partitions that have pending records.
 	maxNamedPartitions = 2000
 )
 

@@ -18,7 +18,8 @@ type Topics struct {
 	topicIndex topicIndex
 }
 
-// listBarrierTimeout limits how long VisibleTopics waits for current metadata before it lists the topics that this node knows.
+// listBarrierTimeout limits how long VisibleTopics waits for current metadata before it lists the topics that this node
+// knows.
 const listBarrierTimeout = time.Second
 
 // CreateTopic creates one topic with the validation rules of the gRPC API, and returns its description.
@@ -80,8 +81,8 @@ func (a *Topics) ListTopics(ctx context.Context, _ *streamhousev1.ListTopicsRequ
 	return res, nil
 }
 
-// VisibleTopics returns the topics that the caller may describe, sorted by name. If the metadata leader does not respond, the
-// list may be stale.
+// VisibleTopics returns the topics that the caller may describe, sorted by name. If the metadata leader does not
+// respond, the list may be stale.
 func (a *Topics) VisibleTopics(ctx context.Context) ([]*fsm.Topic, error) {
 	if err := a.tryBarrier(ctx, listBarrierTimeout); err != nil {
 		return nil, err

@@ -26,8 +26,8 @@ func (a *Transactions) DescribeLocalTransaction(ctx context.Context, id string) 
 // ListLocalTransactions returns the transactional ids that this node coordinates and that the caller may describe.
 //
 // Kafka clients combine the lists of all nodes, and Flink relies on the result to find the transactions to abort. The
-// call therefore fails if a shard with slots has no leader, or if slots move meanwhile, because no node might list their
-// ids.
+// call therefore fails if a shard with slots has no leader, or if slots move meanwhile, because no node might list
+// their ids.
 func (a *Transactions) ListLocalTransactions(ctx context.Context) ([]txn.State, error) {
 	view, err := a.locator.ViewWithShards(ctx)
 	if err != nil {

@@ -24,9 +24,8 @@ func (b *Broker) GroupCoordinator(ctx context.Context, name string) (nodeID stri
 	return "", routing.NoLeader(number, nil)
 }
 
-// RunGroupCommand applies a command on the group's coordinator. All commands are safe to retry: heartbeats and leaves are
-// idempotent, and a repeated delete finds no group.
-// It checks no permissions.
+// RunGroupCommand applies a command on the group's coordinator. All commands are safe to retry: heartbeats and leaves
+// are idempotent, and a repeated delete finds no group. It checks no permissions.
 func (b *Broker) RunGroupCommand(ctx context.Context, cmd group.Command) (result group.Result, err error) {
 	number, err := b.locator.GroupShard(ctx, cmd.Group)
 	if err != nil {

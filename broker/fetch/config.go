@@ -23,12 +23,12 @@ type History interface {
 	Prepare(ctx context.Context, reqs []prefetch.Request, maxBytes int) (ready []bool)
 	// FindTime returns the segment's first record whose timestamp is at least timestampMs.
 	FindTime(ctx context.Context, partitionID uint64, s *fsm.Segment, timestampMs int64) (offset, foundMs int64, found bool, err error)
-	// SkipOlder returns an offset up to which the segment's records from offset on are older than timestampMs. It reads no
-	// records.
+	// SkipOlder returns an offset up to which the segment's records from offset on are older than timestampMs. It reads
+	// no records.
 	SkipOlder(ctx context.Context, partitionID uint64, s *fsm.Segment, offset, timestampMs int64) (int64, error)
-	// Aborted returns the aborted ranges that the segments of p list for the offsets in [from, to), without duplicates and
-	// sorted by first offset. complete is false if no segment is stable up to to, so that the caller must add the ranges of
-	// the shard. Records from the object store must be filtered with ranges from the same p.
+	// Aborted returns the aborted ranges that the segments of p list for the offsets in [from, to), without duplicates
+	// and sorted by first offset. complete is false if no segment is stable up to to, so that the caller must add the
+	// ranges of the shard. Records from the object store must be filtered with ranges from the same p.
 	Aborted(ctx context.Context, p *fsm.Partition, from, to int64) (ranges []record.AbortedRange, complete bool, err error)
 }
 

@@ -113,7 +113,8 @@ func (r *PartitionRead) raiseEnds(ends shard.Bounds) {
 }
 
 const (
-	// minReadTimeout is how long a fetch that does not wait for new records may wait for memory and for the object store.
+	// minReadTimeout is how long a fetch that does not wait for new records may wait for memory and for the object
+	// store.
 	minReadTimeout = 500 * time.Millisecond
 	// maxFollowerWait limits the wait for new records at a follower, so that the client soon learns if the follower is
 	// lagging.

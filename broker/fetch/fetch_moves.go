@@ -8,8 +8,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// resolveAcrossMoves is like resolve, but waits briefly if the partition is between two shards. The client then gets its
-// records or the new leader, instead of an error that names the leader that it already knows.
+// resolveAcrossMoves is like resolve, but waits briefly if the partition is between two shards. The client then gets
+// its records or the new leader, instead of an error that names the leader that it already knows.
 func (p *readPass) resolveAcrossMoves(ctx context.Context, r *PartitionRead) error {
 	for {
 		r.ReadOutcome = ReadOutcome{}

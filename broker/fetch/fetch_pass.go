@@ -272,8 +272,8 @@ func (p *readPass) accept(local routing.Replica, r *PartitionRead) {
 // readRecords reads from an offset within the log, as far as the request's limits and the node's memory allow.
 func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *PartitionRead) error {
 	limit := min(r.MaxBytes, p.maxBytes-p.bytes)
-	// Trying every remaining partition for a batch that fits into the last few bytes would read and verify far more than
-	// it returns.
+	// Trying every remaining partition for a batch that fits into the last few bytes would read and verify far more
+	// than it returns.
 	if p.bytes > 0 && limit <= 0 || p.full && r.inHistory {
 		return nil
 	}

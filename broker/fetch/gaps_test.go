@@ -11,8 +11,8 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// newGapsFixture returns the reader of a node that leads topic t, whose records are at the offsets 0, 2, 9, 10 and 16 to 19. The
-// segments of the offsets 4 to 7 and 12 to 15 are empty.
+// newGapsFixture returns the reader of a node that leads topic t, whose records are at the offsets 0, 2, 9, 10 and 16
+// to 19. The segments of the offsets 4 to 7 and 12 to 15 are empty.
 func newGapsFixture(t *testing.T) (f *fixture, id uint64) {
 	t.Helper()
 	f = newFixture(t)

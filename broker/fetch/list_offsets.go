@@ -163,8 +163,8 @@ func (rd *Reader) findVisibleTime(ctx context.Context, ref locate.PartitionRef, 
 }
 
 // skipOlder returns an offset up to which the records from offset on are markers or older than timestampMs, judging by
-// the manifest and one index. A marker has the time at which its transaction ended, so in a backfill every segment has a
-// timestamp that is newer than all records.
+// the manifest and one index. A marker has the time at which its transaction ended, so in a backfill every segment has
+// a timestamp that is newer than all records.
 func (rd *Reader) skipOlder(ctx context.Context, p *fsm.Partition, offset, timestampMs int64) int64 {
 	s, ok := p.FindSegment(offset)
 	if !ok {
@@ -180,9 +180,9 @@ func (rd *Reader) skipOlder(ctx context.Context, p *fsm.Partition, offset, times
 	return next
 }
 
-// findStoredTime returns the first stored record whose timestamp is at least timestampMs, or the high watermark if there
-// is none. The leader must have searched the shard. The manifest is searched after a barrier, so the search cannot miss
-// records that the shard uploads and truncates in the meantime.
+// findStoredTime returns the first stored record whose timestamp is at least timestampMs, or the high watermark if
+// there is none. The leader must have searched the shard. The manifest is searched after a barrier, so the search
+// cannot miss records that the shard uploads and truncates in the meantime.
 func (rd *Reader) findStoredTime(ctx context.Context, ref locate.PartitionRef, timestampMs int64, leaderResult routing.FindTimeResult) (offset, foundMs int64, err error) {
 	var found bool
 	for retry := true; retry; {

@@ -75,8 +75,8 @@ func (rd *Reader) listedRanges(ctx context.Context, p *fsm.Partition, uploadedEn
 	return nil, false, e
 }
 
-// checkDecided returns an error if a batch belongs to a part whose outcome the segments have lost, unless the replica knows
-// that it was aborted.
+// checkDecided returns an error if a batch belongs to a part whose outcome the segments have lost, unless the replica
+// knows that it was aborted.
 func checkDecided(parts, aborted []record.AbortedRange, batches record.SharedBatches) error {
 	known := record.NewAbortedSet(aborted)
 	parts = slices.DeleteFunc(rangesInUse(parts, batches), func(r record.AbortedRange) bool { return known.Contains(r.ProducerID, r.First) })

@@ -19,7 +19,8 @@ const (
 	fromHistory
 	// atEnd means that the offset is the high watermark, so a read must wait for the next record.
 	atEnd
-	// pastEnd means that the offset is above the high watermark. On a follower, the record may still exist at the leader.
+	// pastEnd means that the offset is above the high watermark. On a follower, the record may still exist at the
+	// leader.
 	pastEnd
 )
 

@@ -88,7 +88,8 @@ func (r *TopicReader) partition(ctx context.Context, number int32) (locate.Parti
 type Bounds struct {
 	// Start is the log start offset, and End is the end for the reader's isolation.
 	Start, End int64
-	// AfterEnd is the number of offsets between End and the high watermark. A read may start there, and finds no records.
+	// AfterEnd is the number of offsets between End and the high watermark. A read may start there, and finds no
+	// records.
 	AfterEnd int64
 	// Confirmed means that End comes from the leader. Otherwise the partition may have newer records.
 	Confirmed bool
@@ -211,8 +212,8 @@ type TopicRead struct {
 	LostFrom int64
 }
 
-// Read reads a partition at an offset below its end, and charges the bytes to the caller's quota. If the
-// record at offset was deleted, lost or aborted, the result may have no batches. The caller will stop at end, so the batches
+// Read reads a partition at an offset below its end, and charges the bytes to the caller's quota. If the record at
+// offset was deleted, lost or aborted, the result may have no batches. The caller will stop at end, so the batches
 // after it are neither prefetched, returned nor charged.
 func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64, maxBytes int) (TopicRead, error) {
 	if r.rd.polls.Ended() {

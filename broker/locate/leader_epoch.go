@@ -33,8 +33,8 @@ func CompareEpochs(requested, current int32) error {
 	}
 }
 
-// LocalLeaderEpoch returns the leader epoch of a partition that this node leads. It returns -1 if epochs are not checked or
-// a leader transfer is in progress.
+// LocalLeaderEpoch returns the leader epoch of a partition that this node leads. It returns -1 if epochs are not
+// checked or a leader transfer is in progress.
 func (l *Locator) LocalLeaderEpoch(local routing.Replica, p *fsm.Partition) int32 {
 	view, term := l.meta.View(), local.LedTerm()
 	if term == 0 || !checksEpochs(view) {

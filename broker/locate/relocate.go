@@ -31,8 +31,8 @@ func HasMoved(before, after *fsm.Partition) bool {
 	return before.Shard != after.Shard || before.MovedMs != after.MovedMs
 }
 
-// AwaitMove waits until it is worth retrying a request that a shard has rejected as MOVED. It returns ctx's error if ctx
-// is done.
+// AwaitMove waits until it is worth retrying a request that a shard has rejected as MOVED. It returns ctx's error if
+// ctx is done.
 func (l *Locator) AwaitMove(ctx context.Context, partitionID uint64, rejectedBy uint32) error {
 	l.router.AwaitMove(ctx, routing.PartitionShard(partitionID), rejectedBy)
 	return ctx.Err()

@@ -8,8 +8,8 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
-// Outdated reports whether this node knows no metadata leader, so that its metadata may be stale. A node that was removed
-// from the cluster stays in this state until it is stopped.
+// Outdated reports whether this node knows no metadata leader, so that its metadata may be stale. A node that was
+// removed from the cluster stays in this state until it is stopped.
 func (l *Locator) Outdated() bool {
 	_, ok := l.meta.Leader()
 	return !ok
