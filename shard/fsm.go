@@ -12,7 +12,6 @@ import (
 
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
-	"github.com/streamhouse/streamhouse/shard/txn"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -22,7 +21,7 @@ var _ raft.FSM = (*replicaFSM)(nil)
 type applyResult struct {
 	results []AppendResult
 	// steps has one element for each step of an entry of kindSteps.
-	steps []txn.Outcome
+	steps []stepResult
 	group group.Result
 	// rejection is the reason why a consumer group command or a step of a move was rejected, or nil.
 	rejection error
@@ -127,12 +126,12 @@ func (f *replicaFSM) applyLocked(l *raft.Log) applyResult {
 		f.state.groupsIndex = l.Index
 	case kindSeed:
 		err = f.applySeedLocked(body)
-	default:
-		for _, m := range machines {
-			if m.owns(kind) {
-				res, err = m.applyLocked(f, l, kind, body)
-			}
-		}
+	case kindGroup, kindOffsetCommit, kindMemberCommit, kindNumberedCommit:
+		res, err = f.applyGroupLocked(l, kind, body)
+	case kindSteps:
+		res, err = f.applyStepsLocked(l, body)
+	case kindMove:
+		res, err = f.applyMoveLocked(l, body)
 	}
 	if err != nil {
 		return applyResult{err: entryError(f.shard, l.Index, err)}

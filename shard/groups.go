@@ -5,18 +5,25 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/hosted"
+	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
-// groupMachine hosts the consumer groups that the shard coordinates.
-type groupMachine struct{}
-
-func (groupMachine) owns(kind entryKind) bool {
-	return kind == kindGroup || kind == kindOffsetCommit || kind == kindMemberCommit || kind == kindNumberedCommit
+func newGroupRegistry(custody slots.Source) hosted.Machine {
+	r := group.NewRegistry()
+	r.Slots = custody
+	return r
 }
 
-func (groupMachine) applyLocked(f *replicaFSM, l *raft.Log, kind entryKind, body []byte) (res applyResult, err error) {
+func newGroupCoordinator(s *Shard) hosted.Leader {
+	c := group.NewCoordinator(s.groupLog(), s.cfg.Metadata.View, s.cfg.GroupOffsetsRetention, s.log)
+	c.RecordEvents(s.cfg.Events)
+	return c
+}
+
+// applyGroupLocked applies an entry of one of the kinds of group.Kind.
+func (f *replicaFSM) applyGroupLocked(l *raft.Log, kind entryKind, body []byte) (res applyResult, err error) {
 	f.state.groupsIndex = l.Index
 	var cmd group.Command
 	if kind == kindGroup {
@@ -39,27 +46,12 @@ func (groupMachine) applyLocked(f *replicaFSM, l *raft.Log, kind entryKind, body
 	return res, err
 }
 
-func (groupMachine) items(s *state) []*metav1.ShardSnapshotItem { return s.groups.Items() }
-
-func (groupMachine) restorer(s *state) func(*metav1.ShardSnapshotItem) (bool, error) {
-	rs := group.NewRestorer()
-	s.groups = rs.Registry()
-	s.groups.Slots = s.slotSource()
-	return rs.Add
-}
-
-func (groupMachine) lead(ctx context.Context, s *Shard) []func() {
-	s.ResetSessions()
-	return []func(){func() { s.RunSessions(ctx) }, func() { s.runGroupBackups(ctx) }}
-}
-
 // groupLog exposes the shard's log to the consumer group coordinator.
-type groupLog struct{ *Shard }
+type groupLog struct{ hostedLog[*group.Registry] }
 
 var _ group.Log = groupLog{}
 
-// Ready implements group.Log.
-func (l groupLog) Ready() error { return l.checkLeader() }
+func (s *Shard) groupLog() groupLog { return groupLog{hostedLog[*group.Registry]{s}} }
 
 // Propose implements group.Log.
 func (l groupLog) Propose(ctx context.Context, kind group.Kind, body []byte) (result group.Result, rejection, err error) {
@@ -68,13 +60,6 @@ func (l groupLog) Propose(ctx context.Context, kind group.Kind, body []byte) (re
 	}
 	res, err := l.propose(ctx, append(appendHeader(make([]byte, 0, entryHeaderBytes+len(body)), entryKind(kind), l.nowMs()), body...))
 	return res.group, res.rejection, err
-}
-
-// Read implements group.Log.
-func (l groupLog) Read(f func(r *group.Registry)) {
-	l.fsm.mu.RLock()
-	defer l.fsm.mu.RUnlock()
-	f(l.fsm.state.groups)
 }
 
 // GroupCoordinator returns the coordinator of the shard's consumer groups.

@@ -55,7 +55,7 @@ func encodeGroup(timeMs int64, cmd group.Command) ([]byte, error) {
 
 // group returns the snapshot item of a group, or nil if the group does not exist or never had members.
 func (m *testFSM) group(name string) *metav1.ShardGroup {
-	for _, item := range m.fsm.state.groups.Items() {
+	for _, item := range m.fsm.state.groups.Items(nil) {
 		if g := item.GetGroup(); g.GetGroup() == name {
 			return g
 		}
@@ -66,7 +66,7 @@ func (m *testFSM) group(name string) *metav1.ShardGroup {
 // members returns the members of all groups.
 func (m *testFSM) members() []*metav1.ShardGroupMember {
 	var all []*metav1.ShardGroupMember
-	for _, item := range m.fsm.state.groups.Items() {
+	for _, item := range m.fsm.state.groups.Items(nil) {
 		if member := item.GetGroupMember(); member != nil {
 			all = append(all, member)
 		}

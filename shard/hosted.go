@@ -1,30 +1,76 @@
 package shard
 
 import (
+	"cmp"
 	"context"
-
-	"github.com/hashicorp/raft"
+	"fmt"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/shard/hosted"
+	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
-// machine is a state machine that the shard hosts beside its partitions. It shares the shard's log, snapshots and
-// leader. An implementation has no state of its own: the replicated part is a field of state, and the leader's part is
-// a field of Shard.
-type machine interface {
-	// owns reports whether the machine applies entries of this kind.
-	owns(kind entryKind) bool
-	// applyLocked applies an entry. An error means that the entry cannot be decoded.
-	applyLocked(f *replicaFSM, l *raft.Log, kind entryKind, body []byte) (applyResult, error)
-	// items returns the machine's part of a snapshot. The items must not share mutable memory with s.
-	items(s *state) []*metav1.ShardSnapshotItem
-	// restorer returns a function that is offered every item of a snapshot, and reports whether it restored the item
-	// into s.
-	restorer(s *state) func(*metav1.ShardSnapshotItem) (bool, error)
-	// lead is called when the replica has become the leader, before it serves requests. The returned tasks then run
-	// concurrently, and must return when ctx is done.
-	lead(ctx context.Context, s *Shard) (tasks []func())
+// registrations lists the hosted state machines, in the order of their items in a snapshot. Add new ones at the end.
+var registrations = []registration{
+	{newGroupRegistry, newGroupCoordinator},
+	{newTransactionRegistry, newTransactionCoordinator},
 }
 
-// machines lists the hosted state machines, in the order of their items in a snapshot.
-var machines = []machine{groupMachine{}, transactionMachine{}, moveMachine{}}
+// registration has the constructors of a hosted state machine.
+type registration struct {
+	// newMachine is called for every new state, which includes each snapshot that is read.
+	newMachine func(slots.Source) hosted.Machine
+	// newLeader is called once, before the replica is opened.
+	newLeader func(*Shard) hosted.Leader
+}
+
+// find returns the machine or the leader of type T, which must be registered.
+func find[T, E any](all []E) T {
+	for _, e := range all {
+		if found, ok := any(e).(T); ok {
+			return found
+		}
+	}
+	panic(fmt.Sprintf("%T is not registered", *new(T)))
+}
+
+// hostedItems returns the items of all machines for a move, or for a snapshot if p is nil.
+func (s *state) hostedItems(p *hosted.Part) (items []*metav1.ShardSnapshotItem) {
+	for _, m := range s.machines {
+		items = append(items, m.Items(p)...)
+	}
+	return items
+}
+
+// decodeHostedStep returns nil if no machine recognizes the step.
+func (s *state) decodeHostedStep(in *metav1.ShardStep) (*hosted.Step, error) {
+	for _, m := range s.machines {
+		if stepper, ok := m.(hosted.Stepper); ok {
+			if st, err := stepper.DecodeStep(in); st != nil || err != nil {
+				return st, err
+			}
+		}
+	}
+	return nil, nil
+}
+
+// hostedLog exposes the shard's log to the leader of the machine of type M.
+type hostedLog[M hosted.Machine] struct{ *Shard }
+
+var _ hosted.StepLog[hosted.Stepper] = hostedLog[hosted.Stepper]{}
+
+// Ready implements hosted.Log.
+func (l hostedLog[M]) Ready() error { return l.checkLeader() }
+
+// Read implements hosted.Log.
+func (l hostedLog[M]) Read(f func(M)) {
+	l.fsm.mu.RLock()
+	defer l.fsm.mu.RUnlock()
+	f(find[M](l.fsm.state.machines))
+}
+
+// ProposeStep implements hosted.StepLog.
+func (l hostedLog[M]) ProposeStep(ctx context.Context, in *metav1.ShardStep) (any, error) {
+	o, err := l.proposeStep(ctx, &step{encoded: in}, nil)
+	return o.hosted, cmp.Or(err, o.Rejection)
+}

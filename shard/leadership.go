@@ -56,9 +56,9 @@ func (s *Shard) lead(ctx context.Context) {
 		s.log.Info("lost leadership before restoring the shard after recovery", "error", err)
 		return
 	}
-	tasks := []func(){func() { s.runSweeps(ctx) }}
-	for _, m := range machines {
-		tasks = append(tasks, m.lead(ctx, s)...)
+	tasks := []func(){func() { s.runSweeps(ctx) }, func() { s.runGroupBackups(ctx) }, func() { s.runReports(ctx) }, func() { s.runMoves(ctx) }}
+	for _, l := range s.hosted {
+		tasks = append(tasks, l.Lead(ctx))
 	}
 	defer s.fsm.observer.lead(s, term)()
 	s.readyTerm.Store(term)

@@ -2,13 +2,14 @@ package shard
 
 import (
 	"bytes"
-	"context"
 	"slices"
 
 	"github.com/hashicorp/raft"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/hosted"
+	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
 // Rejections of move entries. The source retries after each of them, until the move is closed.
@@ -17,33 +18,7 @@ var (
 	errMoveGap      = reason.Sentinel(reason.Moved, "the destination lacks records or state that precede those of the request")
 )
 
-// moveMachine hosts the moves that the shard takes part in.
-type moveMachine struct{}
-
-func (moveMachine) owns(kind entryKind) bool { return kind == kindMove }
-
-func (moveMachine) items(s *state) []*metav1.ShardSnapshotItem {
-	return append(s.slotItems(), s.transferItems()...)
-}
-
-func (moveMachine) restorer(s *state) func(*metav1.ShardSnapshotItem) (bool, error) {
-	return func(item *metav1.ShardSnapshotItem) (bool, error) {
-		switch it := item.GetItem().(type) {
-		case *metav1.ShardSnapshotItem_Slot:
-			return true, s.restoreSlot(it.Slot)
-		case *metav1.ShardSnapshotItem_Transfer:
-			return true, s.restoreTransfer(it.Transfer)
-		default:
-			return false, nil
-		}
-	}
-}
-
-func (moveMachine) lead(ctx context.Context, s *Shard) []func() {
-	return []func(){func() { s.runMoves(ctx) }}
-}
-
-func (moveMachine) applyLocked(f *replicaFSM, l *raft.Log, _ entryKind, body []byte) (res applyResult, err error) {
+func (f *replicaFSM) applyMoveLocked(l *raft.Log, body []byte) (res applyResult, err error) {
 	m, batches, err := decodeMove(body)
 	if err != nil {
 		return res, err
@@ -255,7 +230,16 @@ func (a *moveApplier) install(t *transfer) error {
 		f := el.Value.(*fence)
 		s.fences.raise(f.Ref, f.timeMs)
 	}
-	a.installSlotsLocked(a.index, t.slots, source)
+	arrived := &hosted.Part{Partitions: installed, Slots: slots.SetOf(t.slots...)}
+	for i, m := range s.machines {
+		m.Adopt(source.machines[i], arrived, s.isDropped)
+	}
+	if arrived.HasSlots() {
+		s.groupsIndex = a.index
+		if source.transactionalOffsetsIndex > 0 {
+			s.transactionalOffsetsIndex = a.index // the records that belong to these offsets may not be uploaded yet
+		}
+	}
 	return nil
 }
 
@@ -273,5 +257,12 @@ func (a *moveApplier) release(t *transfer) {
 	}
 	s.producers.drop(released)
 	a.setPhase(t, gone)
-	a.releaseSlotsLocked(a.index, t.slots)
+	left := &hosted.Part{Partitions: released, Slots: slots.SetOf(t.slots...)}
+	for _, m := range s.machines {
+		m.Release(left)
+	}
+	if left.HasSlots() {
+		s.groupsIndex = a.index
+		a.pruneGroupCountersLocked()
+	}
 }

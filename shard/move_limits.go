@@ -2,11 +2,11 @@ package shard
 
 import (
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -14,31 +14,32 @@ import (
 // finishes. Each request of the source says how much the move uses of each limit, and the destination's leader reserves
 // that much until the move is settled.
 
-// LimitUsage returns the usage of the shard's limits on consumer groups and transactions in this replica's applied state.
+// LimitUsage returns the usage of the shard's limits on hosted state and open parts in this replica's applied state.
 func (s *Shard) LimitUsage() []slots.Usage {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
 	return s.fsm.state.limitUsage(nil, s.fsm.state.openParts)
 }
 
-func (s *state) limitUsage(set *slots.Set, openParts int) []slots.Usage {
-	return slices.Concat(s.groups.Usage(set), s.transactions.Usage(set), []slots.Usage{
-		{Name: "open transactions in partitions", Used: int64(openParts), Limit: MaxOpenParts},
-	})
+func (s *state) limitUsage(p *hosted.Part, openParts int) (all []slots.Usage) {
+	for _, m := range s.machines {
+		all = append(all, m.Usage(p)...)
+	}
+	return append(all, slots.Usage{Name: "open transactions in partitions", Used: int64(openParts), Limit: MaxOpenParts})
 }
 
 // moveUsage returns what a move would add to its destination, by the name of the limit.
 func (s *Shard) moveUsage(mv *fsm.Move) map[string]int64 {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
-	set, openParts := slots.SetOf(mv.Slots...), 0
+	openParts := 0
 	for _, id := range mv.Partitions {
 		if p := s.fsm.state.partitions[id]; p != nil {
 			openParts += p.countedParts()
 		}
 	}
 	added := make(map[string]int64)
-	for _, u := range s.fsm.state.limitUsage(&set, openParts) {
+	for _, u := range s.fsm.state.limitUsage(hosted.NewPart(mv.Partitions, mv.Slots), openParts) {
 		if u.Used > 0 {
 			added[u.Name] = u.Used
 		}

@@ -62,11 +62,11 @@ func (n *node) requireSlotsMoved(ref txn.Ref) {
 	require.NoError(n.t, err)
 	errs["resolve entry"] = o.Rejection
 	kind, body := (&group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: moving}}}).Encode()
-	_, errs["commit entry"], err = groupLog{s}.Propose(ctx, kind, body)
+	_, errs["commit entry"], err = s.groupLog().Propose(ctx, kind, body)
 	require.NoError(n.t, err)
 	body, err = new(leave("g", "a", -1)).Encode()
 	require.NoError(n.t, err)
-	_, errs["leave entry"], err = groupLog{s}.Propose(ctx, group.KindCommand, body)
+	_, errs["leave entry"], err = s.groupLog().Propose(ctx, group.KindCommand, body)
 	require.NoError(n.t, err)
 	for name, err := range errs {
 		require.Error(n.t, err, name)

@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 )
 
 const (
@@ -278,7 +279,7 @@ func (src *source) handOverState(ctx context.Context) error {
 // export returns the state of a move's partitions and slots as a snapshot of the destination. The snapshot describes
 // the partitions as uploaded, because their batches are sent separately.
 func (s *state) export(mv *fsm.Move) *snapshot {
-	sn := &snapshot{header: s.header(mv.To), hosted: s.exportSlots(mv.Slots)}
+	sn := &snapshot{header: s.header(mv.To), hosted: s.hostedItems(hosted.NewPart(mv.Partitions, mv.Slots))}
 	for _, id := range mv.Partitions {
 		if p := s.partitions[id]; p != nil {
 			sn.partitions = append(sn.partitions, &metav1.ShardPartition{

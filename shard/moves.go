@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -173,7 +174,13 @@ func (s *Shard) settleMove(ctx context.Context, id uint64, h *hold) (t transfer,
 	if !t.incoming {
 		s.cfg.Metrics.movePause.Observe(max(time.Since(time.UnixMilli(t.sinceMs)), 0).Seconds())
 	}
-	s.slotsSettled(t.slots, here)
+	moved := hosted.NewPart(t.partitions, t.slots)
+	for _, l := range s.hosted {
+		l.Moved(moved, here)
+	}
+	if here && moved.HasSlots() {
+		signal(s.backups.wake) // the source cannot prune its backups or retire until this shard has saved the slots
+	}
 	s.log.Debug("applied the outcome of a move", "move", id, "step", "settle", "finished", entry.GetOp() == opCommit, "incoming", t.incoming)
 	return t, here && t.incoming
 }

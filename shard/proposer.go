@@ -19,7 +19,6 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
-	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
 const (
@@ -33,11 +32,11 @@ const (
 	enqueueTimeout = 10 * time.Second
 )
 
-// request is one Append call, or one step of a transaction or a move, in the proposer.
+// request is one Append call, or one step of a hosted state machine or a move, in the proposer.
 type request struct {
 	step       *metav1.ShardStep // nil for an Append call
 	entry      []byte            // set for a step of a move, which has an entry of its own
-	outcome    txn.Outcome       // the result of the step
+	outcome    stepResult        // the result of the step
 	batches    []AppendBatch
 	counts     []batchCounts  // copied for the metrics, because the caller may reuse batches before the entry commits
 	single     [1]batchCounts // backing array of counts, which saves an allocation for a single batch

@@ -184,13 +184,12 @@ func (s *Shard) restoreGroups(ctx context.Context, view *fsm.View) (offsets int,
 		return 0, err
 	}
 	for _, slot := range saved {
-		rs := group.NewRestorer()
+		groups := group.NewRegistry()
 		for _, item := range slot.Offsets {
-			if _, err := rs.Add(item); err != nil {
+			if _, err := groups.Restore(item); err != nil {
 				return offsets, err
 			}
 		}
-		groups := rs.Registry()
 		for _, name := range groups.Names() {
 			kept := clampOffsets(view, slot.EpochStarts, groups.Offsets(name, nil))
 			if err := s.RestoreGroup(ctx, name, kept, groups.HadMembers(name)); err != nil {

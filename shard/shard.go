@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
@@ -29,6 +30,8 @@ type Shard struct {
 	replica  *replica.Replica
 	proposer *proposer
 	expiry   expirySchedule
+	// hosted has one element for each registration.
+	hosted []hosted.Leader
 	// transactions coordinates transactional ids while this replica is the leader.
 	transactions *txn.Coordinator
 	leaders      Leaders
@@ -72,9 +75,10 @@ func Open(cfg Config) (*Shard, error) {
 		stopping:  make(chan struct{}),
 		tracer:    tracing.New(cfg.TracerProvider),
 	}
-	s.Coordinator = group.NewCoordinator(groupLog{s}, cfg.Metadata.View, cfg.GroupOffsetsRetention, s.log)
-	s.RecordEvents(cfg.Events)
-	s.transactions = s.newTransactionCoordinator()
+	for _, r := range registrations {
+		s.hosted = append(s.hosted, r.newLeader(s))
+	}
+	s.Coordinator, s.transactions = find[*group.Coordinator](s.hosted), find[*txn.Coordinator](s.hosted)
 	if s.leaders = cfg.Leaders; s.leaders == nil {
 		s.leaders = onlyShard{s}
 	}

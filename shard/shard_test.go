@@ -32,7 +32,10 @@ import (
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	registrations = append(registrations, countersRegistration)
+	goleak.VerifyTestMain(m)
+}
 
 // metadata is a fake metadata group that applies commands without Raft.
 type metadata struct {

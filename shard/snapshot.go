@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -49,7 +50,7 @@ type snapshot struct {
 	header     *metav1.ShardSnapshotHeader
 	partitions []*metav1.ShardPartition
 	producers  []producerState
-	hosted     []*metav1.ShardSnapshotItem // the items of the hosted state machines
+	hosted     []*metav1.ShardSnapshotItem // the items of the hosted state machines, and then those of fences and moves
 	dropped    map[uint64]int64
 	pinned     map[uint64]memRun
 	log        *savedIndex // nil if the replica has no id
@@ -71,11 +72,9 @@ func newSnapshot(shard uint32, index uint64, s *state) *snapshot {
 	sn := &snapshot{
 		index:   index,
 		header:  s.header(shard),
+		hosted:  slices.Concat(s.hostedItems(nil), s.fences.items(math.MinInt64), s.slotItems(), s.transferItems()),
 		dropped: maps.Clone(s.dropped),
 		pinned:  make(map[uint64]memRun),
-	}
-	for _, m := range machines {
-		sn.hosted = append(sn.hosted, m.items(s)...)
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.partitions)) {
 		p := s.partitions[id]

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/shard/txn"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -104,18 +105,13 @@ type restorer struct {
 	decodedSnapshot
 
 	shard     uint32
-	hosted    []func(*metav1.ShardSnapshotItem) (bool, error) // one for each hosted state machine
 	items     uint64
 	hasHeader bool
 	ended     bool
 }
 
 func newRestorer(shard uint32) *restorer {
-	rs := &restorer{shard: shard, decodedSnapshot: decodedSnapshot{state: newState(), pinned: make(map[uint64]memRun)}}
-	for _, m := range machines {
-		rs.hosted = append(rs.hosted, m.restorer(rs.state))
-	}
-	return rs
+	return &restorer{shard: shard, decodedSnapshot: decodedSnapshot{state: newState(), pinned: make(map[uint64]memRun)}}
 }
 
 func (rs *restorer) add(item *metav1.ShardSnapshotItem) error {
@@ -139,8 +135,8 @@ func (rs *restorer) add(item *metav1.ShardSnapshotItem) error {
 	if !rs.hasHeader {
 		return errors.New("missing header")
 	}
-	for _, add := range rs.hosted {
-		if added, err := add(item); added || err != nil {
+	for _, m := range rs.state.machines {
+		if added, err := m.Restore(item); added || err != nil {
 			return err
 		}
 	}
@@ -154,6 +150,12 @@ func (rs *restorer) add(item *metav1.ShardSnapshotItem) error {
 		return rs.state.producers.restoreForgotten(it.Partition)
 	case *metav1.ShardSnapshotItem_Producer:
 		return rs.addProducer(it.Producer)
+	case *metav1.ShardSnapshotItem_Fence:
+		rs.state.fences.raise(txn.RefFromProto(it.Fence.GetTransaction()), it.Fence.GetTimeMs())
+	case *metav1.ShardSnapshotItem_Slot:
+		return rs.state.restoreSlot(it.Slot)
+	case *metav1.ShardSnapshotItem_Transfer:
+		return rs.state.restoreTransfer(it.Transfer)
 	case *metav1.ShardSnapshotItem_DroppedPartition:
 		rs.state.dropped[it.DroppedPartition.GetPartitionId()] = it.DroppedPartition.GetTimeMs()
 	case *metav1.ShardSnapshotItem_Batch:

@@ -4,6 +4,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/txn"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -19,10 +20,12 @@ type state struct {
 	timeMs, entryMs int64
 	partitions      map[uint64]*partition
 	producers       *producers
-	groups          *group.Registry
-	transactions    *txn.Registry
 	fences          *fences
 	dropped         map[uint64]int64
+	// machines has one element for each registration. groups and transactions are two of them.
+	machines     []hosted.Machine
+	groups       *group.Registry
+	transactions *txn.Registry
 	// slots and transfers describe the moves that the shard has taken part in. transfers is indexed by the id of the move.
 	slots     [fsm.GroupSlots]custody
 	transfers map[uint64]*transfer
@@ -71,15 +74,16 @@ const pendingRunBytes = 256 << 10
 
 func newState() *state {
 	s := &state{
-		partitions:   make(map[uint64]*partition),
-		producers:    newProducers(),
-		groups:       group.NewRegistry(),
-		transactions: txn.NewRegistry(),
-		fences:       newFences(),
-		dropped:      make(map[uint64]int64),
-		transfers:    make(map[uint64]*transfer),
+		partitions: make(map[uint64]*partition),
+		producers:  newProducers(),
+		fences:     newFences(),
+		dropped:    make(map[uint64]int64),
+		transfers:  make(map[uint64]*transfer),
 	}
-	s.groups.Slots, s.transactions.Slots = s.slotSource(), s.slotSource()
+	for _, r := range registrations {
+		s.machines = append(s.machines, r.newMachine(s.slotSource()))
+	}
+	s.groups, s.transactions = find[*group.Registry](s.machines), find[*txn.Registry](s.machines)
 	return s
 }
 
@@ -226,7 +230,7 @@ func (s *state) forgetPending(p *partition) {
 	s.pendingBytes -= p.takePending()
 }
 
-// drop removes the partitions of deleted topics, together with their producers and committed offsets.
+// drop removes the partitions of deleted topics, together with their producers and hosted state.
 func (s *state) drop(ids []uint64) {
 	deleted := make(map[uint64]bool, len(ids))
 	for _, id := range ids {
@@ -239,7 +243,9 @@ func (s *state) drop(ids []uint64) {
 		}
 	}
 	s.producers.drop(deleted)
-	s.groups.Drop(deleted)
+	for _, m := range s.machines {
+		m.Drop(deleted)
+	}
 }
 
 // isDropped reports whether the partition was dropped because its topic was deleted.

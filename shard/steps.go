@@ -1,25 +1,31 @@
 package shard
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/txn"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// An entry of kindSteps is an append entry with a prefix, which holds changes to the state of transactions and the
+// An entry of kindSteps is an append entry with a prefix, which holds changes to hosted state machines and the
 // terms under which batches are stored:
 //
 //	+----------------+------------------------+-----------------------------
 //	| length, uint32 | ShardSteps (protobuf)  | batches, as in kindAppend ...
 //	+----------------+------------------------+-----------------------------
 
-// step is one change to the state of transactions. It has a command, a marker, both, or only pending offsets.
+// step is one change in an entry. It either belongs to a hosted.Stepper, or has a transaction's command, its marker or
+// both. The shard applies the latter itself, because they change records, offsets and the transaction together.
 type step struct {
 	// position is the number of the entry's batches that precede the step. The step's own batches follow: first its
 	// writes, and then one control batch for each partition of the marker.
@@ -28,7 +34,15 @@ type step struct {
 	// offsets are committed together with the writes, by a command with txn.OpCommit.
 	offsets *group.Commit
 	marker  *txn.Marker
-	pending *group.PendingCommit
+	// The step of a hosted.Stepper is in encoded when it is proposed, and in hosted when it is applied.
+	encoded *metav1.ShardStep
+	hosted  *hosted.Step
+}
+
+// stepResult is the result of a step. The step of a hosted.Stepper sets only hosted and Rejection.
+type stepResult struct {
+	txn.Outcome
+	hosted any
 }
 
 // batches returns the number of batches that belong to the step.
@@ -40,6 +54,9 @@ func (st *step) batches() int {
 }
 
 func (st *step) proto() *metav1.ShardStep {
+	if st.encoded != nil {
+		return st.encoded
+	}
 	out := &metav1.ShardStep{Position: uint32(st.position), Writes: uint32(st.writes)} //nolint:gosec // both are below maxEntryItems
 	if st.command != nil {
 		out.Command = st.command.Proto()
@@ -51,14 +68,11 @@ func (st *step) proto() *metav1.ShardStep {
 	if st.marker != nil {
 		out.Marker = st.marker.Proto()
 	}
-	if st.pending != nil {
-		out.PendingCommit = st.pending.Proto()
-	}
 	return out
 }
 
-func stepFromProto(in *metav1.ShardStep) (step, error) {
-	st := step{position: int(in.GetPosition()), writes: int(in.GetWrites())}
+func (s *state) decodeStep(in *metav1.ShardStep) (st step, err error) {
+	st = step{position: int(in.GetPosition()), writes: int(in.GetWrites())}
 	if in.GetCommand() != nil {
 		cmd, err := txn.CommandFromProto(in.GetCommand())
 		if err != nil {
@@ -76,10 +90,10 @@ func stepFromProto(in *metav1.ShardStep) (step, error) {
 	if in.GetMarker() != nil {
 		st.marker = new(txn.MarkerFromProto(in.GetMarker()))
 	}
-	if in.GetPendingCommit() != nil {
-		st.pending = new(group.PendingCommitFromProto(in.GetPendingCommit()))
+	if st.hosted, err = s.decodeHostedStep(in); err != nil {
+		return st, fmt.Errorf("%w: %w", errEntryCorrupt, err)
 	}
-	if st.command == nil && st.marker == nil && st.pending == nil {
+	if st.command == nil && st.marker == nil && st.hosted == nil {
 		return st, fmt.Errorf("%w: a step has no known content", errEntryVersion)
 	}
 	return st, nil
@@ -129,7 +143,7 @@ type entryBatch struct {
 }
 
 // decodeSteps decodes the body of an entry of kindSteps. The batches of the steps exist and do not overlap.
-func decodeSteps(body []byte) (steps []step, batches []entryBatch, err error) {
+func (s *state) decodeSteps(body []byte) (steps []step, batches []entryBatch, err error) {
 	encoded, items, err := splitSteps(body)
 	if err != nil {
 		return nil, nil, err
@@ -159,7 +173,7 @@ func decodeSteps(body []byte) (steps []step, batches []entryBatch, err error) {
 	}
 	next := 0
 	for i, encoded := range in.GetSteps() {
-		st, err := stepFromProto(encoded)
+		st, err := s.decodeStep(encoded)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -169,4 +183,35 @@ func decodeSteps(body []byte) (steps []step, batches []entryBatch, err error) {
 		steps, next = append(steps, st), st.position+st.batches()
 	}
 	return steps, batches, nil
+}
+
+// proposeStep logs a step with its writes and control batches, in order with the shard's appends. Steps are small and
+// must succeed while the log is full, so they may use the disk space that is reserved for consumer groups.
+func (s *Shard) proposeStep(ctx context.Context, st *step, writes []AppendBatch) (stepResult, error) {
+	if err := s.cfg.Budget.CheckGroups(); err != nil {
+		return stepResult{}, err
+	}
+	start := monotonicNow()
+	st.writes = len(writes)
+	batches := slices.Clip(writes)
+	if m := st.marker; m != nil {
+		control := record.NewMarker(m.Producer.ID, m.Producer.Epoch, m.Commit, s.nowMs())
+		for _, id := range m.Partitions {
+			batches = append(batches, AppendBatch{PartitionID: id, Data: control})
+		}
+	}
+	r, err := s.proposer.beginStep(st, batches)
+	if err != nil {
+		return stepResult{}, err
+	}
+	results, err := s.proposer.wait(ctx, r)
+	if err != nil {
+		return stepResult{}, s.withLeader(err)
+	}
+	for i := range r.counts {
+		if results[i].Reason == reason.None && !results[i].Duplicate {
+			r.counts[i].observeLatency(monotonicNow()-start, trace.SpanContextFromContext(ctx))
+		}
+	}
+	return r.outcome, nil
 }

@@ -1,11 +1,16 @@
 package shard
 
 import (
+	"slices"
+
 	"github.com/hashicorp/raft"
 
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
+
+var errPartitionDropped = reason.Sentinel(reason.PartitionNotFound, "the topic of the partition was deleted")
 
 // stepsApplier applies one entry of kindSteps. It visits every batch exactly once and in order, because the local index
 // must list the batches without offsets in log order.
@@ -18,7 +23,7 @@ type stepsApplier struct {
 }
 
 func (f *replicaFSM) applyStepsLocked(l *raft.Log, body []byte) (res applyResult, err error) {
-	steps, batches, err := decodeSteps(body)
+	steps, batches, err := f.state.decodeSteps(body)
 	if err != nil {
 		return res, err
 	}
@@ -58,12 +63,12 @@ func (a *stepsApplier) skipUntil(position int) {
 	}
 }
 
-func (a *stepsApplier) applyStep(st *step) (o txn.Outcome) {
+func (a *stepsApplier) applyStep(st *step) (o stepResult) {
 	switch {
-	case st.command != nil && !a.holdsCommand(st), st.pending != nil && !a.state.holdsGroup(st.pending.Group):
+	case st.command != nil && !a.holdsCommand(st), st.hosted != nil && !a.holdsHosted(st.hosted):
 		o.Rejection = ErrMoved
 	case st.command != nil:
-		o = a.state.transactions.Apply(a.state.entryMs, st.command, func() error { return a.prepare(st) })
+		o.Outcome = a.state.transactions.Apply(a.state.entryMs, st.command, func() error { return a.prepare(st) })
 		a.observer.decided(a.entry.Term, o.Decision)
 		if d, m := o.Decision, st.marker; d != nil && m != nil && d.Ref == m.Ref && d.Commit == m.Commit {
 			a.state.transactions.Delivered(&txn.Marker{Ref: m.Ref, Commit: m.Commit, Participants: a.mark(st)})
@@ -73,12 +78,27 @@ func (a *stepsApplier) applyStep(st *step) (o txn.Outcome) {
 		if a.mark(st).Len() < st.marker.Len() {
 			o.Rejection = ErrMoved
 		}
-	case a.state.fences.covers(st.pending.Transaction):
+	case slices.ContainsFunc(st.hosted.Partitions, a.state.isDropped):
+		o.Rejection = errPartitionDropped
+	case st.hosted.Transaction != nil && a.state.fences.covers(txn.RefFromProto(st.hosted.Transaction)):
 		o.Rejection = txn.ErrFenced
 	default:
-		o.Rejection = a.state.groups.AddPending(a.state.entryMs, st.pending, a.state.isDropped)
+		o.hosted, o.Rejection = st.hosted.Apply(hosted.Entry{TimeMs: a.state.entryMs, Dropped: a.state.isDropped})
 	}
 	return o
+}
+
+// holdsCommand reports whether the shard holds the transactional id of a step's command, and everything that the command
+// writes to. The step's marker is optional, because the coordinator delivers whatever it leaves out.
+func (a *stepsApplier) holdsCommand(st *step) bool {
+	return a.state.holdsGroup(txn.RoutingKey(st.command.ID)) && (st.offsets == nil || a.state.holdsGroup(st.offsets.Group)) &&
+		!slices.ContainsFunc(a.batches[st.position:st.position+st.writes], func(b entryBatch) bool { return !a.state.holdsPartition(b.PartitionID) })
+}
+
+// holdsHosted reports whether the shard holds everything that the step of a hosted.Stepper changes.
+func (a *stepsApplier) holdsHosted(st *hosted.Step) bool {
+	return !slices.ContainsFunc(st.Keys, func(key string) bool { return !a.state.holdsGroup(key) }) &&
+		!slices.ContainsFunc(st.Partitions, func(id uint64) bool { return !a.state.holdsPartition(id) })
 }
 
 // prepare stores the writes and offsets of a native transaction that is about to commit. If it fails, the transaction

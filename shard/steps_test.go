@@ -109,7 +109,7 @@ func TestMarkerFencesLateWrites(t *testing.T) {
 		require.Equal(t, reason.ProducerFenced, m.writePart(ref, 0).Reason)
 		require.Equal(t, reason.ProducerFenced, m.writePart(transactionOf(1, 2, 5), 0).Reason)
 		pending := &group.PendingCommit{Transaction: ref, Commit: group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: 7}}}}
-		require.ErrorIs(t, m.step(&step{pending: pending}).steps[0].Rejection, txn.ErrFenced)
+		require.ErrorIs(t, m.step(&step{encoded: pending.Step()}).steps[0].Rejection, txn.ErrFenced)
 		require.Equal(t, AppendResult{}, m.writePart(transactionOf(1, 3, 1), 0))
 	}
 }
@@ -121,7 +121,7 @@ func TestSnapshotIncludesTransactions(t *testing.T) {
 	m.writePart(aborted, 0)
 	m.writePart(open, 0)
 	m.mark(aborted, false)
-	m.step(&step{pending: &group.PendingCommit{Transaction: open, Commit: group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: 7, Offset: 1}}}}})
+	m.step(&step{encoded: (&group.PendingCommit{Transaction: open, Commit: group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: 7, Offset: 1}}}}).Step()})
 	m.apply(encodeUploaded(1, []uploadedEnd{{7, 3}}))
 
 	data := persist(t, m)
@@ -179,7 +179,7 @@ func stepsEntries(tb testing.TB) [][]byte {
 	return [][]byte{
 		stepsEntry(tb, &step{command: &txn.Command{Op: txn.OpInit, Ref: txn.Ref{ID: "id", Name: txn.Name{Producer: txn.NoProducer}}, NewProducerID: 1}}),
 		stepsEntry(tb, nil, partBatch(tb, 7, ref, 0, "v"), AppendBatch{PartitionID: 8, Data: plainBatch(tb, 1, "v"), ExpectedOffset: new(int64)}),
-		stepsEntry(tb, &step{pending: &group.PendingCommit{Transaction: ref, Commit: group.Commit{Group: "g"}}}),
+		stepsEntry(tb, &step{encoded: (&group.PendingCommit{Transaction: ref, Commit: group.Commit{Group: "g"}}).Step()}),
 		stepsEntry(tb, &step{
 			command: &txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true}, marker: markerOf(ref, true, 7), offsets: &group.Commit{Group: "g"},
 		}, partBatch(tb, 7, ref, 1, "v")),
@@ -195,7 +195,7 @@ func requireAppliedOrRejected(tb testing.TB, earlier [][]byte, data []byte) {
 	}
 	res := m.apply(data)
 	if kind, _, body, err := entryHeader(data); err == nil && kind == kindSteps {
-		steps, batches, err := decodeSteps(body)
+		steps, batches, err := m.fsm.state.decodeSteps(body)
 		require.Equal(tb, err == nil, res.err == nil)
 		require.Len(tb, res.results, len(batches))
 		require.Len(tb, res.steps, len(steps))

@@ -2,50 +2,15 @@ package shard
 
 import (
 	"context"
-	"math"
 	"slices"
 
-	"github.com/hashicorp/raft"
-	"go.opentelemetry.io/otel/trace"
-
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/hosted"
+	"github.com/streamhouse/streamhouse/shard/slots"
 	"github.com/streamhouse/streamhouse/shard/txn"
-	"github.com/streamhouse/streamhouse/storage/record"
 )
-
-// transactionMachine hosts the transactional ids that the shard coordinates, and the fences of its participants.
-type transactionMachine struct{}
-
-func (transactionMachine) owns(kind entryKind) bool { return kind == kindSteps }
-
-func (transactionMachine) applyLocked(f *replicaFSM, l *raft.Log, _ entryKind, body []byte) (applyResult, error) {
-	return f.applyStepsLocked(l, body)
-}
-
-func (transactionMachine) items(s *state) []*metav1.ShardSnapshotItem {
-	return append(s.transactions.Items(), s.fences.items(math.MinInt64)...)
-}
-
-func (transactionMachine) restorer(s *state) func(*metav1.ShardSnapshotItem) (bool, error) {
-	return func(item *metav1.ShardSnapshotItem) (bool, error) {
-		switch it := item.GetItem().(type) {
-		case *metav1.ShardSnapshotItem_TransactionalId:
-			return true, s.transactions.Restore(it.TransactionalId)
-		case *metav1.ShardSnapshotItem_Fence:
-			s.fences.raise(txn.RefFromProto(it.Fence.GetTransaction()), it.Fence.GetTimeMs())
-			return true, nil
-		default:
-			return false, nil
-		}
-	}
-}
-
-func (transactionMachine) lead(ctx context.Context, s *Shard) []func() {
-	return []func(){s.transactions.Lead(ctx), func() { s.runReports(ctx) }}
-}
 
 // TransactionRequest is a request to the coordinator of a transactional id.
 type TransactionRequest struct {
@@ -56,8 +21,14 @@ type TransactionRequest struct {
 	Offsets *group.Commit
 }
 
-func (s *Shard) newTransactionCoordinator() *txn.Coordinator {
-	return txn.NewCoordinator(transactionLog{s}, txn.Config{
+func newTransactionRegistry(custody slots.Source) hosted.Machine {
+	r := txn.NewRegistry()
+	r.Slots = custody
+	return r
+}
+
+func newTransactionCoordinator(s *Shard) hosted.Leader {
+	return txn.NewCoordinator(transactionLog{hostedLog[*txn.Registry]{s}}, txn.Config{
 		IDRetention:  s.cfg.TransactionalIDRetention,
 		FeatureLevel: func() uint32 { return s.cfg.Metadata.View().FeatureLevel() },
 		OnEvicted:    func(ids int) { s.cfg.Metrics.transactions.evicted.Add(float64(ids)) },
@@ -146,7 +117,7 @@ func (s *Shard) proposeCommand(ctx context.Context, cmd *txn.Command, writes []A
 	if o.Decision != nil && o.Decision.Commit {
 		s.cfg.Metrics.transactions.commitLatency.Observe((monotonicNow() - start).Seconds())
 	}
-	return o, err
+	return o.Outcome, err
 }
 
 // WriteMarker applies a marker to partitions and consumer groups of this shard. It succeeds even if they have no open
@@ -190,58 +161,14 @@ func (s *Shard) CommitPending(ctx context.Context, p group.PendingCommit) error 
 	if err := CheckTransactionLevel(s.cfg.Metadata.View()); err != nil {
 		return err
 	}
-	o, err := s.proposeStep(ctx, &step{pending: &p}, nil)
-	if err != nil {
-		return err
-	}
-	return o.Rejection
-}
-
-// proposeStep logs a step with its writes and control batches, in order with the shard's appends. Steps are small and
-// must succeed while the log is full, so they may use the disk space that is reserved for consumer groups.
-func (s *Shard) proposeStep(ctx context.Context, st *step, writes []AppendBatch) (txn.Outcome, error) {
-	if err := s.cfg.Budget.CheckGroups(); err != nil {
-		return txn.Outcome{}, err
-	}
-	start := monotonicNow()
-	st.writes = len(writes)
-	batches := slices.Clip(writes)
-	if m := st.marker; m != nil {
-		control := record.NewMarker(m.Producer.ID, m.Producer.Epoch, m.Commit, s.nowMs())
-		for _, id := range m.Partitions {
-			batches = append(batches, AppendBatch{PartitionID: id, Data: control})
-		}
-	}
-	r, err := s.proposer.beginStep(st, batches)
-	if err != nil {
-		return txn.Outcome{}, err
-	}
-	results, err := s.proposer.wait(ctx, r)
-	if err != nil {
-		return txn.Outcome{}, s.withLeader(err)
-	}
-	for i := range r.counts {
-		if results[i].Reason == reason.None && !results[i].Duplicate {
-			r.counts[i].observeLatency(monotonicNow()-start, trace.SpanContextFromContext(ctx))
-		}
-	}
-	return r.outcome, nil
+	_, err := s.groupLog().ProposeStep(ctx, p.Step())
+	return err
 }
 
 // transactionLog exposes the shard's log to the transaction coordinator.
-type transactionLog struct{ *Shard }
+type transactionLog struct{ hostedLog[*txn.Registry] }
 
 var _ txn.Log = transactionLog{}
-
-// Ready implements txn.Log.
-func (l transactionLog) Ready() error { return l.checkLeader() }
-
-// Read implements txn.Log.
-func (l transactionLog) Read(f func(r *txn.Registry)) {
-	l.fsm.mu.RLock()
-	defer l.fsm.mu.RUnlock()
-	f(l.fsm.state.transactions)
-}
 
 // Propose implements txn.Log.
 func (l transactionLog) Propose(ctx context.Context, cmd *txn.Command) (txn.Outcome, error) {

@@ -1,12 +1,10 @@
 package shard
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"hash"
-	"hash/crc32"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -89,16 +87,7 @@ func (tr *transcript) move(id uint64) {
 	tr.work(20)
 	log(from, &metav1.ShardMove{Op: opFence})
 	tr.note((&Shard{fsm: tr.shards[from].fsm}).moveUsage(mv))
-	var state bytes.Buffer
-	sn := tr.shards[from].fsm.state.export(mv)
-	require.NoError(tr.t, sn.write(&state))
-	handOver := &metav1.ShardMove{Op: opCopy, State: &metav1.ShardMoveState{
-		Crc32C: crc32.Checksum(state.Bytes(), castagnoli), TotalBytes: uint64(state.Len()), Data: state.Bytes(),
-	}}
-	for _, p := range sn.partitions {
-		handOver.Runs = append(handOver.Runs, &metav1.ShardMoveRun{PartitionId: p.GetPartitionId(), BaseOffset: p.GetNextOffset(), FollowsUpload: true})
-	}
-	log(1-from, handOver)
+	log(1-from, tr.shards[from].handOver(mv))
 	outcome := opRollBack
 	if tr.rng.IntN(4) > 0 {
 		outcome = opCommit

@@ -55,7 +55,8 @@ var areas = []area{
 	{"auth", 15},
 	{"cluster/balancer", 21}, // nothing else in cluster/ may depend on it
 	{"cluster/", 20},
-	{"shard/slots", 22},
+	{"shard/slots", 21},
+	{"shard/hosted", 22},
 	{"shard/txn", 23},
 	{"shard/group", 24}, // a pure state machine that shards apply
 	{"shard/upload", 24},

@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -26,13 +27,10 @@ const maxConcurrentRemovals = 100
 
 // Log is the part of a shard that the coordinator uses. It must be safe for concurrent use.
 type Log interface {
-	// Ready returns nil if this replica leads the shard and has applied everything that earlier leaders committed.
-	Ready() error
+	hosted.Log[*Registry]
 	// Propose appends an entry to the log, waits until this replica has applied it, and returns the registry's result.
 	// rejected is set if the registry rejected the entry, and err is set if the entry could not be replicated.
 	Propose(ctx context.Context, kind Kind, body []byte) (result Result, rejected, err error)
-	// Read calls f with this replica's applied state. f must not block.
-	Read(f func(r *Registry))
 }
 
 // Coordinator runs on a shard's leader and coordinates the consumer groups in the slots of that shard. It is safe
@@ -52,6 +50,8 @@ type Coordinator struct {
 	tracker       slots.Tracker
 }
 
+var _ hosted.Leader = (*Coordinator)(nil)
+
 // NewCoordinator returns a coordinator for the groups of a log.
 func NewCoordinator(log Log, view func() *fsm.View, retention time.Duration, logger *slog.Logger) *Coordinator {
 	c := &Coordinator{log: log, view: view, sessions: newSessions(), retention: retention, logger: logger}
@@ -60,16 +60,17 @@ func NewCoordinator(log Log, view func() *fsm.View, retention time.Duration, log
 	return c
 }
 
-// ResetSessions starts a new session for every member. Call it when this replica becomes the leader.
-func (c *Coordinator) ResetSessions() {
+// Lead implements hosted.Leader. It starts a new session for every member.
+func (c *Coordinator) Lead(ctx context.Context) (run func()) {
 	c.tracker.Update(c.slotTable, func(*slots.Set) {}) // all slots are reset below
 	c.sessions.reset(c.members(), time.Now().Add(inheritedGrace))
 	c.history.reset() // another leader may have rebalanced the groups in the meantime
 	c.classic.Start()
+	return func() { c.runSessions(ctx) }
 }
 
-// RunSessions removes members whose sessions have expired and deletes expired groups, until ctx is done.
-func (c *Coordinator) RunSessions(ctx context.Context) {
+// runSessions removes members whose sessions have expired and deletes expired groups, until ctx is done.
+func (c *Coordinator) runSessions(ctx context.Context) {
 	defer c.classic.Stop()
 	tick := time.NewTicker(sessionTick)
 	defer tick.Stop()
@@ -80,7 +81,7 @@ func (c *Coordinator) RunSessions(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		c.FollowMoves()
+		c.followMoves()
 		var removals errgroup.Group
 		removals.SetLimit(maxConcurrentRemovals)
 		for _, m := range c.sessions.expired(c.members(), time.Now()) {

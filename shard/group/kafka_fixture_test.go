@@ -67,20 +67,20 @@ func (f *kafkaFixture) deleteTopic(name string) {
 
 func restoreRegistry(t *testing.T, items []*metav1.ShardSnapshotItem) *Registry {
 	t.Helper()
-	restorer := NewRestorer()
+	restored := NewRegistry()
 	for _, item := range append(items, &metav1.ShardSnapshotItem{}) {
-		_, err := restorer.Add(item)
+		_, err := restored.Restore(item)
 		require.NoError(t, err)
 	}
-	return restorer.Registry()
+	return restored
 }
 
 // failOver replaces the coordinator with a new one that starts from a snapshot.
 func (f *kafkaFixture) failOver() {
-	f.registry = restoreRegistry(f.t, f.registry.Items())
+	f.registry = restoreRegistry(f.t, f.registry.Items(nil))
 	requireSize(f.t, f.registry)
 	f.Coordinator = NewCoordinator(f, f.meta.View, testRetention, slog.New(slog.NewTextHandler(&f.output, nil)))
-	f.ResetSessions()
+	f.Lead(f.t.Context())
 }
 
 func (*kafkaFixture) Ready() error { return nil }

@@ -4,39 +4,43 @@ import (
 	"maps"
 	"time"
 
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
 // A group moves to another shard together with its slot. For the members, that is the same as a change of the shard's
 // leader: the replicated state continues, and the sessions and any classic rebalance start over.
 
-// SlotItems returns the part of Items that belongs to some slots.
-func (r *Registry) SlotItems(set *slots.Set) []*metav1.ShardSnapshotItem {
+// part returns a registry that shares the groups of a part with r, or r itself if p is nil.
+func (r *Registry) part(p *hosted.Part) *Registry {
+	if p == nil {
+		return r
+	}
 	part := NewRegistry()
-	part.include(r, set)
-	return part.Items()
+	if p.HasSlots() {
+		part.include(r, &p.Slots)
+	}
+	return part
 }
 
-// Adopt replaces the groups of some slots with those in from, which must not be used afterward. It omits the offsets
-// of dropped partitions. It ignores the limits, because the move is already decided. A shard that exceeds a limit
-// rejects further growth.
-func (r *Registry) Adopt(from *Registry, set *slots.Set, dropped func(partitionID uint64) bool) {
+// Adopt implements hosted.Machine. It omits the offsets of dropped partitions.
+func (r *Registry) Adopt(source hosted.Machine, p *hosted.Part, dropped func(partitionID uint64) bool) {
+	from := source.(*Registry)
 	deleted := make(map[uint64]bool)
 	for _, g := range from.groups {
 		for id := range g.offsets {
 			deleted[id] = dropped(id)
 		}
 	}
-	for _, p := range from.Pending() {
-		for _, o := range p.Offsets {
+	for _, commit := range from.Pending() {
+		for _, o := range commit.Offsets {
 			deleted[o.PartitionID] = dropped(o.PartitionID)
 		}
 	}
 	from.Drop(deleted)
-	r.Forget(set)
-	r.include(from, set)
+	r.Release(p)
+	r.include(from, &p.Slots)
 }
 
 // include adds the groups that from has in some slots, without copying them.
@@ -55,17 +59,20 @@ func (r *Registry) include(from *Registry, set *slots.Set) {
 	}
 }
 
-// Forget removes the groups of slots that have moved to another shard.
-func (r *Registry) Forget(set *slots.Set) {
+// Release implements hosted.Machine.
+func (r *Registry) Release(p *hosted.Part) {
+	if !p.HasSlots() {
+		return
+	}
 	for name, g := range r.groups {
-		if set.Has(name) {
+		if p.Slots.Has(name) {
 			r.offsets -= len(g.offsets)
 			r.size = r.size.Sub(g.membership.Size())
 			delete(r.groups, name)
 		}
 	}
 	for name, commits := range r.pending {
-		if set.Has(name) {
+		if p.Slots.Has(name) {
 			for i := range commits {
 				r.pendingOffsets -= len(commits[i].Offsets)
 			}
@@ -92,7 +99,7 @@ func (c *Coordinator) ready(name string) error {
 	}
 	custody := c.custody(name)
 	if !c.tracker.Current(name, custody) {
-		c.FollowMoves()
+		c.followMoves()
 	}
 	return custody.Check()
 }
@@ -109,9 +116,16 @@ func (c *Coordinator) slotTable() (t slots.Table) {
 	return t
 }
 
-// FollowMoves discards the in-memory state of the slots that have left or arrived, which fails their waiting requests,
+// Moved implements hosted.Leader.
+func (c *Coordinator) Moved(p *hosted.Part, _ bool) {
+	if p.HasSlots() {
+		c.followMoves()
+	}
+}
+
+// followMoves discards the in-memory state of the slots that have left or arrived, which fails their waiting requests,
 // and starts sessions for the members that have arrived. Requests and the periodic check also call it.
-func (c *Coordinator) FollowMoves() {
+func (c *Coordinator) followMoves() {
 	c.tracker.Update(c.slotTable, func(changed *slots.Set) {
 		c.sessions.resetSlots(changed, c.members(), time.Now().Add(inheritedGrace))
 		c.history.forgetSlots(changed)

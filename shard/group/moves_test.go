@@ -9,6 +9,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -23,23 +24,23 @@ func (f *kafkaFixture) setCustody(move uint64, phase slots.Phase) {
 
 func TestRegistryHandsOverSlots(t *testing.T) {
 	f := newKafkaFixture(t, fsm.FeatureLevel)
-	ids, set := f.createTopic("t", 2), slots.SetOf(fsm.SlotOf("g"))
+	ids, part := f.createTopic("t", 2), hosted.NewPart(nil, []uint32{fsm.SlotOf("g")})
 	require.NoError(t, f.CommitOffsets(t.Context(), "other", Committer{}, []Offset{{PartitionID: ids[0]}}))
-	others := restoreRegistry(t, f.registry.Items())
+	others := restoreRegistry(t, f.registry.Items(nil))
 	both := []Offset{{PartitionID: ids[0], Offset: 4}, {PartitionID: ids[1], Offset: 5}}
 	require.NoError(t, f.commitAs("", -1, both...))
 	f.send(ConsumerHeartbeat{MemberID: "a", Names: []string{"t"}})
 	require.NoError(t, f.registry.AddPending(1, &PendingCommit{Commit: Commit{Group: "g", Offsets: both}}, nothingDropped))
-	whole, items := restoreRegistry(t, f.registry.Items()), f.registry.SlotItems(&set)
+	whole, items := restoreRegistry(t, f.registry.Items(nil)), f.registry.Items(part)
 
-	f.registry.Forget(&set)
+	f.registry.Release(part)
 	require.Equal(t, others, f.registry)
-	f.registry.Adopt(restoreRegistry(t, items), &set, nothingDropped)
+	f.registry.Adopt(restoreRegistry(t, items), part, nothingDropped)
 	require.Equal(t, whole, f.registry)
 
 	full := NewRegistry()
 	full.offsets = maxOffsets
-	full.Adopt(restoreRegistry(t, f.registry.SlotItems(&set)), &set, func(id uint64) bool { return id == ids[0] })
+	full.Adopt(restoreRegistry(t, f.registry.Items(part)), part, func(id uint64) bool { return id == ids[0] })
 	require.Len(t, full.Offsets("g", nil), 1, "a limit does not apply, but a deleted topic does")
 	require.Equal(t, map[uint64]bool{ids[1]: true}, full.Unstable("g"))
 	require.Equal(t, []int{maxOffsets + 1, 1}, []int{full.offsets, full.pendingOffsets})
@@ -96,7 +97,7 @@ func TestSessionsStartOverAfterAMove(t *testing.T) {
 		f.setCustody(1, slots.Leaving)
 		require.Zero(t, expiredAfter(2*timeout), "the source must not remove members")
 		f.setCustody(2, slots.Held)
-		f.FollowMoves()
+		f.followMoves()
 		require.Zero(t, expiredAfter(timeout+inheritedGrace))
 		require.Equal(t, 1, expiredAfter(time.Millisecond))
 	})
@@ -114,7 +115,7 @@ func TestMoveReleasesWaitingClassicMembers(t *testing.T) {
 		synctest.Wait()
 		require.Len(t, f.Classic().Rebalancing(), 1)
 		f.setCustody(2, slots.Held) // the slot has left and returned
-		f.FollowMoves()
+		f.followMoves()
 		require.ErrorIs(t, <-joined, classic.ErrNotCoordinator)
 		require.Empty(t, f.Classic().Rebalancing())
 	})

@@ -9,6 +9,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
@@ -38,6 +39,21 @@ func PendingCommitFromProto(in *metav1.GroupPendingCommit) PendingCommit {
 		Transaction: txn.RefFromProto(in.GetTransaction()), Commit: *commitFromProto(in.GetGroup(), in.GetCommit()),
 		ClassicMember: in.GetClassicMemberId(), ClassicGeneration: in.GetClassicGeneration(), SinceMs: in.GetTimeMs(),
 	}
+}
+
+// Step returns the step that stores the commit.
+func (p *PendingCommit) Step() *metav1.ShardStep { return &metav1.ShardStep{PendingCommit: p.Proto()} }
+
+// DecodeStep implements hosted.Stepper. Only a pending commit is a step. The other changes have entries of their own.
+func (r *Registry) DecodeStep(in *metav1.ShardStep) (*hosted.Step, error) {
+	if in.GetPendingCommit() == nil {
+		return nil, nil
+	}
+	p := PendingCommitFromProto(in.GetPendingCommit())
+	return &hosted.Step{
+		Keys: []string{p.Group}, Transaction: p.Transaction.Proto(),
+		Apply: func(e hosted.Entry) (any, error) { return nil, r.AddPending(e.TimeMs, &p, e.Dropped) },
+	}, nil
 }
 
 // PrepareTransactional validates a transactional commit and returns it without its Transaction. Clients before KIP-447

@@ -34,13 +34,13 @@ func TestPendingOffsetsTakeEffectWithTheirMarker(t *testing.T) {
 	}
 	r.Drop(map[uint64]bool{4: true})
 
-	restorer := NewRestorer()
-	for _, item := range r.Items() {
-		added, err := restorer.Add(item)
+	restored := NewRegistry()
+	for _, item := range r.Items(nil) {
+		added, err := restored.Restore(item)
 		require.NoError(t, err)
 		require.True(t, added)
 	}
-	for _, r := range []*Registry{r, restorer.Registry()} {
+	for _, r := range []*Registry{r, restored} {
 		require.Empty(t, storedOffsets(r))
 		require.Equal(t, map[uint64]bool{1: true, 2: true, 3: true}, r.Unstable("g"))
 		r.EndPending(2, "g", txn.Ref{ID: "a", Name: txn.Name{Number: 1}}, true)
@@ -130,7 +130,7 @@ func TestDeletionDiscardsPendingOffsets(t *testing.T) {
 			require.NoError(t, f.registry.AddPending(1, pendingCommit("b", 2, 80), noneDropped))
 			require.ErrorIs(t, c.remove(f), c.err)
 
-			r := restoreRegistry(t, f.registry.Items())
+			r := restoreRegistry(t, f.registry.Items(nil))
 			require.Len(t, r.Unstable("g"), len(c.want))
 			r.EndPending(2, "g", txn.Ref{ID: "a"}, true)
 			r.EndPending(2, "g", txn.Ref{ID: "b"}, true)

@@ -5,8 +5,10 @@ import (
 	"maps"
 	"slices"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -45,7 +47,11 @@ type Registry struct {
 	// group need not exist.
 	pending        map[string][]PendingCommit
 	pendingOffsets int // total across all groups
+	// restoring is the group whose topics and members Restore is reading.
+	restoring *metav1.ShardGroup
 }
+
+var _ hosted.Stepper = (*Registry)(nil)
 
 // groupEntry is the state of one group. All its members use the same protocol: either the coordinator assigns their
 // partitions, or they use Kafka's classic protocol. Both protocols share the offsets.
@@ -346,7 +352,7 @@ func (g *groupEntry) checkCommit(c *Commit) (duplicate bool, err error) {
 	return false, nil
 }
 
-// Drop deletes the offsets of partitions whose topic was deleted.
+// Drop implements hosted.Machine. It deletes the committed and pending offsets of the partitions.
 func (r *Registry) Drop(deleted map[uint64]bool) {
 	for _, commits := range r.pending {
 		r.removePending(commits, deleted)

@@ -7,21 +7,22 @@ import (
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 )
 
-// Items returns the groups as snapshot items, sorted by name. A group that never had members needs no item of its own
-// if the commit times of its offsets already record when it was last used.
-func (r *Registry) Items() []*metav1.ShardSnapshotItem {
-	var items []*metav1.ShardSnapshotItem
-	for _, name := range r.Names() {
-		g := r.groups[name]
+// Items implements hosted.Machine. The groups are sorted by name. A group that never had members needs no item of its
+// own if the commit times of its offsets already record when it was last used.
+func (r *Registry) Items(p *hosted.Part) (items []*metav1.ShardSnapshotItem) {
+	part := r.part(p)
+	for _, name := range part.Names() {
+		g := part.groups[name]
 		if g.hadMembers() || g.kafkaExpiry || g.changedMs > g.lastCommitMs() {
 			items = append(items, memberItems(name, g)...)
 		}
 		items = append(items, offsetItems(name, g, false)...)
 	}
-	for _, p := range r.Pending() {
-		items = append(items, &metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_PendingCommit{PendingCommit: p.Proto()}})
+	for _, commit := range part.Pending() {
+		items = append(items, &metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_PendingCommit{PendingCommit: commit.Proto()}})
 	}
 	return items
 }
@@ -75,89 +76,76 @@ func (g *groupEntry) lastCommitMs() int64 {
 	return last
 }
 
-// Restorer builds a registry from the items of a snapshot.
-type Restorer struct {
-	registry *Registry
-	current  *metav1.ShardGroup // the group whose topics and members are being read
-}
-
-// NewRestorer returns an empty Restorer.
-func NewRestorer() *Restorer { return &Restorer{registry: NewRegistry()} }
-
-// Registry returns the groups that were added.
-func (rs *Restorer) Registry() *Registry { return rs.registry }
-
-// Add adds a snapshot item. It returns false for an item that is unrelated to consumer groups. Any item other than a
-// topic or a member completes the preceding group.
-func (rs *Restorer) Add(item *metav1.ShardSnapshotItem) (ok bool, err error) {
+// Restore implements hosted.Machine. Any item other than a topic or a member completes the preceding group.
+func (r *Registry) Restore(item *metav1.ShardSnapshotItem) (ok bool, err error) {
 	switch it := item.GetItem().(type) {
 	case *metav1.ShardSnapshotItem_GroupTopic:
-		if rs.current == nil {
+		if r.restoring == nil {
 			return true, fmt.Errorf("topic %q appears before any group", it.GroupTopic.GetName())
 		}
-		rs.current.Topics = append(rs.current.Topics, it.GroupTopic)
+		r.restoring.Topics = append(r.restoring.Topics, it.GroupTopic)
 		return true, nil
 	case *metav1.ShardSnapshotItem_GroupMember:
-		if rs.current == nil {
+		if r.restoring == nil {
 			return true, fmt.Errorf("member %q appears before any group", it.GroupMember.GetSpec().GetMemberId())
 		}
-		rs.current.Members = append(rs.current.Members, it.GroupMember)
+		r.restoring.Members = append(r.restoring.Members, it.GroupMember)
 		return true, nil
 	}
-	if err := rs.endGroup(); err != nil {
+	if err := r.finishRestoring(); err != nil {
 		return false, err
 	}
 	switch it := item.GetItem().(type) {
 	case *metav1.ShardSnapshotItem_Group:
-		return true, rs.startGroup(it.Group)
+		return true, r.startRestoring(it.Group)
 	case *metav1.ShardSnapshotItem_GroupOffset:
-		rs.addOffset(it.GroupOffset)
+		r.restoreOffset(it.GroupOffset)
 		return true, nil
 	case *metav1.ShardSnapshotItem_PendingCommit:
-		rs.registry.appendPending(PendingCommitFromProto(it.PendingCommit))
+		r.appendPending(PendingCommitFromProto(it.PendingCommit))
 		return true, nil
 	default:
 		return false, nil
 	}
 }
 
-// startGroup starts reading a group. The group's topics and members follow as separate items. Older snapshots store
+// startRestoring starts reading a group. The group's topics and members follow as separate items. Older snapshots store
 // them inside the group's item instead.
-func (rs *Restorer) startGroup(item *metav1.ShardGroup) error {
+func (r *Registry) startRestoring(item *metav1.ShardGroup) error {
 	name := item.GetGroup()
 	if name == "" {
 		return errors.New("group name is empty")
 	}
-	if rs.registry.Has(name) {
+	if r.Has(name) {
 		return fmt.Errorf("group %q already appeared earlier in the snapshot", name)
 	}
-	g := rs.registry.getOrCreate(name, item.GetChangedMs())
+	g := r.getOrCreate(name, item.GetChangedMs())
 	g.kafkaExpiry, g.emptiedMs = item.GetKafkaRules(), item.GetEmptiedMs()
-	rs.current = item
+	r.restoring = item
 	return nil
 }
 
-func (rs *Restorer) endGroup() error {
-	if rs.current == nil {
+func (r *Registry) finishRestoring() error {
+	if r.restoring == nil {
 		return nil
 	}
-	name := rs.current.GetGroup()
-	state := stateFromProto(rs.current)
+	name := r.restoring.GetGroup()
+	state := stateFromProto(r.restoring)
 	members, err := Restore(state)
 	if err != nil {
 		return fmt.Errorf("group %q: %w", name, err)
 	}
-	rs.current = nil
-	g := rs.registry.groups[name]
+	r.restoring = nil
+	g := r.groups[name]
 	g.membership, g.classic = *members, state.Classic
-	rs.registry.updateSize(Size{}, g)
+	r.updateSize(Size{}, g)
 	return nil
 }
 
-func (rs *Restorer) addOffset(o *metav1.ShardGroupOffset) {
-	g := rs.registry.getOrCreate(o.GetGroup(), 0)
+func (r *Registry) restoreOffset(o *metav1.ShardGroupOffset) {
+	g := r.getOrCreate(o.GetGroup(), 0)
 	if _, had := g.offsets[o.GetPartitionId()]; !had {
-		rs.registry.offsets++
+		r.offsets++
 	}
 	g.offsets[o.GetPartitionId()] = committedOffset{
 		offset: o.GetOffset(), metadata: o.GetMetadata(), timeMs: o.GetTimeMs(),

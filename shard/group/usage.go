@@ -4,17 +4,14 @@ import (
 	"slices"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
-// Usage returns how much the groups of some slots use of the shard's limits. A nil set selects all groups.
-func (r *Registry) Usage(set *slots.Set) []slots.Usage {
-	part := r
-	if set != nil {
-		part = NewRegistry()
-		part.include(r, set)
-	}
+// Usage implements hosted.Machine.
+func (r *Registry) Usage(p *hosted.Part) []slots.Usage {
+	part := r.part(p)
 	return []slots.Usage{
 		{Name: "committed offsets", Used: int64(part.offsets + part.pendingOffsets), Limit: maxOffsets},
 		{Name: "consumer groups", Used: int64(len(part.groups)), Limit: maxGroups},

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -18,10 +19,7 @@ const HoldTimeout = 5 * time.Second
 
 // Log is the part of a shard that the coordinator uses. It must be safe for concurrent use.
 type Log interface {
-	// Ready returns nil if this replica leads the shard and has applied everything that earlier leaders committed.
-	Ready() error
-	// Read calls f with this replica's applied state. f must not block.
-	Read(f func(r *Registry))
+	hosted.Log[*Registry]
 	// Propose appends a command to the log and waits until this replica has applied it.
 	Propose(ctx context.Context, c *Command) (Outcome, error)
 	// Deliver returns once all participants have applied the marker. It fails only if ctx is done.
@@ -40,6 +38,8 @@ type Coordinator struct {
 	// term is nil unless this replica is the leader.
 	term atomic.Pointer[term]
 }
+
+var _ hosted.Leader = (*Coordinator)(nil)
 
 // NewCoordinator returns a coordinator for the transactional ids of a log.
 func NewCoordinator(log Log, cfg Config) *Coordinator {

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
 // longID returns an id of the maximum length, so that few of them fill a shard.
@@ -113,11 +112,11 @@ func TestEvictionKeepsZombiesFenced(t *testing.T) {
 	r.init(NoProducer)
 	require.True(t, r.tryEvict(1))
 
-	restored, moved, set := NewRegistry(), NewRegistry(), slots.SetOf(fsm.SlotOf(testID))
-	for _, item := range r.SlotItems(&set) {
-		require.NoError(t, restored.Restore(item.GetTransactionalId()))
+	restored, moved := NewRegistry(), NewRegistry()
+	for _, item := range r.Items(testPart) {
+		require.NoError(t, restored.restoreID(item.GetTransactionalId()))
 	}
-	moved.Adopt(restored, &set)
+	moved.Adopt(restored, testPart, nil)
 	for _, r.Registry = range []*Registry{r.Registry, restored, moved} {
 		require.ErrorIs(t, r.enlist(zombie, 1).Rejection, ErrUnknownProducer)
 		require.ErrorIs(t, r.apply(command(OpInit, zombie)).Rejection, ErrFenced)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -12,29 +12,32 @@ import (
 // new leader treats the ids of its predecessor. The source may still finish deliveries, which is safe, because a marker
 // can be repeated.
 
-// SlotItems returns the part of Items that belongs to some slots.
-func (r *Registry) SlotItems(set *slots.Set) []*metav1.ShardSnapshotItem {
-	part := NewRegistry()
-	part.Adopt(r, set)
-	return part.Items()
+// Adopt implements hosted.Machine.
+func (r *Registry) Adopt(from hosted.Machine, p *hosted.Part, _ func(uint64) bool) {
+	r.Release(p)
+	r.include(from.(*Registry), p)
 }
 
-// Adopt replaces the transactional ids of some slots with those in from. It ignores the limits, because the move is
-// already decided. A shard that exceeds a limit rejects further growth.
-func (r *Registry) Adopt(from *Registry, set *slots.Set) {
-	r.Forget(set)
+// include adds copies of the transactional ids that from has in a part. fencedBelow moves with every slot.
+func (r *Registry) include(from *Registry, p *hosted.Part) {
+	if !p.HasSlots() {
+		return
+	}
 	r.fencedBelow = max(r.fencedBelow, from.fencedBelow)
 	for id, s := range from.ids {
-		if set.Has(RoutingKey(id)) {
+		if p.Slots.Has(RoutingKey(id)) {
 			r.add(new(*s))
 		}
 	}
 }
 
-// Forget removes the transactional ids of slots that have moved to another shard.
-func (r *Registry) Forget(set *slots.Set) {
+// Release implements hosted.Machine.
+func (r *Registry) Release(p *hosted.Part) {
+	if !p.HasSlots() {
+		return
+	}
 	for id, s := range r.ids {
-		if set.Has(RoutingKey(id)) {
+		if p.Slots.Has(RoutingKey(id)) {
 			r.remove(s)
 		}
 	}
@@ -66,10 +69,11 @@ func (c *Coordinator) follow(t *term, key string, custody slots.Custody) error {
 	return custody.Check()
 }
 
-// FollowMoves resumes the deliveries of the transactional ids that have arrived, without waiting for the next tick.
-func (c *Coordinator) FollowMoves() {
+// Moved implements hosted.Leader. It resumes the deliveries of the transactional ids that have arrived, without waiting
+// for the next tick.
+func (c *Coordinator) Moved(p *hosted.Part, _ bool) {
 	t := c.term.Load()
-	if t == nil {
+	if t == nil || !p.HasSlots() {
 		return
 	}
 	c.noteArrivals(t)

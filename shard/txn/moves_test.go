@@ -8,8 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
+
+var testPart = hosted.NewPart(nil, []uint32{fsm.SlotOf(testID)})
 
 // setCustody changes the custody of the slot of testID. The id is removed when the slot has gone.
 func (l *testLeader) setCustody(move uint64, phase slots.Phase) {
@@ -18,7 +21,7 @@ func (l *testLeader) setCustody(move uint64, phase slots.Phase) {
 		table[fsm.SlotOf(testID)] = slots.Custody{Move: move, Phase: phase}
 		r.Slots = slots.Source{State: &table}
 		if phase == slots.Gone {
-			r.Forget(new(slots.SetOf(fsm.SlotOf(testID))))
+			r.Release(testPart)
 		}
 	})
 }
@@ -27,15 +30,15 @@ func (l *testLeader) setCustody(move uint64, phase slots.Phase) {
 func (l *testLeader) export() *Registry {
 	moved := NewRegistry()
 	l.Read(func(r *Registry) {
-		for _, item := range r.SlotItems(new(slots.SetOf(fsm.SlotOf(testID)))) {
-			require.NoError(l.t, moved.Restore(item.GetTransactionalId()))
+		for _, item := range r.Items(testPart) {
+			require.NoError(l.t, moved.restoreID(item.GetTransactionalId()))
 		}
 	})
 	return moved
 }
 
 func (l *testLeader) adopt(move uint64, from *Registry) {
-	l.Read(func(r *Registry) { r.Adopt(from, new(slots.SetOf(fsm.SlotOf(testID)))) })
+	l.Read(func(r *Registry) { r.Adopt(from, testPart, nil) })
 	l.setCustody(move, slots.Held)
 }
 
@@ -69,7 +72,7 @@ func TestDestinationDeliversMarkers(t *testing.T) {
 	withLeader(t, func(l *testLeader) {
 		synctest.Wait()
 		l.adopt(1, moved)
-		l.FollowMoves()
+		l.Moved(testPart, true)
 		synctest.Wait()
 		require.Equal(l.t, []Marker{{Ref: Ref{ID: testID, Name: Name{Producer: l.producer}}, Commit: true, Participants: partitions(1)}}, l.delivered)
 	})

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 )
 
 // Proto converts the producer to its form in the log. It returns nil for NoProducer.
@@ -119,8 +120,13 @@ func StateFromProto(in *metav1.ShardTransactionalId) State {
 	return s
 }
 
-// Items returns the transactional ids as snapshot items, sorted by id.
-func (r *Registry) Items() []*metav1.ShardSnapshotItem {
+// Items implements hosted.Machine. The items are sorted by transactional id.
+func (r *Registry) Items(p *hosted.Part) []*metav1.ShardSnapshotItem {
+	if p != nil {
+		part := NewRegistry()
+		part.include(r, p)
+		return part.Items(nil)
+	}
 	items := make([]*metav1.ShardSnapshotItem, 0, len(r.ids))
 	for _, id := range slices.Sorted(maps.Keys(r.ids)) {
 		items = append(items, &metav1.ShardSnapshotItem{Item: &metav1.ShardSnapshotItem_TransactionalId{TransactionalId: r.ids[id].Proto()}})
@@ -132,8 +138,15 @@ func (r *Registry) Items() []*metav1.ShardSnapshotItem {
 	return items
 }
 
-// Restore adds a transactional id from a snapshot.
-func (r *Registry) Restore(item *metav1.ShardTransactionalId) error {
+// Restore implements hosted.Machine.
+func (r *Registry) Restore(item *metav1.ShardSnapshotItem) (ok bool, err error) {
+	if item.GetTransactionalId() == nil {
+		return false, nil
+	}
+	return true, r.restoreID(item.GetTransactionalId())
+}
+
+func (r *Registry) restoreID(item *metav1.ShardTransactionalId) error {
 	if item.GetFencedBelow() > 0 {
 		r.fencedBelow = item.GetFencedBelow()
 		return nil

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -35,6 +36,8 @@ type Registry struct {
 	fencedBelow int64
 }
 
+var _ hosted.Machine = (*Registry)(nil)
+
 // NewRegistry returns a registry without transactional ids.
 func NewRegistry() *Registry {
 	return &Registry{ids: make(map[string]*State), active: make(map[string]*State)}
@@ -58,6 +61,9 @@ func (r *Registry) remove(s *State) {
 	delete(r.ids, s.ID)
 	delete(r.active, s.ID)
 }
+
+// Drop implements hosted.Machine. A transaction keeps its deleted participants, and the delivery of its marker skips them.
+func (r *Registry) Drop(map[uint64]bool) {}
 
 // Get returns the state of a transactional id.
 func (r *Registry) Get(id string) (State, bool) {

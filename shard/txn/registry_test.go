@@ -339,10 +339,10 @@ func TestRandomCommandsDecideOnce(t *testing.T) {
 			require.NoError(t, proto.Unmarshal(encoded, &in))
 			decoded, err := CommandFromProto(&in)
 			require.NoError(t, err)
-			items := copied.Items()
+			items := copied.Items(nil)
 			copied.Registry = NewRegistry()
 			for _, item := range items {
-				require.NoError(t, copied.Restore(item.GetTransactionalId()))
+				require.NoError(t, copied.restoreID(item.GetTransactionalId()))
 			}
 
 			o := r.apply(c)

@@ -46,8 +46,7 @@ type term struct {
 	deadlines map[Ref]time.Time
 }
 
-// Lead starts a term. Call it when this replica has become the leader and has applied all earlier entries. The returned
-// function must be called; it does the work of the term and returns when ctx is done.
+// Lead implements hosted.Leader.
 func (c *Coordinator) Lead(ctx context.Context) (run func()) {
 	var workers sync.WaitGroup
 	now := time.Now()
