@@ -193,14 +193,14 @@ func TestTopicDeletionRemovesOffsets(t *testing.T) {
 	require.NoError(t, n.commit("live", group.Committer{MemberID: "a", Epoch: 1}, 1))
 	require.ElementsMatch(t, []group.Progress{
 		{Group: "only", PartitionID: 1, Committed: 0}, {Group: "only", PartitionID: 2, Committed: 0}, {Group: "both", PartitionID: 1, Committed: 0}, {Group: "both", PartitionID: other.PartitionIDs[0], Committed: 0}, {Group: "live", PartitionID: 1, Committed: 0}, {Group: "live", PartitionID: 2, Committed: -1},
-	}, n.shard.Progress())
+	}, n.shard.groups.Progress())
 	require.Contains(t, n.shard.Rebalances(), "only")
 
 	n.metadata.deleteTopic(t)
 	require.Eventually(t, func() bool { return len(n.metadata.View().DeletedTopics()) == 0 }, 20*time.Second, 10*time.Millisecond)
 	require.Empty(t, n.run(heartbeat("live", "a", 1, 2, 1, 2)).Assigned)
 	n.run(heartbeat("live", "a", 1, 3))
-	require.Equal(t, []group.Progress{{Group: "both", PartitionID: other.PartitionIDs[0], Committed: 0}}, n.shard.Progress())
+	require.Equal(t, []group.Progress{{Group: "both", PartitionID: other.PartitionIDs[0], Committed: 0}}, n.shard.groups.Progress())
 	require.NotContains(t, n.shard.Rebalances(), "only")
 	require.Error(t, n.commit("only", group.Committer{}, 1), "a late commit must be rejected")
 	require.Zero(t, n.shard.HighWatermark(1))
@@ -212,5 +212,5 @@ func TestTopicDeletionRemovesOffsets(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, states, 2)
 	n.run(deleteGroup("both", 0))
-	require.Empty(t, n.shard.Progress())
+	require.Empty(t, n.shard.groups.Progress())
 }

@@ -119,7 +119,7 @@ func (s *workload) callAll(ctx context.Context, i int) {
 		s.checkError("find", err)
 		_, _ = sh.checkpoint(callCtx, 0) // fails if a snapshot from the leader arrives meanwhile
 		sh.BacklogAge()
-		sh.Progress()
+		sh.groups.Progress()
 		sh.Rebalances()
 		sh.Replica().FollowerLag()
 		sh.Replica().Status()

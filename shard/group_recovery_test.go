@@ -19,7 +19,7 @@ func TestRecoveryKeepsKafkaOffsets(t *testing.T) {
 	n := newBackedUpNode(t, m, bucket)
 	for name, offset := range map[string]int64{"members": 30, "ahead": 80} {
 		offsets := []group.Offset{{PartitionID: remotePartition, Offset: offset, LeaderEpoch: 6, ExpiresMs: 1 << 50}}
-		require.NoError(t, n.shard.CommitKafka(t.Context(), name, classic.MemberRef{Generation: -1}, offsets))
+		require.NoError(t, n.shard.groups.CommitKafka(t.Context(), name, classic.MemberRef{Generation: -1}, offsets))
 	}
 	n.run(heartbeat("members", "a", 0, 1))
 	_, err := n.shard.backUpGroups(t.Context(), "", 0)
@@ -29,8 +29,8 @@ func TestRecoveryKeepsKafkaOffsets(t *testing.T) {
 		n.shutDown()
 		m.recoverFromBucket(t, bucket)
 		n = newBackedUpNode(t, m, bucket)
-		require.True(t, n.shard.HadMembers("members"))
-		require.False(t, n.shard.HadMembers("ahead"))
+		require.True(t, n.shard.groups.HadMembers("members"))
+		require.False(t, n.shard.groups.HadMembers("ahead"))
 		for name, want := range map[string]group.Offset{
 			"members": {PartitionID: remotePartition, Offset: 30, Kafka: true, LeaderEpoch: 6, ExpiresMs: 1 << 50},
 			"ahead":   {PartitionID: remotePartition, Offset: 50, Kafka: true, LeaderEpoch: -1, ExpiresMs: 1 << 50},

@@ -63,4 +63,4 @@ func (l groupLog) Propose(ctx context.Context, kind group.Kind, body []byte) (re
 }
 
 // GroupCoordinator returns the coordinator of the shard's consumer groups.
-func (s *Shard) GroupCoordinator() *group.Coordinator { return s.Coordinator }
+func (s *Shard) GroupCoordinator() *group.Coordinator { return s.groups }

@@ -21,8 +21,8 @@ import (
 // Shard is this node's replica of a shard. While the replica is the leader, it also accepts writes, uploads records and
 // coordinates consumer groups. It is safe for concurrent use.
 type Shard struct {
-	// Coordinator coordinates consumer groups while this replica is the leader.
-	*group.Coordinator
+	// Service serves the shard's consumer groups. GroupCoordinator returns the whole coordinator.
+	group.Service
 
 	cfg      Config
 	log      *slog.Logger
@@ -30,9 +30,9 @@ type Shard struct {
 	replica  *replica.Replica
 	proposer *proposer
 	expiry   expirySchedule
-	// hosted has one element for each registration.
-	hosted []hosted.Leader
-	// transactions coordinates transactional ids while this replica is the leader.
+	// hosted has one element for each registration. groups and transactions are two of them.
+	hosted       []hosted.Leader
+	groups       *group.Coordinator
 	transactions *txn.Coordinator
 	leaders      Leaders
 	// waitingRanges is TransactionLoad.WaitingRanges as the leader last counted it.
@@ -78,7 +78,8 @@ func Open(cfg Config) (*Shard, error) {
 	for _, r := range registrations {
 		s.hosted = append(s.hosted, r.newLeader(s))
 	}
-	s.Coordinator, s.transactions = find[*group.Coordinator](s.hosted), find[*txn.Coordinator](s.hosted)
+	s.groups, s.transactions = find[*group.Coordinator](s.hosted), find[*txn.Coordinator](s.hosted)
+	s.Service = s.groups
 	if s.leaders = cfg.Leaders; s.leaders == nil {
 		s.leaders = onlyShard{s}
 	}

@@ -104,8 +104,9 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 		for group, completed := range sh.Rebalances() {
 			ch <- prometheus.MustNewConstMetric(c.rebalances, prometheus.CounterValue, float64(completed), group)
 		}
-		groups, _ := sh.Groups(ctx, nil) // fails on a follower, which reports no lag
-		progress := addSubscribedPartitions(lookup.view, addUncommittedPartitions(lookup.view, sh.Progress(), sh.HadMembers), groups)
+		coordinator := sh.GroupCoordinator()
+		groups, _ := coordinator.Groups(ctx, nil) // fails on a follower, which reports no lag
+		progress := addSubscribedPartitions(lookup.view, addUncommittedPartitions(lookup.view, coordinator.Progress(), coordinator.HadMembers), groups)
 		for _, entry := range progress {
 			c.collectLag(ctx, ch, lookup, entry)
 		}
