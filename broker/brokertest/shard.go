@@ -394,7 +394,7 @@ func (r *Replica) RunGroup(_ context.Context, cmd group.Command) (group.Result, 
 	}
 }
 
-// Groups implements routing.GroupLeader.
+// Groups implements routing.Replica.
 func (r *Replica) Groups(_ context.Context, names []string) ([]group.NamedState, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -69,5 +69,5 @@ func (r *Replica) WaitBounds(ctx context.Context, id uint64, reached func(shard.
 	return nil
 }
 
-// HandOver implements routing.MoveLeader. The fake replicas take part in no moves.
+// HandOver implements routing.Replica. The fake replicas take part in no moves.
 func (*Replica) HandOver(context.Context, []byte) (uint64, error) { return 0, shard.ErrMoved }

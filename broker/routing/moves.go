@@ -66,11 +66,6 @@ func (r *Router) AwaitMove(ctx context.Context, locate Locator, stale uint32) {
 	}
 }
 
-// MoveLeader is the part of a shard's leader that receives moves. shard.Shard documents the method.
-type MoveLeader interface {
-	HandOver(ctx context.Context, entry []byte) (term uint64, err error)
-}
-
 // HandOver implements shard.Leaders.
 func (r *Router) HandOver(ctx context.Context, number uint32, entry []byte) (term uint64, err error) {
 	// The call counts as a read, because the source does not need to know whether a failed attempt was logged.
@@ -82,9 +77,10 @@ func (r *Router) HandOver(ctx context.Context, number uint32, entry []byte) (ter
 	return term, err
 }
 
-// HandOver implements Leader.
-func (r *remote) HandOver(ctx context.Context, entry []byte) (uint64, error) {
-	res, err := call(ctx, &nodev1.HandOverRequest{Shard: r.shard, Entry: entry}, r.client.HandOver)
+// HandOver logs an entry of a move at its destination, and returns the Raft term.
+func (t Target) HandOver(ctx context.Context, entry []byte) (uint64, error) {
+	req := &nodev1.HandOverRequest{Shard: t.Shard, Entry: entry}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.HandOver, (*service).HandOver)
 	return res.GetTerm(), err
 }
 

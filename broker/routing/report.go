@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"context"
 	"strings"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
@@ -121,4 +122,25 @@ func groupFromProto(g *nodev1.Group) transport.Group {
 		return transport.Metadata
 	}
 	return transport.Shard(g.GetShard())
+}
+
+// Report queries another node for its report. It returns nil if the node does not respond or its release does not
+// support reports.
+func (r *Router) Report(ctx context.Context, nodeID string) *NodeReport {
+	client, err := r.cfg.Peers.Client(nodeID)
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+	res, err := client.GetNodeReport(ctx, &nodev1.GetNodeReportRequest{})
+	if err != nil || res.GetReport() == nil {
+		return nil
+	}
+	return reportFromProto(res.GetReport())
+}
+
+// GetNodeReport implements nodev1.NodeServiceServer.
+func (s *service) GetNodeReport(ctx context.Context, _ *nodev1.GetNodeReportRequest) (*nodev1.GetNodeReportResponse, error) {
+	return &nodev1.GetNodeReportResponse{Report: s.cfg.Report(ctx).Proto()}, nil
 }

@@ -160,7 +160,7 @@ func (r *Router) attempt(ctx context.Context, call Call, hint string, maybeWritt
 	if err != nil {
 		return err
 	}
-	t.Shard, t.MaybeWritten = call.Shard, maybeWritten
+	t.MaybeWritten = maybeWritten
 	if call.AttemptTimeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, call.AttemptTimeout)

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
-	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -56,9 +55,10 @@ type Reader interface {
 type Replica interface {
 	Writer
 	Reader
-	GroupLeader
+	group.Service
 	TransactionReplica
-	MoveLeader
+	// HandOver logs an entry that the source of a move has sent, and returns the Raft term.
+	HandOver(ctx context.Context, entry []byte) (term uint64, err error)
 	// AppliedIndex returns the last Raft index that this replica has applied.
 	AppliedIndex() uint64
 	// InSync returns the ids of the in-sync replicas, including this one. It returns nil on a follower.
@@ -72,9 +72,6 @@ type Replica interface {
 	HasProducer(partitionID uint64, producerID int64) bool
 	// Usage returns the sizes of partitions. It fails unless this replica is the leader.
 	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
-	// AppliedProgress returns the progress of all consumer groups from this replica's applied state. It also works on
-	// followers.
-	AppliedProgress() []group.Progress
 	// GroupCoordinator returns the coordinator for Kafka clients, which connect directly to the leader.
 	GroupCoordinator() *group.Coordinator
 }
@@ -90,66 +87,4 @@ type Replicas interface {
 // Peers provides clients for other nodes. *peer.Pool implements it. Implementations must be safe for concurrent use.
 type Peers interface {
 	Client(nodeID string) (nodev1.NodeServiceClient, error)
-}
-
-// Leader is the leader of a shard, on this node or another. Its methods fail with NOT_LEADER if the replica has lost
-// leadership.
-type Leader interface {
-	// Append stores batches, as Writer.Append does.
-	Append(ctx context.Context, batches []shard.AppendBatch, durable bool) ([]shard.AppendResult, error)
-	// Ends returns the ends of a partition, whose high watermark includes every record acknowledged before the call.
-	Ends(ctx context.Context, partitionID uint64) (shard.Bounds, error)
-	// Usage returns the sizes of partitions, or ErrNoUsage if the leader runs an older release.
-	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
-	// Fetch reads a partition from another node. If the leader is on this node, it returns ErrLocalLeader, and the
-	// caller reads the replica directly.
-	Fetch(ctx context.Context, f Fetch) (FetchResult, error)
-	// FindTime returns the first record at or after a timestamp, among the records that have not been uploaded.
-	FindTime(ctx context.Context, partitionID uint64, timestampMs int64) (FindTimeResult, error)
-	// Probe returns high watermarks and record timestamps, with one result for each probe.
-	Probe(ctx context.Context, probes []lag.Probe) ([]lag.ProbeResult, error)
-	// TransferLeadership transfers the shard's leadership to another replica.
-	TransferLeadership(ctx context.Context, replicaID string) error
-	GroupLeader
-	TransactionLeader
-	MoveLeader
-}
-
-// GroupLeader coordinates the consumer groups of a shard.
-type GroupLeader interface {
-	// RunGroup applies a command to a group.
-	RunGroup(ctx context.Context, cmd group.Command) (group.Result, error)
-	// Groups returns the named groups, or all groups if names is empty.
-	Groups(ctx context.Context, names []string) ([]group.NamedState, error)
-	// CommitOffsets atomically stores a group's offsets.
-	CommitOffsets(ctx context.Context, group string, committer group.Committer, offsets []group.Offset) error
-	// Offsets returns a group's offsets for the given partitions, or for all partitions if ids is empty.
-	Offsets(ctx context.Context, group string, ids []uint64) ([]group.Offset, error)
-}
-
-// Fetch requests whole batches of a partition, starting with the batch that contains Offset. At the high watermark, the
-// leader waits up to WaitMs for a record.
-type Fetch struct {
-	PartitionID uint64
-	Offset      int64
-	MaxBytes    int
-	WaitMs      int64
-	// Committed makes the visible end take the place of the high watermark, and requests the aborted ranges.
-	Committed bool
-}
-
-// FetchResult is the response to a Fetch.
-type FetchResult struct {
-	Batches []byte
-	// Aborted has the replica's ends. For a committed fetch, it also has the ranges from the requested offset onwards.
-	shard.Aborted
-}
-
-// FindTimeResult is the first record at or after a timestamp. Offset is -1 if there is no such record below
-// HighWatermark.
-type FindTimeResult struct {
-	Offset, TimestampMs int64
-	shard.Bounds
-	// Transactional is set if the partition has ever had a transactional batch, so the record may be aborted or a marker.
-	Transactional bool
 }

@@ -2,6 +2,7 @@ package routing
 
 import (
 	"context"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
@@ -67,5 +68,28 @@ func (s *service) GetReplicas(_ context.Context, req *nodev1.GetReplicasRequest)
 			res.Replicas[number] = found.Proto()
 		}
 	}
+	return res, nil
+}
+
+// Status queries another node for the status of its replica of a Raft group. It returns nil if the query fails.
+func (r *Router) Status(ctx context.Context, nodeID string, g transport.Group) *replica.Status {
+	client, err := r.cfg.Peers.Client(nodeID)
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	defer cancel()
+	status, _ := replica.QueryStatus(ctx, client, groupToProto(g))
+	return status
+}
+
+// GetReplica implements nodev1.NodeServiceServer.
+func (s *service) GetReplica(_ context.Context, req *nodev1.GetReplicaRequest) (*nodev1.GetReplicaResponse, error) {
+	status, err := s.cfg.Groups.Status(groupFromProto(req.GetGroup()))
+	if err != nil {
+		return nil, err
+	}
+	res := status.Proto()
+	res.TimeMs = time.Now().UnixMilli()
 	return res, nil
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
-// Transactions implements Leader.
-func (r *remote) Transactions(ctx context.Context, q shard.TransactionQuery) (shard.TransactionPage, error) {
-	req := &nodev1.GetTransactionsRequest{Shard: r.shard, TransactionalId: q.ID, After: q.After, Idle: q.Idle, MaxBytes: int64(q.MaxBytes)}
-	res, err := call(ctx, req, r.client.GetTransactions)
+// Transactions returns the first page of the selected transactional ids.
+func (t Target) Transactions(ctx context.Context, q shard.TransactionQuery) (shard.TransactionPage, error) {
+	req := &nodev1.GetTransactionsRequest{Shard: t.Shard, TransactionalId: q.ID, After: q.After, Idle: q.Idle, MaxBytes: int64(q.MaxBytes)}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.GetTransactions, (*service).GetTransactions)
 	page := shard.TransactionPage{Through: res.GetThrough()}
 	for _, s := range res.GetStates() {
 		page.States = append(page.States, txn.StateFromProto(s))

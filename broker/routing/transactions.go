@@ -19,18 +19,13 @@ const (
 	coordinatorAttemptTimeout = txn.HoldTimeout + markerAttemptTimeout
 )
 
-// TransactionLeader is the part of a shard's leader that takes part in transactions. shard.Shard documents the methods.
-type TransactionLeader interface {
+// TransactionReplica is the part of this node's replica that takes part in transactions. shard.Shard documents the
+// methods.
+type TransactionReplica interface {
 	RunTransaction(ctx context.Context, r shard.TransactionRequest) (txn.Result, error)
 	WriteMarker(ctx context.Context, m txn.Marker) error
 	AwaitTransactions(ctx context.Context, stage shard.Stage, id string) error
 	Transactions(ctx context.Context, q shard.TransactionQuery) (shard.TransactionPage, error)
-}
-
-// TransactionReplica is the part of this node's replica that takes part in transactions. shard.Shard documents the
-// methods.
-type TransactionReplica interface {
-	TransactionLeader
 	// TransactionCoordinator returns the coordinator for Kafka clients, which connect directly to the leader.
 	TransactionCoordinator() *txn.Coordinator
 	CommitPending(ctx context.Context, p group.PendingCommit) error
@@ -82,14 +77,18 @@ func (r *Router) AwaitTransactions(ctx context.Context, number uint32, stage sha
 	})
 }
 
-// RunTransaction implements Leader.
-func (r *remote) RunTransaction(ctx context.Context, req shard.TransactionRequest) (txn.Result, error) {
-	out := &nodev1.RunTransactionRequest{Shard: r.shard, Command: req.Proto(), Writes: batchesToProto(req.Writes)}
+// RunTransaction executes a request on the coordinator. As with Append, a local leader is called directly, because
+// the request may have batches.
+func (t Target) RunTransaction(ctx context.Context, req shard.TransactionRequest) (txn.Result, error) {
+	if t.local != nil {
+		return t.local.RunTransaction(ctx, req)
+	}
+	out := &nodev1.RunTransactionRequest{Shard: t.Shard, Command: req.Proto(), Writes: batchesToProto(req.Writes)}
 	if req.Offsets != nil {
 		kind, body := req.Offsets.Encode()
 		out.CommitKind, out.Commit = uint32(kind), body
 	}
-	res, err := call(ctx, out, r.client.RunTransaction)
+	res, err := call(ctx, out, t.client.RunTransaction)
 	return txn.Result{Name: txn.RefFromProto(res.GetTransaction()).Name, Orphan: res.GetOrphan()}, err
 }
 
@@ -117,9 +116,10 @@ func (s *service) RunTransaction(ctx context.Context, req *nodev1.RunTransaction
 	return &nodev1.RunTransactionResponse{Transaction: txn.Ref{Name: result.Name}.Proto(), Orphan: result.Orphan}, err
 }
 
-// WriteMarker implements Leader.
-func (r *remote) WriteMarker(ctx context.Context, m txn.Marker) error {
-	_, err := call(ctx, &nodev1.WriteMarkerRequest{Shard: r.shard, Marker: m.Proto()}, r.client.WriteMarker)
+// WriteMarker applies a marker to partitions and consumer groups of the shard.
+func (t Target) WriteMarker(ctx context.Context, m txn.Marker) error {
+	req := &nodev1.WriteMarkerRequest{Shard: t.Shard, Marker: m.Proto()}
+	_, err := send(ctx, t, req, nodev1.NodeServiceClient.WriteMarker, (*service).WriteMarker)
 	return err
 }
 
@@ -132,9 +132,10 @@ func (s *service) WriteMarker(ctx context.Context, req *nodev1.WriteMarkerReques
 	return &nodev1.WriteMarkerResponse{}, local.WriteMarker(ctx, txn.MarkerFromProto(req.GetMarker()))
 }
 
-// AwaitTransactions implements Leader.
-func (r *remote) AwaitTransactions(ctx context.Context, stage shard.Stage, id string) error {
-	_, err := call(ctx, &nodev1.AwaitTransactionsRequest{Shard: r.shard, Stage: int32(stage), TransactionalId: id}, r.client.AwaitTransactions)
+// AwaitTransactions waits as shard.Shard.AwaitTransactions does.
+func (t Target) AwaitTransactions(ctx context.Context, stage shard.Stage, id string) error {
+	req := &nodev1.AwaitTransactionsRequest{Shard: t.Shard, Stage: int32(stage), TransactionalId: id}
+	_, err := send(ctx, t, req, nodev1.NodeServiceClient.AwaitTransactions, (*service).AwaitTransactions)
 	return err
 }
 

@@ -15,21 +15,10 @@ import (
 // ErrNoUsage means that the node runs a release that does not report the usage of partitions.
 var ErrNoUsage = errors.New("the node's release does not report the usage of partitions")
 
-// Usage implements Leader. It fails with MOVED unless the shard holds all partitions that the query names, because a
-// partition that is missing from the result counts as empty.
-func (l local) Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error) {
-	isElsewhere := func(id uint64) bool { return !l.Holds(id) }
-	moving := slices.ContainsFunc(q.PartitionIDs, isElsewhere)
-	usage, err := l.Replica.Usage(ctx, q)
-	if err == nil && (moving || slices.ContainsFunc(q.PartitionIDs, isElsewhere)) {
-		return nil, shard.ErrMoved
-	}
-	return usage, err
-}
-
-// Usage implements Leader.
-func (r *remote) Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error) {
-	res, err := call(ctx, &nodev1.GetUsageRequest{Shard: r.shard, PartitionIds: q.PartitionIDs, PendingOnly: q.PendingOnly}, r.client.GetUsage)
+// Usage returns the sizes of partitions, or ErrNoUsage if the leader runs an older release.
+func (t Target) Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error) {
+	req := &nodev1.GetUsageRequest{Shard: t.Shard, PartitionIds: q.PartitionIDs, PendingOnly: q.PendingOnly}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.GetUsage, (*service).GetUsage)
 	if status.Code(err) == codes.Unimplemented {
 		return nil, ErrNoUsage
 	}
@@ -45,13 +34,19 @@ func (r *remote) Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, 
 	return usage, err
 }
 
-// GetUsage implements nodev1.NodeServiceServer.
+// GetUsage implements nodev1.NodeServiceServer. It fails with MOVED unless the shard holds all partitions that the query
+// names, because a partition that is missing from the result counts as empty.
 func (s *service) GetUsage(ctx context.Context, req *nodev1.GetUsageRequest) (*nodev1.GetUsageResponse, error) {
 	local, err := s.local(req.GetShard())
 	if err != nil {
 		return nil, err
 	}
+	isElsewhere := func(id uint64) bool { return !local.Holds(id) }
+	moving := slices.ContainsFunc(req.GetPartitionIds(), isElsewhere)
 	usage, err := local.Usage(ctx, shard.UsageQuery{PartitionIDs: req.GetPartitionIds(), PendingOnly: req.GetPendingOnly()})
+	if err == nil && (moving || slices.ContainsFunc(req.GetPartitionIds(), isElsewhere)) {
+		return nil, shard.ErrMoved
+	}
 	res := &nodev1.GetUsageResponse{Partitions: make([]*nodev1.PartitionUsage, len(usage))}
 	for i, u := range usage {
 		res.Partitions[i] = &nodev1.PartitionUsage{

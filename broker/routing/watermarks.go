@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard"
 )
@@ -133,4 +134,21 @@ func (r *Router) LikelyEnds(ctx context.Context, marks *Watermarks, p *fsm.Parti
 		return value
 	}
 	return r.RecentEnds(ctx, marks, p)
+}
+
+// Ends returns the ends of a partition, whose high watermark includes every record acknowledged before the call.
+func (t Target) Ends(ctx context.Context, partitionID uint64) (shard.Bounds, error) {
+	req := &nodev1.GetHighWatermarkRequest{Shard: t.Shard, PartitionId: partitionID}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.GetHighWatermark, (*service).GetHighWatermark)
+	return BoundsFromProto(res), err
+}
+
+// GetHighWatermark implements nodev1.NodeServiceServer.
+func (s *service) GetHighWatermark(_ context.Context, req *nodev1.GetHighWatermarkRequest) (*nodev1.GetHighWatermarkResponse, error) {
+	local, err := s.local(req.GetShard())
+	if err != nil {
+		return nil, err
+	}
+	ends, err := local.LeaderBounds(req.GetPartitionId())
+	return &nodev1.GetHighWatermarkResponse{HighWatermark: ends.HighWatermark, Ends: endsToProto(ends)}, err
 }

@@ -1,0 +1,57 @@
+package routing
+
+import (
+	"context"
+
+	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/shard/group"
+)
+
+// RunGroup applies a command to a group.
+func (t Target) RunGroup(ctx context.Context, cmd group.Command) (group.Result, error) {
+	data, err := cmd.Encode()
+	if err != nil {
+		return group.Result{}, err
+	}
+	req := &nodev1.RunGroupRequest{Shard: t.Shard, Command: data}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.RunGroup, (*service).RunGroup)
+	return group.Result{Epoch: res.GetMemberEpoch(), Assigned: res.GetAssigned(), Waiting: res.GetWaiting()}, err
+}
+
+// RunGroup implements nodev1.NodeServiceServer.
+func (s *service) RunGroup(ctx context.Context, req *nodev1.RunGroupRequest) (*nodev1.RunGroupResponse, error) {
+	local, err := s.local(req.GetShard())
+	if err != nil {
+		return nil, err
+	}
+	cmd, err := group.DecodeCommand(req.GetCommand())
+	if err != nil {
+		return nil, err
+	}
+	result, err := local.RunGroup(ctx, cmd)
+	return &nodev1.RunGroupResponse{MemberEpoch: result.Epoch, Assigned: result.Assigned, Waiting: result.Waiting}, err
+}
+
+// Groups returns the named groups, or all groups if names is empty.
+func (t Target) Groups(ctx context.Context, names []string) ([]group.NamedState, error) {
+	req := &nodev1.GetGroupsRequest{Shard: t.Shard, Groups: names}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.GetGroups, (*service).GetGroups)
+	if err != nil {
+		return nil, err
+	}
+	return group.DecodeStates(res.GetGroups())
+}
+
+// GetGroups implements nodev1.NodeServiceServer.
+func (s *service) GetGroups(ctx context.Context, req *nodev1.GetGroupsRequest) (*nodev1.GetGroupsResponse, error) {
+	local, err := s.local(req.GetShard())
+	if err != nil {
+		return nil, err
+	}
+	groups, err := local.Groups(ctx, req.GetGroups())
+	if err != nil {
+		return nil, err
+	}
+	data, err := group.EncodeStates(groups)
+	return &nodev1.GetGroupsResponse{Groups: data}, err
+}

@@ -1,0 +1,60 @@
+package routing
+
+import (
+	"context"
+
+	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/shard/group"
+)
+
+// CommitOffsets atomically stores a group's offsets.
+func (t Target) CommitOffsets(ctx context.Context, group string, committer group.Committer, offsets []group.Offset) error {
+	req := &nodev1.CommitOffsetsRequest{
+		Shard: t.Shard, Group: group, Offsets: offsetsToProto(offsets), MemberId: committer.MemberID, MemberEpoch: committer.Epoch, CommitSequence: committer.Sequence,
+	}
+	_, err := send(ctx, t, req, nodev1.NodeServiceClient.CommitOffsets, (*service).CommitOffsets)
+	return err
+}
+
+// CommitOffsets implements nodev1.NodeServiceServer.
+func (s *service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRequest) (*nodev1.CommitOffsetsResponse, error) {
+	local, err := s.local(req.GetShard())
+	if err != nil {
+		return nil, err
+	}
+	committer := group.Committer{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Sequence: req.GetCommitSequence()}
+	return &nodev1.CommitOffsetsResponse{}, local.CommitOffsets(ctx, req.GetGroup(), committer, offsetsFromProto(req.GetOffsets()))
+}
+
+// Offsets returns a group's offsets for the given partitions, or for all partitions if ids is empty.
+func (t Target) Offsets(ctx context.Context, group string, ids []uint64) ([]group.Offset, error) {
+	req := &nodev1.FetchOffsetsRequest{Shard: t.Shard, Group: group, PartitionIds: ids}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.FetchOffsets, (*service).FetchOffsets)
+	return offsetsFromProto(res.GetOffsets()), err
+}
+
+// FetchOffsets implements nodev1.NodeServiceServer.
+func (s *service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRequest) (*nodev1.FetchOffsetsResponse, error) {
+	local, err := s.local(req.GetShard())
+	if err != nil {
+		return nil, err
+	}
+	offsets, err := local.Offsets(ctx, req.GetGroup(), req.GetPartitionIds())
+	return &nodev1.FetchOffsetsResponse{Offsets: offsetsToProto(offsets)}, err
+}
+
+func offsetsToProto(offsets []group.Offset) []*nodev1.GroupOffset {
+	out := make([]*nodev1.GroupOffset, len(offsets))
+	for i, o := range offsets {
+		out[i] = &nodev1.GroupOffset{PartitionId: o.PartitionID, Offset: o.Offset, Metadata: o.Metadata}
+	}
+	return out
+}
+
+func offsetsFromProto(offsets []*nodev1.GroupOffset) []group.Offset {
+	out := make([]group.Offset, len(offsets))
+	for i, o := range offsets {
+		out[i] = group.Offset{PartitionID: o.GetPartitionId(), Offset: o.GetOffset(), Metadata: o.GetMetadata()}
+	}
+	return out
+}
