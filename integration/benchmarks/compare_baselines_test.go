@@ -187,10 +187,12 @@ func measureIdle(b *testing.B) {
 	addResult(result{label: "idle CPU usage of the busiest node, 1000 partitions", value: cpu, unit: "% of a core", target: atMost(3)})
 }
 
+const medianFailoverLabel = "failover after kill -9 of a leader at 3000 records/s, median of 30"
+
 func measureFailover(b *testing.B) {
 	c, _ := newComparedCluster(b, nil)
 	seconds := measureFailovers(b, c, fullOrShort(30, 1))
-	addResult(result{label: "failover after kill -9 of a leader at 3000 records/s, median of 30", value: median(seconds), unit: "s", target: atMost(1)})
+	addResult(result{label: medianFailoverLabel, value: median(seconds), unit: "s", target: atMost(1)})
 	addResult(result{label: "failover after kill -9 of a leader at 3000 records/s, maximum of 30", value: percentile(seconds, 100), unit: "s", target: atMost(2)})
 }
 

@@ -2,12 +2,14 @@ package benchmarks
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
 // roundDuration returns how long a workload runs in one round.
@@ -17,6 +19,7 @@ func roundDuration() time.Duration { return fullOrShort(2*time.Second, 100*time.
 // targets, but fails only if a workload returns an error. With -update-docs, it writes the results to
 // docs/concepts/performance.md, where the Deployed and Transactions parts have tables of their own.
 func BenchmarkCompare(b *testing.B) {
+	pages := newPublisher(b)
 	first := len(report.results)
 	b.Run("JetStream/sync=always", func(b *testing.B) { compareWithJetStream(b, "always") })
 	b.Run("JetStream/sync=default", func(b *testing.B) { compareWithJetStream(b, "") })
@@ -36,10 +39,12 @@ func BenchmarkCompare(b *testing.B) {
 	b.Run("Transactions/plain-writes", compareWithPlainWrites)
 	b.Run("Transactions/isolation", compareIsolationLevels)
 	b.Run("Transactions/release", compareWithoutTransactions)
-	if *updateDocs && !b.Failed() {
-		writeComparisonTable(b, report.results[first:firstDeployed])
-		writePartTable(b, "Deployed", report.results[firstDeployed:firstTransactions])
-		writePartTable(b, "Transactions", report.results[firstTransactions:])
+	if pages != nil && !b.Failed() {
+		natsServer := "NATS server " + strings.TrimPrefix(commandOutput(b, harness.ToolPath(b, "nats-server"), "--version"), "nats-server: v")
+		apacheKafka := "Apache Kafka " + kafka.Version()
+		pages.publish(b, section{performancePage, "deployed", "make bench-compare PART=Deployed"}, report.results[firstDeployed:firstTransactions], apacheKafka)
+		pages.publish(b, section{performancePage, "transactions", "make bench-compare PART=Transactions"}, report.results[firstTransactions:], apacheKafka)
+		pages.publish(b, comparisonSection, report.results[first:firstDeployed], natsServer, apacheKafka)
 	}
 }
 
@@ -144,9 +149,12 @@ func (d *comparison) compareThroughput(b *testing.B, o options, want *target) {
 	b.Helper()
 	b.Run(fmt.Sprintf("record=%dKiB/in-flight=%d", o.recordBytes>>10, o.window), func(b *testing.B) {
 		ours, theirs := d.writers(b, o)
-		label := fmt.Sprintf("produce, %d records of %d KiB in flight", o.window, o.recordBytes>>10)
-		d.runRounds(b, label, "records/s", want, func() float64 { return ours.saturate(roundDuration()) }, func() float64 { return theirs.saturate(roundDuration()) })
+		d.runRounds(b, throughputLabel(o), "records/s", want, func() float64 { return ours.saturate(roundDuration()) }, func() float64 { return theirs.saturate(roundDuration()) })
 	})
+}
+
+func throughputLabel(o options) string {
+	return fmt.Sprintf("produce, %d records of %d KiB in flight", o.window, o.recordBytes>>10)
 }
 
 // compareLatency compares the median produce latency with one record in flight.
@@ -193,7 +201,7 @@ type consumeSide struct {
 
 // compareConsume compares the consume throughput in MB/s. It starts a separate StreamHouse cluster whose --tail-bytes
 // is large enough to keep all records in memory.
-func (d *comparison) compareConsume(b *testing.B, want *target, newOurSide func(b *testing.B, c *harness.Cluster, kafka []string) consumeSide, theirRead func(b *testing.B) float64) {
+func (d *comparison) compareConsume(b *testing.B, want *target, newOurSide func(b *testing.B, c *harness.Cluster, kafkaAddrs []string) consumeSide, theirRead func(b *testing.B) float64) {
 	b.Helper()
 	b.Run("record=1KiB/consume", func(b *testing.B) {
 		c, addrs := newComparedCluster(b, map[string]string{"tail-bytes": "2GiB"})

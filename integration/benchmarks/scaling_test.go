@@ -19,6 +19,7 @@ import (
 // fails only if a workload returns an error. With -update-docs, each part writes its own table to
 // docs/concepts/performance.md.
 func BenchmarkScaling(b *testing.B) {
+	pages := newPublisher(b)
 	for _, part := range []struct {
 		name    string
 		measure func(*testing.B)
@@ -30,9 +31,9 @@ func BenchmarkScaling(b *testing.B) {
 		{"Idle", measureIdleShards},
 	} {
 		first := len(report.results)
-		if ok := b.Run(part.name, part.measure); ok && *updateDocs && len(report.results) > first {
-			text := describeRun(b) + ".\n\n" + tableWithTargets(report.results[first:])
-			replaceSection(b, "scaling-"+strings.ToLower(part.name), "make bench-scaling PART="+part.name, text)
+		if ok := b.Run(part.name, part.measure); ok && pages != nil {
+			s := section{performancePage, "scaling-" + strings.ToLower(part.name), "make bench-scaling PART=" + part.name}
+			pages.publish(b, s, report.results[first:])
 		}
 	}
 }
