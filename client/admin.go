@@ -16,6 +16,12 @@ import (
 //
 // Operations that are not idempotent, such as CreateTopic, are retried only if they certainly had no effect. If such an
 // operation fails with [ErrOutcomeUnknown] or a lost connection, check whether it took effect before you retry it.
+//
+// The operations that are not idempotent are those whose names start with Create or Delete, and SetPassword, RemoveACLs
+// and MovePartitions.
+//
+// A node without a metadata leader still describes topics, moves and the cluster, because the whole cluster may have
+// lost its quorum. It marks such a response as outdated, and the client sends its next request to another node.
 type Admin struct{ c *Client }
 
 // NewAdmin returns an Admin that sends its requests through c.

@@ -27,6 +27,9 @@ type Committed struct {
 // MaxPollInterval, the error also matches [ErrMaxPollInterval]. The offset of a lost partition is not committed. If the
 // partition is lost during the commit, neither are the other offsets of its topic, unless an earlier attempt succeeded
 // and its response was lost.
+//
+// A commit costs one replicated write for each topic. After a stale epoch, the consumer waits for the next heartbeat
+// and retries, so ErrFencedMember and ErrUnknownMember are returned only if the commit times out.
 func (r *Consumer) Commit(ctx context.Context) error {
 	r.mu.Lock()
 	for _, p := range r.partitions {
@@ -67,6 +70,8 @@ func (r *Consumer) notOwnedLocked(tp TopicPartition) error {
 // CommitRecords commits the offset after the last of the given records in each partition. If the consumer has lost the
 // partition of any record since Poll returned that record, CommitRecords commits nothing and returns [ErrNotOwned],
 // even if the partition was assigned to the consumer again.
+//
+// Records of a topic that has since been deleted and recreated cannot be committed.
 func (r *Consumer) CommitRecords(ctx context.Context, records ...Record) error {
 	owned := make(map[*partition]Committed)
 	r.mu.Lock()

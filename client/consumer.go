@@ -78,6 +78,8 @@ func NewConsumer(c *Client, cfg ConsumerConfig) (*Consumer, error) {
 //   - [ErrInstanceInUse], [ErrGroupFull], [ErrCoordinatorFull], [ErrFeatureLevelTooLow] or [ErrInvalidField] if the
 //     group rejects the member. The consumer keeps trying to join.
 //   - [ErrMaxPollInterval], once.
+//
+// Canceling ctx loses no records; the next call returns them.
 func (r *Consumer) Poll(ctx context.Context) ([]Record, error) {
 	if err := r.acquire(ctx, r.pollLock); err != nil {
 		return nil, err

@@ -29,11 +29,21 @@ type ConsumerConfig struct {
 	// commits to the group. Without a group, the consumer reads all the given topics or partitions and commits nothing.
 	Group string
 	// Topics lists 1 to 1,000 topics to read. A topic that does not exist yet is read once it is created.
+	//
+	// A group member learns of new partitions from its heartbeats. Any other consumer checks for them every
+	// Config.MetadataMaxAge.
 	Topics []string
 	// Partitions lists specific partitions to read.
+	//
+	// With a Group, commits are not fenced, so two consumers of one partition overwrite each other's offsets. They fail
+	// with ErrGroupNotEmpty while the group has members. Only commits keep such a group from expiring.
 	Partitions []TopicPartition
 	// InstanceID makes the consumer a static member, which can close and rejoin within its session timeout without a
-	// rebalance. It must be unique within the group and match [a-zA-Z0-9._-]{1,249}.
+	// rebalance. It must be unique within the group and have at most 255 bytes, without control characters.
+	//
+	// No consumer reads the partitions during a restart, which must take less than SessionTimeout. OnRevoked and
+	// OnAssigned are still called. After a crash, the new consumer gets ErrInstanceInUse until the old session expires,
+	// and then joins.
 	InstanceID string
 	// Reset selects where to read if there is no committed offset or the offset is out of range. The default is
 	// ResetEarliest.
@@ -45,6 +55,9 @@ type ConsumerConfig struct {
 	// ManualCommit disables automatic commits. By default, the records that Poll returns count as processed once Poll
 	// is called again. The consumer commits processed records every AutoCommitInterval, before it releases a partition,
 	// and in Close.
+	//
+	// With ManualCommit, nothing is committed when a partition is revoked or the consumer is closed, so commit in
+	// OnRevoked and before Close.
 	ManualCommit bool
 	// AutoCommitInterval is the interval between automatic commits, from 1 ms to 1 h. The default is 1 s.
 	AutoCommitInterval time.Duration
@@ -55,15 +68,25 @@ type ConsumerConfig struct {
 	MaxPollBytes int
 	// MaxPollInterval is the maximum time between two calls to Poll, from 1 s to 24 h. A member that exceeds it leaves
 	// the group, and its next Poll returns ErrMaxPollInterval. The default is 5 minutes.
+	//
+	// Time spent inside Poll does not count. A member must also release a revoked partition within this time, or the
+	// coordinator removes it.
 	MaxPollInterval time.Duration
 	// SessionTimeout is how long the group waits for a member's heartbeat before it reassigns the member's partitions,
 	// from 1 s to 30 minutes. The consumer sends about six heartbeats per session timeout. The default is 30 s.
+	//
+	// Heartbeats are at most 3 s apart. If none succeeds in time, the consumer calls OnLost and rejoins, and Poll
+	// returns no error. The timeout must be longer than a leader election, which can take a few seconds.
 	SessionTimeout time.Duration
 	// FetchBytes is the maximum size of one fetch from a partition, from 1 KiB to 16 MiB. The default is 1 MiB, which
 	// grows to 4 MiB while fetches complete quickly.
+	//
+	// A fetch counts as quick if it returns at least 512 KiB within 250 ms.
 	FetchBytes int
 	// FetchMaxWait is how long a node waits for new records before it returns an empty response, from 1 ms to 60 s. The
 	// default is 5 s.
+	//
+	// The node responds as soon as a record arrives, so a long wait adds no latency.
 	FetchMaxWait time.Duration
 	// PrefetchBytes limits the size of the records fetched ahead of Poll, measured as received over the network.
 	// Fetches in flight do not count toward the limit. They can add up to PrefetchBytes in total or 64 KiB per
@@ -77,6 +100,10 @@ type ConsumerConfig struct {
 	//
 	// A callback may call any Consumer method except Poll and Close. The callback's context expires after
 	// Config.RequestTimeout. Canceling the context passed to Poll does not cancel it.
+	//
+	// Every partition that leaves the member is passed to either OnRevoked or OnLost. The member releases revoked
+	// partitions even if a commit in OnRevoked has failed. With automatic commits, it keeps them, without returning
+	// their records, until the group has stored or rejected their offsets.
 	OnAssigned, OnRevoked, OnLost func(context.Context, []TopicPartition)
 	// Output configures the records that a [Transactor] writes. A Consumer ignores it.
 	Output OutputConfig

@@ -42,6 +42,9 @@ func (r *Consumer) ownedLocked(tp TopicPartition) (*partition, error) {
 // Pause stops fetching the given partitions and excludes them from Poll. Their prefetched records are dropped to free
 // the buffer for other partitions, and are fetched again after [Consumer.Resume]. If the consumer does not read one of
 // the partitions, Pause returns [ErrNotOwned] and pauses none of them.
+//
+// A group member must keep calling Poll while its partitions are paused. A partition that is revoked and assigned again
+// is no longer paused.
 func (r *Consumer) Pause(tps ...TopicPartition) error { return r.setPaused(true, tps) }
 
 // Resume resumes reading partitions that were paused by [Consumer.Pause].
@@ -69,6 +72,9 @@ func (r *Consumer) setPaused(paused bool, tps []TopicPartition) error {
 
 // Seek sets the next offset that Poll returns for a partition. The offset must not be negative. If it is outside the
 // log, the Reset policy applies. Seek returns [ErrNotOwned] if the consumer does not read the partition.
+//
+// Seek drops the prefetched records. An offset in a gap is valid. The new position is committed like any other, so
+// seeking backward also rewinds the group. A group member should seek in OnAssigned, because its partitions change.
 func (r *Consumer) Seek(tp TopicPartition, offset int64) error {
 	if offset < 0 {
 		return invalidFieldError("offset", "got %d; must not be negative", offset)

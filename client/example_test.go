@@ -195,3 +195,39 @@ func ExampleAdmin() {
 	fmt.Println(g.Name, g.State, g.Lag())
 	// Output: billing empty 2
 }
+
+// This example appends a value unless the partition already has it, even if other writers do the same.
+func ExampleClient_ProduceConditional() {
+	addrs, stop := startCluster()
+	defer stop()
+	ctx := context.Background()
+	c, err := client.New(client.Config{Addrs: addrs})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	reserve := func(seat string) (reserved bool, err error) {
+		taken := false
+		for end := int64(0); ; {
+			end, err = c.ReadToEnd(ctx, client.TopicPartition{Topic: "events"}, end, func(r client.Record) error {
+				taken = taken || string(r.Value) == seat
+				return nil
+			})
+			if err != nil || taken {
+				return false, err
+			}
+			_, err = c.ProduceConditional(ctx, client.ConditionalWrite{
+				Topic: "events", ExpectedOffset: end, Records: []*client.Record{{Value: []byte(seat)}},
+			})
+			if !errors.Is(err, client.ErrOffsetConflict) {
+				return err == nil, err
+			}
+		}
+	}
+	fmt.Println(reserve("12A"))
+	fmt.Println(reserve("12A"))
+	// Output:
+	// true <nil>
+	// false <nil>
+}

@@ -18,6 +18,8 @@ const Unassigned = int32(-1)
 
 // ByKey is the default [Partitioner]. It hashes the key with murmur2, as Kafka's clients do, so that records with the
 // same key go to the same partition. It returns [Unassigned] for a nil key.
+//
+// An empty key is hashed like any other. Adding partitions to a topic changes the partition of existing keys.
 func ByKey(r *Record, partitions int32) int32 {
 	if r.Key == nil {
 		return Unassigned

@@ -29,6 +29,9 @@ type Promise func(r *Record, err error)
 // Producer writes records. It batches them per partition, sends the batches to the partition leaders, and retries
 // failed batches. Writes are idempotent, so a retry never duplicates or reorders records. A Producer is safe for
 // concurrent use.
+//
+// The records of a partition are stored in the order in which Produce accepted them. One producer is enough for an
+// application: two would build smaller batches, and their records would have no common order.
 type Producer struct {
 	c           *Client
 	cfg         ProducerConfig
@@ -85,6 +88,11 @@ func NewProducer(c *Client, cfg ProducerConfig) (*Producer, error) {
 // Produce blocks while the buffer is full, and while it fetches metadata for the first record of a topic. If it returns
 // an error, the record was not buffered and the promise is not called. Possible errors include the context's error,
 // [ErrClosed], [ErrTopicNotFound], [ErrPartitionNotFound], [ErrRecordTooLarge], and connection errors.
+//
+// To shed load instead of blocking, pass a context with a short timeout.
+//
+// Produce checks the record against the topic's cached size limit. If that limit has since been lowered, the node
+// rejects the batch, and all of its records fail with ErrRecordTooLarge.
 func (p *Producer) Produce(ctx context.Context, r *Record, promise Promise) error {
 	_, err := p.produce(ctx, r, promise, false)
 	return err
@@ -254,6 +262,8 @@ func recordIndexes(records []*Record) map[*Record]int {
 //
 // If ctx is done first, ProduceSync returns the context's error. The producer keeps sending the records that it has
 // buffered, so their outcome is unknown.
+//
+// Do not reuse the records after the context's error, because the producer is still using them.
 func (p *Producer) ProduceSync(ctx context.Context, records ...*Record) error {
 	var (
 		mu        sync.Mutex
@@ -321,6 +331,8 @@ func (p *Producer) sealAll() []*batch {
 // have returned, or until ctx is done. It must not be called from a promise.
 //
 // If any records failed since the last Flush, the error reports their number and wraps the first failure.
+//
+// The failures include those that ProduceSync has already reported.
 func (p *Producer) Flush(ctx context.Context) error {
 	for _, b := range p.sealAll() {
 		select {

@@ -3,6 +3,7 @@ package client_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 
@@ -70,6 +71,13 @@ func ExampleAtomicProducer() {
 	err = p.Produce(context.Background(),
 		&client.Record{Topic: "events", Key: []byte("alice"), Value: []byte("-10")},
 		&client.Record{Topic: "events", Key: []byte("bob"), Value: []byte("+10")})
-	fmt.Println("committed:", err == nil)
+	committed := err == nil
+	if errors.Is(err, client.ErrOutcomeUnknown) {
+		committed, err = p.Settle(context.Background(), err)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("committed:", committed)
 	// Output: committed: true
 }

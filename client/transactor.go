@@ -95,6 +95,9 @@ func validateTransactor(cfg ConsumerConfig) error {
 //
 // Transact may be called again after any error except [ErrClosed], and after a panic in fn. It continues with the first
 // record whose output is not committed.
+//
+// If the group revokes a partition while fn runs, Transact commits, and releases the partition in the next call. To
+// skip a record that cannot be processed, add no output for it, or add it to a dead-letter topic, and return nil.
 func (t *Transactor) Transact(ctx context.Context, fn func(in []Record, out *Output) error) error {
 	if err := t.consumer.acquire(ctx, t.lock); err != nil {
 		return err

@@ -1,6 +1,9 @@
 // Package clienttest provides an in-memory StreamHouse cluster for testing applications that use package client. Its
 // nodes are real gRPC servers on the loopback interface, and they all share the same state. Hooks on each [Node] inject
 // faults.
+//
+// Unlike in a real cluster, sessions never expire on their own, static membership is not supported, and transactions
+// leave no gaps between offsets.
 package clienttest
 
 import (
