@@ -24,7 +24,9 @@ func TestCitedCommitsAreAncestors(t *testing.T) {
 			assert.NotContains(t, commit, "-dirty", "%s cites a modified tree", name)
 			if *checkHistory {
 				out, err := exec.CommandContext(t.Context(), "git", "-C", root, "merge-base", "--is-ancestor", commit, "HEAD").CombinedOutput()
-				assert.NoError(t, err, "%s cites %s, which is not an ancestor of HEAD: %s", name, commit, out)
+				if err != nil {
+					t.Errorf("%s cites %s, which is not an ancestor of HEAD: %v %s", name, commit, err, out)
+				}
 			}
 		}
 	}
