@@ -10,12 +10,21 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
+func TestConfigRowsAreComplete(t *testing.T) {
+	require.Len(t, kafkaConfigs, len(topicConfigs), "a key appears twice")
+	for _, c := range topicConfigs {
+		require.NotZero(t, c.Type, c.Key)
+		if c.Default != "" {
+			require.NoError(t, ValidateConfig(map[string]string{c.Key: c.Default}))
+		}
+	}
+}
+
 // withTable applies a log and restores the resulting snapshot, as a binary with the given config table would.
-func withTable(t *testing.T, table map[string]configBounds, log []*metav1.Command) *View {
+func withTable(t *testing.T, table map[string]TopicConfig, log []*metav1.Command) *View {
 	t.Helper()
-	saved := configs
-	configs = table
-	defer func() { configs = saved }()
+	configs, kafkaConfigs = table, table
+	defer func() { configs, kafkaConfigs = indexConfigs() }()
 	m := newMachine(t)
 	for _, c := range log {
 		m.apply(c)
@@ -27,8 +36,8 @@ func withTable(t *testing.T, table map[string]configBounds, log []*metav1.Comman
 // accepted a topic that the other rejected, all later partition ids would differ.
 func TestApplyIgnoresConfigTable(t *testing.T) {
 	newer := maps.Clone(configs)
-	newer["later.ms"] = configBounds{lowest: 0, highest: 10}
-	newer[ConfigMaxMessageBytes] = configBounds{lowest: 1, highest: 1 << 40}
+	newer["later.ms"] = TopicConfig{values: between(0, 10)}
+	newer[ConfigMaxMessageBytes] = TopicConfig{values: between(1, 1<<40)}
 	alter := func(name string, set map[string]string, unset ...string) *metav1.Command {
 		return &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{Name: name, SetConfig: set, UnsetConfig: unset}}}
 	}

@@ -1,9 +1,9 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,30 +11,6 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/internal/units"
-)
-
-// Topic config keys.
-const (
-	ConfigRetentionMs     = "retention.ms"
-	ConfigRetentionBytes  = "retention.bytes"
-	ConfigMaxMessageBytes = "max.message.bytes"
-	// ConfigTimestampType selects the source of a record's timestamp: the producer or the broker.
-	ConfigTimestampType = "message.timestamp.type"
-	// ConfigTimestampBefore and ConfigTimestampAfter limit how far a producer's timestamp may be from the broker's
-	// time.
-	ConfigTimestampBefore = "message.timestamp.before.max.ms"
-	ConfigTimestampAfter  = "message.timestamp.after.max.ms"
-	// ConfigCleanupPolicy is "delete", "compact", or both. Without "delete", retention by age or size is disabled. With
-	// "compact", every record must have a key, and compaction removes the older records of each key.
-	ConfigCleanupPolicy = "cleanup.policy"
-	// ConfigConditionalAppend makes the writes of Kafka clients conditional if they have a certain record header.
-	ConfigConditionalAppend = "conditional.append.enable"
-	// The remaining keys control compaction. CompactionConfig describes them.
-	ConfigMinDirtyRatio    = "min.cleanable.dirty.ratio"
-	ConfigMinCompactionLag = "min.compaction.lag.ms"
-	ConfigMaxCompactionLag = "max.compaction.lag.ms"
-	ConfigDeleteRetention  = "delete.retention.ms"
-	ConfigSegmentMs        = "segment.ms"
 )
 
 // The values of ConfigTimestampType, spelled as in Kafka.
@@ -51,116 +27,62 @@ const Unlimited = -1
 
 const maxMessageBytesLimit = 64 << 20
 
-// configBounds describes the valid values of a config: an integer from lowest to highest (or -1, if unlimited is set),
-// or one of the strings in choices. The first choice is the default.
-type configBounds struct {
-	lowest, highest int64
-	unlimited       bool
-	choices         []string
-	// defaultValue is set for inertConfigs, compactionConfigs and schemaConfigs. Unless parse is set, a value must have
-	// the same type as the default.
-	defaultValue *string
-	parse        kafkaParser
+// TopicConfig declares a topic config.
+type TopicConfig struct {
+	Key  string
+	Type ConfigType
+	// Default is empty if the default is a setting of the node.
+	Default string
+	// Synonym is the broker config that provides the default in Kafka. It is empty if Kafka lists none.
+	Synonym string
+	// Description explains the config to a user. It is empty if the config has no effect.
+	Description string
+
+	// values limits the valid values. If it is nil, every value of the type is valid.
+	values configParser
+	// kafkaValues is Kafka's syntax and range, if they are wider. Only Kafka clients may use them.
+	kafkaValues configParser
+	// extension marks a config that Apache Kafka does not have.
+	extension bool
+	// kafkaOnly marks a config that only Kafka clients may set. It is reported only for the topics that set it.
+	kafkaOnly bool
 }
 
-// configs lists the topic configs that this binary knows, with the ranges that the gRPC API accepts. The ranges for
-// Kafka clients are in kafkaConfigs. The proposer validates against this table. Apply must not use it, because another
-// version may have a different table.
-var configs = map[string]configBounds{
-	ConfigRetentionMs:     {lowest: 1, highest: math.MaxInt64, unlimited: true},
-	ConfigRetentionBytes:  {lowest: 1, highest: math.MaxInt64, unlimited: true},
-	ConfigMaxMessageBytes: {lowest: 1, highest: maxMessageBytesLimit},
-	ConfigTimestampType:   {choices: []string{createTime, logAppendTime}},
-	ConfigTimestampBefore: {lowest: 0, highest: math.MaxInt64},
-	ConfigTimestampAfter:  {lowest: 0, highest: math.MaxInt64},
-	ConfigCleanupPolicy:   {choices: []string{"delete", "compact", "compact,delete", "delete,compact"}},
+// kafkaConfigs indexes topicConfigs by key, and configs omits those that only Kafka clients may set.
+var configs, kafkaConfigs = indexConfigs()
 
-	ConfigConditionalAppend: {choices: []string{"false", "true"}},
-}
-
-// inertConfigs lists Kafka's topic configs that have no effect in StreamHouse, with their defaults. They are stored and
-// reported so that Kafka applications can create their topics.
-var inertConfigs = [][2]string{
-	{"compression.gzip.level", "-1"},
-	{"compression.lz4.level", "9"},
-	{"compression.type", "producer"},
-	{"compression.zstd.level", "3"},
-	{"errors.deadletterqueue.group.enable", "false"},
-	{"file.delete.delay.ms", "60000"},
-	{"flush.messages", "1"},
-	{"flush.ms", "0"},
-	{"follower.replication.throttled.replicas", ""},
-	{"index.interval.bytes", "4096"},
-	{"leader.replication.throttled.replicas", ""},
-	{"local.retention.bytes", "-2"},
-	{"local.retention.ms", "-2"},
-	{"max.decompressed.message.bytes", "2147483639"},
-	{"min.insync.replicas", "2"},
-	{"preallocate", "false"},
-	{"remote.copy.lag.bytes", "-1"},
-	{"remote.copy.lag.ms", "0"},
-	{"remote.log.copy.disable", "false"},
-	{"remote.log.delete.on.disable", "false"},
-	{"remote.storage.enable", "false"},
-	{"segment.bytes", "1073741824"},
-	{"segment.index.bytes", "10485760"},
-	{"segment.jitter.ms", "0"},
-	{"unclean.leader.election.enable", "false"},
-}
-
-// compactionConfigs lists the configs of compaction with their defaults. Only the type of a value is validated, because
-// a release accepted every value of that type.
-var compactionConfigs = [][2]string{
-	{ConfigDeleteRetention, "86400000"},
-	{ConfigMaxCompactionLag, "9223372036854775807"},
-	{ConfigMinDirtyRatio, "0.5"},
-	{ConfigMinCompactionLag, "0"},
-	{ConfigSegmentMs, "604800000"},
-}
-
-func init() {
-	for _, c := range slices.Concat(inertConfigs, compactionConfigs) {
-		configs[c[0]] = configBounds{defaultValue: &c[1]}
+func indexConfigs() (common, all map[string]TopicConfig) {
+	common, all = make(map[string]TopicConfig), make(map[string]TopicConfig)
+	for _, c := range topicConfigs {
+		all[c.Key] = c
+		if !c.kafkaOnly {
+			common[c.Key] = c
+		}
 	}
-	maps.Copy(configs, schemaConfigs)
+	return common, all
+}
+
+// ConfigOf returns the declaration of a topic config, or the zero value if the key is unknown.
+func ConfigOf(key string) TopicConfig { return kafkaConfigs[key] }
+
+// DocumentedConfigs returns the topic configs that have an effect and that every API accepts, in the manual's order.
+func DocumentedConfigs() []TopicConfig {
+	return slices.DeleteFunc(slices.Clone(topicConfigs), func(c TopicConfig) bool { return c.kafkaOnly || c.Description == "" })
 }
 
 // ConfigDefault returns the default value of a topic config, or "" if the default is a setting of the node.
-func ConfigDefault(key string) string {
-	switch key {
-	case ConfigRetentionMs:
-		return strconv.Itoa(defaultRetentionMs)
-	case ConfigRetentionBytes:
-		return strconv.Itoa(Unlimited)
-	case ConfigTimestampBefore, ConfigTimestampAfter:
-		return strconv.Itoa(math.MaxInt64)
-	}
-	b := configs[key]
-	switch {
-	case b.defaultValue != nil:
-		return *b.defaultValue
-	case b.choices != nil:
-		return b.choices[0]
-	default:
-		return ""
-	}
+func ConfigDefault(key string) string { return ConfigOf(key).Default }
+
+// ConfigDescription explains a topic config to a user.
+func ConfigDescription(key string) string {
+	return cmp.Or(ConfigOf(key).Description, "Stored for compatibility with Apache Kafka. It has no effect.")
 }
 
-// checkInertValue checks that a value has the same type as the default.
-func checkInertValue(key, value, defaultValue string) error {
-	parse, kind := func(string) error { return nil }, "text"
-	if _, err := strconv.ParseInt(defaultValue, 10, 64); err == nil {
-		parse, kind = func(s string) error { _, err := strconv.ParseInt(s, 10, 64); return err }, "an integer"
-	} else if _, err := strconv.ParseFloat(defaultValue, 64); err == nil {
-		parse, kind = func(s string) error { _, err := strconv.ParseFloat(s, 64); return err }, "a number"
-	} else if _, err := strconv.ParseBool(defaultValue); err == nil {
-		parse, kind = func(s string) error { _, err := strconv.ParseBool(s); return err }, "true or false"
-	}
-	if parse(value) != nil {
-		return fmt.Errorf("%s: got %s; must be %s", key, quoteShort(value), kind)
-	}
-	return nil
-}
+// ConfigHasEffect reports whether a topic config changes what this binary does.
+func ConfigHasEffect(key string) bool { return ConfigOf(key).Description != "" }
+
+// IsExtensionConfig reports whether a topic config is one of this binary's that Apache Kafka does not have.
+func IsExtensionConfig(key string) bool { return ConfigOf(key).extension }
 
 // ConfigKeys returns the sorted keys of all topic configs that this binary knows.
 func ConfigKeys() []string { return slices.Sorted(maps.Keys(configs)) }
@@ -189,11 +111,7 @@ func NormalizeConfig(config map[string]string) map[string]string {
 		if strings.HasPrefix(strings.TrimSpace(value), "-") {
 			continue
 		}
-		switch parse := configs[key].parse; {
-		case parse != nil:
-			if stored, expected := parse(value); expected == "" {
-				out[key] = stored
-			}
+		switch {
 		case strings.HasSuffix(key, ".ms"):
 			if d, err := units.ParseDurationIn(value, time.Millisecond); err == nil && d >= time.Millisecond {
 				out[key] = strconv.FormatInt(d.Milliseconds(), 10)
@@ -201,6 +119,10 @@ func NormalizeConfig(config map[string]string) map[string]string {
 		case strings.HasSuffix(key, ".bytes"):
 			if n, err := units.ParseSize(value); err == nil {
 				out[key] = strconv.FormatInt(n, 10)
+			}
+		default:
+			if stored, expected := configs[key].parse(value); expected == "" {
+				out[key] = stored
 			}
 		}
 	}
@@ -213,7 +135,7 @@ func ValidateConfig(config map[string]string) error { return checkConfigs(config
 // ValidateConfigKey checks that a config key is known. Call it before proposing a command with that key.
 func ValidateConfigKey(key string) error { return checkConfigKey(configs, key) }
 
-func checkConfigs(known map[string]configBounds, config map[string]string) error {
+func checkConfigs(known map[string]TopicConfig, config map[string]string) error {
 	for _, key := range slices.Sorted(maps.Keys(config)) {
 		if err := checkConfigValue(known, key, config[key]); err != nil {
 			return err
@@ -222,42 +144,21 @@ func checkConfigs(known map[string]configBounds, config map[string]string) error
 	return nil
 }
 
-func checkConfigKey(known map[string]configBounds, key string) error {
+func checkConfigKey(known map[string]TopicConfig, key string) error {
 	if _, ok := known[key]; !ok {
 		return fmt.Errorf("unknown topic config %s; valid configs are %s", quoteShort(key), strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 	}
 	return nil
 }
 
-func checkConfigValue(known map[string]configBounds, key, value string) error {
+func checkConfigValue(known map[string]TopicConfig, key, value string) error {
 	if err := checkConfigKey(known, key); err != nil {
 		return err
 	}
-	b := known[key]
-	if b.parse != nil {
-		if _, expected := b.parse(value); expected != "" {
-			return fmt.Errorf("%s: got %s; must be %s", key, quoteShort(value), expected)
-		}
-		return nil
+	if _, expected := known[key].parse(value); expected != "" {
+		return fmt.Errorf("%s: got %s; must be %s", key, quoteShort(value), expected)
 	}
-	if b.defaultValue != nil {
-		return checkInertValue(key, value, *b.defaultValue)
-	}
-	if b.choices != nil {
-		if !slices.Contains(b.choices, value) {
-			return fmt.Errorf("%s: got %s; must be %s", key, quoteShort(value), strings.Join(b.choices, " or "))
-		}
-		return nil
-	}
-	n, err := strconv.ParseInt(value, 10, 64)
-	if err == nil && (n >= b.lowest && n <= b.highest || b.unlimited && n == Unlimited) {
-		return nil
-	}
-	bounds := fmt.Sprintf("an integer from %d to %d", b.lowest, b.highest)
-	if b.unlimited {
-		bounds += ", or -1 for no limit"
-	}
-	return fmt.Errorf("%s: got %s; must be %s", key, quoteShort(value), bounds)
+	return nil
 }
 
 // EffectiveConfig is the parsed config of a topic, with defaults applied.
@@ -324,10 +225,10 @@ const maxConfigs = 100
 
 // level4Configs lists the configs that Apply accepts below FeatureLevelConfigs. It must never change, because a cluster
 // below that level may include older releases that validate against this table.
-var level4Configs = map[string]configBounds{
-	"retention.ms":      {lowest: 1, highest: math.MaxInt64, unlimited: true},
-	"retention.bytes":   {lowest: 1, highest: math.MaxInt64, unlimited: true},
-	"max.message.bytes": {lowest: 1, highest: 64 << 20},
+var level4Configs = map[string]TopicConfig{
+	"retention.ms":      {values: positiveOrUnlimited},
+	"retention.bytes":   {values: positiveOrUnlimited},
+	"max.message.bytes": {values: between(1, 64<<20)},
 }
 
 // ConfigLevel returns the feature level that a known config key requires.

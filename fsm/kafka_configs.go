@@ -9,40 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// configTimestampDifference is the predecessor of ConfigTimestampBefore and ConfigTimestampAfter. If it is set, it is
-// the default for both.
-const configTimestampDifference = "message.timestamp.difference.max.ms"
-
 // maxListBytes limits the length of a throttled replicas list at FeatureLevelKafkaRules and above. It is the length of
 // the longest value that Kafka stores.
 const maxListBytes = math.MaxInt16
-
-// kafkaParser converts a trimmed value to its stored form. If the value is invalid, expected describes the valid ones.
-type kafkaParser func(value string) (stored, expected string)
-
-// kafkaConfigs defines Kafka's syntax and range for the configs that have an effect, and for the keys that only Kafka
-// clients may set.
-var kafkaConfigs = map[string]kafkaParser{
-	ConfigRetentionMs:     integerIn(Unlimited, math.MaxInt64),
-	ConfigRetentionBytes:  anyInteger,
-	ConfigMaxMessageBytes: integerIn(0, math.MaxInt32),
-	ConfigTimestampBefore: integerIn(0, math.MaxInt64),
-	ConfigTimestampAfter:  integerIn(0, math.MaxInt64),
-	ConfigTimestampType:   parseTimestampType,
-	ConfigCleanupPolicy:   parseCleanupPolicy,
-
-	ConfigConditionalAppend: parseBoolean,
-
-	"follower.replication.throttled.replicas": parseList,
-	"leader.replication.throttled.replicas":   parseList,
-
-	// Kafka 4 has removed these three keys. MirrorMaker copies them from older clusters.
-	configTimestampDifference:       integerIn(0, math.MaxInt64),
-	"message.downconversion.enable": parseBoolean,
-	"message.format.version":        parseText,
-	// Kafka accepts this key but does not list it.
-	"internal.segment.bytes": anyInteger,
-}
 
 var anyInteger = integerIn(math.MinInt64, math.MaxInt64)
 
@@ -50,11 +19,11 @@ var anyInteger = integerIn(math.MinInt64, math.MaxInt64)
 // syntax, and also the values that NormalizeConfig and ValidateConfig accept, such as 7d. The stored value has no
 // surrounding whitespace, so that earlier releases read it correctly.
 func ParseKafkaConfig(key, value string) (string, error) {
-	parse := kafkaParserOf(key)
-	if parse == nil {
+	c, known := kafkaConfigs[key]
+	if !known {
 		return "", fmt.Errorf("unknown topic config %s", quoteShort(key))
 	}
-	stored, expected := parse(trimKafka(value))
+	stored, expected := c.parseKafka(trimKafka(value))
 	if expected != "" {
 		stored = NormalizeConfig(map[string]string{key: value})[key]
 		if err := checkConfigValue(configs, key, stored); err != nil || !utf8.ValidString(stored) {
@@ -65,27 +34,6 @@ func ParseKafkaConfig(key, value string) (string, error) {
 		return "", fmt.Errorf("%s: the value is %d bytes long, but the limit is %d", key, len(stored), limit)
 	}
 	return stored, nil
-}
-
-// kafkaParserOf returns the parser for a key, or nil if the key is unknown. For a key that is not in kafkaConfigs, the
-// parser accepts any value of the same type as the default.
-func kafkaParserOf(key string) kafkaParser {
-	if parse := kafkaConfigs[key]; parse != nil {
-		return parse
-	}
-	if parse := configs[key].parse; parse != nil {
-		return parse
-	}
-	defaultValue := configs[key].defaultValue
-	if defaultValue == nil {
-		return nil
-	}
-	for _, parse := range []kafkaParser{anyInteger, parseDouble, parseBoolean} {
-		if _, expected := parse(*defaultValue); expected == "" {
-			return parse
-		}
-	}
-	return parseText
 }
 
 // trimKafka removes spaces and control characters from both ends, as Java's String.trim does.
@@ -107,7 +55,8 @@ func SplitConfigList(value string) []string {
 	return items
 }
 
-func integerIn(lowest, highest int64) kafkaParser {
+// integerIn is like between, but stores an integer without a plus sign or leading zeros.
+func integerIn(lowest, highest int64) configParser {
 	return func(value string) (stored, expected string) {
 		n, err := strconv.ParseInt(value, 10, 64)
 		switch {
@@ -149,13 +98,6 @@ func parseText(value string) (stored, expected string) {
 
 func parseList(value string) (stored, expected string) {
 	return parseText(strings.Join(SplitConfigList(value), ","))
-}
-
-func parseTimestampType(value string) (stored, expected string) {
-	if value == createTime || value == logAppendTime {
-		return value, ""
-	}
-	return "", createTime + " or " + logAppendTime
 }
 
 func parseCleanupPolicy(value string) (stored, expected string) {

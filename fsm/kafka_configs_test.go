@@ -91,7 +91,7 @@ func checkKafkaConfig(t tester, key, value string) {
 }
 
 func TestKafkaConfigProperties(t *testing.T) {
-	keys := slices.Concat(ConfigKeys(), slices.Sorted(maps.Keys(kafkaConfigs)))
+	keys := slices.Sorted(maps.Keys(kafkaConfigs))
 	parts := []string{"0", "1", "-", "+", "2", "99999999", " ", ",", "compact", "delete", "TRUE", "d", "GB", ".", "CreateTime", "\x00"}
 	rapid.Check(t, func(t *rapid.T) {
 		value := strings.Join(rapid.SliceOfN(rapid.SampledFrom(parts), 0, 4).Draw(t, "value"), "")

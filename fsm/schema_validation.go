@@ -8,16 +8,6 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
 
-// The topic configs that control schema validation. SchemaValidation describes how they combine.
-const (
-	ConfigSchemaValidation     = "schema.validation"
-	ConfigKeyValidation        = "confluent.key.schema.validation"
-	ConfigValueValidation      = "confluent.value.schema.validation"
-	ConfigKeySubjectStrategy   = "confluent.key.subject.name.strategy"
-	ConfigValueSubjectStrategy = "confluent.value.subject.name.strategy"
-	ConfigSchemaContext        = "confluent.schema.validation.context.name"
-)
-
 // ValidationMode is a value of ConfigSchemaValidation.
 type ValidationMode string
 
@@ -51,16 +41,6 @@ const (
 	// defaultContextName stands for schemas.DefaultContext in ConfigSchemaContext.
 	defaultContextName = "default"
 )
-
-// schemaConfigs defines the configs of schema validation. All APIs accept the same values.
-var schemaConfigs = map[string]configBounds{
-	ConfigSchemaValidation:     {defaultValue: new(string(ValidationOff)), parse: parseValidationMode},
-	ConfigKeyValidation:        {defaultValue: new("false"), parse: parseBoolean},
-	ConfigValueValidation:      {defaultValue: new("false"), parse: parseBoolean},
-	ConfigKeySubjectStrategy:   {defaultValue: new(strategyPackage + string(TopicNameStrategy)), parse: parseSubjectStrategy},
-	ConfigValueSubjectStrategy: {defaultValue: new(strategyPackage + string(TopicNameStrategy)), parse: parseSubjectStrategy},
-	ConfigSchemaContext:        {defaultValue: new(defaultContextName), parse: parseSchemaContext},
-}
 
 func parseValidationMode(value string) (stored, expected string) {
 	value = strings.ToLower(value)
@@ -172,10 +152,4 @@ func (t *Topic) ImpliedConfig(key string) (string, bool) {
 func enablesValidation(key, value string) bool {
 	return key == ConfigSchemaValidation && value != string(ValidationOff) ||
 		(key == ConfigKeyValidation || key == ConfigValueValidation) && value == "true"
-}
-
-// IsExtensionConfig reports whether a topic config is one of this binary's that Apache Kafka does not have.
-func IsExtensionConfig(key string) bool {
-	_, ok := schemaConfigs[key]
-	return ok || key == ConfigConditionalAppend
 }

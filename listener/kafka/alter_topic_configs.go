@@ -106,7 +106,7 @@ func (e *configEdit) apply(op kmsg.IncrementalAlterConfigsRequestResourceConfig)
 		return reason.Invalid("configs", "the value of %.64q is null", op.Name)
 	case op.Op == kmsg.IncrementalAlterConfigOpSet:
 		e.set[op.Name] = *op.Value
-	case topicConfigInfos[op.Name].kind != listConfig:
+	case fsm.ConfigOf(op.Name).Type != fsm.ListConfig:
 		return reason.Invalid("config", "cannot apply %s to %.64q, which is not a list", op.Op, op.Name)
 	default:
 		// Validate after every operation, so that many appends cannot grow the list without limit.
