@@ -55,7 +55,7 @@ func (a *Authorizer) checkMethod(c *call, m Method) *denial {
 	case m.AnyUser, len(needs) > 0 && strings.HasPrefix(c.method, Kafka): // check only the credentials; Kafka responses report denials per resource
 		needs = []Permission{{}}
 	case len(needs) == 0: // the method is missing from Methods
-		needs = []Permission{alterCluster}
+		needs = []Permission{AlterCluster}
 	case len(m.Alternatives) > 0:
 		needs = slices.Concat(needs, m.Alternatives)
 	}
