@@ -1,9 +1,7 @@
 package lines
 
-// encoding/json loses content silently: it keeps only the last of two fields with the same name, and it replaces
-// invalid UTF-8 and unpaired surrogates with U+FFFD. The functions in this file reject such input, and use
-// encoding/json only to check the syntax and to decode escapes. Except for checkSyntax, they require valid JSON without
-// surrounding white space.
+// The functions in this file reject JSON whose content would be lost silently, and explain the mistake. Except for
+// checkSyntax, they require valid JSON without surrounding white space.
 
 import (
 	"bytes"
@@ -13,14 +11,20 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
 )
+
+// syntaxOnly leaves duplicate names to parseObject, which ignores their case, and unpaired surrogates to unquote, whose
+// callers name the field.
+var syntaxOnly = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
 
 // checkSyntax returns an error unless line is exactly one JSON value in UTF-8. The error explains common mistakes.
 func checkSyntax(line []byte) error {
-	if utf8.Valid(line) && json.Valid(line) {
+	if utf8.Valid(line) && jsontext.Value(line).IsValid(syntaxOnly...) {
 		return nil
 	}
 	if isUTF16(line) {
@@ -103,30 +107,19 @@ func parseObject(value json.RawMessage, known []string) (object, error) {
 	return o, nil
 }
 
+var decoders = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
+
 // split returns the elements of an array, or the alternating names and values of an object.
 func split(value json.RawMessage) []json.RawMessage {
+	dec := decoders.Get().(*jsontext.Decoder) //nolint:forcetypeassert // the pool holds only this type
+	defer decoders.Put(dec)
+	dec.Reset(bytes.NewBuffer(value), syntaxOnly...)
 	var parts []json.RawMessage
-	inner, start, depth := value[1:len(value)-1], 0, 0
-	for i := 0; i < len(inner); i++ {
-		switch inner[i] {
-		case '"':
-			for i++; inner[i] != '"'; i++ {
-				if inner[i] == '\\' {
-					i++
-				}
-			}
-		case '{', '[':
-			depth++
-		case '}', ']':
-			depth--
-		case ',', ':':
-			if depth == 0 {
-				parts, start = append(parts, bytes.TrimSpace(inner[start:i])), i+1
-			}
-		}
-	}
-	if last := bytes.TrimSpace(inner[start:]); len(last) > 0 {
-		parts = append(parts, last)
+	for _, err := dec.ReadToken(); err == nil && dec.PeekKind() != '}' && dec.PeekKind() != ']'; {
+		var part jsontext.Value
+		part, err = dec.ReadValue()
+		end := int(dec.InputOffset())
+		parts = append(parts, value[end-len(part):end]) // part itself is valid only until the next read
 	}
 	return parts
 }
@@ -186,30 +179,12 @@ func unquote(quoted []byte) ([]byte, error) {
 	if bytes.IndexByte(quoted, '\\') < 0 {
 		return quoted[1 : len(quoted)-1], nil
 	}
-	for i := 0; i < len(quoted); i++ {
-		if quoted[i] != '\\' {
-			continue
-		}
-		if first := codeUnit(quoted[i:]); utf16.IsSurrogate(first) {
-			if utf16.DecodeRune(first, codeUnit(quoted[i+escapeBytes:])) == unicode.ReplacementChar {
-				return nil, fmt.Errorf("has the unpaired surrogate %s, which UTF-8 cannot encode", quoted[i:i+escapeBytes])
-			}
-			i += escapeBytes
-		}
-		i++ // the escaped character may be a backslash
+	text, err := jsontext.AppendUnquote(nil, quoted)
+	if err != nil {
+		_, err = jsontext.NewDecoder(bytes.NewBuffer(quoted)).ReadValue() // only a decoder reports the position
 	}
-	var text string
-	err := json.Unmarshal(quoted, &text)
-	return []byte(text), err
-}
-
-const escapeBytes = len(`\u0000`)
-
-// codeUnit returns the value of the \u escape at the start of b, or 0 if there is none.
-func codeUnit(b []byte) rune {
-	if !bytes.HasPrefix(b, []byte(`\u`)) {
-		return 0
+	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return nil, fmt.Errorf("has the unpaired surrogate %.6s, which UTF-8 cannot encode", quoted[e.ByteOffset:])
 	}
-	n, _ := strconv.ParseUint(string(b[2:escapeBytes]), 16, 16) // the syntax was checked
-	return rune(n)
+	return text, err
 }
