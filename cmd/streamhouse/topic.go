@@ -103,25 +103,11 @@ func (a *app) topicCreate() *cobra.Command {
 		Short: "Create a topic",
 		Long: `Create a topic. When the command returns, the topic exists on all nodes.
 
-retention.ms sets how long records are kept (7 days by default, -1 for unlimited), and
-retention.bytes limits the size of each partition (unlimited by default). max.message.bytes
-limits the size of a record.
+--config sets the following configs. Their defaults are in parentheses.
+` + topicConfigsHelp() + `
 
-With cleanup.policy=compact, the topic keeps the last value of each key, and nothing is
-deleted by age or size. cleanup.policy=compact,delete does both. min.cleanable.dirty.ratio,
-min.compaction.lag.ms and max.compaction.lag.ms determine when a partition is compacted, and
-delete.retention.ms how long a tombstone stays.
-
-message.timestamp.type selects the producer's time or the time of arrival.
-message.timestamp.before.max.ms and message.timestamp.after.max.ms reject records with a
-timestamp too far in the past or the future.
-
-conditional.append.enable=true lets Kafka clients name the offset that a record must get, in
-the header streamhouse-expected-offset.
-
-schema.validation=id rejects values that do not name a schema of the subject NAME-value, and
-schema.validation=payload also those that do not match it. observe only counts them.
-confluent.key.schema.validation=true validates keys too.`,
+With cleanup.policy=compact, nothing is deleted by age or size; compact,delete does both.
+By default, schema validation uses the subject NAME-value.`,
 		Example: `  streamhouse topic create events --partitions 12
   streamhouse topic create audit --config retention.ms=-1 --config max.message.bytes=65536
   streamhouse topic create prices --config cleanup.policy=compact`,

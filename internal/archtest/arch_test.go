@@ -39,6 +39,7 @@ var areas = []area{
 	{"internal/buffers", 0},
 	{"internal/connlimit", 0},
 	{"internal/disk", 0},
+	{"internal/doctest", 0},
 	{"internal/events", 1},
 	{"internal/protocodec", 1},
 	{"internal/certs", 1},
