@@ -111,6 +111,7 @@ lint: $(BIN)/golangci-lint $(BIN)/buf $(BIN)/linters/.installed ## Run all linte
 generate: $(BIN)/buf $(BIN)/protoc-gen-go $(BIN)/protoc-gen-go-grpc ## Generate the protobuf code, documentation tables, CLI reference, dashboards and console
 	$(BIN)/buf generate
 	$(TEST) -count=1 ./listener/httpapi -run TestOpenAPI -update
+	$(TEST) -count=1 ./listener/kafka -run TestDocumentation -update-docs
 	$(TEST) -count=1 ./node/config -run TestDocumentation -update-docs
 	$(TEST) -count=1 ./cmd/streamhouse -run 'TestDocumentation|TestHelp' -update
 	cd integration && $(TEST) -count=1 ./kafka/matrix -run TestDocumentation -update-docs

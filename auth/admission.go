@@ -15,20 +15,19 @@ func (a *Authorizer) Admit(ctx context.Context) error {
 		return err
 	}
 	c := callOf(ctx)
-	return a.decideFresh(ctx, c, func() *denial { return a.checkMethod(c, Methods[c.method]) })
+	return a.decideFresh(ctx, c, func() *denial { return a.checkMethod(c) })
 }
 
 // TryAdmit is the non-blocking version of Admit. If decided is false, the listener must call Admit.
 func (a *Authorizer) TryAdmit(ctx context.Context) (decided bool, err error) {
 	c := callOf(ctx)
-	m := Methods[c.method]
-	if m.AllowAnonymous {
+	if c.rules.AllowAnonymous {
 		return true, nil
 	}
 	if a.mustCatchUp(c) || !a.issuer.tryCheck(c.token) {
 		return false, nil
 	}
-	d := a.checkMethod(c, m)
+	d := a.checkMethod(c)
 	if d != nil && !c.anonymous() {
 		return false, nil
 	}
@@ -49,12 +48,13 @@ func (a *Authorizer) TrustsTraceContext(ctx context.Context) bool {
 
 // checkMethod returns an enforced denial if the caller has none of the method's permissions on any resource. It ignores
 // denials that are not enforced, because Authorize audits them later with the name of the resource.
-func (a *Authorizer) checkMethod(c *call, m Method) *denial {
+func (a *Authorizer) checkMethod(c *call) *denial {
+	m := &c.rules
 	needs := m.Permissions
 	switch {
 	case m.AnyUser, len(needs) > 0 && strings.HasPrefix(c.method, Kafka): // check only the credentials; Kafka responses report denials per resource
 		needs = []Permission{{}}
-	case len(needs) == 0: // the method is missing from Methods
+	case len(needs) == 0: // the method has no rules
 		needs = []Permission{AlterCluster}
 	case len(m.Alternatives) > 0:
 		needs = slices.Concat(needs, m.Alternatives)

@@ -206,7 +206,7 @@ func (a *Authorizer) mustCatchUp(c *call) bool {
 	if a.cfg.Metadata.CaughtUp() || c.socket {
 		return false
 	}
-	return !Methods[c.method].Diagnostic || c.method == HTTPDebug && a.cfg.RequireCredentials
+	return !c.rules.Diagnostic || c.method == HTTPDebug && a.cfg.RequireCredentials
 }
 
 func (a *Authorizer) barrier(ctx context.Context, timeout time.Duration) error {

@@ -133,6 +133,7 @@ type call struct {
 	Caller
 
 	method string
+	rules  Method
 	// lastRefresh is the result of the latest metadata refresh. It is reused, so that a request for many resources
 	// needs only one refresh.
 	lastRefresh atomic.Pointer[refreshResult]
@@ -147,7 +148,12 @@ type callKey struct{}
 
 // WithCall returns a context for a request from c. method is a key of Methods.
 func WithCall(ctx context.Context, c Caller, method string) context.Context {
-	return context.WithValue(ctx, callKey{}, &call{Caller: c, method: method})
+	return WithRules(ctx, c, method, Methods[method])
+}
+
+// WithRules is like WithCall, for a listener that declares the rules of its methods itself.
+func WithRules(ctx context.Context, c Caller, method string, rules Method) context.Context {
+	return context.WithValue(ctx, callKey{}, &call{Caller: c, method: method, rules: rules})
 }
 
 // callOf returns the call stored in ctx. If the listener did not call WithCall, it returns a call without credentials.

@@ -72,9 +72,9 @@ var (
 	DescribeClusterConfigs  = Permission{access.DescribeConfigs, access.Clusters}
 )
 
-// Methods holds the rules for every request type of every listener. A method that is not listed requires permission to
-// alter the cluster. An integration test sends every request that a node supports, with and without each of its
-// permissions.
+// Methods holds the rules for every gRPC method and HTTP route. The rules for Kafka requests are in the table of that
+// listener. A method without rules requires permission to alter the cluster. An integration test sends every request
+// that a node supports, with and without each of its permissions.
 var Methods = map[string]Method{
 	servicePrefix + "CreateTopic":          {Permissions: []Permission{CreateTopic}},
 	servicePrefix + "GetTopic":             {Permissions: []Permission{DescribeTopic}},
@@ -276,58 +276,4 @@ var Methods = map[string]Method{
 	HTTPRegistry + "GetMode":                   {Permissions: []Permission{ReadSubject}, Alternatives: []Permission{{access.DescribeConfigs, access.Subjects}}},
 	HTTPRegistry + "SetMode":                   {Permissions: []Permission{AlterSubjectConfigs}, Alternatives: []Permission{AlterCluster}},
 	HTTPRegistry + "DeleteMode":                {Permissions: []Permission{AlterSubjectConfigs}, Alternatives: []Permission{AlterCluster}},
-
-	Kafka + "ApiVersions":                  {AllowAnonymous: true},
-	Kafka + "SASLHandshake":                {AllowAnonymous: true},
-	Kafka + "SASLAuthenticate":             {AllowAnonymous: true},
-	Kafka + "DescribeCluster":              {AnyUser: true},
-	Kafka + "Metadata":                     {Permissions: []Permission{DescribeTopic}, AnyUser: true},
-	Kafka + "Produce":                      {Permissions: []Permission{WriteTopic, WriteTransactionalID}, Quota: access.ProduceBytes},
-	Kafka + "InitProducerID":               {Permissions: []Permission{WriteTopic, WriteTransactionalID}},
-	Kafka + "AddPartitionsToTxn":           {Permissions: []Permission{WriteTransactionalID, WriteTopic}},
-	Kafka + "AddOffsetsToTxn":              {Permissions: []Permission{WriteTransactionalID, ReadGroup}},
-	Kafka + "TxnOffsetCommit":              {Permissions: []Permission{WriteTransactionalID, ReadGroup, ReadTopic}},
-	Kafka + "EndTxn":                       {Permissions: []Permission{WriteTransactionalID}},
-	Kafka + "WriteTxnMarkers":              {Permissions: []Permission{AlterCluster}}, // or WriteTransactionalID
-	Kafka + "DescribeTransactions":         {Permissions: []Permission{DescribeTransactionalID}},
-	Kafka + "DescribeProducers":            {Permissions: []Permission{ReadTopic}},
-	Kafka + "Fetch":                        {Permissions: []Permission{ReadTopic}, Quota: access.ConsumeBytes},
-	Kafka + "ListOffsets":                  {Permissions: []Permission{DescribeTopic}},
-	Kafka + "OffsetForLeaderEpoch":         {Permissions: []Permission{DescribeTopic}},
-	Kafka + "CreateTopics":                 {Permissions: []Permission{CreateTopic}},
-	Kafka + "CreatePartitions":             {Permissions: []Permission{AlterTopic}},
-	Kafka + "DeleteTopics":                 {Permissions: []Permission{DeleteTopic}},
-	Kafka + "DeleteRecords":                {Permissions: []Permission{DeleteTopic}},
-	Kafka + "DescribeConfigs":              {Permissions: []Permission{DescribeTopicConfigs, DescribeGroupConfigs, DescribeClusterConfigs}},
-	Kafka + "AlterConfigs":                 {Permissions: []Permission{AlterTopicConfigs, AlterGroupConfigs, AlterClusterConfigs}},
-	Kafka + "IncrementalAlterConfigs":      {Permissions: []Permission{AlterTopicConfigs, AlterGroupConfigs, AlterClusterConfigs}},
-	Kafka + "FindCoordinator":              {Permissions: []Permission{DescribeGroup, DescribeTransactionalID}},
-	Kafka + "JoinGroup":                    {Permissions: []Permission{ReadGroup}},
-	Kafka + "SyncGroup":                    {Permissions: []Permission{ReadGroup}},
-	Kafka + "Heartbeat":                    {Permissions: []Permission{ReadGroup}},
-	Kafka + "LeaveGroup":                   {Permissions: []Permission{ReadGroup}},
-	Kafka + "ConsumerGroupHeartbeat":       {Permissions: []Permission{ReadGroup, ReadTopic}},
-	Kafka + "OffsetCommit":                 {Permissions: []Permission{ReadGroup, ReadTopic}},
-	Kafka + "OffsetFetch":                  {Permissions: []Permission{DescribeGroup, DescribeTopic}},
-	Kafka + "OffsetDelete":                 {Permissions: []Permission{DeleteGroup, ReadTopic}},
-	Kafka + "ListGroups":                   {Permissions: []Permission{DescribeGroup}, AnyUser: true},
-	Kafka + "DescribeGroups":               {Permissions: []Permission{DescribeGroup}},
-	Kafka + "ConsumerGroupDescribe":        {Permissions: []Permission{DescribeGroup}},
-	Kafka + "DeleteGroups":                 {Permissions: []Permission{DeleteGroup}},
-	Kafka + "DescribeLogDirs":              {Permissions: []Permission{DescribeCluster}},
-	Kafka + "ListPartitionReassignments":   {Permissions: []Permission{DescribeCluster}},
-	Kafka + "AlterPartitionAssignments":    {Permissions: []Permission{AlterCluster}},
-	Kafka + "AlterReplicaLogDirs":          {Permissions: []Permission{AlterCluster}},
-	Kafka + "ElectLeaders":                 {Permissions: []Permission{AlterCluster}},
-	Kafka + "DescribeQuorum":               {Permissions: []Permission{DescribeCluster}},
-	Kafka + "DescribeTopicPartitions":      {Permissions: []Permission{DescribeTopic}, AnyUser: true},
-	Kafka + "ListConfigResources":          {Permissions: []Permission{DescribeClusterConfigs}},
-	Kafka + "ListTransactions":             {Permissions: []Permission{DescribeTransactionalID}, AnyUser: true},
-	Kafka + "DescribeACLs":                 {Permissions: []Permission{DescribeCluster}},
-	Kafka + "CreateACLs":                   {Permissions: []Permission{AlterCluster}},
-	Kafka + "DeleteACLs":                   {Permissions: []Permission{AlterCluster}},
-	Kafka + "DescribeUserSCRAMCredentials": {Permissions: []Permission{DescribeCluster}},
-	Kafka + "AlterUserSCRAMCredentials":    {Permissions: []Permission{AlterCluster}},
-	Kafka + "DescribeClientQuotas":         {Permissions: []Permission{DescribeCluster}},
-	Kafka + "AlterClientQuotas":            {Permissions: []Permission{AlterCluster}},
 }

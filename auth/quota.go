@@ -160,7 +160,7 @@ func (a *Authorizer) chargeRequests(ctx context.Context, requests int, limit tim
 	if !a.state().HasQuotas() {
 		return q, 0
 	}
-	m := Methods[callOf(ctx).method]
+	m := callOf(ctx).rules
 	if m.AllowAnonymous {
 		return q, 0
 	}

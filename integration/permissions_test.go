@@ -34,6 +34,7 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/listener/kafka"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -48,7 +49,7 @@ var (
 	unauthenticatedText = regexp.MustCompile(`has no credentials|^connection closed`)
 )
 
-// Every method that a node serves has an entry in auth.Methods, and requires exactly the permissions in that entry.
+// Every method that a node serves requires exactly the permissions of its entry in auth.Methods or kafka.Methods.
 // TestEveryHTTPRouteRequiresItsPermissions and TestEveryRegistryRouteRequiresItsPermissions cover the HTTP routes.
 func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	t.Parallel()
@@ -69,19 +70,20 @@ func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	checkProbes(t, c, probes, func(method string) bool { return !isHTTPRoute(method) && !isRegistryRoute(method) })
 }
 
-// checkProbes requires a probe for exactly the selected entries of auth.Methods, and checks each probe against its
-// entry.
+// checkProbes requires a probe for exactly the selected methods, and checks each probe against its rules.
 func checkProbes(t *testing.T, c *harness.Cluster, probes map[string][]probe, selected func(method string) bool) {
 	t.Helper()
 	admin := client.NewAdmin(c.Client(client.Config{}))
 	require.NoError(t, admin.AddACLs(callContext(t), denyACL("test", "all", "topic", "*"), denyACL("test", "all", "group", "*"), denyACL("test", "all", "cluster", ""),
 		denyACL("test", "all", "transactional-id", "*")))
-	methods := slices.DeleteFunc(slices.Sorted(maps.Keys(auth.Methods)), func(method string) bool { return !selected(method) })
+	rules := kafka.Methods()
+	maps.Copy(rules, auth.Methods)
+	methods := slices.DeleteFunc(slices.Sorted(maps.Keys(rules)), func(method string) bool { return !selected(method) })
 	require.ElementsMatch(t, methods, slices.Collect(maps.Keys(probes)))
 
 	// The probes modify a shared consumer group, so they run in a fixed order to keep the test reproducible.
 	for _, method := range methods {
-		rule := auth.Methods[method]
+		rule := rules[method]
 		for _, send := range probes[method] {
 			sendAs := func(tlsConfig *tls.Config, acls ...client.ACL) string {
 				id := prepareProbeResources(t, c)

@@ -36,11 +36,14 @@ const transactionFeature = "transaction.version"
 func (s *Server) versions(version, code int16) *kmsg.ApiVersionsResponse {
 	res := kmsg.NewPtrApiVersionsResponse()
 	res.Version, res.ErrorCode = version, code
-	transactions := s.transactionsEnabled()
-	table := s.apisFor(transactions)
-	for _, key := range slices.Sorted(maps.Keys(table)) {
+	level := s.broker.View().FeatureLevel()
+	for _, key := range slices.Sorted(maps.Keys(s.apis)) {
+		a, ok := s.apiAt(key, level)
+		if !ok {
+			continue
+		}
 		k := kmsg.NewApiVersionsResponseApiKey()
-		k.ApiKey, k.MinVersion, k.MaxVersion = key.Int16(), table[key].advertisedMin, table[key].max-table[key].unlisted
+		k.ApiKey, k.MinVersion, k.MaxVersion = key.Int16(), a.advertisedMin, a.advertisedMax
 		res.ApiKeys = append(res.ApiKeys, k)
 	}
 	// Java clients 3.3 to 3.7 fail on a supported feature whose minimum level is 0. By sending v4, a client signals
@@ -49,7 +52,7 @@ func (s *Server) versions(version, code int16) *kmsg.ApiVersionsResponse {
 		res.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: groupFeature, MaxVersion: 1}, {Name: transactionFeature, MaxVersion: 2}}
 	}
 	res.FinalizedFeatures, res.FinalizedFeaturesEpoch = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: groupFeature, MaxVersionLevel: 1, MinVersionLevel: 1}}, 0
-	if transactions {
+	if level >= fsm.FeatureLevelTransactions {
 		// Clients keep the features with the highest epoch that any node has reported.
 		res.FinalizedFeaturesEpoch = fsm.FeatureLevelTransactions
 		res.FinalizedFeatures = append(res.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: transactionFeature, MaxVersionLevel: 2, MinVersionLevel: 2})

@@ -36,7 +36,7 @@ const lookupTimeout = time.Second
 func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error) {
 	host, _ := hostPort(c.RemoteAddr().String())
 	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id, producer: &c.producer}
-	a, known := c.server.apisFor(c.server.transactionsEnabled())[r.key]
+	a, known := c.server.apiAt(r.key, c.server.broker.View().FeatureLevel())
 	if r.key == kmsg.ApiVersions && r.version > a.max {
 		return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return c.server.versions(0, codeUnsupportedVersion), nil }}, nil
 	}

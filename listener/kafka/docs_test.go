@@ -1,15 +1,17 @@
 package kafka
 
 import (
+	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/stretchr/testify/require"
+	"github.com/streamhouse/streamhouse/internal/doctest"
 )
+
+var updateDocs = flag.Bool("update-docs", false, "rewrite the table of requests in docs/reference/kafka.md")
 
 // The Kafka reference page lists every request with its advertised versions.
 func TestDocumentation(t *testing.T) {
@@ -26,7 +28,7 @@ func TestDocumentation(t *testing.T) {
 	var rows []string
 	for i, key := range keys {
 		cell := fmt.Sprintf("%s | %d", kafkaNames.Replace(key.Name()), table[key].min)
-		if offered := table[key].max - table[key].unlisted; offered != table[key].min {
+		if offered := table[key].advertisedMax; offered != table[key].min {
 			cell += fmt.Sprintf("–%d", offered)
 		}
 		if half := (len(keys) + 1) / 2; i < half {
@@ -38,7 +40,6 @@ func TestDocumentation(t *testing.T) {
 	if len(keys)%2 == 1 {
 		rows[len(rows)-1] += " | |"
 	}
-	page, err := os.ReadFile("../../docs/reference/kafka.md")
-	require.NoError(t, err)
-	require.Contains(t, string(page), strings.Join(rows, "\n"))
+	const header = "| Request | Versions | Request | Versions |\n| --- | --- | --- | --- |\n"
+	doctest.Section(t, "../../docs/reference/kafka.md", "requests", header+strings.Join(rows, "\n")+"\n", *updateDocs)
 }

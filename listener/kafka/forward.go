@@ -288,7 +288,7 @@ func (s *Server) ServeForwarded(ctx context.Context, r routing.KafkaRequest) ([]
 		return nil, reason.Invalid("key", "request %s cannot be forwarded", kmsg.NameForKey(r.Key))
 	}
 	id := &identity{caller: auth.ForwardedCaller(r.User, r.Host)}
-	ctx = auth.WithCall(ctx, id.caller, auth.Kafka+kmsg.NameForKey(r.Key))
+	ctx = auth.WithRules(ctx, id.caller, auth.Kafka+kmsg.NameForKey(r.Key), a.rules)
 	c := &requestContext{Server: s, listener: r.Listener, clientID: r.ClientID, host: r.Host, id: id}
 	res, err := c.handleAsCoordinator(ctx, slot, a, req)
 	if err != nil {

@@ -53,12 +53,13 @@ func (c *conn) admit(ctx context.Context, size int) (context.Context, error) {
 	if err != nil {
 		return ctx, err
 	}
-	method := auth.Kafka + keyOf(head).Name()
-	if size > maxUnauthenticatedBytes && auth.Methods[method].AllowAnonymous && c.server.auth.MustAuthenticate(c.id.caller) {
+	key := keyOf(head)
+	rules := c.server.apis[key].rules
+	if size > maxUnauthenticatedBytes && rules.AllowAnonymous && c.server.auth.MustAuthenticate(c.id.caller) {
 		return ctx, badFrame("request of %d bytes exceeds the limit of %d bytes before authentication", size, maxUnauthenticatedBytes)
 	}
-	ctx = auth.WithCall(ctx, c.id.caller, method)
-	if !auth.Methods[method].AllowAnonymous { // the timer is no longer needed: if Admit rejects the caller, the connection is closed
+	ctx = auth.WithRules(ctx, c.id.caller, auth.Kafka+key.Name(), rules)
+	if !rules.AllowAnonymous { // the timer is no longer needed: if Admit rejects the caller, the connection is closed
 		c.id.stopTimer()
 	}
 	return ctx, c.server.auth.Admit(ctx)

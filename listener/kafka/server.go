@@ -78,10 +78,9 @@ type Server struct {
 	forwarding     forwarding
 	forwardMetrics forwardMetrics
 
-	apisWithoutTransactions map[kmsg.Key]api
-	accepted                atomic.Uint64 // the number of connections that were ever accepted
-	staleConnections        prometheus.Counter
-	lookupConnections       prometheus.Counter
+	accepted          atomic.Uint64 // the number of connections that were ever accepted
+	staleConnections  prometheus.Counter
+	lookupConnections prometheus.Counter
 
 	mu        sync.Mutex
 	closed    bool                    // guarded by mu
@@ -113,8 +112,8 @@ func NewServer(cfg Config) (*Server, error) {
 		cfg: cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
-		apisWithoutTransactions: apisWithoutTransactions(), staleConnections: newStaleConnectionCounter(cfg.Registerer),
-		stallTimeout: stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
+		staleConnections: newStaleConnectionCounter(cfg.Registerer),
+		stallTimeout:     stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
 	}, nil
 }
 

@@ -177,7 +177,13 @@ func TestUnsupportedAPIVersionsVersion(t *testing.T) {
 	require.NoError(t, err)
 	res := readResponse(t, c, 1, &kmsg.ApiVersionsResponse{})
 	require.Equal(t, codeUnsupportedVersion, res.ErrorCode)
-	require.Len(t, res.ApiKeys, len(f.apisFor(f.transactionsEnabled())))
+	served := 0
+	for key := range f.apis {
+		if _, ok := f.apiAt(key, f.broker.View().FeatureLevel()); ok {
+			served++
+		}
+	}
+	require.Len(t, res.ApiKeys, served)
 }
 
 // An incremental fetch returns only the partitions that changed.
@@ -231,7 +237,7 @@ func TestJoinRejectsSplitUTF8(t *testing.T) {
 func TestOversizedResponseStringClosesConnection(t *testing.T) {
 	f := newFixture(t)
 	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	f.apisFor(f.transactionsEnabled())[kmsg.IncrementalAlterConfigs] = newAPI(0, 1, func(*requestContext, context.Context, *kmsg.IncrementalAlterConfigsRequest) (kmsg.Response, error) {
+	f.apis[kmsg.IncrementalAlterConfigs] = newAPI(0, 1, func(*requestContext, context.Context, *kmsg.IncrementalAlterConfigsRequest) (kmsg.Response, error) {
 		long := kmsg.IncrementalAlterConfigsResponseResource{ErrorMessage: new(strings.Repeat("x", math.MaxInt16+1))}
 		return &kmsg.IncrementalAlterConfigsResponse{Resources: []kmsg.IncrementalAlterConfigsResponseResource{long}}, nil
 	})

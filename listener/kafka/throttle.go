@@ -19,7 +19,7 @@ func (c *conn) awaitQuota(ctx context.Context, size int) error {
 		return err
 	}
 	key := keyOf(head)
-	if !c.quotaCharged && !auth.Methods[auth.Kafka+key.Name()].AllowAnonymous {
+	if !c.quotaCharged && !c.server.apis[key].rules.AllowAnonymous {
 		c.quotaCharged = true // for later requests, the delay after each response enforces this quota
 		if err := c.server.auth.WaitForQuota(ctx, access.Requests, 1); err != nil {
 			return err
