@@ -69,8 +69,18 @@ const (
 // Dashboards returns the names of the dashboards.
 func Dashboards() []string { return []string{"overview", "producer", "consumer", "storage", "cache"} }
 
-// dashboards has the same panels as the Grafana dashboards of the same names. Tests in the grafana module compare their
-// definitions and their values.
+// Definition returns a panel of a dashboard, without series.
+func Definition(dashboard, id string) (Panel, bool) {
+	for _, p := range dashboards[dashboard] {
+		if p.ID == id {
+			return p.Panel, true
+		}
+	}
+	return Panel{}, false
+}
+
+// dashboards defines the panels of the console, and of the Grafana dashboards of the same names. The grafana module adds
+// the PromQL, the thresholds and the layout, and its tests compare the values of both.
 var dashboards = map[string][]panel{
 	"overview": {
 		graph("Producer throughput", RecordsPerSecond, noSamples,
