@@ -1,9 +1,16 @@
 package fsm
 
-func (m *mutation) beginBackup() *Rejection {
-	if m.featureLevel < FeatureLevelSafeguards {
-		return wrongState("the cluster is at feature level %d, but recording a backup requires level %d", m.featureLevel, FeatureLevelSafeguards)
-	}
+import metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+
+func init() {
+	declare((*mutation).beginBackup, commandRules{level: FeatureLevelSafeguards, tooLow: backupTooLow})
+}
+
+func backupTooLow(current uint32) *Rejection {
+	return wrongState("the cluster is at feature level %d, but recording a backup requires level %d", current, FeatureLevelSafeguards)
+}
+
+func (m *mutation) beginBackup(*metav1.BeginBackup) *Rejection {
 	m.backupIndex = m.index
 	return nil
 }

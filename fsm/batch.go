@@ -8,6 +8,10 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
+func init() {
+	declare((*mutation).batch, commandRules{level: FeatureLevelKafkaRules, appliesBelowLevel: true})
+}
+
 // These limits on a batch keep its log entry and its result well below the size limits of the metadata group.
 const (
 	maxBatchCommands = 10_000
@@ -47,7 +51,7 @@ func batchLength(commands []*metav1.Command) int {
 
 // batch applies the commands of one log entry in order. Each command has its own result, and a rejection affects only
 // that command.
-func (m *mutation) batch(b *metav1.Batch) error {
+func (m *mutation) batch(b *metav1.Batch) *Rejection {
 	m.result.Results = make([]*metav1.Result, len(b.GetCommands()))
 	for i, cmd := range b.GetCommands() {
 		if cmd.GetBatch() != nil {
@@ -56,7 +60,8 @@ func (m *mutation) batch(b *metav1.Batch) error {
 		}
 		result, err := applyTo(m.View, cmd)
 		if err != nil {
-			return err
+			m.err = err
+			break
 		}
 		m.result.Results[i] = result
 	}

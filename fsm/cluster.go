@@ -6,6 +6,11 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).initCluster, commandRules{})
+	declare((*mutation).changeAccess, commandRules{level: FeatureLevelAccess, appliesBelowLevel: true})
+}
+
 // initCluster initializes the cluster. A retry with the same cluster id succeeds.
 func (m *mutation) initCluster(c *metav1.InitCluster) *Rejection {
 	switch m.clusterID {

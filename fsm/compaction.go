@@ -8,6 +8,11 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).noteCompaction, commandRules{level: FeatureLevelMerges, tooLow: mergesTooLow})
+	declare((*mutation).expireTombstones, commandRules{level: FeatureLevelMerges, tooLow: mergesTooLow})
+}
+
 // Tombstones tracks the oldest tombstones of a partition that await their removal. The zero value means that there are
 // none.
 //
@@ -120,9 +125,6 @@ func (m *mutation) expireTombstones(c *metav1.ExpireTombstones) *Rejection {
 
 // compactedPartition returns a copy of a partition whose topic is being compacted.
 func (m *mutation) compactedPartition(id uint64) (*Partition, *Rejection) {
-	if r := m.requireMerges(); r != nil {
-		return nil, r
-	}
 	known, ok := m.Partition(id)
 	if !ok {
 		return nil, reject(reason.PartitionNotFound, "partition id %d does not exist", id)

@@ -7,6 +7,8 @@
 // An invalid command is rejected: its Result carries the reason, and the state is unchanged. A command that this binary
 // does not know is an error. The node must then stop, because skipping the command would make this replica diverge.
 //
+// The file of each subject declares its commands, with their feature levels; see declare.
+//
 // Commands are idempotent, because a proposer retries when it loses the response. The duplicate succeeds and changes
 // nothing.
 //

@@ -7,6 +7,10 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/schemas"
 )
 
+func init() {
+	declare((*mutation).setFeatureLevel, commandRules{})
+}
+
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
 const FeatureLevel = 13

@@ -13,6 +13,10 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).alterGroupConfig, commandRules{level: FeatureLevelKafkaRules, tooLow: groupConfigsTooLow})
+}
+
 // Limits on consumer group configs. A config does not expire with its group, so these limits cap the memory that a
 // client can consume on every node.
 const (
@@ -62,6 +66,9 @@ func (v *View) SameGroupConfigs(other *View) bool { return v.groupConfigs == oth
 // PreviewGroupConfig returns the configs that a group would have after a change. It returns a *Rejection if Apply would
 // reject the change.
 func (v *View) PreviewGroupConfig(group string, change GroupConfigChange) (map[string]string, error) {
+	if v.featureLevel < FeatureLevelKafkaRules {
+		return nil, groupConfigsTooLow(v.featureLevel)
+	}
 	config, r := v.changedGroupConfig(group, change)
 	if r != nil {
 		return nil, r
@@ -69,11 +76,12 @@ func (v *View) PreviewGroupConfig(group string, change GroupConfigChange) (map[s
 	return config, nil
 }
 
+func groupConfigsTooLow(current uint32) *Rejection {
+	return reject(reason.FeatureLevelTooLow, "group configs require feature level %d, but the cluster is at level %d; finish the upgrade first",
+		FeatureLevelKafkaRules, current)
+}
+
 func (v *View) changedGroupConfig(group string, change GroupConfigChange) (map[string]string, *Rejection) {
-	if v.featureLevel < FeatureLevelKafkaRules {
-		return nil, reject(reason.FeatureLevelTooLow, "group configs require feature level %d, but the cluster is at level %d; finish the upgrade first",
-			FeatureLevelKafkaRules, v.featureLevel)
-	}
 	config := make(map[string]string)
 	if !change.Replace {
 		maps.Copy(config, v.GroupConfig(group))

@@ -10,6 +10,11 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).addShard, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
+	declare((*mutation).setShardState, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
+}
+
 // ShardState is the lifecycle state of a shard number.
 type ShardState = metav1.ShardState
 
@@ -138,17 +143,18 @@ func (v *View) CheckMoves() error { return v.requireMoves().orNil() }
 
 func (v *View) requireMoves() *Rejection {
 	if v.featureLevel < FeatureLevelMoves {
-		return reject(reason.FeatureLevelTooLow, "moves and changes to the shards require feature level %d, but the cluster is at level %d; upgrade or remove the older nodes",
-			FeatureLevelMoves, v.featureLevel)
+		return movesTooLow(v.featureLevel)
 	}
 	return nil
 }
 
+func movesTooLow(current uint32) *Rejection {
+	return reject(reason.FeatureLevelTooLow, "moves and changes to the shards require feature level %d, but the cluster is at level %d; upgrade or remove the older nodes",
+		FeatureLevelMoves, current)
+}
+
 // addShard adds the next shard number. The controller then creates its Raft group.
 func (m *mutation) addShard(c *metav1.AddShard) *Rejection {
-	if r := m.requireMoves(); r != nil {
-		return r
-	}
 	number := c.GetShard()
 	switch {
 	case number < m.NumShards():
@@ -171,9 +177,6 @@ func (m *mutation) addShard(c *metav1.AddShard) *Rejection {
 
 // setShardState changes the state of a shard. A draining shard may become active again, but a retired one may not.
 func (m *mutation) setShardState(c *metav1.SetShardState) *Rejection {
-	if r := m.requireMoves(); r != nil {
-		return r
-	}
 	number, state := c.GetShard(), c.GetState()
 	switch current := m.ShardState(number); {
 	case state != ShardActive && state != ShardDraining && state != ShardRetired:

@@ -5,6 +5,13 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).commitSegments, commandRules{})
+	declare((*mutation).trimPartition, commandRules{})
+	declare((*mutation).dropObjects, commandRules{})
+	declare((*mutation).forgetObjects, commandRules{})
+}
+
 // maxSegmentBytes limits the size of a segment so that sums of sizes cannot overflow. It is far above the size of any
 // upload.
 const maxSegmentBytes = 1 << 40
@@ -185,10 +192,11 @@ func (m *mutation) dropObjects(c *metav1.DropObjects) *Rejection {
 	return nil
 }
 
-func (m *mutation) forgetObjects(c *metav1.ForgetObjects) {
+func (m *mutation) forgetObjects(c *metav1.ForgetObjects) *Rejection {
 	for _, name := range c.GetObjects() {
 		m.dropped = m.dropped.Delete(name)
 	}
+	return nil
 }
 
 // ObjectUnneeded reports whether an object that the metadata does not list is provably unneeded. That is the case if

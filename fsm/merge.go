@@ -8,6 +8,10 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
+func init() {
+	declare((*mutation).mergeSegments, commandRules{level: FeatureLevelMerges, tooLow: mergesTooLow})
+}
+
 // MaxMergeSources limits the number of objects that one MergeSegments command names as its sources.
 const MaxMergeSources = 64
 
@@ -18,9 +22,6 @@ const MaxMergeSources = 64
 // partition, so the names of the sources and the offsets identify exactly what the merge has read. If a former leader
 // and the current one merge the same run, the first command wins and the second changes nothing.
 func (m *mutation) mergeSegments(c *metav1.MergeSegments) *Rejection {
-	if r := m.requireMerges(); r != nil {
-		return r
-	}
 	if n := len(c.GetSources()); n < 1 || n > MaxMergeSources {
 		return invalid("sources", "got %d objects; must be between 1 and %d", n, MaxMergeSources)
 	}
@@ -37,11 +38,8 @@ func (m *mutation) mergeSegments(c *metav1.MergeSegments) *Rejection {
 	})
 }
 
-func (m *mutation) requireMerges() *Rejection {
-	if m.featureLevel < FeatureLevelMerges {
-		return wrongState("the cluster is at feature level %d, but merges require level %d", m.featureLevel, FeatureLevelMerges)
-	}
-	return nil
+func mergesTooLow(current uint32) *Rejection {
+	return wrongState("the cluster is at feature level %d, but merges require level %d", current, FeatureLevelMerges)
 }
 
 // mergeRun replaces the run that covers the offsets of e.

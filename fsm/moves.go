@@ -8,6 +8,12 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).startMove, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow, awaited: true})
+	declare((*mutation).finishMove, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow, awaited: true, appliesBelowLevel: true})
+	declare((*mutation).cancelMove, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow, awaited: true, appliesBelowLevel: true})
+}
+
 // The metadata is the only place in which a move is decided. StartMove opens it, and whichever of FinishMove and
 // CancelMove is applied first closes it. The two shards do everything else; see shard/MOVES.md.
 
@@ -122,9 +128,6 @@ func newMove(id uint64, c *metav1.StartMove) *Move {
 
 // startMove opens a move. A retry returns the id of the first attempt.
 func (m *mutation) startMove(c *metav1.StartMove) *Rejection {
-	if r := m.requireMoves(); r != nil {
-		return r
-	}
 	if c.GetToken() == 0 {
 		return invalid("token", "must not be 0")
 	}

@@ -7,6 +7,12 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).registerNode, commandRules{})
+	declare((*mutation).setNodeState, commandRules{})
+	declare((*mutation).removeNode, commandRules{})
+}
+
 func nodeNotFound(id string) *Rejection {
 	return reject(reason.NodeNotFound, "node %s does not exist", quoteShort(id))
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).allocateProducerIDs, commandRules{})
+}
+
 // allocateProducerIDs reserves a block of unique producer ids. A retry wastes a block.
 func (m *mutation) allocateProducerIDs(c *metav1.AllocateProducerIDs) *Rejection {
 	n := int64(c.GetCount())

@@ -7,6 +7,10 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
+func init() {
+	declare((*mutation).replaceSegments, commandRules{level: FeatureLevelReplace, appliesBelowLevel: true})
+}
+
 // replaceSegments points segments of the manifest at a replacement object that holds the same offsets. Each segment is
 // a separate compare-and-swap, which fails unless the manifest still lists that segment in the old object. If two nodes
 // repair the same object, the first one wins and the second changes nothing. The replaced segments are released, and

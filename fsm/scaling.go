@@ -7,6 +7,11 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
+func init() {
+	declare((*mutation).setScaling, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
+	declare((*mutation).pinPartitions, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
+}
+
 // BalanceMode says what the balancer does.
 type BalanceMode = metav1.BalanceMode
 
@@ -63,9 +68,6 @@ func (s Scaling) proto() *metav1.SetScaling {
 }
 
 func (m *mutation) setScaling(c *metav1.SetScaling) *Rejection {
-	if r := m.requireMoves(); r != nil {
-		return r
-	}
 	if c.GetShardTarget() > MaxShards {
 		return invalid("shard_target", "got %d; must be at most %d", c.GetShardTarget(), MaxShards)
 	}
@@ -102,9 +104,6 @@ func (v *View) shrinkIsFinal() bool {
 
 // pinPartitions ignores partitions that do not exist, because their topic may just have been deleted.
 func (m *mutation) pinPartitions(c *metav1.PinPartitions) *Rejection {
-	if r := m.requireMoves(); r != nil {
-		return r
-	}
 	for _, id := range c.GetPartitionIds() {
 		if known, ok := m.Partition(id); ok && known.Pinned != c.GetPinned() {
 			p := *known

@@ -11,6 +11,11 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).changeSchemas, commandRules{level: FeatureLevelSchemas, tooLow: schemasTooLow, awaited: true})
+	declare((*mutation).schemasSaved, commandRules{level: FeatureLevelSchemas, tooLow: schemasTooLow})
+}
+
 // Schemas returns the schema registry. It returns the same pointer for as long as the registry does not change.
 func (v *View) Schemas() *schemas.State { return v.schemas }
 
@@ -24,9 +29,6 @@ func (v *View) WithSchemaSummary() *View {
 // changeSchemas applies a change to the schema registry. A rejection has no specific reason, because the proposer finds
 // the cause by applying the command to its own view.
 func (m *mutation) changeSchemas(c *metav1.ChangeSchemas) *Rejection {
-	if r := m.requireSchemas(); r != nil {
-		return r
-	}
 	next, version, err := m.schemas.Apply(c)
 	if err != nil {
 		return reject(reason.SchemaChangeNotPermitted, "%v", err)
@@ -37,18 +39,12 @@ func (m *mutation) changeSchemas(c *metav1.ChangeSchemas) *Rejection {
 }
 
 func (m *mutation) schemasSaved(c *metav1.SchemasSaved) *Rejection {
-	if r := m.requireSchemas(); r != nil {
-		return r
-	}
 	m.schemas = m.schemas.NoteSaved(c)
 	return nil
 }
 
-func (m *mutation) requireSchemas() *Rejection {
-	if m.featureLevel < FeatureLevelSchemas {
-		return reject(reason.FeatureLevelTooLow, "the schema registry requires feature level %d", FeatureLevelSchemas)
-	}
-	return nil
+func schemasTooLow(uint32) *Rejection {
+	return reject(reason.FeatureLevelTooLow, "the schema registry requires feature level %d", FeatureLevelSchemas)
 }
 
 // schemaBackupMagic starts a schema backup, which has the framing of a snapshot. The format is described in

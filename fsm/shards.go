@@ -7,6 +7,12 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).createShard, commandRules{})
+	declare((*mutation).setShardReplicas, commandRules{})
+	declare((*mutation).noteReplica, commandRules{})
+}
+
 func shardNotFound(number uint32) *Rejection {
 	return reject(reason.ShardNotFound, "shard %d does not exist", number)
 }

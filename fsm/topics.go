@@ -8,6 +8,13 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+func init() {
+	declare((*mutation).createTopic, commandRules{})
+	declare((*mutation).alterTopic, commandRules{})
+	declare((*mutation).deleteTopic, commandRules{})
+	declare((*mutation).purgeTopic, commandRules{})
+}
+
 func topicNotFound(name string) *Rejection {
 	return reject(reason.TopicNotFound, "topic %s does not exist", quoteShort(name))
 }

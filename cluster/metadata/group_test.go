@@ -57,6 +57,18 @@ func TestProposeOnEveryNode(t *testing.T) {
 	}
 }
 
+func TestProposeWritesNothingAboveTheFeatureLevel(t *testing.T) {
+	_, nodes := newCluster(t, 3, nil)
+	propose(t, nodes[0], initCluster())
+	before, pin := nodes[0].group.View(), fsm.NewCommand(&metav1.PinPartitions{})
+	_, err := nodes[1].group.Propose(withTimeout(t, wait), pin)
+	require.Equal(t, before.CheckMoves(), err)
+	require.Equal(t, before.Index(), nodes[0].group.View().Index())
+
+	propose(t, nodes[0], finishUpgrade())
+	propose(t, nodes[1], pin) // The follower may not have applied the new level yet.
+}
+
 func TestProposeReturnsRejection(t *testing.T) {
 	_, nodes := newCluster(t, 1, nil)
 	propose(t, nodes[0], initCluster())

@@ -36,8 +36,11 @@ const (
 //
 // For a rejected command, Propose returns a *fsm.Rejection. A command that arrives before the cluster is initialized is
 // retried instead. When ctx is done, the error wraps ErrNoLeader if the command was definitely not written, and
-// ErrOutcomeUnknown otherwise.
+// ErrOutcomeUnknown otherwise. A command above the cluster's feature level is rejected without being written.
 func (g *Group) Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
+	if err := g.checkLevel(ctx, cmd); err != nil {
+		return nil, err
+	}
 	data, err := proto.Marshal(cmd)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadCommand, err)
@@ -62,6 +65,18 @@ func (g *Group) Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Resul
 		return nil, fmt.Errorf("command is committed but not yet applied on this node: %w", errors.Join(ErrOutcomeUnknown, err))
 	}
 	return &res, nil
+}
+
+// checkLevel rejects a command that the cluster's feature level does not allow. The level never decreases, so only a
+// rejection needs the latest metadata.
+func (g *Group) checkLevel(ctx context.Context, cmd *metav1.Command) error {
+	if g.View().CheckCommandLevel(cmd) == nil {
+		return nil
+	}
+	if err := g.Barrier(ctx); err != nil {
+		return err
+	}
+	return g.View().CheckCommandLevel(cmd)
 }
 
 // rejectionOf returns the *fsm.Rejection of a result, or nil.
@@ -176,7 +191,7 @@ func (g *Group) ProposeLocal(ctx context.Context, cmd []byte) (index uint64, res
 	if err != nil {
 		return 0, nil, err
 	}
-	if isAwaited(&c) {
+	if fsm.IsAwaited(&c) {
 		g.announceCommit()
 	}
 	switch v := f.Response().(type) {
@@ -191,11 +206,6 @@ func (g *Group) ProposeLocal(ctx context.Context, cmd []byte) (index uint64, res
 	default:
 		return 0, nil, fmt.Errorf("%w: applied without a result", ErrOutcomeUnknown)
 	}
-}
-
-// isAwaited reports whether clients wait until other nodes have applied a command.
-func isAwaited(c *metav1.Command) bool {
-	return c.GetStartMove() != nil || c.GetFinishMove() != nil || c.GetCancelMove() != nil || c.GetChangeSchemas() != nil
 }
 
 // announceCommit makes the followers apply the committed entries now. They learn of a commit only with the next entry,
