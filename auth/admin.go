@@ -58,7 +58,7 @@ func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.Chan
 	if _, err := s.Apply(c); err != nil { // validate the command first, to keep invalid commands out of the Raft log
 		return err
 	}
-	_, err = m.a.cfg.Metadata.Propose(ctx, &metav1.Command{Command: &metav1.Command_ChangeAccess{ChangeAccess: c}})
+	_, err = m.a.cfg.Metadata.Propose(ctx, fsm.NewCommand(c))
 	for _, line := range describeChange(c) {
 		m.a.auditChange(ctx, s, err, line)
 	}

@@ -28,7 +28,7 @@ func Batches(featureLevel uint32, commands []*metav1.Command) iter.Seq[*metav1.C
 				n = batchLength(rest)
 			}
 			if n > 1 {
-				cmd = &metav1.Command{Command: &metav1.Command_Batch{Batch: &metav1.Batch{Commands: rest[:n]}}}
+				cmd = NewCommand(&metav1.Batch{Commands: rest[:n]})
 			}
 			if !yield(cmd) {
 				return

@@ -77,9 +77,7 @@ func checkFeatureLevel(level uint32) error {
 // because a replica that applied InitCluster with an older release lacks them. The cluster would otherwise scale
 // differently depending on which node is the controller.
 func (v *View) FeatureLevelCommand(level uint32) *metav1.Command {
-	return &metav1.Command{Command: &metav1.Command_SetFeatureLevel{
-		SetFeatureLevel: &metav1.SetFeatureLevel{Level: level, Scaling: v.Scaling().proto()},
-	}}
+	return NewCommand(&metav1.SetFeatureLevel{Level: level, Scaling: v.Scaling().proto()})
 }
 
 // setFeatureLevel enables newer commands once every node supports them. The level never decreases.

@@ -81,9 +81,9 @@ func (src *source) run(ctx context.Context, h *hold) error {
 		return fmt.Errorf("hand over to shard %d: %w", src.move.To, err)
 	}
 	src.logStep("hand over")
-	finish := &metav1.Command{Command: &metav1.Command_FinishMove{FinishMove: &metav1.FinishMove{
+	finish := fsm.NewCommand(&metav1.FinishMove{
 		Move: src.move.ID, FromTerm: src.replica.Raft().CurrentTerm(), ToTerm: src.toTerm, TimeMs: src.nowMs(), CopiedBytes: src.copiedBytes,
-	}}}
+	})
 	if _, err := src.cfg.Metadata.Propose(ctx, finish); err != nil {
 		return fmt.Errorf("change the owner in the metadata: %w", err)
 	}

@@ -88,9 +88,9 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	if p, ok := s.cfg.Metadata.View().Partition(obj.Segments[0].GetPartitionId()); ok {
 		owner = p.Shard
 	}
-	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, replacement, &metav1.Command{Command: &metav1.Command_ReplaceSegments{ReplaceSegments: &metav1.ReplaceSegments{
+	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, replacement, fsm.NewCommand(&metav1.ReplaceSegments{
 		Object: name, Replacement: replacement, ReplacementBytes: uint64(obj.SizeBytes), Shard: owner, Segments: obj.Segments,
-	}}})
+	}))
 	if err != nil {
 		return 0, err
 	}

@@ -326,9 +326,9 @@ func (s *Shard) writeObject(ctx context.Context, o plannedObject, c cut) error {
 // commitSegments commits the object's segments to the manifest and returns the new uploaded ends. The command is
 // idempotent, so it is safe to retry after a timeout leaves its outcome unknown.
 func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Object) ([]uploadedEnd, error) {
-	cmd := &metav1.Command{Command: &metav1.Command_CommitSegments{CommitSegments: &metav1.CommitSegments{
+	cmd := fsm.NewCommand(&metav1.CommitSegments{
 		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: s.cfg.Shard, Segments: obj.Segments, TimeMs: s.nowMs(),
-	}}}
+	})
 	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, name, cmd)
 	if err != nil {
 		return nil, err

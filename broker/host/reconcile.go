@@ -142,9 +142,7 @@ func (h *Host) create(view *fsm.View, sh *fsm.Shard, r *metav1.Replica, dir stri
 func (h *Host) recordState(ctx context.Context, number uint32, replicaID string, state metav1.ReplicaState) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	_, err := h.cfg.Metadata.Propose(ctx, &metav1.Command{Command: &metav1.Command_NoteReplica{
-		NoteReplica: &metav1.NoteReplica{Shard: number, ReplicaId: replicaID, State: state},
-	}})
+	_, err := h.cfg.Metadata.Propose(ctx, fsm.NewCommand(&metav1.NoteReplica{Shard: number, ReplicaId: replicaID, State: state}))
 	if err != nil {
 		return fmt.Errorf("record state of replica %s as %s: %w", replicaID, state, err)
 	}

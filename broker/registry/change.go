@@ -74,7 +74,7 @@ func (r *Registry) tryChange(ctx context.Context, subject Subject, plan planner)
 	if next == state {
 		return &metav1.Result{SchemaId: version.ID, SchemaVersion: version.Number}, nil
 	}
-	return r.meta.Propose(ctx, &metav1.Command{Command: &metav1.Command_ChangeSchemas{ChangeSchemas: c}})
+	return r.meta.Propose(ctx, fsm.NewCommand(c))
 }
 
 // awaitSaved waits for a limited time until the bucket holds a revision, and reports whether it does.

@@ -49,7 +49,7 @@ func (j *Joiner) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 	if isRegistered(view, req) {
 		return &nodev1.JoinResponse{ClusterId: view.ClusterID(), Index: view.Index()}, nil
 	}
-	_, err := j.metadata.Propose(ctx, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+	_, err := j.metadata.Propose(ctx, fsm.NewCommand(&metav1.RegisterNode{
 		NodeId:            req.GetNodeId(),
 		Incarnation:       req.GetIncarnation(),
 		MetadataReplicaId: req.GetMetadataReplicaId(),
@@ -61,7 +61,7 @@ func (j *Joiner) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 		FeatureLevel:      req.GetFeatureLevel(),
 		TimeMs:            time.Now().UnixMilli(),
 		Listeners:         req.GetListeners(),
-	}}})
+	}))
 	if err != nil {
 		return nil, err
 	}

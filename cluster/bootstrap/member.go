@@ -64,7 +64,7 @@ func (m *Member) initCluster(ctx context.Context) error {
 	id := m.cfg.Identity.Get()
 	for m.group.View().ClusterID() == "" {
 		attemptCtx, cancel := context.WithTimeout(ctx, initAttemptTimeout)
-		_, err := m.group.Propose(attemptCtx, &metav1.Command{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
+		_, err := m.group.Propose(attemptCtx, fsm.NewCommand(&metav1.InitCluster{
 			ClusterId:    id.ClusterID,
 			ClusterName:  id.ClusterName,
 			Shards:       uint32(m.cfg.Shards),
@@ -72,7 +72,7 @@ func (m *Member) initCluster(ctx context.Context) error {
 			TimeMs:       time.Now().UnixMilli(),
 			SecurityMode: m.cfg.SecurityMode,
 			Scaling:      &metav1.SetScaling{AutoShards: &m.cfg.AutoShards, Balance: fsm.BalanceOn},
-		}}})
+		}))
 		cancel()
 		if ctx.Err() != nil {
 			return ctx.Err()

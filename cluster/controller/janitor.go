@@ -91,9 +91,7 @@ func (j *janitor) round(ctx context.Context) {
 
 func (j *janitor) drop(ctx context.Context, names []string) error {
 	for chunk := range slices.Chunk(names, namesPerCommand) {
-		res, err := j.cfg.proposeWithTimeout(ctx, &metav1.Command{Command: &metav1.Command_DropObjects{
-			DropObjects: &metav1.DropObjects{Objects: chunk, TimeMs: time.Now().UnixMilli()},
-		}})
+		res, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(&metav1.DropObjects{Objects: chunk, TimeMs: time.Now().UnixMilli()}))
 		if err != nil {
 			return err
 		}
@@ -175,9 +173,7 @@ func (j *janitor) forget(ctx context.Context) error {
 	}
 	j.deleted = deleted // Drop the names that another leader has already removed.
 	for chunk := range slices.Chunk(names, namesPerCommand) {
-		_, err := j.cfg.proposeWithTimeout(ctx, &metav1.Command{Command: &metav1.Command_ForgetObjects{
-			ForgetObjects: &metav1.ForgetObjects{Objects: chunk},
-		}})
+		_, err := j.cfg.proposeWithTimeout(ctx, fsm.NewCommand(&metav1.ForgetObjects{Objects: chunk}))
 		if err != nil {
 			return err
 		}

@@ -256,9 +256,7 @@ func (p *planner) removeNodes() {
 			continue
 		}
 		p.busy[Metadata] = true
-		p.actions = append(p.actions, &Propose{Command: &metav1.Command{Command: &metav1.Command_RemoveNode{
-			RemoveNode: &metav1.RemoveNode{NodeId: n.ID, Incarnation: n.Incarnation},
-		}}})
+		p.actions = append(p.actions, &Propose{Command: fsm.NewCommand(&metav1.RemoveNode{NodeId: n.ID, Incarnation: n.Incarnation})})
 	}
 }
 

@@ -69,7 +69,7 @@ func (p *planner) growShards(missing int) {
 		return
 	}
 	number := p.view.NumShards()
-	p.add(GroupID(number), &Propose{Command: &metav1.Command{Command: &metav1.Command_AddShard{AddShard: &metav1.AddShard{Shard: number}}}})
+	p.add(GroupID(number), &Propose{Command: fsm.NewCommand(&metav1.AddShard{Shard: number})})
 }
 
 // isStranded reports whether a starting shard has lost a replica and its leader. A shard starts with a single voter, so

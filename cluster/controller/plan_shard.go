@@ -38,9 +38,7 @@ func (p *planner) createShards() {
 			continue
 		}
 		p.load[nodeID]++
-		p.add(GroupID(n), &Propose{Command: &metav1.Command{Command: &metav1.Command_CreateShard{
-			CreateShard: &metav1.CreateShard{Shard: n, Replica: p.newReplica(nodeID)},
-		}}})
+		p.add(GroupID(n), &Propose{Command: fsm.NewCommand(&metav1.CreateShard{Shard: n, Replica: p.newReplica(nodeID)})})
 	}
 }
 
@@ -190,9 +188,7 @@ func (p *planner) addDesiredReplicas(s *fsm.Shard) bool {
 }
 
 func (p *planner) proposeReplicas(s *fsm.Shard, replicas []*metav1.Replica) {
-	p.add(GroupID(s.Number), &Propose{Command: &metav1.Command{Command: &metav1.Command_SetShardReplicas{
-		SetShardReplicas: &metav1.SetShardReplicas{Shard: s.Number, Replicas: replicas, Version: s.Version},
-	}}})
+	p.add(GroupID(s.Number), &Propose{Command: fsm.NewCommand(&metav1.SetShardReplicas{Shard: s.Number, Replicas: replicas, Version: s.Version})})
 }
 
 // removeDesiredReplica removes one desired replica: an unhealthy replica that has been replaced, or a surplus one.

@@ -35,7 +35,7 @@ func (p *planner) abandonShrink() {
 }
 
 func (p *planner) endShrink() {
-	p.add(Metadata, &Propose{Command: &metav1.Command{Command: &metav1.Command_SetScaling{SetScaling: &metav1.SetScaling{ShrinkTo: new("")}}}})
+	p.add(Metadata, &Propose{Command: fsm.NewCommand(&metav1.SetScaling{ShrinkTo: new("")})})
 }
 
 // planShrink plans the next steps of a shrink. It replaces the usual planning of members and leaders.
@@ -162,9 +162,7 @@ func (p *planner) removeOtherNodes(target *fsm.Node) {
 	}
 	for _, n := range nodes {
 		if n.ID != target.ID && n.State != fsm.NodeDecommissioning {
-			p.add(Metadata, &Propose{Command: &metav1.Command{Command: &metav1.Command_SetNodeState{
-				SetNodeState: &metav1.SetNodeState{NodeId: n.ID, State: fsm.NodeDecommissioning, ForShrink: true},
-			}}})
+			p.add(Metadata, &Propose{Command: fsm.NewCommand(&metav1.SetNodeState{NodeId: n.ID, State: fsm.NodeDecommissioning, ForShrink: true})})
 		}
 	}
 	p.removeNodes()

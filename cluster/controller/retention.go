@@ -85,7 +85,7 @@ func (c *Controller) applyRetention(ctx context.Context) {
 func (c *Controller) trim(ctx context.Context, trims []*metav1.TrimPartition) {
 	for _, t := range trims {
 		c.lastTrimmedID = t.GetPartitionId()
-		_, err := c.cfg.proposeWithTimeout(ctx, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: t}})
+		_, err := c.cfg.proposeWithTimeout(ctx, fsm.NewCommand(t))
 		_, rejected := errors.AsType[*fsm.Rejection](err)
 		switch {
 		case err == nil:

@@ -31,9 +31,7 @@ func planTombstoneExpiry(view, backup *fsm.View, nowMs int64, objectGrace time.D
 				continue
 			}
 			if saved, ok := backup.Partition(id); ok && saved.Tombstones == p.Tombstones {
-				commands = append(commands, &metav1.Command{Command: &metav1.Command_ExpireTombstones{
-					ExpireTombstones: &metav1.ExpireTombstones{PartitionId: id, EndOffset: p.Tombstones.End},
-				}})
+				commands = append(commands, fsm.NewCommand(&metav1.ExpireTombstones{PartitionId: id, EndOffset: p.Tombstones.End}))
 			}
 		}
 	}

@@ -204,7 +204,7 @@ func (c *Checkpointer) begin(ctx context.Context) (v, covered *fsm.View, err err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if _, err := c.cfg.Metadata.Propose(ctx, &metav1.Command{Command: &metav1.Command_BeginBackup{BeginBackup: &metav1.BeginBackup{}}}); err != nil {
+	if _, err := c.cfg.Metadata.Propose(ctx, fsm.NewCommand(&metav1.BeginBackup{})); err != nil {
 		return nil, nil, fmt.Errorf("record the backup in the metadata: %w", err)
 	}
 	if v = c.cfg.Metadata.View(); v.Index() == v.BackupIndex() {

@@ -228,7 +228,7 @@ func (s *SchemaSaver) write(ctx context.Context, v *fsm.View, prefix string, ite
 func (s *SchemaSaver) noteSaved(ctx context.Context, saved *metav1.SchemasSaved) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if _, err := s.cfg.Metadata.Propose(ctx, &metav1.Command{Command: &metav1.Command_SchemasSaved{SchemasSaved: saved}}); err != nil {
+	if _, err := s.cfg.Metadata.Propose(ctx, fsm.NewCommand(saved)); err != nil {
 		return fmt.Errorf("record the schema backup in the metadata: %w", err)
 	}
 	return nil

@@ -88,10 +88,10 @@ func (m *Merger) write(ctx context.Context, view *fsm.View, job *Job, outputs []
 	}
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	_, err = upload.Commit(ctx, m.cfg.Metadata, m.log, name, &metav1.Command{Command: &metav1.Command_MergeSegments{MergeSegments: &metav1.MergeSegments{
+	_, err = upload.Commit(ctx, m.cfg.Metadata, m.log, name, fsm.NewCommand(&metav1.MergeSegments{
 		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: job.Shard, Sources: job.Sources, Segments: obj.Segments,
 		Compacted: job.Reason == Compact, TimeMs: time.Now().UnixMilli(),
-	}}})
+	}))
 	if err == nil {
 		err = m.cfg.Metadata.Barrier(ctx) // The next plan must see this job's result.
 	}

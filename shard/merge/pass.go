@@ -225,10 +225,10 @@ func (m *Merger) noteCompactions(ctx context.Context, finished []*compactor) err
 	defer cancel()
 	notes := make([]*metav1.Command, len(finished))
 	for i, c := range finished {
-		notes[i] = &metav1.Command{Command: &metav1.Command_NoteCompaction{NoteCompaction: &metav1.NoteCompaction{
+		notes[i] = fsm.NewCommand(&metav1.NoteCompaction{
 			PartitionId: c.ID, EndOffset: c.end, RemovedTombstonesEndOffset: c.tombstonesEnd, KeptTombstones: c.keptTombstones,
 			TimeMs: time.Now().UnixMilli(),
-		}}}
+		})
 	}
 	for cmd := range fsm.Batches(fsm.FeatureLevelMerges, notes) {
 		// A note is rejected if its topic was deleted or is no longer compacted, and is then not needed.
