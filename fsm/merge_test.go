@@ -60,7 +60,7 @@ func TestMergeChecksEachRun(t *testing.T) {
 	otherTimestamp, otherShard := ab(0, 20, 200), ab(0, 20, 200)
 	otherTimestamp.GetMergeSegments().Segments[0].MaxTimestampMs++
 	otherShard.GetMergeSegments().Shard++
-	deletePolicy := AlterTopicCommand("t", 0, map[string]string{ConfigCleanupPolicy: "delete"}, nil)(0)
+	deletePolicy := NewCommand(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{ConfigCleanupPolicy: "delete"}})
 	for name, tc := range map[string]struct {
 		before, merge *metav1.Command
 		want          metav1.SegmentOutcome
@@ -179,13 +179,13 @@ func TestNoteCompaction(t *testing.T) {
 
 func TestUpgradeHoldsCompaction(t *testing.T) {
 	for name, release := range map[string][]*metav1.Command{
-		"enabled":          {AlterTopicCommand("t", 0, nil, nil).EnablingCompaction()(0)},
-		"policy set again": {AlterTopicCommand("t", 0, nil, []string{ConfigCleanupPolicy})(0), AlterTopicCommand("t", 0, compactPolicy, nil)(0)},
+		"enabled":          {NewCommand(&metav1.AlterTopic{Name: "t", EnableCompaction: true})},
+		"policy set again": {NewCommand(&metav1.AlterTopic{Name: "t", UnsetConfig: []string{ConfigCleanupPolicy}}), NewCommand(&metav1.AlterTopic{Name: "t", SetConfig: compactPolicy})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := unmerged(t, FeatureLevelKafkaRules)
 			m.mustApply(setLevel(FeatureLevelMerges))
-			m.mustApply(AlterTopicCommand("t", 0, compactPolicy, nil)(0)) // Tools repeat the configs that a topic already has.
+			m.mustApply(NewCommand(&metav1.AlterTopic{Name: "t", SetConfig: compactPolicy})) // Tools repeat the configs that a topic already has.
 			m.state = &State{view: restoreView(t, snapshotOf(t, m.state.View()))}
 			require.Equal(t, []metav1.SegmentOutcome{stale}, m.apply(compacting(merge("m", []string{"a"}, mergedSegment(1, 0, 10, 50)))).GetSegments())
 			require.NotNil(t, m.apply(note(1, 10, 0, false, 1)).GetRejection())

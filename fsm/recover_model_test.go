@@ -292,7 +292,7 @@ func (c *modelCluster) recoverFrom(base *View) *RecoveryReport {
 	}
 	c.apply(setLevel(FeatureLevelMerges))
 	if _, ok := v.Topic("compacted"); ok {
-		c.apply(AlterTopicCommand("compacted", 0, compactPolicy, nil)(0))
+		c.apply(NewCommand(&metav1.AlterTopic{Name: "compacted", SetConfig: compactPolicy}))
 	}
 	return report
 }

@@ -26,7 +26,7 @@ func newFiveNodes(t *testing.T, level uint32) *machine {
 		m.mustApply(textCommand(t, `register_node {node_id: "n%d" incarnation: "i" metadata_replica_id: "n%d/m" raft_addr: "h:1" feature_level: %d}`, i, i, level))
 	}
 	m.mustApply(m.state.View().FeatureLevelCommand(level))
-	m.mustApply(CreateTopicCommand("t", [16]byte{1}, 1, nil)(1))
+	m.mustApply(NewCommand(&metav1.CreateTopic{Name: "t", Uuid: []byte{1, 15: 0}, Partitions: 1, TimeMs: 1}))
 	return m
 }
 

@@ -55,7 +55,7 @@ func TestDeletedTopicsArePurgedTogether(t *testing.T) {
 	batch := new(metav1.Batch)
 	for i := range byte(30) {
 		name, id := fmt.Sprint("brief-", i), [16]byte{0: 1, 1: i}
-		batch.Commands = append(batch.Commands, fsm.CreateTopicCommand(name, id, 1, nil)(1), fsm.DeleteTopicCommand(name, id)(1))
+		batch.Commands = append(batch.Commands, fsm.NewCommand(&metav1.CreateTopic{Name: name, Uuid: id[:], Partitions: 1, TimeMs: 1}), fsm.NewCommand(&metav1.DeleteTopic{Name: name, Uuid: id[:], TimeMs: 1}))
 	}
 	before := n.metadata.View().Index()
 	n.metadata.do(t, &metav1.Command{Command: &metav1.Command_Batch{Batch: batch}})

@@ -63,9 +63,9 @@ func withTombstones(t *testing.T, deleteRetention time.Duration) (*janitorFixtur
 		sim.join("n1")
 	})
 	s.mustPropose(&metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevelMerges}}})
-	s.mustPropose(fsm.AlterTopicCommand("t", 0, map[string]string{
+	s.mustPropose(fsm.NewCommand(&metav1.AlterTopic{Name: "t", SetConfig: map[string]string{
 		fsm.ConfigCleanupPolicy: "compact", fsm.ConfigDeleteRetention: fmt.Sprint(deleteRetention.Milliseconds()),
-	}, nil)(0))
+	}}))
 	before := s.View()
 	for id := uint64(1); id <= 2; id++ {
 		s.upload(fmt.Sprintf("C/00/0/%d.seg", id), id, 0)

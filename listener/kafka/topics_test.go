@@ -173,7 +173,7 @@ func TestDeleteByIDKeepsRecreatedTopic(t *testing.T) {
 	a.create(false, newTopicSpec("twice"))
 	first := a.topic("twice").UUID
 	a.Meta.Lag = true // The node still sees the deleted topic.
-	a.Meta.MustApply(t, fsm.DeleteTopicCommand("twice", first)(1))
+	a.Meta.MustApply(t, fsm.NewCommand(&metav1.DeleteTopic{Name: "twice", Uuid: first[:], TimeMs: 1}))
 	a.Meta.CreateTopic(t, "twice", 1, nil)
 
 	type ref = kmsg.DeleteTopicsRequestTopic
@@ -223,7 +223,7 @@ func TestIncrementalTopicConfigs(t *testing.T) {
 func TestAlterConfigsReplacesAllOnLaggingNode(t *testing.T) {
 	a := newTopicAdmin(t, fsm.FeatureLevel)
 	a.Meta.Lag = true
-	a.Meta.MustApply(t, fsm.AlterTopicCommand("pad", 0, map[string]string{"retention.ms": "9"}, nil)(1))
+	a.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "pad", SetConfig: map[string]string{"retention.ms": "9"}}))
 	req := &kmsg.AlterConfigsRequest{Version: 2, Resources: []kmsg.AlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "pad",
 		Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "segment.ms", Value: new("8")}, {Name: "flush.ms"}},

@@ -140,14 +140,14 @@ func (f *fixture) propose(cmd *metav1.Command) {
 // createTopic creates a topic with configs that are given as keys and values, and returns its partition ids.
 func (f *fixture) createTopic(name string, partitions int32, config ...string) []uint64 {
 	f.t.Helper()
-	f.propose(fsm.CreateTopicCommand(name, [16]byte{byte(f.meta.View().Index()), 1}, partitions, pairs(config))(1))
+	f.propose(fsm.NewCommand(&metav1.CreateTopic{Name: name, Uuid: []byte{byte(f.meta.View().Index()), 1, 15: 0}, Partitions: uint32(partitions), Config: pairs(config), TimeMs: 1}))
 	t, _ := f.meta.View().Topic(name)
 	return t.PartitionIDs
 }
 
 func (f *fixture) alterTopic(name string, config ...string) {
 	f.t.Helper()
-	f.propose(fsm.AlterTopicCommand(name, 0, pairs(config), nil)(1))
+	f.propose(fsm.NewCommand(&metav1.AlterTopic{Name: name, SetConfig: pairs(config)}))
 }
 
 func pairs(list []string) map[string]string {

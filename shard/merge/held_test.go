@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
 )
@@ -30,7 +31,7 @@ func TestHeldTopicsAreCountedAndLoggedOnce(t *testing.T) {
 	require.InDelta(t, 2, testutil.ToFloat64(m.metrics.heldTopics), 0)
 	require.Contains(t, log.String(), `topics="[a b]"`)
 
-	meta.MustApply(t, fsm.AlterTopicCommand("a", 0, nil, nil).EnablingCompaction()(1))
+	meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "a", EnableCompaction: true}))
 	m.reportHeld(meta.View())
 	require.InDelta(t, 1, testutil.ToFloat64(m.metrics.heldTopics), 0)
 	require.Equal(t, 1, strings.Count(log.String(), "\n"))

@@ -60,7 +60,7 @@ func newModel(tb testing.TB, topics []modelTopic, reasons ...Reason) *model {
 			retention = strconv.FormatInt(t.retention.Milliseconds(), 10)
 		}
 		m.topics[name] = t
-		m.apply(fsm.CreateTopicCommand(name, [16]byte{1, byte(i)}, t.partitions, map[string]string{fsm.ConfigRetentionMs: retention})(1))
+		m.apply(fsm.NewCommand(&metav1.CreateTopic{Name: name, Uuid: []byte{1, byte(i), 15: 0}, Partitions: uint32(t.partitions), Config: map[string]string{fsm.ConfigRetentionMs: retention}, TimeMs: 1}))
 	}
 	return m
 }

@@ -23,7 +23,7 @@ func TestUpgradeStartsMergesButNotCompaction(t *testing.T) {
 		require.Len(t, f.partition(id).Segments, 1)
 		require.Equal(t, f.written[id], f.stored(id), "an upgrade must not delete records")
 
-		f.propose(fsm.AlterTopicCommand("t", 0, nil, nil).EnablingCompaction()(1))
+		f.propose(fsm.NewCommand(&metav1.AlterTopic{Name: "t", EnableCompaction: true}))
 		f.compact()
 		require.Len(t, f.stored(id), 1)
 	})
