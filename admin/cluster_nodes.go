@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -62,7 +63,7 @@ func (a *Cluster) setNodeState(ctx context.Context, nodeID string, state fsm.Nod
 		}
 	}
 	change := fmt.Sprintf("set node %s to %s", nodeID, state)
-	err := a.cfg.Commands.SetNodeState(ctx, nodeID, state, down)
+	_, err := a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.SetNodeState{NodeId: nodeID, State: state, DownNodes: down}))
 	if err == nil { // A cluster without ACLs has no audit log that would explain why replicas start to move.
 		a.log.InfoContext(ctx, "changed the state of a node", "change", change)
 	}

@@ -12,31 +12,19 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/balancer"
+	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
-	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/shard/merge"
 )
-
-// Commands proposes metadata changes to the metadata leader. Each method returns once View reflects the change, or
-// returns a *fsm.Rejection if the change was rejected. metadata.Commands implements it. Implementations must be safe
-// for concurrent use.
-type Commands interface {
-	ScalingCommands
-	// ChangeTopics applies the changes in order and returns one error for each.
-	ChangeTopics(ctx context.Context, featureLevel uint32, changes []fsm.TopicCommand) []error
-	TrimPartition(ctx context.Context, partitionID uint64, logStart int64) error
-	AlterGroupConfig(ctx context.Context, group string, change fsm.GroupConfigChange) error
-	SetNodeState(ctx context.Context, nodeID string, state fsm.NodeState, down []string) error
-}
 
 // Config configures an Admin. NodeID, Metadata, Commands, Broker, Router and Status are required.
 type Config struct {
 	// NodeID is the id of this node.
 	NodeID   string
 	Metadata locate.Metadata
-	Commands Commands
+	Commands metadata.Proposer
 	// Broker provides the authorizer, the lookups, and access to records and coordinators.
 	Broker *broker.Broker
 	// Router sends requests to shard leaders.

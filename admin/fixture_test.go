@@ -9,7 +9,6 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -27,12 +26,12 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	f := &fixture{Cluster: brokertest.NewCluster(t, true), alive: func(string) bool { return true }}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
 		Auth: auth.New(auth.Config{Metadata: f.Meta}), Alive: func(id string) bool { return f.alive(id) },
 	})
 	require.NoError(t, err)
 	a, err := New(Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status, Broker: b,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, Status: f.Status, Broker: b,
 	})
 	require.NoError(t, err)
 	f.Admin, f.core = a, a.Topics.core

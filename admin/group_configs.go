@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -58,5 +59,8 @@ func (a *Groups) tryGroupConfigChange(ctx context.Context, group string, change 
 	if validateOnly {
 		return nil
 	}
-	return a.auth.AuditChange(ctx, a.cfg.Commands.AlterGroupConfig(ctx, group, change), "set the configs of %s to %q", access.Group(group), config)
+	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.AlterGroupConfig{
+		Group: group, SetConfig: change.Set, UnsetConfig: change.Unset, Replace: change.Replace, ConfigChecksum: change.BasedOn,
+	}))
+	return a.auth.AuditChange(ctx, err, "set the configs of %s to %q", access.Group(group), config)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/cluster/balancer"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -14,17 +15,6 @@ import (
 
 // Scaling moves partitions, and controls the number of shards and the balancer.
 type Scaling struct{ *core }
-
-// ScalingCommands is the part of Commands that moves partitions and changes the scaling settings.
-type ScalingCommands interface {
-	StartMove(ctx context.Context, mv fsm.Move) (id uint64, err error)
-	CancelMove(ctx context.Context, id uint64, message string) error
-	PinPartitions(ctx context.Context, ids []uint64, pinned bool) error
-	// SetShardTarget sets the number of shards. A target of 0 lets the controller add shards as nodes join.
-	SetShardTarget(ctx context.Context, target uint32) error
-	SetShrinkTo(ctx context.Context, nodeID string) error
-	SetBalanceMode(ctx context.Context, mode fsm.BalanceMode) error
-}
 
 var balanceModes = map[string]fsm.BalanceMode{"on": fsm.BalanceOn, "plan": fsm.BalancePlan, "off": fsm.BalanceOff}
 
@@ -52,7 +42,7 @@ func (a *Scaling) PinPartitions(ctx context.Context, r *streamhousev1.PinPartiti
 	if err != nil {
 		return nil, err
 	}
-	err = a.cfg.Commands.PinPartitions(ctx, ids, r.GetPinned())
+	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.PinPartitions{PartitionIds: ids, Pinned: r.GetPinned()}))
 	return &streamhousev1.PinPartitionsResponse{}, a.auth.AuditChange(ctx, err, "set pinned=%t for the partitions %v", r.GetPinned(), partitionSets(view, ids))
 }
 
@@ -67,7 +57,8 @@ func (a *Scaling) SetShardCount(ctx context.Context, r *streamhousev1.SetShardCo
 	case r.GetAuto() && shards != 0:
 		return nil, reason.Invalid("shards", "got %d; must be 0 if auto is set", shards)
 	case r.GetAuto():
-		return &streamhousev1.SetShardCountResponse{}, a.auth.AuditChange(ctx, a.cfg.Commands.SetShardTarget(ctx, 0), "add shards as nodes join")
+		_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.SetScaling{AutoShards: new(true), ShardTarget: new(uint32(0))}))
+		return &streamhousev1.SetShardCountResponse{}, a.auth.AuditChange(ctx, err, "add shards as nodes join")
 	}
 	if err := view.CheckShardCount(shards); err != nil {
 		return nil, err
@@ -75,7 +66,7 @@ func (a *Scaling) SetShardCount(ctx context.Context, r *streamhousev1.SetShardCo
 	if err := a.checkDrainFits(ctx, view, int(shards)); err != nil {
 		return nil, err
 	}
-	err = a.cfg.Commands.SetShardTarget(ctx, shards)
+	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.SetScaling{AutoShards: new(false), ShardTarget: &shards}))
 	return &streamhousev1.SetShardCountResponse{}, a.auth.AuditChange(ctx, err, "set the number of shards to %d", shards)
 }
 
@@ -87,7 +78,8 @@ func (a *Scaling) ShrinkCluster(ctx context.Context, r *streamhousev1.ShrinkClus
 		return nil, err
 	}
 	if nodeID == "" {
-		return &streamhousev1.ShrinkClusterResponse{}, a.auth.AuditChange(ctx, a.cfg.Commands.SetShrinkTo(ctx, ""), "cancel the shrink of the cluster")
+		_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.SetScaling{ShrinkTo: new("")}))
+		return &streamhousev1.ShrinkClusterResponse{}, a.auth.AuditChange(ctx, err, "cancel the shrink of the cluster")
 	}
 	if err := view.CheckShrink(nodeID); err != nil {
 		return nil, err
@@ -100,7 +92,7 @@ func (a *Scaling) ShrinkCluster(ctx context.Context, r *streamhousev1.ShrinkClus
 			return nil, err
 		}
 	}
-	err = a.cfg.Commands.SetShrinkTo(ctx, nodeID)
+	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.SetScaling{ShrinkTo: &nodeID}))
 	return &streamhousev1.ShrinkClusterResponse{}, a.auth.AuditChange(ctx, err, "shrink the cluster to node %s", nodeID)
 }
 
@@ -113,7 +105,7 @@ func (a *Scaling) SetBalanceMode(ctx context.Context, r *streamhousev1.SetBalanc
 	if !ok {
 		return nil, reason.Invalid("mode", "got %.32q; must be on, plan or off", r.GetMode())
 	}
-	err := a.cfg.Commands.SetBalanceMode(ctx, mode)
+	_, err := a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.SetScaling{Balance: mode}))
 	return &streamhousev1.SetBalanceModeResponse{}, a.auth.AuditChange(ctx, err, "set the mode of the balancer to %s", r.GetMode())
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"time"
@@ -61,7 +62,7 @@ func (a *Scaling) CancelMove(ctx context.Context, r *streamhousev1.CancelMoveReq
 	if _, err := a.viewForScaling(ctx); err != nil {
 		return nil, err
 	}
-	err := a.cfg.Commands.CancelMove(ctx, id, "an operator canceled it")
+	_, err := a.cfg.Commands.Propose(ctx, fsm.CancelMoveCommand(id, "an operator canceled it", time.Now().UnixMilli()))
 	return &streamhousev1.CancelMoveResponse{}, a.auth.AuditChange(ctx, err, "cancel move %d", id)
 }
 
@@ -148,7 +149,8 @@ func (a *Scaling) startMoves(ctx context.Context, view *fsm.View, ids []uint64, 
 	started := make([]*streamhousev1.Move, 0, len(moves))
 	for _, mv := range moves {
 		mv.StartedMs = time.Now().UnixMilli()
-		mv.ID, err = a.cfg.Commands.StartMove(ctx, *mv)
+		res, err := a.cfg.Commands.Propose(ctx, fsm.StartMoveCommand(*mv, rand.Uint64()))
+		mv.ID = res.GetMove()
 		err = a.auth.AuditChange(ctx, err, "move from shard %d to shard %d the partitions %v", mv.From, mv.To, partitionSets(view, mv.Partitions))
 		if err != nil {
 			return nil, withStartedMoves(err, started)

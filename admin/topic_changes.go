@@ -4,10 +4,13 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -56,7 +59,7 @@ type topicRequest struct {
 	TopicOptions
 
 	results  []locate.TopicResult
-	commands []fsm.TopicCommand
+	commands []*metav1.Command
 	// finish holds, for each command, the function that receives its outcome.
 	finish []func(error)
 	// newPartitions counts the partitions that the request's earlier topics would add. It is used only with
@@ -72,7 +75,7 @@ func (a *Topics) newTopicRequest(topics int, options TopicOptions) *topicRequest
 
 // add queues the command for topic i. partitions is the number of partitions that the command adds or deletes. audit is
 // called with the command's error, and must log the outcome and return that error.
-func (r *topicRequest) add(ctx context.Context, i, partitions int, command fsm.TopicCommand, audit func(error) error) error {
+func (r *topicRequest) add(ctx context.Context, i, partitions int, command *metav1.Command, audit func(error) error) error {
 	if r.ValidateOnly {
 		total := r.a.meta.View().NumPartitions() + r.newPartitions + partitions
 		if partitions > 0 && total > fsm.MaxTotalPartitions {
@@ -96,7 +99,15 @@ func (r *topicRequest) add(ctx context.Context, i, partitions int, command fsm.T
 }
 
 func (r *topicRequest) commit(ctx context.Context) []locate.TopicResult {
-	for i, err := range r.a.cfg.Commands.ChangeTopics(ctx, r.a.meta.View().FeatureLevel(), r.commands) {
+	nowMs := time.Now().UnixMilli()
+	for _, cmd := range r.commands {
+		if c := cmd.GetCreateTopic(); c != nil {
+			c.TimeMs = nowMs
+		} else if c := cmd.GetDeleteTopic(); c != nil {
+			c.TimeMs = nowMs
+		}
+	}
+	for i, err := range metadata.ProposeAll(ctx, r.a.cfg.Commands, r.a.meta.View().FeatureLevel(), r.commands) {
 		r.finish[i](err)
 	}
 	return r.results
@@ -157,7 +168,8 @@ func (r *topicRequest) create(ctx context.Context, i int, t NewTopic, planned ma
 	if _, exists := r.a.meta.View().Topic(t.Name); exists { // Do not charge the quota, because applications often try to create their topics at every start.
 		added = 0
 	}
-	err = r.add(ctx, i, added, fsm.CreateTopicCommand(t.Name, id, t.Partitions, config), func(err error) error {
+	command := fsm.NewCommand(&metav1.CreateTopic{Name: t.Name, Uuid: id[:], Partitions: uint32(t.Partitions), Config: config})
+	err = r.add(ctx, i, added, command, func(err error) error {
 		return r.a.auth.AuditChange(ctx, err, "create topic %s: partitions %d, config %v", t.Name, t.Partitions, config)
 	})
 	if err != nil {
@@ -248,12 +260,16 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange) (*fsm.To
 			return nil, reason.Invalid("unset_config", "%s", err)
 		}
 	}
-	command, auditSuffix := fsm.AlterTopicCommand(c.Name, c.Partitions, config, c.Unset).BasedOn(c.BasedOn), ""
+	command := fsm.NewCommand(&metav1.AlterTopic{
+		Name: c.Name, Partitions: uint32(c.Partitions), SetConfig: config, UnsetConfig: c.Unset,
+		ConfigChecksum: c.BasedOn, EnableCompaction: c.EnableCompaction,
+	})
+	auditSuffix := ""
 	if c.EnableCompaction {
 		if err := r.checkEnableCompaction(t, config, c.Unset); err != nil {
 			return nil, err
 		}
-		command, auditSuffix = command.EnablingCompaction(), ", enable compaction"
+		auditSuffix = ", enable compaction"
 	}
 	err = r.add(ctx, i, int(c.Partitions)-t.NumPartitions(), command, func(err error) error {
 		return r.a.auth.AuditChange(ctx, err, "alter topic %s: partitions %d, set %v, unset %v%s", c.Name, c.Partitions, config, c.Unset, auditSuffix)
@@ -309,7 +325,8 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 		case planned[t.UUID]:
 			err = locate.TopicNotFound(t.Name)
 		default:
-			err = r.add(ctx, i, t.NumPartitions(), fsm.DeleteTopicCommand(t.Name, t.UUID), func(err error) error {
+			command := fsm.NewCommand(&metav1.DeleteTopic{Name: t.Name, Uuid: t.UUID[:]})
+			err = r.add(ctx, i, t.NumPartitions(), command, func(err error) error {
 				return a.auth.AuditChange(ctx, err, "delete topic %s", t.Name)
 			})
 		}

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"time"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -50,7 +52,7 @@ func (a *Topics) DeleteRecords(ctx context.Context, topic string, number int32, 
 	}
 	// Propose the change even if it seems unnecessary: this node's view may still show a previous topic of the same
 	// name.
-	err = a.cfg.Commands.TrimPartition(ctx, p.ID, before)
+	_, err = a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.TrimPartition{PartitionId: p.ID, LogStartOffset: before, TimeMs: time.Now().UnixMilli()}))
 	if err := a.auth.AuditChange(ctx, err, "delete the records of topic %s, partition %d, below offset %d", topic, number, before); err != nil {
 		return 0, err
 	}

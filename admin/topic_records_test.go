@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/fetch"
@@ -67,8 +68,8 @@ func TestDeleteRecordsWithStaleTopicMetadata(t *testing.T) {
 	f := newFixture(t)
 	old := f.Meta.CreateTopic(t, "t", 1, nil)
 	f.Meta.Lag = true
-	f.Meta.MustApply(t, fsm.DeleteTopicCommand("t", old.UUID)(1))
-	f.Meta.MustApply(t, fsm.CreateTopicCommand("t", [16]byte{9, 9}, 1, nil)(2))
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.DeleteTopic{Name: "t", Uuid: old.UUID[:], TimeMs: 1}))
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.CreateTopic{Name: "t", Uuid: []byte{9, 9, 15: 0}, Partitions: 1, TimeMs: 2}))
 	_, err := f.DeleteRecords(t.Context(), "t", 0, -1, time.Minute)
 	brokertest.RequireReason(t, reason.PartitionNotFound, err)
 }

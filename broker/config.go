@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 
@@ -12,21 +11,15 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/cluster/metadata"
 )
-
-// Commands proposes metadata changes to the metadata leader. Each method returns once View reflects the change, or
-// returns a *fsm.Rejection if the change was rejected. metadata.Commands implements it. Implementations must be safe
-// for concurrent use.
-type Commands interface {
-	AllocateProducerIDs(ctx context.Context, count uint32) (first int64, err error)
-}
 
 // Config configures a Broker. NodeID, Metadata, Commands, Auth, Router and History are required.
 type Config struct {
 	// NodeID is the id of this node.
 	NodeID   string
 	Metadata locate.Metadata
-	Commands Commands
+	Commands metadata.Proposer
 	// Auth authorizes each request for the caller in the request's context.
 	Auth *auth.Authorizer
 	// Registry is the schema registry. It may be nil if no request or topic uses schemas.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -26,7 +25,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	c := brokertest.NewCluster(t, true)
 	b, err := New(Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: c.History,
+		NodeID: "n1", Metadata: c.Meta, Commands: c.Meta, Router: c.Router, History: c.History,
 		Auth: auth.New(auth.Config{Metadata: c.Meta}),
 	})
 	require.NoError(t, err)

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
@@ -19,7 +20,7 @@ func TestSyncVisitsOnlyChangedTopics(t *testing.T) {
 	old := f.Meta.CreateTopic(t, "old", 1, nil)
 	f.syncTopics()
 	f.metrics.removeTopicLocked("pad")
-	f.Meta.MustApply(t, fsm.DeleteTopicCommand("old", old.UUID)(1))
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.DeleteTopic{Name: "old", Uuid: old.UUID[:], TimeMs: 1}))
 	f.Meta.CreateTopic(t, "new", 1, nil)
 	f.syncTopics()
 	require.NotContains(t, f.metrics.topics, "pad")

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -30,7 +31,7 @@ func newValidationFixture(t *testing.T) (f *fixture, valid string) {
 
 func (f *fixture) setValidation(t *testing.T, mode string) {
 	t.Helper()
-	f.Meta.MustApply(t, fsm.AlterTopicCommand("v", 0, map[string]string{fsm.ConfigSchemaValidation: mode}, nil)(2))
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "v", SetConfig: map[string]string{fsm.ConfigSchemaValidation: mode}}))
 }
 
 func (f *fixture) writeAsKafka(t *testing.T, writes ...PartitionWrite) []PartitionWrite {

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/cluster/metadata"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -52,7 +54,7 @@ func (p *producerIDs) pop(fresh int64) (int64, bool) {
 }
 
 // renew replaces the block. It returns an error only if no ids are left. The caller must hold allocating.
-func (p *producerIDs) renew(ctx context.Context, allocate func(context.Context, uint32) (int64, error)) error {
+func (p *producerIDs) renew(ctx context.Context, meta metadata.Proposer) error {
 	p.mu.Lock()
 	hasIDs := p.next < p.end
 	p.mu.Unlock()
@@ -61,7 +63,8 @@ func (p *producerIDs) renew(ctx context.Context, allocate func(context.Context, 
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), renewTimeout) // a canceled request must not start the backoff
 		defer cancel()
 	}
-	first, err := allocate(ctx, producerIDBlockSize)
+	res, err := meta.Propose(ctx, fsm.AllocateProducerIDsCommand(producerIDBlockSize))
+	first := res.GetFirstProducerId()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -126,7 +129,7 @@ func (b *Broker) newProducerID(ctx context.Context) (int64, error) {
 		id, ok := p.pop(fresh) // another request may have allocated a block in the meantime
 		var err error
 		if !ok {
-			err = p.renew(ctx, b.cfg.Commands.AllocateProducerIDs)
+			err = p.renew(ctx, b.cfg.Commands)
 		}
 		<-p.allocating
 		if ok || err != nil {

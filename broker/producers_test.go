@@ -10,6 +10,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -49,8 +50,9 @@ func TestOnlyProducersWithAnUnknownPastMayStartLate(t *testing.T) {
 	require.False(t, mayStartLate("pad", afterUpgrade))
 
 	f.Meta.Lag = true
-	ofOtherNode, err := f.cfg.Commands.AllocateProducerIDs(t.Context(), 1)
+	allocated, err := f.cfg.Commands.Propose(t.Context(), fsm.AllocateProducerIDsCommand(1))
 	require.NoError(t, err)
+	ofOtherNode := allocated.GetFirstProducerId()
 	require.False(t, mayStartLate("t", ofOtherNode), "this node had not applied the allocation")
 	require.True(t, mayStartLate("t", ofOtherNode+1), "the id is from another cluster")
 

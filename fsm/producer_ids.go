@@ -48,3 +48,9 @@ func (v *View) firstProducerIDOf(name string) int64 {
 	}
 	return v.placements.evictedProducerID
 }
+
+// AllocateProducerIDsCommand returns a command that reserves count producer ids. The broker needs it because it imports
+// no protobuf messages.
+func AllocateProducerIDsCommand(count uint32) *metav1.Command {
+	return NewCommand(&metav1.AllocateProducerIDs{Count: count})
+}

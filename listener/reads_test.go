@@ -26,7 +26,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	clientgrpc "github.com/streamhouse/streamhouse/listener/grpc"
 	"github.com/streamhouse/streamhouse/listener/httpapi"
@@ -90,7 +89,7 @@ func newFixture(t *testing.T) *fixture {
 	f := &fixture{History: c.History, metrics: prometheus.NewRegistry(), onRead: func() {}}
 	var err error
 	f.broker, err = broker.New(broker.Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: f,
+		NodeID: "n1", Metadata: c.Meta, Commands: c.Meta, Router: c.Router, History: f,
 		Auth: auth.New(auth.Config{Metadata: c.Meta}), Metrics: broker.NewMetrics(f.metrics),
 		CountBytes: func(partitionID uint64, bytes int) {
 			assert.Equal(t, id, partitionID)
@@ -99,7 +98,7 @@ func newFixture(t *testing.T) *fixture {
 	})
 	require.NoError(t, err)
 	f.admin, err = admin.New(admin.Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, Status: c.Status, Broker: f.broker,
+		NodeID: "n1", Metadata: c.Meta, Commands: c.Meta, Router: c.Router, Status: c.Status, Broker: f.broker,
 	})
 	require.NoError(t, err)
 

@@ -23,7 +23,6 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/controller"
 	"github.com/streamhouse/streamhouse/cluster/gossip"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	clientgrpc "github.com/streamhouse/streamhouse/listener/grpc"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -67,7 +66,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 		return err
 	}
 	n.broker, err = broker.New(broker.Config{
-		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: metadata.Commands{Proposer: n.group}, Auth: n.auth, Router: router,
+		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: n.group, Auth: n.auth, Router: router,
 		Registry:       registry.New(registry.Config{Metadata: n.group, Auth: n.auth, Registerer: n.reg}),
 		History:        prefetch.New(n.blockCache),
 		CountBytes:     n.meter.CountOut,
@@ -85,7 +84,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 // startAdmin starts the component that serves the requests of operators.
 func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router) (err error) {
 	n.admin, err = admin.New(admin.Config{
-		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: metadata.Commands{Proposer: n.group}, Broker: n.broker, Router: router,
+		NodeID: n.cfg.NodeID, Metadata: n.group, Commands: n.group, Broker: n.broker, Router: router,
 		Segments:    segment.NewReader(object.RangeReader{Getter: n.bucket}, lagIndexCacheBytes),
 		Status:      n.groups.Status,
 		FreshNodes:  n.freshNodes,

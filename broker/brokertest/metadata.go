@@ -101,7 +101,7 @@ func (m *Metadata) DeleteTopic(t *testing.T, name string) *fsm.Topic {
 	t.Helper()
 	topic, ok := m.State.View().Topic(name)
 	require.True(t, ok)
-	m.MustApply(t, fsm.DeleteTopicCommand(name, topic.UUID)(2))
+	m.MustApply(t, fsm.NewCommand(&metav1.DeleteTopic{Name: name, Uuid: topic.UUID[:], TimeMs: 2}))
 	return topic
 }
 
@@ -110,7 +110,7 @@ func (m *Metadata) RecreateTopic(t *testing.T, name string, partitions int32) *f
 	t.Helper()
 	id := m.DeleteTopic(t, name).UUID
 	id[15]++
-	m.MustApply(t, fsm.CreateTopicCommand(name, id, partitions, nil)(2))
+	m.MustApply(t, fsm.NewCommand(&metav1.CreateTopic{Name: name, Uuid: id[:], Partitions: uint32(partitions), TimeMs: 2}))
 	topic, _ := m.State.View().Topic(name)
 	return topic
 }
@@ -182,7 +182,7 @@ func (m *Metadata) Barrier(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Propose applies a command. It lets Metadata serve as the Proposer of metadata.Commands.
+// Propose applies a command. It lets Metadata serve as a metadata.Proposer.
 func (m *Metadata) Propose(_ context.Context, cmd *metav1.Command) (*metav1.Result, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,10 +12,10 @@ import (
 // ProposeAll proposes commands in order and returns one error for each. fsm.Batches packs the commands into log
 // entries. If an entry fails for a reason other than a rejection, ProposeAll stops and returns that error for all
 // remaining commands.
-func (c Commands) ProposeAll(ctx context.Context, featureLevel uint32, commands []*metav1.Command) []error {
+func ProposeAll(ctx context.Context, p Proposer, featureLevel uint32, commands []*metav1.Command) []error {
 	errs := make([]error, 0, len(commands))
 	for cmd := range fsm.Batches(featureLevel, commands) {
-		res, err := c.Propose(ctx, cmd)
+		res, err := p.Propose(ctx, cmd)
 		_, rejected := errors.AsType[*fsm.Rejection](err)
 		batch := cmd.GetBatch()
 		if err == nil && len(res.GetResults()) != len(batch.GetCommands()) {

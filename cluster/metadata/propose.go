@@ -31,6 +31,11 @@ const (
 	maxRetryDelay = 500 * time.Millisecond
 )
 
+// Proposer proposes commands, as described at Group.Propose. Implementations must be safe for concurrent use.
+type Proposer interface {
+	Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error)
+}
+
 // Propose sends a command to the leader and returns its result once this node's View includes it. Commands are
 // idempotent, so Propose retries until ctx is done.
 //

@@ -20,7 +20,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/registry"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	brokergrpc "github.com/streamhouse/streamhouse/listener/grpc"
 )
 
@@ -47,12 +46,12 @@ func newRegistryShell(t *testing.T) *registryShell {
 	c.Meta.FinishUpgrade(t)
 	authorizer := auth.New(auth.Config{Metadata: c.Meta})
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: c.History,
+		NodeID: "n1", Metadata: c.Meta, Commands: c.Meta, Router: c.Router, History: c.History,
 		Auth: authorizer, Registry: registry.New(registry.Config{Metadata: c.Meta, Auth: authorizer}),
 	})
 	require.NoError(t, err)
 	a, err := admin.New(admin.Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, Status: c.Status, Broker: b,
+		NodeID: "n1", Metadata: c.Meta, Commands: c.Meta, Router: c.Router, Status: c.Status, Broker: b,
 	})
 	require.NoError(t, err)
 	services, err := brokergrpc.NewServer(brokergrpc.Config{Broker: b, Admin: a})

@@ -20,7 +20,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -88,13 +87,13 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	router, err := routing.New(routing.Config{NodeID: "n1", View: f.Meta.View, Replicas: f.Local, Peers: singlePeer{c.node}})
 	require.NoError(t, err)
 	c.broker, err = broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: router, History: f.History,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: router, History: f.History,
 		Auth:    auth.New(auth.Config{Metadata: f.Meta}),
 		Metrics: broker.NewMetrics(c.reg), TracerProvider: cfg.TracerProvider,
 	})
 	require.NoError(t, err)
 	a, err := admin.New(admin.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: router, Status: f.Status, Broker: c.broker,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: router, Status: f.Status, Broker: c.broker,
 	})
 	require.NoError(t, err)
 	cfg.Broker, cfg.Admin = c.broker, a

@@ -10,7 +10,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/grpcserver"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
@@ -30,12 +29,12 @@ func newFixture(t *testing.T, replicas bool) *fixture {
 	f := &fixture{Cluster: brokertest.NewCluster(t, replicas)}
 	var err error
 	f.broker, err = broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
 		Auth: auth.New(auth.Config{Metadata: f.Meta}),
 	})
 	require.NoError(t, err)
 	a, err := admin.New(admin.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status, Broker: f.broker,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, Status: f.Status, Broker: f.broker,
 		CanLeave: func(string) error { return f.canLeaveErr },
 	})
 	require.NoError(t, err)

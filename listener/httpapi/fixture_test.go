@@ -16,7 +16,6 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/inflight"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
 
@@ -55,10 +54,10 @@ func newUnstartedFixture(t *testing.T, cfg Config, options ...func(*backendConfi
 	f := &fixture{Cluster: brokertest.NewCluster(t, true), t: t, header: http.Header{}}
 	var c backendConfig
 	c.admin = admin.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, Status: f.Status,
 	}
 	c.Config = broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
 		Auth: auth.New(auth.Config{Metadata: f.Meta}),
 	}
 	for _, option := range options {

@@ -16,7 +16,6 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -65,12 +64,12 @@ func newPipeFixture(t *testing.T) *pipeFixture {
 		}}})
 	}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
 		Auth: auth.New(auth.Config{Metadata: f.Meta}),
 	})
 	require.NoError(t, err)
 	a, err := admin.New(admin.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status, Broker: b,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, Status: f.Status, Broker: b,
 	})
 	require.NoError(t, err)
 	f.Server, err = NewServer(Config{

@@ -18,7 +18,6 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -73,13 +72,13 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	f := &fixture{Cluster: brokertest.NewCluster(t, true), log: &lockedBuffer{}}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, History: f.History,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
 		Auth:  auth.New(auth.Config{Metadata: f.Meta}),
 		Alive: func(nodeID string) bool { return nodeID != f.deadNode },
 	})
 	require.NoError(t, err)
 	a, err := admin.New(admin.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: metadata.Commands{Proposer: f.Meta}, Router: f.Router, Status: f.Status, Broker: b,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, Status: f.Status, Broker: b,
 	})
 	require.NoError(t, err)
 	f.Server, err = NewServer(Config{Broker: b, Admin: a, NodeID: "n1", MaxRequestBytes: 1 << 20, AutoCreatePartitions: 1, Logger: slog.New(slog.NewTextHandler(f.log, nil))})

@@ -9,17 +9,18 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
-	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -62,7 +63,7 @@ func newFixture(t *testing.T, partitions uint32, replicas bool) *fixture {
 	c := brokertest.NewCluster(t, replicas)
 	history := &recordingHistory{History: c.History}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: c.Meta, Commands: metadata.Commands{Proposer: c.Meta}, Router: c.Router, History: history,
+		NodeID: "n1", Metadata: c.Meta, Commands: c.Meta, Router: c.Router, History: history,
 		Auth: auth.New(auth.Config{Metadata: c.Meta}),
 	})
 	require.NoError(t, err)
@@ -131,7 +132,7 @@ func (f *fixture) write(number int32, values ...string) {
 // trim deletes the records of a partition that are below an offset.
 func (f *fixture) trim(number int32, offset int64) {
 	f.t.Helper()
-	require.NoError(f.t, metadata.Commands{Proposer: f.Meta}.TrimPartition(f.t.Context(), f.partition(number).ID, offset))
+	f.Meta.MustApply(f.t, fsm.NewCommand(&metav1.TrimPartition{PartitionId: f.partition(number).ID, LogStartOffset: offset, TimeMs: time.Now().UnixMilli()}))
 	f.stored[number] = slices.DeleteFunc(f.stored[number], func(r record.Record) bool { return r.Offset < offset })
 }
 

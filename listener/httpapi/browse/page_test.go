@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -158,7 +159,7 @@ func TestCursorFollowsChangesOfTopic(t *testing.T) {
 	page := f.page(PageRequest{Limit: 1})
 
 	f.trim(0, 3)
-	f.Meta.MustApply(t, fsm.AlterTopicCommand("t", 2, nil, nil)(2))
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "t", Partitions: 2}))
 	f.store(1, batchShape{}, record.Record{TimestampMs: 9, Value: []byte("e")})
 	page = f.page(PageRequest{Cursor: page.Cursor})
 	require.Equal(t, "d e", values(page.Records))
@@ -212,7 +213,7 @@ func TestPageOfManyPartitions(t *testing.T) {
 			require.Less(t, len(page.Cursor), 3000)
 			require.Equal(t, oldRelease, f.Peers["n2"].Count("GetHighWatermark") > 0)
 
-			f.Meta.MustApply(t, fsm.AlterTopicCommand("t", MaxMergedPartitions+1, nil, nil)(2))
+			f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "t", Partitions: uint32(MaxMergedPartitions + 1)}))
 			_, err := f.Page(t.Context(), PageRequest{Source: all, Limit: 1})
 			require.Equal(t, "2000", brokertest.RequireReason(t, reason.InvalidField, err)["limit"])
 		})
