@@ -103,7 +103,8 @@ func (s *Shard) deliver(ctx context.Context, m txn.Marker) error {
 
 // deliverTo delivers a marker to a shard. If participants move to another shard meanwhile, it starts over.
 func (s *Shard) deliverTo(ctx context.Context, number uint32, m txn.Marker) error {
-	for delay, warned := minMoveBackoff, false; ; delay = min(2*delay, deliveryRetryDelay) {
+	backoff := pause.Backoff{Min: minMoveBackoff, Max: deliveryRetryDelay}
+	for warned := false; ; {
 		attemptCtx, cancel := context.WithTimeout(ctx, deliveryTimeout)
 		err := s.leaders.WriteMarker(attemptCtx, number, m)
 		cancel()
@@ -111,10 +112,10 @@ func (s *Shard) deliverTo(ctx context.Context, number uint32, m txn.Marker) erro
 			return nil
 		}
 		if !warned && ctx.Err() == nil && reason.Of(err).Reason != reason.Moved {
-			warned, delay = true, deliveryRetryDelay
+			warned, backoff.Min = true, deliveryRetryDelay
 			s.log.Warn("failed to deliver a transaction marker; retrying", "transactional_id", m.ID, "to_shard", number, "error", err)
 		}
-		if err := pause.For(ctx, delay); err != nil {
+		if err := pause.For(ctx, backoff.Next()); err != nil {
 			return err
 		}
 		if byShard, _ := splitParticipants(s.cfg.Metadata.View(), m.Participants); byShard[number].Len() < m.Len() {

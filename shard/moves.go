@@ -223,12 +223,13 @@ func (s *Shard) awaitView(ctx context.Context, reached func(*fsm.View) bool) (*f
 // retryMoveStep calls step until it succeeds, and returns its last error if ctx is done first. A full destination is not
 // retried, because it will not have room again soon.
 func retryMoveStep(ctx context.Context, step func() error) error {
-	for backoff := minMoveBackoff; ; backoff = min(2*backoff, maxMoveBackoff) {
+	backoff := pause.Backoff{Min: minMoveBackoff, Max: maxMoveBackoff}
+	for {
 		err := step()
 		if err == nil {
 			return nil
 		}
-		if why := reason.Of(err).Reason; why == reason.LogFull || why == reason.DiskFull || why == reason.CannotMove || pause.For(ctx, backoff) != nil {
+		if why := reason.Of(err).Reason; why == reason.LogFull || why == reason.DiskFull || why == reason.CannotMove || pause.For(ctx, backoff.Next()) != nil {
 			return err
 		}
 	}

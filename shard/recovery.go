@@ -102,7 +102,8 @@ func (s *Shard) recovered() bool {
 // grow the log.
 func (s *Shard) restoreAfterRecovery(ctx context.Context) error {
 	logged := false
-	for wait := minUploadBackoff; !s.recovered(); wait = min(2*wait, maxUploadBackoff) {
+	backoff := pause.Backoff{Min: minUploadBackoff, Max: maxUploadBackoff}
+	for !s.recovered() {
 		err := s.restoreOnce(ctx, &logged)
 		if err == nil {
 			continue
@@ -111,7 +112,7 @@ func (s *Shard) restoreAfterRecovery(ctx context.Context) error {
 			return err
 		}
 		s.log.Warn("failed to restore the shard after recovery; retrying", "error", err)
-		if err := pause.For(ctx, wait); err != nil {
+		if err := pause.For(ctx, backoff.Next()); err != nil {
 			return err
 		}
 	}

@@ -80,7 +80,7 @@ func (s *Shard) runUploader(ctx context.Context) error {
 	// acks=durable may still be waiting for them on that node.
 	inherited := true
 	intervalStart := time.Now() // start of the current upload interval
-	backoff := minUploadBackoff
+	backoff := pause.Backoff{Min: minUploadBackoff, Max: maxUploadBackoff}
 	for {
 		select {
 		case <-ctx.Done():
@@ -106,13 +106,14 @@ func (s *Shard) runUploader(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err != nil:
-			s.log.WarnContext(ctx, "failed to upload records; retrying", "error", err, "retry_in", backoff.String(), "backlog_bytes", pending)
-			if err := pause.For(ctx, backoff/2+rand.N(backoff/2)); err != nil {
+			delay := backoff.Next()
+			s.log.WarnContext(ctx, "failed to upload records; retrying", "error", err, "retry_in", delay.String(), "backlog_bytes", pending)
+			if err := pause.For(ctx, delay/2+rand.N(delay/2)); err != nil {
 				return err
 			}
-			backoff = min(2*backoff, maxUploadBackoff)
 		default:
-			intervalStart, backoff, inherited = start, minUploadBackoff, inherited && pending >= s.cfg.UploadBytes
+			backoff.Reset()
+			intervalStart, inherited = start, inherited && pending >= s.cfg.UploadBytes
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -114,10 +115,11 @@ func (r *Router) OnLeader(ctx context.Context, call Call, attempt func(context.C
 func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.Context, Target) error) *reason.Error {
 	maybeWritten := call.MaybeWritten // an earlier attempt may have been applied
 	hint := ""
-	delay := minRetryDelay
+	backoff := pause.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for {
 		if number := r.locate(call); number != call.Shard {
-			call.Shard, hint, delay = number, "", minRetryDelay
+			call.Shard, hint = number, ""
+			backoff.Reset()
 		}
 		known := r.knownLeader(call.Shard)
 		err := r.attempt(ctx, call, hint, maybeWritten, attempt)
@@ -144,14 +146,13 @@ func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.C
 		if r.locate(call) != call.Shard {
 			continue
 		}
+		delay := backoff.Next()
 		if hint != "" && delay == minRetryDelay {
-			delay *= 2 // follow the first hint without a delay
-			continue
+			continue // follow the first hint without a delay
 		}
 		if r.awaitLeader(ctx, call, known, delay/2+rand.N(delay)) != nil {
 			return finalError(ctx, call.Shard, maybeWritten, lastErr)
 		}
-		delay = min(2*delay, maxRetryDelay)
 	}
 }
 

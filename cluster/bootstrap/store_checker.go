@@ -64,9 +64,9 @@ func (c *StoreChecker) CheckOnce(ctx context.Context) (verified bool, err error)
 
 // Run repeats the check until the object store responds.
 func (c *StoreChecker) Run(ctx context.Context) error {
-	delay := minStoreBackoff
+	backoff := pause.Backoff{Min: minStoreBackoff, Max: maxStoreBackoff}
 	for {
-		if err := pause.For(ctx, delay); err != nil {
+		if err := pause.For(ctx, backoff.Next()); err != nil {
 			return nil //nolint:nilerr // The node is stopping.
 		}
 		err := c.check(ctx)
@@ -78,6 +78,5 @@ func (c *StoreChecker) Run(ctx context.Context) error {
 			return err
 		}
 		c.log.Debug("failed to reach the object store; retrying", "error", err)
-		delay = min(2*delay, maxStoreBackoff)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -108,7 +109,7 @@ func decodeResult(raw []byte, res *metav1.Result) error {
 // retry calls try until it succeeds, fails permanently, or ctx is done.
 func (g *Group) retry(ctx context.Context, try func(context.Context) error) error {
 	maybeWritten := false
-	delay := minRetryDelay
+	backoff := pause.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := try(attemptCtx)
@@ -123,6 +124,7 @@ func (g *Group) retry(ctx context.Context, try func(context.Context) error) erro
 			maybeWritten = true
 		case outcomeNotWritten:
 		}
+		delay := backoff.Next()
 		select {
 		case <-time.After(delay/2 + rand.N(delay)):
 		case <-ctx.Done():
@@ -130,7 +132,6 @@ func (g *Group) retry(ctx context.Context, try func(context.Context) error) erro
 		case <-g.closed:
 			return errors.Join(ErrClosed, retriesExhausted(ctx, maybeWritten, err))
 		}
-		delay = min(2*delay, maxRetryDelay)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -124,7 +125,7 @@ func (c *Checkpointer) Run(ctx context.Context) error {
 	ticker := time.NewTicker(checkpointTick)
 	defer ticker.Stop()
 	var notBefore time.Time
-	retryDelay := checkpointTick
+	backoff := pause.Backoff{Min: checkpointTick, Max: maxCheckpointBackoff}
 	for passed := c.cfg.Guard.passed; ; {
 		select {
 		case <-ctx.Done():
@@ -150,12 +151,12 @@ func (c *Checkpointer) Run(ctx context.Context) error {
 				continue // The next leader writes its own backup.
 			}
 			c.backupErrors.Inc()
+			retryDelay := backoff.Next()
 			c.log.Warn("failed to write a metadata backup; retrying", "error", err, "retry_in", retryDelay.String())
 			notBefore = time.Now().Add(retryDelay)
-			retryDelay = min(2*retryDelay, maxCheckpointBackoff)
 			continue
 		}
-		retryDelay = checkpointTick
+		backoff.Reset()
 	}
 }
 

@@ -112,14 +112,15 @@ func (s *SchemaSaver) Run(ctx context.Context) error {
 func (s *SchemaSaver) repeat(ctx context.Context, step func(context.Context) error, spacing, maxBackoff time.Duration) {
 	ticker := time.NewTicker(checkpointTick)
 	defer ticker.Stop()
-	for delay := spacing; ; {
-		changed := s.cfg.Metadata.Watch()
+	backoff := pause.Backoff{Min: 2 * spacing, Max: maxBackoff}
+	for {
+		changed, delay := s.cfg.Metadata.Watch(), spacing
 		if err := step(ctx); err != nil && ctx.Err() == nil {
-			delay = min(2*delay, maxBackoff)
+			delay = backoff.Next()
 			s.errors.Inc()
 			s.log.Warn("failed to back up the schema registry; retrying", "error", err, "retry_in", delay.String())
 		} else {
-			delay = spacing
+			backoff.Reset()
 		}
 		if pause.For(ctx, delay) != nil {
 			return

@@ -38,11 +38,11 @@ var areas = []area{
 	{"internal/topiclabel", 0},
 	{"internal/buffers", 0},
 	{"internal/connlimit", 0},
-	{"internal/disk", 0},
+	{"internal/disk", 1},
 	{"internal/doctest", 0},
 	{"internal/events", 1},
 	{"internal/protocodec", 1},
-	{"internal/certs", 1},
+	{"internal/certs", 2},
 	{"internal/iomutex", 0},
 	{"console", 0},          // static files; the application uses only the HTTP API
 	{"internal/cputime", 0}, // used by benchmarks

@@ -6,6 +6,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 const (
@@ -24,12 +26,13 @@ func OutOfDescriptors(err error) bool {
 // descriptors must not have changed anything on disk. RetryOpen can block indefinitely, like an operation on a stalled
 // disk.
 func RetryOpen(open func() error) error {
-	for backoff := minOpenBackoff; ; backoff = min(2*backoff, maxOpenBackoff) {
+	backoff := pause.Backoff{Min: minOpenBackoff, Max: maxOpenBackoff}
+	for {
 		err := open()
 		if !OutOfDescriptors(err) {
 			return err
 		}
-		<-time.After(backoff)
+		<-time.After(backoff.Next())
 	}
 }
 

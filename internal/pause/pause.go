@@ -1,4 +1,4 @@
-// Package pause provides a sleep that a context can cancel.
+// Package pause provides a sleep that a context can cancel, and the delays between retries.
 package pause
 
 import (

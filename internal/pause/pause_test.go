@@ -22,3 +22,10 @@ func TestFor(t *testing.T) {
 		require.Equal(t, time.Second, time.Since(start))
 	})
 }
+
+func TestBackoffDoublesUpToItsLimit(t *testing.T) {
+	b := Backoff{Min: 3, Max: 20}
+	require.Equal(t, []time.Duration{3, 6, 12, 20, 20}, []time.Duration{b.Next(), b.Next(), b.Next(), b.Next(), b.Next()})
+	b.Reset()
+	require.Equal(t, b.Min, b.Next())
+}

@@ -58,7 +58,7 @@ type retryingBucket struct {
 // try calls fn until it succeeds or fails permanently, the attempts are used up, or ctx is done. fn must call progress
 // whenever it transfers data.
 func (r *retryingBucket) try(ctx context.Context, op string, fn func(ctx context.Context, attempt int, progress func()) error) error {
-	backoff := r.cfg.MinBackoff
+	backoff := pause.Backoff{Min: r.cfg.MinBackoff, Max: r.cfg.MaxBackoff}
 	for attempt := 1; ; attempt++ {
 		actx, progress, end := withIdleTimeout(withAttempt(ctx, attempt), r.cfg.IdleTimeout)
 		err := idleError(actx, fn(actx, attempt, progress))
@@ -74,14 +74,14 @@ func (r *retryingBucket) try(ctx context.Context, op string, fn func(ctx context
 			r.count(op, errorFailed)
 			return fmt.Errorf("%s, attempt %d: %w", op, attempt, err)
 		}
-		if ctxErr := pause.For(ctx, rand.N(backoff)+backoff/4); ctxErr != nil {
+		delay := backoff.Next()
+		if ctxErr := pause.For(ctx, rand.N(delay)+delay/4); ctxErr != nil {
 			if errors.Is(ctxErr, context.DeadlineExceeded) {
 				r.count(op, errorFailed)
 			}
 			return fmt.Errorf("%s: %w: %w", op, ctxErr, err)
 		}
 		r.count(op, errorRetry)
-		backoff = min(2*backoff, r.cfg.MaxBackoff)
 	}
 }
 
