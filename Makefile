@@ -123,6 +123,7 @@ TREE_CHECKSUMS = git ls-files -z --cached --others --exclude-standard | { xargs 
 verify: ## Check that generated files and go.mod files are up to date
 	@before=$$($(TREE_CHECKSUMS)) && $(MAKE) generate && { diff <(echo "$$before") <($(TREE_CHECKSUMS)) || \
 	{ echo "these generated files were out of date; commit their new versions"; exit 1; }; }
+	$(TEST) -count=1 ./internal/archtest -run TestCitedCommits -history
 	$(GO) mod tidy -diff
 	@for m in $(SUBMODULES); do (cd $$m && $(GO) mod tidy -diff); done
 
