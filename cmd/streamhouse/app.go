@@ -103,11 +103,28 @@ with SIGABRT, which shells report as 134.`,
 	)
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetHelpCommand(helpCommand(root))
-	root.Version = observability.Build().Version
-	root.SetVersionTemplate("streamhouse {{.Version}}\n")
+	addVersionFlag(root)
 	root.CompletionOptions.DisableDefaultCmd = true
 	a.registerCompletions(root)
 	return root
+}
+
+// addVersionFlag replaces cobra's flag, whose output can only be changed with a template. A template can call any method
+// by name, so the linker would have to keep all unused methods of all dependencies.
+func addVersionFlag(root *cobra.Command) {
+	wanted := root.Flags().BoolP("version", "v", false, "version for streamhouse")
+	checkArgs := root.Args
+	root.Args = cobra.ArbitraryArgs // the flag takes precedence over the arguments
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if *wanted {
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), "streamhouse", observability.Build().Version)
+			return err
+		}
+		if err := checkArgs(cmd, args); err != nil {
+			return err
+		}
+		return cmd.Help()
+	}
 }
 
 // helpCommand makes "help COMMAND" equivalent to "COMMAND --help".
@@ -123,7 +140,6 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 				return err
 			}
 			cmd.InitDefaultHelpFlag()
-			cmd.InitDefaultVersionFlag()
 			return cmd.Help()
 		},
 	}
