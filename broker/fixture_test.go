@@ -52,6 +52,7 @@ func records(values ...string) []record.Record {
 // join adds member m, which subscribes to topic t, to group g.
 func (f *fixture) join(t *testing.T) {
 	t.Helper()
+	f.Meta.FinishUpgrade(t)
 	_, err := f.Heartbeat(t.Context(), &Heartbeat{Group: "g", Member: group.Spec{MemberID: "m", Topics: []string{"t"}}, Sequence: 1})
 	require.NoError(t, err)
 }

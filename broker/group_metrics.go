@@ -208,7 +208,7 @@ func (b *Broker) exportGroups() {
 		if !ok {
 			continue
 		}
-		for _, progress := range local.AppliedProgress() {
+		for _, progress := range local.GroupCoordinator().AppliedProgress() {
 			if topic, _, ok := view.PartitionName(progress.PartitionID); ok {
 				pairs[topicGroup{b.metrics.filter.Label(topic), progress.Group}] = true
 			}

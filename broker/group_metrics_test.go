@@ -24,7 +24,7 @@ import (
 // name creates no series.
 func TestGroupDeletionRemovesSeries(t *testing.T) {
 	f := newFixture(t)
-	f.Meta.CreateTopic(t, "t", 1, nil)
+	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
 	f.syncTopics()
 	f.countConsumed("t", "reader", 1)
 	f.CountConsumeError("t", "reader", fetch.OutOfRange(1, 2, 3))
@@ -43,6 +43,9 @@ func TestGroupDeletionRemovesSeries(t *testing.T) {
 	require.Equal(t, before+1, count())
 	require.InDelta(t, 7, testutil.ToFloat64(f.metrics.consumerRecords.WithLabelValues("t", "g")), 0)
 
+	// Without offsets, the group would disappear with its last member.
+	coordinator := f.Shards[f.Coordinator(t, "g")].GroupCoordinator()
+	require.NoError(t, coordinator.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "m", Epoch: 1}, []group.Offset{{PartitionID: id}}))
 	require.NoError(t, f.LeaveGroup(t.Context(), "g", group.Leave{MemberID: "m", Epoch: 1}))
 	_, err := f.RunGroupCommand(t.Context(), group.Command{Group: "g", Delete: &group.Delete{}})
 	require.NoError(t, err)
@@ -59,9 +62,7 @@ func TestExportGroupsCreatesSeries(t *testing.T) {
 	f.syncTopics()
 	before := testutil.CollectAndCount(f.metrics.consumerRecords)
 	coordinator := f.Shards[f.Coordinator(t, "g")]
-	coordinator.Set(func() {
-		coordinator.Committed["g"] = []group.Offset{{PartitionID: topic.PartitionIDs[0], Offset: 1}}
-	})
+	require.NoError(t, coordinator.GroupCoordinator().CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: topic.PartitionIDs[0], Offset: 1}}))
 	for range 2 {
 		f.exportGroups()
 		require.Equal(t, before+1, testutil.CollectAndCount(f.metrics.consumerRecords))

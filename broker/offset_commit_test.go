@@ -36,7 +36,9 @@ func TestCommitOptions(t *testing.T) {
 					brokertest.RequireReason(t, want, partitions[i].Err)
 				}
 			}
-			require.Len(t, f.Shards[f.Coordinator(t, "g")].Committed["g"], tt.stored)
+			stored, err := f.Shards[f.Coordinator(t, "g")].GroupCoordinator().Offsets(t.Context(), "g", nil)
+			require.NoError(t, err)
+			require.Len(t, stored, tt.stored)
 		})
 	}
 }

@@ -43,7 +43,7 @@ func withMoves(t *testing.T, name string, test func(t *testing.T, f *fixture, id
 func (f *fixture) storedValues(t *testing.T, number int, id uint64) string {
 	t.Helper()
 	var values []byte
-	for _, b := range f.Shards[number].Logs[id].Batches {
+	for _, b := range f.Shards[number].Batches(t, id) {
 		for r, err := range b.All() {
 			require.NoError(t, err)
 			values = append(values, r.Value[0])
@@ -75,7 +75,7 @@ func TestRetryTakesOnlyMovedBatchesToTheNewShard(t *testing.T) {
 		time.AfterFunc(fenceTime, func() { f.Fence(t, ids[0])() })
 		_, err := f.Write(t.Context(), &Write{Topic: "t", Partition: AnyPartition, Records: records("a", "x"), Partitions: []int32{0, 2}})
 		require.NoError(t, err)
-		require.Nil(t, f.Shards[1].Logs[ids[2]])
+		require.Empty(t, f.Shards[1].Batches(t, ids[2]))
 		require.Equal(t, "a", f.storedValues(t, 1, ids[0]))
 		require.Equal(t, "x", f.storedValues(t, 0, ids[2]))
 	})

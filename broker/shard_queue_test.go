@@ -39,6 +39,10 @@ func (r *heldReplica) BeginAppend(_ context.Context, batches []shard.AppendBatch
 	return func(ctx context.Context) ([]shard.AppendResult, error) {
 		select {
 		case result := <-a.outcome:
+			if result.err == nil && result.results[0].Reason == reason.None {
+				// The shard checks the sequence of a later retry or forwarded batch against this one.
+				_, result.err = r.Shard.Append(ctx, batches, false)
+			}
 			return result.results, result.err
 		case <-ctx.Done():
 			return nil, ctx.Err()

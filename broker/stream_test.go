@@ -75,7 +75,7 @@ func TestProduceStreamKeepsOrder(t *testing.T) {
 	}
 	for p, id := range topic.PartitionIDs {
 		last := -1
-		for _, b := range f.Shards[p].Logs[id].Batches {
+		for _, b := range f.Shards[p].Batches(t, id) {
 			for rec, err := range b.All() {
 				require.NoError(t, err)
 				i, err := strconv.Atoi(string(rec.Value))

@@ -47,13 +47,13 @@ func TestTransactionsDuringMoves(t *testing.T) {
 		f.Shards[1].OnTransaction = func(r shard.TransactionRequest) error { assert.Empty(t, r.Writes); return nil }
 		_, _, err := f.tryCommit(t.Context(), p)
 		require.NoError(t, err)
-		require.Contains(t, f.Shards[0].Logs, ids[0])
+		require.NotEmpty(t, f.Shards[0].Batches(t, ids[0]))
 	})
 	withMoves(t, "a durable retry waits for an arriving partition", func(t *testing.T, f *fixture, ids []uint64) {
-		to, start := f.Shards[1], time.Now()
-		to.Away[ids[0]], to.OnTransaction = true, func(shard.TransactionRequest) error { return nil }
-		f.moveInMetadata(t, fsm.Move{From: 0, To: 1, Partitions: ids[:1]})
-		time.AfterFunc(fenceTime, func() { to.Set(func() { delete(to.Away, ids[0]) }) })
+		start := time.Now()
+		commit, arrive := f.FenceInSteps(t, ids[0])
+		commit()
+		time.AfterFunc(fenceTime, arrive)
 		require.NoError(t, f.awaitFlushed(t.Context(), f.planInShardZero(t)))
 		require.GreaterOrEqual(t, time.Since(start), fenceTime)
 	})

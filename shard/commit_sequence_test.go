@@ -119,10 +119,10 @@ func TestCommitSequenceRequiresFeatureLevel(t *testing.T) {
 		n.metadata.do(t, cmd)
 	}
 	commit := func(sequence, offset int64) error {
-		return n.shard.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a", Epoch: 1, Sequence: sequence}, []group.Offset{{PartitionID: 1, Offset: offset}})
+		return n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a", Epoch: 1, Sequence: sequence}, []group.Offset{{PartitionID: 1, Offset: offset}})
 	}
 	storedSequence := func() int64 {
-		states, err := n.shard.Groups(t.Context(), []string{"g"})
+		states, err := n.shard.groups.Groups(t.Context(), []string{"g"})
 		require.NoError(t, err)
 		return states[0].Members[0].CommitSequence
 	}

@@ -32,7 +32,7 @@ func deleteGroup(name string, unchangedSinceMs int64) group.Command {
 
 func (n *node) run(cmd group.Command) group.Result {
 	n.t.Helper()
-	result, err := n.shard.RunGroup(n.t.Context(), cmd)
+	result, err := n.shard.groups.RunGroup(n.t.Context(), cmd)
 	require.NoError(n.t, err)
 	return result
 }
@@ -44,7 +44,7 @@ func (n *node) commit(name string, by group.Committer, ids ...uint64) error {
 	for _, id := range ids {
 		offsets = append(offsets, group.Offset{PartitionID: id})
 	}
-	return n.shard.CommitOffsets(n.t.Context(), name, by, offsets)
+	return n.shard.groups.CommitOffsets(n.t.Context(), name, by, offsets)
 }
 
 // When a second member joins, it is assigned partitions only after the first member has revoked them.
@@ -71,7 +71,7 @@ func TestUnchangedHeartbeatIsNotLogged(t *testing.T) {
 		require.Equal(t, []uint64{1, 2}, n.run(heartbeat("g", "a", 1, 2+i, 1, 2)).Assigned)
 	}
 	require.Equal(t, before, n.shard.Replica().Raft().LastIndex())
-	_, err := n.shard.RunGroup(t.Context(), heartbeat("g", "a", 1, 3, 1, 2))
+	_, err := n.shard.groups.RunGroup(t.Context(), heartbeat("g", "a", 1, 3, 1, 2))
 	require.ErrorIs(t, err, group.ErrFencedEpoch, "a heartbeat with a higher sequence was already accepted")
 }
 
@@ -86,15 +86,15 @@ func TestCommitsAreFenced(t *testing.T) {
 	require.ErrorIs(t, n.commit("g", group.Committer{MemberID: "a", Epoch: 2}, 1), group.ErrFencedEpoch)
 	n.run(heartbeat("g", "b", 0, 1))
 	require.ErrorIs(t, n.commit("g", group.Committer{MemberID: "b", Epoch: 2}, 2), group.ErrNotOwned)
-	_, err := n.shard.RunGroup(t.Context(), deleteGroup("g", 0))
+	_, err := n.shard.groups.RunGroup(t.Context(), deleteGroup("g", 0))
 	require.ErrorIs(t, err, group.ErrNotEmpty)
 	n.run(leave("g", "a", 1))
 	n.run(leave("g", "b", 2))
 	n.run(deleteGroup("g", 0))
-	offsets, err := n.shard.Offsets(t.Context(), "g", nil)
+	offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
 	require.NoError(t, err)
 	require.Empty(t, offsets)
-	_, err = n.shard.RunGroup(t.Context(), deleteGroup("g", 0))
+	_, err = n.shard.groups.RunGroup(t.Context(), deleteGroup("g", 0))
 	require.ErrorIs(t, err, group.ErrNoGroup)
 }
 
@@ -109,7 +109,7 @@ func TestUnresponsiveMemberIsRemoved(t *testing.T) {
 	sequence := int64(1)
 	require.Eventually(t, func() bool {
 		sequence++
-		result, err := n.shard.RunGroup(t.Context(), heartbeat("g", "a", 2, sequence))
+		result, err := n.shard.groups.RunGroup(t.Context(), heartbeat("g", "a", 2, sequence))
 		if err != nil { // removing the other member increased the epoch
 			result = n.run(heartbeat("g", "a", 0, sequence+1))
 			sequence++
@@ -118,7 +118,7 @@ func TestUnresponsiveMemberIsRemoved(t *testing.T) {
 	}, 20*time.Second, 20*time.Millisecond)
 	require.ErrorIs(t, n.commit("g", group.Committer{MemberID: "dead", Epoch: 1}, 1), group.ErrUnknownMember)
 	require.Eventually(t, func() bool { // the removal may not be recorded yet
-		_, err := n.shard.RunGroup(t.Context(), heartbeat("g", "dead", 1, 2, 1, 2))
+		_, err := n.shard.groups.RunGroup(t.Context(), heartbeat("g", "dead", 1, 2, 1, 2))
 		return errors.Is(err, group.ErrUnknownMember)
 	}, 20*time.Second, 20*time.Millisecond)
 }
@@ -135,7 +135,7 @@ func TestInstanceIDInUse(t *testing.T) {
 		return cmd
 	}
 	n.run(static("1", 1))
-	_, err := n.shard.RunGroup(t.Context(), static("2", 1))
+	_, err := n.shard.groups.RunGroup(t.Context(), static("2", 1))
 	require.ErrorIs(t, err, group.ErrInstanceInUse)
 	var inUse *group.InstanceInUseError
 	require.ErrorAs(t, err, &inUse)
@@ -147,7 +147,7 @@ func TestInstanceIDInUse(t *testing.T) {
 	sequence := int64(1)
 	require.Eventually(t, func() bool {
 		sequence++
-		result, err := n.shard.RunGroup(t.Context(), static("2", sequence))
+		result, err := n.shard.groups.RunGroup(t.Context(), static("2", sequence))
 		if err != nil {
 			require.ErrorIs(t, err, group.ErrInstanceInUse)
 			return false
@@ -157,7 +157,7 @@ func TestInstanceIDInUse(t *testing.T) {
 	sequence = 1
 	require.Eventually(t, func() bool { // the removal may not be recorded yet
 		sequence++
-		_, err = n.shard.RunGroup(t.Context(), static("1", sequence))
+		_, err = n.shard.groups.RunGroup(t.Context(), static("1", sequence))
 		return errors.Is(err, group.ErrInstanceInUse)
 	}, 20*time.Second, 50*time.Millisecond, "the first member must now be rejected")
 }
@@ -170,7 +170,7 @@ func TestUnusedGroupExpires(t *testing.T) {
 	require.NoError(t, n.commit("live", group.Committer{MemberID: "a", Epoch: 1}, 1))
 	require.NoError(t, n.commit("idle", group.Committer{}, 1))
 	require.Eventually(t, func() bool {
-		states, err := n.shard.Groups(t.Context(), nil)
+		states, err := n.shard.groups.Groups(t.Context(), nil)
 		return err == nil && len(states) == 1 && states[0].Name == "live"
 	}, 20*time.Second, 20*time.Millisecond)
 }
@@ -208,7 +208,7 @@ func TestTopicDeletionRemovesOffsets(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, reason.PartitionNotFound, results[0].Reason)
 
-	states, err := n.shard.Groups(t.Context(), nil)
+	states, err := n.shard.groups.Groups(t.Context(), nil)
 	require.NoError(t, err)
 	require.Len(t, states, 2)
 	n.run(deleteGroup("both", 0))

@@ -38,7 +38,7 @@ func TestFailedDiskWriteIsNotAcknowledged(t *testing.T) {
 			return err
 		},
 		"offsets": func(n *node) error {
-			return n.shard.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 1}})
+			return n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 1}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -106,10 +106,10 @@ func (s *workload) callAll(ctx context.Context, i int) {
 		callCtx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		_, err := sh.Append(callCtx, []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(s.t, 1, "x")}}, n%4 == 0)
 		s.checkError("append", err)
-		s.checkError("commit", sh.CommitOffsets(callCtx, "simple", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: int64(n)}}))
-		_, err = sh.RunGroup(callCtx, heartbeat("g", fmt.Sprint("m", i), 0, int64(n+1)))
+		s.checkError("commit", sh.groups.CommitOffsets(callCtx, "simple", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: int64(n)}}))
+		_, err = sh.groups.RunGroup(callCtx, heartbeat("g", fmt.Sprint("m", i), 0, int64(n+1)))
 		s.checkError("group", err)
-		_, err = sh.Offsets(callCtx, "simple", nil)
+		_, err = sh.groups.Offsets(callCtx, "simple", nil)
 		s.checkError("offsets", err)
 		_, err = sh.LeaderHighWatermark(1)
 		s.checkError("high watermark", err)
@@ -282,6 +282,6 @@ func TestStaleLeaderRejectsRequests(t *testing.T) {
 		return notLeader
 	}, 20*time.Second, time.Millisecond)
 	require.True(t, old.shard.Replica().IsLeader(), "Raft must not have stepped down yet")
-	_, err := old.shard.Offsets(t.Context(), "g", nil)
+	_, err := old.shard.groups.Offsets(t.Context(), "g", nil)
 	require.Error(t, err)
 }

@@ -35,21 +35,21 @@ func TestBadGroupCommandsAreNotLogged(t *testing.T) {
 		"member.topics":             change(func(h *group.Heartbeat) { h.Spec.Topics = nil }),
 		"member.session_timeout_ms": change(func(h *group.Heartbeat) { h.Spec.SessionTimeoutMs = 0 }),
 	} {
-		_, err := n.shard.RunGroup(t.Context(), cmd)
+		_, err := n.shard.groups.RunGroup(t.Context(), cmd)
 		var reasonErr *reason.Error
 		require.ErrorAs(t, err, &reasonErr, field)
 		require.Equal(t, field, reasonErr.Metadata["field"])
 	}
 	for _, offsets := range [][]group.Offset{{{PartitionID: 1, Offset: -1}}, {{PartitionID: 1, Metadata: strings.Repeat("x", group.MaxCommitMetadata+1)}}} {
 		var reasonErr *reason.Error
-		require.ErrorAs(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{}, offsets), &reasonErr)
+		require.ErrorAs(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, offsets), &reasonErr)
 	}
 	var reasonErr *reason.Error
-	require.ErrorAs(t, n.shard.CommitOffsets(t.Context(), "", group.Committer{}, nil), &reasonErr)
-	require.ErrorAs(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a\nb"}, nil), &reasonErr)
-	require.ErrorAs(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a", Epoch: 1, Sequence: -1}, nil), &reasonErr)
+	require.ErrorAs(t, n.shard.groups.CommitOffsets(t.Context(), "", group.Committer{}, nil), &reasonErr)
+	require.ErrorAs(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a\nb"}, nil), &reasonErr)
+	require.ErrorAs(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a", Epoch: 1, Sequence: -1}, nil), &reasonErr)
 	require.Equal(t, "commit_sequence", reasonErr.Metadata["field"])
-	require.ErrorAs(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{Sequence: 1}, nil), &reasonErr)
+	require.ErrorAs(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{Sequence: 1}, nil), &reasonErr)
 	require.Equal(t, "commit_sequence", reasonErr.Metadata["field"])
 	require.Equal(t, before, n.shard.Replica().Raft().LastIndex())
 }
@@ -61,12 +61,12 @@ func TestGroupsRequireFeatureLevel(t *testing.T) {
 	upgraded := n.metadata.state
 	n.metadata.set(func(m *metadata) { m.state = fsm.New() })
 	before := n.shard.Replica().Raft().LastIndex()
-	_, err := n.shard.RunGroup(t.Context(), heartbeat("g", "a", 0, 1))
+	_, err := n.shard.groups.RunGroup(t.Context(), heartbeat("g", "a", 0, 1))
 	require.ErrorIs(t, err, group.ErrFeatureLevel)
 	require.ErrorContains(t, err, "upgrade or remove the older nodes")
-	require.ErrorIs(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a", Epoch: 1}, nil), group.ErrFeatureLevel)
+	require.ErrorIs(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a", Epoch: 1}, nil), group.ErrFeatureLevel)
 	require.Equal(t, before, n.shard.Replica().Raft().LastIndex())
-	require.NoError(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1}}))
+	require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1}}))
 
 	n.metadata.set(func(m *metadata) { m.state = upgraded })
 	n.run(heartbeat("g", "a", 0, 1))

@@ -35,7 +35,7 @@ func TestRecoveryKeepsKafkaOffsets(t *testing.T) {
 			"members": {PartitionID: remotePartition, Offset: 30, Kafka: true, LeaderEpoch: 6, ExpiresMs: 1 << 50},
 			"ahead":   {PartitionID: remotePartition, Offset: 50, Kafka: true, LeaderEpoch: -1, ExpiresMs: 1 << 50},
 		} {
-			offsets, err := n.shard.Offsets(t.Context(), name, nil)
+			offsets, err := n.shard.groups.Offsets(t.Context(), name, nil)
 			require.NoError(t, err)
 			require.Equal(t, []group.Offset{want}, offsets)
 		}

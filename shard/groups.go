@@ -17,7 +17,7 @@ func newGroupRegistry(custody slots.Source) hosted.Machine {
 }
 
 func newGroupCoordinator(s *Shard) hosted.Leader {
-	c := group.NewCoordinator(s.groupLog(), s.cfg.Metadata.View, s.cfg.GroupOffsetsRetention, s.log)
+	c := group.NewCoordinator(s.GroupLog(), s.cfg.Metadata.View, s.cfg.GroupOffsetsRetention, s.log)
 	c.RecordEvents(s.cfg.Events)
 	return c
 }
@@ -51,7 +51,8 @@ type groupLog struct{ hostedLog[*group.Registry] }
 
 var _ group.Log = groupLog{}
 
-func (s *Shard) groupLog() groupLog { return groupLog{hostedLog[*group.Registry]{s}} }
+// GroupLog returns the log on which the coordinator of the shard's consumer groups runs.
+func (s *Shard) GroupLog() group.Log { return groupLog{hostedLog[*group.Registry]{s}} }
 
 // Propose implements group.Log.
 func (l groupLog) Propose(ctx context.Context, kind group.Kind, body []byte) (result group.Result, rejection, err error) {

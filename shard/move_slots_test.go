@@ -34,12 +34,12 @@ func (c *twoShards) moveSlots() {
 
 func (n *node) commitOffset(name string, offset int64) {
 	n.t.Helper()
-	require.NoError(n.t, n.shard.CommitOffsets(n.t.Context(), name, group.Committer{}, []group.Offset{{PartitionID: moving, Offset: offset}}))
+	require.NoError(n.t, n.shard.groups.CommitOffsets(n.t.Context(), name, group.Committer{}, []group.Offset{{PartitionID: moving, Offset: offset}}))
 }
 
 func (n *node) requireOffset(want int64) {
 	n.t.Helper()
-	offsets, err := n.shard.Offsets(n.t.Context(), "g", nil)
+	offsets, err := n.shard.groups.Offsets(n.t.Context(), "g", nil)
 	require.NoError(n.t, err)
 	require.Len(n.t, offsets, 1)
 	require.Equal(n.t, want, offsets[0].Offset)
@@ -54,19 +54,19 @@ func pendingOffset(ref txn.Ref, offset int64) group.PendingCommit {
 func (n *node) requireSlotsMoved(ref txn.Ref) {
 	n.t.Helper()
 	ctx, s, errs := n.t.Context(), n.shard, make(map[string]error)
-	_, errs["offsets"] = s.Offsets(ctx, "g", nil)
-	_, errs["heartbeat"] = s.RunGroup(ctx, heartbeat("g", "a", 1, 2, moving))
+	_, errs["offsets"] = s.groups.Offsets(ctx, "g", nil)
+	_, errs["heartbeat"] = s.groups.RunGroup(ctx, heartbeat("g", "a", 1, 2, moving))
 	_, errs["resolve"] = s.RunTransaction(ctx, TransactionRequest{Command: txn.Command{Op: txn.OpResolve, Ref: ref}})
 	errs["pending commit"] = s.CommitPending(ctx, pendingOffset(ref, 99))
 	o, err := s.proposeStep(ctx, &step{command: &txn.Command{Op: txn.OpResolve, Ref: ref}}, nil)
 	require.NoError(n.t, err)
 	errs["resolve entry"] = o.Rejection
 	kind, body := (&group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: moving}}}).Encode()
-	_, errs["commit entry"], err = s.groupLog().Propose(ctx, kind, body)
+	_, errs["commit entry"], err = s.GroupLog().Propose(ctx, kind, body)
 	require.NoError(n.t, err)
 	body, err = new(leave("g", "a", -1)).Encode()
 	require.NoError(n.t, err)
-	_, errs["leave entry"], err = s.groupLog().Propose(ctx, group.KindCommand, body)
+	_, errs["leave entry"], err = s.GroupLog().Propose(ctx, group.KindCommand, body)
 	require.NoError(n.t, err)
 	for name, err := range errs {
 		require.Error(n.t, err, name)

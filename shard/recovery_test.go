@@ -120,7 +120,7 @@ func TestShardResumesAfterRecovery(t *testing.T) {
 	require.Zero(t, n.mustAppend(1, 5))
 	require.Zero(t, n.mustAppend(2, 7))
 	n.waitUploaded()
-	require.NoError(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{
+	require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{
 		{PartitionID: 1, Offset: 3, Metadata: "m"}, {PartitionID: 2, Offset: 100}, {PartitionID: 99, Offset: 1},
 	}))
 	require.Eventually(t, func() bool { return groups.data.Load() != nil }, 20*time.Second, 5*time.Millisecond)
@@ -132,18 +132,18 @@ func TestShardResumesAfterRecovery(t *testing.T) {
 	require.Equal(t, int64(7), n.mustAppend(2, 1))
 	require.Zero(t, n.mustAppend(3, 1))
 	require.Equal(t, int32(3), groups.loads.Load(), "the load is retried until it succeeds")
-	offsets, err := n.shard.Offsets(t.Context(), "g", nil)
+	offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
 	require.NoError(t, err)
 	require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 3, Metadata: "m"}, {PartitionID: 2, Offset: 7}}, offsets,
 		"offsets beyond the end are clamped, and offsets of deleted partitions are dropped")
-	require.NoError(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 6}}))
+	require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 6}}))
 
 	n.checkpoint()
 	n.restart()
 	n.waitLeader()
 	require.Equal(t, int64(7), n.mustAppend(1, 1))
 	require.Equal(t, int32(3), groups.loads.Load(), "the restore must run only once")
-	offsets, err = n.shard.Offsets(t.Context(), "g", nil)
+	offsets, err = n.shard.groups.Offsets(t.Context(), "g", nil)
 	require.NoError(t, err)
 	require.Equal(t, int64(6), offsets[0].Offset)
 }
@@ -208,7 +208,7 @@ func TestOffsetBackupCatchesUpAfterOutage(t *testing.T) {
 	n := newNode(t, 1, func(c *Config) { c.Groups = groups })
 	n.mustAppend(1, 5)
 	commit := func(offset int64) {
-		require.NoError(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: offset}}))
+		require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: offset}}))
 	}
 	isBackedUp := func(offset int64) bool {
 		data := groups.data.Load()
@@ -239,7 +239,7 @@ func TestRestoredGroupsAreBackedUpFirst(t *testing.T) {
 	n := newNode(t, 1, func(c *Config) { c.Groups = groups })
 	n.mustAppend(1, 5)
 	n.waitUploaded()
-	require.NoError(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 9}})) // records 5 to 8 will be lost
+	require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 9}})) // records 5 to 8 will be lost
 	require.Eventually(t, func() bool { return groups.data.Load() != nil }, 20*time.Second, 5*time.Millisecond)
 	n.recoverCluster("01T")
 	groups.unavailable.Store(true)

@@ -21,9 +21,6 @@ import (
 // Shard is this node's replica of a shard. While the replica is the leader, it also accepts writes, uploads records and
 // coordinates consumer groups. It is safe for concurrent use.
 type Shard struct {
-	// Service serves the shard's consumer groups. GroupCoordinator returns the whole coordinator.
-	group.Service
-
 	cfg      Config
 	log      *slog.Logger
 	fsm      *replicaFSM
@@ -79,7 +76,6 @@ func Open(cfg Config) (*Shard, error) {
 		s.hosted = append(s.hosted, r.newLeader(s))
 	}
 	s.groups, s.transactions = find[*group.Coordinator](s.hosted), find[*txn.Coordinator](s.hosted)
-	s.Service = s.groups
 	if s.leaders = cfg.Leaders; s.leaders == nil {
 		s.leaders = onlyShard{s}
 	}

@@ -515,10 +515,10 @@ func TestRestartKeepsRecordsAndGroups(t *testing.T) {
 			b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 2, id: 1, value: "v"})}
 			_, err := n.shard.Append(t.Context(), []AppendBatch{b}, false)
 			require.NoError(t, err)
-			require.NoError(t, n.shard.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 2, Metadata: "m"}}))
+			require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 2, Metadata: "m"}}))
 			n.run(heartbeat("members", "a", 0, 1))
 			n.run(heartbeat("members", "b", 0, 1))
-			before, err := n.shard.Groups(t.Context(), []string{"members", "nope"})
+			before, err := n.shard.groups.Groups(t.Context(), []string{"members", "nope"})
 			require.NoError(t, err)
 			require.Len(t, before, 1)
 			if checkpoint {
@@ -526,11 +526,11 @@ func TestRestartKeepsRecordsAndGroups(t *testing.T) {
 			}
 			n.restart()
 			n.requireLog(1, 0, values{"u0", "v0", "v1"})
-			after, err := n.shard.Groups(t.Context(), []string{"members"})
+			after, err := n.shard.groups.Groups(t.Context(), []string{"members"})
 			require.NoError(t, err)
 			require.Equal(t, before, after)
 			require.Equal(t, []uint64{1}, n.run(heartbeat("members", "a", 1, 2, 1, 2)).Assigned)
-			offsets, err := n.shard.Offsets(t.Context(), "g", nil)
+			offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
 			require.NoError(t, err)
 			require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 2, Metadata: "m"}}, offsets)
 			results, err := n.shard.Append(t.Context(), []AppendBatch{b}, false)

@@ -161,7 +161,7 @@ func (s *Shard) CommitPending(ctx context.Context, p group.PendingCommit) error 
 	if err := CheckTransactionLevel(s.cfg.Metadata.View()); err != nil {
 		return err
 	}
-	_, err := s.groupLog().ProposeStep(ctx, p.Step())
+	_, err := hostedLog[*group.Registry]{s}.ProposeStep(ctx, p.Step())
 	return err
 }
 

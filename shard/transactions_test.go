@@ -79,7 +79,7 @@ func TestTransactionInOneShardIsOneEntry(t *testing.T) {
 		require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2, DataEnd: 1}, n.shard.Bounds(id))
 		require.LessOrEqual(t, n.shard.AppliedIndex(), before+attempt+1)
 	}
-	offsets, err := n.shard.Offsets(t.Context(), "g", nil)
+	offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
 	require.NoError(t, err)
 	require.Equal(t, request.Offsets.Offsets, offsets)
 	active, err := n.shard.TransactionCoordinator().List(true)

@@ -1,7 +1,10 @@
-// Package brokertest provides an in-memory cluster of three nodes for testing the broker and related packages.
+// Package brokertest provides a cluster of three nodes in one process, for testing the broker and related packages.
+// Its shards are real. Their leaders, followers and uploads are simulated.
 package brokertest
 
 import (
+	"strconv"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -22,20 +26,23 @@ type Cluster struct {
 	Peers   Peers
 	History *History
 	Router  *routing.Router
+
+	fencing      atomic.Bool  // set while Fence runs a move
+	transactions atomic.Int32 // numbers the transactions of Script
 }
 
 // NewCluster returns a cluster. If replicas is set, n1 has a replica of each shard.
 func NewCluster(t *testing.T, replicas bool) *Cluster {
 	t.Helper()
 	c := &Cluster{
-		Meta: NewMetadata(t), Shards: []*Shard{NewShard("n1/r"), NewShard("n2/r")}, Local: &Replicas{replicas: make(map[uint32]routing.Replica)},
-		Peers: Peers{"n2": NewPeer("n2"), "n3": NewPeer("n3")}, History: &History{Logs: make(map[string]*Log), Errs: make(map[string]error)},
+		Meta: NewMetadata(t), Shards: []*Shard{newShard("n1/r"), newShard("n2/r")}, Local: &Replicas{replicas: make(map[uint32]routing.Replica)},
+		Peers: Peers{"n2": NewPeer("n2"), "n3": NewPeer("n3")}, History: &History{Logs: make(map[string][]record.Batch), Errs: make(map[string]error)},
 	}
 	if !replicas {
 		c.Shards[0].LeaderID = "n3/r"
 	}
 	for n, s := range c.Shards {
-		s.KafkaGroups = newCoordinator(c.Meta.View)
+		c.start(t, uint32(n), nil)
 		if replicas {
 			c.Local.Add(uint32(n), s.ReplicaOn("n1"))
 		}
@@ -88,14 +95,40 @@ func (c *Cluster) Upload(t *testing.T, id uint64, end int64) {
 // UploadAs is like Upload, but uses the given object name.
 func (c *Cluster) UploadAs(t *testing.T, name string, id uint64, end int64) {
 	t.Helper()
-	p, ok := c.Meta.State.View().Partition(id)
+	s := c.shardOf(t, id)
+	c.commitSegment(t, name, id, s.Batches(t, id), end)
+	s.Set(func() {
+		s.uploaded[id] = end
+		for _, node := range []string{"n1", "n2", "n3"} {
+			s.LocalLogStart[node] = end
+		}
+	})
+}
+
+// Restore uploads the batches of each partition id, and replaces the shards with empty ones that continue after them, as
+// in a recovery. Unlike a shard's log, the batches may have gaps.
+func (c *Cluster) Restore(t *testing.T, partitions map[uint64][]record.Batch) {
+	t.Helper()
+	for id, batches := range partitions {
+		c.commitSegment(t, "restored-"+strconv.FormatUint(id, 10), id, batches, batches[len(batches)-1].NextOffset())
+	}
+	view := c.Meta.recoveredView(t)
+	for _, s := range c.Shards {
+		s.stop()
+		c.start(t, s.Number(), view)
+	}
+}
+
+// commitSegment stores the batches between a partition's uploaded end and end as an object, and adds it to the manifest.
+func (c *Cluster) commitSegment(t *testing.T, name string, id uint64, batches []record.Batch, end int64) {
+	t.Helper()
+	p, ok := c.Meta.latest().Partition(id)
 	require.True(t, ok)
-	s := c.Shards[p.Shard]
-	l := &Log{}
+	var stored []record.Batch
 	var maxMs, maxDataMs int64
-	for _, b := range s.Logs[id].Batches {
+	for _, b := range batches {
 		if b.BaseOffset() >= p.UploadedEnd && b.NextOffset() <= end {
-			l.Batches = append(l.Batches, b)
+			stored = append(stored, b)
 			maxMs = max(maxMs, b.MaxTimestamp())
 			if !b.Control() {
 				maxDataMs = max(maxDataMs, b.MaxTimestamp())
@@ -103,21 +136,15 @@ func (c *Cluster) UploadAs(t *testing.T, name string, id uint64, end int64) {
 		}
 	}
 	c.History.mu.Lock()
-	c.History.Logs[name] = l
+	c.History.Logs[name] = stored
 	c.History.mu.Unlock()
 	c.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_CommitSegments{CommitSegments: &metav1.CommitSegments{
 		Object: name, ObjectBytes: 1000, Shard: p.Shard, TimeMs: 2,
 		Segments: []*metav1.SegmentEntry{{
 			PartitionId: id, BaseOffset: p.UploadedEnd, EndOffset: end, SizeBytes: 500, MaxTimestampMs: maxMs, IndexPosition: 500, IndexBytes: 10,
-			Transactions: c.listTransactions(name, s.Logs[id], p.UploadedEnd, end), MarkerLeadMs: maxMs - maxDataMs,
+			Transactions: c.listTransactions(name, c.Shards[p.Shard].abortedAt(id, p.UploadedEnd, end, end)), MarkerLeadMs: maxMs - maxDataMs,
 		}},
 	}}})
-	s.Set(func() {
-		s.Logs[id].uploaded = end
-		for _, node := range []string{"n1", "n2", "n3"} {
-			s.LocalLogStart[node] = end
-		}
-	})
 }
 
 // RawBatch returns a record batch with the given values.
@@ -135,11 +162,22 @@ func RawBatch(t *testing.T, c record.BuilderConfig, values ...string) []byte {
 // Store appends each value to a partition as a single-record batch.
 func (c *Cluster) Store(t *testing.T, id uint64, values ...string) {
 	t.Helper()
-	p, ok := c.Meta.State.View().Partition(id)
-	require.True(t, ok)
-	s := c.Shards[p.Shard]
+	_, done := c.shardOf(t, id).beginWrite(t)
+	defer done()
 	for _, v := range values {
-		batch := RawBatch(t, record.BuilderConfig{ProducerID: -1}, v)
-		s.Set(func() { s.storeLocked(id, batch) })
+		c.StoreBatch(t, id, RawBatch(t, record.BuilderConfig{ProducerID: -1}, v))
 	}
+}
+
+// StoreBatch appends a batch to a partition.
+func (c *Cluster) StoreBatch(t *testing.T, id uint64, b record.Batch) {
+	t.Helper()
+	c.shardOf(t, id).store(t, shard.AppendBatch{PartitionID: id, Data: b})
+}
+
+func (c *Cluster) shardOf(t *testing.T, id uint64) *Shard {
+	t.Helper()
+	p, ok := c.Meta.latest().Partition(id)
+	require.True(t, ok)
+	return c.Shards[p.Shard]
 }

@@ -20,8 +20,6 @@ func (c *Cluster) CreateCompactedTopic(t *testing.T, name string) uint64 {
 	t.Helper()
 	c.Meta.FinishUpgrade(t)
 	id := c.Meta.CreateTopic(t, name, 1, map[string]string{fsm.ConfigCleanupPolicy: "compact"}).PartitionIDs[0]
-	p, _ := c.Meta.State.View().Partition(id)
-	s := c.Shards[p.Shard]
 	for base := int64(0); base < 20; base += 4 {
 		bl := record.NewBuilder(record.BuilderConfig{ProducerID: -1})
 		for offset := base; offset < base+4; offset++ {
@@ -29,7 +27,7 @@ func (c *Cluster) CreateCompactedTopic(t *testing.T, name string) uint64 {
 		}
 		b, err := bl.Build()
 		require.NoError(t, err)
-		s.Set(func() { s.storeLocked(id, b) })
+		c.StoreBatch(t, id, b)
 	}
 	for i, upload := range []string{"a", "b", "c", "d"} {
 		c.UploadAs(t, upload, id, 4*int64(i+1))
@@ -41,7 +39,7 @@ func (c *Cluster) CreateCompactedTopic(t *testing.T, name string) uint64 {
 // and notes that the partition is compacted up to its end. It deletes the object source.
 func (c *Cluster) Compact(t *testing.T, id uint64, source string, offsets ...int64) {
 	t.Helper()
-	p, ok := c.Meta.State.View().Partition(id)
+	p, ok := c.Meta.latest().Partition(id)
 	require.True(t, ok)
 	old := p.Segments[slices.IndexFunc(p.Segments, func(s fsm.Segment) bool { return s.Object == source })]
 	e := &metav1.SegmentEntry{
@@ -51,19 +49,20 @@ func (c *Cluster) Compact(t *testing.T, id uint64, source string, offsets ...int
 	if old.Transactions.Present {
 		e.Transactions = &metav1.SegmentTransactions{DataEnd: old.DataEnd()}
 	}
-	name, l := source+"-compacted", &Log{}
+	name := source + "-compacted"
+	var batches []record.Batch
 	c.History.mu.Lock()
 	defer c.History.mu.Unlock()
-	for _, b := range c.History.Logs[source].Batches {
+	for _, b := range c.History.Logs[source] {
 		kept, err := b.Filter(func(r record.Record) bool { return slices.Contains(offsets, r.Offset) })
 		require.NoError(t, err)
 		if kept != nil {
-			l.Batches = append(l.Batches, kept)
+			batches = append(batches, kept)
 			e.SizeBytes += uint64(len(kept))
 			e.MaxTimestampMs = max(e.MaxTimestampMs, kept.MaxTimestamp())
 		}
 	}
-	c.History.Logs[name], c.History.Errs[source] = l, object.ErrNotFound
+	c.History.Logs[name], c.History.Errs[source] = batches, object.ErrNotFound
 	res := c.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_MergeSegments{MergeSegments: &metav1.MergeSegments{
 		Object: name, ObjectBytes: 1000, Shard: p.Shard, Sources: []string{source}, Segments: []*metav1.SegmentEntry{e}, Compacted: true, TimeMs: 3,
 	}}})

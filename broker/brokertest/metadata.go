@@ -120,12 +120,17 @@ func (m *Metadata) SimulateRecovery(t *testing.T) {
 	t.Helper()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	v, _, err := fsm.Recover(&fsm.Recovery{ID: "01R", Base: m.State.View(), ClusterID: "c1", ClusterName: "test", Shards: 2})
-	require.NoError(t, err)
 	var snapshot bytes.Buffer
-	require.NoError(t, fsm.WriteSnapshot(v, &snapshot))
+	require.NoError(t, fsm.WriteSnapshot(m.recoveredView(t), &snapshot))
 	require.NoError(t, m.State.Restore(&snapshot))
 	m.publishLocked()
+}
+
+func (m *Metadata) recoveredView(t *testing.T) *fsm.View {
+	t.Helper()
+	v, _, err := fsm.Recover(&fsm.Recovery{ID: "01R", Base: m.State.View(), ClusterID: "c1", ClusterName: "test", Shards: 2})
+	require.NoError(t, err)
+	return v
 }
 
 // View implements locate.Metadata.
@@ -138,6 +143,13 @@ func (m *Metadata) View() *fsm.View {
 		hook()
 	}
 	return view
+}
+
+// latest returns the committed state, even if the view lags.
+func (m *Metadata) latest() *fsm.View {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.State.View()
 }
 
 // OnView makes the next View call run f. That call returns the view from before f ran.

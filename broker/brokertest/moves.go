@@ -2,60 +2,46 @@ package brokertest
 
 import (
 	"math/rand/v2"
-	"slices"
 	"testing"
-	"time"
 
-	"github.com/stretchr/testify/require"
-
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/shard"
 )
 
-// Holds implements routing.Reader.
-func (r *Replica) Holds(id uint64) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return !r.Away[id]
-}
-
-// checkHeldLocked fails if one of the batches belongs to a partition that is away. Unlike a real shard, it does not wait.
-func (s *Shard) checkHeldLocked(batches []shard.AppendBatch) error {
-	var ids []uint64
-	for _, b := range batches {
-		if s.Away[b.PartitionID] {
-			ids = append(ids, b.PartitionID)
-		}
-	}
-	if len(ids) == 0 {
-		return nil
-	}
-	return &shard.MovedError{PartitionIDs: ids}
-}
-
-// Fence opens a move of a partition to the other shard, and makes both shards reject the partition. The returned function
-// finishes the move. The former shard then keeps its ends, but not its records.
+// Fence runs a move of a partition to the other shard up to its last step, so that neither shard serves the partition.
+// The returned function finishes the move.
 func (c *Cluster) Fence(t *testing.T, id uint64) (finish func()) {
 	t.Helper()
-	p, ok := c.Meta.State.View().Partition(id)
-	require.True(t, ok)
-	from, to := c.Shards[p.Shard], c.Shards[1-p.Shard]
-	move := c.Meta.MustApply(t, fsm.StartMoveCommand(fsm.Move{From: p.Shard, To: 1 - p.Shard, Partitions: []uint64{id}, Cause: fsm.MoveByOperator}, rand.Uint64())).GetMove()
-	to.Set(func() { to.Away[id] = true })
-	from.Set(func() { from.Away[id] = true })
+	commit, arrive := c.FenceInSteps(t, id)
 	return func() {
-		var moved Log
-		from.Set(func() {
-			if l := from.Logs[id]; l != nil {
-				moved = *l
-				moved.Batches, l.forgotten = slices.Clone(l.Batches), true
+		commit()
+		arrive()
+	}
+}
+
+// FenceInSteps is like Fence. commit changes the owner in the metadata, and arrive lets the destination learn of it.
+func (c *Cluster) FenceInSteps(t *testing.T, id uint64) (commit, arrive func()) {
+	t.Helper()
+	from := c.shardOf(t, id)
+	to := c.Shards[1-from.Number()]
+	c.fencing.Store(true)
+	defer c.fencing.Store(false)
+	c.Meta.MustApply(t, fsm.StartMoveCommand(fsm.Move{From: from.Number(), To: to.Number(), Partitions: []uint64{id}, Cause: fsm.MoveByOperator}, rand.Uint64()))
+	from.meta.pin(nil)
+	finish := receive(t, from.meta.finishes, "the fence")
+	commit = func() {
+		to.meta.pin(c.Meta.latest())
+		c.Meta.MustApply(t, finish)
+		from.meta.pin(nil)
+	}
+	return commit, func() {
+		changed := make(chan struct{}, 1)
+		defer to.Watch([]uint64{id}, changed)()
+		to.meta.pin(nil)
+		for !to.Holds(id) && t.Context().Err() == nil {
+			select {
+			case <-changed:
+			case <-t.Context().Done():
 			}
-		})
-		// A real destination holds the requests that arrive before it has applied the outcome, so none is rejected there.
-		to.Set(func() { to.Logs[id], to.Away[id] = &moved, false })
-		c.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_FinishMove{FinishMove: &metav1.FinishMove{
-			Move: move, FromTerm: 1, ToTerm: 1, TimeMs: time.Now().UnixMilli(),
-		}}})
+		}
 	}
 }

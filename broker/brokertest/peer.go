@@ -52,7 +52,8 @@ type Peer struct {
 	ExtraServers []replica.Server
 	// Replaying simulates a leader that has not applied its configuration yet.
 	Replaying bool
-	// OldRelease simulates a release that does not report in-sync replicas, and lacks GetReplicas and GetEvents.
+	// OldRelease simulates a release that does not report in-sync replicas, and lacks GetReplicas, GetEvents and
+	// GetUsage.
 	OldRelease bool
 	// Unimplemented lists the methods that fail as they do on an older release.
 	Unimplemented []string
@@ -125,7 +126,7 @@ func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...
 			po.PeerAddr.Addr = &net.TCPAddr{}
 		}
 	}
-	if p.OldRelease && (name == "GetReplicas" || name == "GetEvents") {
+	if p.OldRelease && (name == "GetReplicas" || name == "GetEvents" || name == "GetUsage") {
 		return status.Error(codes.Unimplemented, "unknown method")
 	}
 	if p.Stalled && (name == "GetReplica" || name == "GetReplicas" || name == "GetHighWatermark" || name == "ProbePartitions" || name == "GetUsage") {

@@ -1,9 +1,6 @@
 package brokertest
 
 import (
-	"cmp"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,112 +9,79 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/txn"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
 
+// scriptPrefix starts the transactional ids of Script, which no coordinator knows.
+const scriptPrefix = "script-"
+
 // Script appends one batch to a partition for each word of a script. "p" is a plain record, a number is a record in a
 // transaction of that producer id, and "c1" and "a1" are the commit and abort markers of producer id 1. The value of a
-// record is its offset, and its timestamp is 1000 plus its offset.
+// record is its offset, and its timestamp is 1000 plus its offset. A marker has the current time.
 func (c *Cluster) Script(t *testing.T, id uint64, script string) {
 	t.Helper()
-	p, ok := c.Meta.State.View().Partition(id)
-	require.True(t, ok)
-	s := c.Shards[p.Shard]
-	s.Set(func() {
-		if s.Logs[id] == nil {
-			s.Logs[id] = &Log{}
-		}
-		l := s.Logs[id]
-		l.transactional = true
-		for word := range strings.FieldsSeq(script) {
-			s.storeLocked(id, scriptBatch(t, word, l.Next))
-		}
-	})
+	c.ScriptAt(t, id, 1000, script)
 }
 
-func scriptBatch(t *testing.T, word string, offset int64) record.Batch {
+// ScriptAt is like Script, but the timestamp of a record is startMs plus its offset.
+func (c *Cluster) ScriptAt(t *testing.T, id uint64, startMs int64, script string) {
 	t.Helper()
-	config := record.BuilderConfig{ProducerID: -1}
-	if word != "p" {
-		producerID, err := strconv.ParseInt(strings.TrimLeft(word, "ac"), 10, 64)
+	s := c.shardOf(t, id)
+	ctx, done := s.beginWrite(t)
+	defer done()
+	for word := range strings.FieldsSeq(script) {
+		offset := s.HighWatermark(id)
+		b, config := shard.AppendBatch{PartitionID: id}, record.BuilderConfig{ProducerID: -1}
+		if word != "p" {
+			name := strings.TrimLeft(word, "ac")
+			producerID, err := strconv.ParseInt(name, 10, 64)
+			require.NoError(t, err)
+			ref, open := s.OpenTransaction(id, producerID)
+			if name != word {
+				require.True(t, open, "%s ends no transaction", word)
+				require.NoError(t, s.WriteMarker(ctx, txn.Marker{Ref: ref, Commit: word[0] == 'c', Participants: txn.Participants{Partitions: []uint64{id}}}))
+				s.recordBounds(id)
+				continue
+			}
+			if !open {
+				ref = txn.Ref{ID: scriptPrefix + name, Name: txn.Name{Producer: txn.Producer{ID: producerID}, Number: c.transactions.Add(1)}}
+			}
+			b.Transaction, config = &ref, record.BuilderConfig{ProducerID: producerID, Transactional: true}
+			for _, p := range s.Producers([]uint64{id})[id] {
+				if p.ID == producerID {
+					config.BaseSequence = p.LastSequence + 1
+				}
+			}
+		}
+		bl := record.NewBuilder(config)
+		bl.Append(record.Record{TimestampMs: startMs + offset, Key: []byte("key"), Value: strconv.AppendInt(nil, offset, 10)})
+		var err error
+		b.Data, err = bl.Build()
 		require.NoError(t, err)
-		if word[0] == 'a' || word[0] == 'c' {
-			return record.NewMarker(producerID, 0, word[0] == 'c', 1000+offset)
-		}
-		config = record.BuilderConfig{ProducerID: producerID, Transactional: true}
+		require.Equal(t, offset, s.store(t, b))
 	}
-	bl := record.NewBuilder(config)
-	bl.Append(record.Record{TimestampMs: 1000 + offset, Key: []byte("key"), Value: strconv.AppendInt(nil, offset, 10)})
-	b, err := bl.Build()
-	require.NoError(t, err)
-	return b
 }
 
-// replay returns the ends and the aborted ranges of the batches below an offset. l may be nil.
-func (l *Log) replay(end int64) shard.Aborted {
-	if l == nil || !l.transactional {
-		return shard.Aborted{Bounds: boundsAt(end)}
-	}
-	state := shard.Aborted{Bounds: shard.Bounds{HighWatermark: end}, Transactional: true}
-	first, last := make(map[int64]int64), make(map[int64]int64) // of the open parts, by producer id
-	for _, b := range l.Batches {
-		switch id := b.ProducerID(); {
-		case b.BaseOffset() >= end:
-		case b.Control():
-			if commit := record.NewMarker(id, 0, true, b.MaxTimestamp()); slices.Equal(commit[8:], b[8:]) {
-				state.DataEnd = max(state.DataEnd, last[id])
-			} else {
-				state.Ranges = append(state.Ranges, record.AbortedRange{ProducerID: id, First: first[id], Last: b.BaseOffset()})
-			}
-			delete(first, id)
-		case b.Transactional():
-			if _, open := first[id]; !open {
-				first[id] = b.BaseOffset()
-			}
-			last[id] = b.NextOffset()
-		default:
-			state.DataEnd = b.NextOffset()
-		}
-	}
-	state.LastStable = slices.Min(slices.AppendSeq([]int64{end}, maps.Values(first)))
-	slices.SortFunc(state.Ranges, func(a, b record.AbortedRange) int { return cmp.Compare(a.First, b.First) })
-	return state
-}
-
-// Aborted implements routing.Replica. The replica has dropped all ranges whose markers are uploaded.
-func (r *Replica) Aborted(id uint64, from, to int64) shard.Aborted {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.Logs[id]
-	state := l.replay(r.highWatermarkLocked(id))
-	if state.Transactional {
-		state.CompleteFrom = min(l.uploaded, state.HighWatermark)
-	}
-	state.Ranges = slices.DeleteFunc(state.Ranges, func(a record.AbortedRange) bool { return a.First >= to || a.Last < max(from, state.CompleteFrom) })
-	return state
-}
-
-// listTransactions stores the index of an object that holds a log's offsets in [base, end), and returns its summary for
-// the manifest. The summary is nil unless Script has written the log.
-func (c *Cluster) listTransactions(object string, l *Log, base, end int64) *metav1.SegmentTransactions {
-	state := l.replay(end)
+// listTransactions stores the index of an object, and returns its summary for the manifest. state describes the offsets
+// of the object. The summary is nil if the partition has had no transactions.
+func (c *Cluster) listTransactions(object string, state shard.Aborted) *metav1.SegmentTransactions {
 	if !state.Transactional {
 		return nil
 	}
 	summary := &metav1.SegmentTransactions{DataEnd: state.DataEnd}
-	if state.LastStable < end {
+	if state.LastStable < state.HighWatermark {
 		summary.UnstableFrom = &state.LastStable
 	}
-	ranges := slices.DeleteFunc(state.Ranges, func(a record.AbortedRange) bool { return a.Last < base })
-	if len(ranges) > 0 {
-		summary.AbortedFrom = &ranges[0].First
+	if len(state.Ranges) > 0 {
+		summary.AbortedFrom = &state.Ranges[0].First
 	}
 	c.History.mu.Lock()
 	defer c.History.mu.Unlock()
 	if c.History.Indexes == nil {
 		c.History.Indexes = make(map[string]segment.Lists)
 	}
-	c.History.Indexes[object] = segment.Lists{Aborted: ranges}
+	c.History.Indexes[object] = segment.Lists{Aborted: state.Ranges}
 	return summary
 }

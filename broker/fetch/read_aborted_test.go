@@ -125,21 +125,28 @@ func TestRangeWithoutMarkerIsNotSent(t *testing.T) {
 }
 
 func TestListOffsetsByIsolation(t *testing.T) {
-	f, _ := newScriptFixture(t, "1 a1 1 c1 1 a1 2 2")
-	for _, tt := range []struct {
-		at                             Position
-		committed, stable, uncommitted int64
-	}{
-		{Earliest, 0, 0, 0},
-		{Latest, 3, 6, 8},
-		{AtTime(1000), 2, 0, 0},
-		{AtTime(1003), 3, 3, 3},
-		{AtTime(1007), 3, 6, 7},
-		{Newest, -1, -1, 7},
-	} {
-		require.Equal(t, []int64{tt.committed, tt.stable, tt.uncommitted},
-			[]int64{f.listOffset(t, tt.at), f.listOffset(t, tt.at.With(ReadStable)), f.listOffset(t, tt.at.With(ReadUncommitted))}, "%+v", tt.at)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f, id := newScriptFixture(t, "")
+		start := time.Now().UnixMilli()
+		for _, word := range []string{"1", "a1", "1", "c1", "1", "a1", "2", "2"} {
+			f.ScriptAt(t, id, start, word)
+			<-time.After(time.Millisecond) // so that a marker's timestamp is also start plus its offset
+		}
+		for _, tt := range []struct {
+			at                             Position
+			committed, stable, uncommitted int64
+		}{
+			{Earliest, 0, 0, 0},
+			{Latest, 3, 6, 8},
+			{AtTime(start), 2, 0, 0},
+			{AtTime(start + 3), 3, 3, 3},
+			{AtTime(start + 7), 3, 6, 7},
+			{Newest, -1, -1, 7},
+		} {
+			require.Equal(t, []int64{tt.committed, tt.stable, tt.uncommitted},
+				[]int64{f.listOffset(t, tt.at), f.listOffset(t, tt.at.With(ReadStable)), f.listOffset(t, tt.at.With(ReadUncommitted))}, "%+v", tt.at)
+		}
+	})
 }
 
 func TestCommittedFetchFailsIfAnOutcomeIsLost(t *testing.T) {

@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 func TestCommittedReadersCrossTheGapBeforeAnOpenTransaction(t *testing.T) {
@@ -41,13 +39,6 @@ func TestCommittedReadersCrossTheGapBeforeAnOpenTransaction(t *testing.T) {
 func TestCommittedSearchByTimeDoesNotScanABackfill(t *testing.T) {
 	const segments, perSegment = 30, 5
 	f, id := newScriptFixture(t, strings.Repeat("1 a1 1 1 c1 ", segments))
-	p, _ := f.Meta.View().Partition(id)
-	for offset, b := range f.Shards[p.Shard].Logs[id].Batches {
-		if b.Control() {
-			copy(b, record.NewMarker(1, 0, offset%perSegment != 1, 5_000_000))
-			b.SetBaseOffset(int64(offset))
-		}
-	}
 	for i := range segments {
 		f.UploadAs(t, strconv.Itoa(i), id, int64(i+1)*perSegment)
 	}

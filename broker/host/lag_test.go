@@ -122,13 +122,12 @@ func TestScrapeOmitsPartitionBetweenShards(t *testing.T) {
 	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
 	f.Meta.FinishUpgrade(t)
 	f.Store(t, id, "0", "1")
-	f.Fence(t, id)()
-	arrived := f.Shards[1].Logs[id]
-	f.Shards[1].Logs[id], f.Shards[1].Away[id] = nil, true
+	commit, arrive := f.FenceInSteps(t, id)
+	commit()
 	_, known := newTestLookup(f, routing.NewWatermarks()).get(t.Context(), partition(t, f, id))
 	require.False(t, known)
 
-	f.Shards[1].Logs[id], f.Shards[1].Away[id] = arrived, false
+	arrive()
 	watermark, _ := newTestLookup(f, routing.NewWatermarks()).get(t.Context(), partition(t, f, id))
 	require.EqualValues(t, 2, watermark)
 }

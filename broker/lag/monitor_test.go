@@ -52,7 +52,7 @@ func run(t *testing.T, test func(f *fixture)) {
 		f.id = f.Meta.CreateTopic(t, "t", 2, nil).PartitionIDs[1]
 		f.monitor = lag.New(lag.Config{
 			View: f.Meta.View, Segments: f,
-			Coordinator: func(number uint32) (lag.Coordinator, error) { return f.Shards[number].KafkaGroups, nil },
+			Coordinator: func(number uint32) (lag.Coordinator, error) { return f.Shards[number].GroupCoordinator(), nil },
 			Probe: func(ctx context.Context, number uint32, probes []lag.Probe) ([]lag.ProbeResult, error) {
 				if f.leaderDown.Load() {
 					<-ctx.Done()
@@ -98,7 +98,7 @@ func (f *fixture) write(timestamps ...int64) {
 func (f *fixture) upload(end int64) { f.UploadAs(f.t, ulid.Make().String(), f.id, end) }
 
 func (f *fixture) commit(name string, offset int64) {
-	require.NoError(f.t, f.Shards[0].KafkaGroups.CommitOffsets(f.t.Context(), name, group.Committer{}, []group.Offset{{PartitionID: f.id, Offset: offset}}))
+	require.NoError(f.t, f.Shards[0].GroupCoordinator().CommitOffsets(f.t.Context(), name, group.Committer{}, []group.Offset{{PartitionID: f.id, Offset: offset}}))
 }
 
 func (f *fixture) wait(seconds int) {
@@ -150,7 +150,7 @@ func TestAgeFollowsCommittedOffset(t *testing.T) {
 		require.NoError(f.t, err)
 		require.Equal(f.t, new(315.0), report.Partitions[f.id].Seconds, "a report does not wait for the next sample")
 
-		_, err = f.Shards[0].KafkaGroups.RunGroup(f.t.Context(), group.Command{Group: "g", Delete: &group.Delete{}})
+		_, err = f.Shards[0].GroupCoordinator().RunGroup(f.t.Context(), group.Command{Group: "g", Delete: &group.Delete{}})
 		require.NoError(f.t, err)
 		f.requireAge(unknown)
 		require.Zero(f.t, f.reads.Load())

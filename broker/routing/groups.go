@@ -28,7 +28,7 @@ func (s *service) RunGroup(ctx context.Context, req *nodev1.RunGroupRequest) (*n
 	if err != nil {
 		return nil, err
 	}
-	result, err := local.RunGroup(ctx, cmd)
+	result, err := local.GroupCoordinator().RunGroup(ctx, cmd)
 	return &nodev1.RunGroupResponse{MemberEpoch: result.Epoch, Assigned: result.Assigned, Waiting: result.Waiting}, err
 }
 
@@ -48,7 +48,7 @@ func (s *service) GetGroups(ctx context.Context, req *nodev1.GetGroupsRequest) (
 	if err != nil {
 		return nil, err
 	}
-	groups, err := local.Groups(ctx, req.GetGroups())
+	groups, err := local.GroupCoordinator().Groups(ctx, req.GetGroups())
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func (s *service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRe
 		return nil, err
 	}
 	committer := group.Committer{MemberID: req.GetMemberId(), Epoch: req.GetMemberEpoch(), Sequence: req.GetCommitSequence()}
-	return &nodev1.CommitOffsetsResponse{}, local.CommitOffsets(ctx, req.GetGroup(), committer, offsetsFromProto(req.GetOffsets()))
+	return &nodev1.CommitOffsetsResponse{}, local.GroupCoordinator().CommitOffsets(ctx, req.GetGroup(), committer, offsetsFromProto(req.GetOffsets()))
 }
 
 // Offsets returns a group's offsets for the given partitions, or for all partitions if ids is empty.
@@ -39,7 +39,7 @@ func (s *service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRequ
 	if err != nil {
 		return nil, err
 	}
-	offsets, err := local.Offsets(ctx, req.GetGroup(), req.GetPartitionIds())
+	offsets, err := local.GroupCoordinator().Offsets(ctx, req.GetGroup(), req.GetPartitionIds())
 	return &nodev1.FetchOffsetsResponse{Offsets: offsetsToProto(offsets)}, err
 }
 

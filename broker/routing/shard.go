@@ -55,7 +55,6 @@ type Reader interface {
 type Replica interface {
 	Writer
 	Reader
-	group.Service
 	TransactionReplica
 	// HandOver logs an entry that the source of a move has sent, and returns the Raft term.
 	HandOver(ctx context.Context, entry []byte) (term uint64, err error)
@@ -72,7 +71,7 @@ type Replica interface {
 	HasProducer(partitionID uint64, producerID int64) bool
 	// Usage returns the sizes of partitions. It fails unless this replica is the leader.
 	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
-	// GroupCoordinator returns the coordinator for Kafka clients, which connect directly to the leader.
+	// GroupCoordinator returns the coordinator of the shard's consumer groups.
 	GroupCoordinator() *group.Coordinator
 }
 

@@ -42,7 +42,7 @@ func TestStaleLeaderFailsRead(t *testing.T) {
 		req := &streamhousev1.ConsumeRequest{Topic: "t", Partition: 1}
 		_, err := f.Consume(t.Context(), req)
 		require.NoError(t, err)
-		clear(f.Shards[1].Logs)
+		f.Restore(t, nil) // the record was not uploaded
 		_, err = f.Consume(t.Context(), req)
 		brokertest.RequireReason(t, reason.NoLeader, err)
 	}

@@ -130,6 +130,7 @@ func TestConsumeLongPoll(t *testing.T) {
 
 			started = time.Now()
 			time.AfterFunc(7*time.Second, func() { f.produce(t, 0, "x") })
+			defer synctest.Wait() // the read can return before the write does
 			res, err = f.Consume(t.Context(), req)
 			require.NoError(t, err)
 			require.Equal(t, "x", values(res.GetRecords()))
@@ -185,6 +186,7 @@ func TestReadAfterWriteOnLaggingReplica(t *testing.T) {
 		require.EqualValues(t, 2, res.GetHighWatermark(), "the high watermark does not decrease when the local replica is read again")
 
 		time.AfterFunc(time.Second, func() { f.produce(t, 1, "2") })
+		defer synctest.Wait() // the read can return before the write does
 		started := time.Now()
 		res, err = f.Consume(t.Context(), &streamhousev1.ConsumeRequest{
 			Topic: "t", Partition: 1, Offset: 2, MaxWait: durationpb.New(time.Minute),
@@ -472,12 +474,17 @@ func TestGroupOffsets(t *testing.T) {
 func TestCommitterIsPassedToLeader(t *testing.T) {
 	for _, replicas := range []bool{true, false} {
 		f, _ := newTopicFixture(t, replicas, 1)
-		_, err := f.CommitOffset(t.Context(), &streamhousev1.CommitOffsetRequest{
-			Group: "g", Topic: "t", Offsets: []*streamhousev1.CommittedOffset{{}}, MemberId: "m", MemberEpoch: 3, CommitSequence: 7,
-		})
+		f.Meta.FinishUpgrade(t)
+		epoch := f.heartbeat(t, firstHeartbeat()).GetMemberEpoch()
+		req := &streamhousev1.CommitOffsetRequest{
+			Group: "g", Topic: "t", Offsets: []*streamhousev1.CommittedOffset{{}}, MemberId: "m", MemberEpoch: epoch, CommitSequence: 7,
+		}
+		_, err := f.CommitOffset(t.Context(), req)
 		require.NoError(t, err)
-		number := f.Coordinator(t, "g")
-		require.Equal(t, group.Committer{MemberID: "m", Epoch: 3, Sequence: 7}, f.Shards[number].Committer)
+		require.EqualValues(t, 7, f.groupsOf(t, f.Coordinator(t, "g"))[0].Members[0].CommitSequence)
+		req.MemberEpoch, req.CommitSequence = epoch+1, 8
+		_, err = f.CommitOffset(t.Context(), req)
+		brokertest.RequireReason(t, reason.Of(group.ErrFencedEpoch).Reason, err)
 	}
 }
 

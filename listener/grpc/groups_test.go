@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -42,14 +43,14 @@ func (f *fixture) describe(t *testing.T, name string) *streamhousev1.DescribeGro
 // A node that has just started knows no shards. It must not assume that shard 0 coordinates every group, because two
 // coordinators could assign a partition to two members.
 func TestGroupRequestsBeforeShardsAreKnown(t *testing.T) {
-	f, topic := newTopicFixture(t, true, 2)
+	f, _ := newTopicFixture(t, true, 2)
+	f.Meta.FinishUpgrade(t)
 	name := ""
 	for i := 0; name == ""; i++ {
 		if g := fmt.Sprint("g", i); f.Coordinator(t, g) == 1 {
 			name = g
 		}
 	}
-	f.Shards[1].GroupTopics = map[string][]uint64{"t": topic.PartitionIDs}
 	join := firstHeartbeat()
 	join.Group = name
 	f.Meta.SimulateRestart()
@@ -62,56 +63,66 @@ func TestGroupRequestsBeforeShardsAreKnown(t *testing.T) {
 	f.Meta.Down = nil
 	_, err = f.GroupHeartbeat(t.Context(), join)
 	require.NoError(t, err)
-	require.Empty(t, f.Shards[0].Members)
-	require.Contains(t, f.Shards[1].Members, name)
+	require.Empty(t, f.groupsOf(t, 0))
+	require.Equal(t, name, f.groupsOf(t, 1)[0].Name)
+}
+
+// groupsOf returns the consumer groups that a shard stores.
+func (f *fixture) groupsOf(t *testing.T, shard uint32) []group.NamedState {
+	t.Helper()
+	groups, err := f.Shards[shard].GroupCoordinator().Groups(t.Context(), nil)
+	require.NoError(t, err)
+	return groups
 }
 
 // A member can join through any node, and the group is described with its partitions, offsets and lag.
 func TestGroupThroughAnyNode(t *testing.T) {
 	for _, replicas := range []bool{true, false} {
-		f, topic := newTopicFixture(t, replicas, 2)
-		coordinator := f.Coordinator(t, "g")
-		f.Shards[coordinator].GroupTopics = map[string][]uint64{"t": topic.PartitionIDs}
-		f.produce(t, 0, "0", "1", "2")
+		synctest.Test(t, func(t *testing.T) { // virtual time, so that the session cannot expire
+			f, topic := newTopicFixture(t, replicas, 2)
+			f.Meta.FinishUpgrade(t)
+			coordinator := f.Coordinator(t, "g")
+			f.produce(t, 0, "0", "1", "2")
 
-		res := f.heartbeat(t, firstHeartbeat())
-		require.Equal(t, int32(1), res.GetMemberEpoch())
-		require.Equal(t, int32(3000), res.GetHeartbeatIntervalMs())
-		require.Len(t, res.GetAssigned(), 1)
-		require.Equal(t, []int32{0, 1}, res.GetAssigned()[0].GetPartitions())
+			res := f.heartbeat(t, firstHeartbeat())
+			require.Equal(t, int32(1), res.GetMemberEpoch())
+			require.Equal(t, int32(3000), res.GetHeartbeatIntervalMs())
+			require.Len(t, res.GetAssigned(), 1)
+			require.Equal(t, []int32{0, 1}, res.GetAssigned()[0].GetPartitions())
 
-		next := proto.CloneOf(firstHeartbeat())
-		next.MemberEpoch, next.Sequence, next.SessionTimeoutMs, next.Owned = 1, 2, 6000, res.GetAssigned()
-		require.Equal(t, int32(1000), f.heartbeat(t, next).GetHeartbeatIntervalMs())
+			next := proto.CloneOf(firstHeartbeat())
+			next.MemberEpoch, next.Sequence, next.SessionTimeoutMs, next.Owned = 1, 2, 6000, res.GetAssigned()
+			require.Equal(t, int32(1000), f.heartbeat(t, next).GetHeartbeatIntervalMs())
 
-		f.Shards[coordinator].Set(func() {
-			f.Shards[coordinator].Committed["g"] = []group.Offset{{PartitionID: topic.PartitionIDs[0], Offset: 1, Metadata: "x"}}
+			require.NoError(t, f.Shards[coordinator].GroupCoordinator().CommitOffsets(t.Context(), "g", group.Committer{MemberID: "m", Epoch: 1}, []group.Offset{{PartitionID: topic.PartitionIDs[0], Offset: 1, Metadata: "x"}}))
+			d := f.describe(t, "g")
+			require.Equal(t, streamhousev1.GroupState_GROUP_STATE_STABLE, d.GetState())
+			require.Equal(t, fsm.NodeOf(f.Shards[coordinator].LeaderID), d.GetCoordinator())
+			require.Equal(t, "10.0.0.1", d.GetMembers()[0].GetClientHost())
+			require.Len(t, d.GetPartitions(), 2)
+			require.Equal(t, replicas, d.GetPartitions()[0].GetLagSeconds() > 0, "only n1 has a lag monitor")
+			d.GetPartitions()[0].LagSeconds = nil
+			require.Equal(t, "topic:\"t\" committed_offset:1 metadata:\"x\" high_watermark:3 lag:2 member_id:\"m\" log_end_offset:3", strings.ReplaceAll(d.GetPartitions()[0].String(), "  ", " "))
+			require.Equal(t, int64(-1), d.GetPartitions()[1].GetCommittedOffset())
+
+			list, err := f.ListGroups(t.Context(), &streamhousev1.ListGroupsRequest{})
+			require.NoError(t, err)
+			require.Len(t, list.GetGroups(), 1)
+			require.Equal(t, int32(1), list.GetGroups()[0].GetMembers())
+
+			leave := &streamhousev1.LeaveGroupRequest{Group: "g", MemberId: "m", MemberEpoch: 1}
+			for range 2 {
+				_, err = f.LeaveGroup(t.Context(), leave)
+				require.NoError(t, err, "leaving is idempotent")
+			}
+			require.Len(t, f.describe(t, "g").GetPartitions(), 2, "partitions that the group never read are listed too")
+			_, err = f.DeleteGroup(t.Context(), &streamhousev1.DeleteGroupRequest{Group: "g"})
+			require.NoError(t, err)
+			_, err = f.DeleteGroup(t.Context(), &streamhousev1.DeleteGroupRequest{Group: "g"})
+			brokertest.RequireReason(t, reason.GroupNotFound, err)
+			_, err = f.DescribeGroup(t.Context(), &streamhousev1.DescribeGroupRequest{Group: "g"})
+			brokertest.RequireReason(t, reason.GroupNotFound, err)
 		})
-		d := f.describe(t, "g")
-		require.Equal(t, streamhousev1.GroupState_GROUP_STATE_STABLE, d.GetState())
-		require.Equal(t, fsm.NodeOf(f.Shards[coordinator].LeaderID), d.GetCoordinator())
-		require.Equal(t, "10.0.0.1", d.GetMembers()[0].GetClientHost())
-		require.Len(t, d.GetPartitions(), 2)
-		require.Equal(t, "topic:\"t\" committed_offset:1 metadata:\"x\" high_watermark:3 lag:2 member_id:\"m\" log_end_offset:3", strings.ReplaceAll(d.GetPartitions()[0].String(), "  ", " "))
-		require.Equal(t, int64(-1), d.GetPartitions()[1].GetCommittedOffset())
-
-		list, err := f.ListGroups(t.Context(), &streamhousev1.ListGroupsRequest{})
-		require.NoError(t, err)
-		require.Len(t, list.GetGroups(), 1)
-		require.Equal(t, int32(1), list.GetGroups()[0].GetMembers())
-
-		leave := &streamhousev1.LeaveGroupRequest{Group: "g", MemberId: "m", MemberEpoch: 1}
-		for range 2 {
-			_, err = f.LeaveGroup(t.Context(), leave)
-			require.NoError(t, err, "leaving is idempotent")
-		}
-		require.Len(t, f.describe(t, "g").GetPartitions(), 2, "partitions that the group never read are listed too")
-		_, err = f.DeleteGroup(t.Context(), &streamhousev1.DeleteGroupRequest{Group: "g"})
-		require.NoError(t, err)
-		_, err = f.DeleteGroup(t.Context(), &streamhousev1.DeleteGroupRequest{Group: "g"})
-		brokertest.RequireReason(t, reason.GroupNotFound, err)
-		_, err = f.DescribeGroup(t.Context(), &streamhousev1.DescribeGroupRequest{Group: "g"})
-		brokertest.RequireReason(t, reason.GroupNotFound, err)
 	}
 }
 

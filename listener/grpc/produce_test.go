@@ -70,7 +70,7 @@ func TestProducePreservesRecords(t *testing.T) {
 	require.Equal(t, int64(4), s.Appends[0][0].PayloadBytes)
 	require.Equal(t, "t", s.Appends[0][0].Topic)
 	var got []record.Record
-	for r, err := range s.Logs[topic.PartitionIDs[0]].Batches[0].All() {
+	for r, err := range s.Batches(t, topic.PartitionIDs[0])[0].All() {
 		require.NoError(t, err)
 		got = append(got, r)
 	}

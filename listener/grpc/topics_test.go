@@ -144,7 +144,7 @@ func TestGetTopicReportsRemoteLeaders(t *testing.T) {
 // A node queries the other nodes while its own replica knows no leader.
 func TestGetTopicQueriesPeersForLeader(t *testing.T) {
 	f, _ := newTopicFixture(t, true, 1)
-	f.Local.Add(0, brokertest.NewShard("").ReplicaOn("n1"))
+	f.Local.Add(0, (&brokertest.Shard{Shard: f.Shards[0].Shard}).ReplicaOn("n1"))
 	f.Shards[0].Set(func() { f.Shards[0].LeaderID = "n2/r" })
 	res, err := f.GetTopic(t.Context(), &streamhousev1.GetTopicRequest{Name: "t"})
 	require.NoError(t, err)

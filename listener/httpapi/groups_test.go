@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -12,40 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/admin"
-	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
-// coordinatingReplica serves all group requests from the real coordinator of a fake shard.
-type coordinatingReplica struct{ *brokertest.Replica }
-
-func (r coordinatingReplica) RunGroup(ctx context.Context, cmd group.Command) (group.Result, error) {
-	return r.KafkaGroups.RunGroup(ctx, cmd)
-}
-
-func (r coordinatingReplica) Groups(ctx context.Context, names []string) ([]group.NamedState, error) {
-	return r.KafkaGroups.Groups(ctx, names)
-}
-
-func (r coordinatingReplica) CommitOffsets(ctx context.Context, name string, by group.Committer, offsets []group.Offset) error {
-	return r.KafkaGroups.CommitOffsets(ctx, name, by, offsets)
-}
-
-func (r coordinatingReplica) Offsets(ctx context.Context, name string, ids []uint64) ([]group.Offset, error) {
-	return r.KafkaGroups.Offsets(ctx, name, ids)
-}
-
-// remoteCoordinator is node n2, which leads shard 1.
-type remoteCoordinator struct{ replica coordinatingReplica }
-
-func (r remoteCoordinator) Local(number uint32) (routing.Replica, bool) {
-	return r.replica, number == 1
-}
-
-// newGroupFixture returns a fixture with real coordinators. The topic "t" has 3 records in partition 0, which n1 leads,
+// newGroupFixture returns a fixture in which n2 monitors lag. The topic "t" has 3 records in partition 0, which n1 leads,
 // and 2 records in partition 1, which n2 leads. Their timestamps are at the start of 1970.
 func newGroupFixture(t *testing.T) *fixture {
 	t.Helper()
@@ -54,12 +26,10 @@ func newGroupFixture(t *testing.T) *fixture {
 	ids := f.Meta.CreateTopic(t, "t", 2, nil).PartitionIDs
 	f.Store(t, ids[0], "a", "b", "c")
 	f.Store(t, ids[1], "d", "e")
-	f.Local.Add(0, coordinatingReplica{f.Shards[0].ReplicaOn("n1")})
 	cfg := f.Peers["n2"].ServerConfig()
-	cfg.Replicas = remoteCoordinator{coordinatingReplica{f.Shards[1].ReplicaOn("n2")}}
 	cfg.Lag = lag.New(lag.Config{
 		View: f.Meta.View, Probe: f.Router.Probe,
-		Coordinator: func(uint32) (lag.Coordinator, error) { return f.Shards[1].KafkaGroups, nil },
+		Coordinator: func(uint32) (lag.Coordinator, error) { return f.Shards[1].GroupCoordinator(), nil },
 	})
 	server, err := routing.NewServer(cfg)
 	require.NoError(t, err)
@@ -78,8 +48,8 @@ func (f *fixture) groupOn(shard uint32) (name, path string) {
 
 func (f *fixture) joinGroup(name string, topics ...string) {
 	f.t.Helper()
-	_, err := f.Shards[f.Coordinator(f.t, name)].KafkaGroups.RunGroup(f.t.Context(), group.Command{Group: name, Heartbeat: &group.Heartbeat{
-		Sequence: 1, Spec: group.Spec{MemberID: "m1", ClientID: "app", Topics: topics, SessionTimeoutMs: 1000, RebalanceTimeoutMs: 1000},
+	_, err := f.Shards[f.Coordinator(f.t, name)].GroupCoordinator().RunGroup(f.t.Context(), group.Command{Group: name, Heartbeat: &group.Heartbeat{
+		Sequence: 1, Spec: group.Spec{MemberID: "m1", ClientID: "app", Topics: topics, SessionTimeoutMs: 300_000, RebalanceTimeoutMs: 300_000},
 	}})
 	require.NoError(f.t, err)
 }

@@ -80,9 +80,6 @@ func TestTopicListOrders(t *testing.T) {
 	f.Store(t, ids["b-pending"], "one", "two", "three")
 	f.Store(t, ids["C-uploaded"], "one")
 	f.Upload(t, ids["C-uploaded"], 1)
-	for _, s := range f.Shards {
-		delete(s.Logs, ids["C-uploaded"]) // the fake shard would report the record as pending
-	}
 
 	require.Equal(t, []string{"C-uploaded", "a-empty", "b-pending", "d-wide", "pad"}, listTopicNames(f, "sort=name"))
 	require.Equal(t, []string{"C-uploaded", "b-pending", "a-empty", "d-wide", "pad"}, listTopicNames(f, "sort=size"))

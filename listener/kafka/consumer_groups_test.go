@@ -18,8 +18,9 @@ func TestHeartbeatSurvivesClockSkew(t *testing.T) {
 	f.Meta.CreateTopic(t, "t", 1, nil)
 	shard := f.Shards[f.Coordinator(t, "g")]
 	shard.LeaderID = "n1/r"
-	joined, err := shard.KafkaGroups.RunGroup(t.Context(), group.Command{Group: "g", Heartbeat: &group.Heartbeat{
-		Spec: group.Spec{MemberID: "a", Topics: []string{"t"}, SessionTimeoutMs: 1, RebalanceTimeoutMs: 1}, Sequence: time.Now().Add(time.Hour).UnixMicro(),
+	joined, err := shard.GroupCoordinator().RunGroup(t.Context(), group.Command{Group: "g", Heartbeat: &group.Heartbeat{
+		Spec:     group.Spec{MemberID: "a", Topics: []string{"t"}, SessionTimeoutMs: 300_000, RebalanceTimeoutMs: 300_000},
+		Sequence: time.Now().Add(time.Hour).UnixMicro(),
 	}})
 	require.NoError(t, err)
 	for _, epoch := range []int32{joined.Epoch, 0} { // the member continues, then rejoins

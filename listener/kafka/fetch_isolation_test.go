@@ -3,6 +3,7 @@ package kafka
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,7 +15,8 @@ func TestFetchAndListOffsetsByIsolationLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newPipeFixture(t)
 		f.Shards[0].LeaderID = "n1/r"
-		f.Script(t, f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0], "7 8 a8 a7 9 p")
+		start := time.Now().UnixMilli()
+		f.ScriptAt(t, f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0], start, "7 8 a8 a7 9 p")
 		c := f.connect(t, false)
 		for _, version := range []int16{4, 11, 12} {
 			r := fetchRequest("t", 0, 0)
@@ -35,8 +37,8 @@ func TestFetchAndListOffsetsByIsolationLevel(t *testing.T) {
 		}{
 			{0, latestTimestamp, 6},
 			{readCommitted, latestTimestamp, 4},
-			{0, 1004, 4},
-			{readCommitted, 1004, -1},
+			{0, start + 4, 4},
+			{readCommitted, start + 4, -1},
 			{0, maxTimestamp, 5},
 			{readCommitted, maxTimestamp, -1},
 		} {

@@ -123,7 +123,7 @@ func TestFetchDeduplicatesPartitions(t *testing.T) {
 		res := roundTrip(t, f.connect(t, false), r, &kmsg.FetchResponse{})
 		require.Len(t, res.Topics, 1)
 		require.Len(t, res.Topics[0].Partitions, 1)
-		require.Equal(t, f.storedBytes(id)[len(f.storedBytes(id))/2:], res.Topics[0].Partitions[0].RecordBatches)
+		require.Equal(t, f.storedBytes(t, id)[len(f.storedBytes(t, id))/2:], res.Topics[0].Partitions[0].RecordBatches)
 	})
 }
 

@@ -34,9 +34,10 @@ func (f *pipeFixture) createBacklog(t *testing.T) []uint64 {
 	return ids
 }
 
-func (f *pipeFixture) storedBytes(id uint64) (all []byte) {
+func (f *pipeFixture) storedBytes(t *testing.T, id uint64) (all []byte) {
+	t.Helper()
 	p, _ := f.Meta.View().Partition(id)
-	for _, b := range f.Shards[p.Shard].Logs[id].Batches {
+	for _, b := range f.Shards[p.Shard].Batches(t, id) {
 		all = append(all, b...)
 	}
 	return all
@@ -72,7 +73,7 @@ func TestUnreadResponses(t *testing.T) {
 			advance(t, 2*evictCheckInterval)
 		}
 		started := time.Now()
-		require.Equal(t, f.storedBytes(ids[0]), fetchOne(t, f.connect(t, encrypted), fetchRequest("backlog", 0, 0)).RecordBatches)
+		require.Equal(t, f.storedBytes(t, ids[0]), fetchOne(t, f.connect(t, encrypted), fetchRequest("backlog", 0, 0)).RecordBatches)
 		require.Zero(t, time.Since(started))
 
 		advance(t, 6*time.Minute)
@@ -84,7 +85,7 @@ func TestUnreadResponses(t *testing.T) {
 		f.Shards[0].Set(func() { f.Shards[0].LeaderID = "n2/r" })
 		for _, c := range stalled {
 			for i, p := range readResponse(t, c, 1, &kmsg.FetchResponse{Version: 12}).Topics[0].Partitions {
-				require.True(t, bytes.Equal(f.storedBytes(ids[i]), p.RecordBatches), "partition %d has %d bytes", i, len(p.RecordBatches))
+				require.True(t, bytes.Equal(f.storedBytes(t, ids[i]), p.RecordBatches), "partition %d has %d bytes", i, len(p.RecordBatches))
 			}
 			require.Zero(t, roundTrip(t, c, kmsg.NewPtrApiVersionsRequest(), &kmsg.ApiVersionsResponse{}).ErrorCode, "the connection still works")
 		}
@@ -130,7 +131,7 @@ func TestResponseSurvivesReadPauses(t *testing.T) {
 		for seed := range uint64(5) {
 			c := slowConn{f.connect(t, encrypted), t, rand.New(rand.NewPCG(seed, 1))}
 			for i, p := range roundTrip(t, c, fetchRequest("backlog", 0, 0, 1), &kmsg.FetchResponse{}).Topics[0].Partitions {
-				require.True(t, bytes.Equal(f.storedBytes(ids[i]), p.RecordBatches), "seed %d, partition %d", seed, i)
+				require.True(t, bytes.Equal(f.storedBytes(t, ids[i]), p.RecordBatches), "seed %d, partition %d", seed, i)
 			}
 		}
 		require.Positive(t, testutil.ToFloat64(f.fetchMetrics.rereadBytes))
@@ -183,7 +184,7 @@ func TestWaitForMinBytesHoldsNoMemory(t *testing.T) {
 		sendRequest(t, c, r)
 		advance(t, 39*time.Second)
 		require.Zero(t, f.responses.Bytes())
-		require.Equal(t, f.storedBytes(id), readResponse(t, c, 1, &kmsg.FetchResponse{Version: 12}).Topics[0].Partitions[0].RecordBatches)
+		require.Equal(t, f.storedBytes(t, id), readResponse(t, c, 1, &kmsg.FetchResponse{Version: 12}).Topics[0].Partitions[0].RecordBatches)
 	})
 }
 
@@ -196,7 +197,7 @@ func TestLargeFirstBatchWaitsForMemory(t *testing.T) {
 		require.NoError(t, f.responses.Acquire(t.Context(), pipeMemoryBytes-2<<20))
 		time.AfterFunc(100*time.Millisecond, func() { f.responses.Release(pipeMemoryBytes - 2<<20) })
 		started := time.Now()
-		require.Len(t, fetchOne(t, f.connect(t, false), fetchRequest("t", 0, 0)).RecordBatches, len(f.storedBytes(id)))
+		require.Len(t, fetchOne(t, f.connect(t, false), fetchRequest("t", 0, 0)).RecordBatches, len(f.storedBytes(t, id)))
 		require.Equal(t, 100*time.Millisecond, time.Since(started))
 	})
 }

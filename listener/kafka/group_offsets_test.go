@@ -19,7 +19,7 @@ func newGroupFixture(t *testing.T) (*fixture, *group.Coordinator) {
 	f.Meta.CreateTopic(t, "t", 2, nil)
 	shard := f.Shards[f.Coordinator(t, "g")]
 	shard.LeaderID = "n1/r"
-	return f, shard.KafkaGroups
+	return f, shard.GroupCoordinator()
 }
 
 func TestOffsetCommitStoresFieldsInAllVersions(t *testing.T) {

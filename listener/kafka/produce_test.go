@@ -13,6 +13,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
@@ -57,6 +58,7 @@ func TestProduceNeverSendsDuplicateSequence(t *testing.T) {
 // consider the first batch stored.
 func TestPipelinedBatchCannotCreateProducerState(t *testing.T) {
 	f := newFixture(t)
+	f.Meta.SetFeatureLevel(t, fsm.FeatureLevelKafkaRules)
 	id, s, c := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0], f.Shards[0], f.dial(t)
 	s.Set(func() {
 		s.AppendResults, s.RejectReasons[id] = []func() error{func() error { return context.DeadlineExceeded }}, reason.UnknownProducer
@@ -142,6 +144,7 @@ func TestInitProducerID(t *testing.T) {
 
 func TestDescribeProducers(t *testing.T) {
 	f := newFixture(t)
+	f.Meta.FinishUpgrade(t)
 	f.Meta.CreateTopic(t, "t", 2, nil)
 	require.Zero(t, produceBatch(t, f.dial(t), 9, sequencedBatch(t, 6)).ErrorCode)
 	r := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{

@@ -37,7 +37,7 @@ func TestResponsesAreInRequestOrder(t *testing.T) {
 		require.Zero(t, p.ErrorCode)
 		require.Equal(t, int64(i), p.BaseOffset)
 	}
-	f.Shards[0].Set(func() { require.Len(t, f.Shards[0].Logs[id].Batches, writes) })
+	require.Len(t, f.Shards[0].Batches(t, id), writes)
 }
 
 // A write to a partition that another node leads is rejected, so that the client looks up the leader. The other

@@ -73,13 +73,12 @@ func TestProduceWithoutTransactionCoordinator(t *testing.T) {
 	f := newFixture(t)
 	f.Meta.FinishUpgrade(t)
 	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
+	for _, s := range f.Shards {
+		s.Set(func() { s.OnTransaction = func(shard.TransactionRequest) error { return errors.New("no response") } })
+	}
 	c := f.dial(t)
 	require.Equal(t, codeNotEnoughReplicas, roundTrip(t, c, transactionalProduce(t), &kmsg.ProduceResponse{}).Topics[0].Partitions[0].ErrorCode)
-	f.Shards[0].Set(func() {
-		if log := f.Shards[0].Logs[id]; log != nil {
-			require.Empty(t, log.Batches)
-		}
-	})
+	require.Empty(t, f.Shards[0].Batches(t, id))
 }
 
 // An error that does not prove the outcome of a request gets a code that clients retry.

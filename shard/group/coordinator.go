@@ -33,15 +33,6 @@ type Log interface {
 	Propose(ctx context.Context, kind Kind, body []byte) (result Result, rejected, err error)
 }
 
-// Service is the part of a Coordinator that does not depend on Kafka's protocol. Coordinator documents the methods.
-type Service interface {
-	RunGroup(ctx context.Context, cmd Command) (Result, error)
-	Groups(ctx context.Context, names []string) ([]NamedState, error)
-	CommitOffsets(ctx context.Context, name string, by Committer, offsets []Offset) error
-	Offsets(ctx context.Context, name string, ids []uint64) ([]Offset, error)
-	AppliedProgress() []Progress
-}
-
 // Coordinator runs on a shard's leader and coordinates the consumer groups in the slots of that shard. It is safe
 // for concurrent use.
 type Coordinator struct {

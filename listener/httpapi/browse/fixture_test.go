@@ -87,7 +87,35 @@ type batchShape struct {
 }
 
 // store appends one batch to a partition.
-func (f *fixture) store(number int32, shape batchShape, records ...record.Record) {
+func (f *fixture) store(number int32, records ...record.Record) {
+	f.t.Helper()
+	f.StoreBatch(f.t, f.partition(number).ID, f.build(number, batchShape{}, records...))
+}
+
+// restore fills the empty topic with batches, by partition id. Only objects can have gaps, so the batches up to a
+// partition's last gap are uploaded, and the others are in the shard's log.
+func (f *fixture) restore(partitions map[uint64][]record.Batch) {
+	f.t.Helper()
+	uploaded := make(map[uint64][]record.Batch)
+	for id, batches := range partitions {
+		next := int64(0)
+		for i, b := range batches {
+			if b.Sparse() || b.BaseOffset() > next {
+				uploaded[id] = batches[:i+1]
+			}
+			next = b.NextOffset()
+		}
+	}
+	f.Restore(f.t, uploaded)
+	for id, batches := range partitions {
+		for _, b := range batches[len(uploaded[id]):] {
+			f.StoreBatch(f.t, id, b)
+		}
+	}
+}
+
+// build returns the next batch of a partition, which the caller must store.
+func (f *fixture) build(number int32, shape batchShape, records ...record.Record) record.Batch {
 	f.t.Helper()
 	bl := record.NewBuilder(record.BuilderConfig{ProducerID: -1, Compression: shape.compression})
 	for _, r := range records {
@@ -99,20 +127,16 @@ func (f *fixture) store(number int32, shape batchShape, records ...record.Record
 		batch, err = batch.Filter(func(r record.Record) bool { return r.Offset == int64(len(records)-1) || shape.keep(r) })
 		require.NoError(f.t, err)
 	}
-	p := f.partition(number)
-	s := f.Shards[p.Shard]
-	s.Set(func() {
-		if s.Logs[p.ID] == nil {
-			s.Logs[p.ID] = &brokertest.Log{}
-		}
-		l := s.Logs[p.ID]
-		batch.SetBaseOffset(l.Next + shape.gap)
-		l.Batches, l.Next = append(l.Batches, batch), batch.NextOffset()
-	})
+	next := int64(0)
+	if stored := f.stored[number]; len(stored) > 0 {
+		next = stored[len(stored)-1].Offset + 1
+	}
+	batch.SetBaseOffset(next + shape.gap)
 	for r, err := range batch.All() {
 		require.NoError(f.t, err)
 		f.stored[number] = append(f.stored[number], r)
 	}
+	return batch
 }
 
 // write appends one batch with the given values, whose timestamps increase across all partitions.
@@ -126,7 +150,7 @@ func (f *fixture) write(number int32, values ...string) {
 	for i, v := range values {
 		records[i] = record.Record{TimestampMs: now + int64(i), Value: []byte(v)}
 	}
-	f.store(number, batchShape{}, records...)
+	f.store(number, records...)
 }
 
 // trim deletes the records of a partition that are below an offset.
@@ -142,7 +166,7 @@ func newRandomFixture(t *testing.T, rng *rand.Rand, sorted bool) *fixture {
 	t.Helper()
 	partitions := 1 + rng.Int32N(12)
 	f := newFixture(t, uint32(partitions), rng.IntN(2) == 0)
-	now := int64(1000)
+	now, batches := int64(1000), make(map[uint64][]record.Batch)
 	for range rng.IntN(40) {
 		records := make([]record.Record, 1+rng.IntN(20))
 		for i := range records {
@@ -163,11 +187,16 @@ func newRandomFixture(t *testing.T, rng *rand.Rand, sorted bool) *fixture {
 		case 3:
 			records[0].Value = make([]byte, rng.IntN(MaxPageBytes*5/4)>>rng.IntN(3))
 		}
-		f.store(rng.Int32N(partitions), shape, records...)
+		number := rng.Int32N(partitions)
+		id := f.partition(number).ID
+		batches[id] = append(batches[id], f.build(number, shape, records...))
 	}
+	f.restore(batches)
 	for number := range partitions {
 		if records := f.stored[number]; len(records) > 0 && rng.IntN(4) == 0 {
-			f.Upload(t, f.partition(number).ID, records[len(records)-1].Offset+1)
+			if p, end := f.partition(number), records[len(records)-1].Offset+1; p.UploadedEnd < end {
+				f.Upload(t, p.ID, end)
+			}
 			f.Shards[f.partition(number).Shard].Set(func() { clear(f.Shards[f.partition(number).Shard].LocalLogStart) })
 			f.trim(number, records[rng.IntN(len(records))].Offset)
 			break

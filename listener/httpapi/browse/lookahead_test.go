@@ -38,7 +38,7 @@ func TestStrayTimestampsHideNoPartition(t *testing.T) {
 						if p < c.partitions && c.from <= i && i < c.to {
 							r.TimestampMs += c.shiftMs
 						}
-						f.store(int32(p), batchShape{}, r)
+						f.store(int32(p), r)
 					}
 				}
 				var shown [partitions]int
@@ -57,7 +57,7 @@ func TestBackfillLongerThanPageIsNewest(t *testing.T) {
 		for i := range int32(200) {
 			f.write(i%2, "new")
 		}
-		f.store(1, batchShape{}, make([]record.Record, 700)...)
+		f.store(1, make([]record.Record, 700)...)
 		require.Contains(t, offsetsIn(f.page(PageRequest{Position: Position{Backward: true}, Limit: 30}).Records), int64(799))
 	})
 }

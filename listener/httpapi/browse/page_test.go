@@ -132,7 +132,8 @@ func TestBackwardPageReadsLittleAfterGap(t *testing.T) {
 	for i := range batches {
 		f.write(0, strconv.Itoa(i)+strings.Repeat(" ", 64<<10))
 	}
-	f.store(0, batchShape{gap: 1 << 40}, record.Record{Value: []byte("last")})
+	id, last := f.partition(0).ID, f.build(0, batchShape{gap: 1 << 40}, record.Record{Value: []byte("last")})
+	f.restore(map[uint64][]record.Batch{id: append(f.Shards[0].Batches(t, id), last)})
 	l := &lane{scope: f.scope(), backward: true, to: batches + 1<<40 + 1}
 	readBytes, got := 0, ""
 	s := step{matcher: newMatcher(Filter{}), maxRecords: 1, maxBytes: MaxPageBytes, readBytes: 64 << 10, windowBytes: 64 << 10}
@@ -160,7 +161,7 @@ func TestCursorFollowsChangesOfTopic(t *testing.T) {
 
 	f.trim(0, 3)
 	f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "t", Partitions: 2}))
-	f.store(1, batchShape{}, record.Record{TimestampMs: 9, Value: []byte("e")})
+	f.store(1, record.Record{TimestampMs: 9, Value: []byte("e")})
 	page = f.page(PageRequest{Cursor: page.Cursor})
 	require.Equal(t, "d e", values(page.Records))
 	require.EqualValues(t, 2, page.Skipped)
@@ -205,7 +206,7 @@ func TestPageOfManyPartitions(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, MaxMergedPartitions, true)
 			f.Peers["n2"].OldRelease = oldRelease
-			f.store(7, batchShape{gap: 1 << 53}, record.Record{Value: []byte("a")})
+			f.restore(map[uint64][]record.Batch{f.partition(7).ID: {f.build(7, batchShape{gap: 1 << 53}, record.Record{Value: []byte("a")})}})
 			f.write(MaxMergedPartitions-1, "b")
 			page := f.page(PageRequest{})
 			require.Equal(t, "a b", values(page.Records))

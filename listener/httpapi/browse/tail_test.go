@@ -124,7 +124,7 @@ func TestRoundOfTailDividesItsBytesAmongPartitions(t *testing.T) {
 	f := newFixture(t, partitions, true)
 	tail := f.tail(TailRequest{Filter: Filter{Key: []byte("none")}})
 	for i := range int32(tailRoundBytes/batchBytes + partitions) {
-		f.store(i%partitions, batchShape{}, record.Record{Value: make([]byte, batchBytes)})
+		f.store(i%partitions, record.Record{Value: make([]byte, batchBytes)})
 	}
 	_, err := tail.round(t.Context())
 	require.NoError(t, err)

@@ -68,6 +68,7 @@ func TestTailWaitsForCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 1, true)
 		id := f.partition(0).ID
+		f.Meta.FinishUpgrade(t)
 		f.Script(t, id, "p 1")
 		tail, err := f.Tail(t.Context(), TailRequest{Source: all})
 		require.NoError(t, err)
