@@ -209,15 +209,13 @@ func (v *View) checkDeleted() error {
 // checkObjects verifies that the reference count of each object matches the manifest.
 func (v *View) checkObjects() error {
 	live := make(map[string]uint32, v.objects.Len())
-	for it := v.partitions.Iterator(); !it.Done(); {
-		_, p, _ := it.Next()
+	for p := range v.partitions.Values() {
 		for i := range p.Segments {
 			live[p.Segments[i].Object]++
 		}
 	}
 	unused := 0
-	for it := v.objects.Iterator(); !it.Done(); {
-		name, o, _ := it.Next()
+	for name, o := range v.objects.All() {
 		if live[name] != o.live {
 			return fmt.Errorf("object %q: has %d live segments, but its reference count is %d", name, live[name], o.live)
 		}

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/benbjohnson/immutable"
-
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -26,9 +25,9 @@ const (
 )
 
 // groupConfigs maps the name of a consumer group to the configs that are set for it. No entry is empty.
-type groupConfigs = immutable.SortedMap[string, map[string]string]
+type groupConfigs = persistent.SortedMap[string, map[string]string]
 
-func newGroupConfigs() *groupConfigs { return immutable.NewSortedMap[string, map[string]string](nil) }
+func newGroupConfigs() groupConfigs { return persistent.NewSortedMap[string, map[string]string]() }
 
 // GroupConfigChange describes a change to the configs of a consumer group. The proposer validates the keys and values;
 // Apply enforces only the limits.
@@ -50,13 +49,7 @@ func (v *View) GroupConfig(group string) map[string]string {
 // GroupConfigs iterates over the consumer groups that have configs, sorted by name. The caller must not modify the
 // configs.
 func (v *View) GroupConfigs() iter.Seq2[string, map[string]string] {
-	return func(yield func(string, map[string]string) bool) {
-		for it := v.groupConfigs.Iterator(); !it.Done(); {
-			if group, config, _ := it.Next(); !yield(group, config) {
-				return
-			}
-		}
-	}
+	return v.groupConfigs.All()
 }
 
 // SameGroupConfigs reports whether two views have the same consumer group configs. Both views must come from the same
@@ -92,7 +85,7 @@ func (v *View) changedGroupConfig(group string, change GroupConfigChange) (map[s
 }
 
 // checkGroupConfig rejects a group's new configs if they exceed a limit.
-func checkGroupConfig(all *groupConfigs, group string, config map[string]string) *Rejection {
+func checkGroupConfig(all groupConfigs, group string, config map[string]string) *Rejection {
 	if group == "" || len(group) > maxConfiguredGroupBytes || !utf8.ValidString(group) {
 		return invalid("group", "got %.64q (%d bytes); must be 1 to %d bytes of UTF-8", group, len(group), maxConfiguredGroupBytes)
 	}

@@ -53,8 +53,7 @@ func dump(v *View) string {
 	for previous := range v.placements.all() {
 		p("placement %s shards=%v", previous.topic, previous.shards)
 	}
-	for it := v.objects.Iterator(); !it.Done(); {
-		name, o, _ := it.Next()
+	for name, o := range v.objects.All() {
 		p("object %s bytes=%d live=%d", name, o.bytes, o.live)
 	}
 	for name := range v.UnusedObjects() {

@@ -245,8 +245,8 @@ func (b *viewBuilder) layout(item *metav1.LayoutItem) error {
 // countPartitions returns the number of partitions in each shard. It ignores invalid shards, which Check reports.
 func (v *View) countPartitions() []int {
 	counts := make([]int, len(v.layout.shards))
-	for it := v.partitions.Iterator(); !it.Done(); {
-		if _, p, _ := it.Next(); int(p.Shard) < len(counts) {
+	for p := range v.partitions.Values() {
+		if int(p.Shard) < len(counts) {
 			counts[p.Shard]++
 		}
 	}

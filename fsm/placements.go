@@ -5,9 +5,8 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/benbjohnson/immutable"
-
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
 // Kafka clients cache a leader epoch for each topic name and partition number, and ignore metadata with a lower epoch.
@@ -41,8 +40,8 @@ type placement struct {
 
 // placements holds the placements of the most recently deleted topics. A copy is independent of the original.
 type placements struct {
-	byTopic    *immutable.Map[string, *placement]
-	bySequence *immutable.SortedMap[uint64, *placement]
+	byTopic    persistent.Map[string, *placement]
+	bySequence persistent.SortedMap[uint64, *placement]
 	next       uint64
 	partitions int
 	// evictedProducerID is the highest firstProducerID of an evicted placement. Any new topic may have had such a placement.
@@ -51,8 +50,8 @@ type placements struct {
 
 func newPlacements() placements {
 	return placements{
-		byTopic:    immutable.NewMap[string, *placement](immutable.NewHasher("")),
-		bySequence: immutable.NewSortedMap[uint64, *placement](nil),
+		byTopic:    persistent.NewMap[string, *placement](),
+		bySequence: persistent.NewSortedMap[uint64, *placement](),
 	}
 }
 
@@ -75,8 +74,10 @@ func (ps *placements) add(topic string, shards []home, firstProducerID int64) {
 	ps.byTopic, ps.bySequence = ps.byTopic.Set(topic, p), ps.bySequence.Set(p.sequence, p)
 	ps.next++
 	ps.partitions += len(shards)
-	for ps.byTopic.Len() > maxPlacements || ps.partitions > maxPlacementPartitions {
-		_, oldest, _ := ps.bySequence.Iterator().Next()
+	for oldest := range ps.all() {
+		if ps.byTopic.Len() <= maxPlacements && ps.partitions <= maxPlacementPartitions {
+			break
+		}
 		ps.remove(oldest.topic)
 		ps.evictedProducerID = max(ps.evictedProducerID, oldest.firstProducerID)
 	}
@@ -91,13 +92,7 @@ func (ps *placements) remove(topic string) {
 
 // all returns the placements, oldest first.
 func (ps *placements) all() iter.Seq[*placement] {
-	return func(yield func(*placement) bool) {
-		for it := ps.bySequence.Iterator(); !it.Done(); {
-			if _, p, _ := it.Next(); !yield(p) {
-				return
-			}
-		}
-	}
+	return persistent.Values(ps.bySequence.All())
 }
 
 func (p *placement) item() *metav1.PlacementItem {

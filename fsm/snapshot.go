@@ -243,8 +243,7 @@ func (sw *snapshotWriter) placements(v *View) {
 }
 
 func (sw *snapshotWriter) objects(v *View) {
-	for it := v.objects.Iterator(); !it.Done(); {
-		name, o, _ := it.Next()
+	for name, o := range v.objects.All() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Object{Object: &metav1.ObjectItem{
 			Object: name, ObjectBytes: o.bytes, LiveSegments: o.live, DeadSinceMs: o.deadSinceMs, InDoubt: o.inDoubt,
 		}}})

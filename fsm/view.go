@@ -5,10 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/benbjohnson/immutable"
-
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
 // View is the state as of one log index. It is immutable and safe for concurrent use. Holding a View retains only the
@@ -39,21 +38,21 @@ type View struct {
 	moves   moves
 	scaling Scaling
 
-	topics       *immutable.SortedMap[string, *Topic]
-	topicsByUUID *immutable.Map[string, *Topic]
-	partitions   *immutable.Map[uint64, *Partition]
-	deleted      *immutable.SortedMap[string, *DeletedTopic] // by UUID
+	topics       persistent.SortedMap[string, *Topic]
+	topicsByUUID persistent.Map[string, *Topic]
+	partitions   persistent.Map[uint64, *Partition]
+	deleted      persistent.SortedMap[string, *DeletedTopic] // by UUID
 	placements   placements
 	journal      journal
 
-	objects *immutable.SortedMap[string, object]
-	unused  *immutable.SortedMap[string, struct{}] // objects without live segments
-	dropped *immutable.SortedMap[string, int64]    // objects marked for deletion, with the time of marking in Unix milliseconds
+	objects persistent.SortedMap[string, object]
+	unused  persistent.SortedMap[string, struct{}] // objects without live segments
+	dropped persistent.SortedMap[string, int64]    // objects marked for deletion, with the time of marking in Unix milliseconds
 
 	access  *access.State
 	schemas *schemas.State
 
-	groupConfigs *groupConfigs
+	groupConfigs groupConfigs
 }
 
 func emptyView() *View {
@@ -150,14 +149,7 @@ func (v *View) TopicByUUID(uuid [16]byte) (*Topic, bool) { return v.topicsByUUID
 
 // Topics iterates over all topics in order of their names.
 func (v *View) Topics() iter.Seq[*Topic] {
-	return func(yield func(*Topic) bool) {
-		it := v.topics.Iterator()
-		for !it.Done() {
-			if _, t, _ := it.Next(); !yield(t) {
-				return
-			}
-		}
-	}
+	return persistent.Values(v.topics.All())
 }
 
 // NumTopics returns the number of topics.
@@ -193,21 +185,14 @@ func (v *View) PartitionID(topic string, number int32) (id uint64, ok bool) {
 
 // DeletedTopics returns the topic tombstones, sorted by UUID. The caller owns the slice.
 func (v *View) DeletedTopics() []*DeletedTopic {
-	all := make([]*DeletedTopic, 0, v.deleted.Len())
-	it := v.deleted.Iterator()
-	for !it.Done() {
-		_, t, _ := it.Next()
-		all = append(all, t)
-	}
-	return all
+	return slices.AppendSeq(make([]*DeletedTopic, 0, v.deleted.Len()), persistent.Values(v.deleted.All()))
 }
 
 // DroppedObjects iterates over the objects that are marked for deletion, in order of their names.
 func (v *View) DroppedObjects() iter.Seq[DroppedObject] {
 	return func(yield func(DroppedObject) bool) {
-		it := v.dropped.Iterator()
-		for !it.Done() {
-			if name, ms, _ := it.Next(); !yield(DroppedObject{Name: name, DroppedMs: ms}) {
+		for name, ms := range v.dropped.All() {
+			if !yield(DroppedObject{Name: name, DroppedMs: ms}) {
 				return
 			}
 		}
@@ -220,9 +205,8 @@ func (v *View) NumDroppedObjects() int { return v.dropped.Len() }
 // UnusedObjects iterates over the objects that have no live segments and are not yet marked for deletion.
 func (v *View) UnusedObjects() iter.Seq[string] {
 	return func(yield func(string) bool) {
-		it := v.unused.Iterator()
-		for !it.Done() {
-			if name, _, _ := it.Next(); !yield(name) {
+		for name := range v.unused.All() {
+			if !yield(name) {
 				return
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
 // viewBuilder builds a View from the items of a snapshot. The caller verifies the result with View.Check.
@@ -24,7 +25,7 @@ type viewBuilder struct {
 	placements   placements
 	access       *access.State
 	schemas      *schemas.State
-	groupConfigs *groupConfigs
+	groupConfigs groupConfigs
 
 	lastPartition *Partition        // the most recent partition; later items may add segments to it
 	names         map[string]string // interned object names
@@ -49,13 +50,13 @@ func newViewBuilder() *viewBuilder {
 
 func (b *viewBuilder) view() *View {
 	v := b.v
-	v.topics = b.topics.Map()
-	v.topicsByUUID = b.topicsByUUID.Map()
-	v.partitions = b.partitions.Map()
-	v.deleted = b.deleted.Map()
-	v.objects = b.objects.Map()
-	v.unused = b.unused.Map()
-	v.dropped = b.dropped.Map()
+	v.topics = persistent.BuildSorted(b.topics)
+	v.topicsByUUID = persistent.Build(b.topicsByUUID)
+	v.partitions = persistent.Build(b.partitions)
+	v.deleted = persistent.BuildSorted(b.deleted)
+	v.objects = persistent.BuildSorted(b.objects)
+	v.unused = persistent.BuildSorted(b.unused)
+	v.dropped = persistent.BuildSorted(b.dropped)
 	v.access = b.access
 	v.schemas = b.schemas
 	v.placements = b.placements

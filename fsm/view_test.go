@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
 func TestUnknownCommandReturnsError(t *testing.T) {
@@ -168,7 +169,7 @@ func TestPartitionsAreBounded(t *testing.T) {
 	for id := range uint64(MaxTotalPartitions - 1) {
 		many.Set(1<<32+id, nil)
 	}
-	m.state.view.partitions = many.Map()
+	m.state.view.partitions = persistent.Build(many)
 	for _, step := range []struct {
 		cmd  *metav1.Command
 		want string

@@ -62,7 +62,7 @@ func (s *State) Rate(user string, kind QuotaKind) float64 {
 // Quotas returns all quotas, sorted by user and kind.
 func (s *State) Quotas() []Quota {
 	var all []Quota
-	for user, rates := range entries(s.quotas) {
+	for user, rates := range s.quotas.All() {
 		for _, kind := range slices.Sorted(maps.Keys(rates)) {
 			all = append(all, Quota{user, kind, rates[kind]})
 		}

@@ -1,12 +1,10 @@
 package access
 
 import (
-	"iter"
 	"slices"
 
-	"github.com/benbjohnson/immutable"
-
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -23,18 +21,18 @@ const (
 // State holds the users, ACLs and quotas. It is immutable and safe for concurrent use.
 type State struct {
 	mode   Mode
-	users  *immutable.SortedMap[string, *User]
+	users  persistent.SortedMap[string, *User]
 	admins int                                   // number of administrators that are not disabled
-	tokens *immutable.Map[string, *metav1.Token] // by id
+	tokens persistent.Map[string, *metav1.Token] // by id
 	acls   *aclSet
-	quotas *immutable.SortedMap[string, map[QuotaKind]float64] // by user
+	quotas persistent.SortedMap[string, map[QuotaKind]float64] // by user
 }
 
 // New returns the state of a cluster without users.
 func New() *State {
 	return &State{
-		mode: Off, users: immutable.NewSortedMap[string, *User](nil), tokens: immutable.NewMap[string, *metav1.Token](immutable.NewHasher("")),
-		acls: &aclSet{}, quotas: immutable.NewSortedMap[string, map[QuotaKind]float64](nil),
+		mode: Off, users: persistent.NewSortedMap[string, *User](), tokens: persistent.NewMap[string, *metav1.Token](),
+		acls: &aclSet{}, quotas: persistent.NewSortedMap[string, map[QuotaKind]float64](),
 	}
 }
 
@@ -114,14 +112,4 @@ func (s *State) WithoutPasswords() *State {
 		next.users = next.users.Set(u.Name, &u)
 	}
 	return &next
-}
-
-func entries[V any](m *immutable.SortedMap[string, V]) iter.Seq2[string, V] {
-	return func(yield func(string, V) bool) {
-		for it := m.Iterator(); !it.Done(); {
-			if key, value, _ := it.Next(); !yield(key, value) {
-				return
-			}
-		}
-	}
 }

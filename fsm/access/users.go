@@ -87,7 +87,7 @@ func (s *State) User(name string) (User, bool) {
 // Users returns all users, sorted by name.
 func (s *State) Users() iter.Seq[User] {
 	return func(yield func(User) bool) {
-		for _, u := range entries(s.users) {
+		for _, u := range s.users.All() {
 			if !yield(*u) {
 				return
 			}

@@ -1,10 +1,10 @@
 package schemas
 
 import (
-	"github.com/benbjohnson/immutable"
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
 // entryBytes is what a subject, a context or a reference counts toward MaxStoredBytes in addition to its strings. It
@@ -74,7 +74,7 @@ func (s *State) editSubject(subject Subject, e *metav1.SchemaEdit) {
 	key := subject.key()
 	state, ok := s.subjects.Get(key)
 	if !ok {
-		state.versions = immutable.NewSortedMap[int32, versionState](nil)
+		state.versions = persistent.NewSortedMap[int32, versionState]()
 		s.storedBytes += entryBytes + int64(len(key))
 	}
 	state.revision = e.GetRevision()

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/benbjohnson/immutable"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
 // numberBytes is the length of an ID or a version in a key.
@@ -26,11 +26,9 @@ func idKey(context string, id int32) string { return context + "\x00" + number(i
 func versionKey(s Subject, version int32) string { return s.key() + number(version) }
 
 // withPrefix iterates in order over the entries whose keys have a prefix. It yields the keys without the prefix.
-func withPrefix[V any](m *immutable.SortedMap[string, V], prefix string) iter.Seq2[string, V] {
+func withPrefix[V any](m persistent.SortedMap[string, V], prefix string) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
-		it := m.Iterator()
-		for it.Seek(prefix); !it.Done(); {
-			key, value, _ := it.Next()
+		for key, value := range m.From(prefix) {
 			if rest, ok := strings.CutPrefix(key, prefix); !ok || !yield(rest, value) {
 				return
 			}
@@ -46,7 +44,7 @@ func isEmpty[V any](seq iter.Seq[V]) bool {
 }
 
 // toggle adds an entry to an index, or removes it.
-func toggle[V any](m *immutable.SortedMap[string, V], add bool, key string, value V) *immutable.SortedMap[string, V] {
+func toggle[V any](m persistent.SortedMap[string, V], add bool, key string, value V) persistent.SortedMap[string, V] {
 	if add {
 		return m.Set(key, value)
 	}

@@ -35,17 +35,17 @@ func (s *State) Items() iter.Seq[*metav1.SchemaItem] {
 // edit of a subject below the size limit of a snapshot item.
 func (s *State) edits() iter.Seq[*metav1.SchemaEdit] {
 	return func(yield func(*metav1.SchemaEdit) bool) {
-		for name, c := range withPrefix(s.contexts, "") {
+		for name, c := range s.contexts.All() {
 			if !yield(&metav1.SchemaEdit{Context: name, LastId: c.lastID, Settings: c.settings.proto()}) {
 				return
 			}
 		}
-		for _, schema := range withPrefix(s.schemas, "") {
+		for _, schema := range s.schemas.All() {
 			if !yield(&metav1.SchemaEdit{Context: schema.Context, Schema: schema.StoredSchema}) {
 				return
 			}
 		}
-		for key, state := range withPrefix(s.subjects, "") {
+		for key, state := range s.subjects.All() {
 			subject := subjectOfKey(key)
 			e := &metav1.SchemaEdit{Revision: state.revision, Context: subject.Context, Subject: subject.Name, Settings: state.settings.proto()}
 			for v := range s.NewestFirst(subject, true) {

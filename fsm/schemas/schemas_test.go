@@ -260,7 +260,7 @@ func TestRandomCommands(t *testing.T) {
 				require.NoError(t, err)
 				require.Same(t, p.State, repeated, "a repeated command changes nothing")
 			}
-			for key, schema := range withPrefix(p.schemas, "") {
+			for key, schema := range p.schemas.All() {
 				if _, ok := meanings[key]; !ok {
 					meanings[key] = string(schema.GetCanonicalHash())
 				}

@@ -3,9 +3,8 @@ package schemas
 import (
 	"iter"
 
-	"github.com/benbjohnson/immutable"
-
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
 // Schema is a stored schema. It must not be modified. Its address identifies its content, even if its ID is deleted and
@@ -37,7 +36,7 @@ type Settings struct {
 type subjectState struct {
 	revision uint64 // the revision of the last change
 	settings Settings
-	versions *immutable.SortedMap[int32, versionState]
+	versions persistent.SortedMap[int32, versionState]
 	live     int // the number of versions that are not deleted
 }
 
@@ -61,16 +60,16 @@ type contextState struct {
 // logarithmic in the number of schemas.
 type State struct {
 	counters counters
-	contexts *immutable.SortedMap[string, contextState]
-	subjects *immutable.SortedMap[string, subjectState] // by Subject.key
-	schemas  *immutable.SortedMap[string, *Schema]      // by idKey
-	unsaved  *immutable.SortedMap[uint64, *metav1.SchemaEdit]
+	contexts persistent.SortedMap[string, contextState]
+	subjects persistent.SortedMap[string, subjectState] // by Subject.key
+	schemas  persistent.SortedMap[string, *Schema]      // by idKey
+	unsaved  persistent.SortedMap[uint64, *metav1.SchemaEdit]
 
 	// The remaining fields are derived from those above.
-	byHash    *immutable.SortedMap[string, *Schema]  // by hashKey and ID
-	byGUID    *immutable.SortedMap[string, *Schema]  // by GUID and idKey
-	referrers *immutable.SortedMap[string, *Schema]  // by the versionKey of the reference, and idKey
-	uses      *immutable.SortedMap[string, struct{}] // by idKey and versionKey
+	byHash    persistent.SortedMap[string, *Schema]  // by hashKey and ID
+	byGUID    persistent.SortedMap[string, *Schema]  // by GUID and idKey
+	referrers persistent.SortedMap[string, *Schema]  // by the versionKey of the reference, and idKey
+	uses      persistent.SortedMap[string, struct{}] // by idKey and versionKey
 
 	numVersions  int
 	storedBytes  int64
@@ -90,14 +89,14 @@ type counters struct {
 // New returns an empty registry.
 func New() *State {
 	return &State{
-		contexts:  immutable.NewSortedMap[string, contextState](nil),
-		subjects:  immutable.NewSortedMap[string, subjectState](nil),
-		schemas:   immutable.NewSortedMap[string, *Schema](nil),
-		unsaved:   immutable.NewSortedMap[uint64, *metav1.SchemaEdit](nil),
-		byHash:    immutable.NewSortedMap[string, *Schema](nil),
-		byGUID:    immutable.NewSortedMap[string, *Schema](nil),
-		referrers: immutable.NewSortedMap[string, *Schema](nil),
-		uses:      immutable.NewSortedMap[string, struct{}](nil),
+		contexts:  persistent.NewSortedMap[string, contextState](),
+		subjects:  persistent.NewSortedMap[string, subjectState](),
+		schemas:   persistent.NewSortedMap[string, *Schema](),
+		unsaved:   persistent.NewSortedMap[uint64, *metav1.SchemaEdit](),
+		byHash:    persistent.NewSortedMap[string, *Schema](),
+		byGUID:    persistent.NewSortedMap[string, *Schema](),
+		referrers: persistent.NewSortedMap[string, *Schema](),
+		uses:      persistent.NewSortedMap[string, struct{}](),
 	}
 }
 
@@ -121,7 +120,7 @@ func (s *State) AllPrintedBy(printer uint32) bool {
 // Contexts iterates in order over the contexts that have ever had a schema or a setting.
 func (s *State) Contexts() iter.Seq[string] {
 	return func(yield func(string) bool) {
-		for name := range withPrefix(s.contexts, "") {
+		for name := range s.contexts.All() {
 			if !yield(name) {
 				return
 			}
@@ -146,12 +145,12 @@ func (s *State) Schema(context string, id int32) (*Schema, bool) {
 
 // SchemasByGUID iterates over the schemas that have a GUID, which may be in several contexts.
 func (s *State) SchemasByGUID(guid [16]byte) iter.Seq[*Schema] {
-	return values(withPrefix(s.byGUID, string(guid[:])))
+	return persistent.Values(withPrefix(s.byGUID, string(guid[:])))
 }
 
 // SchemasByHash iterates in order of their IDs over a context's schemas that have a canonical or a normalized hash.
 func (s *State) SchemasByHash(context string, hash []byte, normalized bool) iter.Seq[*Schema] {
-	return values(withPrefix(s.byHash, hashKey(context, hash, normalized)))
+	return persistent.Values(withPrefix(s.byHash, hashKey(context, hash, normalized)))
 }
 
 func hashKey(context string, hash []byte, normalized bool) string {
@@ -163,17 +162,7 @@ func hashKey(context string, hash []byte, normalized bool) string {
 
 // Referrers iterates over the schemas that directly refer to a version.
 func (s *State) Referrers(subject Subject, version int32) iter.Seq[*Schema] {
-	return values(withPrefix(s.referrers, versionKey(subject, version)))
-}
-
-func values[V any](entries iter.Seq2[string, V]) iter.Seq[V] {
-	return func(yield func(V) bool) {
-		for _, v := range entries {
-			if !yield(v) {
-				return
-			}
-		}
-	}
+	return persistent.Values(withPrefix(s.referrers, versionKey(subject, version)))
 }
 
 // Uses iterates over the versions that have a schema, including deleted ones, in order of subject and version.
@@ -253,9 +242,8 @@ func (s *State) NewestFirst(subject Subject, withDeleted bool) iter.Seq[Version]
 		if !ok {
 			return
 		}
-		it := state.versions.Iterator()
-		for it.Last(); !it.Done(); {
-			if number, v, _ := it.Prev(); (withDeleted || !v.deleted) && !yield(v.export(subject, number)) {
+		for number, v := range state.versions.Backward() {
+			if (withDeleted || !v.deleted) && !yield(v.export(subject, number)) {
 				return
 			}
 		}

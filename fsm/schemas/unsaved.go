@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/persistent"
 )
 
 const (
@@ -34,13 +35,7 @@ func (s *State) IDsAtRisk() bool { return s.unsavedIDs > MaxUnsaved }
 
 // Unsaved iterates in order over the changes after SavedRevision.
 func (s *State) Unsaved() iter.Seq[*metav1.SchemaEdit] {
-	return func(yield func(*metav1.SchemaEdit) bool) {
-		for it := s.unsaved.Iterator(); !it.Done(); {
-			if _, e, _ := it.Next(); !yield(e) {
-				return
-			}
-		}
-	}
+	return persistent.Values(s.unsaved.All())
 }
 
 func (s *State) addUnsaved(e *metav1.SchemaEdit) {

@@ -32,6 +32,7 @@ var areas = []area{
 	{"internal/reason", 0},
 	{"internal/tracing", 0},
 	{"internal/pause", 0},
+	{"internal/persistent", 0},
 	{"internal/units", 0},
 	{"internal/ranges", 0},
 	{"internal/sampling", 0},
