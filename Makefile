@@ -7,6 +7,11 @@ MAKEFLAGS     += --no-print-directory
 include tools/versions.mk
 
 GO   ?= go
+# gRPC's unused debug pages execute templates, which can call any method by name. With them, the linker must keep every
+# exported method of every library. A -tags option replaces the one in GOFLAGS, so it must repeat this tag.
+export BUILD_TAG := grpcnotrace
+override GOFLAGS := $(filter-out -tags=%,$(or $(GOFLAGS),$(shell $(GO) env GOFLAGS))) -tags=$(BUILD_TAG)
+export GOFLAGS
 # Tests skip go vet, because the linters run it. Most tests spend their time waiting for elections and timeouts, so more
 # of them run in parallel than there are CPUs.
 TEST  := $(GO) test -vet=off -p 3 -parallel 3
@@ -57,7 +62,7 @@ help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
 
 build: ## Build bin/streamhouse
-	@[ -x $(BIN)/streamhouse ] || echo "building streamhouse: the first build takes a minute or two" >&2
+	@[ -x $(BIN)/streamhouse ] || echo "building streamhouse: the first build takes two to five minutes on two cores" >&2
 	@$(GO) build -o $(BIN)/streamhouse ./cmd/streamhouse
 
 dev: build ## Build and run a local three-node cluster until Ctrl-C
@@ -163,7 +168,7 @@ INTEGRATION_NIGHTLY := TestAlerts TestMigrationToTLSAndACLs TestUpgradeFromRelea
 space := $() $()
 integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration tests, with real nodes and a real S3 server
 	@tools/kafkaclients.sh kcat curl jq
-	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$$tag" -parallel $(PARALLEL) \
+	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$(BUILD_TAG) $$tag" -parallel $(PARALLEL) \
 	-skip '$(subst $(space),|,$(INTEGRATION_NIGHTLY:%=^%$$))' -timeout 40m . ./harness/...
 
 kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare responses with Apache Kafka
@@ -174,31 +179,31 @@ kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, and compare resp
 
 combined: $(BIN)/versitygw ## Run three Kafka clients together under moves and faults; set STREAMHOUSE_COMBINED_DURATION for a longer run
 	@tools/kafkaclients.sh java mvn python3
-	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -v -tags "$$tag" -count=1 -timeout 24h ./combined
+	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -v -tags "$(BUILD_TAG) $$tag" -count=1 -timeout 24h ./combined
 
 openapi: $(BIN)/versitygw $(BIN)/schemathesis ## Test the HTTP API with requests that Schemathesis generates from its OpenAPI document
 	cd integration && $(TEST) -count=1 -timeout 1h ./openapi
 
 applications: $(BIN)/versitygw $(RELEASED) ## Run Kafka Streams, Connect, Spring Kafka, Flink, Debezium and MirrorMaker 2 with node kills (needs Linux and PostgreSQL)
 	@tools/kafkaclients.sh java mvn python3
-	cd integration && $(TEST) -v -tags nightly -count=1 -timeout 2h ./kafka/applications
+	cd integration && $(TEST) -v -tags "$(BUILD_TAG) nightly" -count=1 -timeout 2h ./kafka/applications
 
 bench-kafka: $(BIN)/versitygw ## Run the Kafka listener benchmarks, including a comparison with the Go client
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkKafka' -benchtime 1x -timeout 60m -v ./benchmarks
 
 FAULT_TESTS = ^($(shell grep -ho '^func Test[A-Za-z0-9]*' integration/fault_*_test.go integration/nemesis_test.go | sed 's/^func //' | paste -sd '|' -))$$
 faults: $(BIN)/versitygw ## Run only the long fault tests: kills, pauses, network partitions, full disks, power cuts
-	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "nightly $$tag" -count=1 -timeout 3h -run '$(FAULT_TESTS)' .
+	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "$(BUILD_TAG) nightly $$tag" -count=1 -timeout 3h -run '$(FAULT_TESTS)' .
 
 stores: stores-suite ## Run the acceptance suite, the end-to-end test and recovery on S3, Google Cloud Storage and Azure
-	cd integration && $(TEST) -tags emulators -timeout $(TEST_TIMEOUT) ./mainjob
+	cd integration && $(TEST) -tags "$(BUILD_TAG) emulators" -timeout $(TEST_TIMEOUT) ./mainjob
 
 stores-suite: $(STORES)
 	cd integration && $(TEST) -timeout $(TEST_TIMEOUT) ./stores
 
 chart: $(BIN)/helm $(BIN)/versitygw ## Lint the Helm chart, install it into a real kube-apiserver, and test updates and scaling
 	cd integration && tag=$$(../tools/faults.sh) && kubernetes=$$(../tools/kubernetes.sh) && \
-	PATH=$${kubernetes:+$$kubernetes:}$$PATH $(TEST) -tags "$$tag $${kubernetes:+kubernetes}" -count=1 -timeout 30m ./chart
+	PATH=$${kubernetes:+$$kubernetes:}$$PATH $(TEST) -tags "$(BUILD_TAG) $$tag $${kubernetes:+kubernetes}" -count=1 -timeout 30m ./chart
 
 dashboards: $(BIN)/versitygw $(BIN)/prometheus ## Run the queries of all dashboards and rules against real nodes and a real Prometheus
 	cd grafana && $(TEST) -timeout 10m ./...

@@ -10,7 +10,7 @@ RUN --mount=type=cache,target=/go/pkg/mod go mod download
 COPY . .
 ARG VERSION REVISION
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
-    CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X github.com/streamhouse/streamhouse/observability.version=$VERSION -X github.com/streamhouse/streamhouse/observability.revision=$REVISION" -o /out/streamhouse ./cmd/streamhouse
+    CGO_ENABLED=0 go build -tags grpcnotrace -trimpath -ldflags "-s -w -X github.com/streamhouse/streamhouse/observability.version=$VERSION -X github.com/streamhouse/streamhouse/observability.revision=$REVISION" -o /out/streamhouse ./cmd/streamhouse
 # A new volume inherits the owner of the directory that it is mounted on.
 RUN mkdir -p /out/data
 

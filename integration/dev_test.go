@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -40,11 +41,12 @@ func TestMakeDevAndTutorial(t *testing.T) {
 	build := exec.CommandContext(t.Context(), "make", "build", sharedBuildCache)
 	build.Dir = clone
 	require.NoError(t, build.Run())
+	bin := filepath.Join(clone, "bin", "streamhouse")
+	requireNoUnusedMethods(t, bin)
 	run(t, nil, filepath.Join(clone, "tools", "kafkaclients.sh"), "kcat")
 	// Check the ports as late as possible, because an outgoing connection can use one as its source port at any time.
 	harness.RequireFree(t, devAddrs...)
 	session := &manualSession{clone: clone, dev: startDev(t, clone)}
-	bin := filepath.Join(clone, "bin", "streamhouse")
 	requireBalancedLeaders(t, bin)
 
 	for i, path := range logs {
@@ -169,4 +171,15 @@ func run(t *testing.T, stdin []byte, path string, args ...string) []byte {
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	require.NoErrorf(t, cmd.Run(), "%s %s: %s", filepath.Base(path), strings.Join(args, " "), &stderr)
 	return stdout.Bytes()
+}
+
+// requireNoUnusedMethods checks that the linker removed the S3 operations that the server never calls. A single reachable
+// use of text/template or reflect.Value.Method prevents that, and makes the binary about a quarter larger.
+func requireNoUnusedMethods(t *testing.T, binary string) {
+	t.Helper()
+	symbols, err := exec.CommandContext(t.Context(), "go", "tool", "nm", binary).Output()
+	require.NoError(t, err)
+	linked := regexp.MustCompile(`s3\.\(\*Client\)\.(PutObject|CreateBucket)\b`).FindAllString(string(symbols), -1)
+	require.Contains(t, linked, "s3.(*Client).PutObject")
+	require.NotContains(t, linked, "s3.(*Client).CreateBucket", "to find the cause, search the output of -ldflags=-dumpdep for ReflectMethod")
 }

@@ -98,4 +98,5 @@ mkdir "$tmp/context"
 tar -xf "$tmp/src.tar" -C "$tmp/context" --anchored --exclude-from .dockerignore
 (cd "$tmp/context" && sh -c "$(sed -n '/ go build /s| /out/| ./|p' deploy/Dockerfile)")
 prints "$version" "$tmp/context/streamhouse" version
+prints "tags=$BUILD_TAG$" go version -m "$tmp/context/streamhouse"
 echo ok

@@ -57,7 +57,7 @@ platform() {
   local name=streamhouse_${VERSION#v}_$1_$2 vars=github.com/streamhouse/streamhouse/observability
   local dir=$tmp/$name
   echo "building $name" >&2
-  GOOS=$1 GOARCH=$2 go build -ldflags "-s -w -X $vars.version=$VERSION -X $vars.revision=$REVISION" -o "$dir/streamhouse" ./cmd/streamhouse
+  GOOS=$1 GOARCH=$2 go build -tags "${BUILD_TAG:?run make release}" -ldflags "-s -w -X $vars.version=$VERSION -X $vars.revision=$REVISION" -o "$dir/streamhouse" ./cmd/streamhouse
   GOOS=$1 GOARCH=$2 notices >"$dir/NOTICES"
   cp -R LICENSE README.md CHANGELOG.md "$tmp/share" "$dir/"
   [ "$1" != linux ] || cp deploy/systemd/streamhouse.service deploy/packages/node.yaml "$dir/"

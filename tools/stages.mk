@@ -15,15 +15,14 @@ STAGES ?=
 nightly-stage = $(or $(filter $(1):%,$(NIGHTLY_STAGES)),$(error "$(1)" is not a stage; the stages and their budgets are $(NIGHTLY_STAGES)))
 
 # Runs the long versions of the tests.
-NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "nightly $$tag" -p 1 -count=1 -timeout 115m
+NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "$(BUILD_TAG) nightly $$tag" -p 1 -count=1 -timeout 115m
 
 .PHONY: ci test-long simulate-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
 
 # Go's build cache depends on the directory unless paths are trimmed, so each fresh clone would compile every package again.
 # Test results must not come from that cache.
-ci: export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -count=1
 ci: ## Run what CI runs: test, verify, lint and test-long
-	@tools/stages.sh $(CI_STAGES)
+	@GOFLAGS="$$GOFLAGS -trimpath -count=1" tools/stages.sh $(CI_STAGES)
 
 test-long: ## Run the race detector, simulated clusters, and the tests with real servers, Kafka clients and a browser
 	@tools/stages.sh $(LONG_STAGES)
@@ -36,13 +35,13 @@ nightly: ## Run the slow tests and the benchmarks, and print a table of the stag
 	@PUBLISH= tools/stages.sh $(if $(STAGES),$(foreach s,$(STAGES),$(call nightly-stage,$(s))),$(NIGHTLY_STAGES))
 
 nightly-stores: $(STORES) $(BIN)/weed $(BIN)/minio
-	cd integration && $(TEST) -tags nightly -p 1 -count=1 -timeout 25m ./stores ./mainjob
+	cd integration && $(TEST) -tags "$(BUILD_TAG) nightly" -p 1 -count=1 -timeout 25m ./stores ./mainjob
 
 nightly-openapi:
 	STREAMHOUSE_NIGHTLY=1 $(MAKE) openapi
 
 nightly-unit:
-	$(TEST) -tags nightly -timeout 30m ./cluster/balancer
+	$(TEST) -tags "$(BUILD_TAG) nightly" -timeout 30m ./cluster/balancer
 	$(MAKE) test-race RACE_NIGHTLY=
 
 # In Go 1.26, the timers of a synctest bubble share one context of the race detector, which can crash if two threads fire
@@ -70,7 +69,7 @@ RACE_SCENARIOS := $(RACE_SCENARIOS)|TestCertificateRotationUnderLoad|TestRevocat
 nightly-race: $(BIN)/versitygw
 	@tools/kafkaclients.sh
 	@tools/kafkaclients.sh curl jq
-	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_RACE=1 $(TEST) -race -v -tags "$$tag" -p 1 -parallel 1 -count=1 -timeout 50m \
+	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_RACE=1 $(TEST) -race -v -tags "$(BUILD_TAG) $$tag" -p 1 -parallel 1 -count=1 -timeout 50m \
 	-run '^($(RACE_SCENARIOS))$$' . ./kafka ./combined
 
 nightly-kafka: $(BIN)/versitygw
