@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/assert"
@@ -27,6 +28,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
 	clientgrpc "github.com/streamhouse/streamhouse/listener/grpc"
 	"github.com/streamhouse/streamhouse/listener/httpapi"
 	"github.com/streamhouse/streamhouse/listener/kafka"
@@ -61,6 +63,30 @@ func TestEveryProtocolAccountsForItsReads(t *testing.T) {
 	}
 }
 
+func TestRevocationDuringAFetchFailsOnlyItsTopic(t *testing.T) {
+	f := newFixture(t)
+	f.meteredID = f.cluster.Meta.CreateTopic(t, "other", 1, nil).PartitionIDs[0]
+	f.cluster.Store(t, f.meteredID, value)
+	security, mayReadOther := f.broker.Auth().Admin(), mayRead
+	mayReadOther.Name = "other"
+	_, err := security.ChangeACLs(asOperator(t), nil, []access.ACL{mayReadOther})
+	require.NoError(t, err)
+	require.NoError(t, security.SetQuotas(asOperator(t), []access.Quota{{User: access.DefaultUser, Kind: access.ConsumeBytes, PerSecond: 1 << 20}}))
+	f.onRead = func() {
+		_, err := security.ChangeACLs(asOperator(t), []access.ACL{mayRead}, nil)
+		assert.NoError(t, err)
+	}
+
+	reads := []fetch.PartitionRead{{Topic: "t", MaxBytes: 1000}, {Topic: "other", MaxBytes: 1000}}
+	f.broker.Reader().ReadPartitions(auth.WithCall(t.Context(), client, ""), reads, 1, 1000, time.Minute)
+	brokertest.RequireReason(t, reason.PermissionDenied, reads[0].Err)
+	require.Zero(t, reads[0].Bytes())
+	require.NoError(t, reads[1].Err)
+	require.Equal(t, 1, reads[1].Records.Records)
+	require.EqualValues(t, reads[1].Bytes(), f.metered.Load())
+	require.Equal(t, 1, f.countedRecords(t))
+}
+
 var (
 	mayRead = access.ACL{User: access.Anonymous, Operation: access.Read, Type: access.Topics, Name: "t"}
 	client  = auth.NewCaller(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, false, nil)
@@ -69,10 +95,13 @@ var (
 // fixture is a node whose topic t has one uploaded record. Anonymous clients may read it, which exhausts their quota.
 type fixture struct {
 	fetch.History
+	cluster *brokertest.Cluster
 	broker  *broker.Broker
 	admin   *admin.Admin
 	metrics *prometheus.Registry
-	metered atomic.Int64
+	// metered counts the bytes that the balancer sees, all of which must belong to the partition meteredID.
+	metered   atomic.Int64
+	meteredID uint64
 	// onRead is called during each read from the object store.
 	onRead func()
 }
@@ -86,13 +115,13 @@ func newFixture(t *testing.T) *fixture {
 	c.Store(t, id, value)
 	c.Upload(t, id, 1)
 
-	f := &fixture{History: c.History, metrics: prometheus.NewRegistry(), onRead: func() {}}
+	f := &fixture{History: c.History, cluster: c, meteredID: id, metrics: prometheus.NewRegistry(), onRead: func() {}}
 	var err error
 	f.broker, err = broker.New(broker.Config{
 		NodeID: "n1", Metadata: c.Meta, Commands: c.Meta, Router: c.Router, History: f,
 		Auth: auth.New(auth.Config{Metadata: c.Meta}), Metrics: broker.NewMetrics(f.metrics),
 		CountBytes: func(partitionID uint64, bytes int) {
-			assert.Equal(t, id, partitionID)
+			assert.Equal(t, f.meteredID, partitionID)
 			f.metered.Add(int64(bytes))
 		},
 	})

@@ -2,66 +2,49 @@ package fetch
 
 import (
 	"context"
-	"errors"
 
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// served describes what a caller is about to receive from one partition. The zero value stands for nothing.
-type served struct {
-	ref locate.PartitionRef
-	// group is empty unless the request names a consumer group.
-	group string
-	bytes int
-	// records is 0 if the front end has yet to decode or filter the batches. It then calls Config.CountRecords itself.
-	records int
-}
-
-// quotaRule says what happens to a read if the caller has exceeded its quota.
-type quotaRule uint8
-
-const (
-	// delayOverQuota serves the read, and delays the caller's next requests.
-	delayOverQuota quotaRule = iota
-	// dropOverQuota rejects the read with errOverQuota, as Kafka does.
-	dropOverQuota
-)
-
-var errOverQuota = errors.New("the caller has exceeded its quota")
-
-// account is the last step of every read. It checks the permissions again, because the read may have waited. It then
-// charges the quota, and feeds the balancer's meter and the metrics. If it fails, it has counted nothing, and the
-// records must not be sent.
+// account is the last step of a read of one partition. It checks the permissions again, because the read may have
+// waited. If it fails, the records must not be sent. A caller that is over its quota gets them, but its next requests
+// are delayed.
 //
-// part returns each of the n parts of the response. It is a function so that no request has to allocate a list.
-func (rd *Reader) account(ctx context.Context, rule quotaRule, n int, part func(i int) served) error {
-	bytes := 0
-	for i := range n {
-		if s := part(i); s != (served{}) {
-			if err := rd.stillMayRead(ctx, s.ref.Topic.Name, s.group); err != nil {
-				return err
-			}
-			bytes += s.bytes
-		}
+// The number of records is known only once the front end has decoded or filtered the batches, so the front end calls
+// Config.CountRecords itself.
+func (rd *Reader) account(ctx context.Context, ref locate.PartitionRef, group string, bytes int) error {
+	if err := rd.stillMayRead(ctx, ref.Topic.Name, group); err != nil {
+		return err
 	}
-	if rule == delayOverQuota {
-		rd.auth.Charge(ctx, access.ConsumeBytes, bytes)
-	} else if !rd.auth.TryCharge(ctx, access.ConsumeBytes, bytes) {
-		return errOverQuota
-	}
-	for i := range n {
-		if s := part(i); s.bytes > 0 {
-			rd.cfg.CountBytes(s.ref.Partition.ID, s.bytes)
-			rd.cfg.CountRecords(s.ref.Topic.Name, s.group, s.records)
-		}
-	}
+	rd.auth.Charge(ctx, access.ConsumeBytes, bytes)
+	rd.cfg.CountBytes(ref.Partition.ID, bytes)
 	return nil
 }
 
-// accountOne is account for a read of one partition, under delayOverQuota.
-func (rd *Reader) accountOne(ctx context.Context, s served) error {
-	return rd.account(ctx, delayOverQuota, 1, func(int) served { return s })
+// accountFetch is like account, but follows Kafka's rules: a denial fails only the partitions that it concerns, and a
+// caller that is over its quota gets no records. A fetch request does not name the group.
+func (rd *Reader) accountFetch(ctx context.Context, reads []PartitionRead) {
+	bytes := 0
+	for i := range reads {
+		if r := &reads[i]; r.Bytes() > 0 {
+			if err := rd.stillMayRead(ctx, r.Topic, ""); err != nil {
+				r.ReadOutcome = ReadOutcome{Err: reason.Of(err)}
+			}
+			bytes += r.Bytes()
+		}
+	}
+	if bytes > 0 && !rd.auth.TryCharge(ctx, access.ConsumeBytes, bytes) {
+		dropRecords(ctx, reads)
+		return
+	}
+	for i := range reads {
+		if r := &reads[i]; r.Bytes() > 0 {
+			rd.cfg.CountBytes(r.ref.Partition.ID, r.Bytes())
+			rd.cfg.CountRecords(r.Topic, "", r.Records.Records)
+		}
+	}
 }
 
 // mayRead authorizes a read of a topic, on behalf of a consumer group unless group is empty.

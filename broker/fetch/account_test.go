@@ -1,7 +1,7 @@
 package fetch
 
 import (
-	"errors"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,10 +15,12 @@ func TestAccountAllocatesNothing(t *testing.T) {
 	f.write(t, "t", "a")
 	r := f.fetch(t, 0)
 	require.Positive(t, r.Bytes())
-	var one, many error
+	reads := slices.Repeat([]PartitionRead{*r}, 100)
+	var err error
 	require.Zero(t, testing.AllocsPerRun(100, func() {
-		one = f.accountOne(ctx, r.served())
-		many = f.account(ctx, dropOverQuota, 100, func(int) served { return r.served() })
+		err = f.account(ctx, r.ref, "", r.Bytes())
+		f.accountFetch(ctx, reads)
 	}))
-	require.NoError(t, errors.Join(one, many))
+	require.NoError(t, err)
+	require.Equal(t, *r, reads[0])
 }

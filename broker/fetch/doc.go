@@ -5,5 +5,5 @@
 //   - Reader.ReadPartitions reads many partitions of this node, for Kafka clients.
 //   - A TopicReader reads ranges of a topic, for the HTTP API.
 //
-// All of them end with Reader.account.
+// All of them end in account.go.
 package fetch

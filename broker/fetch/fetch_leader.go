@@ -85,14 +85,6 @@ func (r *PartitionRead) Source() ReadSource {
 // Bytes returns the size of the batches.
 func (r *PartitionRead) Bytes() int { return r.Records.Bytes }
 
-// served describes the records of the read for account. A fetch request does not name the group.
-func (r *PartitionRead) served() served {
-	if r.Bytes() == 0 {
-		return served{}
-	}
-	return served{ref: r.ref, bytes: r.Bytes(), records: r.Records.Records}
-}
-
 // hasMore reports whether the partition has more records than were read, so that there is no point in waiting for new
 // ones.
 func (r *PartitionRead) hasMore() bool { return r.Bytes() > 0 && r.Records.End < r.end() }
@@ -133,9 +125,7 @@ const (
 // finds the records in the cache. A caller that is over its quota gets no records.
 func (rd *Reader) ReadPartitions(ctx context.Context, reads []PartitionRead, minBytes, maxBytes int, wait time.Duration) {
 	bytes := rd.poll(ctx, reads, minBytes, maxBytes, wait)
-	if bytes > 0 && rd.account(ctx, dropOverQuota, len(reads), func(i int) served { return reads[i].served() }) != nil {
-		dropRecords(ctx, reads) // after a denial, the client's next request gets the error
-	}
+	rd.accountFetch(ctx, reads)
 	hints := make(locate.LeaderHints)
 	for i := range reads {
 		r := &reads[i]

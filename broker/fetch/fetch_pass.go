@@ -171,10 +171,7 @@ func markerBefore(offset int64) record.SharedBatches {
 
 // resolve checks a read, and fills in its outcome except for the records and the error.
 func (p *readPass) resolve(ctx context.Context, r *PartitionRead) error {
-	if err := p.auth.Authorize(ctx, access.Read, access.Topic(r.Topic)); err != nil {
-		return err
-	}
-	ref, err := p.locator.Partition(ctx, r.Topic, r.Partition)
+	ref, err := p.locator.FindPartition(ctx, access.Read, r.Topic, r.Partition)
 	if err != nil {
 		return err
 	}
