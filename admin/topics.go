@@ -22,29 +22,30 @@ type Topics struct {
 // knows.
 const listBarrierTimeout = time.Second
 
-// CreateTopic creates one topic with the validation rules of the gRPC API, and returns its description.
+// CreateTopic creates a topic and describes its partitions.
 func (a *Topics) CreateTopic(ctx context.Context, r *streamhousev1.CreateTopicRequest) (*streamhousev1.CreateTopicResponse, error) {
-	topic := NewTopic{Name: r.GetName(), Partitions: r.GetPartitions(), Config: r.GetConfig()}
-	if err := a.CreateTopics(ctx, []NewTopic{topic}, TopicOptions{})[0].Err; err != nil {
-		return nil, err
-	}
-	t, err := a.topicInfo(ctx, r.GetName())
+	t, err := a.CreateOneTopic(ctx, NewTopic{Name: r.GetName(), Partitions: r.GetPartitions(), Config: r.GetConfig()})
 	if err != nil {
 		return nil, err
 	}
-	return &streamhousev1.CreateTopicResponse{Topic: topicToProto(t)}, nil
+	return &streamhousev1.CreateTopicResponse{Topic: topicToProto(a.topicInfo(ctx, t))}, nil
+}
+
+// CreateOneTopic creates a topic with the validation rules of the gRPC and HTTP APIs, and returns it.
+func (a *Topics) CreateOneTopic(ctx context.Context, t NewTopic) (*fsm.Topic, error) {
+	if err := a.CreateTopics(ctx, []NewTopic{t}, TopicOptions{})[0].Err; err != nil {
+		return nil, err
+	}
+	return a.locator.Topic(ctx, t.Name)
 }
 
 // GetTopic describes a topic and its partitions.
 func (a *Topics) GetTopic(ctx context.Context, r *streamhousev1.GetTopicRequest) (*streamhousev1.GetTopicResponse, error) {
-	if err := a.auth.Authorize(ctx, access.Describe, access.Topic(r.GetName())); err != nil {
-		return nil, err
-	}
-	t, err := a.topicInfo(ctx, r.GetName())
+	found, err := a.locator.FindTopic(ctx, access.Describe, r.GetName())
 	if err != nil {
 		return nil, err
 	}
-	limits := a.broker.Limits(t.Topic)
+	t, limits := a.topicInfo(ctx, found), a.broker.Limits(found)
 	res := &streamhousev1.GetTopicResponse{
 		Topic: topicToProto(t), MaxRecordBytes: int64(limits.RecordBytes), MaxRequestBytes: int64(limits.RequestBytes),
 		Outdated: a.locator.Outdated(),
@@ -58,12 +59,8 @@ func (a *Topics) GetTopic(ctx context.Context, r *streamhousev1.GetTopicRequest)
 	return res, nil
 }
 
-func (a *Topics) topicInfo(ctx context.Context, name string) (*locate.TopicInfo, error) {
-	t, err := a.locator.Topic(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	return a.locator.DescribeTopics(ctx, []*fsm.Topic{t})[0], nil
+func (a *Topics) topicInfo(ctx context.Context, t *fsm.Topic) *locate.TopicInfo {
+	return a.locator.DescribeTopics(ctx, []*fsm.Topic{t})[0]
 }
 
 // ListTopics summarizes the VisibleTopics.
@@ -100,20 +97,24 @@ func (a *Topics) tryBarrier(ctx context.Context, timeout time.Duration) error {
 	return ctx.Err()
 }
 
-// AlterTopic changes one topic with the validation rules of the gRPC API, and returns its description.
+// AlterTopic changes a topic and describes its partitions.
 func (a *Topics) AlterTopic(ctx context.Context, r *streamhousev1.AlterTopicRequest) (*streamhousev1.AlterTopicResponse, error) {
-	change := TopicChange{
+	t, err := a.AlterOneTopic(ctx, TopicChange{
 		Name: r.GetName(), Partitions: r.GetPartitions(), Set: r.GetSetConfig(), Unset: r.GetUnsetConfig(),
 		EnableCompaction: r.GetEnableCompaction(),
-	}
-	if err := a.AlterTopics(ctx, []TopicChange{change}, TopicOptions{})[0].Err; err != nil {
-		return nil, err
-	}
-	t, err := a.topicInfo(ctx, r.GetName())
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &streamhousev1.AlterTopicResponse{Topic: topicToProto(t), CompactionEnabled: r.GetEnableCompaction()}, nil
+	return &streamhousev1.AlterTopicResponse{Topic: topicToProto(a.topicInfo(ctx, t)), CompactionEnabled: r.GetEnableCompaction()}, nil
+}
+
+// AlterOneTopic changes a topic with the validation rules of the gRPC and HTTP APIs, and returns the changed topic.
+func (a *Topics) AlterOneTopic(ctx context.Context, c TopicChange) (*fsm.Topic, error) {
+	if err := a.AlterTopics(ctx, []TopicChange{c}, TopicOptions{})[0].Err; err != nil {
+		return nil, err
+	}
+	return a.locator.Topic(ctx, c.Name)
 }
 
 // DeleteTopic deletes one topic.

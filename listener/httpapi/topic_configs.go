@@ -8,7 +8,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/admin"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -84,11 +84,7 @@ type alterTopicConfigsInput struct {
 }
 
 func (s *Server) alterTopicConfigs(ctx context.Context, in *alterTopicConfigsInput) (*TopicConfigs, error) {
-	_, err := s.admin.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{Name: in.Topic, SetConfig: in.Body.Set.strings(), UnsetConfig: in.Body.Unset})
-	if err != nil {
-		return nil, err
-	}
-	t, err := s.locator.Topic(ctx, in.Topic)
+	t, err := s.admin.AlterOneTopic(ctx, admin.TopicChange{Name: in.Topic, Set: in.Body.Set.strings(), Unset: in.Body.Unset})
 	if err != nil {
 		return nil, err
 	}

@@ -181,13 +181,7 @@ func newTopicSummary(t *admin.TopicSummary) TopicSummary {
 }
 
 func (s *Server) createTopic(ctx context.Context, in *struct{ Body NewTopic }) (*Topic, error) {
-	_, err := s.admin.CreateTopic(ctx, &streamhousev1.CreateTopicRequest{
-		Name: in.Body.Name, Partitions: cmp.Or(in.Body.Partitions, 1), Config: in.Body.Configs.strings(),
-	})
-	if err != nil {
-		return nil, err
-	}
-	t, err := s.locator.Topic(ctx, in.Body.Name)
+	t, err := s.admin.CreateOneTopic(ctx, admin.NewTopic{Name: in.Body.Name, Partitions: cmp.Or(in.Body.Partitions, 1), Config: in.Body.Configs.strings()})
 	if err != nil {
 		return nil, err
 	}
@@ -208,13 +202,7 @@ type alterTopicInput struct {
 }
 
 func (s *Server) alterTopic(ctx context.Context, in *alterTopicInput) (*Topic, error) {
-	_, err := s.admin.AlterTopic(ctx, &streamhousev1.AlterTopicRequest{
-		Name: in.Topic, Partitions: in.Body.Partitions, EnableCompaction: in.Body.EnableCompaction,
-	})
-	if err != nil {
-		return nil, err
-	}
-	t, err := s.locator.Topic(ctx, in.Topic)
+	t, err := s.admin.AlterOneTopic(ctx, admin.TopicChange{Name: in.Topic, Partitions: in.Body.Partitions, EnableCompaction: in.Body.EnableCompaction})
 	if err != nil {
 		return nil, err
 	}

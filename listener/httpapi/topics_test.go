@@ -3,6 +3,7 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -168,4 +169,22 @@ func TestTopicsFollowPermissions(t *testing.T) {
 	changed := call[Topic](f, http.MethodPatch, "/topics/b1", `{}`)
 	require.Nil(t, changed.Records, "bob may not describe the topic")
 	require.Equal(t, []string{"alter_configs"}, changed.Actions)
+}
+
+func TestChangeSucceedsIfTheTopicIsDeletedWhileNodesAreQueried(t *testing.T) {
+	for _, c := range []struct{ topic, method, path, body string }{
+		{"new", http.MethodPost, "/topics", `{"name":"new"}`},
+		{"pad", http.MethodPatch, "/topics/pad", `{"partitions":2}`},
+		{"pad", http.MethodPatch, "/topics/pad/configs", `{"set":{"retention.ms":"60000"}}`},
+	} {
+		t.Run(c.method+c.path, func(t *testing.T) {
+			var f *fixture
+			deleteTopic := sync.OnceFunc(func() { f.Meta.DeleteTopic(t, c.topic) })
+			f = newFixture(t, func(cfg *backendConfig) {
+				cfg.Alive = func(string) bool { deleteTopic(); return true }
+			})
+			r := f.do(c.method, c.path, c.body)
+			require.Less(t, r.status, http.StatusMultipleChoices, r.body)
+		})
+	}
 }
