@@ -16,9 +16,11 @@ const (
 	maxEventLimit     = 1000
 )
 
-// ListClusterEvents collects the events of all nodes and returns the newest limit of them. A limit of 0 means 100. The
-// result omits the consumer groups and transactional ids that the caller may not describe. It does not need a metadata
-// leader.
+// ListClusterEvents collects the events of all nodes and returns the newest ones. A limit of 0 means 100. The result
+// omits the consumer groups and transactional ids that the caller may not describe. It does not need a metadata leader.
+//
+// Kafka clients may use group names that are not valid UTF-8. Neither protobuf nor JSON can carry them, so "?" replaces
+// the invalid bytes.
 func (a *Cluster) ListClusterEvents(ctx context.Context, r *streamhousev1.ListClusterEventsRequest) (*streamhousev1.ListClusterEventsResponse, error) {
 	limit := int(r.GetLimit())
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {

@@ -44,3 +44,10 @@ func TestEventsHideGroupsAndNameMissingNodes(t *testing.T) {
 		MissingNodes: []string{"n2", "n3"},
 	}, call[EventList](f, http.MethodGet, "/cluster/events?limit=1", ""))
 }
+
+func TestEventsReplaceInvalidUTF8InGroupNames(t *testing.T) {
+	var log events.Log
+	log.Record(events.Event{Kind: events.KindRebalance, Group: "a\xffb"})
+	f := newFixture(t, func(c *backendConfig) { c.admin.Events = &log })
+	require.Equal(t, "a?b", call[EventList](f, http.MethodGet, "/cluster/events", "").Events[0].Group)
+}
