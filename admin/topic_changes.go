@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -67,10 +68,16 @@ type topicRequest struct {
 	newPartitions int
 	// reserve charges partitions to the caller's quota.
 	reserve func(ctx context.Context, partitions int) (finish func(error), err error)
+	// nowMs returns the time of all commands. The clock is read for the first command, so that the wait for a barrier
+	// does not backdate a deletion.
+	nowMs func() int64
 }
 
 func (a *Topics) newTopicRequest(topics int, options TopicOptions) *topicRequest {
-	return &topicRequest{a: a, TopicFinder: a.locator.NewTopicFinder(), TopicOptions: options, results: make([]locate.TopicResult, topics), reserve: a.auth.ReservePartitions}
+	return &topicRequest{
+		a: a, TopicFinder: a.locator.NewTopicFinder(), TopicOptions: options, results: make([]locate.TopicResult, topics),
+		reserve: a.auth.ReservePartitions, nowMs: sync.OnceValue(func() int64 { return time.Now().UnixMilli() }),
+	}
 }
 
 // add queues the command for topic i. partitions is the number of partitions that the command adds or deletes. audit is
@@ -99,14 +106,6 @@ func (r *topicRequest) add(ctx context.Context, i, partitions int, command *meta
 }
 
 func (r *topicRequest) commit(ctx context.Context) []locate.TopicResult {
-	nowMs := time.Now().UnixMilli()
-	for _, cmd := range r.commands {
-		if c := cmd.GetCreateTopic(); c != nil {
-			c.TimeMs = nowMs
-		} else if c := cmd.GetDeleteTopic(); c != nil {
-			c.TimeMs = nowMs
-		}
-	}
 	for i, err := range metadata.ProposeAll(ctx, r.a.cfg.Commands, r.a.meta.View().FeatureLevel(), r.commands) {
 		r.finish[i](err)
 	}
@@ -168,7 +167,7 @@ func (r *topicRequest) create(ctx context.Context, i int, t NewTopic, planned ma
 	if _, exists := r.a.meta.View().Topic(t.Name); exists { // Do not charge the quota, because applications often try to create their topics at every start.
 		added = 0
 	}
-	command := fsm.NewCommand(&metav1.CreateTopic{Name: t.Name, Uuid: id[:], Partitions: uint32(t.Partitions), Config: config})
+	command := fsm.NewCommand(&metav1.CreateTopic{Name: t.Name, Uuid: id[:], Partitions: uint32(t.Partitions), Config: config, TimeMs: r.nowMs()})
 	err = r.add(ctx, i, added, command, func(err error) error {
 		return r.a.auth.AuditChange(ctx, err, "create topic %s: partitions %d, config %v", t.Name, t.Partitions, config)
 	})
@@ -325,7 +324,7 @@ func (a *Topics) DeleteTopics(ctx context.Context, refs []locate.TopicRef) []loc
 		case planned[t.UUID]:
 			err = locate.TopicNotFound(t.Name)
 		default:
-			command := fsm.NewCommand(&metav1.DeleteTopic{Name: t.Name, Uuid: t.UUID[:]})
+			command := fsm.NewCommand(&metav1.DeleteTopic{Name: t.Name, Uuid: t.UUID[:], TimeMs: r.nowMs()})
 			err = r.add(ctx, i, t.NumPartitions(), command, func(err error) error {
 				return a.auth.AuditChange(ctx, err, "delete topic %s", t.Name)
 			})
