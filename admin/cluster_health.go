@@ -80,8 +80,8 @@ func (a *Cluster) assess(ctx context.Context, previous *ClusterHealth) *ClusterH
 	return h
 }
 
-// NodeStates maps the state of a node to its name in the client and in the HTTP API.
-var NodeStates = map[streamhousev1.NodeState]client.NodeState{
+// NodeStateNames maps the state of a node to its name in the client and in the HTTP API.
+var NodeStateNames = map[streamhousev1.NodeState]client.NodeState{
 	streamhousev1.NodeState_NODE_STATE_ACTIVE:          client.NodeActive,
 	streamhousev1.NodeState_NODE_STATE_DRAINING:        client.NodeDraining,
 	streamhousev1.NodeState_NODE_STATE_DECOMMISSIONING: client.NodeDecommissioning,
@@ -98,7 +98,7 @@ func (s *ClusterStatus) forAssessment() client.Cluster {
 	c.FeatureLevel, c.Listeners = s.FeatureLevel, make(map[string]map[string]string)
 	for _, n := range s.Nodes {
 		c.Listeners[n.NodeId] = n.Listeners
-		node := client.Node{ID: n.NodeId, Zone: n.Zone, State: NodeStates[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders)}
+		node := client.Node{ID: n.NodeId, Zone: n.Zone, State: NodeStateNames[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders)}
 		if r := n.Report; r != nil {
 			for _, l := range r.ShardLimits {
 				c.ShardLimits = append(c.ShardLimits, client.ShardLimit{Shard: l.Shard, Name: l.Name, Used: l.Used, Limit: l.Limit})

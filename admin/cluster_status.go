@@ -27,13 +27,6 @@ type Cluster struct {
 	lastHealth atomic.Pointer[ClusterHealth]
 }
 
-// Roles of a replica in its Raft group.
-const (
-	roleVoter    = "voter"
-	roleNonVoter = "non-voter"
-	roleAssigned = "wished" // assigned, but not yet added to the Raft group
-)
-
 // statusConcurrency limits the concurrent queries of a status request.
 const statusConcurrency = 32
 
@@ -106,7 +99,7 @@ func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus
 	s.Shards = a.shardStatus(ctx, view)
 	wg.Wait()
 	for _, role := range metaRoles {
-		if role == roleVoter {
+		if role == client.RoleVoter {
 			s.MetadataVoters++
 		}
 	}
@@ -159,9 +152,9 @@ func roles(s *replica.Status) map[string]string {
 		return out
 	}
 	for _, server := range s.Servers {
-		out[server.ReplicaID] = roleNonVoter
+		out[server.ReplicaID] = client.RoleNonVoter
 		if server.Voter {
-			out[server.ReplicaID] = roleVoter
+			out[server.ReplicaID] = client.RoleVoter
 		}
 	}
 	return out
@@ -316,7 +309,7 @@ func describeShard(sh *fsm.Shard, statuses map[string]*replica.Status) *streamho
 	role := roles(best)
 	for _, r := range sh.Replicas {
 		if role[r.GetReplicaId()] == "" {
-			role[r.GetReplicaId()] = roleAssigned
+			role[r.GetReplicaId()] = client.RoleWished
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(role)) {

@@ -19,8 +19,8 @@ func (a *Cluster) GetClusterStorage(ctx context.Context, _ *streamhousev1.GetClu
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
-	current := a.locator.CatchUp(ctx)
-	view, now, policy := a.meta.View(), time.Now(), a.cfg.MergePolicy
+	view, current := a.locator.CurrentView(ctx)
+	now, policy := time.Now(), a.cfg.MergePolicy
 	s := &streamhousev1.GetClusterStorageResponse{
 		TimeMs: now.UnixMilli(), ObjectStore: cmp.Or(a.cfg.ObjectStore, view.ObjectStore()), Outdated: !current,
 		ObjectGraceMs: policy.ObjectGrace.Milliseconds(), PurgeWithinMs: policy.PurgeWithin.Milliseconds(),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/lag"
+	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -32,16 +33,11 @@ func (a *Groups) FilterTopics(ctx context.Context, g group.NamedState) group.Nam
 	return g
 }
 
-// GroupSummary is the replicated state of a consumer group, and the shard that stores it.
-type GroupSummary struct {
-	group.NamedState
-	Shard uint32
-}
-
 // GroupInfo describes a group.
 type GroupInfo struct {
-	GroupSummary
+	group.NamedState
 
+	Shard       uint32
 	Coordinator string
 	Members     []MemberInfo
 	Partitions  []GroupPartition
@@ -136,29 +132,29 @@ func (a *Groups) PartialGroup(ctx context.Context, name string) (*GroupInfo, err
 	return g, nil
 }
 
-// groupState returns the replicated state of a group and the node that coordinates it.
-func (a *Groups) groupState(ctx context.Context, name string) (state GroupSummary, coordinator string, err error) {
-	if err := checkKafkaGroupName(name); err != nil {
-		return state, "", err
+// groupState returns a group with only its replicated state, its shard and its coordinator.
+func (a *Groups) groupState(ctx context.Context, name string) (*GroupInfo, error) {
+	if err := locate.CheckKafkaGroupName(name); err != nil {
+		return nil, err
 	}
 	number, err := a.locator.GroupShard(ctx, name)
 	if err != nil {
-		return state, "", err
+		return nil, err
 	}
 	groups, coordinator, err := a.broker.ShardGroups(ctx, number, name)
 	if err != nil {
-		return state, "", err
+		return nil, err
 	}
 	if len(groups) == 0 {
-		return state, "", groupNotFound(name)
+		return nil, groupNotFound(name)
 	}
-	return GroupSummary{groups[0], number}, coordinator, nil
+	return &GroupInfo{NamedState: groups[0], Shard: number, Coordinator: coordinator}, nil
 }
 
 // groupWithoutLag returns the members and the partitions of a group, without the topics that the caller may not
 // describe.
 func (a *Groups) groupWithoutLag(ctx context.Context, name string) (*GroupInfo, error) {
-	state, coordinator, err := a.groupState(ctx, name)
+	g, err := a.groupState(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -166,9 +162,9 @@ func (a *Groups) groupWithoutLag(ctx context.Context, name string) (*GroupInfo, 
 	if err != nil {
 		return nil, err
 	}
-	state.NamedState = a.FilterTopics(ctx, state.NamedState)
-	g := &GroupInfo{GroupSummary: state, Coordinator: coordinator, Partitions: a.groupPartitions(ctx, &state.NamedState, offsets)}
-	for _, m := range state.Members {
+	g.NamedState = a.FilterTopics(ctx, g.NamedState)
+	g.Partitions = a.groupPartitions(ctx, &g.NamedState, offsets)
+	for _, m := range g.State.Members {
 		g.Members = append(g.Members, MemberInfo{m, a.broker.TopicPartitions(m.Assigned), a.broker.TopicPartitions(m.Revoking)})
 	}
 	return g, nil

@@ -37,11 +37,11 @@ func (a *Groups) PlanReset(ctx context.Context, r OffsetReset) (*ResetPlan, erro
 		return nil, err
 	}
 	plan := &ResetPlan{Plan: offsetreset.Between(r.Group, r.Topic, byPartition(committed), targets)}
-	state, _, err := a.groupState(ctx, r.Group)
-	if err != nil && reason.Of(err).Reason != reason.GroupNotFound {
+	if g, err := a.groupState(ctx, r.Group); err == nil {
+		plan.Members = len(g.State.Members)
+	} else if reason.Of(err).Reason != reason.GroupNotFound {
 		return nil, err
 	}
-	plan.Members = len(state.Members)
 	return plan, nil
 }
 

@@ -128,7 +128,7 @@ func (a *Groups) DeleteGroup(ctx context.Context, r *streamhousev1.DeleteGroupRe
 	if err := a.auth.Authorize(ctx, access.Delete, access.Group(name)); err != nil {
 		return nil, err
 	}
-	if err := checkKafkaGroupName(name); err != nil {
+	if err := locate.CheckKafkaGroupName(name); err != nil {
 		return nil, err
 	}
 	_, err := a.broker.RunGroupCommand(ctx, group.Command{Group: name, Delete: &group.Delete{}})
@@ -136,15 +136,6 @@ func (a *Groups) DeleteGroup(ctx context.Context, r *streamhousev1.DeleteGroupRe
 		return nil, groupNotFound(name)
 	}
 	return &streamhousev1.DeleteGroupResponse{}, a.auth.AuditChange(ctx, err, "delete group %s", name)
-}
-
-// checkKafkaGroupName validates a group name by Kafka's rules. Every name that the gRPC API accepts is also valid under
-// these rules.
-func checkKafkaGroupName(name string) error {
-	if err := group.ValidateKafkaName(name); err != nil {
-		return reason.Invalid("group", "%s", err)
-	}
-	return nil
 }
 
 // groupNotFound returns the error for a missing group. If the name is valid only under Kafka's rules, it returns an

@@ -45,7 +45,7 @@ type mergeProgress struct {
 	LastFailure *routing.MergeFailure
 }
 
-// queryMergeProgress asks each of the given leaders for its report, and returns the result by shard.
+// queryMergeProgress queries each of the given leaders for its report, and returns the result by shard.
 func (a *core) queryMergeProgress(ctx context.Context, view *fsm.View, leaders map[uint32]string) map[uint32]mergeProgress {
 	nodes := slices.Compact(slices.Sorted(maps.Values(leaders)))
 	reports := make([]*routing.NodeReport, len(nodes))

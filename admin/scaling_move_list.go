@@ -23,8 +23,7 @@ func (a *Scaling) ListMoves(ctx context.Context, _ *streamhousev1.ListMovesReque
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
-	a.locator.CatchUp(ctx)
-	view := a.meta.View()
+	view, _ := a.locator.CurrentView(ctx)
 	var all []*streamhousev1.Move
 	for _, mv := range slices.Concat(view.OpenMoves(), view.ClosedMoves()) {
 		all = append(all, a.describeMove(ctx, view, mv))

@@ -83,10 +83,7 @@ func (a *Transactions) ListTransactions(ctx context.Context, r *streamhousev1.Li
 		return nil, err
 	}
 	if r.GetTopic() != "" {
-		if err := a.auth.Authorize(ctx, access.Describe, access.Topic(r.GetTopic())); err != nil {
-			return nil, err
-		}
-		if _, err := a.locator.Topic(ctx, r.GetTopic()); err != nil {
+		if _, err := a.locator.FindTopic(ctx, access.Describe, r.GetTopic()); err != nil {
 			return nil, err
 		}
 	}

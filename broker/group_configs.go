@@ -109,9 +109,6 @@ func consumerTimeouts(config map[string]string) ConsumerTimeouts {
 	return ConsumerTimeouts{Session: duration(GroupSessionTimeoutMs, defaultConsumerSession), Heartbeat: duration(GroupHeartbeatIntervalMs, 0)}
 }
 
-// DefaultGroupConfigs returns the default value of every group config, sorted by name.
-func DefaultGroupConfigs() []GroupConfig { return EffectiveGroupConfigs(nil) }
-
 // EffectiveGroupConfigs returns all configs of a group that sets the given ones, sorted by name.
 func EffectiveGroupConfigs(set map[string]string) []GroupConfig {
 	var all []GroupConfig

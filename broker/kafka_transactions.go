@@ -10,7 +10,6 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
-	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
@@ -122,8 +121,8 @@ func (t *LocalTransaction) AddGroup(ctx context.Context, name string) error {
 	if err := t.broker.auth.Authorize(ctx, access.Read, access.Group(name)); err != nil {
 		return err
 	}
-	if err := group.ValidateKafkaName(name); err != nil {
-		return reason.Invalid("group", "%s", err)
+	if err := locate.CheckKafkaGroupName(name); err != nil {
+		return err
 	}
 	return t.enlist(ctx, txn.NewParticipants(nil, []string{name}))
 }

@@ -35,6 +35,15 @@ func CheckGroupName(name string) error {
 	return nil
 }
 
+// CheckKafkaGroupName validates the name of a consumer group by Kafka's rules, which accept every name that
+// CheckGroupName accepts.
+func CheckKafkaGroupName(name string) error {
+	if err := group.ValidateKafkaName(name); err != nil {
+		return reason.Invalid("group", "%s", err)
+	}
+	return nil
+}
+
 // TransactionShard returns the shard that coordinates a transactional id. It fails if the id is invalid or the cluster
 // does not support transactions yet.
 func (l *Locator) TransactionShard(ctx context.Context, id string) (uint32, error) {

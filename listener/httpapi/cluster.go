@@ -151,7 +151,7 @@ func newNodes(h *admin.ClusterHealth) []Node {
 	nodes := make([]Node, len(h.Nodes))
 	for i, n := range h.Nodes {
 		nodes[i] = Node{
-			ID: n.NodeId, Zone: n.Zone, State: string(admin.NodeStates[n.State]), Alive: n.Alive, DownSinceMs: millisOrZero(h.DownSince[n.NodeId]),
+			ID: n.NodeId, Zone: n.Zone, State: string(admin.NodeStateNames[n.State]), Alive: n.Alive, DownSinceMs: millisOrZero(h.DownSince[n.NodeId]),
 			MetadataRole: n.MetadataRole, Listeners: n.Listeners, Replicas: n.Replicas, Leaders: n.Leaders,
 			StopImpact: StopImpact(h.Report.StopImpacts[n.NodeId]),
 		}

@@ -137,9 +137,14 @@ func editList(list, items string, add bool) string {
 	if add {
 		return strings.Join(append(old, changed...), ",")
 	}
-	slices.Sort(changed)
-	return strings.Join(slices.DeleteFunc(old, func(item string) bool {
-		_, found := slices.BinarySearch(changed, item)
+	return joinWithout(old, changed)
+}
+
+// joinWithout returns a comma-separated list of the items that are not in removed. It modifies both slices.
+func joinWithout(items, removed []string) string {
+	slices.Sort(removed)
+	return strings.Join(slices.DeleteFunc(items, func(item string) bool {
+		_, found := slices.BinarySearch(removed, item)
 		return found
 	}), ",")
 }

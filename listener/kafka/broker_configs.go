@@ -162,7 +162,7 @@ func (c *requestContext) behaviorConfigs() []configEntry {
 		staticConfig("compression.type", kmsg.ConfigTypeString, "producer"),
 		staticConfig("inter.broker.protocol.version", kmsg.ConfigTypeString, "4.0"),
 	}
-	for _, config := range broker.DefaultGroupConfigs() {
+	for _, config := range broker.EffectiveGroupConfigs(nil) {
 		if config.Name == broker.GroupSessionTimeoutMs || config.Name == broker.GroupHeartbeatIntervalMs {
 			all = append(all, staticConfig("group."+config.Name, kmsg.ConfigTypeInt, config.Value))
 		}

@@ -67,9 +67,5 @@ func editGroupList(list, items string, add bool) string {
 		changed = slices.DeleteFunc(changed, func(item string) bool { return slices.Contains(old, item) })
 		return strings.Join(append(old, changed...), ",")
 	}
-	slices.Sort(changed)
-	return strings.Join(slices.DeleteFunc(old, func(item string) bool {
-		_, found := slices.BinarySearch(changed, item)
-		return found
-	}), ",")
+	return joinWithout(old, changed)
 }
