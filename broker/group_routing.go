@@ -14,14 +14,7 @@ func (b *Broker) GroupCoordinator(ctx context.Context, name string) (nodeID stri
 	if err := b.auth.Authorize(ctx, access.Describe, access.Group(name)); err != nil {
 		return "", err
 	}
-	number, err := b.locator.GroupShard(ctx, name)
-	if err != nil {
-		return "", err
-	}
-	if leader := b.router.LiveLeader(ctx, number); leader.NodeID != "" {
-		return leader.NodeID, nil
-	}
-	return "", routing.NoLeader(number, nil)
+	return b.locator.Coordinator(ctx, name)
 }
 
 // RunGroupCommand applies a command on the group's coordinator. All commands are safe to retry: heartbeats and leaves

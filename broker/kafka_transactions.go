@@ -62,14 +62,7 @@ func (b *Broker) TransactionCoordinator(ctx context.Context, id string, announce
 		// The client may reach a coordinator that this node cannot, so a failure does not fail the lookup.
 		_, _ = b.RunTransaction(ctx, shard.TransactionRequest{Command: txn.Command{Op: txn.OpExpect, Ref: txn.Ref{ID: id}}})
 	}
-	number, err := b.locator.GroupShard(ctx, txn.RoutingKey(id))
-	if err != nil {
-		return "", err
-	}
-	if leader := b.router.LiveLeader(ctx, number); leader.NodeID != "" {
-		return leader.NodeID, nil
-	}
-	return "", routing.NoLeader(number, nil)
+	return b.locator.Coordinator(ctx, txn.RoutingKey(id))
 }
 
 // LocalTransaction is a handle with which a Kafka producer changes a transactional id that this node coordinates. Its

@@ -235,7 +235,7 @@ func (rd *Reader) findHighestTime(ctx context.Context, ref locate.PartitionRef, 
 	return offset, foundMs, nil
 }
 
-// findTimeOnLeader asks the shard's leader to search the records that have not been uploaded.
+// findTimeOnLeader searches the records that have not been uploaded, on the shard's leader.
 func (rd *Reader) findTimeOnLeader(ctx context.Context, p *fsm.Partition, timestampMs int64) (found routing.FindTimeResult, err error) {
 	ctx, cancel := routing.WithLeaderTimeout(ctx)
 	defer cancel()

@@ -27,6 +27,18 @@ func (l *Locator) GroupShard(ctx context.Context, name string) (uint32, error) {
 	return number, nil
 }
 
+// Coordinator returns the node that coordinates key, which is the name of a consumer group or a txn.RoutingKey.
+func (l *Locator) Coordinator(ctx context.Context, key string) (nodeID string, err error) {
+	number, err := l.GroupShard(ctx, key)
+	if err != nil {
+		return "", err
+	}
+	if leader := l.router.LiveLeader(ctx, number); leader.NodeID != "" {
+		return leader.NodeID, nil
+	}
+	return "", routing.NoLeader(number, nil)
+}
+
 // CheckGroupName validates the name of a consumer group by the rules of the gRPC API.
 func CheckGroupName(name string) error {
 	if err := group.ValidateName(name); err != nil {

@@ -134,11 +134,7 @@ func (s *Server) serveRegistry(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	err := withStatus(http.StatusNotFound, reason.Invalid("path", "the schema registry has no route %.200q", r.URL.Path))
-	if list := strings.Join(allowed, ", "); list != "" {
-		w.Header().Set("Allow", list)
-		err = withStatus(http.StatusMethodNotAllowed, reason.Invalid("method", "got %.20s; this path supports %s", r.Method, list))
-	}
-	s.reject(w, r, err)
+	s.rejectUnrouted(w, r, allowed, err)
 }
 
 func (s *Server) serveRegistryRoute(w http.ResponseWriter, r *http.Request, rt *registryRoute, schemaContext string, segments []string) {

@@ -187,7 +187,11 @@ func (s *Server) serveUnknown(w http.ResponseWriter, r *http.Request) {
 			allowed = append(allowed, method)
 		}
 	}
-	err := errUnknownPath(r)
+	s.rejectUnrouted(w, r, allowed, errUnknownPath(r))
+}
+
+// rejectUnrouted responds with 405 if the request's path allows other methods, and otherwise with err.
+func (s *Server) rejectUnrouted(w http.ResponseWriter, r *http.Request, allowed []string, err error) {
 	if list := strings.Join(allowed, ", "); list != "" {
 		w.Header().Set("Allow", list)
 		err = withStatus(http.StatusMethodNotAllowed, reason.Invalid("method", "got %.20s; this path supports %s", r.Method, list))
