@@ -50,22 +50,22 @@ func (rs *readRounds) take() *readRound {
 
 // Barrier waits until View includes every command that was committed before the call. It works on any node, and retries
 // until ctx is done.
-func (g *Group) Barrier(ctx context.Context) error {
-	return g.retry(ctx, func(attemptCtx context.Context) error {
-		r := g.rounds.join()
-		select {
-		case <-r.done:
-		case <-attemptCtx.Done():
-			return fmt.Errorf("%w: %w", ErrNoLeader, attemptCtx.Err())
-		}
-		if r.err != nil {
-			return r.err
-		}
-		if err := g.WaitApplied(attemptCtx, r.index); err != nil {
-			return fmt.Errorf("%w: wait for the read index to be applied: %w", ErrNoLeader, err)
-		}
-		return nil
-	})
+func (g *Group) Barrier(ctx context.Context) error { return g.retry(ctx, g.barrierOnce) }
+
+func (g *Group) barrierOnce(ctx context.Context) error {
+	r := g.rounds.join()
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", ErrNoLeader, ctx.Err())
+	}
+	if r.err != nil {
+		return r.err
+	}
+	if err := g.WaitApplied(ctx, r.index); err != nil {
+		return fmt.Errorf("%w: wait for the read index to be applied: %w", ErrNoLeader, err)
+	}
+	return nil
 }
 
 func (g *Group) runRounds(ctx context.Context) {

@@ -69,6 +69,33 @@ func TestProposeWritesNothingAboveTheFeatureLevel(t *testing.T) {
 	propose(t, nodes[1], pin) // The follower may not have applied the new level yet.
 }
 
+func TestLevelCheckWaitsForInitCluster(t *testing.T) {
+	_, nodes := newCluster(t, 1, nil)
+	change := fsm.NewCommand(&metav1.ChangeAccess{Mode: "observe"})
+	_, err := nodes[0].group.Propose(withTimeout(t, 200*time.Millisecond), change)
+	require.ErrorIs(t, err, ErrNoLeader)
+
+	earlyErr := make(chan error, 1)
+	go func() {
+		_, err := nodes[0].group.Propose(withTimeout(t, wait), change)
+		earlyErr <- err
+	}()
+	secured := initCluster()
+	secured.GetInitCluster().SecurityMode = "observe" // The cluster starts at fsm.FeatureLevelAccess.
+	propose(t, nodes[0], secured)
+	require.NoError(t, <-earlyErr)
+}
+
+// Without a leader, a node cannot know whether the level has risen.
+func TestLevelCheckWithoutLeader(t *testing.T) {
+	c, nodes := newCluster(t, 2, nil)
+	propose(t, nodes[1], initCluster())
+	c.stop(nodes[0])
+	_, err := nodes[1].group.Propose(withTimeout(t, 200*time.Millisecond), fsm.NewCommand(&metav1.PinPartitions{}))
+	require.ErrorIs(t, err, ErrNoLeader)
+	require.NotErrorIs(t, err, ErrOutcomeUnknown)
+}
+
 func TestProposeReturnsRejection(t *testing.T) {
 	_, nodes := newCluster(t, 1, nil)
 	propose(t, nodes[0], initCluster())

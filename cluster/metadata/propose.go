@@ -79,7 +79,13 @@ func (g *Group) checkLevel(ctx context.Context, cmd *metav1.Command) error {
 	if g.View().CheckCommandLevel(cmd) == nil {
 		return nil
 	}
-	if err := g.Barrier(ctx); err != nil {
+	err := g.retry(ctx, func(ctx context.Context) error {
+		if g.View().ClusterID() == "" { // InitCluster sets the first level.
+			return fmt.Errorf("%w: the cluster is not initialized yet", ErrNoLeader)
+		}
+		return g.barrierOnce(ctx)
+	})
+	if err != nil {
 		return err
 	}
 	return g.View().CheckCommandLevel(cmd)
