@@ -7,7 +7,7 @@ import (
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
-// RunGroup applies a command to a group.
+// RunGroup applies a command to a group. The result has only the fields that a member needs.
 func (t Target) RunGroup(ctx context.Context, cmd group.Command) (group.Result, error) {
 	data, err := cmd.Encode()
 	if err != nil {

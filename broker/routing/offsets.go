@@ -7,7 +7,8 @@ import (
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
-// CommitOffsets atomically stores a group's offsets.
+// CommitOffsets atomically stores a group's offsets. It omits the fields that only Kafka clients set, because they commit
+// directly at the coordinator.
 func (t Target) CommitOffsets(ctx context.Context, group string, committer group.Committer, offsets []group.Offset) error {
 	req := &nodev1.CommitOffsetsRequest{
 		Shard: t.Shard, Group: group, Offsets: offsetsToProto(offsets), MemberId: committer.MemberID, MemberEpoch: committer.Epoch, CommitSequence: committer.Sequence,
@@ -26,7 +27,8 @@ func (s *service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRe
 	return &nodev1.CommitOffsetsResponse{}, local.GroupCoordinator().CommitOffsets(ctx, req.GetGroup(), committer, offsetsFromProto(req.GetOffsets()))
 }
 
-// Offsets returns a group's offsets for the given partitions, or for all partitions if ids is empty.
+// Offsets returns a group's offsets for the given partitions, or for all partitions if ids is empty. It omits the
+// fields that only Kafka clients set.
 func (t Target) Offsets(ctx context.Context, group string, ids []uint64) ([]group.Offset, error) {
 	req := &nodev1.FetchOffsetsRequest{Shard: t.Shard, Group: group, PartitionIds: ids}
 	res, err := send(ctx, t, req, nodev1.NodeServiceClient.FetchOffsets, (*service).FetchOffsets)

@@ -41,7 +41,8 @@ func (r *Router) target(shard uint32, nodeID string) (Target, error) {
 }
 
 // send makes an RPC to a target, or calls the RPC's handler if the target is on this node. In that case, the messages are
-// not copied, the error is not converted, and the handler's config has only Replicas.
+// not marshaled, the error is not converted, and the handler's config has only Replicas. The handler looks up the replica
+// again, and fails with SHARD_NOT_FOUND if it was removed, which OnLeader retries.
 func send[Req, Res any](ctx context.Context, t Target, req Req,
 	method func(nodev1.NodeServiceClient, context.Context, Req, ...grpc.CallOption) (Res, error),
 	handler func(*service, context.Context, Req) (Res, error),
