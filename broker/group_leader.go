@@ -185,9 +185,9 @@ func (g *LocalGroup) Leave(ctx context.Context, member classic.MemberRef) error 
 	return g.coordinator.RemoveMember(ctx, g.name, member)
 }
 
-// Offsets returns all committed offsets and the partitions with pending ones; see group.Coordinator.FetchUnstable.
+// Offsets returns all committed offsets and the partitions with pending ones; see group.Coordinator.FetchKafka.
 func (g *LocalGroup) Offsets(member group.Committer) (offsets []group.Offset, unstable map[uint64]bool, err error) {
-	return g.coordinator.FetchUnstable(g.name, member)
+	return g.coordinator.FetchKafka(g.name, member)
 }
 
 // Subscriptions returns a function that reports whether any member subscribes to a topic; see

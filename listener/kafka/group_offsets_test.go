@@ -39,7 +39,7 @@ func TestOffsetCommitStoresFieldsInAllVersions(t *testing.T) {
 		}
 		fetched := roundTrip(t, f.dial(t), &kmsg.OffsetFetchRequest{Version: 5, Group: "g"}, &kmsg.OffsetFetchResponse{})
 		require.Equal(t, []kmsg.OffsetFetchResponseTopicPartition{want}, fetched.Topics[0].Partitions, "version %d", version)
-		stored, err := coordinator.FetchKafka("g", group.Committer{Epoch: -1})
+		stored, _, err := coordinator.FetchKafka("g", group.Committer{Epoch: -1})
 		require.NoError(t, err)
 		require.Equal(t, version >= 2 && version <= 4, stored[0].ExpiresMs == math.MaxInt64, "version %d", version)
 	}

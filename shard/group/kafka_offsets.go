@@ -100,14 +100,10 @@ func (c *Coordinator) commitLegacy(ctx context.Context, name string, by Committe
 
 // FetchKafka returns all committed offsets of a group, including negative ones. A member of the consumer protocol must
 // pass its current epoch. Other clients pass an empty member id or a negative epoch.
-func (c *Coordinator) FetchKafka(name string, by Committer) (offsets []Offset, err error) {
-	offsets, _, err = c.FetchUnstable(name, by)
-	return offsets, err
-}
-
-// FetchUnstable is like FetchKafka, but also returns the partitions whose offsets an undecided transaction may still
-// change. Both results come from the same state, so that a marker cannot arrive between them.
-func (c *Coordinator) FetchUnstable(name string, by Committer) (offsets []Offset, unstable map[uint64]bool, err error) {
+//
+// unstable has the partitions whose offsets an undecided transaction may still change. Both results come from the same
+// state, so that a marker cannot arrive between them.
+func (c *Coordinator) FetchKafka(name string, by Committer) (offsets []Offset, unstable map[uint64]bool, err error) {
 	if err := c.log.Ready(); err != nil {
 		return nil, nil, err
 	}

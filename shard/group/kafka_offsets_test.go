@@ -28,9 +28,9 @@ func TestKafkaCommitWithOlderEpoch(t *testing.T) {
 	f.failOver()
 	require.ErrorIs(t, f.commitAs("a", oldEpoch, moved), ErrFencedEpoch, "another member has owned it since")
 	require.NoError(t, f.commitAs("a", oldEpoch, kept))
-	_, err := f.FetchKafka("g", Committer{MemberID: "a", Epoch: oldEpoch})
+	_, _, err := f.FetchKafka("g", Committer{MemberID: "a", Epoch: oldEpoch})
 	require.ErrorIs(t, err, ErrFencedEpoch)
-	_, err = f.FetchKafka("g", Committer{})
+	_, _, err = f.FetchKafka("g", Committer{})
 	require.NoError(t, err, "a tool that leaves the epoch at 0 is not a member")
 }
 
@@ -51,7 +51,7 @@ func TestKafkaOffsetsSurviveSnapshotAndRecovery(t *testing.T) {
 	recovered := newKafkaFixture(t, fsm.FeatureLevel)
 	require.NoError(t, recovered.RestoreGroup(t.Context(), "g", saved.Offsets("g", nil), saved.HadMembers("g")))
 	for _, c := range []*kafkaFixture{f, recovered} {
-		got, err := c.FetchKafka("g", Committer{Epoch: -1})
+		got, _, err := c.FetchKafka("g", Committer{Epoch: -1})
 		require.NoError(t, err)
 		require.Equal(t, offsets, got)
 		got, err = c.Offsets(t.Context(), "g", nil)

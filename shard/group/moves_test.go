@@ -52,7 +52,7 @@ func TestGroupThatIsNotHeldNeverLooksEmpty(t *testing.T) {
 		f.setCustody(1, phase)
 		member := classic.MemberRef{MemberID: "a", Generation: 1}
 		_, errs["Offsets"] = f.Offsets(ctx, "g", nil)
-		_, errs["FetchKafka"] = f.FetchKafka("g", Committer{})
+		_, _, errs["FetchKafka"] = f.FetchKafka("g", Committer{})
 		_, errs["Groups"] = f.Groups(ctx, []string{"other", "g"})
 		_, errs["Positions"] = f.Positions("g")
 		_, errs["Subscriptions"] = f.Subscriptions(ctx, "g")
