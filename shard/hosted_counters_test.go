@@ -118,8 +118,10 @@ func (l *countersLeader) Lead(ctx context.Context) func() {
 	}
 }
 
-func (l *countersLeader) Moved(p *hosted.Part, here bool) {
+func (l *countersLeader) Moved(p *hosted.Part) {
 	if p.Partitions[moving] {
+		var here bool
+		l.log.Read(func(m counters) { _, here = m[moving] })
 		l.record(map[bool]string{true: "here", false: "elsewhere"}[here])
 	}
 }

@@ -176,7 +176,7 @@ func (s *Shard) settleMove(ctx context.Context, id uint64, h *hold) (t transfer,
 	}
 	moved := hosted.NewPart(t.partitions, t.slots)
 	for _, l := range s.hosted {
-		l.Moved(moved, here)
+		l.Moved(moved)
 	}
 	if here && moved.HasSlots() {
 		signal(s.backups.wake) // the source cannot prune its backups or retire until this shard has saved the slots

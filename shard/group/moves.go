@@ -117,7 +117,7 @@ func (c *Coordinator) slotTable() (t slots.Table) {
 }
 
 // Moved implements hosted.Leader.
-func (c *Coordinator) Moved(p *hosted.Part, _ bool) {
+func (c *Coordinator) Moved(p *hosted.Part) {
 	if p.HasSlots() {
 		c.followMoves()
 	}

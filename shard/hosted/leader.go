@@ -12,10 +12,9 @@ type Leader interface {
 	// Lead starts a term, after the replica has applied all earlier entries and before it serves requests. The shard then
 	// calls run in a goroutine. It must return when ctx is done, and the next term waits for that.
 	Lead(ctx context.Context) (run func())
-	// Moved is called on both shards of a move after they have applied its outcome, even if the move was canceled. here
-	// reports whether this shard now holds the part. Requests may arrive before the call, and a change of leader may
-	// skip it.
-	Moved(p *Part, here bool)
+	// Moved is called on both shards of a move after they have applied its outcome, even if the move was canceled.
+	// Requests may arrive before the call, and a change of leader may skip it.
+	Moved(p *Part)
 }
 
 // Log is a Leader's access to its machine. It must be safe for concurrent use.

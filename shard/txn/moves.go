@@ -71,7 +71,7 @@ func (c *Coordinator) follow(t *term, key string, custody slots.Custody) error {
 
 // Moved implements hosted.Leader. It resumes the deliveries of the transactional ids that have arrived, without waiting
 // for the next tick.
-func (c *Coordinator) Moved(p *hosted.Part, _ bool) {
+func (c *Coordinator) Moved(p *hosted.Part) {
 	t := c.term.Load()
 	if t == nil || !p.HasSlots() {
 		return

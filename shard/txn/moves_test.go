@@ -72,7 +72,7 @@ func TestDestinationDeliversMarkers(t *testing.T) {
 	withLeader(t, func(l *testLeader) {
 		synctest.Wait()
 		l.adopt(1, moved)
-		l.Moved(testPart, true)
+		l.Moved(testPart)
 		synctest.Wait()
 		require.Equal(l.t, []Marker{{Ref: Ref{ID: testID, Name: Name{Producer: l.producer}}, Commit: true, Participants: partitions(1)}}, l.delivered)
 	})
