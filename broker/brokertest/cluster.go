@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -138,13 +139,13 @@ func (c *Cluster) commitSegment(t *testing.T, name string, id uint64, batches []
 	c.History.mu.Lock()
 	c.History.Logs[name] = stored
 	c.History.mu.Unlock()
-	c.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_CommitSegments{CommitSegments: &metav1.CommitSegments{
+	c.Meta.MustApply(t, fsm.NewCommand(&metav1.CommitSegments{
 		Object: name, ObjectBytes: 1000, Shard: p.Shard, TimeMs: 2,
 		Segments: []*metav1.SegmentEntry{{
 			PartitionId: id, BaseOffset: p.UploadedEnd, EndOffset: end, SizeBytes: 500, MaxTimestampMs: maxMs, IndexPosition: 500, IndexBytes: 10,
 			Transactions: c.listTransactions(name, c.Shards[p.Shard].abortedAt(id, p.UploadedEnd, end, end)), MarkerLeadMs: maxMs - maxDataMs,
 		}},
-	}}})
+	}))
 }
 
 // RawBatch returns a record batch with the given values.

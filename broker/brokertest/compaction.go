@@ -63,13 +63,13 @@ func (c *Cluster) Compact(t *testing.T, id uint64, source string, offsets ...int
 		}
 	}
 	c.History.Logs[name], c.History.Errs[source] = batches, object.ErrNotFound
-	res := c.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_MergeSegments{MergeSegments: &metav1.MergeSegments{
+	res := c.Meta.MustApply(t, fsm.NewCommand(&metav1.MergeSegments{
 		Object: name, ObjectBytes: 1000, Shard: p.Shard, Sources: []string{source}, Segments: []*metav1.SegmentEntry{e}, Compacted: true, TimeMs: 3,
-	}}})
+	}))
 	require.Equal(t, []metav1.SegmentOutcome{metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED}, res.GetSegments())
-	c.Meta.MustApply(t, &metav1.Command{Command: &metav1.Command_NoteCompaction{NoteCompaction: &metav1.NoteCompaction{
+	c.Meta.MustApply(t, fsm.NewCommand(&metav1.NoteCompaction{
 		PartitionId: id, EndOffset: old.EndOffset, TimeMs: 3,
-	}}})
+	}))
 }
 
 // Offsets returns the offsets of the records in a sequence of batches.

@@ -33,26 +33,26 @@ func NewMetadata(t *testing.T) *Metadata {
 	t.Helper()
 	m := &Metadata{State: fsm.New(), changed: make(chan struct{}), LeaderID: "n1"}
 	m.visible = m.State.View()
-	m.MustApply(t, &metav1.Command{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
+	m.MustApply(t, fsm.NewCommand(&metav1.InitCluster{
 		ClusterId: "c1", ClusterName: "test", Shards: 2, ObjectStore: "file:///x", TimeMs: 1,
-	}}})
+	}))
 	for _, id := range []string{"n1", "n2", "n3"} {
-		m.MustApply(t, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+		m.MustApply(t, fsm.NewCommand(&metav1.RegisterNode{
 			NodeId: id, Incarnation: "i" + id, MetadataReplicaId: id + "/m", RaftAddr: id + ":7000", GrpcAddr: id + ":50051",
 			HttpAddr: id + ":8080", GossipAddr: id + ":7946", FeatureLevel: fsm.FeatureLevel, TimeMs: 1,
-		}}})
+		}))
 	}
 	for n := range uint32(2) {
-		m.MustApply(t, &metav1.Command{Command: &metav1.Command_CreateShard{CreateShard: &metav1.CreateShard{
+		m.MustApply(t, fsm.NewCommand(&metav1.CreateShard{
 			Shard: n, Replica: newReplica("n1"),
-		}}})
-		m.MustApply(t, &metav1.Command{Command: &metav1.Command_NoteReplica{NoteReplica: &metav1.NoteReplica{
+		}))
+		m.MustApply(t, fsm.NewCommand(&metav1.NoteReplica{
 			Shard: n, ReplicaId: "n1/r", State: metav1.ReplicaState_REPLICA_STATE_STARTED,
-		}}})
+		}))
 		sh, _ := m.State.View().Shard(n)
-		m.MustApply(t, &metav1.Command{Command: &metav1.Command_SetShardReplicas{SetShardReplicas: &metav1.SetShardReplicas{
+		m.MustApply(t, fsm.NewCommand(&metav1.SetShardReplicas{
 			Shard: n, Version: sh.Version, Replicas: []*metav1.Replica{newReplica("n1"), newReplica("n2"), newReplica("n3")},
-		}}})
+		}))
 	}
 	m.CreateTopic(t, "pad", 1, nil) // uses id 1, so that the next topic's partition 0 is in shard 0
 	return m
@@ -79,7 +79,7 @@ func (m *Metadata) FinishUpgrade(t *testing.T) {
 // SetFeatureLevel raises the cluster to a feature level.
 func (m *Metadata) SetFeatureLevel(t *testing.T, level uint32) {
 	t.Helper()
-	m.MustApply(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: level}}})
+	m.MustApply(t, fsm.NewCommand(&metav1.SetFeatureLevel{Level: level}))
 }
 
 // CreateTopic creates a topic.
@@ -88,9 +88,9 @@ func (m *Metadata) CreateTopic(t *testing.T, name string, partitions uint32, con
 	uuid := make([]byte, 16)
 	copy(uuid, name)
 	uuid[15] = 1
-	m.MustApply(t, &metav1.Command{Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
+	m.MustApply(t, fsm.NewCommand(&metav1.CreateTopic{
 		Name: name, Uuid: uuid, Partitions: partitions, Config: config, TimeMs: 1,
-	}}})
+	}))
 	topic, ok := m.State.View().Topic(name)
 	require.True(t, ok)
 	return topic

@@ -14,8 +14,8 @@ func (m *Metadata) RegisterNode(t *testing.T, id string, listeners ...string) {
 	for _, name := range listeners {
 		addrs[name] = id + ":9092"
 	}
-	m.MustApply(t, &metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{
+	m.MustApply(t, fsm.NewCommand(&metav1.RegisterNode{
 		NodeId: id, Incarnation: "i" + id, MetadataReplicaId: id + "/m", RaftAddr: id + ":7000", GrpcAddr: id + ":50051",
 		HttpAddr: id + ":8080", GossipAddr: id + ":7946", FeatureLevel: fsm.FeatureLevel, TimeMs: 1, Listeners: addrs,
-	}}})
+	}))
 }
