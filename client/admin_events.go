@@ -4,9 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
@@ -38,14 +35,8 @@ type Event struct {
 // version that records no events.
 func (a *Admin) ClusterEvents(ctx context.Context, limit int32) (Events, error) {
 	res, err := request(ctx, a.c, idempotent, api.ListClusterEvents, &streamhousev1.ListClusterEventsRequest{Limit: limit})
-	if status.Code(err) == codes.Unimplemented {
-		err = &Error{
-			Code: codes.Unimplemented, Reason: ErrFeatureLevelTooLow,
-			Message: "the node runs a version that records no events; connect to an upgraded node",
-		}
-	}
 	if err != nil {
-		return Events{}, err
+		return Events{}, explainUnimplemented(err, "the node runs a version that records no events; connect to an upgraded node")
 	}
 	out := Events{MissingNodes: res.GetMissingNodes()}
 	for _, e := range res.GetEvents() {

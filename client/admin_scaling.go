@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
@@ -116,13 +115,7 @@ func scalingRequest[Req, Res any](
 	ctx context.Context, a *Admin, policy retryPolicy, method func(api, context.Context, *Req, ...grpc.CallOption) (*Res, error), req *Req,
 ) (*Res, error) {
 	res, err := request(ctx, a.c, policy, method, req)
-	if status.Code(err) == codes.Unimplemented {
-		err = &Error{
-			Code: codes.Unimplemented, Reason: ErrFeatureLevelTooLow,
-			Message: "the node runs a version that cannot move partitions or change the shards; upgrade all nodes and finish the upgrade",
-		}
-	}
-	return res, err
+	return res, explainUnimplemented(err, "the node runs a version that cannot move partitions or change the shards; upgrade all nodes and finish the upgrade")
 }
 
 func preconditionError(reason Reason, message string) error {

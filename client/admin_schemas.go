@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
@@ -87,13 +85,7 @@ func schemaRequest[Req, Res any](
 	ctx context.Context, a *Admin, policy retryPolicy, method func(api, context.Context, *Req, ...grpc.CallOption) (*Res, error), req *Req,
 ) (*Res, error) {
 	res, err := request(ctx, a.c, policy, method, req)
-	if status.Code(err) == codes.Unimplemented {
-		err = &Error{
-			Code: codes.Unimplemented, Reason: ErrFeatureLevelTooLow,
-			Message: "the node runs a version without a schema registry; upgrade all nodes and finish the upgrade",
-		}
-	}
-	return res, err
+	return res, explainUnimplemented(err, "the node runs a version without a schema registry; upgrade all nodes and finish the upgrade")
 }
 
 // ListSubjects returns the subjects that start with prefix and that the caller may read, sorted by context and name. A

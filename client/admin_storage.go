@@ -4,9 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
@@ -95,14 +92,8 @@ type Compaction struct {
 // [ErrFeatureLevelTooLow] if the node runs a version that does not report this.
 func (a *Admin) ClusterStorage(ctx context.Context) (Storage, error) {
 	res, err := request(ctx, a.c, idempotent, api.GetClusterStorage, &streamhousev1.GetClusterStorageRequest{})
-	if status.Code(err) == codes.Unimplemented {
-		err = &Error{
-			Code: codes.Unimplemented, Reason: ErrFeatureLevelTooLow,
-			Message: "the node runs a version that does not report its storage; connect to an upgraded node",
-		}
-	}
 	if err != nil {
-		return Storage{}, err
+		return Storage{}, explainUnimplemented(err, "the node runs a version that does not report its storage; connect to an upgraded node")
 	}
 	s := Storage{
 		Time: time.UnixMilli(res.GetTimeMs()), ObjectStore: res.GetObjectStore(), Outdated: res.GetOutdated(), HeldTopics: res.GetHeldTopics(),

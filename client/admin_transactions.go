@@ -6,9 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
@@ -178,13 +175,7 @@ func (a *Admin) AbortTransaction(ctx context.Context, id string) error {
 }
 
 func explainMissingTransactionAdmin(err error) error {
-	if status.Code(err) != codes.Unimplemented {
-		return err
-	}
-	return &Error{
-		Code: codes.Unimplemented, Reason: ErrFeatureLevelTooLow,
-		Message: "the node runs a version without transactions; connect to an upgraded node",
-	}
+	return explainUnimplemented(err, "the node runs a version without transactions; connect to an upgraded node")
 }
 
 func transactionFrom(in *streamhousev1.TransactionDescription, nowMs int64, unavailableShards []uint32) Transaction {

@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
@@ -156,10 +155,8 @@ func (c *Client) sendConditional(ctx context.Context, req *streamhousev1.Produce
 			return fmt.Errorf("%w: %w", ctx.Err(), unknown)
 		}
 		return unknown
-	case status.Code(err) == codes.Unimplemented:
-		return &Error{Code: codes.Unimplemented, Reason: ErrFeatureLevelTooLow, Message: "the node is too old for conditional writes; upgrade all nodes"}
 	default:
-		return err
+		return explainUnimplemented(err, "the node is too old for conditional writes; upgrade all nodes")
 	}
 }
 

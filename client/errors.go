@@ -267,3 +267,12 @@ func reasonOf(err error) Reason {
 	}
 	return ""
 }
+
+// explainUnimplemented returns ErrFeatureLevelTooLow with message if err means that the node is too old to have the
+// requested method. Otherwise it returns err.
+func explainUnimplemented(err error, message string) error {
+	if status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	return &Error{Code: codes.Unimplemented, Reason: ErrFeatureLevelTooLow, Message: message}
+}
