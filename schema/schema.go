@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 )
 
 // Type names a schema language, as the REST API spells it.
@@ -128,4 +129,12 @@ type Incompatibility struct {
 
 func (i Incompatibility) String() string {
 	return fmt.Sprintf("%s at %s: %s", i.Rule, i.Path, i.Message)
+}
+
+// Position describes a byte offset in text for an error message, for example "line 2, column 7". Columns count
+// characters. An offset outside the text means its start or its end.
+func Position(text string, offset int) string {
+	before := text[:min(max(offset, 0), len(text))]
+	line := before[strings.LastIndexByte(before, '\n')+1:]
+	return fmt.Sprintf("line %d, column %d", strings.Count(before, "\n")+1, utf8.RuneCountInString(line)+1)
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/streamhouse/streamhouse/schema"
 )
 
 // maxNumberBytes limits the text of a number, as Java's JSON parser does.
@@ -117,9 +119,7 @@ func readJSON(text string, maxDepth int) (*value, error) {
 }
 
 func (r *jsonReader) errorf(format string, args ...any) error {
-	before := r.text[:r.pos]
-	column := utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
-	return fmt.Errorf("line %d, column %d: %s", strings.Count(before, "\n")+1, column, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%s: %s", schema.Position(r.text, r.pos), fmt.Sprintf(format, args...))
 }
 
 func (r *jsonReader) unexpected(want string) error {

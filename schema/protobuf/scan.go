@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sort"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/streamhouse/streamhouse/schema"
 )
@@ -62,7 +61,7 @@ func scan(text string) (*scanned, error) {
 	for i := 0; i < len(text); {
 		n, err := s.next(text[i:])
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", position(text, i), err)
+			return nil, fmt.Errorf("%s: %w", schema.Position(text, i), err)
 		}
 		i += n
 	}
@@ -200,11 +199,5 @@ func isWordByte(c byte) bool {
 
 // position describes an offset in s.text by its line and column in the original text.
 func (s *scanned) position(offset int) string {
-	return position(s.original, offset-sort.SearchInts(s.folds, offset))
-}
-
-func position(text string, offset int) string {
-	before := text[:min(max(offset, 0), len(text))]
-	line := before[strings.LastIndexByte(before, '\n')+1:]
-	return fmt.Sprintf("line %d, column %d", strings.Count(before, "\n")+1, utf8.RuneCountInString(line)+1)
+	return schema.Position(s.original, offset-sort.SearchInts(s.folds, offset))
 }
