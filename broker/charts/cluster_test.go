@@ -13,12 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 )
 
 type last = map[string]float32
 
-var orders = Key{Topic: "orders"}
+var orders = sampling.Key{Topic: "orders"}
 
 // writeOrders counts 10 records per second on each node.
 func (c *testCluster) writeOrders() {
@@ -44,7 +45,7 @@ func TestPointsAreNullBeforeTheFirstSample(t *testing.T) {
 func TestHistoryCoversAnHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
-		work := func() { c.n1.count(cacheHits, Key{}, 2) }
+		work := func() { c.n1.count(cacheHits, sampling.Key{}, 2) }
 		c.run(slots+50, work, c.n1)
 		d, p := c.query("cache", "hits-and-misses", Request{Range: MaxRange})
 		require.Equal(t, maxPoints, d.Points)
@@ -129,7 +130,7 @@ func TestSeriesIsCompleteWhereItIsNotAmongTheBusiest(t *testing.T) {
 			c.n1.count(producedRecords, orders, 1000)
 			c.n2.count(producedRecords, orders, 1)
 			for i := range 2 * maxCandidates {
-				c.n2.count(producedRecords, Key{Topic: fmt.Sprint("t", i)}, 10)
+				c.n2.count(producedRecords, sampling.Key{Topic: fmt.Sprint("t", i)}, 10)
 			}
 		})
 		got := c.latest("producer", "throughput-by-topic", Request{})
@@ -143,9 +144,9 @@ func TestHiddenNamesCountAsOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		c.run(1, func() {
-			c.n1.set(groupLag, Key{Topic: "orders", Group: "billing"}, 1)
-			c.n1.set(groupLag, Key{Topic: "orders", Group: "secret"}, 2)
-			c.n2.set(groupLag, Key{Topic: "secret", Group: "billing"}, 4)
+			c.n1.set(groupLag, sampling.Key{Topic: "orders", Group: "billing"}, 1)
+			c.n1.set(groupLag, sampling.Key{Topic: "orders", Group: "secret"}, 2)
+			c.n2.set(groupLag, sampling.Key{Topic: "secret", Group: "billing"}, 4)
 		})
 		visible := func(topic, group string) bool { return topic != "secret" && group != "secret" }
 		require.Equal(t, last{"orders / billing": 1, other: 6}, c.latest("overview", "consumer-lag", Request{Visible: visible}))
@@ -156,10 +157,10 @@ func TestKafkaGroupsAreCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		c.run(2, func() {
-			c.n1.count(servedRecords, Key{Topic: "orders", Group: "grpc"}, 10)
-			c.n2.count(committedRecords, Key{Topic: "orders", Group: "grpc"}, 9)
+			c.n1.count(servedRecords, sampling.Key{Topic: "orders", Group: "grpc"}, 10)
+			c.n2.count(committedRecords, sampling.Key{Topic: "orders", Group: "grpc"}, 9)
 			c.n1.count(servedRecords, orders, 25)
-			c.n3.count(committedRecords, Key{Topic: "orders", Group: "kafka"}, 20)
+			c.n3.count(committedRecords, sampling.Key{Topic: "orders", Group: "kafka"}, 20)
 		})
 		const byGroup, total = "throughput-by-topic-and-group", "consumer-throughput"
 		require.Equal(t, last{"orders / grpc": 10, "orders / kafka": 20, "orders": 5}, c.latest("consumer", byGroup, Request{}))
@@ -213,7 +214,7 @@ func TestTopicWithoutOwnMetricsIsUnknown(t *testing.T) {
 		selected, err := topiclabel.Parse("orders")
 		require.NoError(t, err)
 		c.n1.cfg.Topics = selected
-		c.run(1, func() { c.n1.count(producedRecords, Key{Topic: other}, 5) })
+		c.run(1, func() { c.n1.count(producedRecords, sampling.Key{Topic: other}, 5) })
 		_, p := c.query("overview", "producer-throughput", Request{Topic: "clicks", Range: Interval})
 		require.True(t, p.Incomplete)
 		require.Equal(t, []float32{null}, p.lines()["records"])
@@ -246,7 +247,7 @@ func TestTopicRatesCoverHalfAMinute(t *testing.T) {
 			c.writeOrders()
 			c.n2.count(producedBytes, orders, 500)
 			c.n2.count(servedRecords, orders, 1)
-			c.n2.count(servedRecords, Key{Topic: "orders", Group: "billing"}, 2)
+			c.n2.count(servedRecords, sampling.Key{Topic: "orders", Group: "billing"}, 2)
 		})
 		rate, _ := c.TopicRates(t.Context()).Of("orders")
 		require.Equal(t, TopicRate{RecordsIn: 30, BytesIn: 500, RecordsOut: 3}, rate)

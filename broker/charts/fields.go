@@ -6,9 +6,6 @@ import (
 	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
-// Key identifies a series of a Field.
-type Key = sampling.Key
-
 // labelSet is a set of the labels that form the name of a series.
 type labelSet uint8
 

@@ -27,7 +27,7 @@ type testNode struct {
 
 type fieldKey struct {
 	field *Field
-	key   Key
+	key   sampling.Key
 }
 
 func newTestNode() *testNode {
@@ -46,10 +46,12 @@ func (n *testNode) Sample(add sampling.AddFunc) {
 	}
 }
 
-func (n *testNode) set(f *Field, key Key, values ...float64) { n.values[fieldKey{f, key}] = values }
+func (n *testNode) set(f *Field, key sampling.Key, values ...float64) {
+	n.values[fieldKey{f, key}] = values
+}
 
 // count adds one interval of the given rate to a counter.
-func (n *testNode) count(f *Field, key Key, perSecond float64) {
+func (n *testNode) count(f *Field, key sampling.Key, perSecond float64) {
 	if n.values[fieldKey{f, key}] == nil {
 		n.set(f, key, 0)
 	}

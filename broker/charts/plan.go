@@ -8,6 +8,7 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 // maxLines is how many topics, groups, shards or nodes a panel shows by name.
@@ -17,7 +18,7 @@ const maxLines = 8
 type query struct {
 	fields []*Field
 	// score is set if the query shows the busiest series by name. It returns their scores, given the scores in each field.
-	score func(byField []map[Key]float32) map[Key]float32
+	score func(byField []map[sampling.Key]float32) map[sampling.Key]float32
 	// cumulative requests the increase of counters since the start of the chart instead of their rate.
 	cumulative bool
 	// perNode keeps the nodes apart, and puts their ids into Key.Detail.
@@ -31,7 +32,7 @@ type query struct {
 type plan struct {
 	req    Request
 	panels []panel
-	keys   map[*query][]Key // the series that a query shows by name; set by selections
+	keys   map[*query][]sampling.Key // the series that a query shows by name; set by selections
 }
 
 func newPlan(req Request) (*plan, error) {
@@ -40,7 +41,7 @@ func newPlan(req Request) (*plan, error) {
 		return nil, reason.Invalid("dashboard", "there is no dashboard %q; expected one of %s", req.Dashboard, strings.Join(Dashboards(), ", "))
 	}
 	var ids []string
-	p := &plan{req: req, keys: make(map[*query][]Key)}
+	p := &plan{req: req, keys: make(map[*query][]sampling.Key)}
 	for _, panel := range all {
 		ids = append(ids, panel.ID)
 		if req.OnlyFiltered {
@@ -90,9 +91,9 @@ func (p *plan) selections(sources []source) (out []*nodev1.SampleSelection) {
 	next := 0
 	for q := range p.queries {
 		if q.score != nil {
-			scores := make([]map[Key]float32, len(q.fields))
+			scores := make([]map[sampling.Key]float32, len(q.fields))
 			for i := range scores {
-				scores[i] = make(map[Key]float32)
+				scores[i] = make(map[sampling.Key]float32)
 				for _, s := range sources {
 					for _, ranked := range s.rankings[next].GetSeries() {
 						scores[i][keyFromProto(ranked.GetKey())] += ranked.GetScore()
@@ -114,9 +115,9 @@ func (p *plan) selections(sources []source) (out []*nodev1.SampleSelection) {
 }
 
 // busiest returns the visible keys with the highest scores. It sorts them by name, so that a legend keeps its order.
-func (p *plan) busiest(scores map[Key]float32) []Key {
-	keys := slices.DeleteFunc(slices.Collect(maps.Keys(scores)), func(k Key) bool { return !p.req.Visible(k.Topic, k.Group) })
-	slices.SortFunc(keys, func(a, b Key) int { return cmp.Or(cmp.Compare(scores[b], scores[a]), compareKeys(a, b)) })
+func (p *plan) busiest(scores map[sampling.Key]float32) []sampling.Key {
+	keys := slices.DeleteFunc(slices.Collect(maps.Keys(scores)), func(k sampling.Key) bool { return !p.req.Visible(k.Topic, k.Group) })
+	slices.SortFunc(keys, func(a, b sampling.Key) int { return cmp.Or(cmp.Compare(scores[b], scores[a]), compareKeys(a, b)) })
 	keys = keys[:min(len(keys), maxLines)]
 	slices.SortFunc(keys, compareKeys)
 	return keys

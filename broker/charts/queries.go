@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 // The queries in this file correspond to the expressions in the grafana module, and return the same values for an idle
@@ -127,7 +129,7 @@ func byNode(f *Field) *query {
 func byName(f *Field) *query {
 	return &query{
 		fields: []*Field{f},
-		score:  func(byField []map[Key]float32) map[Key]float32 { return byField[0] },
+		score:  func(byField []map[sampling.Key]float32) map[sampling.Key]float32 { return byField[0] },
 		draw: func(in []*result) (lines []Series) {
 			for _, key := range in[0].keys {
 				lines = append(lines, Series{legend(f.schema.labels, key), in[0].named[key]})
@@ -138,7 +140,7 @@ func byName(f *Field) *query {
 }
 
 // legend returns the name of a series.
-func legend(labels labelSet, key Key) string {
+func legend(labels labelSet, key sampling.Key) string {
 	name := key.Topic
 	switch {
 	case labels == byGroup:

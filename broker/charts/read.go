@@ -8,6 +8,7 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 const (
@@ -32,16 +33,16 @@ func (f filter) forLabels(labels labelSet) filter {
 	return f
 }
 
-func (f filter) matches(key Key) bool {
+func (f filter) matches(key sampling.Key) bool {
 	return (f.topic == "" || f.topic == key.Topic) && (f.group == "" || f.group == key.Group)
 }
 
-func keyToProto(k Key) *nodev1.SampleKey {
+func keyToProto(k sampling.Key) *nodev1.SampleKey {
 	return &nodev1.SampleKey{Topic: k.Topic, Group: k.Group, Number: k.Number, Detail: k.Detail}
 }
 
-func keyFromProto(k *nodev1.SampleKey) Key {
-	return Key{Topic: k.GetTopic(), Group: k.GetGroup(), Number: k.GetNumber(), Detail: k.GetDetail()}
+func keyFromProto(k *nodev1.SampleKey) sampling.Key {
+	return sampling.Key{Topic: k.GetTopic(), Group: k.GetGroup(), Number: k.GetNumber(), Detail: k.GetDetail()}
 }
 
 // RankSamples serves the RPC of the same name.
@@ -88,7 +89,7 @@ func (t *table) rank(f filter) (ranked []*nodev1.RankedSeries) {
 	return ranked
 }
 
-func compareKeys(a, b Key) int {
+func compareKeys(a, b sampling.Key) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Group, b.Group), cmp.Compare(a.Number, b.Number), cmp.Compare(a.Detail, b.Detail))
 }
 
@@ -141,7 +142,7 @@ func (r *reader) read(sel *nodev1.SampleSelection) *nodev1.SampleResult {
 	}
 	t := r.tables[f.schema]
 	filter := r.filter.forLabels(t.labels)
-	emit := func(key Key, h history, unknownUntil int32) {
+	emit := func(key sampling.Key, h history, unknownUntil int32) {
 		if key.Topic != other || unknownUntil > 0 || h.columns() > 0 {
 			res.Series = append(res.Series, r.series(f, key, h, unknownUntil, sel.GetCumulative()))
 		}
@@ -162,7 +163,7 @@ func (r *reader) read(sel *nodev1.SampleSelection) *nodev1.SampleResult {
 	}
 	rest, unknownUntil := r.rest(t, f, filter, named)
 	for detail, h := range rest {
-		emit(Key{Topic: other, Detail: detail}, h, 0)
+		emit(sampling.Key{Topic: other, Detail: detail}, h, 0)
 	}
 	res.UnknownPoints = r.pointsUntil(t.kind, unknownUntil)
 	if t.selected && filter.topic != "" && r.cfg.Topics.Label(filter.topic) == other {
@@ -251,7 +252,7 @@ func (r *reader) pointsUntil(k kind, seq int32) int32 {
 	return 0
 }
 
-func (r *reader) series(f *Field, key Key, h history, unknownUntil int32, cumulative bool) *nodev1.SampleSeries {
+func (r *reader) series(f *Field, key sampling.Key, h history, unknownUntil int32, cumulative bool) *nodev1.SampleSeries {
 	out := &nodev1.SampleSeries{Key: keyToProto(key), UnknownPoints: r.pointsUntil(f.schema.kind, unknownUntil)}
 	for i := range f.width {
 		if h != nil && h[f.offset+i] != nil {

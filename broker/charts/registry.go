@@ -13,7 +13,7 @@ import (
 )
 
 // addFunc is like sampling.AddFunc, for any field.
-type addFunc func(f *Field, key Key, values ...float64)
+type addFunc func(f *Field, key sampling.Key, values ...float64)
 
 // Registry is a Prometheus registry that remembers which of its collectors the charts need, so that a sample does not
 // have to gather all metrics. It is safe for concurrent use.
@@ -87,7 +87,9 @@ func (r *Registry) sample(add addFunc, leads func(shard uint32) bool) (collected
 	sources, collectors := slices.Clone(r.sources), slices.Clone(r.collectors)
 	r.mu.Unlock()
 	for _, s := range sources {
-		s.Sample(func(id sampling.Field, key Key, values ...float64) { add(fieldsByID[string(id)], key, values...) })
+		s.Sample(func(id sampling.Field, key sampling.Key, values ...float64) {
+			add(fieldsByID[string(id)], key, values...)
+		})
 	}
 	var m dto.Metric
 	var values []float64
@@ -113,7 +115,7 @@ func (r *Registry) sample(add addFunc, leads func(shard uint32) bool) (collected
 	return collected
 }
 
-func (f *Field) keyOf(m *dto.Metric) (key Key) {
+func (f *Field) keyOf(m *dto.Metric) (key sampling.Key) {
 	labels := f.schema.labels
 	if labels&byTopic != 0 {
 		key.Topic = label(m, "topic")

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 // result holds the points of a field, combined over the nodes. A point is NaN if it is unknown.
@@ -13,19 +14,19 @@ type result struct {
 	points  int
 	byGroup bool // the request is restricted to a group
 
-	keys  []Key // the series that are shown by name
-	named map[Key][]float32
+	keys  []sampling.Key // the series that are shown by name
+	named map[sampling.Key][]float32
 	rest  map[string][][]float32 // all other series, by detail and column; an empty column is nil
 
-	unknown     map[Key]int // the number of leading points of a named series that are unknown
+	unknown     map[sampling.Key]int // the number of leading points of a named series that are unknown
 	unknownRest int
 	blank       []float32 // the points of a series that no node has; set by finish
 }
 
-func newResult(f *Field, keys []Key, points int, byGroup bool) *result {
+func newResult(f *Field, keys []sampling.Key, points int, byGroup bool) *result {
 	r := &result{
 		field: f, points: points, byGroup: byGroup, keys: keys,
-		named: make(map[Key][]float32), rest: make(map[string][][]float32), unknown: make(map[Key]int),
+		named: make(map[sampling.Key][]float32), rest: make(map[string][][]float32), unknown: make(map[sampling.Key]int),
 	}
 	for _, key := range keys {
 		r.named[key] = r.newColumn()

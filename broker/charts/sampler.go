@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/sampling"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 )
 
@@ -103,7 +104,7 @@ func (s *Sampler) Run(ctx context.Context) error {
 // covers no time, and only provides the counters for the second.
 func (s *Sampler) sample(tick int64, covers time.Duration) (collected int) {
 	seq := s.seq + max(int32((covers+Interval/2)/Interval), 1) // only this goroutine writes s.seq
-	add := func(f *Field, key Key, values ...float64) {
+	add := func(f *Field, key sampling.Key, values ...float64) {
 		if len(key.Group) > maxGroupBytes {
 			key.Group = other
 		}
@@ -113,7 +114,7 @@ func (s *Sampler) sample(tick int64, covers time.Duration) (collected int) {
 			s.tables[f.schema].add(seq, f, key, values)
 		}
 	}
-	add(ledPartitions, Key{}, float64(s.cfg.LedPartitions()))
+	add(ledPartitions, sampling.Key{}, float64(s.cfg.LedPartitions()))
 	collected = s.cfg.Registry.sample(add, s.cfg.Leads)
 
 	s.mu.Lock()
@@ -146,15 +147,15 @@ func (s *Sampler) commitLocked() {
 			commit(t)
 		}
 	}
-	hourly.add(s.seq, hourlyHits, Key{}, []float64{s.lastHourLocked(cacheHits)})
-	hourly.add(s.seq, hourlyMisses, Key{}, []float64{s.lastHourLocked(cacheMisses)})
+	hourly.add(s.seq, hourlyHits, sampling.Key{}, []float64{s.lastHourLocked(cacheHits)})
+	hourly.add(s.seq, hourlyMisses, sampling.Key{}, []float64{s.lastHourLocked(cacheMisses)})
 	commit(hourly)
 	s.memory.Set(float64(bytes + s.rates.bytes()))
 }
 
 // lastHourLocked returns the increase of a counter without labels in the last hour.
 func (s *Sampler) lastHourLocked(f *Field) float64 {
-	counted := s.tables[f.schema].find(Key{})
+	counted := s.tables[f.schema].find(sampling.Key{})
 	if counted == nil {
 		return 0
 	}

@@ -31,7 +31,7 @@ type sourceFunc func(add addFunc)
 func (sourceFunc) Describe(chan<- *prometheus.Desc) {}
 func (sourceFunc) Collect(chan<- prometheus.Metric) {}
 func (f sourceFunc) Sample(add sampling.AddFunc) {
-	f(func(field *Field, key Key, values ...float64) { add(sampling.Field(field.id), key, values...) })
+	f(func(field *Field, key sampling.Key, values ...float64) { add(sampling.Field(field.id), key, values...) })
 }
 
 func numbered(prefix string, n int) []string {
@@ -55,14 +55,14 @@ func TestMemoryLimit(t *testing.T) {
 				for j := range values {
 					values[j] = float64(round * (i + 1))
 				}
-				key := Key{Topic: topics[i]}
+				key := sampling.Key{Topic: topics[i]}
 				switch {
 				case f == servedRecords:
 					key.Topic = topics[len(topics)-1-i] // the rates need the most memory if other topics are read than written
 				case f.schema.labels == 0 && f.details == nil:
-					key = Key{}
+					key = sampling.Key{}
 				case f.schema.labels == 0:
-					key = Key{Detail: topics[i]}
+					key = sampling.Key{Detail: topics[i]}
 				case f.schema.detailed:
 					key.Detail = topics[i%12]
 				}
@@ -133,7 +133,7 @@ func (n *busyNode) sample(add addFunc) {
 			values[j] = n.round * float64(1+i%997)
 		}
 		for _, f := range []*Field{producedRecords, producedBytes, producerLatency, batchSizes, segmentWrites, segmentFlushes} {
-			add(f, Key{Topic: topic}, values[:f.width]...)
+			add(f, sampling.Key{Topic: topic}, values[:f.width]...)
 		}
 	}
 }

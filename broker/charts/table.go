@@ -6,6 +6,7 @@ import (
 	"slices"
 	"unsafe"
 
+	"github.com/streamhouse/streamhouse/internal/sampling"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 )
 
@@ -24,7 +25,7 @@ const (
 
 // series is the state of one key in a table. Sample numbers start at 1, so 0 means never.
 type series struct {
-	key     Key
+	key     sampling.Key
 	last    []float64 // the counters in the previous sample; nil for a gauge
 	history history   // nil if the series is folded
 	score   float32   // the recent peak, which ranks the series
@@ -64,17 +65,17 @@ func newTable(s *schema) *table {
 	}
 }
 
-func (t *table) find(key Key) *series { return t.index[maphash.Comparable(t.seed, key)] }
+func (t *table) find(key sampling.Key) *series { return t.index[maphash.Comparable(t.seed, key)] }
 
 // overflowKey returns the key under which a table counts the keys that exceed its capacity.
-func overflowKey(detail string) Key {
-	return Key{Topic: other, Group: other, Number: -1, Detail: detail}
+func overflowKey(detail string) sampling.Key {
+	return sampling.Key{Topic: other, Group: other, Number: -1, Detail: detail}
 }
 
 func (s *series) isOverflow() bool { return s.key.Number < 0 }
 
 // add records values of sample seq.
-func (t *table) add(seq int32, f *Field, key Key, values []float64) {
+func (t *table) add(seq int32, f *Field, key sampling.Key, values []float64) {
 	s := t.find(key)
 	if s == nil {
 		peak := slices.Max(values)

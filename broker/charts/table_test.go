@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/sampling"
 )
 
 // shrink lowers the limits of a field's table on all nodes.
@@ -36,7 +38,7 @@ func TestFoldingKeepsTotalsAndNeverInventsValues(t *testing.T) {
 				c.run(1, func() {
 					for range 12 {
 						topic, rate := fmt.Sprint("t", (tick/4+random.IntN(15))%topics), float64(random.IntN(4<<(tick/10)))
-						c.nodes()[random.IntN(2)].count(producedRecords, Key{Topic: topic}, rate)
+						c.nodes()[random.IntN(2)].count(producedRecords, sampling.Key{Topic: topic}, rate)
 						rates[topic][tick] += rate
 						rates[""][tick] += rate
 					}
@@ -86,10 +88,10 @@ func TestHighLagFindsRoomInAFullTable(t *testing.T) {
 		c := newTestCluster(t)
 		c.shrink(groupLag, 20, 4)
 		for i := range 100 {
-			c.n1.set(groupLag, Key{Topic: "orders", Group: fmt.Sprint("g", i)}, 1)
+			c.n1.set(groupLag, sampling.Key{Topic: "orders", Group: fmt.Sprint("g", i)}, 1)
 		}
 		c.run(3, func() {})
-		c.run(5, func() { c.n1.set(groupLag, Key{Topic: "orders", Group: "stuck"}, 5000) })
+		c.run(5, func() { c.n1.set(groupLag, sampling.Key{Topic: "orders", Group: "stuck"}, 5000) })
 		got := c.latest("overview", "consumer-lag", Request{})
 		require.InDelta(t, 5000, got["orders / stuck"], 0)
 		require.InDelta(t, 97, got[other], 0)
@@ -102,7 +104,7 @@ func TestGroupWithoutLagNeedsNoHistory(t *testing.T) {
 		c.shrink(groupLag, 20, 1)
 		c.run(2, func() {
 			for group, lag := range map[string]float64{"busy": 100, "folded": 1, "idle": 0} {
-				c.n1.set(groupLag, Key{Topic: "orders", Group: group}, lag)
+				c.n1.set(groupLag, sampling.Key{Topic: "orders", Group: group}, lag)
 			}
 		})
 		_, p := c.query("overview", "consumer-lag", Request{Group: "idle", Range: 15 * time.Second})
@@ -120,8 +122,8 @@ func TestFoldedKafkaGroupIsUnknown(t *testing.T) {
 		c := newTestCluster(t)
 		c.shrink(committedRecords, 20, 1)
 		c.run(2, func() {
-			c.n1.count(committedRecords, Key{Topic: "orders", Group: "busy"}, 100)
-			c.n1.count(committedRecords, Key{Topic: "orders", Group: "folded"}, 1)
+			c.n1.count(committedRecords, sampling.Key{Topic: "orders", Group: "busy"}, 100)
+			c.n1.count(committedRecords, sampling.Key{Topic: "orders", Group: "folded"}, 1)
 		})
 		require.Equal(t, last{"records": null}, c.latest("overview", "consumer-throughput", Request{Group: "folded"}))
 	})

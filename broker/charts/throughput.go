@@ -1,6 +1,10 @@
 package charts
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/streamhouse/streamhouse/internal/sampling"
+)
 
 // A Kafka fetch request names no group, so its records are served under an empty group name. As in the Grafana
 // dashboards, a group under whose name nothing is served is therefore shown with the rate at which its committed
@@ -22,7 +26,7 @@ func totalThroughput(name string) *query {
 		served := in[0]
 		sum, named := served.total(), served.named // the reads without a group include those of Kafka groups
 		if served.byGroup {
-			sum, named = readRate(sum, in[1].total()), make(map[Key][]float32)
+			sum, named = readRate(sum, in[1].total()), make(map[sampling.Key][]float32)
 			for _, key := range served.keys {
 				named[key] = readRate(served.named[key], in[1].named[key])
 			}
@@ -40,14 +44,14 @@ func totalThroughput(name string) *query {
 }
 
 // readerScores ranks the readers, and avoids showing a topic's reads without a group if Kafka groups account for them.
-func readerScores(byField []map[Key]float32) map[Key]float32 {
+func readerScores(byField []map[sampling.Key]float32) map[sampling.Key]float32 {
 	scores := byField[0]
 	for key, committed := range byField[1] {
 		if scores[key] > 0 {
 			continue
 		}
 		scores[key] = committed
-		if noGroup := (Key{Topic: key.Topic}); scores[noGroup] > 0 {
+		if noGroup := (sampling.Key{Topic: key.Topic}); scores[noGroup] > 0 {
 			scores[noGroup] = minus(scores[noGroup], committed)
 		}
 	}
@@ -71,7 +75,7 @@ func readers(served, committed *result) (lines []Series) {
 	if served.byGroup {
 		rest = readRate(rest, committed.total())
 	}
-	rates := make(map[Key][]float32)
+	rates := make(map[sampling.Key][]float32)
 	for _, key := range served.keys {
 		rates[key] = slices.Clone(served.named[key])
 	}
@@ -84,7 +88,7 @@ func readers(served, committed *result) (lines []Series) {
 			continue
 		}
 		for i, rate := range rates[key] {
-			countedIn := rates[Key{Topic: key.Topic}]
+			countedIn := rates[sampling.Key{Topic: key.Topic}]
 			if countedIn == nil || isAbsent(countedIn[i]) {
 				countedIn = rest
 			}
