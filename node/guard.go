@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -41,5 +40,5 @@ func (n *Node) startGuard(ctx context.Context, st *stack, shards *service) {
 
 // checkStore returns an error if the object store is unavailable, or if a failing listing blocks this node's uploads.
 func (n *Node) checkStore(ctx context.Context, b object.Bucket) error {
-	return cmp.Or(n.store.Check(ctx, b, bootstrap.ClusterFileName), n.guard.Blocked())
+	return cmp.Or(n.store.Check(ctx, b, object.ClusterFileName), n.guard.Blocked())
 }

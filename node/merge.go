@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
-	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -26,7 +25,7 @@ func (n *Node) newMerger() {
 		NodeID: n.cfg.NodeID, Metadata: n.group, Bucket: n.bucket, Policy: n.mergePolicy(), BytesPerSecond: n.cfg.MergeBytesPerSecond,
 		LedShards: n.ledShards, MustYield: n.uploadsNeedStore, OnCorrupt: func(name string) { n.scrubber.ReportCorrupt(name) },
 		CheckStore: func(ctx context.Context) error {
-			_, err := object.RangeReader{Getter: n.bucketNoRetry}.ReadRange(ctx, bootstrap.ClusterFileName, 0, 1)
+			_, err := object.RangeReader{Getter: n.bucketNoRetry}.ReadRange(ctx, object.ClusterFileName, 0, 1)
 			return err
 		},
 		CheckClock:    func(ctx context.Context) error { return n.controller.CheckClock(ctx) },

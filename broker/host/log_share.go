@@ -2,9 +2,6 @@ package host
 
 import "github.com/streamhouse/streamhouse/fsm"
 
-// replicationFactor is the number of replicas that the controller gives a shard if there are enough nodes.
-const replicationFactor = 3
-
 // replicaCount returns the number of replicas among which this node divides its budgets. It is at least the node's fair
 // share of the cluster's replicas, because a new node receives them one after another.
 func (h *Host) replicaCount(view *fsm.View) int64 {
@@ -22,7 +19,7 @@ func (h *Host) replicaCount(view *fsm.View) int64 {
 			nodes++
 		}
 	}
-	fair := len(view.ShardNumbers()) * replicationFactor / max(nodes, replicationFactor)
+	fair := len(view.ShardNumbers()) * fsm.ReplicationFactor / max(nodes, fsm.ReplicationFactor)
 	return int64(max(assigned, fair, 1))
 }
 

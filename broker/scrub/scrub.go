@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"sync"
 	"time"
@@ -35,8 +34,7 @@ type Metadata interface {
 
 // Bucket is the part of object.Bucket that the scrubber needs. Implementations must be safe for concurrent use.
 type Bucket interface {
-	// Get reads length bytes from offset. The caller closes the reader.
-	Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
+	object.Getter
 	// Head returns an object's attributes, or object.ErrNotFound.
 	Head(ctx context.Context, name string) (object.Attributes, error)
 }

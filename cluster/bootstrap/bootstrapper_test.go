@@ -26,7 +26,7 @@ func TestTwoNodesRaceForOneBucket(t *testing.T) {
 	var creates atomic.Int32
 	otherDone := make(chan struct{})
 	srv.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
-		if r.Method != http.MethodPut || !strings.HasSuffix(r.URL.Path, ClusterFileName) {
+		if r.Method != http.MethodPut || !strings.HasSuffix(r.URL.Path, object.ClusterFileName) {
 			return false
 		}
 		if creates.Add(1) > 1 {

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// ClusterFileName is the name of the object that identifies the cluster that owns a bucket.
-	ClusterFileName     = object.ClusterFileName
 	clusterFileVersion  = 1
 	maxClusterFileBytes = 64 << 10
 )
@@ -35,19 +33,19 @@ var ErrWrongStore = errors.New("wrong object store")
 
 // readClusterFile reads cluster.json. It returns object.ErrNotFound if the file does not exist.
 func readClusterFile(ctx context.Context, b object.Bucket) (*clusterFile, error) {
-	data, err := object.RangeReader{Getter: b}.ReadRange(ctx, ClusterFileName, 0, maxClusterFileBytes)
+	data, err := object.RangeReader{Getter: b}.ReadRange(ctx, object.ClusterFileName, 0, maxClusterFileBytes)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", ClusterFileName, err)
+		return nil, fmt.Errorf("read %s: %w", object.ClusterFileName, err)
 	}
 	var f clusterFile
 	if err := json.Unmarshal(data, &f); err != nil {
-		return nil, fmt.Errorf("%w: decode %s: %w", ErrWrongStore, ClusterFileName, err)
+		return nil, fmt.Errorf("%w: decode %s: %w", ErrWrongStore, object.ClusterFileName, err)
 	}
 	if f.Version > clusterFileVersion {
-		return nil, fmt.Errorf("%w: %s has version %d; this binary supports up to version %d", ErrWrongStore, ClusterFileName, f.Version, clusterFileVersion)
+		return nil, fmt.Errorf("%w: %s has version %d; this binary supports up to version %d", ErrWrongStore, object.ClusterFileName, f.Version, clusterFileVersion)
 	}
 	if f.ClusterID == "" {
-		return nil, fmt.Errorf("%w: %s has no cluster id", ErrWrongStore, ClusterFileName)
+		return nil, fmt.Errorf("%w: %s has no cluster id", ErrWrongStore, object.ClusterFileName)
 	}
 	return &f, nil
 }
@@ -58,17 +56,17 @@ func readClusterFile(ctx context.Context, b object.Bucket) (*clusterFile, error)
 func createClusterFile(ctx context.Context, b object.Bucket, f *clusterFile) error {
 	data, err := json.MarshalIndent(f, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode %s: %w", ClusterFileName, err)
+		return fmt.Errorf("encode %s: %w", object.ClusterFileName, err)
 	}
-	err = b.Put(ctx, ClusterFileName, bytes.NewReader(data), int64(len(data)))
+	err = b.Put(ctx, object.ClusterFileName, bytes.NewReader(data), int64(len(data)))
 	existing, readErr := readClusterFile(ctx, b)
 	switch {
 	case readErr == nil && existing.ClusterID == f.ClusterID:
 		return nil
 	case readErr == nil:
-		return fmt.Errorf("create %s: %w", ClusterFileName, object.ErrExists)
+		return fmt.Errorf("create %s: %w", object.ClusterFileName, object.ErrExists)
 	case err != nil:
-		return fmt.Errorf("create %s: %w", ClusterFileName, err)
+		return fmt.Errorf("create %s: %w", object.ClusterFileName, err)
 	default:
 		return readErr
 	}
@@ -81,7 +79,7 @@ func checkStore(ctx context.Context, b object.Bucket, url, clusterID string) err
 	switch {
 	case errors.Is(err, object.ErrNotFound):
 		return fmt.Errorf("--object-store %s: %w: no %s found for cluster %s; use the same URL as the other nodes",
-			url, ErrWrongStore, ClusterFileName, clusterID)
+			url, ErrWrongStore, object.ClusterFileName, clusterID)
 	case err != nil:
 		return fmt.Errorf("--object-store %s: %w", url, err)
 	case f.ClusterID != clusterID:

@@ -41,7 +41,7 @@ func TestCorruptClusterFile(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := object.NewMemory()
-			require.NoError(t, b.Put(t.Context(), ClusterFileName, strings.NewReader(text), int64(len(text))))
+			require.NoError(t, b.Put(t.Context(), object.ClusterFileName, strings.NewReader(text), int64(len(text))))
 			require.ErrorIs(t, checkStore(t.Context(), b, "url", "c1"), ErrWrongStore)
 		})
 	}

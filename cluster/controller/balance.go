@@ -61,7 +61,7 @@ func (p *planner) replicaIsMoving(s *fsm.Shard) bool {
 			healthy++
 		}
 	}
-	return healthy > replicationFactor && p.observed.group(GroupID(s.Number)).Known()
+	return healthy > fsm.ReplicationFactor && p.observed.group(GroupID(s.Number)).Known()
 }
 
 // mayBalance reports whether a shard's replicas or leadership may be moved for balance. A shard that takes part in a
@@ -76,7 +76,7 @@ func (p *planner) fullyHealthy(s *fsm.Shard) bool {
 			return false
 		}
 	}
-	return len(s.Replicas) == replicationFactor
+	return len(s.Replicas) == fsm.ReplicationFactor
 }
 
 // moveTo returns the best move of one of the shard's replicas to a node, or nil if no move is an improvement.

@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"time"
 
@@ -52,8 +51,7 @@ type Peers interface {
 // Bucket is the part of object.Bucket that the janitor needs. It must be safe for concurrent use.
 type Bucket interface {
 	object.Lister
-	// Get reads length bytes from offset. The caller closes the reader.
-	Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
+	object.Getter
 	// Delete deletes an object. Deleting a missing object succeeds.
 	Delete(ctx context.Context, name string) error
 }

@@ -10,9 +10,6 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 )
 
-// replicationFactor is the number of replicas per shard, if there are enough nodes.
-const replicationFactor = fsm.ReplicationFactor
-
 // planner derives the actions for one observation. It performs no I/O.
 type planner struct {
 	view     *fsm.View

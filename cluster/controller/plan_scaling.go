@@ -107,7 +107,7 @@ func (p *planner) wantedReplicas() int {
 	if p.view.Scaling().ShrinkTo != "" {
 		return 1
 	}
-	return min(replicationFactor, countMembers(p.view))
+	return min(fsm.ReplicationFactor, countMembers(p.view))
 }
 
 // hasAllVoters reports whether a shard has a leader and as many healthy voters as it should have.

@@ -170,7 +170,7 @@ func (p *planner) addDesiredReplicas(s *fsm.Shard) bool {
 		}
 	}
 	desired := slices.Clone(s.Replicas)
-	for healthy < min(replicationFactor, countMembers(p.view)) && len(desired) < fsm.MaxReplicas {
+	for healthy < min(fsm.ReplicationFactor, countMembers(p.view)) && len(desired) < fsm.MaxReplicas {
 		nodeID, ok := p.pickNode(taken, nil)
 		if !ok {
 			break
@@ -207,14 +207,14 @@ func (p *planner) removeDesiredReplica(s *fsm.Shard, g *Group) {
 			healthyVoters = append(healthyVoters, r)
 		}
 	}
-	want := min(replicationFactor, countMembers(p.view))
+	want := min(fsm.ReplicationFactor, countMembers(p.view))
 	if len(unhealthy) > 0 && len(healthyVoters) >= want {
 		if g.majorityWithout(unhealthy[0].GetReplicaId(), p.healthyVoter(s)) {
 			p.proposeReplicas(s, without(s.Replicas, unhealthy[0]))
 		}
 		return
 	}
-	if len(unhealthy) > 0 || len(healthyVoters) <= replicationFactor {
+	if len(unhealthy) > 0 || len(healthyVoters) <= fsm.ReplicationFactor {
 		return
 	}
 	r := p.replicaToRemove(healthyVoters, g)

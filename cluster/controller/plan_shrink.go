@@ -47,7 +47,7 @@ func (p *planner) planShrink(target *fsm.Node) {
 	// A group with two voters is unavailable if either of them stops, so its reduction never waits for other groups.
 	for _, s := range p.view.Shards() {
 		g := p.observed.group(GroupID(s.Number))
-		begun := len(g.voters()) < min(len(s.Replicas), replicationFactor)
+		begun := len(g.voters()) < min(len(s.Replicas), fsm.ReplicationFactor)
 		if begun && fsm.NodeOf(g.Leader) == target.ID && p.reduceShard(s) {
 			return
 		}

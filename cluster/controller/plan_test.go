@@ -484,7 +484,7 @@ func TestRandomEventsConverge(t *testing.T) {
 			}
 		}
 		s.converge()
-		want := min(replicationFactor, len(s.view().Nodes()))
+		want := min(fsm.ReplicationFactor, len(s.view().Nodes()))
 		s.requireReplicated(want)
 		require.Len(t, s.voters(Metadata), newPlanner(s.view(), s.observe()).desiredVoters())
 	})

@@ -242,7 +242,7 @@ func TestStartingShardThatLosesItsOnlyVoterIsReplaced(t *testing.T) {
 	s := bootScalable(t, 6, 3)
 	s.setShardTarget(7)
 	var shard *fsm.Shard
-	for shard == nil || len(shard.Replicas) < replicationFactor {
+	for shard == nil || len(shard.Replicas) < fsm.ReplicationFactor {
 		require.True(t, s.step())
 		shard, _ = s.view().Shard(6)
 	}

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -44,7 +43,7 @@ func (r *Replica) FollowerLag() map[string]uint64 {
 		if string(s.ID) == r.cfg.ID {
 			continue
 		}
-		node, _, _ := strings.Cut(string(s.ID), "/")
+		node := nodeOf(s.ID)
 		lag[node] = max(lag[node], r.lagOf(s.ID))
 	}
 	return lag
