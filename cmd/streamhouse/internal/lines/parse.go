@@ -39,12 +39,8 @@ func (e *InvalidError) Error() string { return fmt.Sprintf("line %d %s", e.Line,
 // ParseRecord parses a record as encodeJSON writes it. Every field is optional, and a key without a value is a tombstone. The
 // fields topic, partition and offset describe where the record was read, and are ignored. A line is rejected if any other part
 // of it would be dropped or changed.
-func ParseRecord(line []byte, number int64) (*client.Record, error) {
-	return Encoders{}.ParseRecord(line, number)
-}
-
-// ParseRecord is like the function ParseRecord. A key or a value that has an encoder is a JSON value, as consume
-// --decode writes it.
+//
+// A key or a value that has an encoder is a JSON value, as consume --decode writes it.
 func (e Encoders) ParseRecord(line []byte, number int64) (*client.Record, error) {
 	line = bytes.TrimPrefix(line, []byte("\ufeff")) // concatenated files can have a byte order mark on any line
 	if len(bytes.TrimSpace(line)) == 0 {

@@ -76,19 +76,19 @@ func requireSameRecord(t *testing.T, want, got *client.Record, line string) {
 
 func TestParseRecordAccepts(t *testing.T) {
 	for line, want := range acceptedLines {
-		got, err := ParseRecord([]byte(line), 1)
+		got, err := Encoders{}.ParseRecord([]byte(line), 1)
 		require.NoError(t, err, line)
 		requireSameRecord(t, &want, got, line)
 	}
 	for _, line := range []string{"", "\r", " \t", "\ufeff", "\ufeff\r"} {
-		_, err := ParseRecord([]byte(line), 1)
+		_, err := Encoders{}.ParseRecord([]byte(line), 1)
 		require.ErrorIs(t, err, ErrBlank)
 	}
 }
 
 func TestParseRecordNamesLineAndCause(t *testing.T) {
 	for line, cause := range rejectedLines {
-		_, err := ParseRecord([]byte(line), 41)
+		_, err := Encoders{}.ParseRecord([]byte(line), 41)
 		require.ErrorContains(t, err, "line 41 ", line)
 		require.ErrorContains(t, err, cause, line)
 	}
@@ -116,7 +116,7 @@ func TestParseRecordInvertsEncodeJSON(t *testing.T) {
 		}
 		var line bytes.Buffer
 		encodeJSON(&line, want)
-		got, err := ParseRecord(line.Bytes(), 1)
+		got, err := Encoders{}.ParseRecord(line.Bytes(), 1)
 		require.NoError(t, err, line.String())
 		requireSameRecord(t, want, got, line.String())
 	}
@@ -131,7 +131,7 @@ func FuzzParseRecord(f *testing.F) {
 		f.Add([]byte(line))
 	}
 	f.Fuzz(func(t *testing.T, line []byte) {
-		got, err := ParseRecord(line, 1)
+		got, err := Encoders{}.ParseRecord(line, 1)
 		if err != nil {
 			return
 		}

@@ -103,7 +103,7 @@ func TestEncodersAcceptDecodedOutput(t *testing.T) {
 	got, err := e.ParseRecord([]byte(`{"value":{"n":1},"headers":[{"key":"__value_schema_id","value":"old"}]}`), 1)
 	require.NoError(t, err)
 	require.Empty(t, got.Headers)
-	_, err = lines.ParseRecord([]byte(show(t, output.JSON, record(1))), 1)
+	_, err = lines.Encoders{}.ParseRecord([]byte(show(t, output.JSON, record(1))), 1)
 	require.ErrorContains(t, err, "--value-subject")
 
 	got, err = e.Record(lines.KeySpec{Separator: "\t"}, []byte("\ufeffk\t{\"n\":1}\r"), 1)
