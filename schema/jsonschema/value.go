@@ -119,7 +119,7 @@ func checkSyntax(data []byte, maxDepth int) (outline, error) {
 			}
 		case '{', '[':
 			if len(open) == maxDepth {
-				return o, fmt.Errorf("the JSON is nested deeper than %d levels at %s", maxDepth, schema.Position(string(data), i))
+				return o, fmt.Errorf("the JSON is nested deeper than %d levels at %s", maxDepth, schema.Position(string(data[:i]), i))
 			}
 			open = append(open, len(o.sizes))
 			o.sizes = append(o.sizes, 1)
@@ -139,7 +139,7 @@ func checkSyntax(data []byte, maxDepth int) (outline, error) {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			offset = max(0, int(syntax.Offset)-1)
 		}
-		return o, fmt.Errorf("invalid JSON at %s: %w", schema.Position(string(data), offset), err)
+		return o, fmt.Errorf("invalid JSON at %s: %w", schema.Position(string(data[:offset]), offset), err)
 	}
 	if !utf8.Valid(data) {
 		return o, errors.New("invalid JSON: the text is not UTF-8")
@@ -159,7 +159,7 @@ func parseJSON(data []byte, maxDepth int) (*value, int, error) {
 	all := make([]value, o.values)
 	b := treeBuilder{text: string(data), sizes: o.sizes, free: all[1:]}
 	if err := b.read(&all[0]); err != nil {
-		return nil, 0, fmt.Errorf("%w at %s", err, schema.Position(string(data), b.offset))
+		return nil, 0, fmt.Errorf("%w at %s", err, schema.Position(string(data[:b.offset]), b.offset))
 	}
 	return &all[0], o.values, nil
 }
