@@ -173,7 +173,10 @@ func (c *Cluster) Store(t *testing.T, id uint64, values ...string) {
 // StoreBatch appends a batch to a partition.
 func (c *Cluster) StoreBatch(t *testing.T, id uint64, b record.Batch) {
 	t.Helper()
-	c.shardOf(t, id).store(t, shard.AppendBatch{PartitionID: id, Data: b})
+	s := c.shardOf(t, id)
+	ctx, done := s.beginWrite(t)
+	defer done()
+	s.store(ctx, t, shard.AppendBatch{PartitionID: id, Data: b})
 }
 
 func (c *Cluster) shardOf(t *testing.T, id uint64) *Shard {

@@ -111,10 +111,8 @@ func (s *Shard) beginWrite(t *testing.T) (ctx context.Context, done func()) {
 }
 
 // store appends a batch, and returns its base offset.
-func (s *Shard) store(t *testing.T, b shard.AppendBatch) int64 {
+func (s *Shard) store(ctx context.Context, t *testing.T, b shard.AppendBatch) int64 {
 	t.Helper()
-	ctx, done := s.beginWrite(t)
-	defer done()
 	results, err := s.Append(ctx, []shard.AppendBatch{b}, false)
 	require.NoError(t, err)
 	require.Equal(t, reason.None.String(), results[0].Reason.String())

@@ -60,7 +60,7 @@ func (c *Cluster) ScriptAt(t *testing.T, id uint64, startMs int64, script string
 		var err error
 		b.Data, err = bl.Build()
 		require.NoError(t, err)
-		require.Equal(t, offset, s.store(t, b))
+		require.Equal(t, offset, s.store(ctx, t, b))
 	}
 }
 

@@ -117,7 +117,7 @@ func isolateFromMachine(t *testing.T, seed uint64) {
 	for range 500 {
 		page, err := unix.Mmap(-1, 0, 1, unix.PROT_READ, unix.MAP_ANON|unix.MAP_PRIVATE)
 		require.NoError(t, err)
-		defer func() { require.NoError(t, unix.Munmap(page)) }() //nolint:gocritic // all pages must be mapped at the same time
+		defer func() { require.NoError(t, unix.Munmap(page)) }() // all pages must be mapped at the same time
 	}
 }
 
