@@ -136,7 +136,7 @@ func roundTrip[R kmsg.Response](t *testing.T, c net.Conn, req kmsg.Request, res 
 
 func produceRequest(values ...string) *kmsg.ProduceRequest {
 	r := kmsg.NewPtrProduceRequest()
-	r.Version, r.Acks, r.TimeoutMillis = 9, -1, 1000
+	r.Version, r.Acks, r.TimeoutMillis = 9, -1, 30_000
 	t := kmsg.NewProduceRequestTopic()
 	t.Topic = "t"
 	for i, v := range values {

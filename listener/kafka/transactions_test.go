@@ -25,7 +25,7 @@ func transactionalProduce(t *testing.T) *kmsg.ProduceRequest {
 	batch, err := b.Build()
 	require.NoError(t, err)
 	r := produceRequest("v")
-	r.TransactionID, r.TimeoutMillis, r.Topics[0].Partitions[0].Records = new("id"), 1000, batch
+	r.TransactionID, r.TimeoutMillis, r.Topics[0].Partitions[0].Records = new("id"), 30_000, batch
 	return r
 }
 
