@@ -96,7 +96,7 @@ func TestExpiryKeepsFollowersLastEntry(t *testing.T) {
 	leader.write(1, 1, "new", true)
 	leader.checkpoint()
 	follower.start()
-	require.NoError(t, follower.shard.WaitHighWatermark(t.Context(), 1, 2))
+	require.NoError(t, follower.shard.WaitBounds(t.Context(), 1, func(b Bounds) bool { return b.HighWatermark >= 2 }))
 	follower.requireLog(1, 0, values{secret + "0", "new0"})
 	require.Empty(t, follower.snapshotNames())
 }

@@ -76,12 +76,6 @@ func (s *Shard) LeaderHighWatermark(partitionID uint64) (int64, error) {
 	return ends.HighWatermark, err
 }
 
-// WaitHighWatermark blocks until the partition's high watermark on this replica reaches atLeast, or until ctx is done.
-// It fails with ErrMoved if the partition moves first.
-func (s *Shard) WaitHighWatermark(ctx context.Context, partitionID uint64, atLeast int64) error {
-	return s.wait(ctx, partitionID, func(p *partition) bool { return p.bounds().HighWatermark >= atLeast })
-}
-
 // Watch sends a non-blocking signal to changed whenever the high watermark or uploaded end of one of the partitions
 // advances on this replica, at each step of a move, and when this replica loses leadership. Calling stop ends the signals.
 func (s *Shard) Watch(partitionIDs []uint64, changed chan<- struct{}) (stop func()) {

@@ -501,7 +501,7 @@ func TestClosedShardRejectsRequests(t *testing.T) {
 	n.shutDown()
 	_, err := s.Append(t.Context(), []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "a")}}, false)
 	require.Error(t, err)
-	require.ErrorIs(t, s.WaitHighWatermark(t.Context(), 1, 1), ErrClosed)
+	require.ErrorIs(t, s.WaitBounds(t.Context(), 1, func(b Bounds) bool { return b.HighWatermark >= 1 }), ErrClosed)
 }
 
 // Committed records and consumer groups, with their offsets and members, survive a restart from the log or from a

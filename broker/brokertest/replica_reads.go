@@ -103,11 +103,6 @@ func (r *Replica) WaitBounds(ctx context.Context, id uint64, reached func(shard.
 	return nil
 }
 
-// WaitHighWatermark implements routing.Replica.
-func (r *Replica) WaitHighWatermark(ctx context.Context, id uint64, atLeast int64) error {
-	return r.WaitBounds(ctx, id, func(b shard.Bounds) bool { return b.HighWatermark >= atLeast })
-}
-
 // LocalStart implements routing.Replica.
 func (r *Replica) LocalStart(id uint64) int64 {
 	start, _ := r.window()

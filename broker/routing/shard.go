@@ -38,8 +38,6 @@ type Reader interface {
 	Holds(partitionID uint64) bool
 	// LocalStart returns the first offset that Read can return, or the high watermark if this replica stores no records.
 	LocalStart(partitionID uint64) int64
-	// WaitHighWatermark blocks until this replica's high watermark reaches atLeast or ctx is done.
-	WaitHighWatermark(ctx context.Context, partitionID uint64, atLeast int64) error
 	// Watch makes a non-blocking send on the channel changed whenever the high watermark of one of the partitions
 	// advances or this replica loses leadership. Call stop to end the watch.
 	Watch(partitionIDs []uint64, changed chan<- struct{}) (stop func())
