@@ -55,7 +55,7 @@ var topicConfigs = []TopicConfig{
 	},
 	{
 		Key: ConfigRetentionBytes, Type: LongConfig, Default: strconv.Itoa(Unlimited), Synonym: "log.retention.bytes",
-		Description: "The maximum number of bytes that each partition retains. A negative value means no limit.",
+		Description: "The maximum number of bytes that each partition retains. -1 means no limit.",
 		values:      positiveOrUnlimited, kafkaValues: anyInteger,
 	},
 	{
