@@ -8,40 +8,77 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// account is the last step of a read of one partition. It checks the permissions again, because the read may have
-// waited. If it fails, the records must not be sent. A caller that is over its quota gets them, but its next requests
-// are delayed.
+// served describes what a read is about to return. It uses functions so that a fetch of many partitions allocates nothing.
+type served struct {
+	partitions int
+	// part returns a partition and the bytes read from it. ok is false if the partition has been denied or has no result.
+	part func(i int) (ref locate.PartitionRef, bytes int, ok bool)
+	// deny removes the records of a partition that the caller may no longer read.
+	deny func(i int, err error)
+}
+
+// quotaRule says what happens to a caller that is over its quota.
+type quotaRule int
+
+const (
+	delayNextRequests quotaRule = iota
+	withholdRecords             // as Kafka does
+)
+
+// account is the last step of every read. It checks the permissions again, because the read may have waited, charges the
+// quota, and counts the bytes for the balancer. It returns false if the rule withholds all records.
 //
 // The number of records is known only once the front end has decoded or filtered the batches, so the front end calls
 // Config.CountRecords itself.
-func (rd *Reader) account(ctx context.Context, ref locate.PartitionRef, group string, bytes int) error {
-	if err := rd.stillMayRead(ctx, ref.Topic.Name, group); err != nil {
-		return err
-	}
-	rd.auth.Charge(ctx, access.ConsumeBytes, bytes)
-	rd.cfg.CountBytes(ref.Partition.ID, bytes)
-	return nil
-}
-
-// accountFetch is like account, but follows Kafka's rules: a denial fails only the partitions that it concerns, and a
-// caller that is over its quota gets no records. A fetch request does not name the group.
-func (rd *Reader) accountFetch(ctx context.Context, reads []PartitionRead) {
-	bytes := 0
-	for i := range reads {
-		if r := &reads[i]; r.Bytes() > 0 {
-			if err := rd.stillMayRead(ctx, r.Topic, ""); err != nil {
-				r.ReadOutcome = ReadOutcome{Err: reason.Of(err)}
+func (rd *Reader) account(ctx context.Context, rule quotaRule, group string, s served) bool {
+	total := 0
+	for i := range s.partitions {
+		if ref, bytes, ok := s.part(i); ok {
+			if err := rd.stillMayRead(ctx, ref.Topic.Name, group); err != nil {
+				s.deny(i, err)
+				continue
 			}
-			bytes += r.Bytes()
+			total += bytes
 		}
 	}
-	if bytes > 0 && !rd.auth.TryCharge(ctx, access.ConsumeBytes, bytes) {
+	if rule == delayNextRequests {
+		rd.auth.Charge(ctx, access.ConsumeBytes, total)
+	} else if total > 0 && !rd.auth.TryCharge(ctx, access.ConsumeBytes, total) {
+		return false
+	}
+	for i := range s.partitions {
+		if ref, bytes, ok := s.part(i); ok {
+			rd.cfg.CountBytes(ref.Partition.ID, bytes)
+		}
+	}
+	return true
+}
+
+// accountPartition accounts for a gRPC or HTTP read. If it fails, the records must not be sent.
+func (rd *Reader) accountPartition(ctx context.Context, ref locate.PartitionRef, group string, bytes int) (denied error) {
+	rd.account(ctx, delayNextRequests, group, served{
+		partitions: 1,
+		part:       func(int) (locate.PartitionRef, int, bool) { return ref, bytes, denied == nil },
+		deny:       func(_ int, err error) { denied = err },
+	})
+	return denied
+}
+
+// accountFetch accounts for a Kafka fetch, which names no group, and removes the records that must not be sent.
+func (rd *Reader) accountFetch(ctx context.Context, reads []PartitionRead) {
+	s := served{
+		partitions: len(reads),
+		part: func(i int) (locate.PartitionRef, int, bool) {
+			return reads[i].ref, reads[i].Bytes(), reads[i].Bytes() > 0
+		},
+		deny: func(i int, err error) { reads[i].ReadOutcome = ReadOutcome{Err: reason.Of(err)} },
+	}
+	if !rd.account(ctx, withholdRecords, "", s) {
 		dropRecords(ctx, reads)
 		return
 	}
 	for i := range reads {
 		if r := &reads[i]; r.Bytes() > 0 {
-			rd.cfg.CountBytes(r.ref.Partition.ID, r.Bytes())
 			rd.cfg.CountRecords(r.Topic, "", r.Records.Records)
 		}
 	}

@@ -18,7 +18,7 @@ func TestAccountAllocatesNothing(t *testing.T) {
 	reads := slices.Repeat([]PartitionRead{*r}, 100)
 	var err error
 	require.Zero(t, testing.AllocsPerRun(100, func() {
-		err = f.account(ctx, r.ref, "", r.Bytes())
+		err = f.accountPartition(ctx, r.ref, "", r.Bytes())
 		f.accountFetch(ctx, reads)
 	}))
 	require.NoError(t, err)

@@ -199,7 +199,7 @@ func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandl
 	if err != nil {
 		return 0, err
 	}
-	if err := c.rd.account(ctx, c.ref, c.group, len(f.Batches)); err != nil {
+	if err := c.rd.accountPartition(ctx, c.ref, c.group, len(f.Batches)); err != nil {
 		return 0, err
 	}
 	f.End, f.MaxBytes = c.end, c.maxBytes

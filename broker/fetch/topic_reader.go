@@ -246,7 +246,7 @@ func (r *TopicReader) Read(ctx context.Context, number int32, offset, end int64,
 	if len(out.Batches) == 0 && len(f.Batches) > 0 {
 		out.Offset = max(out.Offset, end)
 	}
-	if err := r.rd.account(ctx, ref, "", len(out.Batches)); err != nil {
+	if err := r.rd.accountPartition(ctx, ref, "", len(out.Batches)); err != nil {
 		return TopicRead{}, err
 	}
 	return out, nil
