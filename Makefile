@@ -8,7 +8,7 @@ include tools/versions.mk
 
 GO   ?= go
 # gRPC's unused debug pages execute templates, which can call any method by name. With them, the linker must keep every
-# exported method of every library. A -tags option replaces the one in GOFLAGS, so it must repeat this tag.
+# exported method of every library. Only the last -tags option counts, so a recipe with its own must repeat this tag.
 export BUILD_TAG := grpcnotrace
 override GOFLAGS := $(filter-out -tags=%,$(or $(GOFLAGS),$(shell $(GO) env GOFLAGS))) -tags=$(BUILD_TAG)
 export GOFLAGS

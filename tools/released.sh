@@ -14,7 +14,7 @@ cd "$out/src"
 # A release never changes, but Go's build cache depends on the directory, so each clone would compile it again.
 cached=${XDG_CACHE_HOME:-$HOME/.cache}/streamhouse/released/$release-$(go env GOVERSION GOOS GOARCH | paste -sd - -)
 if [ ! -x "$cached" ]; then
-  go build -o "$cached.$$" ./cmd/streamhouse
+  go build -tags= -o "$cached.$$" ./cmd/streamhouse
   mv "$cached.$$" "$cached"
 fi
 cp "$cached" ../streamhouse
