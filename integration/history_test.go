@@ -33,6 +33,15 @@ func waitTruncated(t *testing.T, c *harness.Cluster, bytes float64) {
 	})
 }
 
+// totalLogBytes returns the size of all shard logs on all nodes.
+func totalLogBytes(t *testing.T, c *harness.Cluster) (bytes float64) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		bytes += n.MustScrape(t).Sum("streamhouse_shard_log_bytes", nil)
+	}
+	return bytes
+}
+
 // Records that were truncated from the local log are read from S3, and later reads are served from the cache.
 func TestTruncatedRecordsAreReadFromS3(t *testing.T) {
 	t.Parallel()
@@ -44,6 +53,7 @@ func TestTruncatedRecordsAreReadFromS3(t *testing.T) {
 	waitTruncated(t, c, 2<<20)
 
 	for _, n := range c.Nodes {
+		logBytes := totalLogBytes(t, c)
 		before, gets := n.MustScrape(t), c.Proxy.Count(http.MethodGet, ".seg")
 		ledger.Verify(t, n)
 		first, firstGets := n.MustScrape(t), c.Proxy.Count(http.MethodGet, ".seg")
@@ -54,9 +64,18 @@ func TestTruncatedRecordsAreReadFromS3(t *testing.T) {
 			before.Sum("streamhouse_s3_requests_total", harness.Labels{"operation": "GET"})
 		require.GreaterOrEqual(t, countedGets, float64(firstGets-gets), "%s must count its GET requests", n.ID)
 
-		ledger.Verify(t, n) // a second read lets the prefetches of the first read finish
-		firstGets = c.Proxy.Count(http.MethodGet, ".seg")
-		ledger.Verify(t, n)
+		// A last checkpoint may still be due. Nobody has read the records that it truncates from S3, so the reads start again.
+		for {
+			ledger.Verify(t, n) // a second read lets the prefetches of the first read finish
+			firstGets = c.Proxy.Count(http.MethodGet, ".seg")
+			ledger.Verify(t, n)
+			remaining := totalLogBytes(t, c)
+			if remaining >= logBytes {
+				break
+			}
+			logBytes = remaining
+			ledger.Verify(t, n)
+		}
 		second := n.MustScrape(t)
 		require.Greaterf(t, second.Sum("streamhouse_cache_hits_total", nil), first.Sum("streamhouse_cache_hits_total", nil),
 			"%s: a later read must hit the cache", n.ID)
