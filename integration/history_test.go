@@ -33,15 +33,6 @@ func waitTruncated(t *testing.T, c *harness.Cluster, bytes float64) {
 	})
 }
 
-// totalLogBytes returns the size of all shard logs on all nodes.
-func totalLogBytes(t *testing.T, c *harness.Cluster) (bytes float64) {
-	t.Helper()
-	for _, n := range c.Nodes {
-		bytes += n.MustScrape(t).Sum("streamhouse_shard_log_bytes", nil)
-	}
-	return bytes
-}
-
 // Records that were truncated from the local log are read from S3, and later reads are served from the cache.
 func TestTruncatedRecordsAreReadFromS3(t *testing.T) {
 	t.Parallel()
@@ -53,7 +44,7 @@ func TestTruncatedRecordsAreReadFromS3(t *testing.T) {
 	waitTruncated(t, c, 2<<20)
 
 	for _, n := range c.Nodes {
-		logBytes := totalLogBytes(t, c)
+		logBytes := c.MustSum("streamhouse_shard_log_bytes", nil)
 		before, gets := n.MustScrape(t), c.Proxy.Count(http.MethodGet, ".seg")
 		ledger.Verify(t, n)
 		first, firstGets := n.MustScrape(t), c.Proxy.Count(http.MethodGet, ".seg")
@@ -69,7 +60,7 @@ func TestTruncatedRecordsAreReadFromS3(t *testing.T) {
 			ledger.Verify(t, n) // a second read lets the prefetches of the first read finish
 			firstGets = c.Proxy.Count(http.MethodGet, ".seg")
 			ledger.Verify(t, n)
-			remaining := totalLogBytes(t, c)
+			remaining := c.MustSum("streamhouse_shard_log_bytes", nil)
 			if remaining >= logBytes {
 				break
 			}
