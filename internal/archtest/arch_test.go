@@ -39,6 +39,7 @@ var areas = []area{
 	{"internal/topiclabel", 0},
 	{"internal/buffers", 0},
 	{"internal/connlimit", 0},
+	{"internal/crc32c", 0},
 	{"internal/disk", 1},
 	{"internal/doctest", 0},
 	{"internal/events", 1},

@@ -80,35 +80,3 @@ func unseal(l *raft.Log, index uint64) (reason string) {
 	}
 	return ""
 }
-
-// powers[i] is x^(2^i) modulo the CRC polynomial. Bits are reversed: the highest bit holds the coefficient of x^0.
-var powers = func() (p [64]uint32) {
-	p[0] = 1 << 30
-	for i := range p[1:] {
-		p[i+1] = multiply(p[i], p[i])
-	}
-	return p
-}()
-
-// multiply multiplies two polynomials modulo the CRC polynomial.
-func multiply(a, b uint32) (product uint32) {
-	for ; a != 0; a <<= 1 {
-		if a>>31 == 1 {
-			product ^= b
-		}
-		b = b>>1 ^ crc32.Castagnoli*(b&1)
-	}
-	return product
-}
-
-// joinCRCs returns the CRC of the concatenation of two byte strings, given the CRC of each and the length n of the
-// second. This lets the entry CRC and the commit CRC share one pass over large data.
-func joinCRCs(first, second uint32, n int) uint32 {
-	shift := uint32(1 << 31) // becomes x^(8n) in the loop below
-	for i := 3; n > 0; i, n = i+1, n>>1 {
-		if n&1 == 1 {
-			shift = multiply(powers[i], shift)
-		}
-	}
-	return multiply(shift, first) ^ second
-}

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"errors"
-	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -67,14 +66,6 @@ func TestGoldenLog(t *testing.T) {
 		require.NoError(t, write(s, entry(last+1, 100)))
 		sizes[last+1] = 100
 		require.NoError(t, s.Close())
-	}
-}
-
-func TestJoinCRCs(t *testing.T) {
-	b := bytes.Repeat([]byte("some data"), 1000)
-	for _, at := range []int{0, 1, 7, 256, 8191, len(b)} {
-		first, second := crc32.Checksum(b[:at], castagnoli), crc32.Checksum(b[at:], castagnoli)
-		require.Equal(t, crc32.Checksum(b, castagnoli), joinCRCs(first, second, len(b)-at))
 	}
 }
 

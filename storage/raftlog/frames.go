@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/streamhouse/streamhouse/internal/crc32c"
 )
 
 // A WAL segment is a header followed by frames, all little endian (docs/internals/format/log-segment.md):
@@ -83,7 +85,7 @@ func (f *frames) add(l *raft.Log) {
 		head = binary.AppendUvarint(head, v)
 	}
 	ext = binary.AppendUvarint(ext, uint64(crcBytes+len(l.Extensions)))
-	ext = binary.BigEndian.AppendUint32(ext, joinCRCs(headCRC(l.Index, l.Term, l.Type, l.Extensions), dataCRC, len(l.Data)))
+	ext = binary.BigEndian.AppendUint32(ext, crc32c.Join(headCRC(l.Index, l.Term, l.Type, l.Extensions), dataCRC, len(l.Data)))
 
 	f.positions = append(f.positions, uint32(f.bytes())) //nolint:gosec // a write is far smaller than 4 GiB
 	length := len(head) + len(l.Data) + len(ext) + len(l.Extensions) + timeBytes
@@ -92,7 +94,7 @@ func (f *frames) add(l *raft.Log) {
 	if len(l.Data) < zeroCopyBytes {
 		f.buf = append(f.buf, l.Data...)
 	} else {
-		f.crc = joinCRCs(f.sum(), dataCRC, len(l.Data))
+		f.crc = crc32c.Join(f.sum(), dataCRC, len(l.Data))
 		f.large = append(f.large, largeData{len(f.buf), l.Data})
 		f.largeBytes += len(l.Data)
 	}

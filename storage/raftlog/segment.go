@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/streamhouse/streamhouse/internal/crc32c"
 	"github.com/streamhouse/streamhouse/internal/disk"
 )
 
@@ -136,7 +137,7 @@ func (s *segment) write(f *frames) (from, end int64, err error) {
 	crc := f.sum()
 	if s.end == 0 {
 		header := encodeSegmentHeader(s.segmentInfo)
-		crc = joinCRCs(crc32.Checksum(header, castagnoli), crc, f.bytes())
+		crc = crc32c.Join(crc32.Checksum(header, castagnoli), crc, f.bytes())
 		bufs = append(bufs, header)
 	}
 	from = max(s.end, segmentHeaderBytes)

@@ -216,6 +216,9 @@ func (b Batch) SizeBytes() int {
 	return int(int32(binary.BigEndian.Uint32(b[atLength:]))) + lengthOverhead
 }
 
+// CRC returns the CRC32C in the batch's header, which covers the bytes from the position from to the end of the batch.
+func (b Batch) CRC() (crc uint32, from int) { return binary.BigEndian.Uint32(b[atCRC:]), atAttributes }
+
 // BaseOffset returns the offset to which the records' deltas are added. It is the offset of the first record, unless
 // the batch is sparse and has lost that record.
 func (b Batch) BaseOffset() int64 { return int64(binary.BigEndian.Uint64(b[atBaseOffset:])) }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/crc32c"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -208,8 +209,20 @@ func (s *openSegment) add(b record.Batch, baseOffset, at int64) {
 	}
 	binary.BigEndian.PutUint64(s.head[:], uint64(baseOffset))
 	for _, crc := range []*uint32{&last.crc, &s.crc} {
-		*crc = crc32.Update(crc32.Update(*crc, castagnoli, s.head[:]), castagnoli, b[patchedBytes:])
+		*crc = extendCRC(crc32.Update(*crc, castagnoli, s.head[:]), b)
 	}
+}
+
+// minJoinedBytes is the batch size from which joining two CRCs is faster than reading the batch again.
+const minJoinedBytes = 8 << 10
+
+// extendCRC extends crc with the bytes of a verified batch that follow its base offset.
+func extendCRC(crc uint32, b record.Batch) uint32 {
+	if len(b) < minJoinedBytes {
+		return crc32.Update(crc, castagnoli, b[patchedBytes:])
+	}
+	batchCRC, from := b.CRC()
+	return crc32c.Join(crc32.Update(crc, castagnoli, b[patchedBytes:from]), batchCRC, len(b)-from)
 }
 
 // Finish completes the object. The writer cannot be used afterwards.

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"bytes"
+	"hash/crc32"
 	"io"
 	"math"
 	"testing"
@@ -129,4 +130,12 @@ func TestBody(t *testing.T) {
 	}
 	_, err = s.object.Body().Seek(-1, io.SeekStart)
 	require.ErrorIs(t, err, errSeek)
+}
+
+func TestExtendCRCEqualsAPassOverTheBatch(t *testing.T) {
+	for _, size := range []int{1, minJoinedBytes / 2, minJoinedBytes, 300_001} {
+		b := batch(t, record.None, 1, size, 1000)
+		b.SetLeaderEpoch(7) // not covered by the batch's own CRC
+		require.Equal(t, crc32.Update(123, castagnoli, b[patchedBytes:]), extendCRC(123, b), "%d bytes", size)
+	}
 }
