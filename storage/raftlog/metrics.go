@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
@@ -22,8 +23,20 @@ func NewMetrics(reg prometheus.Registerer) Metrics {
 		Name: "streamhouse_log_write_seconds", Help: "Duration of a write to a Raft log, including its fsync, in seconds.",
 		Buckets: prometheus.ExponentialBuckets(0.000125, 2, 18),
 	}, []string{"group"})
+	written := f.NewCounterVec(prometheus.CounterOpts{
+		Name: "streamhouse_log_written_bytes_total", Help: "Size of the entries written to Raft logs, in bytes.",
+	}, []string{"group"})
+	readBack := f.NewCounterVec(prometheus.CounterOpts{
+		Name: "streamhouse_log_cache_missed_bytes_total", Help: "Size of the entries that were read whole from Raft log files because they were no longer in memory, in bytes.",
+	}, []string{"group"})
+	segments := f.NewCounterVec(prometheus.CounterOpts{
+		Name: "streamhouse_log_segments_started_total", Help: "Number of WAL segments started for new entries, by whether the file is new or reused.",
+	}, []string{"file"})
 	writes := func(group string) *WriteMonitor {
-		w := &WriteMonitor{seconds: seconds.WithLabelValues(group), startTimes: make(map[uint64]time.Time)}
+		w := &WriteMonitor{
+			seconds: seconds.WithLabelValues(group), written: written.WithLabelValues(group), readBack: readBack.WithLabelValues(group),
+			newFiles: segments.WithLabelValues("new"), reusedFiles: segments.WithLabelValues("reused"), startTimes: make(map[uint64]time.Time),
+		}
 		f.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "streamhouse_log_write_oldest_seconds", Help: "Age of the oldest in-flight write to a Raft log, in seconds. It grows while a disk is stalled.",
 			ConstLabels: prometheus.Labels{"group": group},
@@ -33,9 +46,11 @@ func NewMetrics(reg prometheus.Registerer) Metrics {
 	return Metrics{Metadata: writes("metadata"), Shards: writes("shard")}
 }
 
-// WriteMonitor tracks the writes of one or more logs. It is safe for concurrent use.
+// WriteMonitor tracks the writes of one or more logs, and how much of them is read back. It is safe for concurrent use.
 type WriteMonitor struct {
-	seconds prometheus.Observer
+	seconds               prometheus.Observer
+	written, readBack     prometheus.Counter
+	newFiles, reusedFiles prometheus.Counter
 
 	mu         sync.Mutex
 	next       uint64               // guarded by mu
@@ -66,10 +81,32 @@ func (w *WriteMonitor) end(id uint64) {
 	delete(w.startTimes, id)
 }
 
-// observe records the time that a write spent on disk I/O.
-func (w *WriteMonitor) observe(took time.Duration) {
+// observe records the entries of a write, and the time that it spent on disk I/O.
+func (w *WriteMonitor) observe(logs []*raft.Log, took time.Duration) {
+	if w == nil {
+		return
+	}
+	w.seconds.Observe(took.Seconds())
+	for _, l := range logs {
+		w.written.Add(float64(logBytes(l)))
+	}
+}
+
+// countCacheMiss records that an entry had to be read from a file.
+func (w *WriteMonitor) countCacheMiss(l *raft.Log) {
 	if w != nil {
-		w.seconds.Observe(took.Seconds())
+		w.readBack.Add(float64(logBytes(l)))
+	}
+}
+
+// countSegment records the start of a WAL segment.
+func (w *WriteMonitor) countSegment(reused bool) {
+	switch {
+	case w == nil:
+	case reused:
+		w.reusedFiles.Inc()
+	default:
+		w.newFiles.Inc()
 	}
 }
 

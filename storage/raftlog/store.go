@@ -252,6 +252,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 			return raft.ErrLogNotFound
 		}
 		if err := s.read(index, out); err == nil {
+			s.cfg.Writes.countCacheMiss(out)
 			return nil
 		} else if try == readAttempts {
 			return s.failedRead(err)

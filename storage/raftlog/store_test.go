@@ -73,11 +73,11 @@ func TestWritesAreTimed(t *testing.T) {
 			require.Zero(t, cfg.Writes.oldest(time.Now()))
 			families, err := reg.Gather()
 			require.NoError(t, err)
-			require.Len(t, families, 2)
-			require.Equal(t, "streamhouse_log_write_oldest_seconds", families[0].GetName())
-			require.Equal(t, "streamhouse_log_write_seconds", families[1].GetName())
+			require.Len(t, families, 5)
+			require.Equal(t, "streamhouse_log_write_oldest_seconds", families[2].GetName())
+			require.Equal(t, "streamhouse_log_write_seconds", families[3].GetName())
 			counts := make(map[string]uint64)
-			for _, s := range families[1].GetMetric() {
+			for _, s := range families[3].GetMetric() {
 				counts[s.GetLabel()[0].GetValue()] = s.GetHistogram().GetSampleCount()
 			}
 			require.Equal(t, map[string]uint64{"metadata": 0, "shard": 5}, counts)
@@ -108,7 +108,7 @@ func TestWriteMetricsDoNotAllocate(t *testing.T) {
 	for _, w := range []*WriteMonitor{nil, NewMetrics(nil).Shards} {
 		require.Zero(t, testing.AllocsPerRun(1000, func() {
 			w.end(w.begin())
-			w.observe(time.Second)
+			w.observe(nil, time.Second)
 		}))
 	}
 }

@@ -20,7 +20,7 @@ func OpenWAL(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &wal{dir: cfg.Dir, disk: s.cfg.Disk, segmentBytes: int64(s.cfg.SegmentBytes), recordTime: s.cfg.recordTime}
+	w := &wal{dir: cfg.Dir, disk: s.cfg.Disk, segmentBytes: int64(s.cfg.SegmentBytes), recordTime: s.cfg.recordTime, monitor: cfg.Writes}
 	if err = guard(s.stableFile, w.open); err != nil {
 		return nil, errors.Join(corrupt(cfg.Dir, 0, err), w.Close(), s.durable.close())
 	}
@@ -40,6 +40,7 @@ type wal struct {
 	disk         Disk
 	segmentBytes int64
 	recordTime   func(*raft.Log) (unixMs int64, ok bool)
+	monitor      *WriteMonitor
 	meta         *walMeta
 	nextID       uint64
 	spares       []spare
@@ -343,8 +344,10 @@ func (w *wal) create(s *segment) (err error) {
 	i := slices.IndexFunc(w.spares, func(sp spare) bool { return sp.highest < s.BaseIndex })
 	if i < 0 {
 		s.file, err = w.disk.Create(s.path, w.segmentBytes)
+		w.monitor.countSegment(false)
 		return err
 	}
+	w.monitor.countSegment(true)
 	sparePath := w.spares[i].path
 	s.staleEnd = w.spares[i].bytes
 	w.spares = slices.Delete(w.spares, i, i+1)

@@ -197,7 +197,7 @@ func (s *Store) sync(logs []*raft.Log) error {
 		return s.failedWrite("write "+s.backend.file(logs[0].Index), err)
 	}
 	took := time.Since(start)
-	s.cfg.Writes.observe(took)
+	s.cfg.Writes.observe(logs, took)
 	if s.cfg.OnWrite != nil {
 		s.cfg.OnWrite(took)
 	}
