@@ -30,3 +30,21 @@ func TestDivideMemory(t *testing.T) {
 	require.Equal(t, []int64{0, 0, 0}, divideMemory(0, uses))
 	require.Empty(t, divideMemory(total, nil))
 }
+
+// With the default settings, each leader's memory holds a whole upload, which it therefore need not read from the log.
+func TestLeadersGetMostMemory(t *testing.T) {
+	const total, uploadBytes = 256 << 20, 64 << 20
+	uses := make([]*memoryUse, 6)
+	for i := range uses {
+		uses[i] = &memoryUse{added: total, leader: i < 2}
+	}
+	shares := divideMemory(total, uses)
+	require.Greater(t, shares[0], int64(uploadBytes))
+	require.GreaterOrEqual(t, shares[5], int64(minLogCacheBytes))
+
+	for _, u := range uses {
+		u.added = 0
+	}
+	uses[0].leader, uses[5].leader = false, true
+	require.InDelta(t, shares[0], divideMemory(total, uses)[5], 1, "a new leader gets its share without further writes")
+}
