@@ -79,6 +79,7 @@ func (a *app) runNode(ctx context.Context, cfg config.Config) error {
 		return err
 	}
 	observability.CaptureLibraries(n.Logger())
+	limitHeapHeadroom()
 	if err = n.Run(ctx); errors.Is(err, node.ErrRejoin) {
 		err = n.Successor().Run(ctx)
 	}
