@@ -35,20 +35,26 @@ func StartGateway(tb testing.TB) *Gateway {
 	return startGateway(tb, "")
 }
 
-// startGateway starts an S3 server that stores its objects in dir, or in a temporary directory if dir is empty.
-func startGateway(tb testing.TB, dir string) *Gateway {
+// startGateway starts an S3 server that stores its objects in dir, or in a temporary directory if dir is empty. With
+// tlsArgs, it serves HTTPS.
+func startGateway(tb testing.TB, dir string, tlsArgs ...string) *Gateway {
 	tb.Helper()
 	addr := FreeAddr(tb)
-	g := &Gateway{addr: addr, client: s3Client("http://" + addr)}
+	endpoint := "http://" + addr
+	g := &Gateway{addr: addr, client: s3Client(endpoint)}
+	if len(tlsArgs) > 0 {
+		endpoint = "https://" + addr
+		g.client = s3.New(s3Client(endpoint).Options(), func(o *s3.Options) { o.HTTPClient = HTTP() })
+	}
 	g.proc = Start(tb, Command{
 		Name:    "versitygw",
 		Path:    ToolPath(tb, "versitygw"),
-		Args:    []string{"--port", addr, "--health", "/health", "--quiet", "posix", cmp.Or(dir, tb.TempDir())},
+		Args:    append(tlsArgs, "--port", addr, "--health", "/health", "--quiet", "posix", cmp.Or(dir, tb.TempDir())),
 		Env:     []string{"ROOT_ACCESS_KEY=" + accessKey, "ROOT_SECRET_KEY=" + secretKey},
 		LogPath: filepath.Join(logDir(tb), "versitygw.log"),
 	})
 	Eventually(tb, 20*time.Second, "the S3 server is healthy", func(ctx context.Context) error {
-		return CheckURL(ctx, "http://"+addr+"/health")
+		return CheckURL(ctx, endpoint+"/health")
 	})
 	return g
 }
@@ -75,6 +81,11 @@ func S3Env() []string {
 
 // Addr returns the server's host and port.
 func (g *Gateway) Addr() string { return g.addr }
+
+// Behind returns a Gateway for the same server whose requests pass through p.
+func (g *Gateway) Behind(p *Proxy) *Gateway {
+	return &Gateway{addr: p.Addr(), proc: g.proc, client: s3Client("http://" + p.Addr())}
+}
 
 // PID returns the server's process id.
 func (g *Gateway) PID() int { return g.proc.PID() }

@@ -65,6 +65,14 @@ func (w *Network) registerPID(node string, pid int) {
 	w.pids[pid] = node
 }
 
+// AddServer adds a process that is not a node. A relay on host forwards to the same port of addr, at which the process
+// listens.
+func (w *Network) AddServer(tb testing.TB, pid int, host, addr string) {
+	tb.Helper()
+	w.registerPID(addr, pid)
+	w.relay(tb, addr, replaceHost(tb, host, addr), addr, w.waitWhileCut)
+}
+
 // Isolate blocks all traffic except gossip between n and the given nodes, in both directions. Connections stay open,
 // and data in flight arrives after Heal, as with an unplugged cable.
 func (w *Network) Isolate(n *Node, from ...*Node) {

@@ -63,6 +63,18 @@ func StartS3(tb testing.TB) Store {
 	return s3Store(g.Addr())
 }
 
+// StartS3OverHTTPS starts versitygw with HTTPS. It stores its objects in dir.
+func StartS3OverHTTPS(tb testing.TB, dir string) (*Gateway, Store) {
+	tb.Helper()
+	ca, server := filepath.Join(tb.TempDir(), "ca"), filepath.Join(tb.TempDir(), "server")
+	if err := errors.Join(CA.Write(ca), must(CA.Node("s3", []string{"127.0.0.1"}, issue.Year)).Write(server)); err != nil {
+		tb.Fatal(err)
+	}
+	g := startGateway(tb, dir, "--cert", server+".crt", "--key", server+".key")
+	g.CreateBucket(tb, Bucket)
+	return g, httpsStore(g.Addr(), ca+".crt")
+}
+
 // StartSeaweedFS starts SeaweedFS with its S3 gateway.
 func StartSeaweedFS(tb testing.TB) Store {
 	tb.Helper()
@@ -109,9 +121,13 @@ func StartMinIO(tb testing.TB) Store {
 		_, err := s3Client("https://"+addr).CreateBucket(ctx, &s3.CreateBucketInput{Bucket: aws.String(Bucket)}, trust)
 		return err
 	})
+	return httpsStore(addr, path("ca.crt"))
+}
+
+func httpsStore(addr, caFile string) Store {
 	store := s3Store(addr)
 	store.params.Set("endpoint", "https://"+addr)
-	store.Env = append(store.Env, "AWS_CA_BUNDLE="+path("ca.crt"))
+	store.Env = append(store.Env, "AWS_CA_BUNDLE="+caFile)
 	return store
 }
 

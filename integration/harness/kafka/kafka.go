@@ -43,13 +43,20 @@ func Start(tb testing.TB, settings ...string) []string {
 	if addrs := os.Getenv(EnvAddrs); addrs != "" && len(settings) == 0 {
 		return strings.Split(addrs, ",")
 	}
+	return run(tb, tb.TempDir(), settings)
+}
+
+// run runs kafka.sh with additional environment variables, and returns the addresses of the nodes.
+func run(tb testing.TB, dir string, settings []string, env ...string) []string {
+	tb.Helper()
 	root, err := harness.Root()
 	if err != nil {
 		tb.Fatal(err)
 	}
-	script, dir := filepath.Join(root, "integration", "harness", "kafka", "kafka.sh"), tb.TempDir()
+	script := filepath.Join(root, "integration", "harness", "kafka", "kafka.sh")
 	// The script exits when its stdin is closed. Neither a context nor a signal to the test's process group stops it.
 	cmd := exec.CommandContext(context.Background(), script, append([]string{"run", dir}, settings...)...)
+	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
