@@ -41,7 +41,7 @@ FIRST        ?= $(shell commit=$$(git rev-parse HEAD 2>/dev/null || echo 0) && e
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
 PARALLEL     ?= 4
 DEV_ARGS     ?=
-# Restricts make bench-compare to one part: JetStream, Kafka, Alone, Deployed or Transactions.
+# Restricts make bench-compare to one part: Sustained, JetStream, Kafka, Alone, Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 PART         ?=
 # If empty, make bench-compare and make bench-scaling leave the performance page unchanged.
@@ -138,11 +138,11 @@ fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare, bench-merge, bench-release and bench-scaling
 	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
-# A published table must come from one run of this version, so other runs only print their results. Deployed and
-# Transactions have tables of their own.
+# A published table must come from one run of this version, so other runs only print their results. Sustained,
+# Deployed and Transactions have tables of their own.
 bench-compare: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Compare with JetStream and Kafka, and update the performance page; PART selects a part
 	@tools/kafkaclients.sh java mvn
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(filter-out Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Sustained Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-merge: $(BIN)/versitygw ## Run the merge policy for weeks on a virtual clock, then merge and compact with real nodes
 	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./shard/merge

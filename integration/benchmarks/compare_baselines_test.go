@@ -20,42 +20,24 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
-// measureCost measures the CPU time and disk writes of the three nodes per acknowledged byte. It excludes the S3
+// measureWriteAmplification measures the disk writes of the three nodes per acknowledged byte. It excludes the S3
 // server.
-func measureCost(b *testing.B) {
+func measureWriteAmplification(b *testing.B) {
 	c, _ := newComparedCluster(b, nil)
 	c.CreateTopic(topicName, 1, nil)
 	w := goClientWriters(c.Client(client.Config{}))(b, options{window: 5000, recordBytes: 1 << 10})
 	w.saturate(fullOrShort(10*time.Second, 0)) // warm up
-	usage := func() (seconds, written float64) {
-		return cpuSeconds(b, c), diskWrittenBytes(b) - processWrittenBytes(b, c.Gateway.PID())
-	}
-	var perGB, perByte, bursts []float64
-	var sustained float64
-	for b.Loop() {
-		for range fullOrShort(5, 1) {
-			quiesce(b, c)
-			seconds, written := usage()
-			before := w.acked.Load()
-			bursts = append(bursts, w.saturate(roundDuration()))
-			payload := float64((w.acked.Load() - before) << 10)
-			quiesce(b, c)
-			after, writtenAfter := usage()
-			perGB = append(perGB, (after-seconds)/payload*1e9)
-			perByte = append(perByte, (writtenAfter-written)/payload)
-		}
-		before, start := w.acked.Load(), time.Now()
-		w.saturate(15 * roundDuration())
+	written := func() float64 {
 		quiesce(b, c)
-		sustained = float64(w.acked.Load()-before) / time.Since(start).Seconds()
+		return diskWrittenBytes(b) - processWrittenBytes(b, c.Gateway.PID())
 	}
-	b.Logf("CPU s/GB %.2f, write amplification %.2f", perGB, perByte)
-	addResult(result{label: "CPU time of all nodes, 5000 records of 1 KiB in flight", value: median(perGB), unit: "s/GB", target: atMost(6)})
+	perByte := interleave(b, 5, func() float64 {
+		writtenBefore, ackedBefore := written(), w.acked.Load()
+		w.saturate(roundDuration())
+		return (written() - writtenBefore) / float64((w.acked.Load()-ackedBefore)<<10)
+	})[0]
+	b.Logf("write amplification %.2f", perByte)
 	addResult(result{label: "disk write amplification of all nodes, 5000 records of 1 KiB in flight", value: median(perByte), target: atMost(3.1)})
-	addResult(result{
-		label: "sustained produce (30 s, including uploads) vs. 2 s bursts", value: sustained / median(bursts),
-		medians: fmt.Sprintf("%s : %s records/s", formatValue(sustained), formatValue(median(bursts))),
-	})
 }
 
 // diskWrittenBytes returns the number of bytes that this machine has written to its disks.
@@ -104,6 +86,9 @@ func compareWithDownload(b *testing.B) {
 // objectReaders is the number of concurrent readers of the object store, one per partition.
 const objectReaders = 3
 
+// rangeBytes is the size of the ranges in which the nodes download objects.
+const rangeBytes = 8 << 20
+
 // download reads all object segments with the same range size as the nodes, and returns the throughput in MB/s.
 func download(b *testing.B, g *harness.Gateway) float64 {
 	b.Helper()
@@ -122,7 +107,6 @@ func download(b *testing.B, g *harness.Gateway) float64 {
 	for range objectReaders {
 		wg.Go(func() {
 			for key := range keys {
-				const rangeBytes = 8 << 20
 				for from := int64(0); from < objects[key]; from += rangeBytes {
 					n, err := g.Download(b.Context(), harness.Bucket, key, from, rangeBytes)
 					if err != nil {

@@ -44,18 +44,6 @@ func compareWithKafka(b *testing.B, settings ...string) {
 		d.compareManyPartitions(b, addrs, theirAddrs, atLeast(23))
 		return
 	}
-	read := func(addrs []string) func(*testing.B) float64 {
-		return func(b *testing.B) float64 { b.Helper(); return kafkaConsume(b, addrs, comparedRecords()) }
-	}
-	d.compareConsume(b, atLeast(1), func(b *testing.B, c *harness.Cluster, addrs []string) consumeSide {
-		b.Helper()
-		spreadLeaders(b, c, 12)
-		return consumeSide{kafkaWriters(addrs, noLinger), read(addrs)}
-	}, read(theirAddrs))
-	d.compareThroughput(b, options{window: 500, recordBytes: 1 << 10}, atLeast(1.2))
-	d.compareThroughput(b, options{window: 5000, recordBytes: 1 << 10}, atLeast(1.2))
-	d.compareThroughput(b, options{window: 500, recordBytes: 16 << 10}, atLeast(1))
-	d.compareLatency(b, atMost(1))
 	d.compareLatencyAtHalfRate(b)
 	d.compareEndToEnd(b, addrs, theirAddrs, 20_000, 99)
 	d.compareEndToEnd(b, addrs, theirAddrs, 1000, 50)

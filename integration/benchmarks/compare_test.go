@@ -17,22 +17,29 @@ func roundDuration() time.Duration { return fullOrShort(2*time.Second, 100*time.
 
 // BenchmarkCompare compares StreamHouse with other systems and with the limits of the machine. It reports missed
 // targets, but fails only if a workload returns an error. With -update-docs, it writes the results to
-// docs/concepts/performance.md, where the Deployed and Transactions parts have tables of their own.
+// docs/concepts/performance.md, where the Sustained, Deployed and Transactions parts have tables of their own.
 func BenchmarkCompare(b *testing.B) {
 	pages := newPublisher(b)
+	apacheKafka := "Apache Kafka " + kafka.Version()
+	if pages != nil {
+		sustainedSection.read(b, pages.root) // Report missing markers before the measurements.
+	}
+	firstSustained := len(report.results)
+	if ok := b.Run("Sustained", measureSustained); ok && pages != nil {
+		pages.publish(b, sustainedSection, report.results[firstSustained:], apacheKafka)
+	}
 	first := len(report.results)
 	b.Run("JetStream/sync=always", func(b *testing.B) { compareWithJetStream(b, "always") })
 	b.Run("JetStream/sync=default", func(b *testing.B) { compareWithJetStream(b, "") })
 	b.Run("Kafka/flush.messages=1", func(b *testing.B) { compareWithKafka(b, "log.flush.interval.messages=1") })
 	b.Run("Kafka/defaults", func(b *testing.B) { compareWithKafka(b) })
-	b.Run("Alone/cost", measureCost)
+	b.Run("Alone/disk-writes", measureWriteAmplification)
 	b.Run("Alone/bare", compareWithBare)
 	b.Run("Alone/objectstore", compareWithDownload)
 	b.Run("Alone/idle", measureIdle)
 	b.Run("Alone/failover", measureFailover)
 	firstDeployed := len(report.results)
 	b.Run("Deployed/history", measureHistory)
-	b.Run("Deployed/read-back", compareReadBack)
 	b.Run("Deployed/zones", compareZones)
 	firstTransactions := len(report.results)
 	b.Run("Transactions/Kafka", compareTransactionsWithKafka)
@@ -41,7 +48,6 @@ func BenchmarkCompare(b *testing.B) {
 	b.Run("Transactions/release", compareWithoutTransactions)
 	if pages != nil && !b.Failed() {
 		natsServer := "NATS server " + strings.TrimPrefix(commandOutput(b, harness.ToolPath(b, "nats-server"), "--version"), "nats-server: v")
-		apacheKafka := "Apache Kafka " + kafka.Version()
 		pages.publish(b, section{performancePage, "deployed", "make bench-compare PART=Deployed"}, report.results[firstDeployed:firstTransactions], apacheKafka)
 		pages.publish(b, section{performancePage, "transactions", "make bench-compare PART=Transactions"}, report.results[firstTransactions:], apacheKafka)
 		pages.publish(b, comparisonSection, report.results[first:firstDeployed], natsServer, apacheKafka)

@@ -28,7 +28,7 @@ func startCPUProfiles(b *testing.B, c *harness.Cluster, seconds int) (wait func(
 	for i, n := range c.Nodes {
 		wg.Go(func() {
 			var body bytes.Buffer
-			_, err := get(b.Context(), n.URL(fmt.Sprintf("/debug/pprof/profile?seconds=%d", seconds)), "identity", &body)
+			_, err := getWith(b.Context(), harness.HTTP(), n.URL(fmt.Sprintf("/debug/pprof/profile?seconds=%d", seconds)), "identity", &body)
 			if err == nil {
 				profiles[i], err = profile.ParseData(body.Bytes())
 			}

@@ -10,10 +10,9 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
-	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
-// Flags for the Deployed part of BenchmarkCompare.
+// Flags for the reads of BenchmarkCompare.
 var (
 	datasetMiB = flag.Int64("dataset-mib", 1024, "size of the topics that are replayed or read back")
 	replayTime = flag.Duration("replay-time", 15*time.Second, "time after which a comparison of replays starts no further round")
@@ -30,35 +29,6 @@ func deployedFlags() map[string]string {
 	return flags(fullOrShort(nil, map[string]string{
 		"raft-heartbeat-timeout": "300ms", "raft-election-timeout": "300ms", "raft-lease-timeout": "300ms",
 	}))
-}
-
-// compareReadBack compares how fast StreamHouse and Apache Kafka serve a gigabyte that was just written. With the default
-// number of shards, the nodes still have all of it in their local logs, but only the newest quarter in memory.
-func compareReadBack(b *testing.B) {
-	if testing.Short() {
-		b.Log("skipped with -short, because Apache Kafka takes too long to start")
-		return
-	}
-	c, addrs := newComparedCluster(b, map[string]string{"shards": ""})
-	balanceLeaders(b, c)
-	theirAddrs := kafka.Start(b)
-	data := largeDataset(12)
-	data.load(b, addrs)
-	data.load(b, theirAddrs)
-	defer deleteKafkaTopic(b, kafkaClient(b, theirAddrs), data.topic) // The cluster may be reused; see kafka.EnvAddrs.
-	var cpuPerGB []float64
-	ours := func() float64 {
-		before := cpuSeconds(b, c)
-		rate := data.readAll(b, kafkaConsumers(addrs))
-		cpuPerGB = append(cpuPerGB, (cpuSeconds(b, c)-before)/float64(data.bytes())*1e9)
-		return rate
-	}
-	theirs := func() float64 { return data.readAll(b, kafkaConsumers(theirAddrs)) }
-	alternate(2, func() { ours() }, func() { theirs() }) // Give the JIT time to compile the hot paths.
-	cpuPerGB = nil
-	d := comparison{clusters: []*harness.Cluster{c}, baselineName: "Apache Kafka, defaults"}
-	d.runRounds(b, "read back 1 GiB that was just written, 12 partitions", "MB/s", atLeast(0.9), ours, theirs)
-	addResult(result{label: "CPU time of all nodes for reading it back", value: median(cpuPerGB), unit: "s/GB"})
 }
 
 // compareZones compares producing to nodes in different zones with producing to nodes on one machine. Both sides use the
@@ -80,17 +50,12 @@ func compareZones(b *testing.B) {
 		}
 	}
 	d := comparison{clusters: []*harness.Cluster{c}, baselineName: "2 ms between nodes vs. none"}
-	throughput := func(label string, writers writerFactory) func(*testing.B) {
-		return func(b *testing.B) {
-			b.Helper()
-			w := writers(b, options{window: 5000, recordBytes: 1 << 10})
-			w.saturate(roundDuration() / 4)
-			measure := func() float64 { return w.saturate(roundDuration()) }
-			d.runRounds(b, "produce, 5000 records in flight, "+label, "records/s", atLeast(0.85), with(harness.ZoneRoundTrip, measure), with(0, measure))
-		}
-	}
-	b.Run("in-flight=5000/client=kafka", throughput("12 partitions, Kafka client", viaKafka))
-	b.Run("in-flight=5000/client=go", throughput("1 partition, Go client", viaGo))
+	b.Run("in-flight=5000", func(b *testing.B) {
+		w := viaGo(b, options{window: 5000, recordBytes: 1 << 10})
+		w.saturate(roundDuration() / 4)
+		measure := func() float64 { return w.saturate(roundDuration()) }
+		d.runRounds(b, "produce, 5000 records in flight, 1 partition, Go client", "records/s", atLeast(0.85), with(harness.ZoneRoundTrip, measure), with(0, measure))
+	})
 	b.Run("in-flight=1", func(b *testing.B) {
 		w, value := viaKafka(b, options{window: 1, recordBytes: 1 << 10}), incompressibleValue()
 		measure := func() float64 {

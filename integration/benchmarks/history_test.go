@@ -31,9 +31,8 @@ func drainFlags() map[string]string {
 
 // startHistory starts a cluster without the background work that reads objects, because its GETs would count as those of
 // a replay. Without merges, a replay also finds the segments as they were uploaded, which is the worst case.
-func startHistory(b *testing.B) *history {
+func startHistory(b *testing.B, f map[string]string) *history {
 	b.Helper()
-	f := deployedFlags()
 	f["scrub-bytes-per-second"] = "0"
 	if strings.Contains(commandOutput(b, harness.Binary(b), "server", "--help"), "--merge-bytes-per-second") {
 		f["merge-bytes-per-second"] = "0" // Earlier releases reject this flag.
@@ -119,7 +118,7 @@ func (h *history) loadInUploads(b *testing.B, d dataset, uploads int64) {
 // grown, so the function keeps writing a few records to another topic.
 func (h *history) awaitTruncation(b *testing.B) {
 	b.Helper()
-	filler := dataset{topic: "filler", partitions: 3} // one for each shard
+	filler := dataset{topic: "filler", partitions: int32(len(h.Status().GetShards()))}
 	h.CreateTopic(filler.topic, filler.partitions, nil)
 	cl := filler.producer(b, h.kafkaAddrs)
 	defer cl.Close()

@@ -4,14 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"golang.org/x/sys/unix"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
@@ -19,7 +17,6 @@ import (
 // BenchmarkMerge measures merges and compaction with real nodes. BenchmarkPolicy in shard/merge covers the weeks of
 // uploads that a real run cannot.
 func BenchmarkMerge(b *testing.B) {
-	b.Run("beside", measureBesideMerges)
 	b.Run("updates", measureBucketGrowth)
 	b.Run("keys", measureCompactionMemory)
 }
@@ -43,37 +40,6 @@ func (h *history) restartMerging(b *testing.B, rate string) {
 	}
 	h.WaitInSync(time.Minute)
 	balanceLeaders(b, h.Cluster)
-}
-
-// measureBesideMerges measures how merges at their default rate affect a producer of another topic.
-func measureBesideMerges(b *testing.B) {
-	h := startForMerges(b, fullOrShort(3, 1), map[string]string{"merge-bytes-per-second": "0", "upload-bytes": fullOrShort("16MiB", "64KiB")})
-	dataset{"backlog", 120, fullOrShort[int64](2048, 1) << 10}.load(b, h.kafkaAddrs)
-	h.CreateTopic(topicName, 12, nil)
-	if !testing.Short() { // In production, the object store runs on another machine.
-		require.NoError(b, unix.Setpriority(unix.PRIO_PGRP, h.Gateway.PID(), lowestPriority))
-	}
-	type side struct{ p99, throughput, mergeRates []float64 }
-	measure := func(rate string, into *side) func() {
-		return func() {
-			h.restartMerging(b, rate)
-			writers := kafkaWriters(h.kafkaAddrs, kgo.DefaultProduceTopic(topicName))
-			steady := writers(b, options{window: 100_000, recordBytes: 1 << 10, timed: true})
-			steady.steady(fullOrShort(1000, 1), 1000) // Let the client find the leaders, and the mergers start.
-			before, start := h.MustSum("streamhouse_merge_bytes_total", nil), time.Now()
-			into.p99 = append(into.p99, percentile(steady.steady(int(1000*roundDuration().Seconds()), 1000), 99))
-			into.throughput = append(into.throughput, writers(b, options{window: 5000, recordBytes: 1 << 10}).saturate(roundDuration()/2))
-			into.mergeRates = append(into.mergeRates, (h.MustSum("streamhouse_merge_bytes_total", nil)-before)/time.Since(start).Seconds()/1e6)
-		}
-	}
-	var beside, alone side
-	for b.Loop() {
-		alternate(fullOrShort(5, 1), measure("32MiB", &beside), measure("0", &alone))
-	}
-	require.True(b, median(beside.mergeRates) > 0 || testing.Short(), "no merges ran")
-	label := fmt.Sprintf("beside merges at %s MB/s vs. none: ", formatValue(median(beside.mergeRates)))
-	addRatio(b, label+"produce latency at 1000 records/s, p99", "ms", atMost(1.05), beside.p99, alone.p99)
-	addRatio(b, label+"produce, 5000 records in flight", "records/s", atLeast(0.95), beside.throughput, alone.throughput)
 }
 
 // writeKeys writes one small record for each number in [from, to), with the number modulo keys as its key.

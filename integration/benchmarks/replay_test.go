@@ -1,14 +1,12 @@
 package benchmarks
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
@@ -16,7 +14,7 @@ import (
 // measureHistory measures reads from a store that is as slow as S3. Each topic is loaded once for all of its rows, and
 // only if one of them is selected.
 func measureHistory(b *testing.B) {
-	h := startHistory(b)
+	h := startHistory(b, deployedFlags())
 	b.Run("quiet", h.measureQuietPartitions)
 	for _, partitions := range fullOrShort([]int32{1, 12, 1000}, []int32{1}) {
 		b.Run(fmt.Sprintf("partitions=%d", partitions), func(b *testing.B) {
@@ -32,9 +30,6 @@ func measureHistory(b *testing.B) {
 				for _, kind := range []consumerKind{h.kafka, h.goClient} {
 					b.Run("seek/client="+kind.name, func(b *testing.B) { h.measureSeeks(b, d, kind) })
 				}
-			}
-			if partitions == fullOrShort[int32](12, 1) {
-				b.Run("beside", func(b *testing.B) { h.measureBesideReplay(b, d) })
 			}
 		})
 	}
@@ -170,70 +165,4 @@ func (h *history) measureSeeks(b *testing.B, d dataset, kind consumerKind) {
 	}
 	addRoundTrips(b, "first record after a seek into history, "+kind.label+": distant store vs. instant store",
 		harness.DistantStore().FirstByte, atMost(3), distant, instant)
-}
-
-// measureBesideReplay measures how a replay at a limited rate affects a producer and a consumer of another topic.
-func (h *history) measureBesideReplay(b *testing.B, d dataset) {
-	b.Helper()
-	const liveTopic, livePerSecond, replayBytesPerSecond = "live", 1000, 50e6
-	h.prepare(b, harness.DistantStore())
-	h.CreateTopic(liveTopic, 12, nil)
-	w := kafkaWriters(h.kafkaAddrs, kgo.DefaultProduceTopic(liveTopic))(b, options{window: 100_000, recordBytes: 1 << 10, timed: true})
-	tail := kafkaClient(b, h.kafkaAddrs, kgo.ConsumeTopics(liveTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	type p99s struct{ produce, tail []float64 }
-	live := func(into *p99s) {
-		n := int(livePerSecond * roundDuration().Seconds())
-		tailMs := make(chan []float64, 1)
-		go func() { tailMs <- readTimed(b, tail, n) }()
-		into.produce = append(into.produce, percentile(w.steady(n, livePerSecond), 99))
-		into.tail = append(into.tail, percentile(<-tailMs, 99))
-	}
-	live(&p99s{}) // Let the clients discover their partitions.
-
-	before := h.Proxy.Downloads()
-	r := d.open(b, h.kafka, 0) // One replay continues through all rounds, so that it never finds its records in a cache.
-	defer r.close()
-	var beside, alone p99s
-	var rates []float64
-	besideReplay := profiled(b, h.Cluster, func() float64 {
-		stop := r.startAtRate(b, replayBytesPerSecond)
-		live(&beside)
-		return stop()
-	})
-	for b.Loop() {
-		alternate(fullOrShort(5, 1), func() {
-			rates = append(rates, besideReplay())
-			sleep(b.Context(), roundDuration()/4) // Let the client and the nodes fill their buffers and become idle.
-		}, func() { live(&alone) })
-	}
-	requireFromStore(b, h.Proxy.Downloads().Since(before), r.delivered<<10)
-	label := fmt.Sprintf("beside a replay at %s MB/s vs. none: ", formatValue(median(rates)))
-	addRatio(b, label+"produce latency at 1000 records/s, p99", "ms", atMost(1.5), beside.produce, alone.produce)
-	addRatio(b, label+"end-to-end latency at 1000 records/s, p99", "ms", atMost(1.5), beside.tail, alone.tail)
-}
-
-// startAtRate reads in the background at no more than the given rate. The returned function stops reading and returns the
-// rate that was reached, in MB/s.
-func (r *datasetReader) startAtRate(b *testing.B, bytesPerSecond float64) (stop func() float64) {
-	b.Helper()
-	ctx, cancel := context.WithCancel(b.Context())
-	first, start := r.delivered, time.Now()
-	readErr := make(chan error, 1)
-	var took time.Duration
-	go func() {
-		var err error
-		for err == nil && ctx.Err() == nil && r.delivered < r.records {
-			err = r.readUntil(b.Context(), r.delivered+1) //nolint:contextcheck // stopping must not cancel a poll
-			// A poll returns several megabytes, so the rate is measured up to the end of the pause that follows it.
-			due := start.Add(time.Duration(float64((r.delivered-first)<<10) / bytesPerSecond * float64(time.Second)))
-			sleep(b.Context(), time.Until(due)) //nolint:contextcheck // stopping must not shorten the pause
-		}
-		took = time.Since(start)
-		readErr <- err
-	}()
-	return func() float64 {
-		cancel()
-		require.NoError(b, <-readErr)
-		return float64((r.delivered-first)<<10) / took.Seconds() / 1e6
-	}
 }

@@ -24,6 +24,8 @@ type writer struct {
 	flush func() error
 	// sync writes one record and waits for its acknowledgement.
 	sync func(value []byte) error
+	// close closes a Kafka producer before the benchmark ends. It is nil for other producers.
+	close func()
 
 	options
 	slots       chan struct{} // holds one token per record in flight
@@ -169,6 +171,7 @@ func kafkaWriters(addrs []string, opts ...kgo.Opt) writerFactory {
 			cl.Produce(b.Context(), &kgo.Record{Value: value}, callback)
 			return nil
 		}
+		w.close = cl.Close
 		w.flush = func() error { return cl.Flush(b.Context()) }
 		w.sync = func(value []byte) error { return cl.ProduceSync(b.Context(), &kgo.Record{Value: value}).FirstErr() }
 		return w
