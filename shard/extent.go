@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -82,7 +83,7 @@ func (x extents) find(partitionID uint64, offset, highWatermark int64, maxBytes 
 
 // readExtents is like Read, but serves only batches that have extents and are not in memory. It returns nil if it cannot
 // serve offset.
-func (s *Shard) readExtents(partitionID uint64, offset int64, maxBytes int) []byte {
+func (s *Shard) readExtents(lease *buffers.Lease, partitionID uint64, offset int64, maxBytes int) []byte {
 	var list []extent
 	s.fsm.mu.RLock()
 	if _, inMemory := s.fsm.local.tail.runs[partitionID].from(offset); !inMemory && !s.fsm.state.partitions[partitionID].in(arriving) {
@@ -96,19 +97,27 @@ func (s *Shard) readExtents(partitionID uint64, offset int64, maxBytes int) []by
 	for _, e := range list {
 		bytes += int(e.bytes)
 	}
-	buf := make([]byte, bytes)
+	inUse := lease.Len()
+	buf := lease.Get(bytes)
 	rest := buf
 	for _, e := range list {
-		data := rest[:e.bytes]
-		if s.replica.ReadUnverified(e.index, int(e.at), data) != nil || headerCRC(data) != e.headerCRC {
+		if !s.readExtent(e, rest[:e.bytes]) {
+			lease.Truncate(inUse)
 			return nil
 		}
-		b, _, err := record.Parse(data)
-		if err != nil {
-			return nil
-		}
-		b.SetBaseOffset(e.base)
 		rest = rest[e.bytes:]
 	}
 	return buf
+}
+
+// readExtent fills dst with the batch of an extent, and reports whether the batch is intact.
+func (s *Shard) readExtent(e extent, dst []byte) bool {
+	if s.replica.ReadUnverified(e.index, int(e.at), dst) != nil || headerCRC(dst) != e.headerCRC {
+		return false
+	}
+	b, _, err := record.Parse(dst)
+	if err == nil {
+		b.SetBaseOffset(e.base)
+	}
+	return err == nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -51,14 +52,14 @@ func TestExtentsReturnWhatAScanReturns(t *testing.T) {
 	for id := uint64(1); id <= partitions; id++ {
 		for offset := range n.shard.HighWatermark(id) {
 			maxBytes := 1 + rnd.IntN(10*minExtentBytes)
-			got := n.shard.readExtents(id, offset, maxBytes)
+			got := n.shard.readExtents(nil, id, offset, maxBytes)
 			if got == nil {
 				continue
 			}
 			served++
 			scanned, err := n.shard.readOnce(t.Context(), id, offset, maxBytes)
 			require.NoError(t, err)
-			want := encodeBatches(scanned)
+			want := encodeBatches(nil, scanned)
 			require.True(t, bytes.HasPrefix(want, got), "partition %d, offset %d, limit %d", id, offset, maxBytes)
 			require.GreaterOrEqual(t, len(got), min(len(want), maxBytes/2))
 		}
@@ -67,6 +68,22 @@ func TestExtentsReturnWhatAScanReturns(t *testing.T) {
 
 	n.checkpoint()
 	require.Empty(t, n.shard.fsm.local.extents, "a checkpoint must drop the extents of truncated entries")
+}
+
+func TestReadFillsOneLeasedBuffer(t *testing.T) {
+	t.Parallel()
+	n := newDiskNode(t, 1, func(*Config) {})
+	values := []string{"scanned", largeValue("extent"), "in memory"}
+	for _, value := range values {
+		n.write(1, 1, value, false)
+	}
+	var lease buffers.Lease
+	for i, value := range values {
+		data, err := n.shard.Read(buffers.WithLease(t.Context(), &lease), 1, int64(i), 1)
+		require.NoError(t, err)
+		require.Contains(t, string(data), value)
+		require.Equal(t, i+1, lease.Len())
+	}
 }
 
 // The CRC of a batch does not cover the first bytes of its header, so the test also corrupts those.
@@ -95,9 +112,9 @@ func TestCorruptExtentIsNotServed(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for at := range record.HeaderBytes + 10 {
-		require.NotNil(t, n.shard.readExtents(1, 0, 1))
+		require.NotNil(t, n.shard.readExtents(nil, 1, 0, 1))
 		flip(at)
-		require.Nil(t, n.shard.readExtents(1, 0, 1), "byte %d", at)
+		require.Nil(t, n.shard.readExtents(nil, 1, 0, 1), "byte %d", at)
 		flip(at)
 	}
 
@@ -114,7 +131,7 @@ func TestExtentsDoNotServeCompactedOffsets(t *testing.T) {
 	n.write(1, 1, largeValue("a"), true)
 	n.waitUploaded()
 	n.write(1, 1, "b", false)
-	require.NotNil(t, n.shard.readExtents(1, 0, 1))
+	require.NotNil(t, n.shard.readExtents(nil, 1, 0, 1))
 	n.noteCompaction(1, 1)
 	_, err := n.shard.Read(t.Context(), 1, 0, 1)
 	require.ErrorIs(t, err, ErrBelowLocalLogStart)

@@ -143,13 +143,14 @@ func (s *Shard) wait(ctx context.Context, partitionID uint64, reached func(*part
 }
 
 // Read returns complete record batches with their base offsets filled in, starting with the batch that contains offset.
-// It returns up to maxBytes, but always at least one batch. The caller owns the result.
+// It returns up to maxBytes, but always at least one batch. The caller owns the result, unless ctx has a buffers.Lease.
 //
 // Read returns no data if offset is the high watermark, ErrBehind if it is above the high watermark, and
 // ErrBelowLocalLogStart if this replica no longer stores it or if it has been compacted. If the partition is moving or
 // has gone, ErrMoved replaces ErrBehind.
 func (s *Shard) Read(ctx context.Context, partitionID uint64, offset int64, maxBytes int) ([]byte, error) {
-	if data := s.readExtents(partitionID, offset, maxBytes); data != nil {
+	lease := buffers.LeaseOf(ctx)
+	if data := s.readExtents(lease, partitionID, offset, maxBytes); data != nil {
 		return data, nil
 	}
 	for try := 0; ; try++ {
@@ -163,7 +164,7 @@ func (s *Shard) Read(ctx context.Context, partitionID uint64, offset int64, maxB
 		if err != nil {
 			return nil, err
 		}
-		return encodeBatches(batches), nil
+		return encodeBatches(lease, batches), nil
 	}
 }
 
@@ -347,7 +348,7 @@ func (s *Shard) scanEntry(local *local, l *raft.Log, cursors map[uint64]*cursor,
 }
 
 // encodeBatches copies the batches into one buffer and fills in their base offsets, which the CRC does not cover.
-func encodeBatches(batches memRun) []byte {
+func encodeBatches(lease *buffers.Lease, batches memRun) []byte {
 	if len(batches) == 0 {
 		return nil
 	}
@@ -355,7 +356,7 @@ func encodeBatches(batches memRun) []byte {
 	for i, m := range batches {
 		parts[i] = m.data
 	}
-	buf, at := buffers.Join(parts), 0
+	buf, at := lease.Join(parts), 0
 	for _, m := range batches {
 		binary.BigEndian.PutUint64(buf[at:], uint64(m.base))
 		at += len(m.data)

@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -35,6 +36,7 @@ type Cluster struct {
 // NewCluster returns a cluster. If replicas is set, n1 has a replica of each shard.
 func NewCluster(t *testing.T, replicas bool) *Cluster {
 	t.Helper()
+	buffers.PoisonReleased()
 	c := &Cluster{
 		Meta: NewMetadata(t), Shards: []*Shard{newShard("n1/r"), newShard("n2/r")}, Local: &Replicas{replicas: make(map[uint32]routing.Replica)},
 		Peers: Peers{"n2": NewPeer("n2"), "n3": NewPeer("n3")}, History: &History{Logs: make(map[string][]record.Batch), Errs: make(map[string]error)},

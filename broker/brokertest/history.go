@@ -7,6 +7,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/record"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -36,7 +37,8 @@ func (h *History) Read(ctx context.Context, req prefetch.Request) ([]byte, error
 	if err := h.Errs[s.Object]; err != nil {
 		return nil, err
 	}
-	return readFrom(h.Logs[s.Object], offset, s.EndOffset, maxBytes), nil
+	data := readFrom(h.Logs[s.Object], offset, s.EndOffset, maxBytes)
+	return buffers.LeaseOf(ctx).Join([][]byte{data}), nil
 }
 
 // Prepare implements fetch.History. All reads are ready unless the store hangs.

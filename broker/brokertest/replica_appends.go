@@ -2,6 +2,7 @@ package brokertest
 
 import (
 	"context"
+	"slices"
 
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
@@ -50,7 +51,11 @@ func (r *Replica) injectFaults(ctx context.Context, batches []shard.AppendBatch,
 	if err := r.checkLocked(); err != nil {
 		return nil, nil, err
 	}
-	r.Appends, r.Durable = append(r.Appends, batches), append(r.Durable, durable)
+	recorded := slices.Clone(batches)
+	for i := range recorded {
+		recorded[i].Data = slices.Clone(recorded[i].Data) // the caller reuses its buffer after the append
+	}
+	r.Appends, r.Durable = append(r.Appends, recorded), append(r.Durable, durable)
 	results = make(rejections, len(batches))
 	for i, b := range batches {
 		if results[i].Reason = r.RejectReasons[b.PartitionID]; results[i].Reason == reason.None {

@@ -16,7 +16,8 @@ import (
 // Implementations must be safe for concurrent use.
 type History interface {
 	// Read returns whole batches, starting with the first one in the request's segment that has a record at or after
-	// its offset. The result is empty if there is no such batch. The caller must not modify the result.
+	// its offset. The result is empty if there is no such batch. The caller must not modify the result, which
+	// may belong to the buffers.Lease of ctx.
 	Read(ctx context.Context, req prefetch.Request) ([]byte, error)
 	// Prepare starts fetching the records for the reads of one client request, whose response is limited to maxBytes.
 	// It does not wait, and reports for each read whether the caller should serve it now.

@@ -48,7 +48,7 @@ type PartitionRead struct {
 
 // ReadOutcome is the result of a PartitionRead.
 type ReadOutcome struct {
-	// Records are whole batches. They may share memory with other readers.
+	// Records are whole batches. They may share memory with other readers, or belong to a pooled inflight.Response.
 	Records                             record.SharedBatches
 	HighWatermark, LastStable, LogStart int64
 	// Aborted lists the aborted transactions among the records of a committed read, sorted by first offset.
@@ -67,6 +67,7 @@ type ReadOutcome struct {
 	replica   routing.Replica // set if the read is valid and there are records to return
 	inHistory bool            // the records are only in the object store
 	deferred  bool            // the records were not in the cache when the pass began
+	standIn   bool            // a marker has replaced the records; see markerBefore
 }
 
 // ReadSource identifies the partition of a read, for Reread.
@@ -158,12 +159,12 @@ func (rd *Reader) poll(ctx context.Context, reads []PartitionRead, minBytes, max
 		if pass.bytes >= min(minBytes, max(pass.maxBytes, 1)) || remaining <= 0 || len(reads) == 0 || rd.polls.Ended() || ctx.Err() != nil {
 			return pass.bytes
 		}
+		dropRecords(ctx, reads) // the client chooses how long to wait, so hold no memory until the next pass
 		if first || slices.ContainsFunc(reads, func(r PartitionRead) bool { return r.ref.Partition.Shard != r.watchedShard }) {
 			stop()
 			stop = rd.watch(reads, changed)
 			continue // read again, in case records arrived before the watch was set
 		}
-		dropRecords(ctx, reads) // the client chooses how long to wait, so hold no memory during the wait
 		if !rd.awaitChange(ctx, changed, remaining) && pass.bytes == 0 {
 			return 0
 		}

@@ -122,12 +122,17 @@ func (p *readPass) awaitHistory(ctx context.Context, deferred []*PartitionRead) 
 
 // serve adds the records of one read to the response.
 func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
+	lease := inflight.Lease(ctx)
+	inUse := lease.Len()
 	err := p.readRecords(ctx, r.replica, r)
 	if err == nil && r.Bytes() > 0 {
 		err = p.applyIsolation(ctx, r)
 	}
 	if err != nil {
 		r.Err = reason.Of(err)
+	}
+	if r.Bytes() == 0 || r.standIn {
+		lease.Truncate(inUse) // no reservation covers the batches that were read and then left out
 	}
 	p.bytes += r.Bytes()
 }
@@ -144,7 +149,7 @@ func (p *readPass) applyIsolation(ctx context.Context, r *PartitionRead) error {
 	r.raiseEnds(live.Bounds)
 	if r.Records = r.Records.Before(r.LastStable); r.Bytes() == 0 {
 		if r.Offset < r.LastStable {
-			r.Records = markerBefore(r.LastStable)
+			r.Records, r.standIn = markerBefore(r.LastStable), true
 		}
 		return nil
 	}

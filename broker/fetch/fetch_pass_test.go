@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 )
 
@@ -45,4 +46,20 @@ func TestFetchDefersColdPartitions(t *testing.T) {
 	reads[1].Offset = 1
 	f.ReadPartitions(t.Context(), reads, 1, 1<<20, time.Hour)
 	require.Positive(t, reads[0].Bytes())
+}
+
+// A response holds no buffers for the batches that did not fit, or for the passes before its last one.
+func TestFetchHoldsOnlyTheBuffersThatItReturns(t *testing.T) {
+	f := newFixture(t)
+	f.Shards[0].LeaderID, f.Shards[1].LeaderID = "n1/r", "n1/r"
+	id := f.Meta.CreateTopic(t, "t", 1, nil).PartitionIDs[0]
+	f.write(t, "t", "old")
+	f.Upload(t, id, 1)
+	ctx, response := inflight.NewLimiter(1 << 20).WithPooledResponse(t.Context())
+	reads := []PartitionRead{{Topic: "t", MaxBytes: 1000}, {Topic: "t", MaxBytes: 1}, {Topic: "t", MaxBytes: 1}}
+	f.ReadPartitions(ctx, reads, 1<<20, 1<<20, 10*time.Millisecond)
+	require.Equal(t, 1, inflight.Lease(ctx).Len())
+	require.Contains(t, string(reads[0].Records.Parts[0]), "old")
+	response.End()
+	require.NotContains(t, string(reads[0].Records.Parts[0]), "old", "the buffer was not released")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
@@ -174,7 +175,7 @@ func (rd *Reader) readLocal(ctx context.Context, local routing.Replica, p *fsm.P
 	if err := inflight.Reserve(ctx, q.maxBytes); err != nil {
 		return ReadResult{}, err
 	}
-	data, err := local.Read(ctx, p.ID, q.offset, q.maxBytes)
+	data, err := local.Read(buffers.WithLease(ctx, inflight.Lease(ctx)), p.ID, q.offset, q.maxBytes)
 	if errors.Is(err, shard.ErrBelowLocalLogStart) {
 		if !local.Holds(p.ID) { // the records may be in the log of another shard instead of the object store
 			return ReadResult{}, shard.ErrMoved

@@ -11,6 +11,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/prefetch"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -50,6 +51,7 @@ func (rd *Reader) readSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segm
 	err := inflight.Reserve(ctx, maxBytes)
 	var data []byte
 	if err == nil {
+		ctx = buffers.WithLease(ctx, inflight.Lease(ctx))
 		data, err = rd.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: maxBytes, End: rd.endOfPrefetch(ctx, p)})
 	}
 	tracing.End(span, err)

@@ -3,6 +3,7 @@ package inflight
 import (
 	"context"
 
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -19,6 +20,7 @@ type Response struct {
 	limiter  *Limiter
 	conn     *conn // nil if the server has no Listener
 	reserved int64
+	lease    *buffers.Lease // nil unless the records are in pooled buffers
 }
 
 type responseKey struct{}
@@ -30,6 +32,22 @@ func (l *Limiter) WithResponse(ctx context.Context) (context.Context, *Response)
 		r.OnStall = r.conn.evictStalled
 	}
 	return context.WithValue(ctx, responseKey{}, r), r
+}
+
+// WithPooledResponse is like WithResponse, but the Response also owns the buffers into which its records are read. The
+// records are valid only until End or ReleaseReservation, so the caller must write the response itself instead of using Send.
+func (l *Limiter) WithPooledResponse(ctx context.Context) (context.Context, *Response) {
+	ctx, r := l.WithResponse(ctx)
+	r.lease = new(buffers.Lease)
+	return ctx, r
+}
+
+// Lease returns the buffers of the response, or nil if ctx has no pooled response.
+func Lease(ctx context.Context) *buffers.Lease {
+	if r, ok := ctx.Value(responseKey{}).(*Response); ok {
+		return r.lease
+	}
+	return nil
 }
 
 // WithoutResponse returns a context in which Reserve and TryReserve do nothing. A request that reads on several
@@ -73,7 +91,7 @@ func TryReserve(ctx context.Context, n int) bool {
 	return true
 }
 
-// ReleaseReservation releases the bytes that Reserve and TryReserve have reserved.
+// ReleaseReservation releases the bytes that Reserve and TryReserve have reserved, and the pooled buffers.
 func ReleaseReservation(ctx context.Context) {
 	if r, ok := ctx.Value(responseKey{}).(*Response); ok {
 		r.End()
@@ -103,8 +121,9 @@ func (r *Response) Shrink(n int) {
 	}
 }
 
-// End releases the reservation. It is idempotent.
+// End releases the reservation and the pooled buffers. It is idempotent.
 func (r *Response) End() {
+	r.lease.Truncate(0)
 	r.limiter.release(r.reserved)
 	r.reserved = 0
 }

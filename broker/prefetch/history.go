@@ -69,6 +69,10 @@ type result struct {
 
 func (h *History) read(ctx context.Context, req Request) (result, error) {
 	p, s := req.Partition, req.Segment
+	lease := buffers.LeaseOf(ctx)
+	if s.SizeBytes <= tinyBytes { // the response must not hold both the parts and their concatenation
+		ctx = buffers.WithLease(ctx, nil)
+	}
 	data, err := h.segments.Read(ctx, s.Ref(p.ID), req.Offset, req.MaxBytes)
 	if err != nil {
 		return result{next: req.Offset}, err
@@ -94,7 +98,7 @@ func (h *History) read(ctx context.Context, req Request) (result, error) {
 		got.next, got.cost = record.Share(data).End, got.cost+costOf(int64(len(data)))
 	}
 	if len(parts) > 1 {
-		got.data = buffers.Join(parts)
+		got.data = lease.Join(parts)
 	}
 	return got, nil
 }

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -308,6 +309,26 @@ func TestPrepareEscalatesForSlowClient(t *testing.T) {
 		for _, want := range []bool{false, false, true} {
 			require.Equal(t, []bool{want}, f.Prepare(t.Context(), reqs, mib))
 			f.sleep(2 * idleTimeout)
+		}
+	})
+}
+
+// A lease holds the result of a read, but neither the index nor the parts from which the result was joined.
+func TestReadFillsOneLeasedBuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, defaultCapacity)
+		large, tiny := f.addShard(1, 1, mib)[0], f.addShard(1, 3, kib)[0]
+		for offset := range tiny.UploadedEnd {
+			f.readAt(request(tiny, offset, 1)) // Only cached segments are joined.
+		}
+		for _, p := range []*fsm.Partition{large, tiny} {
+			var lease buffers.Lease
+			got, err := f.Read(buffers.WithLease(t.Context(), &lease), request(p, 0, mib))
+			require.NoError(t, err)
+			require.Equal(t, 1, lease.Len())
+			want, err := f.Read(t.Context(), request(p, 0, mib))
+			require.NoError(t, err)
+			require.Equal(t, want, got)
 		}
 	})
 }

@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/buffers"
 )
 
 // memDir returns a temporary directory, in memory if possible.
@@ -53,6 +55,7 @@ func runInBubble(t *testing.T, dir, path string, run func(dir string, trace *Tra
 	t.Helper()
 	file, err := os.Create(path)
 	require.NoError(t, err)
+	buffers.PoisonReleased()
 	trace := NewTrace(file)
 	stop := startWatchdog(path, trace)
 	var result *Result

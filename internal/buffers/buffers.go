@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"math/bits"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -51,10 +52,21 @@ func Get(n int) *[]byte {
 
 // Put returns a buffer to its pool. The caller must not use any part of it afterwards.
 func Put(b *[]byte) {
+	if poisoning.Load() {
+		for filled := copy(*b, "\xdb"); filled < len(*b); {
+			filled += copy((*b)[filled:], (*b)[:filled])
+		}
+	}
 	if pool, size := class(cap(*b)); pool != nil && size == cap(*b) {
 		pool.Put(b)
 	}
 }
+
+var poisoning atomic.Bool
+
+// PoisonReleased makes Put overwrite each buffer, for the rest of the process. Tests call it, so that the use of a buffer
+// after its release fails every time, and not only if another request has taken the buffer.
+func PoisonReleased() { poisoning.Store(true) }
 
 // Join concatenates parts into a new, unpooled buffer that the caller can retain. Unlike make, bytes.Join does not zero
 // the memory first.

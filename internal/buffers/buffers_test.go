@@ -18,3 +18,17 @@ func TestSizeClasses(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaseReleasesOnlyTruncatedBuffers(t *testing.T) {
+	PoisonReleased()
+	var l Lease
+	ctx, parts := WithLease(t.Context(), &l), [][]byte{[]byte("ab"), []byte("c")}
+	kept, released, unpooled := LeaseOf(ctx).Join(parts), LeaseOf(ctx).Join(parts), LeaseOf(WithLease(ctx, nil)).Join(parts)
+	l.Truncate(1)
+	require.Equal(t, "abc", string(kept))
+	require.Equal(t, len(kept), cap(kept), "the old data after the result must be out of reach")
+	require.Equal(t, "\xdb\xdb\xdb", string(released))
+	l.Truncate(0)
+	require.Zero(t, l.Len())
+	require.Equal(t, "abc", string(unpooled))
+}

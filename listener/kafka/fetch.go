@@ -33,7 +33,7 @@ const readCommitted = 1
 //     compression.type=zstd, a config that has no effect here.
 func (c *requestContext) fetch(ctx context.Context, r *kmsg.FetchRequest) (kmsg.Response, error) {
 	res := &fetchResponse{FetchResponse: kmsg.NewPtrFetchResponse(), records: make(map[partitionKey]fetchedRecords)}
-	ctx, res.memory = c.responses.WithResponse(ctx)
+	ctx, res.memory = c.responses.WithPooledResponse(ctx)
 	c.onWritten = res.memory.End
 	session, code := c.sessions.apply(r)
 	if res.ErrorCode = code; code != 0 {

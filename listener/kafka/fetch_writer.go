@@ -53,7 +53,7 @@ type fetchWriter struct {
 	written  int         // bytes of spans that were written or copied for writing
 	loaded   net.Buffers // the unwritten bytes that are in memory
 	loadedAt time.Time
-	memory   *inflight.Response // the reservation for loaded
+	memory   *inflight.Response // the reservation for loaded, and the owner of its pooled buffers
 	evicted  bool               // records were evicted at least once
 	stalled  bool               // the connection is counted in the stalled connections gauge
 }
@@ -247,7 +247,7 @@ func (w *fetchWriter) load(ctx context.Context) (more bool, err error) {
 // reread reserves memory for an evicted span, and reads its batches.
 func (w *fetchWriter) reread(ctx context.Context, s *span) ([][]byte, error) {
 	server := w.conn.server
-	ctx, w.memory = server.responses.WithResponse(ctx)
+	ctx, w.memory = server.responses.WithPooledResponse(ctx)
 	if err := inflight.Reserve(ctx, s.size); err != nil {
 		return nil, err
 	}

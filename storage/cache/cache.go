@@ -76,7 +76,8 @@ func (c *Cache) blocksOf(r Range) (first, last int64) {
 }
 
 // ReadRange returns length bytes of an object starting at offset, or fewer if the object ends first. The caller owns
-// the result. The call counts as a miss if it waits for the object store, and otherwise as a hit.
+// the result, unless ctx has a buffers.Lease. The call counts as a miss if it waits for the object store, and otherwise
+// as a hit.
 func (c *Cache) ReadRange(ctx context.Context, object string, offset, length int64) ([]byte, error) {
 	if offset < 0 || length < 0 || offset+length < 0 {
 		return nil, fmt.Errorf("object %s: invalid range of %d bytes at offset %d", object, length, offset)
@@ -85,6 +86,9 @@ func (c *Cache) ReadRange(ctx context.Context, object string, offset, length int
 	waited := false
 	// A large read proceeds in parts, so that it fits into any cache.
 	partBytes := max(c.cfg.CapacityBytes/2/c.cfg.BlockBytes, 1) * c.cfg.BlockBytes
+	if length > partBytes-offset%c.cfg.BlockBytes { // a lease would hold the parts in addition to the result
+		ctx = buffers.WithLease(ctx, nil)
+	}
 	for length > 0 {
 		n := min(length, partBytes-offset%c.cfg.BlockBytes)
 		part, err := c.readPart(ctx, Range{object, offset, n}, &waited)
@@ -127,7 +131,7 @@ func (c *Cache) readPart(ctx context.Context, r Range, waited *bool) ([]byte, er
 			continue // memory has been freed
 		}
 		parts, err := c.slices(blocks, r)
-		data := buffers.Join(parts)
+		data := buffers.LeaseOf(ctx).Join(parts)
 		c.unpin(blocks)
 		if err == nil || !waits.joined || retried {
 			return data, err

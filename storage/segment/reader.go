@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -218,7 +219,7 @@ func (r *Reader) index(ctx context.Context, ref *metav1.SegmentRef) (*index, err
 	if x, ok := r.cachedIndex(ref); ok {
 		return x, nil
 	}
-	x, err := readIndex(ctx, r.ranges, ref)
+	x, err := readIndex(buffers.WithLease(ctx, nil), r.ranges, ref) // the index is not a part of the response
 	if err != nil {
 		return nil, err
 	}
