@@ -19,8 +19,13 @@ import (
 // file still has this batch at this position. If they do not match, the read falls back to a scan, which can tell a
 // truncated log from a corrupt one.
 
-// minExtentBytes is the size of the smallest batch that gets an extent. It limits the extents to 0.4% of the log's size.
-const minExtentBytes = 8 << 10
+const (
+	// minExtentBytes is the size from which every batch gets an extent. It is also the lowest average size of the batches
+	// that have one, which limits the extents to 1.6% of the log's size.
+	minExtentBytes = 2 << 10
+	// maxSmallExtents is how many smaller batches in a row can get an extent.
+	maxSmallExtents = 16
+)
 
 // extent is the position of one batch in the local Raft log.
 type extent struct {
@@ -40,12 +45,25 @@ type extents map[uint64][]extent
 
 // add records a batch that starts at the given position in the data of the Raft entry at index.
 func (x extents) add(partitionID, index uint64, at int, m memBatch) {
-	if len(m.data) >= minExtentBytes {
+	if deservesExtent(x[partitionID], m) {
 		x[partitionID] = append(x[partitionID], extent{
 			point: point{base: m.base, index: index}, at: uint32(at), bytes: uint32(len(m.data)), //nolint:gosec // an entry is far smaller than 4 GiB
 			records: m.data.NumRecords(), headerCRC: headerCRC(m.data),
 		})
 	}
+}
+
+// deservesExtent reports whether a batch should be added to the extents of its partition. A small batch is added if the
+// batches directly before it make up for its size, because a single gap forces a whole read to scan.
+func deservesExtent(list []extent, m memBatch) bool {
+	missing, base := minExtentBytes-len(m.data), m.base
+	for _, e := range slices.Backward(list[max(len(list)-maxSmallExtents, 0):]) {
+		if missing <= 0 || e.next() != base {
+			break
+		}
+		missing, base = missing+minExtentBytes-int(e.bytes), e.base
+	}
+	return missing <= 0
 }
 
 // trim drops the extents before firstIndex.

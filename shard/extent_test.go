@@ -136,3 +136,17 @@ func TestExtentsDoNotServeCompactedOffsets(t *testing.T) {
 	_, err := n.shard.Read(t.Context(), 1, 0, 1)
 	require.ErrorIs(t, err, ErrBelowLocalLogStart)
 }
+
+func TestSmallBatchesGetExtentsBetweenLargeOnes(t *testing.T) {
+	t.Parallel()
+	large, small := plainBatch(t, 1, strings.Repeat(".", 3*minExtentBytes)), plainBatch(t, 1, "small")
+	x := make(extents)
+	for i, b := range [][]byte{small, large, small, small, small, small, large, small} {
+		x.add(1, 1, 0, memBatch{base: int64(i), data: b})
+	}
+	var bases []int64
+	for _, e := range x[1] {
+		bases = append(bases, e.base)
+	}
+	require.Equal(t, []int64{1, 2, 3, 6, 7}, bases, "each large batch makes up for two small ones")
+}
