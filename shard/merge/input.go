@@ -104,7 +104,7 @@ func (in *input) batches(ctx context.Context, run *Run) ([][]record.Batch, error
 		s := &run.Inputs[i]
 		data, err := segment.ReadAll(ctx, in, s.Ref(run.ID))
 		if err == nil {
-			all[i], err = record.SplitStored(data)
+			all[i], err = record.SplitVerified(data) // ReadAll has verified the CRC of each batch.
 		}
 		if err != nil {
 			return nil, &sourceError{s.Object, err}
