@@ -226,6 +226,7 @@ func (n *Node) startNetwork(ctx context.Context, st *stack) error {
 	}
 	n.transport, err = transport.Listen(ctx, transport.Config{
 		Addr: n.cfg.RaftAddr, Resolver: n.resolver, Listen: n.env.Listen, Dial: n.env.Dial, TLS: n.ports.raft, Logger: n.log,
+		Registerer: n.reg,
 	})
 	if err != nil {
 		return fmt.Errorf("--raft-addr: %w", err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -103,6 +105,7 @@ type member struct {
 	done    chan struct{}
 	fsm     *listFSM
 	replica *Replica
+	metrics *prometheus.Registry
 	// unreadable is passed to the listFSM.
 	unreadable      string
 	disk            raftlog.Disk // nil means the real disk
@@ -121,6 +124,8 @@ type group struct {
 	addrs map[string]string
 	// network, if set, proxies the connections between the members.
 	network *proxyNetwork
+	// dial, if set, opens the connections between the members.
+	dial func(ctx context.Context, addr string) (net.Conn, error)
 	// retainBytes is the RetainBytes of all members, and heartbeat is their heartbeat, election and lease timeout.
 	retainBytes int64
 	heartbeat   time.Duration
@@ -143,7 +148,8 @@ func (g *group) RaftAddr(nodeID string) (string, bool) {
 // start opens the member's replica on a new port. Its files must exist.
 func (m *member) start() error {
 	m.t.Helper()
-	tr, err := transport.Listen(m.t.Context(), transport.Config{Addr: "127.0.0.1:0", Resolver: m.resolver()})
+	m.metrics = prometheus.NewRegistry()
+	tr, err := transport.Listen(m.t.Context(), transport.Config{Addr: "127.0.0.1:0", Resolver: m.resolver(), Dial: m.group.dial, Registerer: m.metrics})
 	require.NoError(m.t, err)
 	tr.SetClusterID("c1")
 	ctx, cancel := context.WithCancel(context.Background())

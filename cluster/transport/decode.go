@@ -27,19 +27,35 @@ type decoder struct {
 	name   []byte         // name of the current field
 }
 
+// decodeAppend decodes a request and verifies its checksum. Heartbeats and the requests of older releases have none.
 func decodeAppend(in *bufio.Reader, values *codec.Decoder) (*raft.AppendEntriesRequest, error) {
 	d, a := decoder{in: in, values: values, name: make([]byte, 0, 32)}, new(raft.AppendEntriesRequest)
+	var sum *uint64
 	err := d.fields(func() (err error) {
-		if string(d.name) == "Entries" {
+		switch string(d.name) {
+		case "Checksum":
+			sum = new(uint64)
+			return values.Decode(sum)
+		case "Entries":
 			a.Entries, err = d.entries()
 			return err
+		default:
+			return values.Decode(requestField(a, d.name))
 		}
-		return values.Decode(requestField(a, d.name))
 	})
-	if err == nil && a.ProtocolVersion < 0 {
-		err = errMalformedAppend
+	if err != nil {
+		return nil, err
 	}
-	return a, err
+	if a.ProtocolVersion < 0 {
+		return nil, errMalformedAppend
+	}
+	if sum != nil {
+		if computed := checksum(a, nil); uint64(computed) != *sum {
+			return nil, fmt.Errorf("%w with %d entries after index %d: received %08x, computed %08x",
+				errChecksum, len(a.Entries), a.PrevLogEntry, *sum, computed)
+		}
+	}
+	return a, nil
 }
 
 // fields decodes a struct, and calls readValue after each field name.

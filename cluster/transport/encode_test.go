@@ -59,10 +59,22 @@ func decodeRequest(b []byte) (any, error) {
 }
 
 func TestGoldenAppend(t *testing.T) {
-	golden, err := os.ReadFile("testdata/append-entries.bin")
-	require.NoError(t, err)
-	require.Equal(t, golden, bytes.Join(new(encoder).encode(appendOf(3, 40)), nil))
-	got, err := decodeRequest(golden)
+	for name, isCurrent := range map[string]bool{"append-entries.bin": false, "append-entries-checksum.bin": true} {
+		golden, err := os.ReadFile("testdata/" + name)
+		require.NoError(t, err)
+		if isCurrent {
+			require.Equal(t, golden, bytes.Join(new(encoder).encode(appendOf(3, 40)), nil))
+		}
+		got, err := decodeRequest(golden)
+		require.NoError(t, err, name)
+		require.Equal(t, appendOf(3, 40), got, name)
+	}
+}
+
+// Releases that have this decoder but no checksums skip the field, because they do not know its name.
+func TestChecksumCanBeSkipped(t *testing.T) {
+	b := bytes.Join(new(encoder).encode(appendOf(3, 40)), nil)
+	got, err := decodeRequest(bytes.Replace(b, []byte("Checksum"), []byte("NewField"), 1))
 	require.NoError(t, err)
 	require.Equal(t, appendOf(3, 40), got)
 }

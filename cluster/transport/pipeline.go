@@ -1,23 +1,17 @@
 package transport
 
 import (
-	"bufio"
-	"errors"
 	"sync"
 	"time"
 
-	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
-
-	"github.com/streamhouse/streamhouse/internal/buffers"
 )
 
 // pipeline sends entries to one follower, with up to maxInflight requests in flight. Raft sends from a single
 // goroutine.
 type pipeline struct {
-	conn *ownedConn
+	conn *appendConn
 	log  Log
-	enc  encoder
 
 	sent      chan *appendCall
 	completed chan *appendCall
@@ -29,7 +23,7 @@ type pipeline struct {
 
 var _ raft.AppendPipeline = (*pipeline)(nil)
 
-func newPipeline(conn *ownedConn, log Log) *pipeline {
+func newPipeline(conn *appendConn, log Log) *pipeline {
 	p := &pipeline{
 		conn: conn, log: log, completed: make(chan *appendCall), responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
 		sent: make(chan *appendCall, maxInflight-2), // The sender and the receiver each hold one more request.
@@ -61,11 +55,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 
 func (p *pipeline) send(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	c := &appendCall{start: time.Now(), args: args, resp: resp, done: make(chan struct{}), closed: p.closed}
-	if err := p.conn.SetWriteDeadline(c.start.Add(rpcTimeout)); err != nil {
-		return nil, err
-	}
-	parts := p.enc.encode(args)
-	if _, err := buffers.Write(p.conn.Conn, &parts); err != nil { // Only the inner connection supports writev.
+	if err := p.conn.writeRequest(args); err != nil {
 		return nil, err
 	}
 	select {
@@ -79,7 +69,6 @@ func (p *pipeline) send(args *raft.AppendEntriesRequest, resp *raft.AppendEntrie
 // receive reads the responses. It stops reading after an error, because a late response would be matched to the wrong
 // request.
 func (p *pipeline) receive() {
-	dec := codec.NewDecoder(bufio.NewReader(p.conn), msgpack())
 	var err error
 	for {
 		var c *appendCall
@@ -89,7 +78,7 @@ func (p *pipeline) receive() {
 			return
 		}
 		if err == nil {
-			err = p.readResponse(dec, c.resp)
+			err = p.conn.readResponse(c.resp, time.Now().Add(rpcTimeout))
 		}
 		if c.err = err; err != nil {
 			c.resp.Success = false // Raft ignores the future's error.
@@ -102,20 +91,6 @@ func (p *pipeline) receive() {
 			return
 		}
 	}
-}
-
-func (p *pipeline) readResponse(dec *codec.Decoder, resp *raft.AppendEntriesResponse) error {
-	if err := p.conn.SetReadDeadline(time.Now().Add(rpcTimeout)); err != nil {
-		return err
-	}
-	var reason string
-	if err := dec.Decode(&reason); err != nil {
-		return err
-	}
-	if err := dec.Decode(resp); err != nil || reason == "" {
-		return err
-	}
-	return errors.New(reason)
 }
 
 // forwardResponses passes responses to Raft in order, and buffers those that Raft does not consume. After a rejection,

@@ -51,7 +51,7 @@ func TestPipelineDoesNotBlockWithoutConsumer(t *testing.T) {
 // After a response with an error, that request and all later ones fail.
 func TestPipelineStopsOnError(t *testing.T) {
 	client, server := net.Pipe()
-	p := newPipeline(newConnListener(nil, nil).own(client), syncedLog{})
+	p := newPipeline(newAppendConn(newConnListener(nil, nil).own(client)), syncedLog{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer func() { require.NoError(t, p.Close()) }()

@@ -88,7 +88,7 @@ func (t *Transport) Raft(cfg RaftConfig) (*RaftTransport, error) {
 		}),
 		stream: s, cfg: cfg, localAddr: ServerAddress(cfg.ReplicaID, cfg.Addr), requests: make(chan raft.RPC), appendMu: iomutex.New(),
 		served: make(chan struct{}), responses: make(map[raft.ServerID]followerResponse), progress: make(map[raft.ServerID]progress),
-		queueTimeout: rpcTimeout,
+		idle: make(map[raft.ServerID]*appendConn), queueTimeout: rpcTimeout,
 	}
 	r.serving.Go(r.accept)
 	return r, nil
@@ -96,7 +96,7 @@ func (t *Transport) Raft(cfg RaftConfig) (*RaftTransport, error) {
 
 // RaftTransport is the raft.Transport of one replica. It sends RPCs through raft.NetworkTransport. In addition, it
 // addresses each RPC to a replica id, limits the size of AppendEntries requests, and redials peers that are down. It
-// replaces hashicorp/raft's pipeline and receiver.
+// replaces hashicorp/raft's receiver, and its sender for everything that carries entries or a commit index.
 //
 // Raft treats an entry as stored before it is durable, so the transport hides pending entries from the indexes that it
 // reports. A leader advertises a commit index only up to its last durable entry, and a follower acknowledges only
@@ -106,6 +106,7 @@ type RaftTransport struct {
 	stream    *stream
 	cfg       RaftConfig
 	localAddr raft.ServerAddress
+	crcs      crcCache
 
 	requests         chan raft.RPC
 	appendMu         iomutex.Mutex  // held while a request is checked against the log and handled by Raft
@@ -121,6 +122,7 @@ type RaftTransport struct {
 	mu        sync.Mutex
 	responses map[raft.ServerID]followerResponse // guarded by mu; the last response of each follower
 	progress  map[raft.ServerID]progress         // guarded by mu
+	idle      map[raft.ServerID]*appendConn      // guarded by mu; see takeConn
 }
 
 var (
@@ -153,7 +155,7 @@ func (r *RaftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	deadline := time.Now().Add(deadPeerWait)
 	for {
 		sent, committed := time.Now(), r.committedIndex()
-		err := r.NetworkTransport.AppendEntries(id, dialAddress(id, target), args, resp)
+		err := r.appendOnce(id, target, args, resp)
 		if err == nil {
 			r.recordResponse(id, followerResponse{sentAt: sent, lastLog: resp.LastLog, newerTerm: resp.Term > args.Term})
 			if resp.Success {
@@ -185,10 +187,11 @@ func splitEntries(entries []*raft.Log) (first, rest []*raft.Log) {
 
 // AppendEntriesPipeline implements raft.Transport.
 func (r *RaftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	conn, err := r.stream.dial(dialAddress(id, target), rpcTimeout)
+	conn, err := r.takeConn(id, target, 0)
 	if err != nil {
 		return nil, err
 	}
+	conn.enc.crcs = &r.crcs // Only pipelines use the cache, so the retry after a mismatch hashes the entry again.
 	return newPipeline(conn, r.cfg.Log), nil
 }
 

@@ -109,6 +109,9 @@ func (r *RaftTransport) serve(conn net.Conn) error {
 func (r *RaftTransport) handleNext(buffered *bufio.Reader, dec *codec.Decoder, in *requestReader) (handledRPC, error) {
 	rpc, err := readRequest(buffered, dec, in)
 	if err != nil {
+		if !in.failed {
+			r.stream.t.corruptRequests.Inc()
+		}
 		return handledRPC{}, err
 	}
 	if isHeartbeat(rpc) {
@@ -192,10 +195,12 @@ type requestReader struct {
 	conn        net.Conn
 	inRequest   bool // a request has started
 	hasDeadline bool // the last read had a deadline
+	failed      bool // the connection has returned an error
 }
 
 // Read implements io.Reader.
-func (c *requestReader) Read(b []byte) (int, error) {
+func (c *requestReader) Read(b []byte) (n int, err error) {
+	defer func() { c.failed = c.failed || err != nil }()
 	if c.inRequest || c.hasDeadline {
 		deadline := time.Time{}
 		if c.inRequest {

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/streamhouse/streamhouse/internal/certs"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -64,6 +66,8 @@ type Config struct {
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 	// TLS secures the connections. If it is nil, they are plaintext.
 	TLS *certs.Port
+	// Registerer may be nil.
+	Registerer prometheus.Registerer
 	// Logger may be nil.
 	Logger *slog.Logger
 }
@@ -85,6 +89,8 @@ type Transport struct {
 	log *slog.Logger
 	lis net.Listener
 	rpc *connListener
+
+	corruptRequests prometheus.Counter
 
 	mu          sync.Mutex
 	clusterID   string
@@ -110,7 +116,7 @@ func Listen(ctx context.Context, cfg Config) (*Transport, error) {
 	}
 	return &Transport{
 		cfg: cfg, log: log.With("logger", "transport"), lis: cfg.TLS.Listener(lis), rpc: newConnListener(lis.Addr(), nil),
-		streams: make(map[Group]*stream), handshaking: make(map[net.Conn]struct{}),
+		streams: make(map[Group]*stream), handshaking: make(map[net.Conn]struct{}), corruptRequests: newCorruptRequests(cfg.Registerer),
 	}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 )
@@ -168,8 +169,10 @@ func TestLostConnectionIsReported(t *testing.T) {
 	_, err = appendTo(leader, "n2/B", b.Addr())
 	require.NoError(t, err)
 	require.Empty(t, lost, "closing an unused connection is not reported")
-	leader.CloseStreams()
+	require.NoError(t, leader.Close())
 	<-lost
+	require.NoError(t, follower.Close())
+	require.Zero(t, testutil.ToFloat64(b.corruptRequests), "a lost connection is not a corrupt request")
 }
 
 func TestGroupsShareListener(t *testing.T) {
