@@ -8,7 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// commandRules says when a kind of command may be proposed, and how it is replicated.
+// commandRules says when a kind of command may be proposed and applied.
 type commandRules struct {
 	// level is the feature level that introduced the command. Below it, the command is neither proposed nor applied.
 	level uint32
@@ -17,8 +17,6 @@ type commandRules struct {
 	// appliesBelowLevel marks a command that earlier releases apply without checking the level. Apply must do the same,
 	// so that all replicas agree. A new command does not set it.
 	appliesBelowLevel bool
-	// awaited means that clients wait until other nodes have applied the command.
-	awaited bool
 }
 
 // commandKind is the declaration of one field of metav1.Command.
@@ -67,12 +65,6 @@ func kindOf(cmd *metav1.Command) *commandKind {
 		return nil
 	}
 	return commandKinds[field.Message().FullName()]
-}
-
-// IsAwaited reports whether clients wait until other nodes have applied a command.
-func IsAwaited(cmd *metav1.Command) bool {
-	kind := kindOf(cmd)
-	return kind != nil && kind.awaited
 }
 
 // CheckCommandLevel returns a *Rejection if the cluster is below the feature level of a command, or of any command in a

@@ -12,7 +12,7 @@ import (
 )
 
 func init() {
-	declare((*mutation).changeSchemas, commandRules{level: FeatureLevelSchemas, tooLow: schemasTooLow, awaited: true})
+	declare((*mutation).changeSchemas, commandRules{level: FeatureLevelSchemas, tooLow: schemasTooLow})
 	declare((*mutation).schemasSaved, commandRules{level: FeatureLevelSchemas, tooLow: schemasTooLow})
 }
 

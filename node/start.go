@@ -319,9 +319,9 @@ func (n *Node) metadataConfig(replicaID, dir string) metadata.Config {
 	}
 }
 
-// Raft commit timeouts. The metadata group uses a shorter one, because callers wait until every node has applied a
-// change. Shards use a longer one, because no caller waits for their followers to apply an entry, and frequent messages
-// would waste CPU time on an idle node.
+// Raft commit timeouts, which pace the retries of an idle leader. The metadata group uses a shorter one, because callers
+// wait until its followers have caught up. Shards use a longer one, because frequent timers would waste CPU time on an
+// idle node.
 const (
 	metadataCommitTimeout = 100 * time.Millisecond
 	shardCommitTimeout    = 200 * time.Millisecond

@@ -23,8 +23,6 @@ const (
 	attemptTimeout = 5 * time.Second
 	// enqueueTimeout limits the wait for Raft to accept a command.
 	enqueueTimeout = 2 * time.Second
-	// announceTimeout limits the wait for Raft to accept the entry of announceCommit.
-	announceTimeout = 50 * time.Millisecond
 	// maxCommandBytes limits the size of one command.
 	maxCommandBytes = 4 << 20
 
@@ -203,9 +201,6 @@ func (g *Group) ProposeLocal(ctx context.Context, cmd []byte) (index uint64, res
 	if err != nil {
 		return 0, nil, err
 	}
-	if fsm.IsAwaited(&c) {
-		g.announceCommit()
-	}
 	switch v := f.Response().(type) {
 	case *metav1.Result:
 		raw, err := proto.Marshal(v)
@@ -218,12 +213,6 @@ func (g *Group) ProposeLocal(ctx context.Context, cmd []byte) (index uint64, res
 	default:
 		return 0, nil, fmt.Errorf("%w: applied without a result", ErrOutcomeUnknown)
 	}
-}
-
-// announceCommit makes the followers apply the committed entries now. They learn of a commit only with the next entry,
-// or after Raft's commit timeout, so announceCommit appends an empty entry.
-func (g *Group) announceCommit() {
-	_ = g.replica.Raft().Barrier(announceTimeout) // If it fails, the followers only learn of the commit later.
 }
 
 // await waits for a Raft future until ctx is done.

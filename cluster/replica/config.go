@@ -31,9 +31,21 @@ type Timeouts struct {
 	Election time.Duration
 	// Lease is how long a leader remains the leader without reaching a quorum.
 	Lease time.Duration
-	// Commit is how long an idle leader waits before it sends its commit index to the followers. Jitter can double it.
-	// A short timeout costs CPU on an idle node, and a long one delays the followers' state machines.
+	// Commit is how long an idle leader waits before it continues to replicate: it retries a failed request, sends more
+	// entries to a lagging follower, or sends a commit index that no commit notice has covered. Jitter can double it.
 	Commit time.Duration
+}
+
+// repeatInterval returns how often an idle leader repeats its commit index. Heartbeats do not turn a candidate back into
+// a follower, so a repetition must be due by the time that a follower starts an election.
+//
+// Heartbeats can be a fifth of their timeout apart. If the lease is short in comparison, the leader needs the responses
+// to all of Raft's requests to keep it, and the result is 0.
+func (t Timeouts) repeatInterval() time.Duration {
+	if t.Lease < t.Heartbeat/2 {
+		return 0
+	}
+	return t.Heartbeat
 }
 
 // Config describes a replica. All fields are required unless noted otherwise.

@@ -33,6 +33,7 @@ func (f *watchedFSM) Apply(l *raft.Log) any {
 	}
 	res := f.FSM.Apply(l)
 	f.replica.applied.Store(l.Index)
+	f.replica.transport.AnnounceCommit(l.Index, l.Term)
 	return res
 }
 

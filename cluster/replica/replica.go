@@ -78,7 +78,7 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	tr, err := cfg.Transport.Raft(transport.RaftConfig{
 		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, Logger: newHCLog(log),
-		OnDisconnect: r.connectionLost, OnTimeoutNow: r.askedToLead,
+		OnDisconnect: r.connectionLost, OnTimeoutNow: r.askedToLead, RepeatInterval: cfg.Timeouts.repeatInterval(),
 	})
 	if err != nil {
 		return nil, errors.Join(err, r.Close())

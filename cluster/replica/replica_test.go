@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -129,6 +130,8 @@ type group struct {
 	// retainBytes is the RetainBytes of all members, and heartbeat is their heartbeat, election and lease timeout.
 	retainBytes int64
 	heartbeat   time.Duration
+	// commit, if set, is the commit timeout of all members.
+	commit time.Duration
 	// hanging gives each member a hangingDisk.
 	hanging bool
 }
@@ -163,7 +166,7 @@ func (m *member) start() error {
 	m.group.mu.Unlock()
 	m.replica, err = Open(Config{
 		Dir: m.dir, Group: transport.Shard(1), ID: m.id, Addr: tr.Addr().String(), Store: m.store, FSM: m.fsm,
-		Transport: tr, Timeouts: Timeouts{m.group.heartbeat, m.group.heartbeat, m.group.heartbeat, 50 * time.Millisecond},
+		Transport: tr, Timeouts: Timeouts{m.group.heartbeat, m.group.heartbeat, m.group.heartbeat, cmp.Or(m.group.commit, 50*time.Millisecond)},
 		Fatal: func(err error) { m.t.Errorf("fatal: %v", err) }, RetainBytes: m.group.retainBytes, Disk: m.disk,
 		Reopen: func(error) { m.reopenRequested.Store(true) },
 	})

@@ -1,17 +1,27 @@
 package transport
 
 import (
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/streamhouse/streamhouse/internal/iomutex"
 )
 
 // pipeline sends entries to one follower, with up to maxInflight requests in flight. Raft sends from a single
-// goroutine.
+// goroutine, and sendNotices from another.
 type pipeline struct {
-	conn *appendConn
-	log  Log
+	owner    *RaftTransport
+	follower raft.ServerID
+	conn     *appendConn
+
+	sendMu     iomutex.Mutex // guards the writing side of conn, and keeps sent in the order of the writes
+	lastSentAt time.Time     // guarded by sendMu
+	announced  chan struct{} // capacity 1; wakes sendNotices
+	mustRepeat atomic.Bool   // see repeatCommitIndex
 
 	sent      chan *appendCall
 	completed chan *appendCall
@@ -23,11 +33,16 @@ type pipeline struct {
 
 var _ raft.AppendPipeline = (*pipeline)(nil)
 
-func newPipeline(conn *appendConn, log Log) *pipeline {
+func (r *RaftTransport) openPipeline(follower raft.ServerID, conn *appendConn) *pipeline {
 	p := &pipeline{
-		conn: conn, log: log, completed: make(chan *appendCall), responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
+		owner: r, follower: follower, conn: conn, sendMu: iomutex.New(), announced: make(chan struct{}, 1),
+		completed: make(chan *appendCall), responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
 		sent: make(chan *appendCall, maxInflight-2), // The sender and the receiver each hold one more request.
 	}
+	r.mu.Lock()
+	r.pipelines = append(r.pipelines, p)
+	r.mu.Unlock()
+	p.done.Go(p.sendNotices)
 	p.done.Go(p.receive)
 	p.done.Go(p.forwardResponses)
 	return p
@@ -36,16 +51,29 @@ func newPipeline(conn *appendConn, log Log) *pipeline {
 // AppendEntries implements raft.AppendPipeline. It splits entries beyond maxAppendBytes into further requests, each
 // with its own response. If those entries were dropped instead, Raft would not resend them until the next proposal or
 // the commit timeout.
+//
+// A redundant request is not sent and gets no response, because only the follower can confirm this leader.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	p.sendMu.Lock()
+	defer p.sendMu.Unlock()
 	part := *args
-	part.LeaderCommitIndex = p.log.OnDisk(args.LeaderCommitIndex)
+	part.LeaderCommitIndex = p.owner.cfg.Log.OnDisk(args.LeaderCommitIndex)
+	if p.isRedundant(&part) {
+		c := p.newCall(args, resp)
+		close(c.done)
+		return c, nil
+	}
 	for {
 		first, rest := splitEntries(part.Entries)
 		sent := part
 		sent.Entries = first
-		f, err := p.send(&sent, resp)
-		if err != nil || len(rest) == 0 {
-			return f, err
+		p.owner.raiseCommitIndex(&sent)
+		c := p.newCall(&sent, resp)
+		if err := p.send(c); err != nil {
+			return nil, err
+		}
+		if len(rest) == 0 {
+			return c, nil
 		}
 		last := first[len(first)-1]
 		part.PrevLogEntry, part.PrevLogTerm, part.Entries = last.Index, last.Term, rest
@@ -53,16 +81,21 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	}
 }
 
-func (p *pipeline) send(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	c := &appendCall{start: time.Now(), args: args, resp: resp, done: make(chan struct{}), closed: p.closed}
-	if err := p.conn.writeRequest(args); err != nil {
-		return nil, err
+func (p *pipeline) newCall(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) *appendCall {
+	return &appendCall{start: time.Now(), args: args, resp: resp, done: make(chan struct{}), closed: p.closed}
+}
+
+// send writes a request, and waits until another may follow. The caller must hold sendMu.
+func (p *pipeline) send(c *appendCall) error {
+	if err := p.conn.writeRequest(c.args); err != nil {
+		return err
 	}
+	p.lastSentAt = c.start
 	select {
 	case p.sent <- c:
-		return c, nil
+		return nil
 	case <-p.closed:
-		return nil, raft.ErrPipelineShutdown
+		return raft.ErrPipelineShutdown
 	}
 }
 
@@ -85,6 +118,9 @@ func (p *pipeline) receive() {
 			_ = p.conn.Close()     // Unblock a pending write.
 		}
 		close(c.done)
+		if c.isNotice && c.resp.Success { // Raft needs to know only that the pipeline has failed.
+			continue
+		}
 		select {
 		case p.completed <- c:
 		case <-p.closed:
@@ -123,6 +159,9 @@ func (p *pipeline) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	_ = p.conn.Close() // It may already be closed.
 	p.done.Wait()
+	p.owner.mu.Lock()
+	defer p.owner.mu.Unlock()
+	p.owner.pipelines = slices.DeleteFunc(p.owner.pipelines, func(other *pipeline) bool { return other == p })
 	return nil
 }
 
@@ -134,6 +173,8 @@ type appendCall struct {
 	err    error
 	done   chan struct{}   // closed when resp or err is set
 	closed <-chan struct{} // closed with the pipeline
+
+	isNotice bool // the request comes from sendNotice, not from Raft
 }
 
 // Error implements raft.AppendFuture.

@@ -51,7 +51,8 @@ func TestPipelineDoesNotBlockWithoutConsumer(t *testing.T) {
 // After a response with an error, that request and all later ones fail.
 func TestPipelineStopsOnError(t *testing.T) {
 	client, server := net.Pipe()
-	p := newPipeline(newAppendConn(newConnListener(nil, nil).own(client)), syncedLog{})
+	r := &RaftTransport{cfg: RaftConfig{Log: syncedLog{}}}
+	p := r.openPipeline("n2/B", newAppendConn(newConnListener(nil, nil).own(client)))
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer func() { require.NoError(t, p.Close()) }()

@@ -57,6 +57,8 @@ type RaftConfig struct {
 	Addr string
 	// Log is the replica's log.
 	Log Log
+	// RepeatInterval is how long a pipeline drops the requests that only repeat its last one.
+	RepeatInterval time.Duration
 	// OnDisconnect is called when another replica has closed a connection that it had used. It may be nil and must not
 	// block.
 	OnDisconnect func()
@@ -123,6 +125,9 @@ type RaftTransport struct {
 	responses map[raft.ServerID]followerResponse // guarded by mu; the last response of each follower
 	progress  map[raft.ServerID]progress         // guarded by mu
 	idle      map[raft.ServerID]*appendConn      // guarded by mu; see takeConn
+	pipelines []*pipeline                        // guarded by mu
+
+	announcedIndex, announcedTerm uint64 // guarded by mu; see AnnounceCommit
 }
 
 var (
@@ -156,6 +161,9 @@ func (r *RaftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	for {
 		sent, committed := time.Now(), r.committedIndex()
 		err := r.appendOnce(id, target, args, resp)
+		if err != nil || !resp.Success {
+			r.repeatCommitIndex(id)
+		}
 		if err == nil {
 			r.recordResponse(id, followerResponse{sentAt: sent, lastLog: resp.LastLog, newerTerm: resp.Term > args.Term})
 			if resp.Success {
@@ -192,7 +200,7 @@ func (r *RaftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Serv
 		return nil, err
 	}
 	conn.enc.crcs = &r.crcs // Only pipelines use the cache, so the retry after a mismatch hashes the entry again.
-	return newPipeline(conn, r.cfg.Log), nil
+	return r.openPipeline(id, conn), nil
 }
 
 // RequestVote implements raft.Transport.

@@ -1,0 +1,102 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// shardNoticeDelay is how long a shard's leader waits for another entry to carry its commit index, before it sends a
+// notice. Without the delay, a producer with one record in flight would pay for twice as many RPCs. The metadata group
+// has no delay, because requests wait until a follower has applied their change.
+const shardNoticeDelay = 5 * time.Millisecond
+
+// AnnounceCommit tells the followers that an entry is committed. Raft would tell them only with the next entry or after
+// its commit timeout. This replica must have applied the entry. The call does not block, and has no effect unless this
+// replica leads in the entry's term.
+func (r *RaftTransport) AnnounceCommit(index, term uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.announcedIndex, r.announcedTerm = index, term
+	for _, p := range r.pipelines {
+		select {
+		case p.announced <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// raiseCommitIndex raises the commit index of a request to the announced entry, or to the request's last entry if that
+// is lower.
+//
+// An entry of another term says nothing about the entries that this leader has sent. A deposed leader may apply its
+// successor's entry while a pipeline is still open, and the follower would commit a different entry at that index.
+func (r *RaftTransport) raiseCommitIndex(a *raft.AppendEntriesRequest) {
+	if index, term := r.lastAnnounced(); term == a.Term {
+		a.LeaderCommitIndex = max(a.LeaderCommitIndex, min(index, a.PrevLogEntry+uint64(len(a.Entries))))
+	}
+}
+
+func (r *RaftTransport) lastAnnounced() (index, term uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.announcedIndex, r.announcedTerm
+}
+
+// sendNotices sends the commit notices of a pipeline until it is closed. Its first round covers an entry that was
+// announced before the pipeline opened.
+func (p *pipeline) sendNotices() {
+	for {
+		index, _ := p.owner.lastAnnounced()
+		if p.owner.cfg.Group != Metadata {
+			select {
+			case <-time.After(shardNoticeDelay):
+			case <-p.closed:
+				return
+			}
+		}
+		p.sendNotice(index)
+		select {
+		case <-p.announced:
+		case <-p.closed:
+			return
+		}
+	}
+}
+
+// sendNotice sends a request without entries, unless the follower has been told that the entry at index is committed.
+func (p *pipeline) sendNotice(index uint64) {
+	p.sendMu.Lock()
+	defer p.sendMu.Unlock()
+	notice := p.conn.told
+	p.owner.raiseCommitIndex(&notice)
+	if min(index, notice.LeaderCommitIndex) <= p.conn.told.LeaderCommitIndex {
+		return
+	}
+	c := p.newCall(&notice, new(raft.AppendEntriesResponse))
+	c.isNotice = true
+	if p.send(c) != nil {
+		_ = p.conn.Close() // Raft's next request fails, and Raft replaces the pipeline.
+	}
+}
+
+// isRedundant reports whether a request only repeats what the follower was told within RepeatInterval. The caller must
+// hold sendMu.
+func (p *pipeline) isRedundant(a *raft.AppendEntriesRequest) bool {
+	told := &p.conn.told
+	return len(a.Entries) == 0 && a.Term == told.Term && a.PrevLogEntry == told.PrevLogEntry &&
+		a.LeaderCommitIndex <= told.LeaderCommitIndex &&
+		time.Since(p.lastSentAt) < p.owner.cfg.RepeatInterval && !p.mustRepeat.Swap(false)
+}
+
+// repeatCommitIndex makes a follower's pipeline send its next request even if it is redundant. After a failed heartbeat,
+// the follower may have restarted or moved on to a newer term, and Raft finds that out only through the pipeline.
+func (r *RaftTransport) repeatCommitIndex(id raft.ServerID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, p := range r.pipelines {
+		if p.follower == id {
+			p.mustRepeat.Store(true)
+		}
+	}
+}
