@@ -82,7 +82,7 @@ func New(cfg Config) *Authorizer {
 // Run periodically flushes the audit log and drops the quota state of idle users. It returns nil when ctx is done.
 func (a *Authorizer) Run(ctx context.Context) error {
 	defer a.audit.flush(ctx)
-	for pause.For(ctx, time.Second) == nil {
+	for pause.For(ctx, pause.Aligned(time.Second)) == nil {
 		a.audit.flush(ctx)
 		a.debts.sweep()
 	}

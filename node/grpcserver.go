@@ -18,6 +18,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/internal/buffers"
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/protocodec"
 )
 
@@ -122,8 +123,6 @@ func awaitIdle(ctx context.Context, idle func() bool) {
 // mirrorHealth keeps the gRPC health status in sync with /ready. When ctx is done, it sets the status to NOT_SERVING
 // permanently.
 func mirrorHealth(ctx context.Context, hs *health.Server, ready func() error, services []string) {
-	ticker := time.NewTicker(healthTick)
-	defer ticker.Stop()
 	defer hs.Shutdown()
 	for {
 		st := healthpb.HealthCheckResponse_SERVING
@@ -136,7 +135,7 @@ func mirrorHealth(ctx context.Context, hs *health.Server, ready func() error, se
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(pause.Aligned(healthTick)):
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (s *Shard) runCheckpoints(ctx context.Context) {
 	var retainedBytes int64 // bytes up to the snapshot index that the last checkpoint did not truncate
 	pace := expiryPacer{step: s.expiry.step}
 	var warnedAt time.Time
-	for pause.For(ctx, checkpointTick) == nil {
+	for pause.For(ctx, pause.Aligned(checkpointTick)) == nil {
 		start := time.Now()
 		bytes, limit := s.replica.LogBytes(), s.checkpointBytes.Load()
 		tooLarge := bytes > limit && bytes-retainedBytes >= limit/4
@@ -72,7 +72,7 @@ func (s *Shard) runCheckpoints(ctx context.Context) {
 // runReclaimSpace deletes the log's unused files when the disk is full. It runs in its own goroutine because the
 // checkpoint goroutine may be blocked waiting for uploads.
 func (s *Shard) runReclaimSpace(ctx context.Context) {
-	for pause.For(ctx, checkpointTick) == nil {
+	for pause.For(ctx, pause.Aligned(checkpointTick)) == nil {
 		if errors.Is(s.cfg.Budget.checkDisk(), ErrDiskFull) && s.replica.RemoveSpareFiles() != nil {
 			return // the replica is closing or the node is exiting
 		}

@@ -132,7 +132,7 @@ func (s *Shard) runExpiry(ctx context.Context) {
 	// The files may hold entries of any age that were deleted before the replica was opened.
 	erased := false
 	pace := expiryPacer{step: s.expiry.step}
-	for pause.For(ctx, checkpointTick) == nil {
+	for pause.For(ctx, pause.Aligned(checkpointTick)) == nil {
 		err := s.removeOldSnapshots()
 		if start := time.Now(); !erased || pace.allows(start) && s.replica.OldestRecordAge() >= s.expiry.eraseAt {
 			covered := s.replica.TruncatableIndex()

@@ -66,7 +66,7 @@ func (s *Shard) runReports(ctx context.Context) {
 	defer workers.Wait()
 	queues := make(map[uint32]chan openTransaction) // by the shard of the coordinator
 	due := make(map[txn.Ref]time.Time)
-	for pause.For(ctx, reportTick) == nil {
+	for pause.For(ctx, pause.Aligned(reportTick)) == nil {
 		s.waitingRanges.Store(int64(s.TransactionLoad().WaitingRanges))
 		now, view, stillDue := time.Now(), s.cfg.Metadata.View(), make(map[txn.Ref]time.Time)
 		for _, t := range s.openTransactions() {

@@ -59,7 +59,7 @@ func (s *Shard) reportPurged(ctx context.Context, topics []*fsm.DeletedTopic) er
 const sweepTick = time.Second
 
 func (s *Shard) runSweeps(ctx context.Context) {
-	for pause.For(ctx, sweepTick) == nil {
+	for pause.For(ctx, pause.Aligned(sweepTick)) == nil {
 		if err := s.sweepDeleted(ctx); err != nil && ctx.Err() == nil {
 			s.log.Warn("failed to drop the partitions of deleted topics; retrying", "error", err)
 		}

@@ -86,6 +86,7 @@ func (s *Shard) runUploader(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-ticker.C:
+			ticker.Reset(pause.Aligned(uploadTick))
 		case <-s.uploadNow:
 			if err := pause.For(ctx, durableDelay); err != nil {
 				return err

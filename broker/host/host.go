@@ -25,6 +25,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
@@ -209,8 +210,6 @@ func (h *Host) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.yieldLeaderships(ctx) })
-	tick := time.NewTicker(reconcileInterval)
-	defer tick.Stop()
 	var lastCheck time.Time // time of the last check for leftovers
 	for {
 		changed := h.cfg.Metadata.Watch()
@@ -227,7 +226,7 @@ func (h *Host) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-tick.C:
+		case <-time.After(pause.Aligned(reconcileInterval)):
 		}
 	}
 }

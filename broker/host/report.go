@@ -8,6 +8,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -76,8 +77,6 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 
 // Run logs and announces changes in whether the node accepts writes. It returns nil when ctx is done.
 func (r *Reporter) Run(ctx context.Context) error {
-	tick := time.NewTicker(writableCheckInterval)
-	defer tick.Stop()
 	var start, last time.Time // when rejections were first and last seen; start is zero while writes are accepted
 	for first := true; ; first = false {
 		err := r.CheckWritable()
@@ -103,7 +102,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-time.After(pause.Aligned(writableCheckInterval)):
 		}
 	}
 }

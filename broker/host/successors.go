@@ -28,7 +28,7 @@ const (
 // The node acts by itself so that the transfer does not depend on the metadata group.
 func (h *Host) yieldLeaderships(ctx context.Context) {
 	var since time.Time // zero while the node has no handicap
-	for delay := writableCheckInterval; pause.For(ctx, delay) == nil; {
+	for delay := writableCheckInterval; pause.For(ctx, pause.Aligned(delay)) == nil; {
 		view := h.cfg.Metadata.View()
 		handicap := view.LeaderHandicap(h.cfg.NodeID, h.CheckWritable() != nil)
 		// The controller of an earlier release ignores handicaps, and would return the leadership again and again.

@@ -129,7 +129,7 @@ func (m *Member) trackPeers(ctx context.Context, level uint32) error {
 		if err := m.persistPeers(); err != nil {
 			return err
 		}
-		if err := pause.For(ctx, persistPeersTick); err != nil {
+		if err := pause.For(ctx, pause.Aligned(persistPeersTick)); err != nil {
 			return err
 		}
 	}

@@ -107,7 +107,7 @@ func (c *Controller) reconcile(ctx context.Context) {
 		}
 		wasLeader = isLeader
 		if !isLeader {
-			_ = pause.For(ctx, followerTick) // The loop condition checks ctx.
+			_ = pause.For(ctx, pause.Aligned(followerTick)) // The loop condition checks ctx.
 			continue
 		}
 		view, wait := c.pass(ctx)

@@ -122,15 +122,13 @@ func (c *Checkpointer) pendingSeconds() float64 {
 
 // Run writes backups until ctx is done or the Guard fails permanently, then returns nil.
 func (c *Checkpointer) Run(ctx context.Context) error {
-	ticker := time.NewTicker(checkpointTick)
-	defer ticker.Stop()
 	var notBefore time.Time
 	backoff := pause.Backoff{Min: checkpointTick, Max: maxCheckpointBackoff}
 	for passed := c.cfg.Guard.passed; ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case <-time.After(pause.Aligned(checkpointTick)):
 		case <-passed: // The sooner the bucket has a trace of this start, the sooner an earlier copy of the disks counts as old.
 			passed = nil
 		}

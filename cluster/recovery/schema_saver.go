@@ -122,7 +122,7 @@ func (s *SchemaSaver) repeat(ctx context.Context, step func(context.Context) err
 		} else {
 			backoff.Reset()
 		}
-		if pause.For(ctx, delay) != nil {
+		if pause.For(ctx, pause.Aligned(delay)) != nil {
 			return
 		}
 		select {
@@ -130,6 +130,7 @@ func (s *SchemaSaver) repeat(ctx context.Context, step func(context.Context) err
 			return
 		case <-changed:
 		case <-ticker.C:
+			ticker.Reset(pause.Aligned(checkpointTick))
 		}
 	}
 }

@@ -28,7 +28,7 @@ func (r *Replica) watch() {
 		cancel()
 	})
 	staleChecks := 0
-	for pause.For(ctx, watchTick) == nil {
+	for pause.For(ctx, pause.Aligned(watchTick)) == nil {
 		if r.store.CurrentWriteDuration() >= stalledAfter && r.IsLeader() {
 			r.stepDownStalled(ctx)
 		}

@@ -60,7 +60,7 @@ func (s *Store) Run(ctx context.Context) error {
 			s.reload()
 		}
 	})
-	for pause.For(ctx, sweepInterval) == nil {
+	for pause.For(ctx, pause.Aligned(sweepInterval)) == nil {
 		s.sweep(time.Now())
 	}
 	return nil

@@ -1,4 +1,5 @@
-// Package pause provides a sleep that a context can cancel, and the delays between retries.
+// Package pause provides a sleep that a context can cancel, the delays between retries, and the alignment of periodic
+// work.
 package pause
 
 import (

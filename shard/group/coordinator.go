@@ -13,6 +13,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
 	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
@@ -72,14 +73,12 @@ func (c *Coordinator) Lead(ctx context.Context) (run func()) {
 // runSessions removes members whose sessions have expired and deletes expired groups, until ctx is done.
 func (c *Coordinator) runSessions(ctx context.Context) {
 	defer c.classic.Stop()
-	tick := time.NewTicker(sessionTick)
-	defer tick.Stop()
 	var lastExpiry time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-time.After(pause.Aligned(sessionTick)):
 		}
 		c.followMoves()
 		var removals errgroup.Group

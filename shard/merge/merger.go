@@ -145,7 +145,7 @@ func (m *Merger) Run(ctx context.Context) error {
 		wait := busySurveyPauses * surveyTime
 		if !m.runNext(ctx, view, shards) {
 			m.buffer = nil
-			wait = max(idleInterval, min(idleSurveyPauses*surveyTime, time.Minute))
+			wait = pause.Aligned(max(idleInterval, min(idleSurveyPauses*surveyTime, time.Minute)))
 		}
 		if pause.For(ctx, wait) != nil {
 			return nil

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -111,8 +112,6 @@ func (c *Coordinator) active() (states []State) {
 }
 
 func (c *Coordinator) run(ctx context.Context, t *term) {
-	tick := time.NewTicker(tickInterval)
-	defer tick.Stop()
 	lastExpiry := time.Now()
 	for {
 		now := time.Now()
@@ -125,7 +124,7 @@ func (c *Coordinator) run(ctx context.Context, t *term) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-time.After(pause.Aligned(tickInterval)):
 		}
 	}
 }
