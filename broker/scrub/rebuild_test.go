@@ -181,7 +181,7 @@ func (g *group) leader() *groupNode {
 	var l *groupNode
 	require.Eventually(g.t, func() bool {
 		for _, n := range g.nodes {
-			if n.replica != nil && n.replica.IsLeader() && n.replica.Raft().VerifyLeader().Error() == nil {
+			if n.replica != nil && n.replica.IsLeader() && n.replica.ConfirmLeader(g.t.Context()) == nil {
 				l = n
 				return true
 			}

@@ -54,10 +54,11 @@ func (s *slogger) Log(l hclog.Level, msg string, args ...any) {
 }
 
 // isExpected reports whether arg is a harmless error: the other node has not started its replica yet, or this node is
-// stopping.
+// stopping or has stepped down.
 func isExpected(arg any) bool {
 	err, ok := arg.(error)
-	return ok && (errors.Is(err, transport.ErrNoReplica) || errors.Is(err, net.ErrClosed) || errors.Is(err, raft.ErrTransportShutdown))
+	return ok && (errors.Is(err, transport.ErrNoReplica) || errors.Is(err, net.ErrClosed) || errors.Is(err, raft.ErrTransportShutdown) ||
+		errors.Is(err, raft.ErrNotLeader))
 }
 
 func (s *slogger) Trace(msg string, args ...any) { s.Log(hclog.Trace, msg, args...) }

@@ -25,6 +25,7 @@ func (r *Replica) HoldsLease() bool {
 // responses of non-voters.
 func (r *Replica) ConfirmLeader(ctx context.Context) error {
 	start := time.Now()
+	defer r.heartbeats.open()()
 	if err := r.Await(ctx, func(rf *raft.Raft) raft.Future { return rf.VerifyLeader() }); err != nil {
 		return err
 	}

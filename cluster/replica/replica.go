@@ -27,6 +27,7 @@ type Replica struct {
 	// startupIndex is the last log index at startup. Configurations up to this index may be outdated.
 	startupIndex uint64
 	transport    *transport.RaftTransport
+	heartbeats   *heartbeatGate
 	elections    electionRecorder
 
 	configuration     atomic.Pointer[configuration] // the newest committed configuration; nil until one is known
@@ -71,6 +72,7 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	log = log.With("logger", "raft", "group", cfg.Group.String())
 	r := &Replica{cfg: cfg, log: log, connLost: make(chan struct{}, 1), opened: make(chan struct{}), closing: make(chan struct{})}
+	r.heartbeats = newHeartbeatGate()
 	r.elections.cfg = &r.cfg
 	r.retainBytes.Store(cfg.RetainBytes)
 	if err := r.openFiles(log); err != nil {
@@ -85,7 +87,7 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	r.transport = tr
 	f := &watchedFSM{FSM: cfg.FSM, replica: r}
-	r.raft, err = raft.NewRaft(cfg.raftConfig(log), f, r.store, r.store, r.snapshots, tr)
+	r.raft, err = raft.NewRaft(cfg.raftConfig(log), f, r.store, r.store, r.snapshots, alignedTransport{tr, r})
 	if err != nil {
 		if f.restoreErr != nil {
 			err = fmt.Errorf("restore %s: %w", r.snapshots.newestPath(), f.restoreErr)
@@ -311,6 +313,7 @@ func (r *Replica) Close() error {
 		if r.raft != nil {
 			shutdownFuture = r.raft.Shutdown()
 		}
+		defer r.heartbeats.open()() // Raft's shutdown waits for the held heartbeats.
 		// Close the transport first, because Raft's shutdown waits for RPCs to unresponsive peers.
 		if r.transport != nil {
 			r.closeErr = r.transport.Close()

@@ -127,6 +127,8 @@ type group struct {
 	network *proxyNetwork
 	// dial, if set, opens the connections between the members.
 	dial func(ctx context.Context, addr string) (net.Conn, error)
+	// pipes, if set, replaces TCP.
+	pipes *pipeNetwork
 	// retainBytes is the RetainBytes of all members, and heartbeat is their heartbeat, election and lease timeout.
 	retainBytes int64
 	heartbeat   time.Duration
@@ -152,7 +154,11 @@ func (g *group) RaftAddr(nodeID string) (string, bool) {
 func (m *member) start() error {
 	m.t.Helper()
 	m.metrics = prometheus.NewRegistry()
-	tr, err := transport.Listen(m.t.Context(), transport.Config{Addr: "127.0.0.1:0", Resolver: m.resolver(), Dial: m.group.dial, Registerer: m.metrics})
+	cfg := transport.Config{Addr: "127.0.0.1:0", Resolver: m.resolver(), Dial: m.group.dial, Registerer: m.metrics}
+	if pipes := m.group.pipes; pipes != nil {
+		cfg.Listen, cfg.Dial = pipes.listen, pipes.dial
+	}
+	tr, err := transport.Listen(m.t.Context(), cfg)
 	require.NoError(m.t, err)
 	tr.SetClusterID("c1")
 	ctx, cancel := context.WithCancel(context.Background())
@@ -227,7 +233,7 @@ func leader(t *testing.T, members []*member) *member {
 	var l *member
 	require.Eventually(t, func() bool {
 		for _, m := range members {
-			if m.replica != nil && m.replica.IsLeader() && m.replica.Raft().VerifyLeader().Error() == nil {
+			if m.replica != nil && m.replica.IsLeader() && m.replica.ConfirmLeader(t.Context()) == nil {
 				l = m
 				return true
 			}

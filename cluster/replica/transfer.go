@@ -115,6 +115,7 @@ func (r *Replica) recordTransfer(to raft.ServerID) bool {
 // the library's transfer, it does not block new entries, so the target may fall behind and lose the election. It fails
 // early if the target does not catch up within an election timeout.
 func (r *Replica) callElection(ctx context.Context, rf *raft.Raft, to raft.Server) error {
+	defer r.heartbeats.open()() // Their responses report the target's last index.
 	targetIndex, last := uint64(0), rf.LastIndex()
 	err := r.poll(ctx, func() bool {
 		targetIndex, _ = r.transport.LastLog(to.ID)
