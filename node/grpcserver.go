@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	healthTick = 200 * time.Millisecond
+	healthTick = 250 * time.Millisecond
 
 	clientGracePeriod = 10 * time.Second
 	nodeGracePeriod   = 3 * time.Second
