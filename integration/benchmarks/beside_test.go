@@ -17,22 +17,18 @@ import (
 // measureBesideReplay measures how a replay at a limited rate affects a producer and a consumer of another topic. The
 // control downloads the same objects without the nodes, and so shows the effect of sharing the cores with the store.
 func measureBesideReplay(b *testing.B) {
-	const liveTopic, livePerSecond, replayBytesPerSecond = "live", 1000, 50e6
+	const replayBytesPerSecond = 50e6
 	h, d := startHistory(b, defaultFlags()), largeDataset(12)
 	h.load(b, d)
 	h.prepare(b, harness.DistantStore())
-	h.CreateTopic(liveTopic, 12, nil)
-	w := kafkaWriters(h.kafkaAddrs, kgo.DefaultProduceTopic(liveTopic))(b, options{window: 100_000, recordBytes: 1 << 10, timed: true})
-	tail := kafkaClient(b, h.kafkaAddrs, kgo.ConsumeTopics(liveTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	h.CreateTopic(probeTopic, 12, nil)
+	probe := startProbe(b, h.kafkaAddrs)
 	type p99s struct{ produce, tail []float64 }
 	side := func(into *p99s, read readStep) func() float64 {
 		return func() float64 {
 			stop := startAtRate(b, replayBytesPerSecond, read)
-			n := int(livePerSecond * roundDuration().Seconds())
-			tailMs := make(chan []float64, 1)
-			go func() { tailMs <- readTimed(b, tail, n) }()
-			into.produce = append(into.produce, percentile(w.steady(n, livePerSecond), 99))
-			into.tail = append(into.tail, percentile(<-tailMs, 99))
+			p99 := probe()
+			into.produce, into.tail = append(into.produce, p99.Produce), append(into.tail, p99.EndToEnd)
 			rate := stop()
 			sleep(b.Context(), roundDuration()/4) // Let the client and the nodes fill their buffers and become idle.
 			return rate

@@ -2,6 +2,7 @@ package benchmarks
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,10 @@ func roundDuration() time.Duration { return fullOrShort(2*time.Second, 100*time.
 // targets, but fails only if a workload returns an error. With -update-docs, it writes the results to
 // docs/concepts/performance.md, where the Sustained, Deployed and Transactions parts have tables of their own.
 func BenchmarkCompare(b *testing.B) {
+	if addrs := os.Getenv(envProbe); addrs != "" {
+		serveProbe(b, strings.Split(addrs, ","))
+		return
+	}
 	pages := newPublisher(b)
 	apacheKafka := "Apache Kafka " + kafka.Version()
 	if pages != nil {
