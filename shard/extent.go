@@ -25,6 +25,8 @@ const (
 	minExtentBytes = 2 << 10
 	// maxSmallExtents is how many smaller batches in a row can get an extent.
 	maxSmallExtents = 16
+	// maxExtents limits a replica's extents to 16 MiB, because its log can grow very large while uploads fail.
+	maxExtents = 1 << 19
 )
 
 // extent is the position of one batch in the local Raft log.
@@ -43,14 +45,23 @@ func headerCRC(b []byte) uint32 { return crc32.ChecksumIEEE(b[:record.HeaderByte
 // entries before the last snapshot are scanned.
 type extents map[uint64][]extent
 
-// add records a batch that starts at the given position in the data of the Raft entry at index.
-func (x extents) add(partitionID, index uint64, at int, m memBatch) {
-	if deservesExtent(x[partitionID], m) {
-		x[partitionID] = append(x[partitionID], extent{
-			point: point{base: m.base, index: index}, at: uint32(at), bytes: uint32(len(m.data)), //nolint:gosec // an entry is far smaller than 4 GiB
-			records: m.data.NumRecords(), headerCRC: headerCRC(m.data),
-		})
+// addExtent records a batch that starts at the given position in the data of the Raft entry at index. At the limit, it
+// drops at least a quarter of the extents, starting with the oldest.
+func (l *local) addExtent(partitionID, index uint64, at int, m memBatch) {
+	if !deservesExtent(l.extents[partitionID], m) {
+		return
 	}
+	if l.extentCount >= maxExtents {
+		for first := l.firstIndex; l.extentCount > maxExtents*3/4; {
+			first += (index-first)/4 + 1
+			l.extentCount = l.extents.trim(first)
+		}
+	}
+	l.extentCount++
+	l.extents[partitionID] = append(l.extents[partitionID], extent{
+		point: point{base: m.base, index: index}, at: uint32(at), bytes: uint32(len(m.data)), //nolint:gosec // an entry is far smaller than 4 GiB
+		records: m.data.NumRecords(), headerCRC: headerCRC(m.data),
+	})
 }
 
 // deservesExtent reports whether a batch should be added to the extents of its partition. A small batch is added if the
@@ -66,15 +77,17 @@ func deservesExtent(list []extent, m memBatch) bool {
 	return missing <= 0
 }
 
-// trim drops the extents before firstIndex.
-func (x extents) trim(firstIndex uint64) {
+// trim drops the extents before firstIndex, and returns the number of the remaining ones.
+func (x extents) trim(firstIndex uint64) (remaining int) {
 	for id, list := range x {
 		if i := sort.Search(len(list), func(i int) bool { return list[i].index >= firstIndex }); i == len(list) {
 			delete(x, id)
 		} else if i > 0 {
 			x[id] = slices.Clone(list[i:])
 		}
+		remaining += len(x[id])
 	}
+	return remaining
 }
 
 // find returns the extents of consecutive batches, starting with the one that contains offset. They total at most maxBytes,

@@ -140,13 +140,27 @@ func TestExtentsDoNotServeCompactedOffsets(t *testing.T) {
 func TestSmallBatchesGetExtentsBetweenLargeOnes(t *testing.T) {
 	t.Parallel()
 	large, small := plainBatch(t, 1, strings.Repeat(".", 3*minExtentBytes)), plainBatch(t, 1, "small")
-	x := make(extents)
+	l := newLocal(0)
 	for i, b := range [][]byte{small, large, small, small, small, small, large, small} {
-		x.add(1, 1, 0, memBatch{base: int64(i), data: b})
+		l.addExtent(1, 1, 0, memBatch{base: int64(i), data: b})
 	}
 	var bases []int64
-	for _, e := range x[1] {
+	for _, e := range l.extents[1] {
 		bases = append(bases, e.base)
 	}
 	require.Equal(t, []int64{1, 2, 3, 6, 7}, bases, "each large batch makes up for two small ones")
+}
+
+func TestOldestExtentsAreDroppedAtTheLimit(t *testing.T) {
+	t.Parallel()
+	l, b := newLocal(0), plainBatch(t, 1, largeValue("a"))
+	const last = maxExtents + 10
+	for i := range uint64(last + 1) {
+		l.addExtent(i%2, i+1, 0, memBatch{base: int64(i / 2), data: b})
+	}
+	require.Equal(t, len(l.extents[0])+len(l.extents[1]), l.extentCount)
+	require.Less(t, l.extentCount, maxExtents)
+	require.Greater(t, l.extentCount, maxExtents/2)
+	require.Empty(t, l.extents.find(0, 0, last, 1))
+	require.Len(t, l.extents.find(0, last/2, last, 1), 1)
 }

@@ -161,7 +161,7 @@ func (f *replicaFSM) indexBatchLocked(position batchPosition, at int, partitionI
 	}
 	m := memBatch{base: res.BaseOffset, data: b}
 	f.local.addBatch(partitionID, position.index, m)
-	f.local.extents.add(partitionID, position.index, at, m)
+	f.local.addExtent(partitionID, position.index, at, m)
 	f.notifyLocked(partitionID)
 }
 

@@ -156,6 +156,8 @@ type local struct {
 	tail    *tail
 	index   map[uint64]*pointIndex
 	extents extents
+	// extentCount is the number of extents of all partitions.
+	extentCount int
 	// pinned holds the batches that a snapshot includes because they were not uploaded yet. They stay in memory until
 	// they are uploaded.
 	pinned map[uint64]memRun
@@ -210,6 +212,7 @@ func (l *local) unpin(partitionID uint64, end int64) {
 func (l *local) drop(partitionID uint64) {
 	l.tail.drop(partitionID)
 	delete(l.index, partitionID)
+	l.extentCount -= len(l.extents[partitionID])
 	delete(l.extents, partitionID)
 	delete(l.pinned, partitionID)
 }
@@ -225,7 +228,7 @@ func (l *local) trim(firstIndex uint64) {
 			delete(l.index, id)
 		}
 	}
-	l.extents.trim(firstIndex)
+	l.extentCount = l.extents.trim(firstIndex)
 	l.rejected = slices.Clone(rejectedFrom(l.rejected, firstIndex))
 }
 
