@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -125,14 +126,20 @@ func (p *readPass) serve(ctx context.Context, r *PartitionRead) {
 	lease := inflight.Lease(ctx)
 	inUse := lease.Len()
 	err := p.readRecords(ctx, r.replica, r)
-	if err == nil && r.Bytes() > 0 {
+	readBytes := r.Bytes()
+	if err == nil && readBytes > 0 {
 		err = p.applyIsolation(ctx, r)
 	}
 	if err != nil {
 		r.Err = reason.Of(err)
 	}
-	if r.Bytes() == 0 || r.standIn {
-		lease.Truncate(inUse) // no reservation covers the batches that were read and then left out
+	// No reservation covers the batches that were read and then left out.
+	switch {
+	case r.Bytes() == 0 || r.standIn:
+		lease.Truncate(inUse)
+	case r.Bytes() < readBytes/2 && lease.Len() > inUse:
+		r.Records.Parts = [][]byte{buffers.Join(r.Records.Parts)}
+		lease.Truncate(inUse)
 	}
 	p.bytes += r.Bytes()
 }

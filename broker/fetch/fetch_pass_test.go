@@ -63,3 +63,15 @@ func TestFetchHoldsOnlyTheBuffersThatItReturns(t *testing.T) {
 	response.End()
 	require.NotContains(t, string(reads[0].Records.Parts[0]), "old", "the buffer was not released")
 }
+
+// Only the returned bytes are reserved, so a read that an open transaction cuts short must not keep its whole buffer.
+func TestCommittedFetchReleasesAMostlyUnusedBuffer(t *testing.T) {
+	f, id := newScriptFixture(t, "p 1 p p p p")
+	f.Upload(t, id, 6)
+	ctx, response := inflight.NewLimiter(1 << 20).WithPooledResponse(t.Context())
+	defer response.End()
+	reads := []PartitionRead{{Topic: "t", MaxBytes: 1000, Committed: true}}
+	f.ReadPartitions(ctx, reads, 1, 1<<20, time.Minute)
+	require.Equal(t, []int64{0}, fetchedOffsets(t, &reads[0]))
+	require.Zero(t, inflight.Lease(ctx).Len())
+}

@@ -32,13 +32,17 @@ func NewReader(rr RangeReader, indexCacheBytes int64) *Reader {
 
 // Read returns complete batches of a segment, starting with the first batch that has a record at or after offset. It
 // returns at most maxBytes, but at least one batch. If a sparse segment has no such record, it returns no bytes and no
-// error. Checksums and offsets are verified. The bytes may be shared and must not be modified.
+// error. Checksums and offsets are verified. The bytes may be shared and must not be modified. If ctx has a
+// [buffers.Lease], they are valid only until it is released.
 //
 // Read makes one ranged read, plus another if the segment's index is not cached. It returns a *CorruptError,
 // ErrVersion, ErrOutOfSegment or an error from the RangeReader.
 func (r *Reader) Read(ctx context.Context, ref *metav1.SegmentRef, offset int64, maxBytes int) ([]byte, error) {
+	lease := buffers.LeaseOf(ctx)
+	inUse := lease.Len()
 	data, err := r.read(ctx, ref, offset, maxBytes)
 	if r.evictIfCorrupt(ref, err) {
+		lease.Truncate(inUse)
 		return r.read(ctx, ref, offset, maxBytes)
 	}
 	return data, err
