@@ -19,10 +19,14 @@ func limitHeapHeadroom() {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/gogc:percent"}}
 	afterEachGC(func() {
 		metrics.Read(samples)
-		debug.SetGCPercent(gcPercent(samples[0].Value.Uint64(), samples[1].Value.Uint64()))
+		// Setting the target stops the world, so a small change is ignored.
+		percent := gcPercent(samples[0].Value.Uint64(), samples[1].Value.Uint64())
+		if change := percent - int(samples[2].Value.Uint64()); max(change, -change) >= 5 {
+			debug.SetGCPercent(percent)
+		}
 	})
 }
 
