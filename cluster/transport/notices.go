@@ -11,6 +11,10 @@ import (
 // has no delay, because requests wait until a follower has applied their change.
 const shardNoticeDelay = 5 * time.Millisecond
 
+// minIdleGap is the shortest pause after which a request counts as an idle leader's repetition. During a leader transfer,
+// Raft repeats its request without a pause until the follower has caught up, and only a full pipeline makes it wait.
+const minIdleGap = 5 * time.Millisecond
+
 // AnnounceCommit tells the followers that an entry is committed. Raft would tell them only with the next entry or after
 // its commit timeout. This replica must have applied the entry. The call does not block, and has no effect unless this
 // replica leads in the entry's term.
@@ -81,10 +85,11 @@ func (p *pipeline) sendNotice(index uint64) {
 }
 
 // isRedundant reports whether a request only repeats what the follower was told within RepeatInterval. The caller must
-// hold sendMu.
+// hold sendMu, and call it once for each of Raft's requests.
 func (p *pipeline) isRedundant(a *raft.AppendEntriesRequest) bool {
-	told := &p.conn.told
-	return len(a.Entries) == 0 && a.Term == told.Term && a.PrevLogEntry == told.PrevLogEntry &&
+	told, gap := &p.conn.told, time.Since(p.lastAskedAt)
+	p.lastAskedAt = time.Now()
+	return gap >= minIdleGap && len(a.Entries) == 0 && a.Term == told.Term && a.PrevLogEntry == told.PrevLogEntry &&
 		a.LeaderCommitIndex <= told.LeaderCommitIndex &&
 		time.Since(p.lastSentAt) < p.owner.cfg.RepeatInterval && !p.mustRepeat.Swap(false)
 }

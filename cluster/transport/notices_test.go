@@ -142,7 +142,9 @@ func TestRedundantRequestsAreDropped(t *testing.T) {
 			func() { f.owner.repeatCommitIndex("n2/B") },
 		} {
 			cause()
+			<-time.After(minIdleGap)
 			f.submit(idle)
+			<-time.After(minIdleGap)
 			f.submit(idle)
 			f.requireReceived(idle)
 		}
@@ -160,6 +162,7 @@ func TestFailedHeartbeatProbesPipeline(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, p.Close()) }()
 	repeat := func() error {
+		<-time.After(minIdleGap)
 		f, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 1}, new(raft.AppendEntriesResponse))
 		if err != nil {
 			return err
@@ -172,4 +175,14 @@ func TestFailedHeartbeatProbesPipeline(t *testing.T) {
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n1")}, Term: 1}
 	require.Error(t, leader.AppendEntries("n2/B", addr, heartbeat, new(raft.AppendEntriesResponse)))
 	require.Error(t, repeat())
+}
+
+// If the requests of a leader transfer were dropped, Raft would spin until the follower has caught up.
+func TestImmediateRepetitionsAreSent(t *testing.T) {
+	withPipeline(t, Shard(1), func(_ *testing.T, f *pipelineFixture) {
+		idle := span{11, 0, 11}
+		f.submit(idle)
+		f.submit(idle)
+		f.requireReceived(idle, idle)
+	})
 }

@@ -18,10 +18,11 @@ type pipeline struct {
 	follower raft.ServerID
 	conn     *appendConn
 
-	sendMu     iomutex.Mutex // guards the writing side of conn, and keeps sent in the order of the writes
-	lastSentAt time.Time     // guarded by sendMu
-	announced  chan struct{} // capacity 1; wakes sendNotices
-	mustRepeat atomic.Bool   // see repeatCommitIndex
+	sendMu      iomutex.Mutex // guards the writing side of conn, and keeps sent in the order of the writes
+	lastSentAt  time.Time     // guarded by sendMu
+	lastAskedAt time.Time     // guarded by sendMu; when Raft last passed a request
+	announced   chan struct{} // capacity 1; wakes sendNotices
+	mustRepeat  atomic.Bool   // see repeatCommitIndex
 
 	sent      chan *appendCall
 	completed chan *appendCall
