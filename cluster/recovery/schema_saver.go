@@ -107,8 +107,8 @@ func (s *SchemaSaver) Run(ctx context.Context) error {
 	return nil
 }
 
-// repeat calls step after each change of the metadata, and once per tick to notice a change of leadership. Calls are at
-// least spacing apart.
+// repeat calls step after each change of the metadata, and once per tick to notice a change of leadership. Calls are
+// about spacing apart, or more.
 func (s *SchemaSaver) repeat(ctx context.Context, step func(context.Context) error, spacing, maxBackoff time.Duration) {
 	ticker := time.NewTicker(checkpointTick)
 	defer ticker.Stop()

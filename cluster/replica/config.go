@@ -36,13 +36,11 @@ type Timeouts struct {
 	Commit time.Duration
 }
 
-// repeatInterval returns how often an idle leader repeats its commit index. Heartbeats do not turn a candidate back into
-// a follower, so a repetition must be due by the time that a follower starts an election.
-//
-// Heartbeats can be a fifth of their timeout apart. If the lease is short in comparison, the leader needs the responses
-// to all of Raft's requests to keep it, and the result is 0.
+// repeatInterval returns how often an idle leader repeats its commit index, or 0 if it must send all of Raft's requests
+// because heartbeats alone are too rare. They can be a fifth of their timeout apart, which may exceed a short lease.
+// While an operator raises the timeouts one node at a time, it may also exceed the default timeout of a follower.
 func (t Timeouts) repeatInterval() time.Duration {
-	if t.Lease < t.Heartbeat/2 {
+	if t.Lease < t.Heartbeat/2 || t.Heartbeat > 2*time.Second {
 		return 0
 	}
 	return t.Heartbeat

@@ -21,7 +21,8 @@ func TestFollowerAppliesWithoutCommitTimeout(t *testing.T) {
 	requireEntries(t, follower, "a", "b")
 }
 
-func TestShortLeaseKeepsRedundantRequests(t *testing.T) {
+func TestRareHeartbeatsKeepRedundantRequests(t *testing.T) {
 	require.Equal(t, time.Second, Timeouts{Heartbeat: time.Second, Lease: 500 * time.Millisecond}.repeatInterval())
-	require.Zero(t, Timeouts{Heartbeat: 5 * time.Second, Lease: 500 * time.Millisecond}.repeatInterval())
+	require.Zero(t, Timeouts{Heartbeat: 10 * time.Second, Lease: 10 * time.Second}.repeatInterval())
+	require.Zero(t, Timeouts{Heartbeat: 2 * time.Second, Lease: 500 * time.Millisecond}.repeatInterval())
 }

@@ -87,14 +87,14 @@ func (r *RaftTransport) appendOnce(id raft.ServerID, target raft.ServerAddress, 
 	return nil
 }
 
-// takeConn returns the idle connection to a follower, or a new one. It discards a connection that was last used before
-// minTerm, because the follower may have restarted since, and a failed request would delay the new leader.
+// takeConn returns the idle connection to a follower, or a new one. It discards the connections that were last used before
+// minTerm, because their followers may have restarted or left since, and a failed request would delay the new leader.
 func (r *RaftTransport) takeConn(id raft.ServerID, target raft.ServerAddress, minTerm uint64) (*appendConn, error) {
+	for _, stale := range r.takeIdleBefore(minTerm) {
+		_ = stale.Close()
+	}
 	if idle := r.swapIdle(id, nil); idle != nil {
-		if idle.told.Term >= minTerm {
-			return idle, nil
-		}
-		_ = idle.Close()
+		return idle, nil
 	}
 	conn, err := r.stream.dial(dialAddress(id, target), rpcTimeout)
 	if err != nil {
@@ -108,6 +108,21 @@ func (r *RaftTransport) swapIdle(id raft.ServerID, conn *appendConn) *appendConn
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	previous := r.idle[id]
-	r.idle[id] = conn
+	if r.idle[id] = conn; conn == nil {
+		delete(r.idle, id)
+	}
 	return previous
+}
+
+// takeIdleBefore removes and returns the idle connections that were last used before a term.
+func (r *RaftTransport) takeIdleBefore(term uint64) (stale []*appendConn) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, conn := range r.idle {
+		if conn.told.Term < term {
+			stale = append(stale, conn)
+			delete(r.idle, id)
+		}
+	}
+	return stale
 }

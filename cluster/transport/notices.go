@@ -94,8 +94,9 @@ func (p *pipeline) isRedundant(a *raft.AppendEntriesRequest) bool {
 		time.Since(p.lastSentAt) < p.owner.cfg.RepeatInterval && !p.mustRepeat.Swap(false)
 }
 
-// repeatCommitIndex makes a follower's pipeline send its next request even if it is redundant. After a failed heartbeat,
-// the follower may have restarted or moved on to a newer term, and Raft finds that out only through the pipeline.
+// repeatCommitIndex makes a follower's pipeline send its next request even if it is redundant. After a failed or late
+// heartbeat, the follower may have restarted, become a candidate or moved on to a newer term. Raft handles these cases
+// only through the pipeline.
 func (r *RaftTransport) repeatCommitIndex(id raft.ServerID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -186,3 +186,27 @@ func TestImmediateRepetitionsAreSent(t *testing.T) {
 		f.requireReceived(idle, idle)
 	})
 }
+
+// A follower that has not heard from its leader for a while may be a candidate, even though its response reports success.
+func TestSilenceProbesPipeline(t *testing.T) {
+	r := &addresses{}
+	a, b := listen(t, r, "C"), listen(t, r, "C")
+	leader := startResponder(t, a, Shard(1), "n1/A")
+	leader.cfg.RepeatInterval = time.Hour
+	candidate, err := b.Raft(RaftConfig{Group: Shard(1), ReplicaID: "n2/B", Addr: b.Addr().String(), Log: syncedLog{}})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, candidate.Close()) }()
+	candidate.SetHeartbeatHandler(func(raft.RPC) { t.Error("the heartbeat was not intercepted") })
+	candidate.Serve(&fakeMember{state: raft.Candidate, term: 1})
+	addr := ServerAddress("n2/B", b.Addr().String())
+	p, err := leader.AppendEntriesPipeline("n2/B", addr)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, p.Close()) }()
+
+	leader.recordResponse("n2/B", followerResponse{sentAt: time.Now().Add(-time.Hour / 2)})
+	for _, wasSilent := range []bool{true, false} {
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n1")}, Term: 1}
+		require.NoError(t, leader.AppendEntries("n2/B", addr, heartbeat, new(raft.AppendEntriesResponse)))
+		require.Equal(t, wasSilent, leader.pipelines[0].mustRepeat.Swap(false))
+	}
+}

@@ -161,7 +161,7 @@ func (r *RaftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	for {
 		sent, committed := time.Now(), r.committedIndex()
 		err := r.appendOnce(id, target, args, resp)
-		if err != nil || !resp.Success {
+		if err != nil || !resp.Success || time.Since(r.FollowedAt(id)) >= r.cfg.RepeatInterval/2 {
 			r.repeatCommitIndex(id)
 		}
 		if err == nil {
