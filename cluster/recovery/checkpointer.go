@@ -137,7 +137,7 @@ func (c *Checkpointer) Run(ctx context.Context) error {
 		}
 		if err := c.write(ctx); err != nil {
 			if ctx.Err() != nil || errors.Is(err, ErrBehindBucket) {
-				return nil
+				return nil //nolint:nilerr // the node is stopping, or the Guard reports the failure
 			}
 			if errors.Is(err, ErrSuperseded) {
 				if c.cfg.OnSuperseded != nil {
