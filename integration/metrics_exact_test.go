@@ -129,7 +129,7 @@ func (w *workload) expectations() []expectation {
 			{"streamhouse_partitions_total", "count(streamhouse_partitions_total)", 2 * nodes},
 			onAllNodes("streamhouse_agents_active", "== 4"),
 			onAllNodes("streamhouse_log_written_bytes_total", `{group="metadata"} > 0`),
-			onAllNodes("streamhouse_log_cache_missed_bytes_total", `{group="shard"} == 0`), // all entries fit into the cache
+			onAllNodes("streamhouse_log_cache_missed_bytes_total", `{group="shard"} < 1024`), // only the bootstrap entry is read from a file
 			{"streamhouse_log_segments_started_total", `count(streamhouse_log_segments_started_total{file="new"} > 0)`, nodes - 1},
 			onAllNodes("streamhouse_chart_samples_bytes", "> 0 < 1024 * 1024"),
 			{
