@@ -56,6 +56,7 @@ var alertClusters = []alertCluster{
 	}}},
 	{"latency", startLatencyCluster, nil, [][]alertScenario{{{[]string{"S3LatencyHigh", "ProduceLatencyHigh"}, slowStore}}}},
 	{"expiry", startExpiryCluster, nil, [][]alertScenario{{{[]string{"LogExpiryLate"}, recordNotUploaded}}}},
+	{"transport", startTransportCluster, nil, [][]alertScenario{{{[]string{"RaftRequestsCorrupt"}, corruptRaftRequest}}}},
 	{"disk", startDiskCluster, nil, [][]alertScenario{{
 		{[]string{"CertificateExpiring", "CertificateAboutToExpire", "CertificateReloadFailing", "CertificateLacksHost"}, failedRenewal},
 		{[]string{"TLSHandshakesFailing"}, plaintextClient},

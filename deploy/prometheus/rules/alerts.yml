@@ -212,6 +212,15 @@ groups:
           summary: "Replicas on node {{ $labels.node }} have diverged"
           description: "For 5 minutes, {{ $value }} of the replicas on node {{ $labels.node }} had log entries that differ from other replicas in the same Raft group. The scrubber cannot determine which are correct."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ReplicasDiffer.md
+      # The leader sends the entries again, but even one corrupt request points to faulty hardware.
+      - alert: RaftRequestsCorrupt
+        expr: increase(streamhouse_raft_corrupt_requests_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} is receiving corrupt Raft requests"
+          description: "In the last hour, node {{ $labels.node }} rejected at least one Raft request because of a wrong checksum or an invalid encoding."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/RaftRequestsCorrupt.md
       # Every election starts a new term. A rolling restart of three nodes causes at most six elections per shard.
       - alert: LeaderChangesHigh
         expr: |

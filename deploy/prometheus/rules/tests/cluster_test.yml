@@ -656,3 +656,34 @@ tests:
       - eval_time: 12m
         alertname: ReplicasDiffer
         exp_alerts: []
+
+  - name: one node rejects a corrupt Raft request, and another restarts long after it rejected some
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_raft_corrupt_requests_total{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '0x9 1x70'
+      - series: 'streamhouse_raft_corrupt_requests_total{job="streamhouse",instance="n2:8080",node="n2"}'
+        values: '3x19 0x60'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: RaftRequestsCorrupt
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: RaftRequestsCorrupt
+        exp_alerts:
+          - exp_labels: {severity: warning, job: streamhouse, instance: "n1:8080", node: n1}
+            exp_annotations:
+              summary: "Node n1 is receiving corrupt Raft requests"
+              description: "In the last hour, node n1 rejected at least one Raft request because of a wrong checksum or an invalid encoding."
+              runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/RaftRequestsCorrupt.md
+      - eval_time: 67m
+        alertname: RaftRequestsCorrupt
+        exp_alerts:
+          - exp_labels: {severity: warning, job: streamhouse, instance: "n1:8080", node: n1}
+            exp_annotations:
+              summary: "Node n1 is receiving corrupt Raft requests"
+              description: "In the last hour, node n1 rejected at least one Raft request because of a wrong checksum or an invalid encoding."
+              runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/RaftRequestsCorrupt.md
+      - eval_time: 71m
+        alertname: RaftRequestsCorrupt
+        exp_alerts: []
