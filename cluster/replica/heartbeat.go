@@ -12,8 +12,9 @@ import (
 )
 
 // heartbeatInterval returns the longest time between two heartbeats. It is the upper end of the library's own random
-// interval, unless the lease needs more frequent heartbeats.
-func (t Timeouts) heartbeatInterval() time.Duration { return min(t.Heartbeat/5, 2*t.Lease/5) }
+// interval, unless the lease needs more frequent heartbeats. It is at most a third of [MaxLag], because the time at
+// which a healthy follower last caught up can be two intervals old, and the response needs time to arrive.
+func (t Timeouts) heartbeatInterval() time.Duration { return min(t.Heartbeat/5, 2*t.Lease/5, MaxLag/3) }
 
 // alignedTransport sends a leader's heartbeats on the [pause.Grid], so that all Raft groups share one wake-up. See
 // DESIGN.md.

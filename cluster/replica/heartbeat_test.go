@@ -32,6 +32,19 @@ func heartbeatAge(l, follower *member) time.Duration {
 	return time.Since(l.replica.transport.FollowedAt(raft.ServerID(follower.id)))
 }
 
+func TestHeartbeatIntervalKeepsFollowersInSync(t *testing.T) {
+	for name, tt := range map[string]struct{ heartbeat, lease, want time.Duration }{
+		"default timeouts": {time.Second, 500 * time.Millisecond, 200 * time.Millisecond},
+		"short lease":      {15 * time.Second, time.Second, 400 * time.Millisecond},
+		"below the limit":  {5 * time.Second, 5 * time.Second, time.Second},
+		"long timeouts":    {15 * time.Second, 15 * time.Second, MaxLag / 3},
+	} {
+		got := Timeouts{Heartbeat: tt.heartbeat, Lease: tt.lease}.heartbeatInterval()
+		require.Equal(t, tt.want, got, name)
+		require.Less(t, 2*got, MaxLag, "%s: CaughtUpAt can be two intervals old", name)
+	}
+}
+
 func TestHeartbeatsAreAligned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, followers := newIdleGroup(t)
