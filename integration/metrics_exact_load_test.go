@@ -23,6 +23,8 @@ const (
 	loadMaxReadRecords = 5
 	// archiveRecords is the number of records that workload.readHistory writes.
 	archiveRecords = 5
+	// archiveRecordBytes is the size of each of those records.
+	archiveRecordBytes = 500_000
 	// cacheReadsPerSegment is how often the first read of a segment uses the cache: for the index and for the batches.
 	cacheReadsPerSegment = 2
 )

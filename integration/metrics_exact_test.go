@@ -66,6 +66,26 @@ func (w *workload) producerExpectations() []expectation {
 	)
 }
 
+// shardLogExpectations returns the expectations for the writes and the cache misses of the shard's log on each node.
+func (w *workload) shardLogExpectations() []expectation {
+	var rows []expectation
+	expect := func(n *harness.Node, metric, operator string, value float64) {
+		query := fmt.Sprintf(`%s{group="shard",node=%q} %s bool %.0f`, metric, n.ID, operator, value)
+		rows = append(rows, expectation{metric, query, 1})
+	}
+	for _, n := range w.c.Nodes {
+		// The upload and the reads of the topic "archive" must find their entries in memory. Earlier misses depend on
+		// timing: the initial replica never caches the bootstrap entry, and reads it in every call of AppliedIndex until
+		// it has applied a command.
+		expect(n, "streamhouse_log_cache_missed_bytes_total", "<", w.missedBeforeArchive[n.ID]+archiveRecordBytes)
+	}
+	for _, n := range w.c.Others(w.nonReplica) {
+		// A compressed batch can be smaller than its records.
+		expect(n, "streamhouse_log_written_bytes_total", ">=", sumValues(w.bytes)-w.compressedBytes)
+	}
+	return rows
+}
+
 // forHistogram attributes expectations about a histogram's _count or _sum series to the histogram itself.
 func forHistogram(metric string, rows []expectation) []expectation {
 	for i := range rows {
@@ -86,7 +106,7 @@ func (w *workload) expectations() []expectation {
 	for _, p := range slices.Concat(w.c.Topic("orders").GetPartitions(), w.c.Topic("archive").GetPartitions()) {
 		segments += float64(p.GetSegments())
 	}
-	return slices.Concat(w.producerExpectations(),
+	return slices.Concat(w.producerExpectations(), w.shardLogExpectations(),
 		// This workload rewrites nothing. TestOperatorSeesFailingRewrites checks the other metrics of rewrites.
 		expectSums("streamhouse_metadata_segments", map[string]float64{`shard="0"`: segments}),
 		expectSums("streamhouse_consumer_records_total", w.consumed),
@@ -129,7 +149,6 @@ func (w *workload) expectations() []expectation {
 			{"streamhouse_partitions_total", "count(streamhouse_partitions_total)", 2 * nodes},
 			onAllNodes("streamhouse_agents_active", "== 4"),
 			onAllNodes("streamhouse_log_written_bytes_total", `{group="metadata"} > 0`),
-			onAllNodes("streamhouse_log_cache_missed_bytes_total", `{group="shard"} < 1024`), // only the bootstrap entry is read from a file
 			{"streamhouse_log_segments_started_total", `count(streamhouse_log_segments_started_total{file="new"} > 0)`, nodes - 1},
 			onAllNodes("streamhouse_chart_samples_bytes", "> 0 < 1024 * 1024"),
 			{

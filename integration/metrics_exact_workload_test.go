@@ -31,6 +31,8 @@ type workload struct {
 	retries, failures       float64            // number of retried and of failed PUT requests
 	hits, misses            float64
 	cachedBytes             float64
+	compressedBytes         float64            // the part of bytes that was produced in compressed batches
+	missedBeforeArchive     map[string]float64 // by node; the shard's log cache misses before readHistory, in bytes
 }
 
 func newWorkload(t *testing.T, c *harness.Cluster) *workload {
@@ -39,7 +41,7 @@ func newWorkload(t *testing.T, c *harness.Cluster) *workload {
 		t: t, c: c, leader: c.ShardLeader(0),
 		records: make(map[string]float64), bytes: make(map[string]float64), batches: make(map[string]float64), acks: make(map[string]float64),
 		produceErrors: make(map[string]float64), consumed: make(map[string]float64), consumeErrors: make(map[string]float64),
-		writes: make(map[string]float64), flushes: make(map[string]float64),
+		writes: make(map[string]float64), flushes: make(map[string]float64), missedBeforeArchive: make(map[string]float64),
 	}
 	hasReplica := make(map[string]bool)
 	for _, r := range c.Status().GetShards()[0].GetReplicas() {
@@ -156,7 +158,11 @@ func (w *workload) produce() {
 	for _, c := range []record.Compression{record.None, record.Gzip, record.Snappy, record.LZ4, record.Zstd} {
 		recs := sampleRecords(20)
 		batches = append(batches, w.kafkaBatch(recs, c)...)
+		before := w.bytes["orders"]
 		w.countStored("orders", recs, 1)
+		if c != record.None {
+			w.compressedBytes += w.bytes["orders"] - before
+		}
 	}
 	_, err = w.follower.ProduceRecordBatches(callContext(w.t), &streamhousev1.ProduceRecordBatchesRequest{Topic: "orders", Partition: 1, RecordBatches: batches})
 	require.NoError(w.t, err)
@@ -353,10 +359,12 @@ func (w *workload) rebalance() {
 // only through its cache. The first read misses the index and the batches, and fetches both with one GET. The second
 // read has the decoded index, and finds the batches in the cache.
 func (w *workload) readHistory() {
-	const recordBytes = 500_000
+	for _, n := range w.c.Nodes {
+		w.missedBeforeArchive[n.ID] = n.MustScrape(w.t).Sum("streamhouse_log_cache_missed_bytes_total", harness.Labels{"group": "shard"})
+	}
 	req := &streamhousev1.ProduceBatchRequest{Topic: "archive", Partition: new(int32), Acks: streamhousev1.Acks_ACKS_DURABLE}
 	for range archiveRecords {
-		req.Records = append(req.Records, &streamhousev1.Record{Value: make([]byte, recordBytes)})
+		req.Records = append(req.Records, &streamhousev1.Record{Value: make([]byte, archiveRecordBytes)})
 	}
 	w.write(w.leader, req)
 	segment := `topic="archive",partition="0"`
