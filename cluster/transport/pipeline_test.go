@@ -22,7 +22,7 @@ func TestPipelineDoesNotBlockWithoutConsumer(t *testing.T) {
 	startResponder(t, b, Shard(1), "n2/B")
 	p, err := leader.AppendEntriesPipeline("n2/B", ServerAddress("n2/B", b.Addr().String()))
 	require.NoError(t, err)
-	const requests = 10 * maxInflight
+	const requests = 2 * MaxWindow
 	sent := make(chan error, 1)
 	go func() {
 		for i := range uint64(requests) {

@@ -75,7 +75,7 @@ type handledRPC struct {
 func (r *RaftTransport) serve(conn net.Conn) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel() // The peer no longer reads responses.
-	handled, done := make(chan handledRPC, maxInflight), make(chan error, 1)
+	handled, done := make(chan handledRPC, MaxWindow), make(chan error, 1)
 	go func() { // serve waits for this goroutine through done.
 		err := r.writeResponses(ctx, conn, handled)
 		_ = conn.Close() // Unblock the reader.
