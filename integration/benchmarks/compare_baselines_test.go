@@ -139,15 +139,15 @@ func compareWithBare(b *testing.B) {
 	})
 	b.Run("disk", func(b *testing.B) {
 		d, dir := comparison{clusters: []*harness.Cluster{c}, baselineName: "three plain file writers with fsync"}, b.TempDir()
-		d.runRounds(b, "produce, 32 batches of 256 KiB in flight", "MB/s", nil, ours, func() float64 { return diskThroughput(b, dir) })
+		d.runRounds(b, "produce, 32 batches of 256 KiB in flight", "MB/s", nil, ours, func() float64 { return diskThroughput(b, dir, 3, roundDuration()) })
 	})
 }
 
-// diskThroughput runs three concurrent writers that sync after every MiB, and returns their mean throughput in MB/s.
+// diskThroughput runs concurrent writers that sync after every MiB, and returns their mean throughput in MB/s.
 // Like the nodes, the writers overwrite existing files.
-func diskThroughput(b *testing.B, dir string) float64 {
+func diskThroughput(b *testing.B, dir string, writers int, duration time.Duration) float64 {
 	b.Helper()
-	const writers, fileBytes = 3, 64 << 20
+	const fileBytes = 64 << 20
 	var written atomic.Int64
 	var wg sync.WaitGroup
 	block, start := randomBytes(1<<20), time.Now()
@@ -155,7 +155,7 @@ func diskThroughput(b *testing.B, dir string) float64 {
 		f, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(i)), os.O_CREATE|os.O_WRONLY|unix.O_DSYNC, 0o600)
 		require.NoError(b, err)
 		wg.Go(func() {
-			for at := 0; err == nil && time.Since(start) < roundDuration(); at += len(block) {
+			for at := 0; err == nil && time.Since(start) < duration; at += len(block) {
 				_, err = f.WriteAt(block, int64(at%fileBytes))
 				written.Add(int64(len(block)))
 			}
@@ -163,7 +163,7 @@ func diskThroughput(b *testing.B, dir string) float64 {
 		})
 	}
 	wg.Wait()
-	return float64(written.Load()) / writers / time.Since(start).Seconds() / 1e6
+	return float64(written.Load()) / float64(writers) / time.Since(start).Seconds() / 1e6
 }
 
 func measureIdle(b *testing.B) {

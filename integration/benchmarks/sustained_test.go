@@ -55,6 +55,7 @@ func compareWorkloads(b *testing.B, ours, theirs *system) {
 		addCosts(b, "sustained produce", our, their)
 		addRatio(b, memoryLabel, "MB", atMost(0.4), our.of(nodeMemory), their.of(nodeMemory))
 	})
+	b.Run("disk", func(b *testing.B) { compareWithDisk(b, ours) })
 	for _, row := range []struct {
 		name, label string
 		load        workload
@@ -83,6 +84,19 @@ func compareWrites(b *testing.B, label string, want *target, load workload, ours
 	our, their = sides[0], sides[1]
 	addRatio(b, label, "MB/s", want, our.of(mbPerSecond), their.of(mbPerSecond))
 	return our, their
+}
+
+// compareWithDisk compares sustained writes with the limit of the disk, which stores four copies of each record: one in
+// each node's log, and one in the object store.
+func compareWithDisk(b *testing.B, ours *system) {
+	b.Helper()
+	const copies = 4
+	dir, load := b.TempDir(), standardWorkload()
+	load.bytes /= 2
+	disk := func() float64 { return diskThroughput(b, dir, copies, 2*roundDuration()) }
+	disk() // Allocate the files.
+	rates := interleave(b, sustainedRounds, func() float64 { return ours.writeRound(b, load)[mbPerSecond] }, disk)
+	addRatio(b, "four plain file writers with fsync: produce, 5000 records of 1 KiB in flight", "MB/s", nil, rates[0], rates[1])
 }
 
 func addCosts(b *testing.B, work string, ours, theirs samples) {
