@@ -115,7 +115,7 @@ func startAtRate(b *testing.B, bytesPerSecond float64, read readStep) (stop func
 
 // measureBesideMerges measures how merges at their default rate affect a producer of another topic.
 func measureBesideMerges(b *testing.B) {
-	h := startForMerges(b, fullOrShort(3, 1), map[string]string{"shards": "0", "merge-bytes-per-second": "0", "upload-bytes": fullOrShort("8MiB", "64KiB")})
+	h := startForMerges(b, fullOrShort(3, 1), memoryDir(b), map[string]string{"shards": "0", "merge-bytes-per-second": "0", "upload-bytes": fullOrShort("8MiB", "64KiB")})
 	dataset{"backlog", 120, fullOrShort[int64](*datasetMiB*5/2, 1) << 10}.load(b, h.kafkaAddrs)
 	for _, n := range h.Nodes {
 		n.SetFlag("upload-bytes", "") // Only the backlog needs small segments.

@@ -22,11 +22,11 @@ func BenchmarkMerge(b *testing.B) {
 }
 
 // startForMerges starts a cluster in which only the merger reads objects.
-func startForMerges(b *testing.B, nodes int, extraFlags map[string]string) *history {
+func startForMerges(b *testing.B, nodes int, objectDir string, extraFlags map[string]string) *history {
 	b.Helper()
 	f := flags(extraFlags)
 	f["scrub-bytes-per-second"] = "0"
-	c := harness.NewCluster(b, harness.Options{Nodes: nodes, Plaintext: true, Flags: f})
+	c := harness.NewCluster(b, harness.Options{Nodes: nodes, Plaintext: true, Flags: f, ObjectDir: objectDir})
 	return &history{Cluster: c, kafkaAddrs: startForKafka(c)}
 }
 
@@ -60,7 +60,7 @@ func writeKeys(b *testing.B, h *history, from, to, keys uint64) {
 
 // measureBucketGrowth checks that the bucket stops growing while 1,000 keys are updated a million times.
 func measureBucketGrowth(b *testing.B) {
-	h := startForMerges(b, 1, map[string]string{"upload-interval": "100ms", "object-grace": "1s"})
+	h := startForMerges(b, 1, "", map[string]string{"upload-interval": "100ms", "object-grace": "1s"})
 	h.CreateTopic(topicName, 1, map[string]string{"cleanup.policy": "compact"})
 	step := fullOrShort[uint64](200_000, 2000)
 	var sizes []float64
@@ -92,7 +92,7 @@ func segmentObjectBytes(b *testing.B, c *harness.Cluster) (bytes float64) {
 // as many keys as fit into the default --merge-memory.
 func measureCompactionMemory(b *testing.B) {
 	// The cache of the newest records is off. The collector's headroom for it would count as memory of the pass.
-	h := startForMerges(b, 1, map[string]string{"merge-bytes-per-second": "0", "tail-bytes": "0", "upload-interval": fullOrShort("2s", "100ms")})
+	h := startForMerges(b, 1, "", map[string]string{"merge-bytes-per-second": "0", "tail-bytes": "0", "upload-interval": fullOrShort("2s", "100ms")})
 	h.CreateTopic(topicName, 1, map[string]string{"cleanup.policy": "compact", "segment.ms": "1"})
 	keys := fullOrShort[uint64](50_000_000, 1000)
 	writeKeys(b, h, 0, keys+keys/5, keys)

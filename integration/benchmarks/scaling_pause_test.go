@@ -71,7 +71,7 @@ func measureMovePauses(b *testing.B) {
 }
 
 // memoryDir returns a directory in memory for the S3 server, or "" if there is none. The server does not fsync. On the
-// nodes' disk, the periodic writeback of its objects would stall their fsyncs for longer than any move takes.
+// nodes' disk, the periodic writeback of its objects would stall their fsyncs for longer than the delays that are measured.
 func memoryDir(b *testing.B) string {
 	b.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "streamhouse-objects-") //nolint:usetesting // b.TempDir is not in memory
