@@ -26,9 +26,9 @@ const (
 	// MaxEntryBytes limits the size of an entry that combines several requests, because a large entry delays the small
 	// ones after it. An entry with a single request may be larger.
 	MaxEntryBytes = 256 << 10
-	// maxInflightEntries limits the entries that are waiting to commit, unless the replication window is larger. At the
+	// minEntryWindow is how many entries may be waiting to commit, unless the replication window is larger. At the
 	// limit, requests accumulate for the next entry.
-	maxInflightEntries = 16
+	minEntryWindow = 16
 	// enqueueTimeout limits the wait for a slot in Raft's apply queue.
 	enqueueTimeout = 10 * time.Second
 )
@@ -225,7 +225,7 @@ func (p *proposer) run(ctx context.Context) {
 			}
 			p.markProposed(reqs)
 			inflight <- inflightEntry{p.apply(data, enqueueTimeout), reqs}
-			for len(inflight) > maxInflightEntries && len(inflight) > p.window() {
+			for len(inflight) > minEntryWindow && len(inflight) > p.window() {
 				<-taken
 			}
 		}

@@ -21,7 +21,7 @@ func (stalledFuture) Index() uint64  { return 0 }
 func (stalledFuture) Response() any  { return nil }
 
 func TestProposerFillsTheReplicationWindow(t *testing.T) {
-	for window, limit := range map[int]int{8: maxInflightEntries, 24: 24, 64: 64} {
+	for window, limit := range map[int]int{8: minEntryWindow, 24: 24, 64: 64} {
 		synctest.Test(t, func(t *testing.T) {
 			future, proposed := make(stalledFuture), make(chan struct{}, 100)
 			apply := func([]byte, time.Duration) raft.ApplyFuture {

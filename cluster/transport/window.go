@@ -65,13 +65,17 @@ func (r *RaftTransport) observeRoundTrip(id raft.ServerID, took time.Duration) {
 	}
 }
 
-// Window returns the number of requests that may be in flight to the most distant follower.
+// Window returns the number of requests that may be in flight to the nearest follower, whose responses complete a
+// quorum of three replicas.
 func (r *RaftTransport) Window() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	size := int64(minWindow)
+	if len(r.pipelines) == 0 {
+		return minWindow
+	}
+	size := int64(MaxWindow)
 	for _, p := range r.pipelines {
-		size = max(size, p.window.size())
+		size = min(size, p.window.size())
 	}
 	return int(size)
 }

@@ -77,6 +77,15 @@ func TestOnlyHeartbeatsMeasureTheRoundTrip(t *testing.T) {
 	require.Positive(t, w.roundTrip.Load())
 }
 
+func TestNearestFollowerSetsTheWindowForProposals(t *testing.T) {
+	r := &RaftTransport{}
+	require.Equal(t, minWindow, r.Window())
+	r.pipelines = []*pipeline{{follower: "near"}, {follower: "far"}}
+	r.observeRoundTrip("near", 2*time.Millisecond)
+	r.observeRoundTrip("far", 50*time.Millisecond)
+	require.Equal(t, 24, r.Window())
+}
+
 func TestLateHeartbeatsDoNotOpenTheWindow(t *testing.T) {
 	var w window
 	for range 10 {
