@@ -44,11 +44,14 @@ func (s *system) warmFor(b *testing.B, load workload, limit time.Duration) {
 	warmUntilSteady(b, limit, func() sample { return s.writeRound(b, load) })
 }
 
+// warmUntilSteady repeats a step for at least half of the limit, because the JIT compilers work in bursts, and a few
+// seconds can look steady long before they have finished.
 func warmUntilSteady(b *testing.B, limit time.Duration, step func() sample) {
 	b.Helper()
 	start := time.Now()
 	steps := samples{step()}
-	for !steps.steady() && time.Since(start) < fullOrShort(limit, 0) {
+	limit = fullOrShort(limit, 0)
+	for time.Since(start) < limit/2 || !steps.steady() && time.Since(start) < limit {
 		steps = append(steps, step())
 	}
 	b.Logf("warm-up of %.0f s, steady: %t; %.3g MB/s; the JIT compilers used %.0f%% in the last step",
