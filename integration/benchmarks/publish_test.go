@@ -136,12 +136,7 @@ func TestHeadlinesMatchThePerformancePage(t *testing.T) {
 	root, err := harness.Root()
 	require.NoError(t, err)
 	_, published, _ := headlineSection.read(t, root)
-	above, bursts, _ := comparisonSection.read(t, root)
-	for word := range strings.FieldsSeq(published) {
-		if ratio, ok := strings.CutSuffix(word, "×"); ok {
-			require.Contains(t, above+bursts, "| "+ratio+" |\n")
-		}
-	}
+	require.Equal(t, headlines(t, root), published)
 }
 
 func TestHeadlinesLeadWithTheSustainedResults(t *testing.T) {
