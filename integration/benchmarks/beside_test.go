@@ -124,6 +124,8 @@ func measureBesideMerges(b *testing.B) {
 	if !testing.Short() { // In production, the object store runs on another machine.
 		require.NoError(b, unix.Setpriority(unix.PRIO_PGRP, h.Gateway.PID(), lowestPriority))
 	}
+	// At its lowest rate, a job reads for half of this time before it writes anything. A shorter round would miss the write.
+	jobDuration := fullOrShort(16*time.Second, roundDuration())
 	type side struct{ p99, throughput, mergeRates []float64 }
 	measure := func(rate string, into *side) func() {
 		return func() {
@@ -134,7 +136,7 @@ func measureBesideMerges(b *testing.B) {
 			steady := writers(b, options{window: 100_000, recordBytes: 1 << 10, timed: true})
 			steady.steady(fullOrShort(1000, 1), 1000) // Let the client find the leaders, and the mergers start.
 			before, start := h.MustSum("streamhouse_merge_bytes_total", nil), time.Now()
-			into.p99 = append(into.p99, percentile(steady.steady(int(1000*roundDuration().Seconds()), 1000), 99))
+			into.p99 = append(into.p99, percentile(steady.steady(int(1000*jobDuration.Seconds()), 1000), 99))
 			into.throughput = append(into.throughput, writers(b, options{window: 5000, recordBytes: 1 << 10}).saturate(roundDuration()/2))
 			into.mergeRates = append(into.mergeRates, (h.MustSum("streamhouse_merge_bytes_total", nil)-before)/time.Since(start).Seconds()/1e6)
 		}
