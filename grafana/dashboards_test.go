@@ -63,7 +63,7 @@ var requiredPanels = map[string][]struct{ title, metrics string }{
 		{"Errors", "streamhouse_s3_errors_total"},
 		{"Stored bytes", "streamhouse_object_bytes"},
 		{"Segments", "streamhouse_metadata_segments"},
-		{"Rewritten bytes", "streamhouse_merge_bytes_total"},
+		{"Rewritten bytes", "streamhouse_merge_bytes_total streamhouse_merge_slowed_bytes_total"},
 		{"Rewrite errors", "streamhouse_merge_errors_total"},
 		{"Due work", "streamhouse_merge_due_seconds"},
 		{"Age of deleted data", "streamhouse_dead_oldest_seconds streamhouse_janitor_deletion_overdue_seconds"},

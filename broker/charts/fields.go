@@ -115,6 +115,7 @@ var (
 	objectBytes     = metricField(&schema{kind: sumGauge}, "object_bytes", "state")
 	shardSegments   = metricField(&schema{kind: maxGauge, labels: byShard, maxSeries: 200, maxColumns: 16}, "metadata_segments")
 	mergeBytes      = metricField(&schema{}, "merge_bytes_total", "reason", "direction")
+	mergeSlowed     = metricField(&schema{}, "merge_slowed_bytes_total")
 	mergeErrors     = metricField(&schema{}, "merge_errors_total", "reason")
 	mergeDue        = metricField(&schema{kind: maxGauge}, "merge_due_seconds", "reason")
 	deadOldest      = metricField(&schema{kind: maxGauge}, "dead_oldest_seconds")

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,9 +27,6 @@ const (
 	// A survey of a large manifest is followed by a pause of a multiple of its duration, which limits its share of a CPU.
 	idleSurveyPauses = 100
 	busySurveyPauses = 3
-	// inflowFactor is how many bytes the merger may read and write for each byte that is uploaded, if that is more than
-	// the configured rate. With a fixed rate below the inflow, it would never catch up.
-	inflowFactor = 3
 	// maxYield is how long the merger yields to uploads before it runs one job anyway. Otherwise one shard that cannot
 	// upload would stop the purges and compactions of all others.
 	maxYield = time.Minute
@@ -65,6 +63,8 @@ type Config struct {
 	LedShards func() []uint32
 	// MustYield reports whether jobs should wait, because uploads need the object store.
 	MustYield func() bool
+	// DelaysWrites reports whether jobs should slow down, because writes need the CPUs. It must be safe for concurrent use.
+	DelaysWrites func() bool
 	// CheckStore returns nil if it can read an object that no job uses. It must be safe for concurrent use.
 	CheckStore func(ctx context.Context) error
 	// OnCorrupt is called with the name of a listed object that is corrupt or missing.
@@ -96,6 +96,7 @@ type Merger struct {
 	log     *slog.Logger
 	metrics *metrics
 	pacer   pacer
+	inflow  atomic.Int64 // bytes per second that the shards of the last survey upload
 
 	// Only Run uses these fields.
 	pass            *pass  // nil if no partition is being compacted
@@ -180,7 +181,7 @@ func (m *Merger) survey(view *fsm.View) []*Shard {
 	for _, s := range shards {
 		uploadedBytes += s.uploadedBytes
 	}
-	m.pacer.setRate(max(m.cfg.BytesPerSecond, inflowFactor*uploadedBytes/int64(inflowWindow.Seconds())))
+	m.inflow.Store(uploadedBytes / int64(inflowWindow.Seconds()))
 	return shards
 }
 

@@ -27,6 +27,7 @@ var (
 
 type metrics struct {
 	bytes       *prometheus.CounterVec
+	slowedBytes prometheus.Counter
 	objects     *prometheus.CounterVec
 	errors      *prometheus.CounterVec
 	compactions prometheus.Counter
@@ -42,6 +43,9 @@ func newMetrics(reg prometheus.Registerer, topics topiclabel.Filter) *metrics {
 		bytes: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "streamhouse_merge_bytes_total", Help: "Total number of bytes that merges, purges and compaction read from and wrote to the object store.",
 		}, []string{"reason", "direction"}),
+		slowedBytes: f.NewCounter(prometheus.CounterOpts{
+			Name: "streamhouse_merge_slowed_bytes_total", Help: "Total number of bytes that merges and purges requested at a reduced rate, because writes were waiting for a CPU.",
+		}),
 		objects: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "streamhouse_merge_objects_total", Help: "Total number of objects that merges, purges and compaction wrote.",
 		}, []string{"reason"}),

@@ -9,27 +9,39 @@ import (
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
-// minRequestBytes is the least that a request counts toward the rate, which also limits the rate of small requests.
-const minRequestBytes = 64 << 10
+const (
+	// minRequestBytes is the least that a request counts toward the rate, which also limits the rate of small requests.
+	minRequestBytes = 64 << 10
+	// inflowFactor is how many bytes the merger may read and write for each byte that is uploaded, if that is more than
+	// the configured rate. With a fixed rate below the inflow, it would never catch up.
+	inflowFactor = 3
+	// slowdownFactor divides the configured rate while the merger delays writes.
+	slowdownFactor = 4
+)
+
+// pace blocks until a request of the given size may start. Deadlines and compaction never slow down, because users are
+// promised when their records are deleted.
+func (m *Merger) pace(ctx context.Context, reason Reason, bytes int64) error {
+	floor := max(inflowFactor*m.inflow.Load(), 1)
+	rate := max(m.cfg.BytesPerSecond, floor)
+	if slow := max(m.cfg.BytesPerSecond/slowdownFactor, floor); slow < rate && (reason == Merge || reason == DeadBytes) && m.cfg.DelaysWrites() {
+		rate = slow
+		m.metrics.slowedBytes.Add(float64(bytes))
+	}
+	return m.pacer.wait(ctx, bytes, rate)
+}
 
 // pacer spaces out requests so that their bytes stay within a rate. It is safe for concurrent use.
 type pacer struct {
-	mu             sync.Mutex
-	bytesPerSecond int64
-	next           time.Time // when the next request may start
-}
-
-func (p *pacer) setRate(bytesPerSecond int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.bytesPerSecond = bytesPerSecond
+	mu   sync.Mutex
+	next time.Time // when the next request may start
 }
 
 // wait blocks until a request of the given size may start.
-func (p *pacer) wait(ctx context.Context, bytes int64) error {
+func (p *pacer) wait(ctx context.Context, bytes, bytesPerSecond int64) error {
 	p.mu.Lock()
 	delay := max(time.Until(p.next), 0)
-	p.next = time.Now().Add(delay + time.Duration(float64(max(bytes, minRequestBytes))/float64(p.bytesPerSecond)*float64(time.Second)))
+	p.next = time.Now().Add(delay + time.Duration(float64(max(bytes, minRequestBytes))/float64(bytesPerSecond)*float64(time.Second)))
 	p.mu.Unlock()
 	return pause.For(ctx, delay)
 }
