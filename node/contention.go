@@ -7,13 +7,14 @@ import (
 )
 
 const (
-	// The CPUs are contended if more than one in a hundred goroutines waits longer than contendedWait to run. A produce
-	// request passes through more than ten goroutines, so such waits dominate its p99.
+	// The CPUs are contended if the p99 of the goroutines' waits for a CPU exceeds contendedWait. A produce request passes
+	// through more than ten goroutines, so such waits dominate its own p99.
 	contendedWait = time.Millisecond
-	// minContentionPeriod is the shortest period that is judged, so that its p99 rests on enough samples.
-	minContentionPeriod = 250 * time.Millisecond
+	// minWaits is the number of waits that a period needs for its p99 to be meaningful.
+	minWaits = 1000
 	// contentionHold is how long contention is reported after it was last seen. Work that slows down removes the contention
-	// that it has caused, and would otherwise be back at full speed after one period.
+	// that it has caused, and would otherwise be back at full speed after one period. A period that has lasted longer than
+	// this is discarded, because it says little about the present.
 	contentionHold = 30 * time.Second
 )
 
@@ -29,20 +30,20 @@ type contention struct {
 	sample func() workload
 
 	mu                sync.Mutex
-	last              workload
-	sampledAt, seenAt time.Time
+	start             workload // of the current period
+	startedAt, seenAt time.Time
 }
 
 // delaysWrites reports whether the node has recently handled writes while its CPUs were contended.
 func (c *contention) delaysWrites() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Since(c.sampledAt) >= minContentionPeriod {
-		now := c.sample()
-		if now.writtenBytes != c.last.writtenBytes && 100*(now.longWaits-c.last.longWaits) > now.waits-c.last.waits {
+	now, stale := c.sample(), time.Since(c.startedAt) > contentionHold
+	if waits := now.waits - c.start.waits; stale || waits >= minWaits {
+		if !stale && now.writtenBytes != c.start.writtenBytes && 100*(now.longWaits-c.start.longWaits) > waits {
 			c.seenAt = time.Now()
 		}
-		c.last, c.sampledAt = now, time.Now()
+		c.start, c.startedAt = now, time.Now()
 	}
 	return time.Since(c.seenAt) < contentionHold
 }
@@ -51,7 +52,7 @@ func (n *Node) sampleWorkload() (w workload) {
 	for _, sh := range n.shards.All() {
 		w.writtenBytes += sh.AppliedBytes()
 	}
-	w.waits, w.longWaits = schedulerWaits()
+	w.waits, w.longWaits = n.env.SchedulerWaits()
 	return w
 }
 

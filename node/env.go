@@ -30,6 +30,8 @@ type Env struct {
 	Logs io.Writer
 	// Intercept wraps the RPCs that the node serves for other nodes.
 	Intercept grpc.UnaryServerInterceptor
+	// SchedulerWaits counts the waits of goroutines for a CPU since the process started, and the long ones among them.
+	SchedulerWaits func() (all, long uint64)
 }
 
 // interceptOptions returns the server options that install Intercept, if it is set.
@@ -46,6 +48,9 @@ func (e *Env) setDefaults() {
 	}
 	if e.Gossip == nil {
 		e.Gossip = func(string) (memberlist.Transport, error) { return nil, nil } // memberlist creates its own transport
+	}
+	if e.SchedulerWaits == nil {
+		e.SchedulerWaits = schedulerWaits
 	}
 	if e.Logs == nil {
 		e.Logs = os.Stderr

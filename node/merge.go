@@ -28,7 +28,7 @@ func (n *Node) newMerger() {
 			_, err := object.RangeReader{Getter: n.bucketNoRetry}.ReadRange(ctx, object.ClusterFileName, 0, 1)
 			return err
 		},
-		DelaysWrites:  (&contention{sample: n.sampleWorkload}).delaysWrites,
+		MustSlowDown:  (&contention{sample: n.sampleWorkload}).delaysWrites,
 		CheckClock:    func(ctx context.Context) error { return n.controller.CheckClock(ctx) },
 		MetricsTopics: n.cfg.MetricsTopics, Logger: n.log, Registerer: n.reg,
 	})

@@ -202,7 +202,7 @@ func (c *Config) settings() []setting {
 		{"replace-after", duration(&c.ReplaceAfter, time.Second, 30*24*time.Hour), "10m", "move a node's replicas to a spare node after the node has been down for this long"},
 		{"object-grace", duration(&c.ObjectGrace, time.Second, 365*24*time.Hour), "1h", "time to wait before deleting an object that is no longer referenced"},
 
-		{"merge-bytes-per-second", size(&c.MergeBytesPerSecond, 0, tib), "32MiB", "rate at which merges, purges and compaction read and write objects, or three times the upload rate if that is higher; 0 disables all three"},
+		{"merge-bytes-per-second", size(&c.MergeBytesPerSecond, 0, tib), "32MiB", "rate at which merges, purges and compaction read and write objects, or three times the upload rate if that is higher; merges slow down while writes wait for a CPU; 0 disables all three"},
 		{"merge-memory", size(&c.MergeMemory, 16*mib, 64*gib), "256MiB", "memory for a merge or a compaction pass; half of it holds keys, at about 14 bytes per key"},
 		{"purge-within", duration(&c.PurgeWithin, time.Second, 365*24*time.Hour), "24h", "rewrite an object at the latest this long after some of its records were deleted"},
 

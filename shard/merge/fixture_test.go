@@ -122,7 +122,7 @@ func newFixtureAtLevel(t *testing.T, policy Policy, featureLevel uint32) *fixtur
 func (f *fixture) newMerger(policy Policy) *Merger {
 	m := New(Config{
 		NodeID: "n", Metadata: f.meta, Bucket: f.bucket, Policy: policy, BytesPerSecond: 32 << 20,
-		LedShards: func() []uint32 { return []uint32{0} }, MustYield: func() bool { return false }, DelaysWrites: func() bool { return false },
+		LedShards: func() []uint32 { return []uint32{0} }, MustYield: func() bool { return false }, MustSlowDown: func() bool { return false },
 		CheckClock: func(context.Context) error { return nil },
 		CheckStore: f.bucket.check,
 		OnCorrupt:  func(name string) { f.corrupt = append(f.corrupt, name) },

@@ -225,7 +225,7 @@ func canJoin(get []piece, p piece) bool {
 func (m *Merger) get(ctx context.Context, reason Reason, name string, pieces []piece) error {
 	position := pieces[0].position
 	length := pieces[len(pieces)-1].end() - position
-	if err := m.pace(ctx, reason, length); err != nil {
+	if err := m.pace(ctx, length); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, minGetTimeout+time.Duration(length/minGetBytesPerSecond)*time.Second)

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -63,8 +62,8 @@ type Config struct {
 	LedShards func() []uint32
 	// MustYield reports whether jobs should wait, because uploads need the object store.
 	MustYield func() bool
-	// DelaysWrites reports whether jobs should slow down, because writes need the CPUs. It must be safe for concurrent use.
-	DelaysWrites func() bool
+	// MustSlowDown reports whether jobs should slow down, because writes need the CPUs. It must be safe for concurrent use.
+	MustSlowDown func() bool
 	// CheckStore returns nil if it can read an object that no job uses. It must be safe for concurrent use.
 	CheckStore func(ctx context.Context) error
 	// OnCorrupt is called with the name of a listed object that is corrupt or missing.
@@ -96,7 +95,8 @@ type Merger struct {
 	log     *slog.Logger
 	metrics *metrics
 	pacer   pacer
-	inflow  atomic.Int64 // bytes per second that the shards of the last survey upload
+
+	rate, reducedRate int64 // in bytes per second; Run changes them only between jobs
 
 	// Only Run uses these fields.
 	pass            *pass  // nil if no partition is being compacted
@@ -177,11 +177,7 @@ func (m *Merger) survey(view *fsm.View) []*Shard {
 		Failing:       m.partitionDelays.has,
 	})
 	m.metrics.setSurvey(shards)
-	var uploadedBytes int64
-	for _, s := range shards {
-		uploadedBytes += s.uploadedBytes
-	}
-	m.inflow.Store(uploadedBytes / int64(inflowWindow.Seconds()))
+	m.setRates(shards)
 	return shards
 }
 

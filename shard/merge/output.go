@@ -124,7 +124,7 @@ func (m *Merger) put(ctx context.Context, view *fsm.View, job *Job, outputs []ou
 			bytes += int64(len(b))
 		}
 	}
-	if err := m.pace(ctx, job.Reason, bytes); err != nil {
+	if err := m.pace(ctx, bytes); err != nil {
 		return "", nil, err
 	}
 	name, w := upload.NewObject(view, m.cfg.NodeID, job.Shard)

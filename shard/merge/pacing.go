@@ -15,20 +15,39 @@ const (
 	// inflowFactor is how many bytes the merger may read and write for each byte that is uploaded, if that is more than
 	// the configured rate. With a fixed rate below the inflow, it would never catch up.
 	inflowFactor = 3
-	// slowdownFactor divides the configured rate while the merger delays writes.
+	// slowdownFactor divides the configured rate while writes wait for a CPU.
 	slowdownFactor = 4
+	// maxSlowdown is how long work may be due before the merger stops slowing down. It is half of the time at which the alert
+	// MergesBehind starts, so that the slowdown never causes it.
+	maxSlowdown = 30 * time.Minute
 )
 
-// pace blocks until a request of the given size may start. Deadlines and compaction never slow down, because users are
-// promised when their records are deleted.
-func (m *Merger) pace(ctx context.Context, reason Reason, bytes int64) error {
-	floor := max(inflowFactor*m.inflow.Load(), 1)
-	rate := max(m.cfg.BytesPerSecond, floor)
-	if slow := max(m.cfg.BytesPerSecond/slowdownFactor, floor); slow < rate && (reason == Merge || reason == DeadBytes) && m.cfg.DelaysWrites() {
-		rate = slow
-		m.metrics.slowedBytes.Add(float64(bytes))
+// setRates derives the merger's two rates from a survey. Users are promised when deadlines and compaction delete their
+// records. All work takes turns, so no job may slow down while any of that is due.
+func (m *Merger) setRates(shards []*Shard) {
+	var uploadedBytes int64
+	urgent := m.pass != nil
+	for _, s := range shards {
+		uploadedBytes += s.uploadedBytes
+		for _, reason := range Reasons {
+			due := s.Due[reason]
+			urgent = urgent || due.Items > 0 && (reason == Deadline || reason == Compact || secondsSince(due.SinceMs) > maxSlowdown.Seconds())
+		}
 	}
-	return m.pacer.wait(ctx, bytes, rate)
+	floor := max(inflowFactor*uploadedBytes/int64(inflowWindow.Seconds()), 1)
+	m.rate, m.reducedRate = max(m.cfg.BytesPerSecond, floor), max(m.cfg.BytesPerSecond/slowdownFactor, floor)
+	if urgent {
+		m.reducedRate = m.rate
+	}
+}
+
+// pace blocks until a request of the given size may start. The goroutines of a job may call it concurrently.
+func (m *Merger) pace(ctx context.Context, bytes int64) error {
+	if m.reducedRate == m.rate || !m.cfg.MustSlowDown() {
+		return m.pacer.wait(ctx, bytes, m.rate)
+	}
+	m.metrics.slowedBytes.Add(float64(bytes))
+	return m.pacer.wait(ctx, bytes, m.reducedRate)
 }
 
 // pacer spaces out requests so that their bytes stay within a rate. It is safe for concurrent use.

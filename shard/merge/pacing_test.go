@@ -9,30 +9,33 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestRateWhileWritesAreDelayed(t *testing.T) {
+func TestRateWhileWritesWait(t *testing.T) {
 	const mib = 1 << 20
 	for name, c := range map[string]struct {
 		reason           Reason
-		delaysWrites     bool
+		dueFor           time.Duration
 		inflow, wantRate int64
 		wantSlowed       bool
 	}{
-		"no contention":                    {Merge, false, 0, 32 * mib, false},
-		"merge":                            {Merge, true, 0, 8 * mib, true},
-		"dead bytes":                       {DeadBytes, true, 0, 8 * mib, true},
-		"deadline":                         {Deadline, true, 0, 32 * mib, false},
-		"compaction":                       {Compact, true, 0, 32 * mib, false},
-		"inflow above the reduced rate":    {Merge, true, 4 * mib, 12 * mib, true},
-		"inflow above the configured rate": {Merge, true, 20 * mib, 60 * mib, false},
+		"merge":                            {Merge, time.Minute, 0, 8 * mib, true},
+		"dead bytes":                       {DeadBytes, time.Minute, 0, 8 * mib, true},
+		"overdue merge":                    {Merge, maxSlowdown + time.Second, 0, 32 * mib, false},
+		"deadline":                         {Deadline, 0, 0, 32 * mib, false},
+		"compaction":                       {Compact, 0, 0, 32 * mib, false},
+		"inflow above the reduced rate":    {Merge, 0, 4 * mib, 12 * mib, true},
+		"inflow above the configured rate": {Merge, 0, 20 * mib, 60 * mib, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newFixture(t, defaultPolicy).merger
-				m.cfg.DelaysWrites = func() bool { return c.delaysWrites }
-				m.inflow.Store(c.inflow)
+				m.cfg.MustSlowDown = func() bool { return true }
+				merging, other := &Shard{}, &Shard{uploadedBytes: c.inflow * int64(inflowWindow.Seconds())}
+				merging.Due[Merge].Items, merging.Due[Merge].SinceMs = 1, time.Now().UnixMilli()
+				other.Due[c.reason].Items, other.Due[c.reason].SinceMs = 1, time.Now().Add(-c.dueFor).UnixMilli()
+				m.setRates([]*Shard{merging, other})
 				start := time.Now()
 				for range 2 {
-					require.NoError(t, m.pace(t.Context(), c.reason, c.wantRate))
+					require.NoError(t, m.pace(t.Context(), c.wantRate))
 				}
 				require.Equal(t, time.Second, time.Since(start))
 				require.Equal(t, c.wantSlowed, testutil.ToFloat64(m.metrics.slowedBytes) > 0)
@@ -41,22 +44,35 @@ func TestRateWhileWritesAreDelayed(t *testing.T) {
 	}
 }
 
-func TestMergeFinishesWhileWritesAreDelayed(t *testing.T) {
-	duration := func(delaysWrites bool) (took time.Duration) {
+func TestSlowdownDelaysMergesButNoCompactionBesideThem(t *testing.T) {
+	duration := func(slowDown, compact bool) (took time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFixture(t, defaultPolicy)
+			f := newFixture(t, Policy{PurgeWithin: time.Hour, ObjectGrace: time.Hour, MemoryBytes: 8 << 20})
 			id := f.createTopic("t", 1)[0]
-			for range fanIn {
+			for range 8 * fanIn {
 				f.upload(batches{id: sized(1, 128_000)})
 			}
 			f.advance(inflowWindow + time.Second)
-			f.merger.cfg.DelaysWrites = func() bool { return delaysWrites }
+			f.merger.cfg.MustSlowDown = func() bool { return slowDown }
 			start := time.Now()
-			f.drain()
+			if compact {
+				id = f.createTopic("c", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "60000")[0]
+				for range 20 {
+					f.upload(batches{id: keyed("k=" + string(make([]byte, 128_000)))})
+				}
+				f.advance(inflowWindow + time.Second)
+				start = time.Now()
+				for testutil.ToFloat64(f.merger.metrics.compactions) == 0 {
+					require.True(t, f.step(f.merger))
+				}
+				require.Positive(t, testutil.ToFloat64(f.merger.metrics.objects.WithLabelValues("merge")))
+			} else {
+				f.drain()
+			}
 			took = time.Since(start)
-			require.Len(t, f.partition(id).Segments, 1)
 		})
 		return took
 	}
-	require.InEpsilon(t, slowdownFactor*duration(false), duration(true), 0.01)
+	require.InEpsilon(t, slowdownFactor*duration(false, false), duration(true, false), 0.01)
+	require.InEpsilon(t, duration(false, true), duration(true, true), 0.01)
 }

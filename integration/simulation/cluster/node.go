@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing/synctest"
+	"time"
 
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/wire"
@@ -87,7 +88,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	inc.node, err = node.NewWithEnv(cfg, node.Env{
 		Listen: inc.host.Listen, Dial: inc.host.Dial, Gossip: inc.host.Gossip, Bucket: n.c.Bucket, Disk: inc.disk, Logs: n.c.cfg.Logs(n.ID),
-		Intercept: n.c.cfg.Intercept,
+		Intercept: n.c.cfg.Intercept, SchedulerWaits: n.schedulerWaits,
 	})
 	if err != nil {
 		return err
@@ -103,6 +104,13 @@ func (n *Node) Start(ctx context.Context) error {
 		n.onExit(inc)
 	}()
 	return nil
+}
+
+// schedulerWaits replaces the runtime's statistics, which follow the real clock and would keep a seed from replaying. The
+// CPUs are contended in the runs with odd seeds.
+func (n *Node) schedulerWaits() (all, long uint64) {
+	all = uint64(time.Now().UnixMilli())
+	return all, all * (n.c.cfg.Seed % 2)
 }
 
 func (n *Node) nextDirLocked() string {
