@@ -62,7 +62,8 @@ type Config struct {
 	LedShards func() []uint32
 	// MustYield reports whether jobs should wait, because uploads need the object store.
 	MustYield func() bool
-	// MustSlowDown reports whether jobs should slow down, because writes need the CPUs. It must be safe for concurrent use.
+	// MustSlowDown reports whether jobs should slow down, because writes need the CPUs. It may judge by the time since its
+	// last call, and must be safe for concurrent use.
 	MustSlowDown func() bool
 	// CheckStore returns nil if it can read an object that no job uses. It must be safe for concurrent use.
 	CheckStore func(ctx context.Context) error

@@ -39,6 +39,9 @@ func (m *Merger) setRates(shards []*Shard) {
 	if urgent {
 		m.reducedRate = m.rate
 	}
+	if uploadedBytes > 0 {
+		m.cfg.MustSlowDown() // Keep the answer current between jobs. Otherwise, most jobs would start at the full rate.
+	}
 }
 
 // pace blocks until a request of the given size may start. The goroutines of a job may call it concurrently.

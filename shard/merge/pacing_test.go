@@ -76,3 +76,16 @@ func TestSlowdownDelaysMergesButNoCompactionBesideThem(t *testing.T) {
 	require.InEpsilon(t, slowdownFactor*duration(false, false), duration(true, false), 0.01)
 	require.InEpsilon(t, duration(false, true), duration(true, true), 0.01)
 }
+
+func TestContentionIsWatchedBetweenJobsWhileRecordsArrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, calls := newFixture(t, defaultPolicy), 0
+		f.merger.cfg.MustSlowDown = func() bool { calls++; return false }
+		id := f.createTopic("t", 1)[0]
+		require.False(t, f.step(f.merger))
+		require.Zero(t, calls)
+		f.upload(batches{id: sized(1, 100)})
+		require.False(t, f.step(f.merger))
+		require.Equal(t, 1, calls)
+	})
+}
