@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -116,7 +117,8 @@ func startAtRate(b *testing.B, bytesPerSecond float64, read readStep) (stop func
 // measureBesideMerges measures how merges at their default rate affect a producer of another topic.
 func measureBesideMerges(b *testing.B) {
 	h := startForMerges(b, fullOrShort(3, 1), memoryDir(b), map[string]string{"shards": "0", "merge-bytes-per-second": "0", "upload-bytes": fullOrShort("8MiB", "64KiB")})
-	dataset{"backlog", 120, fullOrShort[int64](*datasetMiB*5/2, 1) << 10}.load(b, h.kafkaAddrs)
+	// The backlog lasts for all rounds, even if the merges never slow down.
+	dataset{"backlog", 120, fullOrShort[int64](*datasetMiB*5, 1) << 10}.load(b, h.kafkaAddrs)
 	for _, n := range h.Nodes {
 		n.SetFlag("upload-bytes", "") // Only the backlog needs small segments.
 	}
@@ -145,7 +147,8 @@ func measureBesideMerges(b *testing.B) {
 	for b.Loop() {
 		alternate(fullOrShort(5, 1), measure("32MiB", &beside), measure("0", &alone))
 	}
-	require.True(b, median(beside.mergeRates) > 0 || testing.Short(), "no merges ran")
+	b.Logf("merges in each round: %.3g MB/s", beside.mergeRates)
+	require.True(b, slices.Min(beside.mergeRates) > 0 || testing.Short(), "a round had no merges; raise -dataset-mib")
 	label := fmt.Sprintf("beside merges at %s MB/s vs. none: ", formatValue(median(beside.mergeRates)))
 	addRatio(b, label+"produce latency at 1000 records/s, p99", "ms", atMost(1.25), beside.p99, alone.p99)
 	addRatio(b, label+"produce, 5000 records in flight", "records/s", atLeast(0.95), beside.throughput, alone.throughput)
