@@ -68,14 +68,14 @@ func TestCorruptShardReplicaIsRebuilt(t *testing.T) {
 	ledger := harness.NewLedger("orders")
 	p := c.StartProducer(ledger, harness.ProducerConfig{Name: "p", Partitions: 2, RecordBytes: 1 << 10, Interval: 20 * time.Millisecond})
 	ledger.WaitAcked(t, 1000, syncTimeout)
-	harness.Eventually(t, syncTimeout, "every replica has a snapshot", func(context.Context) error {
-		for _, n := range c.Nodes {
+	awaitSnapshot := func(n *harness.Node) {
+		harness.Eventually(t, syncTimeout, "the replica has a snapshot", func(context.Context) error {
 			if len(harness.Files(t, filepath.Join(n.Dir, "shards"), isSnapshot)) == 0 {
 				return fmt.Errorf("%s has no snapshot", n.ID)
 			}
-		}
-		return nil
-	})
+			return nil
+		})
+	}
 
 	round := 0
 	for _, target := range []struct {
@@ -88,6 +88,7 @@ func TestCorruptShardReplicaIsRebuilt(t *testing.T) {
 			t.Logf("%s in the %s of a shard on %s", corruption.Name, target.name, n.ID)
 			before := replicasOf(c, n)
 			require.Len(t, before, 1)
+			awaitSnapshot(n) // A replica that an earlier round has rebuilt from the log has none until its first checkpoint.
 			n.Kill()
 			require.NoError(t, corruption.Do(largestFile(t, filepath.Join(n.Dir, "shards"), target.file)))
 			n.Start()
