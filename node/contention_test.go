@@ -15,7 +15,7 @@ func TestContentionNeedsWritesAndLongWaits(t *testing.T) {
 		var total workload
 		c := &contention{sample: func() workload { return total }}
 		after := func(d time.Duration, writtenBytes int64, waits, longWaits uint64) bool {
-			time.Sleep(d)
+			<-time.After(d)
 			total = workload{total.writtenBytes + writtenBytes, total.waits + waits, total.longWaits + longWaits}
 			return c.delaysWrites()
 		}
