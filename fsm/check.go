@@ -24,7 +24,7 @@ func (v *View) Check() error {
 	if v.firstProducerID < 0 || v.firstProducerID > v.nextProducerID {
 		return fmt.Errorf("invalid first producer id %d: must be between 0 and the next producer id %d", v.firstProducerID, v.nextProducerID)
 	}
-	for _, check := range []func() error{v.checkNodes, v.checkShards, v.checkTopics, v.checkLayout, v.checkMoves, v.checkDeleted, v.checkPlacements, v.checkObjects} {
+	for _, check := range []func() error{v.checkNodes, v.checkShards, v.checkTopics, v.checkLayout, v.checkMoves, v.checkDeleted, v.checkPlacements, v.checkObjects, v.checkMirrors} {
 		if err := check(); err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ func init() {
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 13
+const FeatureLevel = 14
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -63,6 +63,9 @@ const FeatureLevelMoves = 12
 // or to the client, such as the safety of a decommission and the first sequence of a producer.
 // docs/reference/compatibility.md lists what changes at this level.
 const FeatureLevelSafeguards = 13
+
+// FeatureLevelMirrors is the first level at which topics and consumer groups can be copied from another cluster.
+const FeatureLevelMirrors = 14
 
 // checkFeatureLevel rejects metadata of an unsupported level. This binary would silently drop the fields that it does
 // not know.

@@ -98,6 +98,9 @@ func (m *mutation) commitSegment(object string, shard uint32, e *metav1.SegmentE
 		}
 		return metav1.SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE
 	}
+	if !m.acceptsWriter(known, e.GetMirrored()) {
+		return metav1.SegmentOutcome_SEGMENT_OUTCOME_WRONG_WRITER
+	}
 	p := *known
 	p.Segments = append(p.Segments, seg)
 	p.UploadedEnd = seg.EndOffset
@@ -145,6 +148,9 @@ func (m *mutation) trimPartition(c *metav1.TrimPartition) *Rejection {
 	}
 	if start <= known.LogStart {
 		return nil
+	}
+	if r := m.checkMirroredTrim(known, c); r != nil {
+		return r
 	}
 	p := *known
 	p.LogStart = start

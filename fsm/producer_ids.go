@@ -26,8 +26,12 @@ func (m *mutation) allocateProducerIDs(c *metav1.AllocateProducerIDs) *Rejection
 	return nil
 }
 
-// FreshProducerID returns the lowest producer id that was allocated after the last deletion of a topic, and after the switch
-// to FeatureLevelSafeguards. No Topic.FirstProducerID is higher, so new producers should get at least this id.
+// skipProducerIDs returns a next producer id above those that a lost or foreign cluster can have allocated by nowMs.
+func skipProducerIDs(next, nowMs int64) int64 { return max(next+recoveryIDGap, nowMs*idsPerMs) }
+
+// FreshProducerID returns the lowest producer id that was allocated after the last deletion of a topic, the last creation
+// of a mirror, and the switch to FeatureLevelSafeguards. No Topic.FirstProducerID is higher, so new producers should get
+// at least this id.
 func (v *View) FreshProducerID() int64 { return v.freshProducerID }
 
 // exemptExistingProducers runs at the switch to FeatureLevelSafeguards. The shards have not recorded which states they

@@ -86,6 +86,7 @@ func Recover(r *Recovery) (*View, *RecoveryReport, error) {
 		return nil, nil, err
 	}
 	rb.abandonOpenParts()
+	rb.recoverMirroredTopics()
 	v, err := rb.view()
 	if err != nil {
 		return nil, nil, err
@@ -132,6 +133,8 @@ type rebuild struct {
 	found map[uint64][]*candidate
 	// listedRecords holds the record counts of the listed segments whose footers were read.
 	listedRecords map[listedKey]int64
+	// promotedEnds holds the offsets at which clients are known to have started writing, by partition id.
+	promotedEnds map[uint64]int64
 	// released holds the objects with bytes that are provably unneeded, and inDoubt those with a segment that is not in
 	// the new manifest but may be needed. rejected holds the reasons to report for some of the latter.
 	released, inDoubt map[string]bool
@@ -161,7 +164,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		in: r, base: r.Base, stored: make(map[string]*FoundObject, len(r.Objects)), topics: make(map[[16]byte]*Topic),
 		partitions: make(map[uint64]*Partition), found: make(map[uint64][]*candidate), fresh: make(map[[16]byte]*freshTopic),
 		listedRecords: make(map[listedKey]int64), released: make(map[string]bool), inDoubt: make(map[string]bool),
-		rejected: make(map[string]string), result: &RecoveryReport{RecoveryID: r.ID},
+		rejected: make(map[string]string), promotedEnds: make(map[uint64]int64), result: &RecoveryReport{RecoveryID: r.ID},
 	}
 	if rb.base == nil {
 		rb.base = emptyView()
@@ -224,6 +227,9 @@ func (rb *rebuild) addObject(o *FoundObject) {
 		if seg.Transactions.Present {
 			rb.featureLevel = max(rb.featureLevel, FeatureLevelTransactions)
 		}
+		if s.GetEntry().GetMirrored() {
+			rb.featureLevel = max(rb.featureLevel, FeatureLevelMirrors)
+		}
 		uuid, r := parseUUID(s.GetTopicUuid())
 		p, known := rb.partitions[id]
 		switch {
@@ -245,6 +251,7 @@ func (rb *rebuild) addObject(o *FoundObject) {
 		}
 		rb.found[id] = append(rb.found[id], &candidate{
 			Segment: seg, epoch: o.RecoveryID, records: s.GetRecords(), logStart: s.GetLogStartOffset(), compactedMs: s.GetCompactedMs(),
+			mirrored: s.GetEntry().GetMirrored(),
 		})
 	}
 }
@@ -333,7 +340,7 @@ func (rb *rebuild) view() (*View, error) {
 	b.v = View{
 		index: 1, clusterID: rb.in.ClusterID, clusterName: rb.in.ClusterName, objectStore: rb.in.ObjectStore,
 		createdMs: rb.in.CreatedMs, featureLevel: rb.featureLevel,
-		nextProducerID: max(rb.base.nextProducerID+recoveryIDGap, rb.in.TimeMs*idsPerMs), nextPartition: rb.nextPartitionID,
+		nextProducerID: skipProducerIDs(rb.base.nextProducerID, rb.in.TimeMs), nextPartition: rb.nextPartitionID,
 		lastNodeNumber: rb.base.lastNodeNumber, recoveryID: rb.in.ID, recoveredFrom: rb.in.BaseName, shards: make([]*Shard, len(rb.layout.shards)),
 		layout: rb.layout, scaling: rb.base.scaling,
 	}
@@ -364,6 +371,7 @@ func (rb *rebuild) view() (*View, error) {
 	}
 	rb.addObjects(b, live)
 	v := b.view()
+	rb.pauseMirrors(v)
 	if err := v.Check(); err != nil {
 		return nil, fmt.Errorf("rebuilt metadata is inconsistent: %w", err)
 	}

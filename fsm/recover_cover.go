@@ -22,6 +22,8 @@ type candidate struct {
 	doubtful bool
 	// outdated means that the segment was written before the last known compaction pass finished.
 	outdated bool
+	// mirrored means that a mirror wrote the segment. It is unset if the backup lists the segment.
+	mirrored bool
 }
 
 // The criteria by which covers are compared, most important first. Lower values are better.

@@ -15,6 +15,8 @@ type RecoveryReport struct {
 	DeletedSegments int
 	// Skipped lists the objects that the recovery could not use.
 	Skipped []SkippedObject
+	// PausedMirrors names the mirrors that the recovery has paused.
+	PausedMirrors []string
 
 	unknownConfig [][16]byte
 }

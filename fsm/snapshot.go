@@ -107,6 +107,7 @@ func (sw *snapshotWriter) view(v *View) {
 	for item := range v.schemas.Items() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Schema{Schema: item}})
 	}
+	sw.mirrors(v)
 	sw.end()
 }
 
@@ -178,7 +179,7 @@ func (sw *snapshotWriter) topics(v *View) {
 	for t := range v.Topics() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Topic{Topic: &metav1.TopicItem{
 			Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, PartitionIds: t.PartitionIDs,
-			CompactionHeld: t.CompactionHeld, FirstProducerId: t.FirstProducerID,
+			CompactionHeld: t.CompactionHeld, FirstProducerId: t.FirstProducerID, Mirror: t.Mirror,
 		}}})
 		for _, id := range t.PartitionIDs {
 			if sw.err != nil {
@@ -208,6 +209,8 @@ func (sw *snapshotWriter) partition(p *Partition) {
 		EpochOffset: p.epochOffset,
 		MovedMs:     p.MovedMs,
 		Pinned:      p.Pinned,
+
+		PromotedEndOffset: p.promotedEnd,
 	}
 	rest := p.Segments
 	for {

@@ -111,6 +111,9 @@ func (m *mutation) alterTopic(c *metav1.AlterTopic) *Rejection {
 	if !ok {
 		return topicNotFound(c.GetName())
 	}
+	if r := known.checkNotMirrored(); r != nil {
+		return r
+	}
 	if err := acceptConfig(m.featureLevel, c.GetSetConfig()); err != nil {
 		return invalid("set_config", "%v", err)
 	}
@@ -162,12 +165,23 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	if t.Name != c.GetName() {
 		return invalid("name", "the UUID belongs to topic %s", t.Name)
 	}
+	if m.Copying(t) {
+		return reject(reason.TopicMirrored, "mirror %s copies topic %s; pause or promote the topic before deleting it", t.Mirror.GetMirror(), t.Name)
+	}
+	m.removeTopic(t, c.GetTimeMs())
+	if t.Mirror != nil {
+		m.forgetMirroredTopic(t)
+	}
+	return nil
+}
+
+func (m *mutation) removeTopic(t *Topic, nowMs int64) {
 	homes, shards := make([]home, len(t.PartitionIDs)), m.layout.edit()
 	for number, id := range t.PartitionIDs {
 		p, _ := m.Partition(id)
 		homes[number] = home{shard: p.Shard, epochOffset: p.epochOffset}
 		shards[p.Shard].partitions--
-		m.releaseSegments(p.Segments, c.GetTimeMs())
+		m.releaseSegments(p.Segments, nowMs)
 		m.partitions = m.partitions.Delete(id)
 	}
 	if m.featureLevel >= FeatureLevelSafeguards {
@@ -176,18 +190,17 @@ func (m *mutation) deleteTopic(c *metav1.DeleteTopic) *Rejection {
 	if m.featureLevel >= FeatureLevelKafkaRules {
 		m.placements.add(t.Name, homes, m.freshProducerID)
 	}
-	m.pruneMoves(c.GetTimeMs())
+	m.pruneMoves(nowMs)
 	m.journal.topics.add(m.index, t.Name)
 	m.topics = m.topics.Delete(t.Name)
-	m.topicsByUUID = m.topicsByUUID.Delete(string(uuid[:]))
-	m.deleted = m.deleted.Set(string(uuid[:]), &DeletedTopic{
-		UUID:          uuid,
+	m.topicsByUUID = m.topicsByUUID.Delete(string(t.UUID[:]))
+	m.deleted = m.deleted.Set(string(t.UUID[:]), &DeletedTopic{
+		UUID:          t.UUID,
 		Name:          t.Name,
 		PartitionIDs:  t.PartitionIDs,
 		PendingShards: m.ShardNumbers(),
-		DeletedMs:     c.GetTimeMs(),
+		DeletedMs:     nowMs,
 	})
-	return nil
 }
 
 // purgeTopic records that a shard has purged a deleted topic. The tombstone is removed once every shard has done so.

@@ -69,6 +69,8 @@ type Topic struct {
 	// FirstProducerID is the lowest producer id whose whole history the partitions know. A producer with a lower id may have
 	// written to a deleted topic with the same name, or may have expired below FeatureLevelSafeguards.
 	FirstProducerID int64
+	// Mirror is set if an existing mirror has created the topic, even after the promotion. Callers must not modify it.
+	Mirror *metav1.TopicMirror
 }
 
 // NumPartitions returns how many partitions the topic has.
@@ -98,6 +100,7 @@ type Partition struct {
 	Pinned bool
 
 	epochOffset  int32 // see View.LeaderEpoch
+	promotedEnd  int64 // see View.MirroredEnd
 	segmentBytes int64
 }
 

@@ -53,6 +53,8 @@ type View struct {
 	schemas *schemas.State
 
 	groupConfigs groupConfigs
+
+	mirrors []*Mirror // sorted by name
 }
 
 func emptyView() *View {

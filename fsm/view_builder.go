@@ -142,6 +142,8 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 		return err
 	case *metav1.SnapshotItem_GroupConfig:
 		return b.groupConfig(it.GroupConfig)
+	case *metav1.SnapshotItem_Mirror:
+		return b.mirror(it.Mirror)
 	default:
 		return fmt.Errorf("unknown item type %T", it)
 	}
@@ -193,7 +195,7 @@ func (b *viewBuilder) topic(t *metav1.TopicItem) error {
 	}
 	topic := &Topic{
 		Name: t.GetName(), UUID: uuid, Config: t.GetConfig(), CreatedMs: t.GetCreatedMs(), PartitionIDs: t.GetPartitionIds(),
-		CompactionHeld: t.GetCompactionHeld(), FirstProducerID: t.GetFirstProducerId(),
+		CompactionHeld: t.GetCompactionHeld(), FirstProducerID: t.GetFirstProducerId(), Mirror: t.GetMirror(),
 	}
 	b.topics.Set(topic.Name, topic)
 	b.topicsByUUID.Set(string(uuid[:]), topic)
@@ -246,6 +248,7 @@ func (b *viewBuilder) newPartition(p *metav1.PartitionItem) error {
 		MovedMs:      p.GetMovedMs(),
 		Pinned:       p.GetPinned(),
 		epochOffset:  p.GetEpochOffset(),
+		promotedEnd:  p.GetPromotedEndOffset(),
 	}
 	b.partitions.Set(b.lastPartition.ID, b.lastPartition)
 	return nil

@@ -81,6 +81,13 @@ var reasonCodes = map[reason.Reason]codes.Code{
 	reason.InvalidRecord:            codes.InvalidArgument,
 	reason.Moved:                    codes.Unavailable,
 	reason.CannotMove:               codes.FailedPrecondition,
+	reason.TopicMirrored:            codes.FailedPrecondition,
+	reason.TopicPromoting:           codes.Unavailable,
+	reason.GroupMirrored:            codes.Unavailable,
+	reason.MirrorNotFound:           codes.NotFound,
+	reason.MirrorExists:             codes.AlreadyExists,
+	reason.WrongMirrorState:         codes.FailedPrecondition,
+	reason.MirrorSourceFailed:       codes.FailedPrecondition,
 }
 
 // retryDelays holds the RetryInfo delay for each reason that maps to RESOURCE_EXHAUSTED.

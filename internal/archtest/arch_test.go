@@ -80,7 +80,9 @@ var areas = []area{
 	{"broker", 34},
 	{"admin/health", 25},      // uses only the client
 	{"admin/offsetreset", 25}, // uses only the client
-	{"admin", 35},
+	{"mirror/source", 16},     // knows the source cluster, but nothing about shards
+	{"mirror", 35},
+	{"admin", 36},
 	{"listener/grpc", 37},
 	{"listener/kafka", 37},
 	{"listener/httpapi", 37},

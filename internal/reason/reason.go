@@ -72,6 +72,13 @@ const (
 	InvalidRecord            Reason = 58
 	Moved                    Reason = 59
 	CannotMove               Reason = 60
+	TopicMirrored            Reason = 61
+	TopicPromoting           Reason = 62
+	GroupMirrored            Reason = 63
+	MirrorNotFound           Reason = 64
+	MirrorExists             Reason = 65
+	WrongMirrorState         Reason = 66
+	MirrorSourceFailed       Reason = 67
 )
 
 var names = map[Reason]string{
@@ -136,6 +143,13 @@ var names = map[Reason]string{
 	InvalidRecord:            "INVALID_RECORD",
 	Moved:                    "MOVED",
 	CannotMove:               "CANNOT_MOVE",
+	TopicMirrored:            "TOPIC_MIRRORED",
+	TopicPromoting:           "TOPIC_PROMOTING",
+	GroupMirrored:            "GROUP_MIRRORED",
+	MirrorNotFound:           "MIRROR_NOT_FOUND",
+	MirrorExists:             "MIRROR_EXISTS",
+	WrongMirrorState:         "WRONG_MIRROR_STATE",
+	MirrorSourceFailed:       "MIRROR_SOURCE_FAILED",
 }
 
 // String returns the name that clients see, such as "TOPIC_NOT_FOUND".

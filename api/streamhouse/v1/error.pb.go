@@ -153,6 +153,20 @@ const (
 	ErrorReason_ERROR_REASON_MOVED ErrorReason = 59
 	// FAILED_PRECONDITION: the state of a shard or of another move prevents the move or the change of a shard.
 	ErrorReason_ERROR_REASON_CANNOT_MOVE ErrorReason = 60
+	// FAILED_PRECONDITION: a mirror copies the topic, so it is read-only until it is promoted.
+	ErrorReason_ERROR_REASON_TOPIC_MIRRORED ErrorReason = 61
+	// UNAVAILABLE: the mirrored topic is being promoted. Nothing was written, and the write can be retried.
+	ErrorReason_ERROR_REASON_TOPIC_PROMOTING ErrorReason = 62
+	// UNAVAILABLE: a mirror copies the offsets of the consumer group, and has not taken the group over yet.
+	ErrorReason_ERROR_REASON_GROUP_MIRRORED ErrorReason = 63
+	// NOT_FOUND: the mirror does not exist.
+	ErrorReason_ERROR_REASON_MIRROR_NOT_FOUND ErrorReason = 64
+	// ALREADY_EXISTS: a mirror with this name exists.
+	ErrorReason_ERROR_REASON_MIRROR_EXISTS ErrorReason = 65
+	// FAILED_PRECONDITION: the state of the mirror or of one of its topics prevents the change.
+	ErrorReason_ERROR_REASON_WRONG_MIRROR_STATE ErrorReason = 66
+	// FAILED_PRECONDITION: the mirror's source is unreachable, is not trusted, or has rejected a request.
+	ErrorReason_ERROR_REASON_MIRROR_SOURCE_FAILED ErrorReason = 67
 )
 
 // Enum value maps for ErrorReason.
@@ -219,6 +233,13 @@ var (
 		58: "ERROR_REASON_INVALID_RECORD",
 		59: "ERROR_REASON_MOVED",
 		60: "ERROR_REASON_CANNOT_MOVE",
+		61: "ERROR_REASON_TOPIC_MIRRORED",
+		62: "ERROR_REASON_TOPIC_PROMOTING",
+		63: "ERROR_REASON_GROUP_MIRRORED",
+		64: "ERROR_REASON_MIRROR_NOT_FOUND",
+		65: "ERROR_REASON_MIRROR_EXISTS",
+		66: "ERROR_REASON_WRONG_MIRROR_STATE",
+		67: "ERROR_REASON_MIRROR_SOURCE_FAILED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                 0,
@@ -282,6 +303,13 @@ var (
 		"ERROR_REASON_INVALID_RECORD":              58,
 		"ERROR_REASON_MOVED":                       59,
 		"ERROR_REASON_CANNOT_MOVE":                 60,
+		"ERROR_REASON_TOPIC_MIRRORED":              61,
+		"ERROR_REASON_TOPIC_PROMOTING":             62,
+		"ERROR_REASON_GROUP_MIRRORED":              63,
+		"ERROR_REASON_MIRROR_NOT_FOUND":            64,
+		"ERROR_REASON_MIRROR_EXISTS":               65,
+		"ERROR_REASON_WRONG_MIRROR_STATE":          66,
+		"ERROR_REASON_MIRROR_SOURCE_FAILED":        67,
 	}
 )
 
@@ -396,7 +424,7 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\bmetadata\x18\x04 \x03(\v2#.streamhouse.v1.Error.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xc8\x10\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xbb\x12\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x12 \n" +
@@ -459,7 +487,14 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"(ERROR_REASON_SCHEMA_CHANGE_NOT_PERMITTED\x109\x12\x1f\n" +
 	"\x1bERROR_REASON_INVALID_RECORD\x10:\x12\x16\n" +
 	"\x12ERROR_REASON_MOVED\x10;\x12\x1c\n" +
-	"\x18ERROR_REASON_CANNOT_MOVE\x10<BEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"\x18ERROR_REASON_CANNOT_MOVE\x10<\x12\x1f\n" +
+	"\x1bERROR_REASON_TOPIC_MIRRORED\x10=\x12 \n" +
+	"\x1cERROR_REASON_TOPIC_PROMOTING\x10>\x12\x1f\n" +
+	"\x1bERROR_REASON_GROUP_MIRRORED\x10?\x12!\n" +
+	"\x1dERROR_REASON_MIRROR_NOT_FOUND\x10@\x12\x1e\n" +
+	"\x1aERROR_REASON_MIRROR_EXISTS\x10A\x12#\n" +
+	"\x1fERROR_REASON_WRONG_MIRROR_STATE\x10B\x12%\n" +
+	"!ERROR_REASON_MIRROR_SOURCE_FAILED\x10CBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_error_proto_rawDescOnce sync.Once

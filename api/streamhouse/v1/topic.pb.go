@@ -37,8 +37,10 @@ type Topic struct {
 	// True if the topic had the compact policy before feature level 9, and its compaction has not been enabled yet. See
 	// AlterTopicRequest.enable_compaction.
 	CompactionHeld bool `protobuf:"varint,6,opt,name=compaction_held,json=compactionHeld,proto3" json:"compaction_held,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The name of the mirror that copies the topic, which is then read-only. It is empty once the topic is promoted.
+	Mirror        string `protobuf:"bytes,7,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -111,6 +113,13 @@ func (x *Topic) GetCompactionHeld() bool {
 		return x.CompactionHeld
 	}
 	return false
+}
+
+func (x *Topic) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
 }
 
 // Partition is an ordered log of records with increasing offsets.
@@ -1053,7 +1062,7 @@ var File_streamhouse_v1_topic_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\n" +
-	"\x1astreamhouse/v1/topic.proto\x12\x0estreamhouse.v1\"\xa8\x02\n" +
+	"\x1astreamhouse/v1/topic.proto\x12\x0estreamhouse.v1\"\xc0\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x129\n" +
@@ -1063,7 +1072,8 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x06config\x18\x04 \x03(\v2!.streamhouse.v1.Topic.ConfigEntryR\x06config\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12'\n" +
-	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x1a9\n" +
+	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x12\x16\n" +
+	"\x06mirror\x18\a \x01(\tR\x06mirror\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfb\x02\n" +

@@ -37,6 +37,8 @@ const (
 	SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE SegmentOutcome = 3
 	// The partition is deleted or unknown, or belongs to another shard.
 	SegmentOutcome_SEGMENT_OUTCOME_NO_PARTITION SegmentOutcome = 4
+	// A mirror wrote the segment, but the topic is not being copied. Or the topic is mirrored, but the segment is not.
+	SegmentOutcome_SEGMENT_OUTCOME_WRONG_WRITER SegmentOutcome = 5
 )
 
 // Enum value maps for SegmentOutcome.
@@ -47,6 +49,7 @@ var (
 		2: "SEGMENT_OUTCOME_ALREADY_COMMITTED",
 		3: "SEGMENT_OUTCOME_STALE_BASE",
 		4: "SEGMENT_OUTCOME_NO_PARTITION",
+		5: "SEGMENT_OUTCOME_WRONG_WRITER",
 	}
 	SegmentOutcome_value = map[string]int32{
 		"SEGMENT_OUTCOME_UNSPECIFIED":       0,
@@ -54,6 +57,7 @@ var (
 		"SEGMENT_OUTCOME_ALREADY_COMMITTED": 2,
 		"SEGMENT_OUTCOME_STALE_BASE":        3,
 		"SEGMENT_OUTCOME_NO_PARTITION":      4,
+		"SEGMENT_OUTCOME_WRONG_WRITER":      5,
 	}
 )
 
@@ -123,6 +127,7 @@ type Command struct {
 	//	*Command_FinishMove
 	//	*Command_CancelMove
 	//	*Command_PinPartitions
+	//	*Command_ChangeMirror
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -471,6 +476,15 @@ func (x *Command) GetPinPartitions() *PinPartitions {
 	return nil
 }
 
+func (x *Command) GetChangeMirror() *ChangeMirror {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ChangeMirror); ok {
+			return x.ChangeMirror
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -611,6 +625,10 @@ type Command_PinPartitions struct {
 	PinPartitions *PinPartitions `protobuf:"bytes,37,opt,name=pin_partitions,json=pinPartitions,proto3,oneof"`
 }
 
+type Command_ChangeMirror struct {
+	ChangeMirror *ChangeMirror `protobuf:"bytes,38,opt,name=change_mirror,json=changeMirror,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterNode) isCommand_Command() {}
@@ -678,6 +696,8 @@ func (*Command_FinishMove) isCommand_Command() {}
 func (*Command_CancelMove) isCommand_Command() {}
 
 func (*Command_PinPartitions) isCommand_Command() {}
+
+func (*Command_ChangeMirror) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -1929,7 +1949,10 @@ type TrimPartition struct {
 	PartitionId    uint64                 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	LogStartOffset int64                  `protobuf:"varint,2,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	// The time of the deletion. It is ignored below feature level 9.
-	TimeMs        int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// True if a mirror follows the log start offset of its source. The command is then rejected unless the topic is being
+	// copied. It is also rejected if records were copied, and it would pass their end or the mirror keeps them.
+	Mirrored      bool `protobuf:"varint,4,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1983,6 +2006,13 @@ func (x *TrimPartition) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *TrimPartition) GetMirrored() bool {
+	if x != nil {
+		return x.Mirrored
+	}
+	return false
 }
 
 // DropObjects marks objects for deletion, after which their names cannot be added to the manifest. It skips objects
@@ -2485,7 +2515,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xf3\x13\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xbd\x14\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2528,7 +2558,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"finishMove\x12B\n" +
 	"\vcancel_move\x18$ \x01(\v2\x1f.streamhouse.meta.v1.CancelMoveH\x00R\n" +
 	"cancelMove\x12K\n" +
-	"\x0epin_partitions\x18% \x01(\v2\".streamhouse.meta.v1.PinPartitionsH\x00R\rpinPartitionsB\t\n" +
+	"\x0epin_partitions\x18% \x01(\v2\".streamhouse.meta.v1.PinPartitionsH\x00R\rpinPartitions\x12H\n" +
+	"\rchange_mirror\x18& \x01(\v2!.streamhouse.meta.v1.ChangeMirrorH\x00R\fchangeMirrorB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
@@ -2644,11 +2675,12 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\x10ExpireTombstones\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x02 \x01(\x03R\tendOffset\"u\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\x91\x01\n" +
 	"\rTrimPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12(\n" +
 	"\x10log_start_offset\x18\x02 \x01(\x03R\x0elogStartOffset\x12\x17\n" +
-	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\"@\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1a\n" +
+	"\bmirrored\x18\x04 \x01(\bR\bmirrored\"@\n" +
 	"\vDropObjects\x12\x18\n" +
 	"\aobjects\x18\x01 \x03(\tR\aobjects\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\")\n" +
@@ -2684,13 +2716,14 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\tRejection\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\x05R\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\xb9\x01\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\xdb\x01\n" +
 	"\x0eSegmentOutcome\x12\x1f\n" +
 	"\x1bSEGMENT_OUTCOME_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19SEGMENT_OUTCOME_COMMITTED\x10\x01\x12%\n" +
 	"!SEGMENT_OUTCOME_ALREADY_COMMITTED\x10\x02\x12\x1e\n" +
 	"\x1aSEGMENT_OUTCOME_STALE_BASE\x10\x03\x12 \n" +
-	"\x1cSEGMENT_OUTCOME_NO_PARTITION\x10\x04BCZAgithub.com/streamhouse/streamhouse/api/streamhouse/meta/v1;metav1b\x06proto3"
+	"\x1cSEGMENT_OUTCOME_NO_PARTITION\x10\x04\x12 \n" +
+	"\x1cSEGMENT_OUTCOME_WRONG_WRITER\x10\x05BCZAgithub.com/streamhouse/streamhouse/api/streamhouse/meta/v1;metav1b\x06proto3"
 
 var (
 	file_streamhouse_meta_v1_command_proto_rawDescOnce sync.Once
@@ -2749,10 +2782,11 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*FinishMove)(nil),          // 39: streamhouse.meta.v1.FinishMove
 	(*CancelMove)(nil),          // 40: streamhouse.meta.v1.CancelMove
 	(*PinPartitions)(nil),       // 41: streamhouse.meta.v1.PinPartitions
-	(NodeState)(0),              // 42: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 43: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 44: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 45: streamhouse.meta.v1.SegmentEntry
+	(*ChangeMirror)(nil),        // 42: streamhouse.meta.v1.ChangeMirror
+	(NodeState)(0),              // 43: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 44: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 45: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 46: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -2789,28 +2823,29 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	39, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
 	40, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
 	41, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
-	1,  // 34: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	37, // 35: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	28, // 36: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	42, // 37: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	43, // 38: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	43, // 39: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	44, // 40: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	29, // 41: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	30, // 42: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	45, // 43: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	45, // 44: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	45, // 45: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	31, // 46: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	37, // 47: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	27, // 48: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 49: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	26, // 50: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	42, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
+	1,  // 35: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	37, // 36: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	28, // 37: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	43, // 38: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	44, // 39: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	44, // 40: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	45, // 41: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	29, // 42: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	30, // 43: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	46, // 44: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	46, // 45: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	46, // 46: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	31, // 47: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	37, // 48: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	27, // 49: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 50: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	26, // 51: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -2819,6 +2854,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_access_proto_init()
+	file_streamhouse_meta_v1_mirror_proto_init()
 	file_streamhouse_meta_v1_move_proto_init()
 	file_streamhouse_meta_v1_schema_proto_init()
 	file_streamhouse_meta_v1_state_proto_init()
@@ -2857,6 +2893,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_FinishMove)(nil),
 		(*Command_CancelMove)(nil),
 		(*Command_PinPartitions)(nil),
+		(*Command_ChangeMirror)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -217,7 +217,10 @@ type SegmentEntry struct {
 	Transactions *SegmentTransactions `protobuf:"bytes,12,opt,name=transactions,proto3" json:"transactions,omitempty"`
 	// How much lower max_timestamp_ms would be without the markers of transactions. It is zero in a segment that was
 	// written below feature level 13.
-	MarkerLeadMs  int64 `protobuf:"varint,13,opt,name=marker_lead_ms,json=markerLeadMs,proto3" json:"marker_lead_ms,omitempty"`
+	MarkerLeadMs int64 `protobuf:"varint,13,opt,name=marker_lead_ms,json=markerLeadMs,proto3" json:"marker_lead_ms,omitempty"`
+	// True if a mirror wrote the segment. It is set in footers and in CommitSegments, but the manifest does not keep it. It
+	// requires feature level 14.
+	Mirrored      bool `protobuf:"varint,14,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -341,6 +344,13 @@ func (x *SegmentEntry) GetMarkerLeadMs() int64 {
 		return x.MarkerLeadMs
 	}
 	return 0
+}
+
+func (x *SegmentEntry) GetMirrored() bool {
+	if x != nil {
+		return x.Mirrored
+	}
+	return false
 }
 
 // SegmentTransactions summarizes the transactions that the index of a segment lists.
@@ -638,6 +648,7 @@ type SnapshotItem struct {
 	//	*SnapshotItem_Layout
 	//	*SnapshotItem_Move
 	//	*SnapshotItem_GroupConfig
+	//	*SnapshotItem_Mirror
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -797,6 +808,15 @@ func (x *SnapshotItem) GetGroupConfig() *GroupConfigItem {
 	return nil
 }
 
+func (x *SnapshotItem) GetMirror() *MirrorItem {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Mirror); ok {
+			return x.Mirror
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -854,6 +874,10 @@ type SnapshotItem_GroupConfig struct {
 	GroupConfig *GroupConfigItem `protobuf:"bytes,15,opt,name=group_config,json=groupConfig,proto3,oneof"`
 }
 
+type SnapshotItem_Mirror struct {
+	Mirror *MirrorItem `protobuf:"bytes,16,opt,name=mirror,proto3,oneof"`
+}
+
 func (*SnapshotItem_Node) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Shard) isSnapshotItem_Item() {}
@@ -879,6 +903,8 @@ func (*SnapshotItem_Layout) isSnapshotItem_Item() {}
 func (*SnapshotItem_Move) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_GroupConfig) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_Mirror) isSnapshotItem_Item() {}
 
 // NodeItem is a registered node.
 type NodeItem struct {
@@ -1106,8 +1132,10 @@ type TopicItem struct {
 	CompactionHeld bool `protobuf:"varint,6,opt,name=compaction_held,json=compactionHeld,proto3" json:"compaction_held,omitempty"`
 	// Producers with lower IDs may have written to a deleted topic with the same name, or below feature level 13.
 	FirstProducerId int64 `protobuf:"varint,7,opt,name=first_producer_id,json=firstProducerId,proto3" json:"first_producer_id,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Set if an existing mirror has created the topic. It requires feature level 14.
+	Mirror        *TopicMirror `protobuf:"bytes,8,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicItem) Reset() {
@@ -1189,6 +1217,13 @@ func (x *TopicItem) GetFirstProducerId() int64 {
 	return 0
 }
 
+func (x *TopicItem) GetMirror() *TopicMirror {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
+}
+
 // PartitionItem is a partition with its first segments. Subsequent items with the same partition ID contain only
 // additional segments.
 type PartitionItem struct {
@@ -1209,11 +1244,13 @@ type PartitionItem struct {
 	TombstonesSinceMs   int64 `protobuf:"varint,11,opt,name=tombstones_since_ms,json=tombstonesSinceMs,proto3" json:"tombstones_since_ms,omitempty"`
 	TombstonesExpired   bool  `protobuf:"varint,12,opt,name=tombstones_expired,json=tombstonesExpired,proto3" json:"tombstones_expired,omitempty"`
 	// The next three fields require feature level 12. epoch_offset is added to the partition's leader epoch.
-	EpochOffset   int32 `protobuf:"zigzag32,13,opt,name=epoch_offset,json=epochOffset,proto3" json:"epoch_offset,omitempty"`
-	MovedMs       int64 `protobuf:"varint,14,opt,name=moved_ms,json=movedMs,proto3" json:"moved_ms,omitempty"`
-	Pinned        bool  `protobuf:"varint,15,opt,name=pinned,proto3" json:"pinned,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EpochOffset int32 `protobuf:"zigzag32,13,opt,name=epoch_offset,json=epochOffset,proto3" json:"epoch_offset,omitempty"`
+	MovedMs     int64 `protobuf:"varint,14,opt,name=moved_ms,json=movedMs,proto3" json:"moved_ms,omitempty"`
+	Pinned      bool  `protobuf:"varint,15,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// The end offset at the topic's promotion, or 0. It requires feature level 14.
+	PromotedEndOffset int64 `protobuf:"varint,16,opt,name=promoted_end_offset,json=promotedEndOffset,proto3" json:"promoted_end_offset,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PartitionItem) Reset() {
@@ -1349,6 +1386,13 @@ func (x *PartitionItem) GetPinned() bool {
 		return x.Pinned
 	}
 	return false
+}
+
+func (x *PartitionItem) GetPromotedEndOffset() int64 {
+	if x != nil {
+		return x.PromotedEndOffset
+	}
+	return 0
 }
 
 // SegmentRef is a SegmentEntry and the name of the object that contains it.
@@ -1947,12 +1991,12 @@ var File_streamhouse_meta_v1_state_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/state.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\"z\n" +
+	"\x1fstreamhouse/meta/v1/state.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\"z\n" +
 	"\aReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x127\n" +
-	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\xf6\x03\n" +
+	"\x05state\x18\x03 \x01(\x0e2!.streamhouse.meta.v1.ReplicaStateR\x05state\"\x92\x04\n" +
 	"\fSegmentEntry\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1f\n" +
 	"\vbase_offset\x18\x02 \x01(\x03R\n" +
@@ -1971,7 +2015,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	" \x01(\x03R\flastUploadMs\x12\x14\n" +
 	"\x05level\x18\v \x01(\rR\x05level\x12L\n" +
 	"\ftransactions\x18\f \x01(\v2(.streamhouse.meta.v1.SegmentTransactionsR\ftransactions\x12$\n" +
-	"\x0emarker_lead_ms\x18\r \x01(\x03R\fmarkerLeadMs\"\xc3\x01\n" +
+	"\x0emarker_lead_ms\x18\r \x01(\x03R\fmarkerLeadMs\x12\x1a\n" +
+	"\bmirrored\x18\x0e \x01(\bR\bmirrored\"\xc3\x01\n" +
 	"\x13SegmentTransactions\x12(\n" +
 	"\runstable_from\x18\x01 \x01(\x03H\x00R\funstableFrom\x88\x01\x01\x12&\n" +
 	"\faborted_from\x18\x02 \x01(\x03H\x01R\vabortedFrom\x88\x01\x01\x12\x19\n" +
@@ -2002,7 +2047,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\ascaling\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\x12!\n" +
 	"\fbackup_index\x18\x14 \x01(\x04R\vbackupIndex\x12*\n" +
 	"\x11fresh_producer_id\x18\x11 \x01(\x03R\x0ffreshProducerId\x129\n" +
-	"\x19evicted_first_producer_id\x18\x12 \x01(\x03R\x16evictedFirstProducerId\"\xd0\x06\n" +
+	"\x19evicted_first_producer_id\x18\x12 \x01(\x03R\x16evictedFirstProducerId\"\x8b\a\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
@@ -2017,7 +2062,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	" \x01(\v2\x1f.streamhouse.meta.v1.SchemaItemH\x00R\x06schema\x129\n" +
 	"\x06layout\x18\v \x01(\v2\x1f.streamhouse.meta.v1.LayoutItemH\x00R\x06layout\x123\n" +
 	"\x04move\x18\f \x01(\v2\x1d.streamhouse.meta.v1.MoveItemH\x00R\x04move\x12I\n" +
-	"\fgroup_config\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConfigItemH\x00R\vgroupConfigB\x06\n" +
+	"\fgroup_config\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConfigItemH\x00R\vgroupConfig\x129\n" +
+	"\x06mirror\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.MirrorItemH\x00R\x06mirrorB\x06\n" +
 	"\x04item\"\xa3\x04\n" +
 	"\bNodeItem\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -2042,7 +2088,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x128\n" +
 	"\breplicas\x18\x02 \x03(\v2\x1c.streamhouse.meta.v1.ReplicaR\breplicas\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12,\n" +
-	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\xcb\x02\n" +
+	"\x12initial_replica_id\x18\x04 \x01(\tR\x10initialReplicaId\"\x85\x03\n" +
 	"\tTopicItem\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12B\n" +
@@ -2051,10 +2097,11 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12#\n" +
 	"\rpartition_ids\x18\x05 \x03(\x04R\fpartitionIds\x12'\n" +
 	"\x0fcompaction_held\x18\x06 \x01(\bR\x0ecompactionHeld\x12*\n" +
-	"\x11first_producer_id\x18\a \x01(\x03R\x0ffirstProducerId\x1a9\n" +
+	"\x11first_producer_id\x18\a \x01(\x03R\x0ffirstProducerId\x128\n" +
+	"\x06mirror\x18\b \x01(\v2 .streamhouse.meta.v1.TopicMirrorR\x06mirror\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd4\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x05\n" +
 	"\rPartitionItem\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1d\n" +
@@ -2072,7 +2119,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x12tombstones_expired\x18\f \x01(\bR\x11tombstonesExpired\x12!\n" +
 	"\fepoch_offset\x18\r \x01(\x11R\vepochOffset\x12\x19\n" +
 	"\bmoved_ms\x18\x0e \x01(\x03R\amovedMs\x12\x16\n" +
-	"\x06pinned\x18\x0f \x01(\bR\x06pinned\"]\n" +
+	"\x06pinned\x18\x0f \x01(\bR\x06pinned\x12.\n" +
+	"\x13promoted_end_offset\x18\x10 \x01(\x03R\x11promotedEndOffset\"]\n" +
 	"\n" +
 	"SegmentRef\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x127\n" +
@@ -2181,6 +2229,8 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(*SchemaItem)(nil),          // 24: streamhouse.meta.v1.SchemaItem
 	(*LayoutItem)(nil),          // 25: streamhouse.meta.v1.LayoutItem
 	(*MoveItem)(nil),            // 26: streamhouse.meta.v1.MoveItem
+	(*MirrorItem)(nil),          // 27: streamhouse.meta.v1.MirrorItem
+	(*TopicMirror)(nil),         // 28: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
@@ -2199,20 +2249,22 @@ var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	25, // 13: streamhouse.meta.v1.SnapshotItem.layout:type_name -> streamhouse.meta.v1.LayoutItem
 	26, // 14: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
 	13, // 15: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
-	0,  // 16: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	19, // 17: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
-	2,  // 18: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	20, // 19: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	11, // 20: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 21: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	21, // 22: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	18, // 23: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 24: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	27, // 16: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
+	0,  // 17: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
+	19, // 18: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	2,  // 19: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
+	20, // 20: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	28, // 21: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	11, // 22: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 23: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	21, // 24: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	18, // 25: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 26: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -2221,6 +2273,7 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_access_proto_init()
+	file_streamhouse_meta_v1_mirror_proto_init()
 	file_streamhouse_meta_v1_move_proto_init()
 	file_streamhouse_meta_v1_schema_proto_init()
 	file_streamhouse_meta_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
@@ -2238,6 +2291,7 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_Layout)(nil),
 		(*SnapshotItem_Move)(nil),
 		(*SnapshotItem_GroupConfig)(nil),
+		(*SnapshotItem_Mirror)(nil),
 	}
 	file_streamhouse_meta_v1_state_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
