@@ -42,6 +42,7 @@ const (
 	clusterPrefix  = "/streamhouse.v1.ClusterService/"
 	securityPrefix = "/streamhouse.v1.SecurityService/"
 	scalingPrefix  = "/streamhouse.v1.ScalingService/"
+	mirrorPrefix   = "/streamhouse.v1.MirrorService/"
 	schemaPrefix   = "/streamhouse.v1.SchemaService/"
 )
 
@@ -123,6 +124,16 @@ var Methods = map[string]Method{
 	scalingPrefix + "ShrinkCluster":  {Permissions: []Permission{AlterCluster}},
 	scalingPrefix + "GetBalance":     {Permissions: []Permission{DescribeCluster}},
 	scalingPrefix + "SetBalanceMode": {Permissions: []Permission{AlterCluster}},
+
+	mirrorPrefix + "CreateMirror":  {Permissions: []Permission{AlterCluster}},
+	mirrorPrefix + "ListMirrors":   {Permissions: []Permission{DescribeCluster}},
+	mirrorPrefix + "GetMirror":     {Permissions: []Permission{DescribeCluster}},
+	mirrorPrefix + "VerifyMirror":  {Permissions: []Permission{DescribeCluster}},
+	mirrorPrefix + "PauseMirror":   {Permissions: []Permission{AlterCluster}},
+	mirrorPrefix + "ResumeMirror":  {Permissions: []Permission{AlterCluster}},
+	mirrorPrefix + "ResetMirror":   {Permissions: []Permission{AlterCluster}},
+	mirrorPrefix + "PromoteMirror": {Permissions: []Permission{AlterCluster}},
+	mirrorPrefix + "DeleteMirror":  {Permissions: []Permission{AlterCluster}},
 
 	securityPrefix + "GetSecurity":     {AnyUser: true},
 	securityPrefix + "SetSecurityMode": {Permissions: []Permission{AlterCluster}},

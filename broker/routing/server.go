@@ -70,6 +70,8 @@ type ServerConfig struct {
 	Lag LagMonitor
 	// Balancer describes the load. If it is nil, requests for the load and the balance plan fail.
 	Balancer Balancer
+	// Mirrors describes the mirrors. If it is nil, requests about them fail.
+	Mirrors Mirrors
 	// Events holds this node's recent events. It may be nil.
 	Events *events.Log
 	// Sampler holds this node's samples for the charts. If nil, the node has none.

@@ -20,6 +20,7 @@ type Kind string
 // Kinds of event.
 const (
 	KindElection    Kind = "election"
+	KindMirror      Kind = "mirror"
 	KindNode        Kind = "node"
 	KindRebalance   Kind = "rebalance"
 	KindRepair      Kind = "repair"

@@ -45,6 +45,8 @@ const (
 	NodeService_HandOver_FullMethodName           = "/streamhouse.node.v1.NodeService/HandOver"
 	NodeService_GetLoad_FullMethodName            = "/streamhouse.node.v1.NodeService/GetLoad"
 	NodeService_GetBalancePlan_FullMethodName     = "/streamhouse.node.v1.NodeService/GetBalancePlan"
+	NodeService_GetMirrorStatus_FullMethodName    = "/streamhouse.node.v1.NodeService/GetMirrorStatus"
+	NodeService_GetMirrorErrors_FullMethodName    = "/streamhouse.node.v1.NodeService/GetMirrorErrors"
 	NodeService_GetNodeReport_FullMethodName      = "/streamhouse.node.v1.NodeService/GetNodeReport"
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
 	NodeService_GetReplicas_FullMethodName        = "/streamhouse.node.v1.NodeService/GetReplicas"
@@ -115,6 +117,11 @@ type NodeServiceClient interface {
 	GetLoad(ctx context.Context, in *GetLoadRequest, opts ...grpc.CallOption) (*GetLoadResponse, error)
 	// GetBalancePlan returns the balancer's view of the cluster. It must be sent to the metadata leader.
 	GetBalancePlan(ctx context.Context, in *GetBalancePlanRequest, opts ...grpc.CallOption) (*GetBalancePlanResponse, error)
+	// GetMirrorStatus returns the progress of a mirror. Only the metadata leader knows all of it. Nodes before feature
+	// level 14 implement neither this RPC nor the next.
+	GetMirrorStatus(ctx context.Context, in *GetMirrorStatusRequest, opts ...grpc.CallOption) (*GetMirrorStatusResponse, error)
+	// GetMirrorErrors returns what keeps this node from copying for a mirror.
+	GetMirrorErrors(ctx context.Context, in *GetMirrorErrorsRequest, opts ...grpc.CallOption) (*GetMirrorErrorsResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error)
@@ -377,6 +384,26 @@ func (c *nodeServiceClient) GetBalancePlan(ctx context.Context, in *GetBalancePl
 	return out, nil
 }
 
+func (c *nodeServiceClient) GetMirrorStatus(ctx context.Context, in *GetMirrorStatusRequest, opts ...grpc.CallOption) (*GetMirrorStatusResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMirrorStatusResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetMirrorStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetMirrorErrors(ctx context.Context, in *GetMirrorErrorsRequest, opts ...grpc.CallOption) (*GetMirrorErrorsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMirrorErrorsResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetMirrorErrors_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetNodeReportResponse)
@@ -535,6 +562,11 @@ type NodeServiceServer interface {
 	GetLoad(context.Context, *GetLoadRequest) (*GetLoadResponse, error)
 	// GetBalancePlan returns the balancer's view of the cluster. It must be sent to the metadata leader.
 	GetBalancePlan(context.Context, *GetBalancePlanRequest) (*GetBalancePlanResponse, error)
+	// GetMirrorStatus returns the progress of a mirror. Only the metadata leader knows all of it. Nodes before feature
+	// level 14 implement neither this RPC nor the next.
+	GetMirrorStatus(context.Context, *GetMirrorStatusRequest) (*GetMirrorStatusResponse, error)
+	// GetMirrorErrors returns what keeps this node from copying for a mirror.
+	GetMirrorErrors(context.Context, *GetMirrorErrorsRequest) (*GetMirrorErrorsResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error)
@@ -635,6 +667,12 @@ func (UnimplementedNodeServiceServer) GetLoad(context.Context, *GetLoadRequest) 
 }
 func (UnimplementedNodeServiceServer) GetBalancePlan(context.Context, *GetBalancePlanRequest) (*GetBalancePlanResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetBalancePlan not implemented")
+}
+func (UnimplementedNodeServiceServer) GetMirrorStatus(context.Context, *GetMirrorStatusRequest) (*GetMirrorStatusResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMirrorStatus not implemented")
+}
+func (UnimplementedNodeServiceServer) GetMirrorErrors(context.Context, *GetMirrorErrorsRequest) (*GetMirrorErrorsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMirrorErrors not implemented")
 }
 func (UnimplementedNodeServiceServer) GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetNodeReport not implemented")
@@ -1101,6 +1139,42 @@ func _NodeService_GetBalancePlan_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_GetMirrorStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMirrorStatusRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetMirrorStatus(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetMirrorStatus_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetMirrorStatus(ctx, req.(*GetMirrorStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetMirrorErrors_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMirrorErrorsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetMirrorErrors(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetMirrorErrors_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetMirrorErrors(ctx, req.(*GetMirrorErrorsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_GetNodeReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetNodeReportRequest)
 	if err := dec(in); err != nil {
@@ -1379,6 +1453,14 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetBalancePlan",
 			Handler:    _NodeService_GetBalancePlan_Handler,
+		},
+		{
+			MethodName: "GetMirrorStatus",
+			Handler:    _NodeService_GetMirrorStatus_Handler,
+		},
+		{
+			MethodName: "GetMirrorErrors",
+			Handler:    _NodeService_GetMirrorErrors_Handler,
 		},
 		{
 			MethodName: "GetNodeReport",
