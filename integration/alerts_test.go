@@ -99,6 +99,8 @@ func TestEveryAlertHasScenario(t *testing.T) {
 	covered = append(covered, "SchemasUnsaved", "SchemaRegistryNearlyFull")
 	// The timeouts of moves are not scaled. TestShardsAreAddedAndRetired covers their metrics.
 	covered = append(covered, "MovesCanceled", "ShardChangeStuck")
+	// These need a second cluster. The tests in integration/mirror cover their metrics.
+	covered = append(covered, "MirrorTopicStopped", "MirrorStrayWrites", "MirrorSourceDown", "MirrorLagHigh", "MirrorSyncFailing", "MirrorGroupWaiting")
 	require.ElementsMatch(t, slices.Collect(maps.Keys(readAlerts(t))), covered)
 }
 

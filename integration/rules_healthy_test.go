@@ -207,6 +207,13 @@ var healthySeries = []struct {
 	{"streamhouse_log_write_seconds_count", `group="shard"`, perMinute(600)},
 	{"streamhouse_log_write_oldest_seconds", `group="shard"`, constant(0.02)},
 	{"streamhouse_log_write_oldest_seconds", `group="metadata"`, constant(0)},
+	{"streamhouse_mirror_topics", `mirror="old",state="mirroring"`, constant(4)},
+	{"streamhouse_mirror_stray_records", `mirror="old"`, constant(0)},
+	{"streamhouse_mirror_source_up", `mirror="old"`, constant(1)},
+	{"streamhouse_mirror_lag_seconds", `mirror="old"`, constant(2)},
+	{"streamhouse_mirror_lag_records", `mirror="old"`, constant(500)},
+	{"streamhouse_mirror_sync_failing", `mirror="old",part="groups"`, constant(0)},
+	{"streamhouse_mirror_groups_waiting", `mirror="old"`, constant(0)},
 }
 
 // values formats a series in promtool's notation.

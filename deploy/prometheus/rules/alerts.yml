@@ -541,3 +541,65 @@ groups:
           summary: "TLS handshakes are failing on the {{ $labels.port }} port of node {{ $labels.node }}"
           description: "{{ $value | humanize }} handshakes failed on the {{ $labels.port }} port of node {{ $labels.node }} in the last 5 minutes. The count has been above 10 for 10 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TLSHandshakesFailing.md
+
+  - name: streamhouse-mirrors
+    rules:
+      # Only the metadata leader exports these gauges. The maximum keeps an alert's labels the same when the leader changes.
+      - alert: MirrorTopicStopped
+        expr: max by (job, mirror, state) (streamhouse_mirror_topics{state=~"diverged|gap|stale|orphaned|bad_batch"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} has stopped copying topics"
+          description: "{{ $value | humanize }} topics of mirror {{ $labels.mirror }} are in the state {{ $labels.state }}. They are not copied until an operator acts."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorTopicStopped.md
+      - alert: MirrorStrayWrites
+        expr: max by (job, mirror) (streamhouse_mirror_stray_records) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Producers still write to the source of mirror {{ $labels.mirror }}"
+          description: "{{ $value | humanize }} records were written at the source after their topics were promoted. Consumers of this cluster do not get them."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorStrayWrites.md
+      - alert: MirrorSourceDown
+        expr: max by (job, mirror) (streamhouse_mirror_source_up) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} cannot reach its source"
+          description: "The requests of mirror {{ $labels.mirror }} to its source have failed for 5 minutes."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorSourceDown.md
+      # The first copy of a long history can take days, and is healthy while its backlog shrinks.
+      - alert: MirrorLagHigh
+        expr: |
+          max by (job, mirror) (streamhouse_mirror_lag_seconds) > 60
+            unless
+          max by (job, mirror) (streamhouse_mirror_lag_records) < 0.999 * max by (job, mirror) (streamhouse_mirror_lag_records offset 5m)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is behind and is not catching up"
+          description: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source, and its backlog has not shrunk for 10 minutes."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorLagHigh.md
+      - alert: MirrorSyncFailing
+        expr: max by (job, mirror, part) (streamhouse_mirror_sync_failing) > 0 unless on (job, mirror) streamhouse_mirror_source_up == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} cannot copy {{ $labels.part }}"
+          description: "Mirror {{ $labels.mirror }} has failed to copy {{ $labels.part }} for 5 minutes."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorSyncFailing.md
+      - alert: MirrorGroupWaiting
+        expr: max by (job, mirror) (streamhouse_mirror_groups_waiting) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumers wait for mirror {{ $labels.mirror }} to take over their group"
+          description: "{{ $value | humanize }} consumer groups wait for their takeover. Their consumers in this cluster get no records."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorGroupWaiting.md
