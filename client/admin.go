@@ -11,14 +11,14 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
 
-// Admin manages topics, consumer groups, schemas, nodes, users, ACLs and quotas. It is safe for concurrent use and does
-// not need to be closed.
+// Admin manages topics, consumer groups, schemas, mirrors, nodes, users, ACLs and quotas. It is safe for concurrent use
+// and does not need to be closed.
 //
 // Operations that are not idempotent, such as CreateTopic, are retried only if they certainly had no effect. If such an
 // operation fails with [ErrOutcomeUnknown] or a lost connection, check whether it took effect before you retry it.
 //
-// The operations that are not idempotent are those whose names start with Create or Delete, and SetPassword, RemoveACLs
-// and MovePartitions.
+// The operations that are not idempotent are those whose names start with Create or Delete, and SetPassword, RemoveACLs,
+// MovePartitions and ResetMirror.
 //
 // A node without a metadata leader still describes topics, moves and the cluster, because the whole cluster may have
 // lost its quorum. It marks such a response as outdated, and the client sends its next request to another node.
@@ -41,6 +41,8 @@ type Topic struct {
 	Partitions []Partition
 	// CompactionHeld is true if the topic is not compacted until that is enabled; see [TopicChange].
 	CompactionHeld bool
+	// Mirror names the mirror that copies the topic, which is then read-only. It is empty once the topic is promoted.
+	Mirror string
 }
 
 // Partition describes the placement and the size of a partition.
@@ -78,6 +80,8 @@ type TopicSummary struct {
 	Partitions int32
 	// Config holds the settings that were set explicitly.
 	Config map[string]string
+	// Mirror names the mirror that copies the topic; see [Topic].
+	Mirror string
 }
 
 // TopicChange describes the changes that [Admin.AlterTopic] applies.
@@ -95,7 +99,10 @@ type TopicChange struct {
 }
 
 func topicFrom(t *streamhousev1.Topic) Topic {
-	out := Topic{Name: t.GetName(), ID: uuidFrom(t.GetUuid()), Created: time.UnixMilli(t.GetCreatedMs()), Config: t.GetConfig(), CompactionHeld: t.GetCompactionHeld()}
+	out := Topic{
+		Name: t.GetName(), ID: uuidFrom(t.GetUuid()), Created: time.UnixMilli(t.GetCreatedMs()), Config: t.GetConfig(), CompactionHeld: t.GetCompactionHeld(),
+		Mirror: t.GetMirror(),
+	}
 	for _, p := range t.GetPartitions() {
 		out.Partitions = append(out.Partitions, Partition{
 			Number: p.GetPartition(), ID: p.GetId(), Shard: p.GetShard(), Leader: p.GetLeader(), Replicas: p.GetReplicas(), Pinned: p.GetPinned(),
@@ -135,6 +142,7 @@ func (a *Admin) ListTopics(ctx context.Context) ([]TopicSummary, error) {
 	for _, t := range res.GetTopics() {
 		out = append(out, TopicSummary{
 			Name: t.GetName(), ID: uuidFrom(t.GetUuid()), Created: time.UnixMilli(t.GetCreatedMs()), Partitions: t.GetPartitions(), Config: t.GetConfig(),
+			Mirror: t.GetMirror(),
 		})
 	}
 	return out, nil

@@ -41,12 +41,7 @@ func retryable(err error, policy retryPolicy) bool {
 	}
 	switch e.Code {
 	case codes.Unavailable:
-		switch e.Reason {
-		case ErrNoLeader, reasonNotLeader, reasonShuttingDown:
-			return true
-		default:
-			return policy == idempotent
-		}
+		return policy == idempotent || hadNoEffect(e.Reason)
 	case codes.ResourceExhausted:
 		return e.Reason == ErrLogFull || e.Reason == ErrDiskFull || e.Reason == reasonInflight
 	case codes.DeadlineExceeded, codes.Canceled:
@@ -54,6 +49,11 @@ func retryable(err error, policy retryPolicy) bool {
 	default:
 		return false
 	}
+}
+
+// hadNoEffect reports whether the reason of an UNAVAILABLE response means that the request changed nothing.
+func hadNoEffect(r Reason) bool {
+	return r == ErrNoLeader || r == reasonNotLeader || r == reasonShuttingDown || r == ErrTopicPromoting || r == ErrGroupMirrored
 }
 
 // isDenied reports whether err is an authentication or authorization failure.
@@ -69,7 +69,7 @@ func notWritten(err error) bool {
 	}
 	switch e.Code {
 	case codes.Unavailable:
-		return e.NotSent || e.Reason == ErrNoLeader || e.Reason == reasonNotLeader || e.Reason == reasonShuttingDown
+		return e.NotSent || hadNoEffect(e.Reason)
 	case codes.DeadlineExceeded:
 		return e.Reason != "" // a node attaches a reason only if it wrote nothing
 	case codes.Internal, codes.Canceled, codes.Unknown:

@@ -187,7 +187,8 @@ func isTransientTransactionError(err error) bool {
 	}
 	switch abortCause(err) {
 	case "", ErrNoLeader, ErrOutcomeUnknown, ErrLogFull, ErrDiskFull, reasonInflight, reasonShuttingDown, reasonConcurrentTransactions,
-		reasonTooManyTransactions, reasonUnknownProducer, reasonFencedProducer, ErrFencedMember, ErrUnknownMember, "DEADLINE_EXCEEDED":
+		reasonTooManyTransactions, reasonUnknownProducer, reasonFencedProducer, ErrFencedMember, ErrUnknownMember, "DEADLINE_EXCEEDED",
+		ErrTopicPromoting, ErrGroupMirrored:
 		return true
 	default:
 		return false

@@ -767,9 +767,11 @@ type TopicSummary struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Uuid  []byte                 `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	// The number of partitions.
-	Partitions    int32             `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	Config        map[string]string `protobuf:"bytes,4,rep,name=config,proto3" json:"config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	CreatedMs     int64             `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Partitions int32             `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Config     map[string]string `protobuf:"bytes,4,rep,name=config,proto3" json:"config,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	CreatedMs  int64             `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	// The name of the mirror that copies the topic; see Topic.mirror.
+	Mirror        string `protobuf:"bytes,6,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -837,6 +839,13 @@ func (x *TopicSummary) GetCreatedMs() int64 {
 		return x.CreatedMs
 	}
 	return 0
+}
+
+func (x *TopicSummary) GetMirror() string {
+	if x != nil {
+		return x.Mirror
+	}
+	return ""
 }
 
 // AlterTopicRequest describes changes to a topic.
@@ -1129,7 +1138,7 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"\x11ListTopicsRequest\"f\n" +
 	"\x12ListTopicsResponse\x124\n" +
 	"\x06topics\x18\x01 \x03(\v2\x1c.streamhouse.v1.TopicSummaryR\x06topics\x12\x1a\n" +
-	"\boutdated\x18\x02 \x01(\bR\boutdated\"\xf2\x01\n" +
+	"\boutdated\x18\x02 \x01(\bR\boutdated\"\x8a\x02\n" +
 	"\fTopicSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12\x1e\n" +
@@ -1138,7 +1147,8 @@ const file_streamhouse_v1_topic_proto_rawDesc = "" +
 	"partitions\x12@\n" +
 	"\x06config\x18\x04 \x03(\v2(.streamhouse.v1.TopicSummary.ConfigEntryR\x06config\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x1a9\n" +
+	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12\x16\n" +
+	"\x06mirror\x18\x06 \x01(\tR\x06mirror\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
