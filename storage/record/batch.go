@@ -77,13 +77,20 @@ func parse(b []byte, allowGaps bool) (first Batch, rest []byte, err error) {
 	if first, rest, err = cut(b); err != nil {
 		return nil, nil, err
 	}
-	if want, got := binary.BigEndian.Uint32(b[atCRC:]), crc32.Checksum(first[atAttributes:], castagnoli); want != got {
-		return nil, nil, corrupt(atCRC, "CRC32C mismatch: stored %08x, computed %08x", want, got)
+	if err := first.checkCRC(); err != nil {
+		return nil, nil, err
 	}
 	if err := first.checkCounts(allowGaps); err != nil {
 		return nil, nil, err
 	}
 	return first, rest, nil
+}
+
+func (b Batch) checkCRC() error {
+	if want, got := binary.BigEndian.Uint32(b[atCRC:]), crc32.Checksum(b[atAttributes:], castagnoli); want != got {
+		return corrupt(atCRC, "CRC32C mismatch: stored %08x, computed %08x", want, got)
+	}
+	return nil
 }
 
 // cut splits b after its first batch. It verifies the magic byte and the length.

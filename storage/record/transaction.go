@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"math"
 )
 
 // AbortedRange describes the batches of an aborted transaction in one partition. They are the transactional batches of
@@ -35,6 +36,28 @@ const (
 	controlAbort  = 0
 	controlCommit = 1
 )
+
+// Aborts reports whether the batch is a marker that aborts a transaction.
+func (b Batch) Aborts() bool {
+	if b.Control() {
+		for r, err := range b.All() {
+			return err == nil && len(r.Key) >= 4 && binary.BigEndian.Uint16(r.Key[2:]) == controlAbort
+		}
+	}
+	return false
+}
+
+// FillerProducerID is the producer id of a marker that ends no transaction. No broker assigns it.
+const FillerProducerID = math.MaxInt64
+
+// NewFiller returns a marker that only occupies an offset, so that a Kafka consumer advances past it. It has no timestamp,
+// which keeps a search by time from finding it.
+func NewFiller(offset int64) Batch {
+	b := NewMarker(FillerProducerID, 0, true, noTimestamp)
+	b.SetBaseOffset(offset)
+	b.SetLeaderEpoch(0)
+	return b
+}
 
 // NewMarker returns the control batch that ends a transaction in a partition, in Kafka's format. The key of its only
 // record holds a version and the type. The value holds a version and the coordinator's epoch, which clients ignore.

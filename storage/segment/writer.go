@@ -38,6 +38,8 @@ type Partition struct {
 	Merge Merge
 	// Transactions is nil if the partition has never had a transactional record.
 	Transactions *Transactions
+	// Mirrored is set if a mirror has copied the records from another cluster.
+	Mirrored bool
 }
 
 // Merge describes the origin of a segment that is written from other segments. A recovery relies on all of its fields.
@@ -286,7 +288,7 @@ func (s *openSegment) entry(indexAt, indexBytes int64) *metav1.SegmentEntry {
 	return &metav1.SegmentEntry{
 		PartitionId: s.partition.ID, BaseOffset: s.index.base, EndOffset: s.index.end,
 		Position: uint64(s.position), SizeBytes: uint64(s.index.sizeBytes), MaxTimestampMs: s.maxTimestampMs,
-		IndexPosition: uint64(indexAt), IndexBytes: uint64(indexBytes),
+		IndexPosition: uint64(indexAt), IndexBytes: uint64(indexBytes), Mirrored: s.partition.Mirrored,
 		FirstUploadMs: s.partition.Merge.FirstUploadMs, LastUploadMs: s.partition.Merge.LastUploadMs, Level: s.partition.Merge.Level,
 	}
 }
