@@ -91,6 +91,13 @@ func (c *Cluster) closeIdleFetchers(tb testing.TB) {
 // [harness.ClientTLS].
 func TLSSettings(tb testing.TB) []string {
 	tb.Helper()
+	return append(certificateSettings(tb),
+		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL,SASL:SASL_SSL", "security.protocol=SSL", "ssl.client.auth=required")
+}
+
+// certificateSettings returns the settings for a certificate of [harness.CA], and for trusting that CA.
+func certificateSettings(tb testing.TB) []string {
+	tb.Helper()
 	dir := tb.TempDir()
 	pair, err := harness.CA.Node(peerName, []string{directHost}, issue.Year)
 	require.NoError(tb, err)
@@ -102,7 +109,6 @@ func TLSSettings(tb testing.TB) []string {
 		return strings.ReplaceAll(string(text), "\n", `\n`)
 	}
 	return []string{
-		"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SSL,SASL:SASL_SSL", "security.protocol=SSL", "ssl.client.auth=required",
 		"ssl.keystore.type=PEM", "ssl.keystore.key=" + inline("node.key"), "ssl.keystore.certificate.chain=" + inline("node.crt"),
 		"ssl.truststore.type=PEM", "ssl.truststore.certificates=" + inline("ca.crt"),
 	}

@@ -1,4 +1,4 @@
-// Package kafka runs Apache Kafka as a reference for conformance tests and benchmarks.
+// Package kafka runs Apache Kafka as a reference for conformance tests and benchmarks, and as the source of mirrors.
 package kafka
 
 import (
@@ -49,13 +49,8 @@ func Start(tb testing.TB, settings ...string) []string {
 // run runs kafka.sh with additional environment variables, and returns the addresses of the nodes.
 func run(tb testing.TB, dir string, settings []string, env ...string) []string {
 	tb.Helper()
-	root, err := harness.Root()
-	if err != nil {
-		tb.Fatal(err)
-	}
-	script := filepath.Join(root, "integration", "harness", "kafka", "kafka.sh")
 	// The script exits when its stdin is closed. Neither a context nor a signal to the test's process group stops it.
-	cmd := exec.CommandContext(context.Background(), script, append([]string{"run", dir}, settings...)...)
+	cmd := exec.CommandContext(context.Background(), script(tb), append([]string{"run", dir}, settings...)...)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var stderr strings.Builder
@@ -75,4 +70,14 @@ func run(tb testing.TB, dir string, settings []string, env ...string) []string {
 		tb.Fatalf("Apache Kafka did not start: %v", err)
 	}
 	return strings.Split(strings.TrimSpace(addrs), ",")
+}
+
+// script returns the path of kafka.sh.
+func script(tb testing.TB) string {
+	tb.Helper()
+	root, err := harness.Root()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return filepath.Join(root, "integration", "harness", "kafka", "kafka.sh")
 }
