@@ -82,3 +82,9 @@ func (b Batch) deriveHeader(limit int) error {
 	b.setMaxTimestamp(newestMs)
 	return nil
 }
+
+// Decompress returns the decompressed records of a compressed batch, for a caller that decodes them itself. It returns a
+// *TooLargeError instead of more than maxBytes.
+func Decompress(c Compression, records []byte, maxBytes int) ([]byte, error) {
+	return decompress(nil, c, records, maxBytes)
+}
