@@ -35,6 +35,7 @@ type GroupCommand struct {
 	//	*GroupCommand_Commit
 	//	*GroupCommand_Expire
 	//	*GroupCommand_NativeCommit
+	//	*GroupCommand_Copy
 	Command isGroupCommand_Command `protobuf_oneof:"command"`
 	// If true, the group and its offsets expire by Kafka's rules. It is set only together with classic, and only at
 	// feature level 8 or above.
@@ -161,6 +162,15 @@ func (x *GroupCommand) GetNativeCommit() *GroupNativeCommit {
 	return nil
 }
 
+func (x *GroupCommand) GetCopy() *GroupCopy {
+	if x != nil {
+		if x, ok := x.Command.(*GroupCommand_Copy); ok {
+			return x.Copy
+		}
+	}
+	return nil
+}
+
 func (x *GroupCommand) GetKafkaRules() bool {
 	if x != nil {
 		return x.KafkaRules
@@ -216,6 +226,11 @@ type GroupCommand_NativeCommit struct {
 	NativeCommit *GroupNativeCommit `protobuf:"bytes,11,opt,name=native_commit,json=nativeCommit,proto3,oneof"`
 }
 
+type GroupCommand_Copy struct {
+	// Stores the offsets that a mirror has read at its source. Requires feature level 14.
+	Copy *GroupCopy `protobuf:"bytes,12,opt,name=copy,proto3,oneof"`
+}
+
 func (*GroupCommand_Heartbeat) isGroupCommand_Command() {}
 
 func (*GroupCommand_Leave) isGroupCommand_Command() {}
@@ -231,6 +246,8 @@ func (*GroupCommand_Commit) isGroupCommand_Command() {}
 func (*GroupCommand_Expire) isGroupCommand_Command() {}
 
 func (*GroupCommand_NativeCommit) isGroupCommand_Command() {}
+
+func (*GroupCommand_Copy) isGroupCommand_Command() {}
 
 // GroupKafkaCommit atomically stores the offsets of a Kafka client.
 type GroupKafkaCommit struct {
@@ -357,6 +374,130 @@ func (x *GroupNativeCommit) GetBody() []byte {
 	return nil
 }
 
+// GroupCopy replaces all offsets and the mirror state of a group. It is rejected if clients use the group here.
+type GroupCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         *GroupMirrorState      `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	Offsets       []*GroupKafkaOffset    `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupCopy) Reset() {
+	*x = GroupCopy{}
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupCopy) ProtoMessage() {}
+
+func (x *GroupCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupCopy.ProtoReflect.Descriptor instead.
+func (*GroupCopy) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *GroupCopy) GetState() *GroupMirrorState {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *GroupCopy) GetOffsets() []*GroupKafkaOffset {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+// GroupMirrorState is the state of a group that a mirror has copied or taken over.
+type GroupMirrorState struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	MirrorId string                 `protobuf:"bytes,1,opt,name=mirror_id,json=mirrorId,proto3" json:"mirror_id,omitempty"`
+	// Counts the copies. Unless it takes the group over, a copy is rejected if it is not the next one.
+	Version   uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	TakenOver bool   `protobuf:"varint,3,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"`
+	// The sum of the group's offsets at the source at the takeover, or -1 if the source was not checked.
+	SourceSum     int64 `protobuf:"varint,4,opt,name=source_sum,json=sourceSum,proto3" json:"source_sum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupMirrorState) Reset() {
+	*x = GroupMirrorState{}
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupMirrorState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupMirrorState) ProtoMessage() {}
+
+func (x *GroupMirrorState) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupMirrorState.ProtoReflect.Descriptor instead.
+func (*GroupMirrorState) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *GroupMirrorState) GetMirrorId() string {
+	if x != nil {
+		return x.MirrorId
+	}
+	return ""
+}
+
+func (x *GroupMirrorState) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *GroupMirrorState) GetTakenOver() bool {
+	if x != nil {
+		return x.TakenOver
+	}
+	return false
+}
+
+func (x *GroupMirrorState) GetSourceSum() int64 {
+	if x != nil {
+		return x.SourceSum
+	}
+	return 0
+}
+
 // GroupKafkaOffset is one offset committed by a Kafka client.
 type GroupKafkaOffset struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -375,7 +516,7 @@ type GroupKafkaOffset struct {
 
 func (x *GroupKafkaOffset) Reset() {
 	*x = GroupKafkaOffset{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +528,7 @@ func (x *GroupKafkaOffset) String() string {
 func (*GroupKafkaOffset) ProtoMessage() {}
 
 func (x *GroupKafkaOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[3]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +541,7 @@ func (x *GroupKafkaOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupKafkaOffset.ProtoReflect.Descriptor instead.
 func (*GroupKafkaOffset) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GroupKafkaOffset) GetPartitionId() uint64 {
@@ -456,7 +597,7 @@ type GroupExpire struct {
 
 func (x *GroupExpire) Reset() {
 	*x = GroupExpire{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -468,7 +609,7 @@ func (x *GroupExpire) String() string {
 func (*GroupExpire) ProtoMessage() {}
 
 func (x *GroupExpire) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[4]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -481,7 +622,7 @@ func (x *GroupExpire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupExpire.ProtoReflect.Descriptor instead.
 func (*GroupExpire) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GroupExpire) GetPartitionIds() []uint64 {
@@ -529,7 +670,7 @@ type GroupForget struct {
 
 func (x *GroupForget) Reset() {
 	*x = GroupForget{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +682,7 @@ func (x *GroupForget) String() string {
 func (*GroupForget) ProtoMessage() {}
 
 func (x *GroupForget) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +695,7 @@ func (x *GroupForget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupForget.ProtoReflect.Descriptor instead.
 func (*GroupForget) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GroupForget) GetPartitionIds() []uint64 {
@@ -579,7 +720,7 @@ type ClassicGroup struct {
 
 func (x *ClassicGroup) Reset() {
 	*x = ClassicGroup{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -591,7 +732,7 @@ func (x *ClassicGroup) String() string {
 func (*ClassicGroup) ProtoMessage() {}
 
 func (x *ClassicGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -604,7 +745,7 @@ func (x *ClassicGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicGroup.ProtoReflect.Descriptor instead.
 func (*ClassicGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClassicGroup) GetGeneration() int32 {
@@ -660,7 +801,7 @@ type ClassicMember struct {
 
 func (x *ClassicMember) Reset() {
 	*x = ClassicMember{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +813,7 @@ func (x *ClassicMember) String() string {
 func (*ClassicMember) ProtoMessage() {}
 
 func (x *ClassicMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +826,7 @@ func (x *ClassicMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicMember.ProtoReflect.Descriptor instead.
 func (*ClassicMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClassicMember) GetMemberId() string {
@@ -756,7 +897,7 @@ type ClassicProtocol struct {
 
 func (x *ClassicProtocol) Reset() {
 	*x = ClassicProtocol{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +909,7 @@ func (x *ClassicProtocol) String() string {
 func (*ClassicProtocol) ProtoMessage() {}
 
 func (x *ClassicProtocol) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +922,7 @@ func (x *ClassicProtocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassicProtocol.ProtoReflect.Descriptor instead.
 func (*ClassicProtocol) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClassicProtocol) GetName() string {
@@ -815,7 +956,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +968,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +981,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GroupHeartbeat) GetMember() *GroupMemberSpec {
@@ -903,7 +1044,7 @@ type GroupMemberSpec struct {
 
 func (x *GroupMemberSpec) Reset() {
 	*x = GroupMemberSpec{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1056,7 @@ func (x *GroupMemberSpec) String() string {
 func (*GroupMemberSpec) ProtoMessage() {}
 
 func (x *GroupMemberSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1069,7 @@ func (x *GroupMemberSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMemberSpec.ProtoReflect.Descriptor instead.
 func (*GroupMemberSpec) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GroupMemberSpec) GetMemberId() string {
@@ -1026,7 +1167,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1038,7 +1179,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1051,7 +1192,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -1082,7 +1223,7 @@ type GroupLeave struct {
 
 func (x *GroupLeave) Reset() {
 	*x = GroupLeave{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1235,7 @@ func (x *GroupLeave) String() string {
 func (*GroupLeave) ProtoMessage() {}
 
 func (x *GroupLeave) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1248,7 @@ func (x *GroupLeave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLeave.ProtoReflect.Descriptor instead.
 func (*GroupLeave) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupLeave) GetMemberId() string {
@@ -1142,7 +1283,7 @@ type GroupDelete struct {
 
 func (x *GroupDelete) Reset() {
 	*x = GroupDelete{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1295,7 @@ func (x *GroupDelete) String() string {
 func (*GroupDelete) ProtoMessage() {}
 
 func (x *GroupDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1308,7 @@ func (x *GroupDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupDelete.ProtoReflect.Descriptor instead.
 func (*GroupDelete) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupDelete) GetUnchangedSinceMs() int64 {
@@ -1193,14 +1334,16 @@ type ShardGroup struct {
 	// If true, the group and its offsets expire by Kafka's rules. It is set only at feature level 8 or above.
 	KafkaRules bool `protobuf:"varint,8,opt,name=kafka_rules,json=kafkaRules,proto3" json:"kafka_rules,omitempty"`
 	// When the last member left. Set only with kafka_rules.
-	EmptiedMs     int64 `protobuf:"varint,9,opt,name=emptied_ms,json=emptiedMs,proto3" json:"emptied_ms,omitempty"`
+	EmptiedMs int64 `protobuf:"varint,9,opt,name=emptied_ms,json=emptiedMs,proto3" json:"emptied_ms,omitempty"`
+	// Set only at feature level 14 or above.
+	Mirror        *GroupMirrorState `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardGroup) Reset() {
 	*x = ShardGroup{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1212,7 +1355,7 @@ func (x *ShardGroup) String() string {
 func (*ShardGroup) ProtoMessage() {}
 
 func (x *ShardGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1225,7 +1368,7 @@ func (x *ShardGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroup.ProtoReflect.Descriptor instead.
 func (*ShardGroup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ShardGroup) GetGroup() string {
@@ -1291,6 +1434,13 @@ func (x *ShardGroup) GetEmptiedMs() int64 {
 	return 0
 }
 
+func (x *ShardGroup) GetMirror() *GroupMirrorState {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
+}
+
 // ShardGroupMember is the replicated state of one member. It refers to partitions by ID.
 type ShardGroupMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1313,7 +1463,7 @@ type ShardGroupMember struct {
 
 func (x *ShardGroupMember) Reset() {
 	*x = ShardGroupMember{}
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1475,7 @@ func (x *ShardGroupMember) String() string {
 func (*ShardGroupMember) ProtoMessage() {}
 
 func (x *ShardGroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_group_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1488,7 @@ func (x *ShardGroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardGroupMember.ProtoReflect.Descriptor instead.
 func (*ShardGroupMember) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_group_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ShardGroupMember) GetSpec() *GroupMemberSpec {
@@ -1415,7 +1565,7 @@ var File_streamhouse_meta_v1_group_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\"\xfa\x04\n" +
+	"\x1fstreamhouse/meta/v1/group.proto\x12\x13streamhouse.meta.v1\"\xb0\x05\n" +
 	"\fGroupCommand\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12C\n" +
 	"\theartbeat\x18\x02 \x01(\v2#.streamhouse.meta.v1.GroupHeartbeatH\x00R\theartbeat\x127\n" +
@@ -1425,7 +1575,8 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x06forget\x18\x06 \x01(\v2 .streamhouse.meta.v1.GroupForgetH\x00R\x06forget\x12?\n" +
 	"\x06commit\x18\a \x01(\v2%.streamhouse.meta.v1.GroupKafkaCommitH\x00R\x06commit\x12:\n" +
 	"\x06expire\x18\b \x01(\v2 .streamhouse.meta.v1.GroupExpireH\x00R\x06expire\x12M\n" +
-	"\rnative_commit\x18\v \x01(\v2&.streamhouse.meta.v1.GroupNativeCommitH\x00R\fnativeCommit\x12\x1f\n" +
+	"\rnative_commit\x18\v \x01(\v2&.streamhouse.meta.v1.GroupNativeCommitH\x00R\fnativeCommit\x124\n" +
+	"\x04copy\x18\f \x01(\v2\x1e.streamhouse.meta.v1.GroupCopyH\x00R\x04copy\x12\x1f\n" +
 	"\vkafka_rules\x18\t \x01(\bR\n" +
 	"kafkaRules\x12'\n" +
 	"\x0fdiscard_pending\x18\n" +
@@ -1438,7 +1589,17 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x11limit_growth_only\x18\x04 \x01(\bR\x0flimitGrowthOnly\";\n" +
 	"\x11GroupNativeCommit\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
-	"\x04body\x18\x02 \x01(\fR\x04body\"\xab\x01\n" +
+	"\x04body\x18\x02 \x01(\fR\x04body\"\x89\x01\n" +
+	"\tGroupCopy\x12;\n" +
+	"\x05state\x18\x01 \x01(\v2%.streamhouse.meta.v1.GroupMirrorStateR\x05state\x12?\n" +
+	"\aoffsets\x18\x02 \x03(\v2%.streamhouse.meta.v1.GroupKafkaOffsetR\aoffsets\"\x87\x01\n" +
+	"\x10GroupMirrorState\x12\x1b\n" +
+	"\tmirror_id\x18\x01 \x01(\tR\bmirrorId\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1d\n" +
+	"\n" +
+	"taken_over\x18\x03 \x01(\bR\ttakenOver\x12\x1d\n" +
+	"\n" +
+	"source_sum\x18\x04 \x01(\x03R\tsourceSum\"\xab\x01\n" +
 	"\x10GroupKafkaOffset\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
@@ -1512,7 +1673,7 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x12\n" +
 	"\x04away\x18\x03 \x01(\bR\x04away\";\n" +
 	"\vGroupDelete\x12,\n" +
-	"\x12unchanged_since_ms\x18\x01 \x01(\x03R\x10unchangedSinceMs\"\xe6\x02\n" +
+	"\x12unchanged_since_ms\x18\x01 \x01(\x03R\x10unchangedSinceMs\"\xa5\x03\n" +
 	"\n" +
 	"ShardGroup\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
@@ -1526,7 +1687,9 @@ const file_streamhouse_meta_v1_group_proto_rawDesc = "" +
 	"\vkafka_rules\x18\b \x01(\bR\n" +
 	"kafkaRules\x12\x1d\n" +
 	"\n" +
-	"emptied_ms\x18\t \x01(\x03R\temptiedMs\"\xdf\x02\n" +
+	"emptied_ms\x18\t \x01(\x03R\temptiedMs\x12=\n" +
+	"\x06mirror\x18\n" +
+	" \x01(\v2%.streamhouse.meta.v1.GroupMirrorStateR\x06mirror\"\xdf\x02\n" +
 	"\x10ShardGroupMember\x128\n" +
 	"\x04spec\x18\x01 \x01(\v2$.streamhouse.meta.v1.GroupMemberSpecR\x04spec\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x03R\bsequence\x12\x14\n" +
@@ -1552,48 +1715,54 @@ func file_streamhouse_meta_v1_group_proto_rawDescGZIP() []byte {
 	return file_streamhouse_meta_v1_group_proto_rawDescData
 }
 
-var file_streamhouse_meta_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_streamhouse_meta_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_streamhouse_meta_v1_group_proto_goTypes = []any{
 	(*GroupCommand)(nil),      // 0: streamhouse.meta.v1.GroupCommand
 	(*GroupKafkaCommit)(nil),  // 1: streamhouse.meta.v1.GroupKafkaCommit
 	(*GroupNativeCommit)(nil), // 2: streamhouse.meta.v1.GroupNativeCommit
-	(*GroupKafkaOffset)(nil),  // 3: streamhouse.meta.v1.GroupKafkaOffset
-	(*GroupExpire)(nil),       // 4: streamhouse.meta.v1.GroupExpire
-	(*GroupForget)(nil),       // 5: streamhouse.meta.v1.GroupForget
-	(*ClassicGroup)(nil),      // 6: streamhouse.meta.v1.ClassicGroup
-	(*ClassicMember)(nil),     // 7: streamhouse.meta.v1.ClassicMember
-	(*ClassicProtocol)(nil),   // 8: streamhouse.meta.v1.ClassicProtocol
-	(*GroupHeartbeat)(nil),    // 9: streamhouse.meta.v1.GroupHeartbeat
-	(*GroupMemberSpec)(nil),   // 10: streamhouse.meta.v1.GroupMemberSpec
-	(*GroupTopic)(nil),        // 11: streamhouse.meta.v1.GroupTopic
-	(*GroupLeave)(nil),        // 12: streamhouse.meta.v1.GroupLeave
-	(*GroupDelete)(nil),       // 13: streamhouse.meta.v1.GroupDelete
-	(*ShardGroup)(nil),        // 14: streamhouse.meta.v1.ShardGroup
-	(*ShardGroupMember)(nil),  // 15: streamhouse.meta.v1.ShardGroupMember
+	(*GroupCopy)(nil),         // 3: streamhouse.meta.v1.GroupCopy
+	(*GroupMirrorState)(nil),  // 4: streamhouse.meta.v1.GroupMirrorState
+	(*GroupKafkaOffset)(nil),  // 5: streamhouse.meta.v1.GroupKafkaOffset
+	(*GroupExpire)(nil),       // 6: streamhouse.meta.v1.GroupExpire
+	(*GroupForget)(nil),       // 7: streamhouse.meta.v1.GroupForget
+	(*ClassicGroup)(nil),      // 8: streamhouse.meta.v1.ClassicGroup
+	(*ClassicMember)(nil),     // 9: streamhouse.meta.v1.ClassicMember
+	(*ClassicProtocol)(nil),   // 10: streamhouse.meta.v1.ClassicProtocol
+	(*GroupHeartbeat)(nil),    // 11: streamhouse.meta.v1.GroupHeartbeat
+	(*GroupMemberSpec)(nil),   // 12: streamhouse.meta.v1.GroupMemberSpec
+	(*GroupTopic)(nil),        // 13: streamhouse.meta.v1.GroupTopic
+	(*GroupLeave)(nil),        // 14: streamhouse.meta.v1.GroupLeave
+	(*GroupDelete)(nil),       // 15: streamhouse.meta.v1.GroupDelete
+	(*ShardGroup)(nil),        // 16: streamhouse.meta.v1.ShardGroup
+	(*ShardGroupMember)(nil),  // 17: streamhouse.meta.v1.ShardGroupMember
 }
 var file_streamhouse_meta_v1_group_proto_depIdxs = []int32{
-	9,  // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
-	12, // 1: streamhouse.meta.v1.GroupCommand.leave:type_name -> streamhouse.meta.v1.GroupLeave
-	13, // 2: streamhouse.meta.v1.GroupCommand.delete:type_name -> streamhouse.meta.v1.GroupDelete
-	6,  // 3: streamhouse.meta.v1.GroupCommand.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	5,  // 4: streamhouse.meta.v1.GroupCommand.forget:type_name -> streamhouse.meta.v1.GroupForget
+	11, // 0: streamhouse.meta.v1.GroupCommand.heartbeat:type_name -> streamhouse.meta.v1.GroupHeartbeat
+	14, // 1: streamhouse.meta.v1.GroupCommand.leave:type_name -> streamhouse.meta.v1.GroupLeave
+	15, // 2: streamhouse.meta.v1.GroupCommand.delete:type_name -> streamhouse.meta.v1.GroupDelete
+	8,  // 3: streamhouse.meta.v1.GroupCommand.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	7,  // 4: streamhouse.meta.v1.GroupCommand.forget:type_name -> streamhouse.meta.v1.GroupForget
 	1,  // 5: streamhouse.meta.v1.GroupCommand.commit:type_name -> streamhouse.meta.v1.GroupKafkaCommit
-	4,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
+	6,  // 6: streamhouse.meta.v1.GroupCommand.expire:type_name -> streamhouse.meta.v1.GroupExpire
 	2,  // 7: streamhouse.meta.v1.GroupCommand.native_commit:type_name -> streamhouse.meta.v1.GroupNativeCommit
-	3,  // 8: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
-	7,  // 9: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
-	8,  // 10: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
-	10, // 11: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	11, // 12: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	11, // 13: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
-	15, // 14: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
-	6,  // 15: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
-	10, // 16: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	3,  // 8: streamhouse.meta.v1.GroupCommand.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	5,  // 9: streamhouse.meta.v1.GroupKafkaCommit.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	4,  // 10: streamhouse.meta.v1.GroupCopy.state:type_name -> streamhouse.meta.v1.GroupMirrorState
+	5,  // 11: streamhouse.meta.v1.GroupCopy.offsets:type_name -> streamhouse.meta.v1.GroupKafkaOffset
+	9,  // 12: streamhouse.meta.v1.ClassicGroup.members:type_name -> streamhouse.meta.v1.ClassicMember
+	10, // 13: streamhouse.meta.v1.ClassicMember.protocols:type_name -> streamhouse.meta.v1.ClassicProtocol
+	12, // 14: streamhouse.meta.v1.GroupHeartbeat.member:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	13, // 15: streamhouse.meta.v1.GroupHeartbeat.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	13, // 16: streamhouse.meta.v1.ShardGroup.topics:type_name -> streamhouse.meta.v1.GroupTopic
+	17, // 17: streamhouse.meta.v1.ShardGroup.members:type_name -> streamhouse.meta.v1.ShardGroupMember
+	8,  // 18: streamhouse.meta.v1.ShardGroup.classic:type_name -> streamhouse.meta.v1.ClassicGroup
+	4,  // 19: streamhouse.meta.v1.ShardGroup.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
+	12, // 20: streamhouse.meta.v1.ShardGroupMember.spec:type_name -> streamhouse.meta.v1.GroupMemberSpec
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_group_proto_init() }
@@ -1610,6 +1779,7 @@ func file_streamhouse_meta_v1_group_proto_init() {
 		(*GroupCommand_Commit)(nil),
 		(*GroupCommand_Expire)(nil),
 		(*GroupCommand_NativeCommit)(nil),
+		(*GroupCommand_Copy)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1617,7 +1787,7 @@ func file_streamhouse_meta_v1_group_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_group_proto_rawDesc), len(file_streamhouse_meta_v1_group_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

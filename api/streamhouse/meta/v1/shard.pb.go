@@ -976,7 +976,9 @@ type ShardGroupOffset struct {
 	ExpiresMs   int64 `protobuf:"varint,8,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	// True if the group has or had members. It is set only in the backup of the offsets in the object store, which has no
 	// other items about the group.
-	HadMembers    bool `protobuf:"varint,9,opt,name=had_members,json=hadMembers,proto3" json:"had_members,omitempty"`
+	HadMembers bool `protobuf:"varint,9,opt,name=had_members,json=hadMembers,proto3" json:"had_members,omitempty"`
+	// Set only in the backup, on the first offset of a group that a mirror has copied or taken over.
+	Mirror        *GroupMirrorState `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1072,6 +1074,13 @@ func (x *ShardGroupOffset) GetHadMembers() bool {
 		return x.HadMembers
 	}
 	return false
+}
+
+func (x *ShardGroupOffset) GetMirror() *GroupMirrorState {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
 }
 
 // ShardDroppedPartition records that the shard dropped a partition of a deleted topic.
@@ -1373,7 +1382,7 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\arecords\x18\x02 \x01(\x05R\arecords\x12\x1f\n" +
 	"\vbase_offset\x18\x03 \x01(\x03R\n" +
 	"baseOffset\x12(\n" +
-	"\x10max_timestamp_ms\x18\x04 \x01(\x03R\x0emaxTimestampMs\"\x91\x02\n" +
+	"\x10max_timestamp_ms\x18\x04 \x01(\x03R\x0emaxTimestampMs\"\xd0\x02\n" +
 	"\x10ShardGroupOffset\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x04R\vpartitionId\x12\x16\n" +
@@ -1385,7 +1394,9 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18\b \x01(\x03R\texpiresMs\x12\x1f\n" +
 	"\vhad_members\x18\t \x01(\bR\n" +
-	"hadMembers\"S\n" +
+	"hadMembers\x12=\n" +
+	"\x06mirror\x18\n" +
+	" \x01(\v2%.streamhouse.meta.v1.GroupMirrorStateR\x06mirror\"S\n" +
 	"\x15ShardDroppedPartition\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"s\n" +
@@ -1443,6 +1454,7 @@ var file_streamhouse_meta_v1_shard_proto_goTypes = []any{
 	(*ShardTransfer)(nil),              // 21: streamhouse.meta.v1.ShardTransfer
 	(*ShardPartitionTransactions)(nil), // 22: streamhouse.meta.v1.ShardPartitionTransactions
 	(*ShardCustody)(nil),               // 23: streamhouse.meta.v1.ShardCustody
+	(*GroupMirrorState)(nil),           // 24: streamhouse.meta.v1.GroupMirrorState
 }
 var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.meta.v1.ShardSnapshotItem.header:type_name -> streamhouse.meta.v1.ShardSnapshotHeader
@@ -1467,12 +1479,13 @@ var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	23, // 19: streamhouse.meta.v1.ShardPartition.custody:type_name -> streamhouse.meta.v1.ShardCustody
 	6,  // 20: streamhouse.meta.v1.ShardPartition.forgotten_producers:type_name -> streamhouse.meta.v1.ShardForgottenProducers
 	8,  // 21: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
-	5,  // 22: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	24, // 22: streamhouse.meta.v1.ShardGroupOffset.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
+	5,  // 23: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_shard_proto_init() }

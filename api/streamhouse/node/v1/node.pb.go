@@ -2189,7 +2189,9 @@ type FetchOffsetsRequest struct {
 	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	// Empty selects all partitions.
-	PartitionIds  []uint64 `protobuf:"varint,3,rep,packed,name=partition_ids,json=partitionIds,proto3" json:"partition_ids,omitempty"`
+	PartitionIds []uint64 `protobuf:"varint,3,rep,packed,name=partition_ids,json=partitionIds,proto3" json:"partition_ids,omitempty"`
+	// True if a consumer may start from the offsets. The coordinator of a mirrored group then checks the source.
+	Resume        bool `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2243,6 +2245,13 @@ func (x *FetchOffsetsRequest) GetPartitionIds() []uint64 {
 		return x.PartitionIds
 	}
 	return nil
+}
+
+func (x *FetchOffsetsRequest) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
 }
 
 type FetchOffsetsResponse struct {
@@ -2502,6 +2511,171 @@ func (x *GetGroupsResponse) GetGroups() [][]byte {
 	return nil
 }
 
+type GetMirroredGroupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Patterns      []string               `protobuf:"bytes,2,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMirroredGroupsRequest) Reset() {
+	*x = GetMirroredGroupsRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMirroredGroupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMirroredGroupsRequest) ProtoMessage() {}
+
+func (x *GetMirroredGroupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMirroredGroupsRequest.ProtoReflect.Descriptor instead.
+func (*GetMirroredGroupsRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *GetMirroredGroupsRequest) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *GetMirroredGroupsRequest) GetPatterns() []string {
+	if x != nil {
+		return x.Patterns
+	}
+	return nil
+}
+
+type GetMirroredGroupsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Groups        []*MirroredGroup       `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMirroredGroupsResponse) Reset() {
+	*x = GetMirroredGroupsResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMirroredGroupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMirroredGroupsResponse) ProtoMessage() {}
+
+func (x *GetMirroredGroupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMirroredGroupsResponse.ProtoReflect.Descriptor instead.
+func (*GetMirroredGroupsResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *GetMirroredGroupsResponse) GetGroups() []*MirroredGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// MirroredGroup is a consumer group that a mirror selects. See group.Mirrored.
+type MirroredGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Copy          *v1.GroupCopy          `protobuf:"bytes,2,opt,name=copy,proto3" json:"copy,omitempty"`
+	InUse         bool                   `protobuf:"varint,3,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
+	Waiting       string                 `protobuf:"bytes,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirroredGroup) Reset() {
+	*x = MirroredGroup{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirroredGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirroredGroup) ProtoMessage() {}
+
+func (x *MirroredGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirroredGroup.ProtoReflect.Descriptor instead.
+func (*MirroredGroup) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *MirroredGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MirroredGroup) GetCopy() *v1.GroupCopy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
+func (x *MirroredGroup) GetInUse() bool {
+	if x != nil {
+		return x.InUse
+	}
+	return false
+}
+
+func (x *MirroredGroup) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
+}
+
 type ProbePartitionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Shard uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -2513,7 +2687,7 @@ type ProbePartitionsRequest struct {
 
 func (x *ProbePartitionsRequest) Reset() {
 	*x = ProbePartitionsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2525,7 +2699,7 @@ func (x *ProbePartitionsRequest) String() string {
 func (*ProbePartitionsRequest) ProtoMessage() {}
 
 func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[39]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2538,7 +2712,7 @@ func (x *ProbePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ProbePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ProbePartitionsRequest) GetShard() uint32 {
@@ -2567,7 +2741,7 @@ type PartitionProbe struct {
 
 func (x *PartitionProbe) Reset() {
 	*x = PartitionProbe{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2579,7 +2753,7 @@ func (x *PartitionProbe) String() string {
 func (*PartitionProbe) ProtoMessage() {}
 
 func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[40]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2592,7 +2766,7 @@ func (x *PartitionProbe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProbe.ProtoReflect.Descriptor instead.
 func (*PartitionProbe) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PartitionProbe) GetPartitionId() uint64 {
@@ -2619,7 +2793,7 @@ type ProbePartitionsResponse struct {
 
 func (x *ProbePartitionsResponse) Reset() {
 	*x = ProbePartitionsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2631,7 +2805,7 @@ func (x *ProbePartitionsResponse) String() string {
 func (*ProbePartitionsResponse) ProtoMessage() {}
 
 func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[41]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2644,7 +2818,7 @@ func (x *ProbePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ProbePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ProbePartitionsResponse) GetResults() []*PartitionProbeResult {
@@ -2670,7 +2844,7 @@ type PartitionProbeResult struct {
 
 func (x *PartitionProbeResult) Reset() {
 	*x = PartitionProbeResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2682,7 +2856,7 @@ func (x *PartitionProbeResult) String() string {
 func (*PartitionProbeResult) ProtoMessage() {}
 
 func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[42]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2695,7 +2869,7 @@ func (x *PartitionProbeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProbeResult.ProtoReflect.Descriptor instead.
 func (*PartitionProbeResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PartitionProbeResult) GetHighWatermark() int64 {
@@ -2737,7 +2911,7 @@ type GetGroupSummariesRequest struct {
 
 func (x *GetGroupSummariesRequest) Reset() {
 	*x = GetGroupSummariesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2923,7 @@ func (x *GetGroupSummariesRequest) String() string {
 func (*GetGroupSummariesRequest) ProtoMessage() {}
 
 func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[43]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2936,7 @@ func (x *GetGroupSummariesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupSummariesRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupSummariesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetGroupSummariesRequest) GetShard() uint32 {
@@ -2790,7 +2964,7 @@ type GetGroupSummariesResponse struct {
 
 func (x *GetGroupSummariesResponse) Reset() {
 	*x = GetGroupSummariesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +2976,7 @@ func (x *GetGroupSummariesResponse) String() string {
 func (*GetGroupSummariesResponse) ProtoMessage() {}
 
 func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[44]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +2989,7 @@ func (x *GetGroupSummariesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupSummariesResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupSummariesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetGroupSummariesResponse) GetGroups() []*GroupSummary {
@@ -2847,7 +3021,7 @@ type GroupSummary struct {
 
 func (x *GroupSummary) Reset() {
 	*x = GroupSummary{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +3033,7 @@ func (x *GroupSummary) String() string {
 func (*GroupSummary) ProtoMessage() {}
 
 func (x *GroupSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[45]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +3046,7 @@ func (x *GroupSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
 func (*GroupSummary) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupSummary) GetName() string {
@@ -2929,7 +3103,7 @@ type TopicLag struct {
 
 func (x *TopicLag) Reset() {
 	*x = TopicLag{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3115,7 @@ func (x *TopicLag) String() string {
 func (*TopicLag) ProtoMessage() {}
 
 func (x *TopicLag) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[46]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3128,7 @@ func (x *TopicLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicLag.ProtoReflect.Descriptor instead.
 func (*TopicLag) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TopicLag) GetTopic() string {
@@ -2988,7 +3162,7 @@ type GetGroupReportRequest struct {
 
 func (x *GetGroupReportRequest) Reset() {
 	*x = GetGroupReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3000,7 +3174,7 @@ func (x *GetGroupReportRequest) String() string {
 func (*GetGroupReportRequest) ProtoMessage() {}
 
 func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[47]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3013,7 +3187,7 @@ func (x *GetGroupReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupReportRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetGroupReportRequest) GetShard() uint32 {
@@ -3041,7 +3215,7 @@ type GetGroupReportResponse struct {
 
 func (x *GetGroupReportResponse) Reset() {
 	*x = GetGroupReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3053,7 +3227,7 @@ func (x *GetGroupReportResponse) String() string {
 func (*GetGroupReportResponse) ProtoMessage() {}
 
 func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[48]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3066,7 +3240,7 @@ func (x *GetGroupReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupReportResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetGroupReportResponse) GetPartitions() []*GroupPartitionReport {
@@ -3098,7 +3272,7 @@ type GroupPartitionReport struct {
 
 func (x *GroupPartitionReport) Reset() {
 	*x = GroupPartitionReport{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3110,7 +3284,7 @@ func (x *GroupPartitionReport) String() string {
 func (*GroupPartitionReport) ProtoMessage() {}
 
 func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[49]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3123,7 +3297,7 @@ func (x *GroupPartitionReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartitionReport.ProtoReflect.Descriptor instead.
 func (*GroupPartitionReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GroupPartitionReport) GetPartitionId() uint64 {
@@ -3185,7 +3359,7 @@ type GroupRebalance struct {
 
 func (x *GroupRebalance) Reset() {
 	*x = GroupRebalance{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3197,7 +3371,7 @@ func (x *GroupRebalance) String() string {
 func (*GroupRebalance) ProtoMessage() {}
 
 func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[50]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3210,7 +3384,7 @@ func (x *GroupRebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRebalance.ProtoReflect.Descriptor instead.
 func (*GroupRebalance) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GroupRebalance) GetStartedMs() int64 {
@@ -3270,7 +3444,7 @@ type GetNodeReportRequest struct {
 
 func (x *GetNodeReportRequest) Reset() {
 	*x = GetNodeReportRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3456,7 @@ func (x *GetNodeReportRequest) String() string {
 func (*GetNodeReportRequest) ProtoMessage() {}
 
 func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[51]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +3469,7 @@ func (x *GetNodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 type GetNodeReportResponse struct {
@@ -3307,7 +3481,7 @@ type GetNodeReportResponse struct {
 
 func (x *GetNodeReportResponse) Reset() {
 	*x = GetNodeReportResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3493,7 @@ func (x *GetNodeReportResponse) String() string {
 func (*GetNodeReportResponse) ProtoMessage() {}
 
 func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[52]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3506,7 @@ func (x *GetNodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeReportResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GetNodeReportResponse) GetReport() *v11.NodeReport {
@@ -3353,7 +3527,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3365,7 +3539,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[53]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3378,7 +3552,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Group) GetMetadata() bool {
@@ -3404,7 +3578,7 @@ type GetReplicaRequest struct {
 
 func (x *GetReplicaRequest) Reset() {
 	*x = GetReplicaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3590,7 @@ func (x *GetReplicaRequest) String() string {
 func (*GetReplicaRequest) ProtoMessage() {}
 
 func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[54]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3603,7 @@ func (x *GetReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GetReplicaRequest) GetGroup() *Group {
@@ -3471,7 +3645,7 @@ type GetReplicaResponse struct {
 
 func (x *GetReplicaResponse) Reset() {
 	*x = GetReplicaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3483,7 +3657,7 @@ func (x *GetReplicaResponse) String() string {
 func (*GetReplicaResponse) ProtoMessage() {}
 
 func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[55]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3496,7 +3670,7 @@ func (x *GetReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicaResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetReplicaResponse) GetReplicaId() string {
@@ -3613,7 +3787,7 @@ type GetReplicasRequest struct {
 
 func (x *GetReplicasRequest) Reset() {
 	*x = GetReplicasRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +3799,7 @@ func (x *GetReplicasRequest) String() string {
 func (*GetReplicasRequest) ProtoMessage() {}
 
 func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[56]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +3812,7 @@ func (x *GetReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicasRequest.ProtoReflect.Descriptor instead.
 func (*GetReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetReplicasRequest) GetShards() []uint32 {
@@ -3658,7 +3832,7 @@ type GetReplicasResponse struct {
 
 func (x *GetReplicasResponse) Reset() {
 	*x = GetReplicasResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3670,7 +3844,7 @@ func (x *GetReplicasResponse) String() string {
 func (*GetReplicasResponse) ProtoMessage() {}
 
 func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[57]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3683,7 +3857,7 @@ func (x *GetReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReplicasResponse.ProtoReflect.Descriptor instead.
 func (*GetReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GetReplicasResponse) GetReplicas() map[uint32]*GetReplicaResponse {
@@ -3701,7 +3875,7 @@ type GetEventsRequest struct {
 
 func (x *GetEventsRequest) Reset() {
 	*x = GetEventsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3887,7 @@ func (x *GetEventsRequest) String() string {
 func (*GetEventsRequest) ProtoMessage() {}
 
 func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[58]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3900,7 @@ func (x *GetEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEventsRequest.ProtoReflect.Descriptor instead.
 func (*GetEventsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
 }
 
 type GetEventsResponse struct {
@@ -3739,7 +3913,7 @@ type GetEventsResponse struct {
 
 func (x *GetEventsResponse) Reset() {
 	*x = GetEventsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +3925,7 @@ func (x *GetEventsResponse) String() string {
 func (*GetEventsResponse) ProtoMessage() {}
 
 func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[59]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +3938,7 @@ func (x *GetEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEventsResponse.ProtoReflect.Descriptor instead.
 func (*GetEventsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{59}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetEventsResponse) GetEvents() []*Event {
@@ -3798,7 +3972,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3810,7 +3984,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[60]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3823,7 +3997,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{60}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Event) GetTimeNs() int64 {
@@ -3913,7 +4087,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3925,7 +4099,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[61]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3938,7 +4112,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{61}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Election) GetTerm() uint64 {
@@ -3988,7 +4162,7 @@ type DigestLogRequest struct {
 
 func (x *DigestLogRequest) Reset() {
 	*x = DigestLogRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4000,7 +4174,7 @@ func (x *DigestLogRequest) String() string {
 func (*DigestLogRequest) ProtoMessage() {}
 
 func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[62]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4013,7 +4187,7 @@ func (x *DigestLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogRequest.ProtoReflect.Descriptor instead.
 func (*DigestLogRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{62}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DigestLogRequest) GetGroup() *Group {
@@ -4053,7 +4227,7 @@ type DigestLogResponse struct {
 
 func (x *DigestLogResponse) Reset() {
 	*x = DigestLogResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4239,7 @@ func (x *DigestLogResponse) String() string {
 func (*DigestLogResponse) ProtoMessage() {}
 
 func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[63]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4252,7 @@ func (x *DigestLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestLogResponse.ProtoReflect.Descriptor instead.
 func (*DigestLogResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{63}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DigestLogResponse) GetReplicaId() string {
@@ -4121,7 +4295,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4133,7 +4307,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[64]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4146,7 +4320,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{64}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Server) GetReplicaId() string {
@@ -4185,7 +4359,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4197,7 +4371,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[65]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4210,7 +4384,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{65}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() *Group {
@@ -4257,7 +4431,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4269,7 +4443,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[66]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4282,7 +4456,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{66}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ChangeMembershipResponse) GetIndex() uint64 {
@@ -4302,7 +4476,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4314,7 +4488,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[67]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4327,7 +4501,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{67}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TransferLeadershipRequest) GetGroup() *Group {
@@ -4352,7 +4526,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4364,7 +4538,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[68]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4377,7 +4551,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{68}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
 }
 
 type ForwardKafkaRequest struct {
@@ -4400,7 +4574,7 @@ type ForwardKafkaRequest struct {
 
 func (x *ForwardKafkaRequest) Reset() {
 	*x = ForwardKafkaRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4412,7 +4586,7 @@ func (x *ForwardKafkaRequest) String() string {
 func (*ForwardKafkaRequest) ProtoMessage() {}
 
 func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[69]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4425,7 +4599,7 @@ func (x *ForwardKafkaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaRequest.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{69}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ForwardKafkaRequest) GetKey() int32 {
@@ -4487,7 +4661,7 @@ type ForwardKafkaResponse struct {
 
 func (x *ForwardKafkaResponse) Reset() {
 	*x = ForwardKafkaResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4499,7 +4673,7 @@ func (x *ForwardKafkaResponse) String() string {
 func (*ForwardKafkaResponse) ProtoMessage() {}
 
 func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[70]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4512,7 +4686,7 @@ func (x *ForwardKafkaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardKafkaResponse.ProtoReflect.Descriptor instead.
 func (*ForwardKafkaResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{70}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ForwardKafkaResponse) GetBody() []byte {
@@ -4537,7 +4711,7 @@ type SampleKey struct {
 
 func (x *SampleKey) Reset() {
 	*x = SampleKey{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +4723,7 @@ func (x *SampleKey) String() string {
 func (*SampleKey) ProtoMessage() {}
 
 func (x *SampleKey) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[71]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +4736,7 @@ func (x *SampleKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleKey.ProtoReflect.Descriptor instead.
 func (*SampleKey) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{71}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SampleKey) GetTopic() string {
@@ -4608,7 +4782,7 @@ type RankSamplesRequest struct {
 
 func (x *RankSamplesRequest) Reset() {
 	*x = RankSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4620,7 +4794,7 @@ func (x *RankSamplesRequest) String() string {
 func (*RankSamplesRequest) ProtoMessage() {}
 
 func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[72]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4633,7 +4807,7 @@ func (x *RankSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesRequest.ProtoReflect.Descriptor instead.
 func (*RankSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{72}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RankSamplesRequest) GetTimeMs() int64 {
@@ -4680,7 +4854,7 @@ type RankSamplesResponse struct {
 
 func (x *RankSamplesResponse) Reset() {
 	*x = RankSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4692,7 +4866,7 @@ func (x *RankSamplesResponse) String() string {
 func (*RankSamplesResponse) ProtoMessage() {}
 
 func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[73]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4705,7 +4879,7 @@ func (x *RankSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankSamplesResponse.ProtoReflect.Descriptor instead.
 func (*RankSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{73}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RankSamplesResponse) GetClockOffset() int64 {
@@ -4745,7 +4919,7 @@ type SampleRanking struct {
 
 func (x *SampleRanking) Reset() {
 	*x = SampleRanking{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4757,7 +4931,7 @@ func (x *SampleRanking) String() string {
 func (*SampleRanking) ProtoMessage() {}
 
 func (x *SampleRanking) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[74]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4770,7 +4944,7 @@ func (x *SampleRanking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleRanking.ProtoReflect.Descriptor instead.
 func (*SampleRanking) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{74}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SampleRanking) GetSeries() []*RankedSeries {
@@ -4791,7 +4965,7 @@ type RankedSeries struct {
 
 func (x *RankedSeries) Reset() {
 	*x = RankedSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4803,7 +4977,7 @@ func (x *RankedSeries) String() string {
 func (*RankedSeries) ProtoMessage() {}
 
 func (x *RankedSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[75]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4816,7 +4990,7 @@ func (x *RankedSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankedSeries.ProtoReflect.Descriptor instead.
 func (*RankedSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{75}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RankedSeries) GetKey() *SampleKey {
@@ -4849,7 +5023,7 @@ type ReadSamplesRequest struct {
 
 func (x *ReadSamplesRequest) Reset() {
 	*x = ReadSamplesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4861,7 +5035,7 @@ func (x *ReadSamplesRequest) String() string {
 func (*ReadSamplesRequest) ProtoMessage() {}
 
 func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[76]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4874,7 +5048,7 @@ func (x *ReadSamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesRequest.ProtoReflect.Descriptor instead.
 func (*ReadSamplesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{76}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReadSamplesRequest) GetLastTick() int64 {
@@ -4933,7 +5107,7 @@ type SampleSelection struct {
 
 func (x *SampleSelection) Reset() {
 	*x = SampleSelection{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4945,7 +5119,7 @@ func (x *SampleSelection) String() string {
 func (*SampleSelection) ProtoMessage() {}
 
 func (x *SampleSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[77]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4958,7 +5132,7 @@ func (x *SampleSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSelection.ProtoReflect.Descriptor instead.
 func (*SampleSelection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{77}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SampleSelection) GetField() string {
@@ -4994,7 +5168,7 @@ type ReadSamplesResponse struct {
 
 func (x *ReadSamplesResponse) Reset() {
 	*x = ReadSamplesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5006,7 +5180,7 @@ func (x *ReadSamplesResponse) String() string {
 func (*ReadSamplesResponse) ProtoMessage() {}
 
 func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[78]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5019,7 +5193,7 @@ func (x *ReadSamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadSamplesResponse.ProtoReflect.Descriptor instead.
 func (*ReadSamplesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{78}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ReadSamplesResponse) GetSeconds() []float32 {
@@ -5047,7 +5221,7 @@ type SampleResult struct {
 
 func (x *SampleResult) Reset() {
 	*x = SampleResult{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5059,7 +5233,7 @@ func (x *SampleResult) String() string {
 func (*SampleResult) ProtoMessage() {}
 
 func (x *SampleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[79]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5072,7 +5246,7 @@ func (x *SampleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleResult.ProtoReflect.Descriptor instead.
 func (*SampleResult) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{79}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SampleResult) GetSeries() []*SampleSeries {
@@ -5102,7 +5276,7 @@ type SampleSeries struct {
 
 func (x *SampleSeries) Reset() {
 	*x = SampleSeries{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5114,7 +5288,7 @@ func (x *SampleSeries) String() string {
 func (*SampleSeries) ProtoMessage() {}
 
 func (x *SampleSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[80]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5127,7 +5301,7 @@ func (x *SampleSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleSeries.ProtoReflect.Descriptor instead.
 func (*SampleSeries) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{80}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SampleSeries) GetKey() *SampleKey {
@@ -5163,7 +5337,7 @@ type SampleColumn struct {
 
 func (x *SampleColumn) Reset() {
 	*x = SampleColumn{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5175,7 +5349,7 @@ func (x *SampleColumn) String() string {
 func (*SampleColumn) ProtoMessage() {}
 
 func (x *SampleColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[81]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5188,7 +5362,7 @@ func (x *SampleColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampleColumn.ProtoReflect.Descriptor instead.
 func (*SampleColumn) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{81}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SampleColumn) GetIndex() int32 {
@@ -5213,7 +5387,7 @@ type GetTopicRatesRequest struct {
 
 func (x *GetTopicRatesRequest) Reset() {
 	*x = GetTopicRatesRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5225,7 +5399,7 @@ func (x *GetTopicRatesRequest) String() string {
 func (*GetTopicRatesRequest) ProtoMessage() {}
 
 func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[82]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5238,7 +5412,7 @@ func (x *GetTopicRatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{82}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{85}
 }
 
 // GetTopicRatesResponse lists the topics with recent traffic on a node. All lists have the same length.
@@ -5258,7 +5432,7 @@ type GetTopicRatesResponse struct {
 
 func (x *GetTopicRatesResponse) Reset() {
 	*x = GetTopicRatesResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5270,7 +5444,7 @@ func (x *GetTopicRatesResponse) String() string {
 func (*GetTopicRatesResponse) ProtoMessage() {}
 
 func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[83]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5283,7 +5457,7 @@ func (x *GetTopicRatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRatesResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicRatesResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{83}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GetTopicRatesResponse) GetSeconds() float32 {
@@ -5340,7 +5514,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5352,7 +5526,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[84]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5365,7 +5539,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{84}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *HandOverRequest) GetShard() uint32 {
@@ -5393,7 +5567,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5405,7 +5579,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[85]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5418,7 +5592,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{85}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *HandOverResponse) GetTerm() uint64 {
@@ -5438,7 +5612,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5450,7 +5624,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[86]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5463,7 +5637,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{86}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetLoadRequest) GetWindowMs() int64 {
@@ -5488,7 +5662,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5500,7 +5674,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[87]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5513,7 +5687,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{87}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetLoadResponse) GetNode() *v11.NodeLoad {
@@ -5556,7 +5730,7 @@ type GetMirrorStatusRequest struct {
 
 func (x *GetMirrorStatusRequest) Reset() {
 	*x = GetMirrorStatusRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5568,7 +5742,7 @@ func (x *GetMirrorStatusRequest) String() string {
 func (*GetMirrorStatusRequest) ProtoMessage() {}
 
 func (x *GetMirrorStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[88]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5581,7 +5755,7 @@ func (x *GetMirrorStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorStatusRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{88}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetMirrorStatusRequest) GetRequest() *v11.GetMirrorRequest {
@@ -5608,7 +5782,7 @@ type GetMirrorStatusResponse struct {
 
 func (x *GetMirrorStatusResponse) Reset() {
 	*x = GetMirrorStatusResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5620,7 +5794,7 @@ func (x *GetMirrorStatusResponse) String() string {
 func (*GetMirrorStatusResponse) ProtoMessage() {}
 
 func (x *GetMirrorStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[89]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5633,7 +5807,7 @@ func (x *GetMirrorStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorStatusResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{89}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetMirrorStatusResponse) GetStatus() *v11.GetMirrorResponse {
@@ -5656,7 +5830,7 @@ type GetMirrorErrorsRequest struct {
 
 func (x *GetMirrorErrorsRequest) Reset() {
 	*x = GetMirrorErrorsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5668,7 +5842,7 @@ func (x *GetMirrorErrorsRequest) String() string {
 func (*GetMirrorErrorsRequest) ProtoMessage() {}
 
 func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[90]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5681,7 +5855,7 @@ func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{90}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetMirrorErrorsRequest) GetMirrorId() string {
@@ -5711,7 +5885,7 @@ type GetMirrorErrorsResponse struct {
 
 func (x *GetMirrorErrorsResponse) Reset() {
 	*x = GetMirrorErrorsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5723,7 +5897,7 @@ func (x *GetMirrorErrorsResponse) String() string {
 func (*GetMirrorErrorsResponse) ProtoMessage() {}
 
 func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[91]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5736,7 +5910,7 @@ func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{91}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetMirrorErrorsResponse) GetTopics() map[string]string {
@@ -5762,7 +5936,7 @@ type GetBalancePlanRequest struct {
 
 func (x *GetBalancePlanRequest) Reset() {
 	*x = GetBalancePlanRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +5948,7 @@ func (x *GetBalancePlanRequest) String() string {
 func (*GetBalancePlanRequest) ProtoMessage() {}
 
 func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[92]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +5961,7 @@ func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanRequest.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{92}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
 }
 
 // GetBalancePlanResponse is the balancer's view of the cluster.
@@ -5800,7 +5974,7 @@ type GetBalancePlanResponse struct {
 
 func (x *GetBalancePlanResponse) Reset() {
 	*x = GetBalancePlanResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5812,7 +5986,7 @@ func (x *GetBalancePlanResponse) String() string {
 func (*GetBalancePlanResponse) ProtoMessage() {}
 
 func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5825,7 +5999,7 @@ func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanResponse.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetBalancePlanResponse) GetBalance() *v11.GetBalanceResponse {
@@ -5839,7 +6013,7 @@ var File_streamhouse_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x1estreamhouse/node/v1/node.proto\x12\x13streamhouse.node.v1\x1a%streamhouse/meta/v1/transaction.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1bstreamhouse/v1/mirror.proto\x1a\x1cstreamhouse/v1/scaling.proto\"\xb9\x04\n" +
+	"\x1estreamhouse/node/v1/node.proto\x12\x13streamhouse.node.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a%streamhouse/meta/v1/transaction.proto\x1a\x1cstreamhouse/v1/cluster.proto\x1a\x1bstreamhouse/v1/mirror.proto\x1a\x1cstreamhouse/v1/scaling.proto\"\xb9\x04\n" +
 	"\vJoinRequest\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x1d\n" +
 	"\n" +
@@ -6000,11 +6174,12 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
 	"\bmetadata\x18\x03 \x01(\tR\bmetadata\"\x17\n" +
-	"\x15CommitOffsetsResponse\"f\n" +
+	"\x15CommitOffsetsResponse\"~\n" +
 	"\x13FetchOffsetsRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12#\n" +
-	"\rpartition_ids\x18\x03 \x03(\x04R\fpartitionIds\"R\n" +
+	"\rpartition_ids\x18\x03 \x03(\x04R\fpartitionIds\x12\x16\n" +
+	"\x06resume\x18\x04 \x01(\bR\x06resume\"R\n" +
 	"\x14FetchOffsetsResponse\x12:\n" +
 	"\aoffsets\x18\x01 \x03(\v2 .streamhouse.node.v1.GroupOffsetR\aoffsets\"A\n" +
 	"\x0fRunGroupRequest\x12\x14\n" +
@@ -6018,7 +6193,17 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\"+\n" +
 	"\x11GetGroupsResponse\x12\x16\n" +
-	"\x06groups\x18\x01 \x03(\fR\x06groups\"k\n" +
+	"\x06groups\x18\x01 \x03(\fR\x06groups\"L\n" +
+	"\x18GetMirroredGroupsRequest\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x1a\n" +
+	"\bpatterns\x18\x02 \x03(\tR\bpatterns\"W\n" +
+	"\x19GetMirroredGroupsResponse\x12:\n" +
+	"\x06groups\x18\x01 \x03(\v2\".streamhouse.node.v1.MirroredGroupR\x06groups\"\x88\x01\n" +
+	"\rMirroredGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
+	"\x04copy\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.GroupCopyR\x04copy\x12\x15\n" +
+	"\x06in_use\x18\x03 \x01(\bR\x05inUse\x12\x18\n" +
+	"\awaiting\x18\x04 \x01(\tR\awaiting\"k\n" +
 	"\x16ProbePartitionsRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12;\n" +
 	"\x06probes\x18\x02 \x03(\v2#.streamhouse.node.v1.PartitionProbeR\x06probes\"K\n" +
@@ -6273,7 +6458,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x1dMEMBERSHIP_CHANGE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eMEMBERSHIP_CHANGE_ADD_NONVOTER\x10\x01\x12\x1d\n" +
 	"\x19MEMBERSHIP_CHANGE_PROMOTE\x10\x02\x12\x1c\n" +
-	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xd6\x1b\n" +
+	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xca\x1c\n" +
 	"\vNodeService\x12K\n" +
 	"\x04Join\x12 .streamhouse.node.v1.JoinRequest\x1a!.streamhouse.node.v1.JoinResponse\x12l\n" +
 	"\x0fProposeMetadata\x12+.streamhouse.node.v1.ProposeMetadataRequest\x1a,.streamhouse.node.v1.ProposeMetadataResponse\x12r\n" +
@@ -6287,7 +6472,8 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\rCommitOffsets\x12).streamhouse.node.v1.CommitOffsetsRequest\x1a*.streamhouse.node.v1.CommitOffsetsResponse\x12c\n" +
 	"\fFetchOffsets\x12(.streamhouse.node.v1.FetchOffsetsRequest\x1a).streamhouse.node.v1.FetchOffsetsResponse\x12W\n" +
 	"\bRunGroup\x12$.streamhouse.node.v1.RunGroupRequest\x1a%.streamhouse.node.v1.RunGroupResponse\x12Z\n" +
-	"\tGetGroups\x12%.streamhouse.node.v1.GetGroupsRequest\x1a&.streamhouse.node.v1.GetGroupsResponse\x12l\n" +
+	"\tGetGroups\x12%.streamhouse.node.v1.GetGroupsRequest\x1a&.streamhouse.node.v1.GetGroupsResponse\x12r\n" +
+	"\x11GetMirroredGroups\x12-.streamhouse.node.v1.GetMirroredGroupsRequest\x1a..streamhouse.node.v1.GetMirroredGroupsResponse\x12l\n" +
 	"\x0fProbePartitions\x12+.streamhouse.node.v1.ProbePartitionsRequest\x1a,.streamhouse.node.v1.ProbePartitionsResponse\x12r\n" +
 	"\x11GetGroupSummaries\x12-.streamhouse.node.v1.GetGroupSummariesRequest\x1a..streamhouse.node.v1.GetGroupSummariesResponse\x12i\n" +
 	"\x0eGetGroupReport\x12*.streamhouse.node.v1.GetGroupReportRequest\x1a+.streamhouse.node.v1.GetGroupReportResponse\x12c\n" +
@@ -6326,7 +6512,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -6368,87 +6554,91 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*RunGroupResponse)(nil),           // 37: streamhouse.node.v1.RunGroupResponse
 	(*GetGroupsRequest)(nil),           // 38: streamhouse.node.v1.GetGroupsRequest
 	(*GetGroupsResponse)(nil),          // 39: streamhouse.node.v1.GetGroupsResponse
-	(*ProbePartitionsRequest)(nil),     // 40: streamhouse.node.v1.ProbePartitionsRequest
-	(*PartitionProbe)(nil),             // 41: streamhouse.node.v1.PartitionProbe
-	(*ProbePartitionsResponse)(nil),    // 42: streamhouse.node.v1.ProbePartitionsResponse
-	(*PartitionProbeResult)(nil),       // 43: streamhouse.node.v1.PartitionProbeResult
-	(*GetGroupSummariesRequest)(nil),   // 44: streamhouse.node.v1.GetGroupSummariesRequest
-	(*GetGroupSummariesResponse)(nil),  // 45: streamhouse.node.v1.GetGroupSummariesResponse
-	(*GroupSummary)(nil),               // 46: streamhouse.node.v1.GroupSummary
-	(*TopicLag)(nil),                   // 47: streamhouse.node.v1.TopicLag
-	(*GetGroupReportRequest)(nil),      // 48: streamhouse.node.v1.GetGroupReportRequest
-	(*GetGroupReportResponse)(nil),     // 49: streamhouse.node.v1.GetGroupReportResponse
-	(*GroupPartitionReport)(nil),       // 50: streamhouse.node.v1.GroupPartitionReport
-	(*GroupRebalance)(nil),             // 51: streamhouse.node.v1.GroupRebalance
-	(*GetNodeReportRequest)(nil),       // 52: streamhouse.node.v1.GetNodeReportRequest
-	(*GetNodeReportResponse)(nil),      // 53: streamhouse.node.v1.GetNodeReportResponse
-	(*Group)(nil),                      // 54: streamhouse.node.v1.Group
-	(*GetReplicaRequest)(nil),          // 55: streamhouse.node.v1.GetReplicaRequest
-	(*GetReplicaResponse)(nil),         // 56: streamhouse.node.v1.GetReplicaResponse
-	(*GetReplicasRequest)(nil),         // 57: streamhouse.node.v1.GetReplicasRequest
-	(*GetReplicasResponse)(nil),        // 58: streamhouse.node.v1.GetReplicasResponse
-	(*GetEventsRequest)(nil),           // 59: streamhouse.node.v1.GetEventsRequest
-	(*GetEventsResponse)(nil),          // 60: streamhouse.node.v1.GetEventsResponse
-	(*Event)(nil),                      // 61: streamhouse.node.v1.Event
-	(*Election)(nil),                   // 62: streamhouse.node.v1.Election
-	(*DigestLogRequest)(nil),           // 63: streamhouse.node.v1.DigestLogRequest
-	(*DigestLogResponse)(nil),          // 64: streamhouse.node.v1.DigestLogResponse
-	(*Server)(nil),                     // 65: streamhouse.node.v1.Server
-	(*ChangeMembershipRequest)(nil),    // 66: streamhouse.node.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),   // 67: streamhouse.node.v1.ChangeMembershipResponse
-	(*TransferLeadershipRequest)(nil),  // 68: streamhouse.node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 69: streamhouse.node.v1.TransferLeadershipResponse
-	(*ForwardKafkaRequest)(nil),        // 70: streamhouse.node.v1.ForwardKafkaRequest
-	(*ForwardKafkaResponse)(nil),       // 71: streamhouse.node.v1.ForwardKafkaResponse
-	(*SampleKey)(nil),                  // 72: streamhouse.node.v1.SampleKey
-	(*RankSamplesRequest)(nil),         // 73: streamhouse.node.v1.RankSamplesRequest
-	(*RankSamplesResponse)(nil),        // 74: streamhouse.node.v1.RankSamplesResponse
-	(*SampleRanking)(nil),              // 75: streamhouse.node.v1.SampleRanking
-	(*RankedSeries)(nil),               // 76: streamhouse.node.v1.RankedSeries
-	(*ReadSamplesRequest)(nil),         // 77: streamhouse.node.v1.ReadSamplesRequest
-	(*SampleSelection)(nil),            // 78: streamhouse.node.v1.SampleSelection
-	(*ReadSamplesResponse)(nil),        // 79: streamhouse.node.v1.ReadSamplesResponse
-	(*SampleResult)(nil),               // 80: streamhouse.node.v1.SampleResult
-	(*SampleSeries)(nil),               // 81: streamhouse.node.v1.SampleSeries
-	(*SampleColumn)(nil),               // 82: streamhouse.node.v1.SampleColumn
-	(*GetTopicRatesRequest)(nil),       // 83: streamhouse.node.v1.GetTopicRatesRequest
-	(*GetTopicRatesResponse)(nil),      // 84: streamhouse.node.v1.GetTopicRatesResponse
-	(*HandOverRequest)(nil),            // 85: streamhouse.node.v1.HandOverRequest
-	(*HandOverResponse)(nil),           // 86: streamhouse.node.v1.HandOverResponse
-	(*GetLoadRequest)(nil),             // 87: streamhouse.node.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),            // 88: streamhouse.node.v1.GetLoadResponse
-	(*GetMirrorStatusRequest)(nil),     // 89: streamhouse.node.v1.GetMirrorStatusRequest
-	(*GetMirrorStatusResponse)(nil),    // 90: streamhouse.node.v1.GetMirrorStatusResponse
-	(*GetMirrorErrorsRequest)(nil),     // 91: streamhouse.node.v1.GetMirrorErrorsRequest
-	(*GetMirrorErrorsResponse)(nil),    // 92: streamhouse.node.v1.GetMirrorErrorsResponse
-	(*GetBalancePlanRequest)(nil),      // 93: streamhouse.node.v1.GetBalancePlanRequest
-	(*GetBalancePlanResponse)(nil),     // 94: streamhouse.node.v1.GetBalancePlanResponse
-	nil,                                // 95: streamhouse.node.v1.JoinRequest.ListenersEntry
-	nil,                                // 96: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	nil,                                // 97: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	(*v1.TransactionRef)(nil),          // 98: streamhouse.meta.v1.TransactionRef
-	(*v1.TransactionCommand)(nil),      // 99: streamhouse.meta.v1.TransactionCommand
-	(*v1.TransactionMarker)(nil),       // 100: streamhouse.meta.v1.TransactionMarker
-	(*v1.ShardTransactionalId)(nil),    // 101: streamhouse.meta.v1.ShardTransactionalId
-	(*v11.NodeReport)(nil),             // 102: streamhouse.v1.NodeReport
-	(*v11.NodeLoad)(nil),               // 103: streamhouse.v1.NodeLoad
-	(*v11.ShardLoad)(nil),              // 104: streamhouse.v1.ShardLoad
-	(*v11.GetMirrorRequest)(nil),       // 105: streamhouse.v1.GetMirrorRequest
-	(*v11.GetMirrorResponse)(nil),      // 106: streamhouse.v1.GetMirrorResponse
-	(*v11.MirrorSpec)(nil),             // 107: streamhouse.v1.MirrorSpec
-	(*v11.GetBalanceResponse)(nil),     // 108: streamhouse.v1.GetBalanceResponse
+	(*GetMirroredGroupsRequest)(nil),   // 40: streamhouse.node.v1.GetMirroredGroupsRequest
+	(*GetMirroredGroupsResponse)(nil),  // 41: streamhouse.node.v1.GetMirroredGroupsResponse
+	(*MirroredGroup)(nil),              // 42: streamhouse.node.v1.MirroredGroup
+	(*ProbePartitionsRequest)(nil),     // 43: streamhouse.node.v1.ProbePartitionsRequest
+	(*PartitionProbe)(nil),             // 44: streamhouse.node.v1.PartitionProbe
+	(*ProbePartitionsResponse)(nil),    // 45: streamhouse.node.v1.ProbePartitionsResponse
+	(*PartitionProbeResult)(nil),       // 46: streamhouse.node.v1.PartitionProbeResult
+	(*GetGroupSummariesRequest)(nil),   // 47: streamhouse.node.v1.GetGroupSummariesRequest
+	(*GetGroupSummariesResponse)(nil),  // 48: streamhouse.node.v1.GetGroupSummariesResponse
+	(*GroupSummary)(nil),               // 49: streamhouse.node.v1.GroupSummary
+	(*TopicLag)(nil),                   // 50: streamhouse.node.v1.TopicLag
+	(*GetGroupReportRequest)(nil),      // 51: streamhouse.node.v1.GetGroupReportRequest
+	(*GetGroupReportResponse)(nil),     // 52: streamhouse.node.v1.GetGroupReportResponse
+	(*GroupPartitionReport)(nil),       // 53: streamhouse.node.v1.GroupPartitionReport
+	(*GroupRebalance)(nil),             // 54: streamhouse.node.v1.GroupRebalance
+	(*GetNodeReportRequest)(nil),       // 55: streamhouse.node.v1.GetNodeReportRequest
+	(*GetNodeReportResponse)(nil),      // 56: streamhouse.node.v1.GetNodeReportResponse
+	(*Group)(nil),                      // 57: streamhouse.node.v1.Group
+	(*GetReplicaRequest)(nil),          // 58: streamhouse.node.v1.GetReplicaRequest
+	(*GetReplicaResponse)(nil),         // 59: streamhouse.node.v1.GetReplicaResponse
+	(*GetReplicasRequest)(nil),         // 60: streamhouse.node.v1.GetReplicasRequest
+	(*GetReplicasResponse)(nil),        // 61: streamhouse.node.v1.GetReplicasResponse
+	(*GetEventsRequest)(nil),           // 62: streamhouse.node.v1.GetEventsRequest
+	(*GetEventsResponse)(nil),          // 63: streamhouse.node.v1.GetEventsResponse
+	(*Event)(nil),                      // 64: streamhouse.node.v1.Event
+	(*Election)(nil),                   // 65: streamhouse.node.v1.Election
+	(*DigestLogRequest)(nil),           // 66: streamhouse.node.v1.DigestLogRequest
+	(*DigestLogResponse)(nil),          // 67: streamhouse.node.v1.DigestLogResponse
+	(*Server)(nil),                     // 68: streamhouse.node.v1.Server
+	(*ChangeMembershipRequest)(nil),    // 69: streamhouse.node.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),   // 70: streamhouse.node.v1.ChangeMembershipResponse
+	(*TransferLeadershipRequest)(nil),  // 71: streamhouse.node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 72: streamhouse.node.v1.TransferLeadershipResponse
+	(*ForwardKafkaRequest)(nil),        // 73: streamhouse.node.v1.ForwardKafkaRequest
+	(*ForwardKafkaResponse)(nil),       // 74: streamhouse.node.v1.ForwardKafkaResponse
+	(*SampleKey)(nil),                  // 75: streamhouse.node.v1.SampleKey
+	(*RankSamplesRequest)(nil),         // 76: streamhouse.node.v1.RankSamplesRequest
+	(*RankSamplesResponse)(nil),        // 77: streamhouse.node.v1.RankSamplesResponse
+	(*SampleRanking)(nil),              // 78: streamhouse.node.v1.SampleRanking
+	(*RankedSeries)(nil),               // 79: streamhouse.node.v1.RankedSeries
+	(*ReadSamplesRequest)(nil),         // 80: streamhouse.node.v1.ReadSamplesRequest
+	(*SampleSelection)(nil),            // 81: streamhouse.node.v1.SampleSelection
+	(*ReadSamplesResponse)(nil),        // 82: streamhouse.node.v1.ReadSamplesResponse
+	(*SampleResult)(nil),               // 83: streamhouse.node.v1.SampleResult
+	(*SampleSeries)(nil),               // 84: streamhouse.node.v1.SampleSeries
+	(*SampleColumn)(nil),               // 85: streamhouse.node.v1.SampleColumn
+	(*GetTopicRatesRequest)(nil),       // 86: streamhouse.node.v1.GetTopicRatesRequest
+	(*GetTopicRatesResponse)(nil),      // 87: streamhouse.node.v1.GetTopicRatesResponse
+	(*HandOverRequest)(nil),            // 88: streamhouse.node.v1.HandOverRequest
+	(*HandOverResponse)(nil),           // 89: streamhouse.node.v1.HandOverResponse
+	(*GetLoadRequest)(nil),             // 90: streamhouse.node.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),            // 91: streamhouse.node.v1.GetLoadResponse
+	(*GetMirrorStatusRequest)(nil),     // 92: streamhouse.node.v1.GetMirrorStatusRequest
+	(*GetMirrorStatusResponse)(nil),    // 93: streamhouse.node.v1.GetMirrorStatusResponse
+	(*GetMirrorErrorsRequest)(nil),     // 94: streamhouse.node.v1.GetMirrorErrorsRequest
+	(*GetMirrorErrorsResponse)(nil),    // 95: streamhouse.node.v1.GetMirrorErrorsResponse
+	(*GetBalancePlanRequest)(nil),      // 96: streamhouse.node.v1.GetBalancePlanRequest
+	(*GetBalancePlanResponse)(nil),     // 97: streamhouse.node.v1.GetBalancePlanResponse
+	nil,                                // 98: streamhouse.node.v1.JoinRequest.ListenersEntry
+	nil,                                // 99: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	nil,                                // 100: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	(*v1.TransactionRef)(nil),          // 101: streamhouse.meta.v1.TransactionRef
+	(*v1.TransactionCommand)(nil),      // 102: streamhouse.meta.v1.TransactionCommand
+	(*v1.TransactionMarker)(nil),       // 103: streamhouse.meta.v1.TransactionMarker
+	(*v1.ShardTransactionalId)(nil),    // 104: streamhouse.meta.v1.ShardTransactionalId
+	(*v1.GroupCopy)(nil),               // 105: streamhouse.meta.v1.GroupCopy
+	(*v11.NodeReport)(nil),             // 106: streamhouse.v1.NodeReport
+	(*v11.NodeLoad)(nil),               // 107: streamhouse.v1.NodeLoad
+	(*v11.ShardLoad)(nil),              // 108: streamhouse.v1.ShardLoad
+	(*v11.GetMirrorRequest)(nil),       // 109: streamhouse.v1.GetMirrorRequest
+	(*v11.GetMirrorResponse)(nil),      // 110: streamhouse.v1.GetMirrorResponse
+	(*v11.MirrorSpec)(nil),             // 111: streamhouse.v1.MirrorSpec
+	(*v11.GetBalanceResponse)(nil),     // 112: streamhouse.v1.GetBalanceResponse
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	95,  // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	98,  // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,   // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
-	98,  // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	99,  // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
+	101, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	102, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
 	8,   // 4: streamhouse.node.v1.RunTransactionRequest.writes:type_name -> streamhouse.node.v1.PartitionBatch
-	98,  // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	100, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
-	101, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
+	101, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	103, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
+	104, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
 	17,  // 8: streamhouse.node.v1.GetTransactionsResponse.parts:type_name -> streamhouse.node.v1.OpenPart
-	98,  // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	101, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
 	19,  // 10: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	22,  // 11: streamhouse.node.v1.GetHighWatermarkResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	26,  // 12: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
@@ -6458,114 +6648,118 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	22,  // 16: streamhouse.node.v1.FindOffsetResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	32,  // 17: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
 	32,  // 18: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
-	41,  // 19: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
-	43,  // 20: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
-	46,  // 21: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
-	47,  // 22: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
-	50,  // 23: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
-	51,  // 24: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	102, // 25: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
-	54,  // 26: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
-	65,  // 27: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	96,  // 28: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	61,  // 29: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
-	62,  // 30: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
-	54,  // 31: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
-	54,  // 32: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
-	0,   // 33: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
-	54,  // 34: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
-	75,  // 35: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
-	76,  // 36: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
-	72,  // 37: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	78,  // 38: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
-	72,  // 39: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
-	80,  // 40: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
-	81,  // 41: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
-	72,  // 42: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
-	82,  // 43: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
-	103, // 44: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
-	104, // 45: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
-	105, // 46: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
-	106, // 47: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
-	107, // 48: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
-	97,  // 49: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	108, // 50: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
-	56,  // 51: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
-	1,   // 52: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
-	3,   // 53: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
-	5,   // 54: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
-	7,   // 55: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
-	20,  // 56: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
-	24,  // 57: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
-	27,  // 58: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
-	29,  // 59: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
-	31,  // 60: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
-	34,  // 61: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
-	36,  // 62: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
-	38,  // 63: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
-	40,  // 64: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
-	44,  // 65: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
-	48,  // 66: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
-	70,  // 67: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
-	9,   // 68: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
-	11,  // 69: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
-	13,  // 70: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
-	15,  // 71: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
-	85,  // 72: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
-	87,  // 73: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
-	93,  // 74: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
-	89,  // 75: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
-	91,  // 76: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
-	52,  // 77: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	55,  // 78: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	57,  // 79: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	59,  // 80: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	63,  // 81: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	66,  // 82: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	68,  // 83: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	73,  // 84: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
-	77,  // 85: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
-	83,  // 86: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
-	2,   // 87: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,   // 88: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,   // 89: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	18,  // 90: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	21,  // 91: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	25,  // 92: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	28,  // 93: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	30,  // 94: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	33,  // 95: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	35,  // 96: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	37,  // 97: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	39,  // 98: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	42,  // 99: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	45,  // 100: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	49,  // 101: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	71,  // 102: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	10,  // 103: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
-	12,  // 104: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
-	14,  // 105: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
-	16,  // 106: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
-	86,  // 107: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
-	88,  // 108: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
-	94,  // 109: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
-	90,  // 110: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
-	92,  // 111: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
-	53,  // 112: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	56,  // 113: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	58,  // 114: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	60,  // 115: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	64,  // 116: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	67,  // 117: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	69,  // 118: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	74,  // 119: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
-	79,  // 120: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
-	84,  // 121: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
-	87,  // [87:122] is the sub-list for method output_type
-	52,  // [52:87] is the sub-list for method input_type
-	52,  // [52:52] is the sub-list for extension type_name
-	52,  // [52:52] is the sub-list for extension extendee
-	0,   // [0:52] is the sub-list for field type_name
+	42,  // 19: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
+	105, // 20: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	44,  // 21: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
+	46,  // 22: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
+	49,  // 23: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
+	50,  // 24: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
+	53,  // 25: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
+	54,  // 26: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
+	106, // 27: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	57,  // 28: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
+	68,  // 29: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
+	99,  // 30: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	64,  // 31: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
+	65,  // 32: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
+	57,  // 33: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
+	57,  // 34: streamhouse.node.v1.ChangeMembershipRequest.group:type_name -> streamhouse.node.v1.Group
+	0,   // 35: streamhouse.node.v1.ChangeMembershipRequest.change:type_name -> streamhouse.node.v1.MembershipChange
+	57,  // 36: streamhouse.node.v1.TransferLeadershipRequest.group:type_name -> streamhouse.node.v1.Group
+	78,  // 37: streamhouse.node.v1.RankSamplesResponse.rankings:type_name -> streamhouse.node.v1.SampleRanking
+	79,  // 38: streamhouse.node.v1.SampleRanking.series:type_name -> streamhouse.node.v1.RankedSeries
+	75,  // 39: streamhouse.node.v1.RankedSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	81,  // 40: streamhouse.node.v1.ReadSamplesRequest.selections:type_name -> streamhouse.node.v1.SampleSelection
+	75,  // 41: streamhouse.node.v1.SampleSelection.keys:type_name -> streamhouse.node.v1.SampleKey
+	83,  // 42: streamhouse.node.v1.ReadSamplesResponse.results:type_name -> streamhouse.node.v1.SampleResult
+	84,  // 43: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
+	75,  // 44: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
+	85,  // 45: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
+	107, // 46: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
+	108, // 47: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
+	109, // 48: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
+	110, // 49: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
+	111, // 50: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
+	100, // 51: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	112, // 52: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
+	59,  // 53: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
+	1,   // 54: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
+	3,   // 55: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
+	5,   // 56: streamhouse.node.v1.NodeService.ReadMetadataIndex:input_type -> streamhouse.node.v1.ReadMetadataIndexRequest
+	7,   // 57: streamhouse.node.v1.NodeService.Append:input_type -> streamhouse.node.v1.AppendRequest
+	20,  // 58: streamhouse.node.v1.NodeService.GetHighWatermark:input_type -> streamhouse.node.v1.GetHighWatermarkRequest
+	24,  // 59: streamhouse.node.v1.NodeService.GetUsage:input_type -> streamhouse.node.v1.GetUsageRequest
+	27,  // 60: streamhouse.node.v1.NodeService.Fetch:input_type -> streamhouse.node.v1.FetchRequest
+	29,  // 61: streamhouse.node.v1.NodeService.FindOffset:input_type -> streamhouse.node.v1.FindOffsetRequest
+	31,  // 62: streamhouse.node.v1.NodeService.CommitOffsets:input_type -> streamhouse.node.v1.CommitOffsetsRequest
+	34,  // 63: streamhouse.node.v1.NodeService.FetchOffsets:input_type -> streamhouse.node.v1.FetchOffsetsRequest
+	36,  // 64: streamhouse.node.v1.NodeService.RunGroup:input_type -> streamhouse.node.v1.RunGroupRequest
+	38,  // 65: streamhouse.node.v1.NodeService.GetGroups:input_type -> streamhouse.node.v1.GetGroupsRequest
+	40,  // 66: streamhouse.node.v1.NodeService.GetMirroredGroups:input_type -> streamhouse.node.v1.GetMirroredGroupsRequest
+	43,  // 67: streamhouse.node.v1.NodeService.ProbePartitions:input_type -> streamhouse.node.v1.ProbePartitionsRequest
+	47,  // 68: streamhouse.node.v1.NodeService.GetGroupSummaries:input_type -> streamhouse.node.v1.GetGroupSummariesRequest
+	51,  // 69: streamhouse.node.v1.NodeService.GetGroupReport:input_type -> streamhouse.node.v1.GetGroupReportRequest
+	73,  // 70: streamhouse.node.v1.NodeService.ForwardKafka:input_type -> streamhouse.node.v1.ForwardKafkaRequest
+	9,   // 71: streamhouse.node.v1.NodeService.RunTransaction:input_type -> streamhouse.node.v1.RunTransactionRequest
+	11,  // 72: streamhouse.node.v1.NodeService.WriteMarker:input_type -> streamhouse.node.v1.WriteMarkerRequest
+	13,  // 73: streamhouse.node.v1.NodeService.AwaitTransactions:input_type -> streamhouse.node.v1.AwaitTransactionsRequest
+	15,  // 74: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
+	88,  // 75: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
+	90,  // 76: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
+	96,  // 77: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
+	92,  // 78: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
+	94,  // 79: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
+	55,  // 80: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	58,  // 81: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	60,  // 82: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	62,  // 83: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	66,  // 84: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	69,  // 85: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	71,  // 86: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	76,  // 87: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	80,  // 88: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	86,  // 89: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,   // 90: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,   // 91: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,   // 92: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	18,  // 93: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	21,  // 94: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	25,  // 95: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	28,  // 96: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	30,  // 97: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	33,  // 98: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	35,  // 99: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	37,  // 100: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	39,  // 101: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	41,  // 102: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
+	45,  // 103: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	48,  // 104: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	52,  // 105: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	74,  // 106: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	10,  // 107: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
+	12,  // 108: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
+	14,  // 109: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
+	16,  // 110: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
+	89,  // 111: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
+	91,  // 112: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
+	97,  // 113: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
+	93,  // 114: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
+	95,  // 115: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
+	56,  // 116: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	59,  // 117: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	61,  // 118: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	63,  // 119: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	67,  // 120: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	70,  // 121: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	72,  // 122: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	77,  // 123: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	82,  // 124: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	87,  // 125: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	90,  // [90:126] is the sub-list for method output_type
+	54,  // [54:90] is the sub-list for method input_type
+	54,  // [54:54] is the sub-list for extension type_name
+	54,  // [54:54] is the sub-list for extension extendee
+	0,   // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_node_v1_node_proto_init() }
@@ -6574,14 +6768,14 @@ func file_streamhouse_node_v1_node_proto_init() {
 		return
 	}
 	file_streamhouse_node_v1_node_proto_msgTypes[7].OneofWrappers = []any{}
-	file_streamhouse_node_v1_node_proto_msgTypes[49].OneofWrappers = []any{}
+	file_streamhouse_node_v1_node_proto_msgTypes[52].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   97,
+			NumMessages:   100,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -34,6 +34,7 @@ const (
 	NodeService_FetchOffsets_FullMethodName       = "/streamhouse.node.v1.NodeService/FetchOffsets"
 	NodeService_RunGroup_FullMethodName           = "/streamhouse.node.v1.NodeService/RunGroup"
 	NodeService_GetGroups_FullMethodName          = "/streamhouse.node.v1.NodeService/GetGroups"
+	NodeService_GetMirroredGroups_FullMethodName  = "/streamhouse.node.v1.NodeService/GetMirroredGroups"
 	NodeService_ProbePartitions_FullMethodName    = "/streamhouse.node.v1.NodeService/ProbePartitions"
 	NodeService_GetGroupSummaries_FullMethodName  = "/streamhouse.node.v1.NodeService/GetGroupSummaries"
 	NodeService_GetGroupReport_FullMethodName     = "/streamhouse.node.v1.NodeService/GetGroupReport"
@@ -90,6 +91,9 @@ type NodeServiceClient interface {
 	RunGroup(ctx context.Context, in *RunGroupRequest, opts ...grpc.CallOption) (*RunGroupResponse, error)
 	// GetGroups returns consumer groups stored in a shard. It must be sent to the shard's leader.
 	GetGroups(ctx context.Context, in *GetGroupsRequest, opts ...grpc.CallOption) (*GetGroupsResponse, error)
+	// GetMirroredGroups returns the consumer groups of a shard that a mirror selects. It must be sent to the shard's
+	// leader. Nodes before feature level 14 do not implement it.
+	GetMirroredGroups(ctx context.Context, in *GetMirroredGroupsRequest, opts ...grpc.CallOption) (*GetMirroredGroupsResponse, error)
 	// ProbePartitions returns the high watermarks of partitions and the timestamps of records. It must be sent to the
 	// shard's leader. Older releases do not implement it, nor the two methods that follow.
 	ProbePartitions(ctx context.Context, in *ProbePartitionsRequest, opts ...grpc.CallOption) (*ProbePartitionsResponse, error)
@@ -268,6 +272,16 @@ func (c *nodeServiceClient) GetGroups(ctx context.Context, in *GetGroupsRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetGroupsResponse)
 	err := c.cc.Invoke(ctx, NodeService_GetGroups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetMirroredGroups(ctx context.Context, in *GetMirroredGroupsRequest, opts ...grpc.CallOption) (*GetMirroredGroupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMirroredGroupsResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetMirroredGroups_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -535,6 +549,9 @@ type NodeServiceServer interface {
 	RunGroup(context.Context, *RunGroupRequest) (*RunGroupResponse, error)
 	// GetGroups returns consumer groups stored in a shard. It must be sent to the shard's leader.
 	GetGroups(context.Context, *GetGroupsRequest) (*GetGroupsResponse, error)
+	// GetMirroredGroups returns the consumer groups of a shard that a mirror selects. It must be sent to the shard's
+	// leader. Nodes before feature level 14 do not implement it.
+	GetMirroredGroups(context.Context, *GetMirroredGroupsRequest) (*GetMirroredGroupsResponse, error)
 	// ProbePartitions returns the high watermarks of partitions and the timestamps of records. It must be sent to the
 	// shard's leader. Older releases do not implement it, nor the two methods that follow.
 	ProbePartitions(context.Context, *ProbePartitionsRequest) (*ProbePartitionsResponse, error)
@@ -634,6 +651,9 @@ func (UnimplementedNodeServiceServer) RunGroup(context.Context, *RunGroupRequest
 }
 func (UnimplementedNodeServiceServer) GetGroups(context.Context, *GetGroupsRequest) (*GetGroupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetGroups not implemented")
+}
+func (UnimplementedNodeServiceServer) GetMirroredGroups(context.Context, *GetMirroredGroupsRequest) (*GetMirroredGroupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMirroredGroups not implemented")
 }
 func (UnimplementedNodeServiceServer) ProbePartitions(context.Context, *ProbePartitionsRequest) (*ProbePartitionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProbePartitions not implemented")
@@ -937,6 +957,24 @@ func _NodeService_GetGroups_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServiceServer).GetGroups(ctx, req.(*GetGroupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetMirroredGroups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMirroredGroupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetMirroredGroups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetMirroredGroups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetMirroredGroups(ctx, req.(*GetMirroredGroupsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1409,6 +1447,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetGroups",
 			Handler:    _NodeService_GetGroups_Handler,
+		},
+		{
+			MethodName: "GetMirroredGroups",
+			Handler:    _NodeService_GetMirroredGroups_Handler,
 		},
 		{
 			MethodName: "ProbePartitions",
