@@ -1,0 +1,63 @@
+package source
+
+import (
+	"slices"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/iomutex"
+)
+
+// Pool holds one client for each mirror that a node works on. It is safe for concurrent use.
+type Pool struct {
+	dialer Dialer
+
+	mu      iomutex.Mutex
+	clients map[string]*Client // by the mirror's ID; nil after Close
+}
+
+// NewPool returns an empty pool. It starts no goroutines.
+func NewPool(d Dialer) *Pool { return &Pool{dialer: d, clients: make(map[string]*Client)} }
+
+// Dialer returns the dialer of the pool's clients.
+func (p *Pool) Dialer() Dialer { return p.dialer }
+
+// Get returns the shared client of a mirror, which the caller must not close. Its queries fail with ErrOtherCluster
+// unless the source has the mirror's SourceClusterID.
+func (p *Pool) Get(m *fsm.Mirror) (*Client, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.clients == nil {
+		return nil, errClosed
+	}
+	if c, ok := p.clients[m.ID]; ok {
+		return c, nil
+	}
+	c, err := p.dialer.Open(m.Spec)
+	if err != nil {
+		return nil, err
+	}
+	c.clusterID, p.clients[m.ID] = m.SourceClusterID, c
+	return c, nil
+}
+
+// Prune closes the clients of the mirrors that a view does not have.
+func (p *Pool) Prune(v *fsm.View) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, c := range p.clients {
+		if !slices.ContainsFunc(v.Mirrors(), func(m *fsm.Mirror) bool { return m.ID == id }) {
+			c.Close()
+			delete(p.clients, id)
+		}
+	}
+}
+
+// Close closes all clients, and makes Get fail. It is idempotent.
+func (p *Pool) Close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.clients {
+		c.Close()
+	}
+	p.clients = nil
+}
