@@ -244,6 +244,9 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange) (*fsm.To
 	if err != nil {
 		return nil, err
 	}
+	if err := r.CheckNotMirrored(ctx, t); err != nil {
+		return nil, err
+	}
 	if c.Partitions < 0 || c.Partitions > fsm.MaxPartitions {
 		return nil, reason.Invalid("partitions", "got %d; must be between 0 and %d", c.Partitions, fsm.MaxPartitions)
 	}

@@ -24,6 +24,9 @@ func (a *Topics) DeleteRecords(ctx context.Context, topic string, number int32, 
 	if err != nil {
 		return 0, err
 	}
+	if err := a.locator.NewTopicFinder().CheckNotMirrored(ctx, ref.Topic); err != nil {
+		return 0, err
+	}
 	p := ref.Partition
 	end, err := a.router.HighWatermark(ctx, p)
 	if err != nil {

@@ -146,6 +146,9 @@ func topicToProto(t *locate.TopicInfo) *streamhousev1.Topic {
 		Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, CompactionHeld: t.CompactionHeld,
 		Partitions: make([]*streamhousev1.Partition, len(t.Partitions)),
 	}
+	if t.Mirrored() {
+		out.Mirror = t.Mirror.GetMirror()
+	}
 	for i, p := range t.Partitions {
 		out.Partitions[i] = &streamhousev1.Partition{
 			Partition: p.Number, Id: p.ID, Shard: p.Shard, LogStartOffset: p.LogStart, UploadedEndOffset: p.UploadedEnd,

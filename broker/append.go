@@ -61,6 +61,10 @@ func (p *partitionBatch) failure() error {
 		e.Message = fmt.Sprintf("the previous transaction of producer %d is still completing in the partition", b.ProducerID())
 	case reason.TooManyTransactions:
 		e.Message = "the partition's shard has reached its limit on open or recently aborted transactions"
+	case reason.TopicMirrored:
+		e.Message = fmt.Sprintf("topic %q is read-only until it is promoted, because a mirror copies it", p.batch.Topic)
+	case reason.TopicPromoting:
+		e.Message = fmt.Sprintf("topic %q is being promoted and does not accept writes yet; retry", p.batch.Topic)
 	case reason.OffsetConflict:
 		e = p.conflictError()
 	case reason.PartitionNotFound:
@@ -172,7 +176,8 @@ func wireBatches(batches []*partitionBatch) []shard.AppendBatch {
 // mayHideEarlierWrite reports whether an earlier attempt may have stored a batch even though its retry was rejected.
 // That is possible if the cause of the rejection can arise between two attempts.
 func mayHideEarlierWrite(why reason.Reason) bool {
-	return why == reason.ProducerFenced || why == reason.UnknownProducer || why == reason.PartitionNotFound || why == reason.Moved
+	return why == reason.ProducerFenced || why == reason.UnknownProducer || why == reason.PartitionNotFound || why == reason.Moved ||
+		why == reason.TopicPromoting // a new leader may not know of the promotion yet
 }
 
 // outcome returns the written batches, or an error if any batch was not written. After a partial write, the error lists

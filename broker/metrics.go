@@ -58,7 +58,7 @@ var (
 // errorType maps an error reason to a value of the error_type label.
 func errorType(why reason.Reason) string {
 	switch why {
-	case reason.InvalidField, reason.CorruptBatch, reason.InvalidRecord, reason.TopicExists:
+	case reason.InvalidField, reason.CorruptBatch, reason.InvalidRecord, reason.TopicExists, reason.TopicMirrored:
 		return typeInvalid
 	case reason.TopicNotFound, reason.PartitionNotFound, reason.NodeNotFound, reason.GroupNotFound:
 		return typeNotFound
@@ -72,7 +72,7 @@ func errorType(why reason.Reason) string {
 	case reason.LogFull, reason.DiskFull, reason.TooManyInflightBytes, reason.GroupFull, reason.CoordinatorFull:
 		return typeThrottled
 	case reason.NoLeader, reason.NotLeader, reason.ShuttingDown, reason.ObjectStoreUnavailable, reason.ShardNotFound, reason.ReplicaNotReady,
-		reason.FeatureLevelTooLow, reason.Moved:
+		reason.FeatureLevelTooLow, reason.Moved, reason.TopicPromoting:
 		return typeUnavailable
 	case reason.OutcomeUnknown:
 		return typeUnknown

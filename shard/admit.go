@@ -11,7 +11,7 @@ import (
 )
 
 // rejectReason returns the reason why the leader rejects a batch before proposing it, or reason.None. These checks run
-// on the leader because they read the cluster metadata, which Apply must not do.
+// on the leader because they read the cluster metadata, which Apply must not do. The view must come from admissionView.
 //
 // Apply accepts batches for a partition of a deleted topic until the sweep drops the partition. Without the first
 // check, a node with stale metadata could forward a write for a recreated topic to the old partition, and the
@@ -22,7 +22,11 @@ import (
 // recovery, and InitProducer assigns those producers a new id. Kafka producers are exempt, because they would keep
 // their id after the rejection and could never write again. They are treated as new producers instead.
 func (s *Shard) rejectReason(view *fsm.View, b *AppendBatch) reason.Reason {
-	if view.PartitionDeleted(b.PartitionID) {
+	if p, ok := view.Partition(b.PartitionID); ok {
+		if why := s.mirrorReason(view, p); why != reason.None {
+			return why
+		}
+	} else if view.PartitionDeleted(b.PartitionID) {
 		return reason.PartitionNotFound
 	}
 	if id := b.Data.ProducerID(); b.Rules == NativeRules && id >= 0 && id < view.FirstProducerID() {
@@ -73,7 +77,10 @@ func withRulesAt(level uint32, batches []AppendBatch) []AppendBatch {
 // appendAdmitted passes the batches that are not rejected to appendChecked. The result of a rejected batch is its
 // rejection reason.
 func (s *Shard) appendAdmitted(ctx context.Context, start time.Duration, batches []AppendBatch, durable bool) (wait func(context.Context) ([]AppendResult, error), err error) {
-	view := s.cfg.Metadata.View()
+	view, err := s.admissionView(ctx, batches)
+	if err != nil {
+		return nil, err
+	}
 	if err := s.checkHere(view, batches); err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func (s *Shard) Append(ctx context.Context, batches []AppendBatch, durable bool)
 
 // BeginAppend starts an Append and returns a function that waits for the result. The caller must call wait exactly
 // once, and must not modify the batches until wait has returned. BeginAppend blocks only while one of the partitions is
-// moving, and at most for about holdTimeout.
+// moving, mirrored or newer than this node's metadata, and then for about a second at most.
 //
 // Appends are stored in the order in which they were started, but an append can succeed even though an earlier one
 // failed. The errors are the same as for Append. If BeginAppend itself fails, nothing was written.

@@ -63,6 +63,7 @@ const (
 	kindNumberedCommit           = entryKind(group.KindNumberedCommit)
 	kindSteps          entryKind = 9
 	kindMove           entryKind = 10
+	kindAdvance        entryKind = 11
 )
 
 var (
@@ -176,7 +177,7 @@ func entryHeader(data []byte) (kind entryKind, timeMs int64, body []byte, err er
 		return 0, 0, nil, fmt.Errorf("%w: version %d", errEntryVersion, data[0])
 	}
 	kind = entryKind(data[1])
-	if kind < kindAppend || kind > kindMove {
+	if kind < kindAppend || kind > kindAdvance {
 		return 0, 0, nil, fmt.Errorf("%w: kind %d", errEntryVersion, data[1])
 	}
 	return kind, int64(binary.BigEndian.Uint64(data[2:])), data[entryHeaderBytes:], nil

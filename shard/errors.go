@@ -15,6 +15,9 @@ var (
 	// ErrNotReady means that this node was just elected and is still applying the entries of previous leaders. Nothing
 	// was written.
 	ErrNotReady = reason.Sentinel(reason.ReplicaNotReady, "leader is not ready yet")
+	// errBehindManifest means that the leader cannot tell whether a partition is mirrored, or where its copy ends. Nothing
+	// was written.
+	errBehindManifest = reason.Sentinel(reason.ReplicaNotReady, "leader has not caught up with the cluster's metadata")
 	// ErrLogFull means that the local logs have reached their size limit because uploads are not succeeding. Nothing
 	// was written.
 	ErrLogFull = reason.Sentinel(reason.LogFull, "local log has reached --log-max-bytes and is waiting for uploads to the object store")

@@ -132,6 +132,8 @@ func (f *replicaFSM) applyLocked(l *raft.Log) applyResult {
 		res, err = f.applyStepsLocked(l, body)
 	case kindMove:
 		res, err = f.applyMoveLocked(l, body)
+	case kindAdvance:
+		err = f.applyAdvanceLocked(body)
 	}
 	if err != nil {
 		return applyResult{err: entryError(f.shard, l.Index, err)}

@@ -56,7 +56,10 @@ func (s *Shard) lead(ctx context.Context) {
 		s.log.Info("lost leadership before restoring the shard after recovery", "error", err)
 		return
 	}
-	tasks := []func(){func() { s.runSweeps(ctx) }, func() { s.runGroupBackups(ctx) }, func() { s.runReports(ctx) }, func() { s.runMoves(ctx) }}
+	tasks := []func(){
+		func() { s.runSweeps(ctx) }, func() { s.runGroupBackups(ctx) }, func() { s.runReports(ctx) }, func() { s.runMoves(ctx) },
+		func() { s.runAdvances(ctx) },
+	}
 	for _, l := range s.hosted {
 		tasks = append(tasks, l.Lead(ctx))
 	}

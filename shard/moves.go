@@ -103,6 +103,7 @@ func (s *Shard) runMove(ctx context.Context, id uint64) {
 	defer watcher.Wait()
 	watcher.Go(func() { s.resignIfCutOff(watchCtx, id) })
 	t, opened := s.settleMove(ctx, id, h)
+	s.logAdvances(ctx, t.partitions) // a mirror may have committed segments after the fence
 	s.proposer.endHold(h)
 	stop()
 	if opened && len(t.partitions) > 0 {

@@ -41,7 +41,7 @@ func (s *Shard) TransactionCoordinator() *txn.Coordinator { return s.transaction
 
 // RunTransaction executes a request on the coordinator. Every request is safe to retry.
 func (s *Shard) RunTransaction(ctx context.Context, r TransactionRequest) (txn.Result, error) {
-	if err := s.checkTransactionRequest(&r); err != nil {
+	if err := s.checkTransactionRequest(ctx, &r); err != nil {
 		return txn.Result{}, err
 	}
 	s.proposer.awaitHolds(ctx, r.Writes)
@@ -58,8 +58,11 @@ func (s *Shard) RunTransaction(ctx context.Context, r TransactionRequest) (txn.R
 
 // checkTransactionRequest rejects requests that start new work while the shard is full. It never rejects a request that
 // only ends a transaction.
-func (s *Shard) checkTransactionRequest(r *TransactionRequest) error {
-	view := s.cfg.Metadata.View()
+func (s *Shard) checkTransactionRequest(ctx context.Context, r *TransactionRequest) error {
+	view, err := s.admissionView(ctx, r.Writes)
+	if err != nil {
+		return err
+	}
 	if err := CheckTransactionLevel(view); err != nil {
 		return err
 	}

@@ -345,6 +345,8 @@ func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Ob
 			s.cfg.Metrics.countSegments(s.cfg.Metadata.View(), seg.GetPartitionId(), 0, 1)
 		case metav1.SegmentOutcome_SEGMENT_OUTCOME_STALE_BASE:
 			stale = append(stale, seg.GetPartitionId())
+		case metav1.SegmentOutcome_SEGMENT_OUTCOME_WRONG_WRITER: // the metadata has lost a promotion
+			s.log.ErrorContext(ctx, "failed to upload records, because their topic is mirrored; keeping them in the log", "partition_id", seg.GetPartitionId())
 		default: // the partition was deleted or has moved
 		}
 	}

@@ -193,7 +193,7 @@ func (p *readPass) resolve(ctx context.Context, r *PartitionRead) error {
 	r.ref, r.LogStart = ref, ref.Partition.LogStart
 	local, err := p.locator.RequireLeader(ref.Partition.Shard)
 	if err == nil {
-		return p.resolveOnLeader(local, r)
+		return p.resolveOnLeader(ctx, local, r)
 	}
 	if follower, ok := p.router.Local(ref.Partition.Shard); ok && r.AnyReplica {
 		return p.resolveOnFollower(ctx, follower, r, err)
@@ -201,8 +201,13 @@ func (p *readPass) resolve(ctx context.Context, r *PartitionRead) error {
 	return err
 }
 
-func (p *readPass) resolveOnLeader(local routing.Replica, r *PartitionRead) error {
+func (p *readPass) resolveOnLeader(ctx context.Context, local routing.Replica, r *PartitionRead) error {
 	ends, err := local.LeaderBounds(r.ref.Partition.ID)
+	if err == nil && r.Offset > ends.HighWatermark { // the client may have the offset from the manifest of a mirrored partition
+		if err = local.CatchUp(ctx, r.ref.Partition.ID); err == nil {
+			ends, err = local.LeaderBounds(r.ref.Partition.ID)
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -85,11 +85,8 @@ func (f *TopicFinder) Find(ctx context.Context, ref TopicRef) (*fsm.Topic, error
 			return nil, reason.Invalid("topic", "%s", err)
 		}
 	}
-	if !f.waited {
-		f.waited, f.barrierErr = true, f.l.meta.Barrier(ctx)
-	}
-	if f.barrierErr != nil {
-		return nil, f.barrierErr
+	if err := f.barrier(ctx); err != nil {
+		return nil, err
 	}
 	if t, ok := ref.lookup(f.l.meta.View()); ok {
 		return t, nil
@@ -98,6 +95,29 @@ func (f *TopicFinder) Find(ctx context.Context, ref TopicRef) (*fsm.Topic, error
 		return nil, TopicNotFound(*ref.Name)
 	}
 	return nil, reason.New(reason.TopicNotFound, "topic with id %s does not exist", uuid.UUID(ref.ID))
+}
+
+// CheckNotMirrored returns an error if a topic is read-only. It waits for a barrier before it does, because the topic may
+// just have been promoted through another node.
+func (f *TopicFinder) CheckNotMirrored(ctx context.Context, t *fsm.Topic) error {
+	if !t.Mirrored() {
+		return nil
+	}
+	if err := f.barrier(ctx); err != nil {
+		return err
+	}
+	current, ok := f.l.meta.View().TopicByUUID(t.UUID)
+	if !ok {
+		return TopicNotFound(t.Name)
+	}
+	return current.CheckNotMirrored()
+}
+
+func (f *TopicFinder) barrier(ctx context.Context) error {
+	if !f.waited {
+		f.waited, f.barrierErr = true, f.l.meta.Barrier(ctx)
+	}
+	return f.barrierErr
 }
 
 func (r TopicRef) lookup(view *fsm.View) (*fsm.Topic, bool) {

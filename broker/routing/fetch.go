@@ -118,6 +118,9 @@ func (s *service) Fetch(ctx context.Context, req *nodev1.FetchRequest) (*nodev1.
 // awaitRecord waits at the end of a partition for as long as a fetch allows. It fails unless the replica is the leader.
 func (s *service) awaitRecord(ctx context.Context, local Replica, req *nodev1.FetchRequest, isolation Isolation) error {
 	id, offset := req.GetPartitionId(), req.GetOffset()
+	if err := local.CatchUp(ctx, id); err != nil {
+		return err
+	}
 	highWatermark, err := local.LeaderHighWatermark(id)
 	if err != nil || offset > highWatermark {
 		return err

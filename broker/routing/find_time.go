@@ -30,6 +30,9 @@ func (s *service) FindOffset(ctx context.Context, req *nodev1.FindOffsetRequest)
 		return nil, err
 	}
 	id := req.GetPartitionId()
+	if err := local.CatchUp(ctx, id); err != nil {
+		return nil, err
+	}
 	ends, err := local.LeaderBounds(id)
 	if err != nil {
 		return nil, err

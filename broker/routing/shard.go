@@ -17,7 +17,7 @@ type Writer interface {
 	LedTerm() uint64
 	// Append stores batches. Any error other than shard.ErrUnknownOutcome means that nothing was written.
 	Append(ctx context.Context, batches []shard.AppendBatch, durable bool) ([]shard.AppendResult, error)
-	// BeginAppend starts an Append, and blocks only for a move. Appends are stored in the order in which they were
+	// BeginAppend starts an Append, and blocks only for a move or a mirror. Appends are stored in the order in which they were
 	// started, but an append may succeed although an earlier one failed. The caller must call wait exactly once, and
 	// must not modify the batches until wait returns.
 	BeginAppend(ctx context.Context, batches []shard.AppendBatch, durable bool) (wait func(context.Context) ([]shard.AppendResult, error), err error)
@@ -54,6 +54,9 @@ type Replica interface {
 	Writer
 	Reader
 	TransactionReplica
+	// CatchUp waits until the leader's ends include the records that a mirror has committed. Without it, an offset above
+	// those ends may still be valid.
+	CatchUp(ctx context.Context, partitionID uint64) error
 	// HandOver logs an entry that the source of a move has sent, and returns the Raft term.
 	HandOver(ctx context.Context, entry []byte) (term uint64, err error)
 	// AppliedIndex returns the last Raft index that this replica has applied.

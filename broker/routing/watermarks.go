@@ -144,9 +144,12 @@ func (t Target) Ends(ctx context.Context, partitionID uint64) (shard.Bounds, err
 }
 
 // GetHighWatermark implements nodev1.NodeServiceServer.
-func (s *service) GetHighWatermark(_ context.Context, req *nodev1.GetHighWatermarkRequest) (*nodev1.GetHighWatermarkResponse, error) {
+func (s *service) GetHighWatermark(ctx context.Context, req *nodev1.GetHighWatermarkRequest) (*nodev1.GetHighWatermarkResponse, error) {
 	local, err := s.local(req.GetShard())
 	if err != nil {
+		return nil, err
+	}
+	if err := local.CatchUp(ctx, req.GetPartitionId()); err != nil {
 		return nil, err
 	}
 	ends, err := local.LeaderBounds(req.GetPartitionId())

@@ -294,6 +294,9 @@ func (s *Scrubber) checkObject(ctx context.Context, view *fsm.View, name string,
 	if err != nil {
 		return err
 	}
+	for i := range inspection.Segments {
+		inspection.Segments[i].Entry.Mirrored = false // only the footer records who wrote a segment
+	}
 	for _, e := range entries {
 		found := false
 		for i := range inspection.Segments {

@@ -23,6 +23,9 @@ func retentionInterval(objectGrace time.Duration) time.Duration {
 func planRetention(view *fsm.View, nowMs int64, lastID uint64, limit int) []*metav1.TrimPartition {
 	var trims []*metav1.TrimPartition
 	for t := range view.Topics() {
+		if view.FollowsSourceRetention(t) {
+			continue
+		}
 		c := t.EffectiveConfig()
 		for _, id := range t.PartitionIDs {
 			p, ok := view.Partition(id)

@@ -132,7 +132,9 @@ func codeOf(err error) int16 {
 		return codeConcurrentTransactions
 	case reason.TransactionNotFound:
 		return codeTransactionalIDNotFound
-	case reason.TooManyTransactions: // all producers retry this code, and keep their metadata
+	case reason.TopicMirrored:
+		return codePolicyViolation
+	case reason.TooManyTransactions, reason.TopicPromoting: // all producers retry this code, and keep their metadata
 		return codeNotEnoughReplicas
 	case reason.ProducerFenced, reason.TransactionAborted:
 		return codeInvalidProducerEpoch
