@@ -52,7 +52,10 @@ func (d Dialer) Open(spec Spec) (*Client, error) {
 
 // With returns a client for the same source, with its own connections and additional options. The caller must close it.
 func (c *Client) With(opts ...kgo.Opt) (*Client, error) {
-	other := &Client{dialer: c.dialer, seeds: c.seeds, secretName: c.secretName, clusterID: c.clusterID, options: slices.Concat(c.options, opts)}
+	other := &Client{
+		dialer: c.dialer, seeds: c.seeds, secretName: c.secretName, clusterID: c.clusterID, options: slices.Concat(c.options, opts),
+		mu: iomutex.New(),
+	}
 	if _, _, err := other.current(); err != nil {
 		return nil, err
 	}

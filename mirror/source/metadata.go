@@ -47,11 +47,21 @@ type Partition struct {
 // Metadata describes the given topics, and never creates them. Without topics, it describes all that the mirror's user
 // may see.
 func (c *Client) Metadata(ctx context.Context, topics ...string) (*Metadata, error) {
-	var named []kmsg.MetadataRequestTopic
+	return c.metadata(ctx, c, namedTopics(topics))
+}
+
+// BrokerMetadata is like Metadata, but asks one broker. The views of the brokers can differ for some time.
+func (c *Client) BrokerMetadata(ctx context.Context, id int32, topics ...string) (*Metadata, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return c.metadata(ctx, c.Broker(id), namedTopics(topics))
+}
+
+func namedTopics(topics []string) (named []kmsg.MetadataRequestTopic) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(topics))) {
 		named = append(named, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	return c.metadata(ctx, c, named)
+	return named
 }
 
 // ClusterID returns the ID of the source.

@@ -16,7 +16,9 @@ type Pool struct {
 }
 
 // NewPool returns an empty pool. It starts no goroutines.
-func NewPool(d Dialer) *Pool { return &Pool{dialer: d, clients: make(map[string]*Client)} }
+func NewPool(d Dialer) *Pool {
+	return &Pool{dialer: d, mu: iomutex.New(), clients: make(map[string]*Client)}
+}
 
 // Dialer returns the dialer of the pool's clients.
 func (p *Pool) Dialer() Dialer { return p.dialer }
