@@ -55,6 +55,9 @@ func (m *mutation) promote(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
 		mr.Finished = mr.Finished || allPromoted(m.MirrorTopics(mr.Name))
 		mr.GroupsReleased = mr.GroupsReleased || promote.GetReleaseGroups()
 	})
+	if now, _ := m.Mirror(mr.Name); promote.GetForce() && now.Finished && !mr.Finished && mr.Spec.GetRegistry() != "" {
+		m.schemas = m.schemas.SkipIDs() // Copied records may use schemas that are newer than the last import.
+	}
 	return nil
 }
 

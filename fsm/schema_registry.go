@@ -26,9 +26,30 @@ func (v *View) WithSchemaSummary() *View {
 	return &out
 }
 
+// CheckSchemaWriter returns a *Rejection unless the mirror with an ID may change the schema registry. The empty ID stands
+// for a client.
+func (v *View) CheckSchemaWriter(mirrorID string) error { return v.checkSchemaWriter(mirrorID).orNil() }
+
+func (v *View) checkSchemaWriter(mirrorID string) *Rejection {
+	switch mr, mirrored := v.SchemaMirror(); {
+	case mirrored && mr.ID == mirrorID:
+		return mr.checkActive()
+	case mirrorID != "":
+		return wrongMirrorState("the mirror no longer copies the schema registry")
+	case mirrored:
+		return reject(reason.SchemaChangeNotPermitted,
+			"the schema registry is read-only until all topics of mirror %s are promoted; make the change in the source's registry", mr.Name)
+	default:
+		return nil
+	}
+}
+
 // changeSchemas applies a change to the schema registry. A rejection has no specific reason, because the proposer finds
 // the cause by applying the command to its own view.
 func (m *mutation) changeSchemas(c *metav1.ChangeSchemas) *Rejection {
+	if r := m.checkSchemaWriter(c.GetMirrorId()); r != nil {
+		return r
+	}
 	next, version, err := m.schemas.Apply(c)
 	if err != nil {
 		return reject(reason.SchemaChangeNotPermitted, "%v", err)

@@ -47,11 +47,20 @@ func (s *State) Recovered(timeMs, missing int64) *State {
 // StartAfterRecovery returns the initial state of a cluster that was recovered at a feature level without a registry.
 // The lost cluster may have reached that level, and assigned IDs, after its last backup. The IDs are skipped by a change
 // that fills the backlog, so that no new ID is assigned until another recovery would find that change.
-func StartAfterRecovery() *State {
-	s := New()
-	s.counters.revision++
-	e := &metav1.SchemaEdit{Revision: s.counters.revision, Context: GlobalContext, LastId: MaxUnsaved, SkippedIds: MaxUnsaved - 1}
-	s.edit(e)
-	s.addUnsaved(e)
-	return s
+func StartAfterRecovery() *State { return New().SkipIDs() }
+
+// SkipIDs returns a state that never assigns the next MaxUnsaved IDs of any context, including the contexts that do not
+// exist yet. Its changes fill the backlog, so the bucket holds them before another ID is assigned.
+func (s *State) SkipIDs() *State {
+	next := *s
+	for _, context := range slices.Compact(slices.Sorted(slices.Values(append(slices.Collect(s.Contexts()), GlobalContext)))) {
+		next.counters.revision++
+		e := &metav1.SchemaEdit{
+			Revision: next.counters.revision, Context: context,
+			LastId: int32(min(int64(s.LastID(context))+MaxUnsaved, math.MaxInt32)), SkippedIds: MaxUnsaved - 1,
+		}
+		next.edit(e)
+		next.addUnsaved(e)
+	}
+	return &next
 }

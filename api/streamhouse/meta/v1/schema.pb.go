@@ -37,7 +37,10 @@ type ChangeSchemas struct {
 	//	*ChangeSchemas_Register
 	//	*ChangeSchemas_Delete
 	//	*ChangeSchemas_Settings
-	Change        isChangeSchemas_Change `protobuf_oneof:"change"`
+	Change isChangeSchemas_Change `protobuf_oneof:"change"`
+	// The ID of the mirror that makes the change, or empty for a client's change. While a mirror copies a registry, only
+	// its changes are accepted, and afterward they are rejected.
+	MirrorId      string `protobuf:"bytes,8,opt,name=mirror_id,json=mirrorId,proto3" json:"mirror_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -132,6 +135,13 @@ func (x *ChangeSchemas) GetSettings() *SchemaSettings {
 		}
 	}
 	return nil
+}
+
+func (x *ChangeSchemas) GetMirrorId() string {
+	if x != nil {
+		return x.MirrorId
+	}
+	return ""
 }
 
 type isChangeSchemas_Change interface {
@@ -958,7 +968,7 @@ var File_streamhouse_meta_v1_schema_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_schema_proto_rawDesc = "" +
 	"\n" +
-	" streamhouse/meta/v1/schema.proto\x12\x13streamhouse.meta.v1\"\xdc\x02\n" +
+	" streamhouse/meta/v1/schema.proto\x12\x13streamhouse.meta.v1\"\xf9\x02\n" +
 	"\rChangeSchemas\x12\x18\n" +
 	"\acontext\x18\x01 \x01(\tR\acontext\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12)\n" +
@@ -966,7 +976,8 @@ const file_streamhouse_meta_v1_schema_proto_rawDesc = "" +
 	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12A\n" +
 	"\bregister\x18\x05 \x01(\v2#.streamhouse.meta.v1.RegisterSchemaH\x00R\bregister\x12C\n" +
 	"\x06delete\x18\x06 \x01(\v2).streamhouse.meta.v1.DeleteSchemaVersionsH\x00R\x06delete\x12A\n" +
-	"\bsettings\x18\a \x01(\v2#.streamhouse.meta.v1.SchemaSettingsH\x00R\bsettingsB\b\n" +
+	"\bsettings\x18\a \x01(\v2#.streamhouse.meta.v1.SchemaSettingsH\x00R\bsettings\x12\x1b\n" +
+	"\tmirror_id\x18\b \x01(\tR\bmirrorIdB\b\n" +
 	"\x06change\"e\n" +
 	"\x0eRegisterSchema\x129\n" +
 	"\x06schema\x18\x01 \x01(\v2!.streamhouse.meta.v1.StoredSchemaR\x06schema\x12\x18\n" +
