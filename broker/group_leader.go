@@ -190,6 +190,11 @@ func (g *LocalGroup) Offsets(member group.Committer) (offsets []group.Offset, un
 	return g.coordinator.FetchKafka(g.name, member)
 }
 
+// ResumeMirrored returns the offsets of a group that a mirror copies; see group.Coordinator.ResumeMirrored.
+func (g *LocalGroup) ResumeMirrored(ctx context.Context, exact bool) (offsets []group.Offset, mirrored bool, err error) {
+	return g.coordinator.ResumeMirrored(ctx, g.name, exact)
+}
+
 // Subscriptions returns a function that reports whether any member subscribes to a topic; see
 // group.Coordinator.Subscriptions.
 func (g *LocalGroup) Subscriptions(ctx context.Context) (func(topic string) bool, error) {

@@ -123,6 +123,9 @@ func (b *Broker) commitPending(ctx context.Context, c *OffsetCommit, offsets []g
 	if err != nil {
 		return err
 	}
+	if err := local.GroupCoordinator().Admit(ctx, c.Group); err != nil {
+		return err
+	}
 	pending, err := local.GroupCoordinator().PrepareTransactional(c.Group, *c.KafkaMember, offsets)
 	if err != nil {
 		return err

@@ -31,7 +31,7 @@ func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, parti
 		}
 		ids = append(ids, ref.Partition.ID)
 	}
-	offsets, err := b.FetchCommitted(ctx, name, ids)
+	offsets, err := b.fetchCommitted(ctx, name, ids, true)
 	if err != nil {
 		return nil, err
 	}
@@ -46,16 +46,20 @@ func (b *Broker) CommittedOffsets(ctx context.Context, name, topic string, parti
 }
 
 // FetchCommitted queries a group's coordinator for the offsets of the given partitions, or of all partitions if ids is
-// empty.
+// empty. It never waits for the source of a mirrored group.
 // It checks no permissions.
-func (b *Broker) FetchCommitted(ctx context.Context, name string, ids []uint64) (offsets []group.Offset, err error) {
+func (b *Broker) FetchCommitted(ctx context.Context, name string, ids []uint64) ([]group.Offset, error) {
+	return b.fetchCommitted(ctx, name, ids, false)
+}
+
+func (b *Broker) fetchCommitted(ctx context.Context, name string, ids []uint64, resume bool) (offsets []group.Offset, err error) {
 	number, err := b.locator.GroupShard(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	call := routing.Call{Shard: number, Locate: routing.GroupShard(name), Idempotent: true, Read: true, AttemptTimeout: appendAttemptTimeout}
 	err = b.router.OnLeader(ctx, call, func(ctx context.Context, t routing.Target) (err error) {
-		offsets, err = t.Offsets(ctx, name, ids)
+		offsets, err = t.Offsets(ctx, name, ids, resume)
 		return err
 	})
 	return offsets, err

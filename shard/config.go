@@ -13,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/shard/group"
 )
 
 // Settings are the node settings that apply to shards. A new setting needs a field here and a row in the table in
@@ -54,6 +55,8 @@ type Config struct {
 	Uploads Uploader
 	// Groups backs up committed offsets to the object store. If it is nil, they are not backed up.
 	Groups GroupBackups
+	// GroupSource checks mirrored consumer groups at their source. It may be nil.
+	GroupSource group.Source
 	// Leaders reaches the other shards that take part in a transaction or a move. It may be nil if there are no other shards.
 	Leaders Leaders
 	// Budget limits the disk usage of the node's logs.

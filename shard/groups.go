@@ -19,6 +19,7 @@ func newGroupRegistry(custody slots.Source) hosted.Machine {
 func newGroupCoordinator(s *Shard) hosted.Leader {
 	c := group.NewCoordinator(s.GroupLog(), s.cfg.Metadata.View, s.cfg.GroupOffsetsRetention, s.log)
 	c.RecordEvents(s.cfg.Events)
+	c.UseMirrors(s.cfg.GroupSource, s.cfg.Metadata.Barrier)
 	return c
 }
 
@@ -39,6 +40,8 @@ func (f *replicaFSM) applyGroupLocked(l *raft.Log, kind entryKind, body []byte) 
 		res.rejection = ErrMoved
 	case cmd.Commit != nil:
 		res.rejection = f.applyCommitLocked(l.Term, cmd.Commit)
+	case cmd.Copy != nil:
+		res.rejection = f.state.groups.Copy(f.state.timeMs, cmd.Group, cmd.Copy, f.state.isDropped)
 	default:
 		res.group, res.rejection = f.state.groups.Apply(f.state.timeMs, cmd)
 		f.countRebalanceLocked(l.Term, cmd.Group, res.group)

@@ -193,7 +193,7 @@ func (s *Shard) restoreGroups(ctx context.Context, view *fsm.View) (offsets int,
 		}
 		for _, name := range groups.Names() {
 			kept := clampOffsets(view, slot.EpochStarts, groups.Offsets(name, nil))
-			if err := s.groups.RestoreGroup(ctx, name, kept, groups.HadMembers(name)); err != nil {
+			if err := s.groups.RestoreGroup(ctx, name, kept, groups.HadMembers(name), groups.MirrorState(name)); err != nil {
 				return offsets, err
 			}
 			offsets += len(kept)

@@ -28,6 +28,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/shard"
+	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
@@ -59,6 +60,8 @@ type Config struct {
 	shard.Settings
 	// Groups backs up the committed offsets of consumer groups to the object store. It may be nil.
 	Groups shard.GroupBackups
+	// GroupSource checks mirrored consumer groups at their source. It may be nil.
+	GroupSource group.Source
 	// LogWrites records metrics for the writes to the shards' logs. It may be nil.
 	LogWrites *raftlog.WriteMonitor
 	// Disk performs the file operations of the shards' logs. The default is raftlog.OSDisk.
@@ -262,11 +265,12 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 	settings.CheckpointBytes = checkpointBytes
 	settings.TailBytes /= h.replicaCount(view) // initial share; shareMemory adjusts it
 	return shard.Config{
-		Shard:     number,
-		ClusterID: view.ClusterID(),
-		NodeID:    h.cfg.NodeID,
-		Groups:    h.cfg.Groups,
-		Leaders:   h.leaders,
+		Shard:       number,
+		ClusterID:   view.ClusterID(),
+		NodeID:      h.cfg.NodeID,
+		Groups:      h.cfg.Groups,
+		GroupSource: h.cfg.GroupSource,
+		Leaders:     h.leaders,
 		Replica: replica.Config{
 			Dir: h.dir(number, replicaID), Group: transport.Shard(number), ID: replicaID, Addr: h.cfg.RaftAddr,
 			Store: replica.WAL, Transport: h.cfg.Transport, Timeouts: h.cfg.Timeouts, Logger: h.cfg.Logger,

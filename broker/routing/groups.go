@@ -4,6 +4,7 @@ import (
 	"context"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
 
@@ -54,4 +55,33 @@ func (s *service) GetGroups(ctx context.Context, req *nodev1.GetGroupsRequest) (
 	}
 	data, err := group.EncodeStates(groups)
 	return &nodev1.GetGroupsResponse{Groups: data}, err
+}
+
+// MirroredGroups returns the groups that the patterns of a mirror select.
+func (t Target) MirroredGroups(ctx context.Context, patterns []string) ([]group.Mirrored, error) {
+	req := &nodev1.GetMirroredGroupsRequest{Shard: t.Shard, Patterns: patterns}
+	res, err := send(ctx, t, req, nodev1.NodeServiceClient.GetMirroredGroups, (*service).GetMirroredGroups)
+	groups := make([]group.Mirrored, len(res.GetGroups()))
+	for i, g := range res.GetGroups() {
+		groups[i] = group.Mirrored{Name: g.GetName(), Copy: group.CopyFromProto(g.GetCopy()), InUse: g.GetInUse(), Waiting: g.GetWaiting()}
+	}
+	return groups, err
+}
+
+// GetMirroredGroups implements nodev1.NodeServiceServer.
+func (s *service) GetMirroredGroups(ctx context.Context, req *nodev1.GetMirroredGroupsRequest) (*nodev1.GetMirroredGroupsResponse, error) {
+	local, err := s.local(req.GetShard())
+	if err != nil {
+		return nil, err
+	}
+	filter, err := fsm.NewNameFilter("patterns", req.GetPatterns())
+	if err != nil {
+		return nil, err
+	}
+	groups, err := local.GroupCoordinator().MirroredGroups(ctx, filter)
+	res := &nodev1.GetMirroredGroupsResponse{}
+	for _, g := range groups {
+		res.Groups = append(res.Groups, &nodev1.MirroredGroup{Name: g.Name, Copy: g.Proto(), InUse: g.InUse, Waiting: g.Waiting})
+	}
+	return res, err
 }

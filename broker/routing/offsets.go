@@ -2,6 +2,7 @@ package routing
 
 import (
 	"context"
+	"slices"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -28,9 +29,9 @@ func (s *service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsetsRe
 }
 
 // Offsets returns a group's offsets for the given partitions, or for all partitions if ids is empty. It omits the
-// fields that only Kafka clients set.
-func (t Target) Offsets(ctx context.Context, group string, ids []uint64) ([]group.Offset, error) {
-	req := &nodev1.FetchOffsetsRequest{Shard: t.Shard, Group: group, PartitionIds: ids}
+// fields that only Kafka clients set. resume means that a consumer may start from the offsets.
+func (t Target) Offsets(ctx context.Context, group string, ids []uint64, resume bool) ([]group.Offset, error) {
+	req := &nodev1.FetchOffsetsRequest{Shard: t.Shard, Group: group, PartitionIds: ids, Resume: resume}
 	res, err := send(ctx, t, req, nodev1.NodeServiceClient.FetchOffsets, (*service).FetchOffsets)
 	return offsetsFromProto(res.GetOffsets()), err
 }
@@ -40,6 +41,13 @@ func (s *service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRequ
 	local, err := s.local(req.GetShard())
 	if err != nil {
 		return nil, err
+	}
+	if req.GetResume() {
+		if offsets, mirrored, err := local.GroupCoordinator().ResumeMirrored(ctx, req.GetGroup(), false); mirrored || err != nil {
+			ids := req.GetPartitionIds()
+			offsets = slices.DeleteFunc(offsets, func(o group.Offset) bool { return len(ids) > 0 && !slices.Contains(ids, o.PartitionID) })
+			return &nodev1.FetchOffsetsResponse{Offsets: offsetsToProto(offsets)}, err
+		}
 	}
 	offsets, err := local.GroupCoordinator().Offsets(ctx, req.GetGroup(), req.GetPartitionIds())
 	return &nodev1.FetchOffsetsResponse{Offsets: offsetsToProto(offsets)}, err

@@ -35,7 +35,7 @@ func groupCode(err error) int16 {
 	case reason.NoLeader, reason.NotLeader, reason.Moved, reason.ShardNotFound, reason.ShuttingDown, reason.Unauthenticated, reason.Canceled:
 		return codeNotCoordinator
 	case reason.ReplicaNotReady, reason.OutcomeUnknown, reason.DeadlineExceeded, reason.FeatureLevelTooLow, reason.DiskFull, reason.LogFull,
-		reason.TooManyInflightBytes:
+		reason.TooManyInflightBytes, reason.GroupMirrored:
 		return codeCoordinatorLoading
 	case reason.InvalidField:
 		if e.Metadata["field"] == "group" {

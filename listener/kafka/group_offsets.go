@@ -170,7 +170,11 @@ func (c *requestContext) groupOffsets(ctx context.Context, r *kmsg.OffsetFetchRe
 	g, err := c.broker.LocalGroup(ctx, access.Describe, r.Group)
 	var offsets []group.Offset
 	var unstable map[uint64]bool
-	if err == nil {
+	var mirrored bool
+	if err == nil && r.Topics != nil { // consumers name their partitions, so only tools ask for all offsets
+		offsets, mirrored, err = g.ResumeMirrored(ctx, requireStable)
+	}
+	if err == nil && !mirrored {
 		offsets, unstable, err = g.Offsets(group.Committer{MemberID: stringOrEmpty(r.MemberID), Epoch: r.MemberEpoch})
 	}
 	if !requireStable {

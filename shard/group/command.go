@@ -21,6 +21,8 @@ type Command struct {
 	// Commit is an offset commit from a Kafka client, unless Native is set. It is applied by Registry.Commit, not by
 	// Registry.Apply.
 	Commit *Commit
+	// Copy holds offsets from the source of a mirror. It is applied by Registry.Copy.
+	Copy   *Copy
 	Expire *Expire
 
 	// Native is set together with a Commit that is not from a Kafka client, and implies Commit.LimitGrowthOnly.
@@ -67,6 +69,8 @@ func (c *Command) Encode() ([]byte, error) {
 		out.Command = &metav1.GroupCommand_NativeCommit{NativeCommit: &metav1.GroupNativeCommit{Kind: uint32(kind), Body: body}}
 	case c.Commit != nil:
 		out.Command = &metav1.GroupCommand_Commit{Commit: commitToProto(c.Commit)}
+	case c.Copy != nil:
+		out.Command = &metav1.GroupCommand_Copy{Copy: c.Copy.Proto()}
 	case c.Expire != nil:
 		e := c.Expire
 		out.Command = &metav1.GroupCommand_Expire{Expire: &metav1.GroupExpire{
@@ -106,6 +110,8 @@ func DecodeCommand(data []byte) (Command, error) {
 		}
 		commit.Group, commit.LimitGrowthOnly = c.Group, true
 		c.Commit, c.Native = &commit, true
+	case *metav1.GroupCommand_Copy:
+		c.Copy = new(CopyFromProto(cmd.Copy))
 	case *metav1.GroupCommand_Expire:
 		e := cmd.Expire
 		c.Expire = &Expire{
@@ -122,22 +128,33 @@ func DecodeCommand(data []byte) (Command, error) {
 }
 
 func commitToProto(c *Commit) *metav1.GroupKafkaCommit {
-	out := &metav1.GroupKafkaCommit{MemberId: c.Committer.MemberID, MemberEpoch: c.Committer.Epoch, LimitGrowthOnly: c.LimitGrowthOnly}
-	for _, o := range c.Offsets {
-		out.Offsets = append(out.Offsets, &metav1.GroupKafkaOffset{
+	return &metav1.GroupKafkaCommit{
+		MemberId: c.Committer.MemberID, MemberEpoch: c.Committer.Epoch, Offsets: kafkaOffsetsToProto(c.Offsets), LimitGrowthOnly: c.LimitGrowthOnly,
+	}
+}
+
+func commitFromProto(name string, in *metav1.GroupKafkaCommit) *Commit {
+	return &Commit{
+		Group: name, Committer: Committer{MemberID: in.GetMemberId(), Epoch: in.GetMemberEpoch()}, Offsets: kafkaOffsetsFromProto(in.GetOffsets()),
+		Kafka: true, LimitGrowthOnly: in.GetLimitGrowthOnly(),
+	}
+}
+
+func kafkaOffsetsToProto(offsets []Offset) (out []*metav1.GroupKafkaOffset) {
+	for _, o := range offsets {
+		out = append(out, &metav1.GroupKafkaOffset{
 			PartitionId: o.PartitionID, Offset: o.Offset, Metadata: o.Metadata, LeaderEpoch: o.LeaderEpoch, ExpiresMs: o.ExpiresMs,
 		})
 	}
 	return out
 }
 
-func commitFromProto(name string, in *metav1.GroupKafkaCommit) *Commit {
-	c := &Commit{Group: name, Committer: Committer{MemberID: in.GetMemberId(), Epoch: in.GetMemberEpoch()}, Kafka: true, LimitGrowthOnly: in.GetLimitGrowthOnly()}
-	for _, o := range in.GetOffsets() {
-		c.Offsets = append(c.Offsets, Offset{
+func kafkaOffsetsFromProto(in []*metav1.GroupKafkaOffset) (offsets []Offset) {
+	for _, o := range in {
+		offsets = append(offsets, Offset{
 			PartitionID: o.GetPartitionId(), Offset: o.GetOffset(), Metadata: o.GetMetadata(),
 			Kafka: true, LeaderEpoch: o.GetLeaderEpoch(), ExpiresMs: o.GetExpiresMs(),
 		})
 	}
-	return c
+	return offsets
 }

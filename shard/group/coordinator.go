@@ -49,6 +49,10 @@ type Coordinator struct {
 	history       rebalanceHistory
 	events        *events.Log
 	tracker       slots.Tracker
+	// source and barrier are the arguments of UseMirrors.
+	source    Source
+	barrier   func(context.Context) error
+	takeovers takeovers
 }
 
 var _ hosted.Leader = (*Coordinator)(nil)
@@ -56,6 +60,7 @@ var _ hosted.Leader = (*Coordinator)(nil)
 // NewCoordinator returns a coordinator for the groups of a log.
 func NewCoordinator(log Log, view func() *fsm.View, retention time.Duration, logger *slog.Logger) *Coordinator {
 	c := &Coordinator{log: log, view: view, sessions: newSessions(), retention: retention, logger: logger}
+	c.barrier = func(context.Context) error { return nil }
 	c.classic = classic.NewCoordinator(classicStore{c}, logger)
 	c.classic.OnRebalance = c.recordClassicStart
 	return c
@@ -107,9 +112,15 @@ func (c *Coordinator) RunGroup(ctx context.Context, cmd Command) (Result, error)
 	if err := c.checkFeatureLevel(); err != nil {
 		return Result{}, err
 	}
+	if cmd.Copy != nil {
+		return Result{}, c.storeCopy(ctx, cmd.Group, cmd.Copy)
+	}
 	if cmd.Heartbeat == nil {
 		cmd.DiscardPending = cmd.Delete != nil && cmd.Delete.UnchangedSinceMs == 0 && c.discardsPending()
 		return c.propose(ctx, cmd)
+	}
+	if err := c.Admit(ctx, cmd.Group); err != nil {
+		return Result{}, err
 	}
 	h := *cmd.Heartbeat
 	if err := c.sessions.touch(memberKey{cmd.Group, h.Spec.MemberID}, h.Epoch, h.Sequence, time.Now()); err != nil {
@@ -253,6 +264,9 @@ func (c *Coordinator) CommitOffsets(ctx context.Context, name string, by Committ
 	commit := Commit{Group: name, Committer: by, Offsets: offsets}
 	if err := c.ready(name); err != nil {
 		return err // a previous leader's state may include members that have left
+	}
+	if err := c.Admit(ctx, name); err != nil {
+		return err
 	}
 	if state := (classicStore{c}).LoadClassic(name); by.MemberID == "" && state != nil && len(state.Members) > 0 {
 		return ErrNotEmpty

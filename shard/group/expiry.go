@@ -169,10 +169,11 @@ func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
 			continue
 		}
 		var cmd Command
-		var due bool
+		var due, isCopy bool
 		c.log.Read(func(r *Registry) { // one group at a time, because Read blocks Apply
 			if g := r.groups[name]; g != nil {
 				cmd, due = g.expiryCommand(c.view(), now.UnixMilli(), c.retention)
+				isCopy = g.mirror.IsCopy() && len(g.offsets) > 0
 			}
 		})
 		if !due {
@@ -180,7 +181,13 @@ func (c *Coordinator) expireGroups(ctx context.Context, now time.Time) {
 		}
 		cmd.Group = name
 		deletions.Go(func() error {
-			if _, err := c.propose(ctx, cmd); err != nil && ctx.Err() == nil && !isMoved(err) {
+			var err error
+			if isCopy {
+				err = c.keepCopy(ctx, name)
+			} else {
+				_, err = c.propose(ctx, cmd)
+			}
+			if err != nil && ctx.Err() == nil && !isMoved(err) {
 				c.logger.Warn("failed to delete the expired offsets of a group; retrying", "group", name, "error", err)
 			}
 			return nil

@@ -107,6 +107,9 @@ func (c *Coordinator) ConsumerHeartbeat(ctx context.Context, name string, r *Con
 	if err := c.checkNameBudget(name, nil); err != nil {
 		return Result{}, err
 	}
+	if err := c.Admit(ctx, name); err != nil {
+		return Result{}, err
+	}
 	if h.Sequence, err = c.sessions.touchNext(key, h.Epoch, stored.Sequence, time.Now()); err != nil {
 		return Result{}, err
 	}
@@ -275,6 +278,9 @@ func (c *Coordinator) JoinClassic(ctx context.Context, j *classic.Join) (res cla
 		return res, err
 	}
 	if err := c.checkNameBudget(j.Group, nil); err != nil {
+		return res, err
+	}
+	if err := c.admitJoin(ctx, j.Group, time.Duration(j.RebalanceTimeoutMs)*time.Millisecond); err != nil {
 		return res, err
 	}
 	if c.hasConsumers(j.Group) {

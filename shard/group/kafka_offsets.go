@@ -34,6 +34,9 @@ func (c *Coordinator) CommitKafka(ctx context.Context, name string, by classic.M
 	if err := c.checkKafkaWrite(name); err != nil {
 		return err
 	}
+	if err := c.Admit(ctx, name); err != nil {
+		return err
+	}
 	committer, err := c.committer(name, by)
 	if err != nil {
 		return err

@@ -49,7 +49,7 @@ func TestKafkaOffsetsSurviveSnapshotAndRecovery(t *testing.T) {
 
 	saved := restoreRegistry(t, f.registry.OffsetItems())
 	recovered := newKafkaFixture(t, fsm.FeatureLevel)
-	require.NoError(t, recovered.RestoreGroup(t.Context(), "g", saved.Offsets("g", nil), saved.HadMembers("g")))
+	require.NoError(t, recovered.RestoreGroup(t.Context(), "g", saved.Offsets("g", nil), saved.HadMembers("g"), MirrorState{}))
 	for _, c := range []*kafkaFixture{f, recovered} {
 		got, _, err := c.FetchKafka("g", Committer{Epoch: -1})
 		require.NoError(t, err)

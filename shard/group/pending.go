@@ -58,7 +58,7 @@ func (r *Registry) DecodeStep(in *metav1.ShardStep) (*hosted.Step, error) {
 
 // PrepareTransactional validates a transactional commit and returns it without its Transaction. Clients before KIP-447
 // identify no member, so such a commit is accepted even if the group has members. The requirements on the offsets are
-// the same as for CommitKafka.
+// the same as for CommitKafka. The caller must call Admit first.
 func (c *Coordinator) PrepareTransactional(name string, by classic.MemberRef, offsets []Offset) (p PendingCommit, err error) {
 	defer func() { c.logLimit(name, err) }()
 	if err := c.checkKafkaWrite(name); err != nil {
@@ -107,6 +107,7 @@ func (r *Registry) AddPending(timeMs int64, p *PendingCommit, dropped func(parti
 	case !r.Has(p.Group) && len(r.groups)+len(r.pending) >= maxGroups:
 		return ErrTooManyGroups
 	}
+	r.groups[p.Group].noteUsed(timeMs)
 	added := PendingCommit{Transaction: p.Transaction, Commit: Commit{Group: p.Group, Offsets: p.Offsets, Kafka: true}, SinceMs: timeMs}
 	commits, partitions := r.pending[p.Group], partitionsOf(p.Offsets)
 	for i := range commits {

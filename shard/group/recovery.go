@@ -18,7 +18,16 @@ func emptyGeneration() *classic.State { return &classic.State{ProtocolType: "con
 // RestoreGroup writes a group's offsets to the log after a recovery from the object store, before the shard is ready.
 // If hadMembers is set, partitions without a commit keep counting toward the group's lag. An entry that the registry
 // rejects does not fail the recovery.
-func (c *Coordinator) RestoreGroup(ctx context.Context, name string, offsets []Offset, hadMembers bool) error {
+func (c *Coordinator) RestoreGroup(ctx context.Context, name string, offsets []Offset, hadMembers bool, mirror MirrorState) error {
+	if mirrorWithID(c.view(), mirror.MirrorID) != nil {
+		mirror.Version = 1
+		if mirror.IsCopy() {
+			return c.restoreCommands(ctx, Command{Group: name, Copy: &Copy{mirror, offsets}})
+		}
+		if err := c.restoreCommands(ctx, Command{Group: name, Copy: &Copy{MirrorState: mirror}}); err != nil {
+			return err
+		}
+	}
 	// The metadata backup may be older than the offsets, so the recovered cluster may be at a lower feature level than
 	// the one at which the offsets were committed.
 	kafkaRules := c.kafkaRulesEnabled()
@@ -44,6 +53,10 @@ func (c *Coordinator) RestoreGroup(ctx context.Context, name string, offsets []O
 	if hadMembers && len(offsets) > 0 && c.view().FeatureLevel() >= fsm.FeatureLevelClassicGroups {
 		commands = append(commands, Command{Group: name, Classic: emptyGeneration(), KafkaExpiry: len(kafka) > 0 && len(plain) == 0})
 	}
+	return c.restoreCommands(ctx, commands...)
+}
+
+func (c *Coordinator) restoreCommands(ctx context.Context, commands ...Command) error {
 	for _, cmd := range commands {
 		body, err := cmd.Encode()
 		if err != nil {

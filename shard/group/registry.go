@@ -65,6 +65,7 @@ type groupEntry struct {
 	// or 0 if kafkaExpiry is not set.
 	kafkaExpiry bool
 	emptiedMs   int64
+	mirror      MirrorState
 }
 
 type committedOffset struct {
@@ -130,7 +131,7 @@ func (r *Registry) HadMembers(name string) bool {
 }
 
 // Apply applies a command with the given timestamp. An error means that the command was rejected and nothing has
-// changed. A command with Commit set must be passed to Registry.Commit instead.
+// changed. A command with Commit or Copy set must be passed to the method of that name instead.
 func (r *Registry) Apply(timeMs int64, c Command) (Result, error) {
 	switch {
 	case c.Heartbeat != nil:
@@ -164,6 +165,7 @@ func (r *Registry) heartbeat(timeMs int64, name string, h Heartbeat) (Result, er
 	epoch, cause := g.membership.epoch, g.membership.causeOf(h)
 	result, err := g.membership.Heartbeat(h)
 	if err == nil {
+		g.noteUsed(timeMs)
 		g.classic = nil // the group no longer uses the classic protocol
 		g.setKafkaExpiry(g.membership.onlyKafka(), timeMs)
 		result.rebalance = g.membership.rebalanceSince(epoch, h.Spec, cause)
@@ -251,6 +253,7 @@ func (r *Registry) setClassic(timeMs int64, name string, s *classic.State, kafka
 		return Result{}, classic.ErrInconsistentProtocol
 	}
 	g = r.getOrCreate(name, timeMs)
+	g.noteUsed(timeMs)
 	completed := len(s.Members) > 0 && (g.classic == nil || g.classic.Generation != s.Generation)
 	g.classic, g.changedMs = s, timeMs
 	g.setKafkaExpiry(kafkaExpiry, timeMs)
@@ -313,6 +316,7 @@ func (r *Registry) store(timeMs int64, c *Commit, older []PendingCommit) {
 		r.removePending(older, partitionsOf(c.Offsets))
 	}
 	g := r.getOrCreate(c.Group, timeMs)
+	g.noteUsed(timeMs)
 	g.setKafkaExpiry(c.Kafka && g.acceptsKafkaExpiry(), g.changedMs)
 	g.changedMs = timeMs
 	before := len(g.offsets)

@@ -16,7 +16,7 @@ func (r *Registry) Items(p *hosted.Part) (items []*metav1.ShardSnapshotItem) {
 	part := r.part(p)
 	for _, name := range part.Names() {
 		g := part.groups[name]
-		if g.hadMembers() || g.kafkaExpiry || g.changedMs > g.lastCommitMs() {
+		if g.hadMembers() || g.kafkaExpiry || g.mirror.MirrorID != "" || g.changedMs > g.lastCommitMs() {
 			items = append(items, memberItems(name, g)...)
 		}
 		items = append(items, offsetItems(name, g, false)...)
@@ -28,11 +28,15 @@ func (r *Registry) Items(p *hosted.Part) (items []*metav1.ShardSnapshotItem) {
 }
 
 // OffsetItems returns the committed offsets of all groups. It omits the members, but records whether each group has had
-// any.
+// any, and its mirror state.
 func (r *Registry) OffsetItems() []*metav1.ShardSnapshotItem {
 	var items []*metav1.ShardSnapshotItem
 	for _, name := range r.Names() {
-		items = append(items, offsetItems(name, r.groups[name], r.HadMembers(name))...)
+		offsets := offsetItems(name, r.groups[name], r.HadMembers(name))
+		if len(offsets) > 0 {
+			offsets[0].GetGroupOffset().Mirror = r.MirrorState(name).proto()
+		}
+		items = append(items, offsets...)
 	}
 	return items
 }
@@ -54,7 +58,7 @@ func offsetItems(name string, g *groupEntry, hadMembers bool) []*metav1.ShardSna
 func memberItems(name string, g *groupEntry) []*metav1.ShardSnapshotItem {
 	state := g.state()
 	header := stateToProto(name, g.changedMs, &state)
-	header.KafkaRules, header.EmptiedMs = g.kafkaExpiry, g.emptiedMs
+	header.KafkaRules, header.EmptiedMs, header.Mirror = g.kafkaExpiry, g.emptiedMs, g.mirror.proto()
 	topics, members := header.GetTopics(), header.GetMembers()
 	header.Topics, header.Members = nil, nil
 	items := []*metav1.ShardSnapshotItem{{Item: &metav1.ShardSnapshotItem_Group{Group: header}}}
@@ -120,7 +124,7 @@ func (r *Registry) startRestoring(item *metav1.ShardGroup) error {
 		return fmt.Errorf("group %q already appeared earlier in the snapshot", name)
 	}
 	g := r.getOrCreate(name, item.GetChangedMs())
-	g.kafkaExpiry, g.emptiedMs = item.GetKafkaRules(), item.GetEmptiedMs()
+	g.kafkaExpiry, g.emptiedMs, g.mirror = item.GetKafkaRules(), item.GetEmptiedMs(), mirrorStateFromProto(item.GetMirror())
 	r.restoring = item
 	return nil
 }
@@ -150,6 +154,9 @@ func (r *Registry) restoreOffset(o *metav1.ShardGroupOffset) {
 	g.offsets[o.GetPartitionId()] = committedOffset{
 		offset: o.GetOffset(), metadata: o.GetMetadata(), timeMs: o.GetTimeMs(),
 		kafka: o.GetKafka(), leaderEpoch: o.GetLeaderEpoch(), expiresMs: o.GetExpiresMs(),
+	}
+	if o.GetMirror() != nil {
+		g.mirror = mirrorStateFromProto(o.GetMirror())
 	}
 	if o.GetHadMembers() && !g.hadMembers() {
 		g.classic = emptyGeneration()

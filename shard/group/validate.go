@@ -56,7 +56,7 @@ func ValidateName(name string) error {
 
 func (c *Command) check() error {
 	validate := ValidateName
-	if c.Delete != nil { // operators can delete the groups of Kafka clients, whose names are less restricted
+	if c.Delete != nil || c.Copy != nil { // these also apply to the groups of Kafka clients, whose names are less restricted
 		validate = ValidateKafkaName
 	}
 	if err := validate(c.Group); err != nil {
@@ -65,6 +65,8 @@ func (c *Command) check() error {
 	switch {
 	case c.Heartbeat != nil:
 		return c.Heartbeat.check()
+	case c.Copy != nil:
+		return c.Copy.check()
 	case c.Leave != nil:
 		if err := ValidateName(c.Leave.MemberID); err != nil {
 			return reason.Invalid("leave.member_id", "%s", err)

@@ -1,0 +1,137 @@
+package groups
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/mirror/source"
+	"github.com/streamhouse/streamhouse/shard/group"
+)
+
+// maxNotices limits the notices of a Status.
+const maxNotices = 1000
+
+// The states of a streamhousev1.MirrorGroup.
+const (
+	StateMirroring = "mirroring"
+	StateWaiting   = "waiting"
+	StateTakenOver = "taken_over"
+)
+
+// Status describes the consumer groups of a mirror.
+type Status struct {
+	// Groups is sorted by name.
+	Groups  []*streamhousev1.MirrorGroup
+	Notices []*streamhousev1.MirrorNotice
+	// Waiting is the number of groups in StateWaiting.
+	Waiting int
+	// Err says why offsets are not being copied. It also has a notice.
+	Err error
+}
+
+func (s *Status) notify(name, message string) {
+	if len(s.Notices) == maxNotices {
+		name, message = "", fmt.Sprintf("only the first %d notices about groups are listed", maxNotices)
+	}
+	if len(s.Notices) <= maxNotices {
+		s.Notices = append(s.Notices, &streamhousev1.MirrorNotice{
+			Kind: "group", Name: strings.ToValidUTF8(fmt.Sprintf("%.1024s", name), "\uFFFD"), Message: strings.ToValidUTF8(message, "\uFFFD"),
+		})
+	}
+}
+
+// List describes the groups of a mirror without changing them. The mirror need not exist yet.
+func List(ctx context.Context, view *fsm.View, router *routing.Router, client *source.Client, m *fsm.Mirror) (s Status, err error) {
+	if len(m.Spec.GetGroups()) == 0 {
+		return s, nil
+	}
+	r, err := startRound(ctx, view, router, m)
+	if err != nil {
+		return s, err
+	}
+	if err := r.readSource(ctx, client, m); err != nil {
+		return s, err
+	}
+	r.describe(&s, view, m)
+	return s, nil
+}
+
+// describe adds the groups that exist at the source, that the mirror has copied, or that wait for it.
+func (r *round) describe(s *Status, view *fsm.View, m *fsm.Mirror) {
+	tm := newTopicMap(view, m, r.topics)
+	names := slices.AppendSeq(slices.Collect(maps.Keys(r.groups)), maps.Keys(r.local))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		g, here := r.groups[name], r.here(name)
+		owner := here.Mirror(view)
+		if _, exists := view.Mirror(m.Name); !exists && !here.InUse && (owner == nil || owner.Finished) {
+			owner = m
+		}
+		owned, known := owner != nil && owner.Name == m.Name, here.MirrorID != "" && here.MirrorID == m.ID
+		if g == nil {
+			if !known && (!owned || here.Waiting == "") {
+				continue
+			}
+			g = &sourceGroup{}
+		}
+		if why := unsupported(name, g); why != "" {
+			s.notify(name, why)
+			continue
+		}
+		out := &streamhousev1.MirrorGroup{Name: name, State: StateMirroring, SourceMembers: int32(g.members)}
+		notice := copyNotice(g, tm)
+		switch {
+		case owned && here.Waiting != "":
+			out.State, out.Message = StateWaiting, here.Waiting
+			s.Waiting++
+		case owned:
+		case owner != nil:
+			if owner.SourceClusterID != m.SourceClusterID {
+				s.notify(name, fmt.Sprintf("it is not copied, because mirror %s copies a group of this name from another cluster", owner.Name))
+			}
+			continue
+		case known:
+			out.State, notice = StateTakenOver, takeoverNotice(g, here)
+		case here.InUse:
+			out.State, notice = StateTakenOver, "it was already in use here, so its offsets are not copied"
+			if !m.Finished {
+				notice += "; delete the group here to copy them"
+			}
+		default: // The mirror finished before the group had offsets.
+			continue
+		}
+		if s.Groups = append(s.Groups, out); notice != "" {
+			s.notify(name, notice)
+		}
+	}
+}
+
+func copyNotice(g *sourceGroup, tm topicMap) string {
+	switch omitted := tm.omitted(g); {
+	case g.err != nil:
+		return g.err.Error()
+	case len(omitted) == 0:
+		return ""
+	case len(omitted) == 1:
+		return fmt.Sprintf("its offsets in topic %.255q are not copied, because that topic is not mirrored", omitted[0])
+	default:
+		return fmt.Sprintf("its offsets in %d topics, such as %.255q, are not copied, because those topics are not mirrored", len(omitted), omitted[0])
+	}
+}
+
+func takeoverNotice(g *sourceGroup, here *group.Mirrored) string {
+	switch {
+	case here.TakenOver && here.SourceSum != group.SourceUnchecked && g.sum() > here.SourceSum:
+		return "it has committed at the source since its takeover; those offsets are not copied, so records may be processed twice"
+	case g.members > 0:
+		return "it has members at the source although it was taken over; stop them, or records are processed twice"
+	default:
+		return ""
+	}
+}

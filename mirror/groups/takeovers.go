@@ -1,0 +1,219 @@
+package groups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/mirror/source"
+	"github.com/streamhouse/streamhouse/shard/group"
+)
+
+const (
+	// checkTimeout limits one check of a group. It covers the default interval of a mirror, and is below the five seconds
+	// that a forwarded request may take.
+	checkTimeout = 4 * time.Second
+	// downBackoff is how long checks fail immediately after a source was unreachable. A monitoring tool would otherwise
+	// wait for a timeout for each group.
+	downBackoff = 5 * time.Second
+	// goneAfter is how long the source of a finished mirror must fail before its groups continue without it.
+	goneAfter = 10 * time.Second
+)
+
+// Takeovers checks groups at their sources for the coordinators of a node. It is safe for concurrent use.
+type Takeovers struct {
+	meta Metadata
+	pool *source.Pool
+
+	mu sync.Mutex
+	// mirrors is keyed by the mirror's ID.
+	mirrors map[string]mirrorStats
+}
+
+var _ group.Source = (*Takeovers)(nil)
+
+type mirrorStats struct {
+	takeovers int
+	// failingSince is zero if the source responded to the last check.
+	failingSince time.Time
+	// downErr is the result of all checks until downUntil.
+	downErr   error
+	downUntil time.Time
+}
+
+// NewTakeovers returns a Takeovers. It starts no goroutines, and reg may be nil.
+func NewTakeovers(meta Metadata, pool *source.Pool, reg prometheus.Registerer) *Takeovers {
+	t := &Takeovers{meta: meta, pool: pool, mirrors: make(map[string]mirrorStats)}
+	if reg != nil {
+		reg.MustRegister(collector{t})
+	}
+	return t
+}
+
+func (t *Takeovers) stats(m *fsm.Mirror) mirrorStats {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mirrors[m.ID]
+}
+
+// update changes the statistics of a mirror, and evicts those of deleted mirrors.
+func (t *Takeovers) update(m *fsm.Mirror, change func(*mirrorStats)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.mirrors[m.ID]
+	change(&s)
+	t.mirrors[m.ID] = s
+	maps.DeleteFunc(t.mirrors, func(id string, _ mirrorStats) bool {
+		return !slices.ContainsFunc(t.meta.View().Mirrors(), func(m *fsm.Mirror) bool { return m.ID == id })
+	})
+}
+
+// CountTakeover implements group.Source.
+func (t *Takeovers) CountTakeover(m *fsm.Mirror) { t.update(m, func(s *mirrorStats) { s.takeovers++ }) }
+
+// Final implements group.Source.
+func (t *Takeovers) Final(ctx context.Context, m *fsm.Mirror, name string, stored []group.Offset) ([]group.Offset, int64, error) {
+	res, err := t.check(ctx, m, name, stored)
+	if err == nil && res.waited { // The group may have become active in the meantime.
+		if res, err = t.check(ctx, m, name, stored); err == nil && res.waited {
+			err = errors.New("the group is still committing offsets at the source")
+		}
+	}
+	return res.offsets, res.sourceSum, err
+}
+
+// Current implements group.Source.
+func (t *Takeovers) Current(ctx context.Context, m *fsm.Mirror, name string, stored []group.Offset) ([]group.Offset, error) {
+	res, err := t.check(ctx, m, name, stored)
+	return res.offsets, err
+}
+
+type checkResult struct {
+	offsets   []group.Offset
+	sourceSum int64
+	// waited means that records were still missing here when the offsets were read.
+	waited bool
+}
+
+// check succeeds if a group has no members at the source, and the records below its offsets are here. It also succeeds,
+// with the stored offsets, if the source is gone after the promotion.
+func (t *Takeovers) check(ctx context.Context, m *fsm.Mirror, name string, stored []group.Offset) (res checkResult, err error) {
+	// The caller's deadline must not make the source look unreachable.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
+	defer cancel()
+	started := time.Now()
+	client, err := t.connect(ctx, m)
+	if err == nil {
+		res, err = t.checkSource(ctx, client, m, name, stored)
+	}
+	failed, gone := err != nil && (client == nil || reason.Of(err).Reason == reason.MirrorSourceFailed), false
+	t.update(m, func(s *mirrorStats) {
+		if !failed || !m.Finished {
+			s.failingSince = time.Time{}
+			return
+		}
+		if s.failingSince.IsZero() {
+			s.failingSince = started
+		}
+		gone = time.Since(s.failingSince) >= goneAfter
+	})
+	if gone {
+		return checkResult{offsets: stored, sourceSum: group.SourceUnchecked}, nil
+	}
+	return res, err
+}
+
+// connect returns a client once the source has responded with the right cluster id.
+func (t *Takeovers) connect(ctx context.Context, m *fsm.Mirror) (*source.Client, error) {
+	if s := t.stats(m); time.Now().Before(s.downUntil) {
+		return nil, s.downErr
+	}
+	client, err := t.pool.Get(m)
+	if err == nil {
+		_, err = client.ClusterID(ctx)
+	}
+	if err != nil {
+		t.update(m, func(s *mirrorStats) { s.downErr, s.downUntil = err, time.Now().Add(downBackoff) })
+		return nil, err
+	}
+	return client, nil
+}
+
+func (t *Takeovers) checkSource(ctx context.Context, client *source.Client, m *fsm.Mirror, name string, stored []group.Offset) (res checkResult, err error) {
+	g, err := finalOffsets(ctx, client, name)
+	if err != nil || len(g.offsets)+len(stored) == 0 {
+		return res, err
+	}
+	if err := t.meta.Barrier(ctx); err != nil { // A topic may have been reset or resumed.
+		return res, fmt.Errorf("wait for this cluster's metadata: %w", err)
+	}
+	topics, err := t.topicsOf(ctx, client, g, stored)
+	if err != nil {
+		return res, err
+	}
+	tm := newTopicMap(t.meta.View(), m, topics)
+	var behind []source.TopicPartition
+	for tp, o := range g.offsets {
+		if _, end, ok := tm.partition(tp); (!ok || end < o.Offset) && tm.growing(tp.Topic) {
+			behind = append(behind, tp)
+		}
+	}
+	targets, err := highWatermarks(ctx, client, behind)
+	if err != nil {
+		return res, err
+	}
+	for i := range targets {
+		goal := &targets[i]
+		goal.offset = min(goal.offset, g.offsets[goal.TopicPartition].Offset) // Kafka accepts a commit beyond the end.
+		_, end, ok := tm.partition(goal.TopicPartition)
+		res.waited = res.waited || !ok || end < goal.offset
+	}
+	if tm, err = awaitTargets(ctx, t.meta, m, topics, targets); err != nil {
+		return res, err
+	}
+	res.offsets, res.sourceSum = tm.translate(g, stored), g.sum()
+	return res, nil
+}
+
+// finalOffsets reads the offsets after the members, because a member commits before it leaves.
+func finalOffsets(ctx context.Context, client *source.Client, name string) (*sourceGroup, error) {
+	switch members, err := countMembers(ctx, client, name); {
+	case err != nil:
+		return nil, err
+	case members > 0:
+		return nil, errors.New("the group still has members at the source")
+	}
+	g := &sourceGroup{}
+	if fetchOffsets(ctx, client, map[string]*sourceGroup{name: g}, true); errors.Is(g.err, kerr.UnstableOffsetCommit) {
+		return nil, errors.New("an open transaction at the source has offsets of the group")
+	}
+	return g, g.err
+}
+
+// topicsOf describes the topics in which a group has offsets on either side, and omits those that the source has deleted.
+func (t *Takeovers) topicsOf(ctx context.Context, client *source.Client, g *sourceGroup, stored []group.Offset) (map[string]source.Topic, error) {
+	var names []string
+	for tp := range g.offsets {
+		names = append(names, tp.Topic)
+	}
+	for _, o := range stored {
+		if topic, _, ok := t.meta.View().PartitionName(o.PartitionID); ok {
+			names = append(names, topic)
+		}
+	}
+	meta, err := client.Metadata(ctx, names...)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(meta.Topics, func(_ string, t source.Topic) bool { return errors.Is(t.Err, kerr.UnknownTopicOrPartition) })
+	return meta.Topics, nil
+}
