@@ -8,7 +8,7 @@ CI_STAGES   := test:20m verify:15m lint:30m $(LONG_STAGES)
 
 NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
 	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
-	applications:2h bench-smoke:30m bench:1h bench-compare:2h bench-merge:1h bench-release:1h bench-scaling:1h
+	nightly-mirror:2h applications:2h bench-smoke:30m bench:1h bench-compare:2h bench-merge:1h bench-release:1h bench-scaling:1h
 
 # Restricts make nightly to the named stages, as in STAGES="chart mutants".
 STAGES ?=
@@ -76,3 +76,7 @@ nightly-kafka: $(BIN)/versitygw
 	@tools/kafkaclients.sh
 	@tools/kafkaclients.sh rapidjson-dev
 	cd integration && $(NIGHTLY_TEST) ./kafka ./kafka/matrix ./schemas
+
+nightly-mirror: $(BIN)/versitygw $(RELEASED)
+	@tools/kafkaclients.sh java mvn python3 kcat curl jq
+	cd integration && $(NIGHTLY_TEST) -parallel 1 ./mirror
