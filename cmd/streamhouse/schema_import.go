@@ -11,9 +11,9 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
-	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/schemaimport"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
 	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/mirror/schemaimport"
 )
 
 type schemaImportFlags struct {

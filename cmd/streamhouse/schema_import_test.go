@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/schemaimport"
+	"github.com/streamhouse/streamhouse/mirror/schemaimport"
 )
 
 type sourceVersion struct {

@@ -11,8 +11,9 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/client"
-	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/serde"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/schema"
+	"github.com/streamhouse/streamhouse/schema/languages"
 )
 
 // inDependencyOrder returns all versions, each after those that it refers to. The highest ID of each context comes as
@@ -204,9 +205,12 @@ func sameSchema(have client.RegisteredSchema, v *version) bool {
 		return true
 	}
 	// The texts may differ only in notation, if an application has registered the schema in both registries.
-	other := have
-	other.Schema.Text = strings.TrimPrefix(b.Text, "\ufeff")
-	x, errX := serde.Parse(have)
-	y, errY := serde.Parse(other)
+	input := schema.Source{Text: a.Text, Lenient: true}
+	for _, d := range have.Dependencies {
+		input.Dependencies = append(input.Dependencies, schema.Dependency(d))
+	}
+	x, errX := languages.Parse(schema.Type(a.Type), input)
+	input.Text = strings.TrimPrefix(b.Text, "\ufeff")
+	y, errY := languages.Parse(schema.Type(a.Type), input)
 	return errX == nil && errY == nil && x.Canonical() == y.Canonical()
 }
