@@ -8,11 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/auth/kafkaacl"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
-
-const userPrefix = "User:"
 
 // errACLsDisabled maps to SECURITY_DISABLED, the code that Kafka returns when it has no authorizer. Accepting the
 // request instead would mislead the client into believing that ACLs protect the cluster.
@@ -42,7 +41,7 @@ func (c *requestContext) describeACLs(ctx context.Context, r *kmsg.DescribeACLsR
 		ResourceType: r.ResourceType, ResourceName: r.ResourceName, ResourcePatternType: r.ResourcePatternType,
 		Principal: r.Principal, Host: r.Host, Operation: r.Operation, PermissionType: r.PermissionType,
 	}) {
-		k, resource := aclToKafka(a), access.ACL{Type: a.Type, Name: a.Name, Prefix: a.Prefix}
+		k, resource := kafkaacl.Format(a), access.ACL{Type: a.Type, Name: a.Name, Prefix: a.Prefix}
 		if _, ok := indexes[resource]; !ok {
 			indexes[resource] = len(res.Resources)
 			res.Resources = append(res.Resources, kmsg.DescribeACLsResponseResource{ResourceType: k.ResourceType, ResourceName: a.Name, ResourcePatternType: k.ResourcePatternType})
@@ -62,7 +61,7 @@ func (c *requestContext) createACLs(ctx context.Context, r *kmsg.CreateACLsReque
 	var add []access.ACL
 	parseErrs := make([]error, len(r.Creations))
 	for i := range r.Creations {
-		a, err := aclFromKafka(&r.Creations[i])
+		a, err := kafkaacl.Parse(&r.Creations[i])
 		if parseErrs[i] = cmp.Or(err, c.auth.Admin().CheckACLName(a)); parseErrs[i] == nil {
 			add = append(add, a)
 		}
@@ -96,7 +95,7 @@ func (c *requestContext) deleteACLs(ctx context.Context, r *kmsg.DeleteACLsReque
 			continue
 		}
 		for _, a := range found {
-			out.MatchingACLs = append(out.MatchingACLs, aclToKafka(a))
+			out.MatchingACLs = append(out.MatchingACLs, kafkaacl.Format(a))
 		}
 	}
 	return res, nil
@@ -112,7 +111,7 @@ func matchingACLs(s *access.State, f *kmsg.DeleteACLsRequestFilter) (found []acc
 		}
 	}
 	for _, a := range s.ACLs() {
-		k := aclToKafka(a)
+		k := kafkaacl.Format(a)
 		if a.Type != access.Subjects && matchesString(f.Principal, k.Principal) && matchesString(host, k.Host) && matchesACLName(f, &k) &&
 			(f.ResourceType == kmsg.ACLResourceTypeAny || f.ResourceType == k.ResourceType) &&
 			(f.Operation == kmsg.ACLOperationAny || f.Operation == k.Operation) &&
@@ -136,39 +135,4 @@ func matchesACLName(f *kmsg.DeleteACLsRequestFilter, a *kmsg.DeleteACLsResponseR
 		return nameMatches || strings.HasPrefix(*f.ResourceName, a.ResourceName)
 	}
 	return nameMatches || a.ResourceName == access.Wildcard
-}
-
-func aclToKafka(a access.ACL) kmsg.DeleteACLsResponseResultMatchingACL {
-	k := kmsg.DeleteACLsResponseResultMatchingACL{
-		ResourceName: a.Name, Principal: userPrefix + a.User, Host: a.Host,
-		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, PermissionType: kmsg.ACLPermissionTypeAllow,
-	}
-	k.ResourceType, _ = kmsg.ParseACLResourceType(string(a.Type)) // our names are the same as Kafka's
-	k.Operation, _ = kmsg.ParseACLOperation(string(a.Operation))
-	if a.Prefix {
-		k.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
-	}
-	if a.Deny {
-		k.PermissionType = kmsg.ACLPermissionTypeDeny
-	}
-	return k
-}
-
-func aclFromKafka(k *kmsg.CreateACLsRequestCreation) (access.ACL, error) {
-	internalName := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "-")) }
-	user, isUser := strings.CutPrefix(k.Principal, userPrefix)
-	a := access.ACL{
-		User: user, Host: k.Host, Name: k.ResourceName,
-		Type: access.ResourceType(internalName(k.ResourceType.String())), Operation: access.Operation(internalName(k.Operation.String())),
-		Prefix: k.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed, Deny: k.PermissionType == kmsg.ACLPermissionTypeDeny,
-	}
-	switch {
-	case !isUser || strings.Contains(user, "="):
-		return a, reason.Invalid("principal", "got %.64q; must be User:NAME (for a certificate, NAME is only its common name)", k.Principal)
-	case !a.Prefix && k.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral:
-		return a, reason.Invalid("pattern", "must be literal or prefixed")
-	case !a.Deny && k.PermissionType != kmsg.ACLPermissionTypeAllow:
-		return a, reason.Invalid("permission", "must be allow or deny")
-	}
-	return a.Normalize()
 }

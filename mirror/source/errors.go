@@ -27,13 +27,17 @@ func Errorf(format string, args ...any) error {
 
 // failure returns an error that wraps cause without showing its text.
 func failure(cause error, message string) error {
-	message = strings.Map(func(r rune) rune {
+	return &reason.Error{Reason: reason.MirrorSourceFailed, Message: Printable(message), Cause: cause}
+}
+
+// Printable returns text from a source as one line of valid UTF-8 with a limited length.
+func Printable(text string) string {
+	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
 		}
 		return ' '
-	}, fmt.Sprintf("%.800s", message))
-	return &reason.Error{Reason: reason.MirrorSourceFailed, Message: message, Cause: cause}
+	}, fmt.Sprintf("%.800s", text))
 }
 
 // CodeError returns nil for the Kafka error code 0. Otherwise, it returns an error that wraps the code's kerr.Error. what
