@@ -26,16 +26,20 @@ func (v *View) WithSchemaSummary() *View {
 	return &out
 }
 
-// CheckSchemaWriter returns a *Rejection unless the mirror with an ID may change the schema registry. The empty ID stands
-// for a client.
-func (v *View) CheckSchemaWriter(mirrorID string) error { return v.checkSchemaWriter(mirrorID).orNil() }
+// CheckSchemaWriter returns a *Rejection if a change comes from a client while a mirror copies a registry, or from a
+// mirror that no longer does.
+func (v *View) CheckSchemaWriter(c *metav1.ChangeSchemas) error {
+	return v.checkSchemaWriter(c).orNil()
+}
 
-func (v *View) checkSchemaWriter(mirrorID string) *Rejection {
+func (v *View) checkSchemaWriter(c *metav1.ChangeSchemas) *Rejection {
 	switch mr, mirrored := v.SchemaMirror(); {
-	case mirrored && mr.ID == mirrorID:
+	case mirrored && mr.ID == c.GetMirrorId():
 		return mr.checkActive()
-	case mirrorID != "":
+	case c.GetMirrorId() != "":
 		return wrongMirrorState("the mirror no longer copies the schema registry")
+	case mirrored && mr.Paused && c.GetDelete() != nil: // An operator resolves a conflict, and a delete takes no ID.
+		return nil
 	case mirrored:
 		return reject(reason.SchemaChangeNotPermitted,
 			"the schema registry is read-only until all topics of mirror %s are promoted; make the change in the source's registry", mr.Name)
@@ -47,7 +51,7 @@ func (v *View) checkSchemaWriter(mirrorID string) *Rejection {
 // changeSchemas applies a change to the schema registry. A rejection has no specific reason, because the proposer finds
 // the cause by applying the command to its own view.
 func (m *mutation) changeSchemas(c *metav1.ChangeSchemas) *Rejection {
-	if r := m.checkSchemaWriter(c.GetMirrorId()); r != nil {
+	if r := m.checkSchemaWriter(c); r != nil {
 		return r
 	}
 	next, version, err := m.schemas.Apply(c)

@@ -37,6 +37,9 @@ type Input struct {
 	Version int32
 	// PropagateTags asks for the inline tags of the latest version to be copied, which is rejected if there are any.
 	PropagateTags bool
+
+	// mirrored means that a mirror copies the schema, so there is no caller to authorize.
+	mirrored bool
 }
 
 // Reference gives a name to a version that a schema depends on.
@@ -109,7 +112,7 @@ func (r *Registry) prepare(ctx context.Context, state *schemas.State, subject Su
 }
 
 func (r *Registry) parseCandidate(ctx context.Context, state *schemas.State, context string, c *candidate, withDeleted bool) (err error) {
-	if c.references, err = r.resolveReferences(ctx, state, context, c.References, withDeleted); err != nil {
+	if c.references, err = r.resolveReferences(ctx, state, context, c.Input, withDeleted); err != nil {
 		return err
 	}
 	return r.checking.do(ctx, func() error {
@@ -145,15 +148,17 @@ func (c *candidate) parse(source schema.Source) (err error) {
 
 // resolveReferences validates references and replaces Latest. Whoever may read a schema may read its references, so the
 // caller must be allowed to read them already.
-func (r *Registry) resolveReferences(ctx context.Context, state *schemas.State, context string, refs []Reference, withDeleted bool) ([]*metav1.SchemaReference, error) {
+func (r *Registry) resolveReferences(ctx context.Context, state *schemas.State, context string, in *Input, withDeleted bool) ([]*metav1.SchemaReference, error) {
 	var resolved []*metav1.SchemaReference
-	for _, ref := range refs {
+	for _, ref := range in.References {
 		if ref.Name == "" || len(ref.Name) > maxReferenceNameBytes || ref.Subject == "" {
 			return nil, CodeInvalidSchema.Errorf("a reference needs a subject, a version, and a name of at most %d bytes", maxReferenceNameBytes)
 		}
 		subject := schemas.ParseSubject(ref.Subject, context)
-		if err := r.authorize(ctx, access.Read, subject); err != nil {
-			return nil, err
+		if !in.mirrored {
+			if err := r.authorize(ctx, access.Read, subject); err != nil {
+				return nil, err
+			}
 		}
 		v, err := findVersion(state, subject, ref.Version, withDeleted)
 		if err != nil {

@@ -74,6 +74,12 @@ func (r *Registry) tryChange(ctx context.Context, subject Subject, plan planner)
 	if next == state {
 		return &metav1.Result{SchemaId: version.ID, SchemaVersion: version.Number}, nil
 	}
+	if err := r.meta.View().CheckSchemaWriter(c); err != nil {
+		if c.GetMirrorId() == "" {
+			err = CodeNotPermitted.Errorf("%v", err)
+		}
+		return nil, err
+	}
 	return r.meta.Propose(ctx, fsm.NewCommand(c))
 }
 

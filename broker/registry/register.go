@@ -163,17 +163,9 @@ func (r *Registry) Import(ctx context.Context, name Subject, in Input, as Import
 		if mode := effectiveMode(state, subject); mode != Import {
 			return nil, CodeNotPermitted.Errorf("subject %q is in mode %s; a request with a schema ID needs mode %s", subject, mode, Import)
 		}
-		c, err := r.prepareImport(ctx, state, subject, &in)
-		if err != nil {
-			return nil, err
-		}
-		if stored, err = c.stored(mergeMetadata(in.Metadata), mergeRuleSets(in.RuleSet)); err != nil {
-			return nil, err
-		}
-		if stored.Id = as.ID; as.GUID != [16]byte{} {
-			stored.Guid = as.GUID[:]
-		}
-		return registerCommand(c, stored, as.Version), nil
+		c, err := r.planImport(ctx, state, subject, &in, as)
+		stored = c.GetRegister().GetSchema()
+		return c, err
 	})
 	if err := r.auth.AuditChange(ctx, err, "import schema ID %d into subject %q", as.ID, subject); err != nil {
 		return v, err
@@ -181,11 +173,18 @@ func (r *Registry) Import(ctx context.Context, name Subject, in Input, as Import
 	return r.registered(subject, stored, result), r.awaitSafeIDs(ctx)
 }
 
-func (r *Registry) prepareImport(ctx context.Context, state *schemas.State, subject Subject, in *Input) (*candidate, error) {
+func (r *Registry) planImport(ctx context.Context, state *schemas.State, subject Subject, in *Input, as Imported) (*metav1.ChangeSchemas, error) {
 	c := &candidate{Input: in, text: in.Text, lenient: true}
 	if err := r.parseCandidate(ctx, state, subject.Context, c, true); err != nil {
 		return nil, err
 	}
 	c.text = in.Text
-	return c, nil
+	stored, err := c.stored(mergeMetadata(in.Metadata), mergeRuleSets(in.RuleSet))
+	if err != nil {
+		return nil, err
+	}
+	if stored.Id = as.ID; as.GUID != [16]byte{} {
+		stored.Guid = as.GUID[:]
+	}
+	return registerCommand(c, stored, as.Version), nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/schemas"
 	"github.com/streamhouse/streamhouse/internal/certs"
 	"github.com/streamhouse/streamhouse/mirror/schemaimport"
+	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
 type schemaImportFlags struct {
@@ -77,14 +78,18 @@ cluster, and all permissions on the subjects.`,
 }
 
 func (f *schemaImportFlags) source(a *app, address string) (*schemaimport.Source, error) {
-	base, err := schemaimport.ParseURL(address)
+	base, err := source.ParseRegistryURL(address, "use --source-user and --source-password-file")
 	if err != nil {
 		return nil, usagef("URL: %w", err)
 	}
 	if strings.Contains(f.sourceUser, ":") {
 		return nil, usagef("--source-user: must not contain a colon; put the password in --source-password-file")
 	}
-	cfg := schemaimport.SourceConfig{URL: base, User: f.sourceUser, Timeout: f.timeout}
+	cfg := schemaimport.SourceConfig{Registry: source.Registry{URL: base, User: f.sourceUser}, Timeout: f.timeout, Advice: schemaimport.Advice{
+		Timeout:     "raise --timeout if the source is slow",
+		Certificate: "name the CA of the source with --source-tls-ca",
+		Credentials: "check --source-user and --source-password-file, or --source-token-file",
+	}}
 	if f.sourcePasswordFile != "" {
 		if cfg.Password, err = certs.ReadSecret(f.sourcePasswordFile); err != nil {
 			return nil, fmt.Errorf("--source-password-file: %w", err)
@@ -105,18 +110,18 @@ func (f *schemaImportFlags) source(a *app, address string) (*schemaimport.Source
 }
 
 func (a *app) importSchemas(ctx context.Context, f *schemaImportFlags, address string) error {
-	source, err := f.source(a, address)
+	from, err := f.source(a, address)
 	if err != nil {
 		return err
 	}
-	defer source.Close()
+	defer from.Close()
 	cl, err := f.open(a)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = cl.Close() }() // all requests have completed
 	f.options.Logf = a.logf
-	report, err := schemaimport.Run(ctx, source, client.NewAdmin(cl), f.options)
+	report, err := schemaimport.Run(ctx, from, client.NewAdmin(cl), f.options)
 	if report == nil {
 		return err
 	}

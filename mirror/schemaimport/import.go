@@ -1,7 +1,8 @@
 // Package schemaimport copies a schema registry that serves Confluent's REST API into a cluster.
 //
 // An import reads the whole source, compares it with the target, and then makes only the missing changes. It keeps no
-// state of its own, so running it again resumes it.
+// state of its own, so running it again resumes it. Run imports once through a client, and a Mirror imports repeatedly
+// inside a node.
 package schemaimport
 
 import (
@@ -77,9 +78,21 @@ func describe(scope string) string {
 	return fmt.Sprintf("%q", scope)
 }
 
+// destination is the registry that an import changes. client.Admin documents the methods.
+type destination interface {
+	SchemaSettings(ctx context.Context, scope string) (client.SchemaSettings, error)
+	ListSchemaVersions(ctx context.Context, subject string, withDeleted bool) ([]client.SchemaVersion, error)
+	GetSchema(ctx context.Context, q client.SchemaQuery) (client.RegisteredSchema, error)
+	ImportSchema(ctx context.Context, as client.SchemaVersion, s client.Schema) (client.SchemaVersion, error)
+	DeleteSchemaVersions(ctx context.Context, subject string, version int32, permanent bool) ([]int32, error)
+	SetSchemaConfig(ctx context.Context, scope, config string) error
+}
+
 // importer is one run of an import.
 type importer struct {
-	target  *client.Admin
+	target destination
+	// setMode is nil for a mirror, whose changes are not subject to modes and aliases.
+	setMode func(ctx context.Context, scope, mode string, force bool) error
 	options Options
 	report  *Report
 
@@ -100,18 +113,22 @@ type openScope struct {
 }
 
 // Run imports a registry. The report is nil if it fails before it changes anything. Conflicts are not errors.
-func Run(ctx context.Context, source *Source, target *client.Admin, options Options) (*Report, error) {
+func Run(ctx context.Context, from *Source, target *client.Admin, options Options) (*Report, error) {
 	if _, err := target.SchemaSettings(ctx, ""); err != nil { // Reading the source can take minutes, so fail early.
 		return nil, err
 	}
-	scopes, err := (&reader{source: source, options: options}).read(ctx)
+	scopes, err := (&reader{source: from, options: options}).read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	im := &importer{
-		target: target, options: options, versions: inDependencyOrder(scopes), lastProgress: time.Now(),
-		report: &Report{Settings: []Setting{}, Conflicts: []Conflict{}},
-	}
+	return (&importer{target: target, setMode: target.SetSchemaMode, options: options}).run(ctx, scopes)
+}
+
+func (im *importer) forMirror() bool { return im.setMode == nil }
+
+func (im *importer) run(ctx context.Context, scopes []*scope) (*Report, error) {
+	im.versions, im.lastProgress = inDependencyOrder(scopes), time.Now()
+	im.report = &Report{Settings: []Setting{}, Conflicts: []Conflict{}}
 	for i, s := range scopes {
 		if err := im.compare(ctx, s); err != nil {
 			return nil, err
@@ -130,15 +147,15 @@ func Run(ctx context.Context, source *Source, target *client.Admin, options Opti
 		}
 	}
 	im.versions = slices.DeleteFunc(im.versions, func(v *version) bool { return v.conflict != "" })
-	if options.DryRun || len(im.report.Conflicts) > 0 && !options.SkipConflicts {
+	if im.options.DryRun || len(im.report.Conflicts) > 0 && !im.options.SkipConflicts {
 		im.describePlan()
 		return im.report, nil
 	}
 	im.report.Executed = true
-	err = im.execute(ctx)
+	err := im.execute(ctx)
 	if restoreErr := im.restore(ctx); restoreErr != nil {
 		// It is logged at once, because the command prints no error after an interrupt.
-		options.Logf("%v", restoreErr)
+		im.options.Logf("%v", restoreErr)
 		err = cmp.Or(err, errors.New("failed to restore a mode"))
 	}
 	return im.report, err
@@ -193,6 +210,9 @@ func rejection(err error) (reason string, other error) {
 		slices.Contains([]client.Reason{client.ErrInvalidSchema, client.ErrSchemaChangeNotPermitted, client.ErrInvalidField}, e.Reason) {
 		return e.Message, nil
 	}
+	if code, ok := registry.CodeOf(err); ok && code != registry.CodeStoreUnavailable {
+		return err.Error(), nil
+	}
 	return "", err
 }
 
@@ -235,7 +255,7 @@ func (im *importer) copySetting(ctx context.Context, s Setting) (err error) {
 			err = im.target.SetSchemaConfig(ctx, s.Scope, s.Value)
 		}
 	} else if err = im.restore(ctx); err == nil {
-		err = im.target.SetSchemaMode(ctx, s.Scope, s.Value, false)
+		err = im.setMode(ctx, s.Scope, s.Value, false)
 	}
 	reason, err := rejection(err)
 	if reason != "" {
@@ -249,6 +269,9 @@ func (im *importer) copySetting(ctx context.Context, s Setting) (err error) {
 // open prepares a scope for a change by switching it to mode IMPORT. Unless forImport is set, only a read-only scope needs
 // that. Opening one subject at a time lets applications keep using the others, which mode IMPORT on a context would not.
 func (im *importer) open(ctx context.Context, name string, forImport bool) error {
+	if im.forMirror() {
+		return nil
+	}
 	if im.opened == nil || im.opened.name != name {
 		if err := im.restore(ctx); err != nil {
 			return err
@@ -271,7 +294,7 @@ func (im *importer) open(ctx context.Context, name string, forImport bool) error
 	}
 	// If this request were canceled, it could take effect after the one that restores the mode.
 	o.replaced = true
-	err := im.target.SetSchemaMode(context.WithoutCancel(ctx), name, modeImport, true)
+	err := im.setMode(context.WithoutCancel(ctx), name, modeImport, true)
 	switch {
 	case err == nil:
 		o.mode = modeImport
@@ -284,7 +307,7 @@ func (im *importer) open(ctx context.Context, name string, forImport bool) error
 // restore gives the open scope its previous mode back, even if ctx is canceled. The client's request timeout limits it.
 func (im *importer) restore(ctx context.Context) error {
 	if o := im.opened; o != nil && o.replaced {
-		if err := im.target.SetSchemaMode(context.WithoutCancel(ctx), o.name, o.previous, false); err != nil {
+		if err := im.setMode(context.WithoutCancel(ctx), o.name, o.previous, false); err != nil {
 			flag := "--reset"
 			if o.previous != "" {
 				flag = "--set " + o.previous

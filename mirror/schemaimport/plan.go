@@ -109,7 +109,7 @@ func (im *importer) compare(ctx context.Context, s *scope) error {
 	}
 	if s.to.Name != "" {
 		var own registry.SubjectConfig
-		if json.Unmarshal([]byte(settings.OwnConfig), &own) == nil && own.Alias != nil {
+		if !im.forMirror() && json.Unmarshal([]byte(settings.OwnConfig), &own) == nil && own.Alias != nil {
 			im.rejectScope(s, fmt.Sprintf("the subject is an alias for %q in this cluster", *own.Alias))
 			return nil
 		}
@@ -121,7 +121,7 @@ func (im *importer) compare(ctx context.Context, s *scope) error {
 	if s.to.Name == "" {
 		config, mode = settings.Config, settings.Mode
 	}
-	if !includes(config, s.config) {
+	if !includes(config, s.config) || im.forMirror() && !includes(s.config, config) { // A mirror also removes fields.
 		im.configs = append(im.configs, Setting{s.to.String(), settingConfig, s.config})
 	}
 	switch {

@@ -50,9 +50,11 @@ type version struct {
 
 // reader reads a whole registry.
 type reader struct {
-	source   *Source
-	options  Options
-	versions atomic.Int64
+	source  *Source
+	options Options
+	// cache is nil unless the source is read repeatedly.
+	cache           *cache
+	versions, bytes atomic.Int64
 }
 
 // read returns the subjects in order, followed by the contexts.
@@ -79,8 +81,10 @@ func (r *reader) read(ctx context.Context) ([]*scope, error) {
 	}
 	var all []*scope
 	used := map[string]bool{schemas.DefaultContext: true}
+	listed := make(map[schemas.Subject]bool) // A subject of the default context has two spellings.
 	for _, name := range names {
-		if from := schemas.ParseSubject(name, schemas.DefaultContext); from.Name != "" {
+		if from := schemas.ParseSubject(name, schemas.DefaultContext); from.Name != "" && !listed[from] {
+			listed[from] = true
 			all, used[from.Context] = append(all, &scope{from: from, to: r.rename(from)}), true
 		}
 	}
@@ -88,10 +92,16 @@ func (r *reader) read(ctx context.Context) ([]*scope, error) {
 		from := schemas.Subject{Context: name}
 		all = append(all, &scope{from: from, to: r.rename(from)})
 	}
+	if r.cache != nil {
+		r.cache.prepare(ctx, r.source, all)
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(concurrentReads)
 	for _, s := range all {
 		group.Go(func() error {
+			if r.cache != nil && s.from.Name != "" {
+				return r.readCached(ctx, s)
+			}
 			if err := r.readSettings(ctx, s); err != nil || s.from.Name == "" {
 				return err
 			}
@@ -200,8 +210,23 @@ func (r *reader) readVersions(ctx context.Context, s *scope) error {
 			return err
 		}
 		_, isLive := slices.BinarySearch(live, number)
-		s.versions = append(s.versions, r.newVersion(s, number, !isLive, &res))
+		if err := r.add(s, r.newVersion(s, number, !isLive, &res)); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// add appends a version to a subject, unless the cache would exceed its limit.
+func (r *reader) add(s *scope, v *version) error {
+	size := len(v.content.Text) + len(v.content.Metadata) + len(v.content.RuleSet)
+	for _, ref := range v.content.References {
+		size += len(ref.Name) + len(ref.Subject)
+	}
+	if r.cache != nil && r.bytes.Add(int64(size)) > maxCachedBytes {
+		return fmt.Errorf("the schemas of the source exceed the limit of %d bytes", maxCachedBytes)
+	}
+	s.versions = append(s.versions, v)
 	return nil
 }
 

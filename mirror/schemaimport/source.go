@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
 const (
@@ -28,30 +29,18 @@ const (
 	firstBackoff = 250 * time.Millisecond
 )
 
-// ParseURL parses the URL of a registry. Its errors never quote the text, which may contain a password.
-func ParseURL(text string) (*url.URL, error) {
-	u, err := url.Parse(text)
-	switch {
-	case strings.Contains(text, "@"):
-		return nil, errors.New("must not contain credentials; use --source-user and --source-password-file")
-	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
-		return nil, errors.New("must have the form http://HOST:PORT or https://HOST:PORT")
-	case strings.ContainsAny(text, "?#"):
-		return nil, errors.New("must not have a query or a fragment")
-	default:
-		return u, nil
-	}
-}
-
-// SourceConfig describes how to reach a registry.
+// SourceConfig describes how to reach a registry. Without Dial, connections use the proxy of the environment.
 type SourceConfig struct {
-	URL *url.URL
-	// User and Password are for HTTP Basic authentication, and Token is a bearer token. All are optional.
-	User, Password, Token string
-	// TLS is nil for the defaults.
-	TLS *tls.Config
+	source.Registry
+
 	// Timeout limits each request.
 	Timeout time.Duration
+	Advice  Advice
+}
+
+// Advice tells the user what to do after a timeout, an invalid certificate and rejected credentials.
+type Advice struct {
+	Timeout, Certificate, Credentials string
 }
 
 // Source reads a registry through Confluent's REST API. It is safe for concurrent use.
@@ -59,15 +48,20 @@ type Source struct {
 	base          string
 	authorization string
 	secrets       []string
+	advice        Advice
 	client        *http.Client
 	received      atomic.Int64
 }
 
 // NewSource returns a Source. The caller must close it.
 func NewSource(cfg SourceConfig) *Source {
-	s := &Source{base: strings.TrimRight(cfg.URL.String(), "/"), client: &http.Client{
+	transport := &http.Transport{DialContext: cfg.Dial, TLSClientConfig: cfg.TLS, TLSHandshakeTimeout: cfg.Timeout, MaxIdleConnsPerHost: concurrentReads}
+	if cfg.Dial == nil {
+		transport.Proxy = http.ProxyFromEnvironment
+	}
+	s := &Source{advice: cfg.Advice, base: strings.TrimRight(cfg.URL.String(), "/"), client: &http.Client{
 		Timeout:   cfg.Timeout,
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: cfg.TLS, MaxIdleConnsPerHost: concurrentReads},
+		Transport: transport,
 		// A redirect could send the credentials to a server that the user did not name.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
@@ -177,14 +171,14 @@ func (s *Source) explain(ctx context.Context, err error) error {
 		return ctx.Err()
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("no response within %s; raise --timeout if the source is slow", s.client.Timeout)
+		return fmt.Errorf("no response within %s; %s", s.client.Timeout, s.advice.Timeout)
 	}
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err
 	}
 	hint := ""
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		hint = "; name the CA of the source with --source-tls-ca"
+		hint = "; " + s.advice.Certificate
 	}
 	return fmt.Errorf("%.500s%s", s.redact(err.Error()), hint)
 }
@@ -201,7 +195,7 @@ func (s *Source) detail(res *http.Response, body []byte) (text string) {
 		text = fmt.Sprintf(": %.200q", s.redact(e.Message))
 	}
 	if res.StatusCode == http.StatusUnauthorized || res.StatusCode == http.StatusForbidden {
-		text += "; check --source-user and --source-password-file, or --source-token-file"
+		text += "; " + s.advice.Credentials
 	}
 	return text
 }

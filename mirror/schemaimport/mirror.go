@@ -1,0 +1,124 @@
+package schemaimport
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker/registry"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/mirror/source"
+)
+
+const (
+	mirrorRequestTimeout = 15 * time.Second
+	maxNotices           = 100
+)
+
+// Mirror copies the registry of a mirror's source into this node's registry. It does not copy modes, because a source
+// is often read-only for the migration. It is safe for concurrent use, and its calls take turns.
+type Mirror struct {
+	dialer   source.Dialer
+	registry *registry.Registry
+	mirror   *fsm.Mirror
+
+	turn  chan struct{}
+	cache cache
+	// copied is the last known number of versions, which is still reported while the source fails.
+	copied int
+}
+
+// Result describes an import. It is valid even if the import has failed.
+type Result struct {
+	// Versions counts the source's versions that this cluster has, or would have after a dry run.
+	Versions int
+	// Notices lists the conflicts.
+	Notices []*streamhousev1.MirrorNotice
+}
+
+// NewMirror returns the import of a mirror that has a registry. It holds no connections between its calls.
+func NewMirror(d source.Dialer, r *registry.Registry, m *fsm.Mirror) *Mirror {
+	return &Mirror{dialer: d, registry: r, mirror: m, turn: make(chan struct{}, 1)}
+}
+
+// round selects what an import does.
+type round int
+
+const (
+	dryRound round = iota
+	regularRound
+	finalRound
+)
+
+// Plan returns what Sync would copy. The mirror does not need to exist, and a conflict is only a notice.
+func (m *Mirror) Plan(ctx context.Context) (Result, error) { return m.run(ctx, dryRound) }
+
+// Sync copies what is missing. If the comparison finds a conflict, it changes nothing and fails. A new version is found
+// at once, but another change may be found only after refreshInterval.
+func (m *Mirror) Sync(ctx context.Context) (Result, error) { return m.run(ctx, regularRound) }
+
+// Final is like Sync, but finds every change that was made before the call.
+func (m *Mirror) Final(ctx context.Context) (Result, error) { return m.run(ctx, finalRound) }
+
+func (m *Mirror) run(ctx context.Context, kind round) (Result, error) {
+	select {
+	case m.turn <- struct{}{}:
+		defer func() { <-m.turn }()
+	case <-ctx.Done():
+		return Result{}, ctx.Err()
+	}
+	if kind == finalRound {
+		m.cache.expire()
+	}
+	report, err := m.importOnce(ctx, Options{DryRun: kind == dryRound, SkipModes: true, Logf: func(string, ...any) {}})
+	if report == nil {
+		return Result{Versions: m.copied}, err
+	}
+	if m.copied = report.Present; report.Executed {
+		m.copied += report.Imported
+	}
+	result, conflicts := Result{Versions: m.copied}, len(report.Conflicts)
+	for _, c := range report.Conflicts[:min(conflicts, maxNotices)] {
+		result.Notices = append(result.Notices, c.notice())
+	}
+	switch {
+	case kind == dryRound && conflicts == 0:
+		result.Versions += report.Imported
+	case kind != dryRound && conflicts > 0 && err == nil:
+		err = reason.New(reason.SchemaChangeNotPermitted, "conflict 1 of %d is in %.300s: %s",
+			conflicts, describe(report.Conflicts[0].Subject), result.Notices[0].GetMessage())
+	}
+	return result, err
+}
+
+func (c Conflict) notice() *streamhousev1.MirrorNotice {
+	message := c.Reason
+	if c.Version != 0 {
+		message = fmt.Sprintf("version %d stops the import: %s", c.Version, c.Reason)
+	}
+	return &streamhousev1.MirrorNotice{Kind: "schema", Name: source.Printable(c.Subject), Message: source.Printable(message)}
+}
+
+func (m *Mirror) importOnce(ctx context.Context, options Options) (*Report, error) {
+	access, err := m.dialer.Registry(m.mirror.Spec)
+	if err != nil {
+		return nil, err
+	}
+	from := NewSource(SourceConfig{Registry: access, Timeout: mirrorRequestTimeout, Advice: Advice{
+		Timeout:     "check the registry's address and the firewalls",
+		Certificate: "name the registry's CA with registry-tls-ca in the mirror's secret",
+		Credentials: "check registry-user and registry-password, or registry-token, in the mirror's secret",
+	}})
+	defer from.Close()
+	scopes, err := (&reader{source: from, options: options, cache: &m.cache}).read(ctx)
+	if err != nil {
+		return nil, source.Errorf("%w", err)
+	}
+	target := &local{registry: m.registry, writer: m.registry.MirrorWriter(m.mirror.ID)}
+	if target.state, err = target.writer.State(ctx); err != nil {
+		return nil, err
+	}
+	return (&importer{target: target, options: options}).run(ctx, scopes)
+}
