@@ -1,0 +1,210 @@
+package copier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/mirror/source"
+	"github.com/streamhouse/streamhouse/mirror/verify"
+	"github.com/streamhouse/streamhouse/storage/object"
+	"github.com/streamhouse/streamhouse/storage/segment"
+)
+
+const (
+	// maxCheckedPartitions limits one job, so that the first partitions are copied while the others are checked.
+	maxCheckedPartitions = 256
+	// checkBytes is the size of one read of a check, on either side.
+	checkBytes = 128 << 10
+	// maxTailOffsets limits how many of the offsets after the newest record are compared.
+	maxTailOffsets = 1024
+	// The search for a record that both sides have goes back in windows of growing size.
+	windowGrowth     = 32
+	maxWindowOffsets = 32_768
+)
+
+// startLocate finds the leaders of partitions at the source.
+func (s *stream) startLocate(ctx context.Context, partitions []*partition) {
+	var names []string
+	for _, p := range claim(partitions) {
+		names = append(names, p.topic.Name)
+	}
+	slices.Sort(names)
+	s.isLocating = true
+	s.start(func() func() {
+		var meta *source.Metadata
+		src, err := s.cfg.Sources.Get(s.link.mirror)
+		if err == nil {
+			meta, err = src.Metadata(ctx, slices.Compact(names)...)
+		}
+		return func() {
+			s.isLocating = false
+			for _, p := range partitions {
+				target, err := source.FetchTarget{}, err
+				if err == nil {
+					target, err = meta.FetchTarget(p.topic, p.number)
+				}
+				if errors.Is(err, source.ErrOtherCluster) || errors.Is(err, source.ErrOtherTopic) {
+					err = faultf(fsm.FaultOrphaned, "%v", err)
+				}
+				if s.finish(p, err) {
+					p.step, p.target = checking, target
+				}
+			}
+		}
+	})
+}
+
+// checked is the result of one partition's check.
+type checked struct {
+	manifest *fsm.Partition
+	// end is the end of the copy, and next the first offset to fetch. An operator has accepted the loss between them.
+	end, next int64
+	err       error
+}
+
+// startCheck determines where some partitions of one broker continue, and whether they may.
+func (s *stream) startCheck(ctx context.Context, l *lane) {
+	// Partitions that keep failing must not occupy every job.
+	slices.SortStableFunc(l.unchecked, func(a, b *partition) int { return a.retryAt.Compare(b.retryAt) })
+	partitions := l.unchecked[:min(len(l.unchecked), maxCheckedPartitions)]
+	copies := claim(partitions)
+	l.isChecking = true
+	s.start(func() func() {
+		started, results := time.Now(), make([]checked, len(copies))
+		err := s.check(ctx, copies, results)
+		return func() {
+			l.isChecking = false
+			for i, p := range partitions {
+				if r := results[i]; s.finish(p, cmp.Or(r.err, err)) {
+					p.step, p.committed, p.target.Offset = fetching, r.end, r.end
+					p.dataEnd, p.transactional = r.manifest.DataEnd(), r.manifest.HasTransactions()
+					p.behind, p.seenAt, p.sourceStart, p.emptyFetches = true, started, 0, 0
+					s.open.add(p, chunk{base: r.end, end: r.next})
+				}
+			}
+		}
+	})
+}
+
+// check fills in the result of each partition, or returns an error that applies to all.
+func (s *stream) check(ctx context.Context, partitions []partition, results []checked) error {
+	src, err := s.cfg.Sources.Get(s.link.mirror)
+	if err != nil {
+		return err
+	}
+	var names []source.TopicPartition
+	for i := range partitions {
+		names = append(names, partitions[i].target.TopicPartition)
+	}
+	// This request also keeps a broker that is down from getting fetches, which would reserve memory. It precedes the barrier,
+	// because a log start offset that is newer than the manifest could show a gap that another leader has copied.
+	starts, err := src.Offsets(ctx, source.LogStart, names)
+	if err != nil {
+		return err
+	}
+	barrierCtx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+	if err := s.cfg.Metadata.Barrier(barrierCtx); err != nil {
+		return fmt.Errorf("read the manifest: %w", err)
+	}
+	view := s.cfg.Metadata.View()
+	var trims []*metav1.Command
+	var comparing sync.WaitGroup
+	defer comparing.Wait()
+	for i := range partitions {
+		p, r, start := &partitions[i], &results[i], starts[names[i]]
+		switch *r = position(view, p.id, start); {
+		case r.err != nil:
+		case r.end > r.manifest.NextBase():
+			trims = append(trims, trimCommand(p.id, r.end))
+		case start.Offset < r.end:
+			comparing.Go(func() { r.err = s.compareWithinLimits(ctx, src, p.target, r.manifest, start.Offset) })
+		}
+	}
+	return s.propose(ctx, "set the log start offsets", trims...)
+}
+
+// position returns where a partition continues, given the source's log start offset.
+func position(view *fsm.View, id uint64, start source.Offset) checked {
+	t, mirrored := view.MirroredTopic(id)
+	if !mirrored || start.Err != nil {
+		return checked{err: cmp.Or(start.Err, errors.New("the topic is no longer mirrored"))}
+	}
+	p, _ := view.Partition(id)
+	r := checked{manifest: p, end: p.NextBase(), next: max(p.NextBase(), start.Offset)}
+	switch {
+	case p.UploadedEnd == 0: // An empty copy starts where the source does.
+		r.end = r.next
+	case r.next > max(r.end, t.Mirror.GetSkipTo()[p.Number]):
+		r.err = faultf(fsm.FaultGap, "the source has deleted the offsets %d to %d before they were copied; its log starts at offset %d", r.end, r.next-1, r.next)
+	}
+	return r
+}
+
+func (s *stream) compareWithinLimits(ctx context.Context, src *source.Client, t source.FetchTarget, p *fsm.Partition, sourceStart int64) error {
+	slots := s.link.slots(t.Leader).checks
+	if err := slots.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer slots.Release(1)
+	reserved, err := s.memory.reserve(ctx, 2*s.link.responseBytes(checkBytes))
+	if err != nil {
+		return err
+	}
+	defer s.memory.release(reserved)
+	return s.compareNewest(ctx, src, t, p, sourceStart)
+}
+
+// compareNewest returns a *fault unless the source's log continues the copy. It compares the newest record that both sides
+// have, and what follows it. A log changes only by truncation, so all older records are then equal too.
+func (s *stream) compareNewest(ctx context.Context, src *source.Client, t source.FetchTarget, p *fsm.Partition, sourceStart int64) error {
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+	segments := segment.NewReader(object.RangeReader{Getter: s.cfg.Bucket}, checkBytes)
+	c := verify.Comparison{
+		Source: src, Target: t, FetchBytes: checkBytes,
+		Compacted: true, // Only compaction leaves offsets empty, and our copy of the topic's config may be outdated.
+		ReadCopy: func(ctx context.Context, offset int64) (verify.Stored, error) {
+			seg, _ := p.FindSegment(offset)
+			data, err := segments.Read(ctx, seg.Ref(p.ID), offset, checkBytes)
+			return verify.Stored{Batches: data, Next: seg.EndOffset, Manifest: p}, err
+		},
+	}
+	floor, end := max(readableFrom(p), sourceStart), p.NextBase()
+	if floor >= end {
+		err := c.CheckEnd(ctx, end)
+		if errors.Is(err, verify.ErrSourceEndsEarlier) {
+			return faultf(fsm.FaultDiverged, "%v", err)
+		}
+		return err
+	}
+	start := max(p.DataEnd()-1, end-maxTailOffsets)
+	for width := int64(1); end > floor; width *= windowGrowth {
+		res, err := c.Compare(ctx, max(start, floor), end)
+		if res.Difference != "" {
+			return faultf(fsm.FaultDiverged, "%s", res.Difference)
+		}
+		if err != nil || res.Equal > 0 || width > maxWindowOffsets {
+			return err
+		}
+		end = min(start, p.DataEnd())
+		start = end - width
+	}
+	return nil
+}
+
+// readableFrom returns the offset from which the bucket has all of a partition's segments.
+func readableFrom(p *fsm.Partition) int64 {
+	from := p.NextBase()
+	for i := len(p.Segments) - 1; i >= 0 && !fsm.IsLost(p.Segments[i].Object); i-- {
+		from = p.Segments[i].BaseOffset
+	}
+	return max(from, p.LogStart)
+}

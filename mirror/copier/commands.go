@@ -1,0 +1,92 @@
+package copier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+// trimInterval is the least time between two proposals of a stream to follow the source's log start offsets.
+const trimInterval = time.Second
+
+// fault is an error that stops a topic until an operator acts.
+type fault struct {
+	kind    metav1.MirrorFault
+	message string
+}
+
+func faultf(kind metav1.MirrorFault, format string, args ...any) error {
+	return &fault{kind, fmt.Sprintf(format, args...)}
+}
+
+// Error implements error.
+func (f *fault) Error() string { return f.message }
+
+// startStop stops the topics of partitions with a fault. It makes only one attempt, because an operator may have resumed
+// a topic before a retry. If the topic is still being copied afterwards, the partition finds its fault again.
+func (s *stream) startStop(ctx context.Context, faulty []*partition) {
+	var commands []*metav1.Command
+	topics, claimed := make(map[*fsm.Topic]bool), make(map[*partition]bool)
+	for _, p := range faulty {
+		p.busy, claimed[p] = true, true
+		if f, ok := errors.AsType[*fault](p.err); ok && !topics[p.topic] {
+			topics[p.topic] = true
+			s.log.ErrorContext(ctx, "failed to copy a topic; stopping it", "topic", p.topic.Name, "error", p.err)
+			commands = append(commands, fsm.NewCommand(&metav1.ChangeMirror{
+				Name: s.link.mirror.Name, Id: s.link.mirror.ID, TimeMs: time.Now().UnixMilli(), Topics: [][]byte{p.topic.UUID[:]},
+				Change: &metav1.ChangeMirror_Stop_{Stop: &metav1.ChangeMirror_Stop{Fault: f.kind, Message: p.err.Error()}},
+			}))
+		}
+	}
+	s.start(func() func() {
+		err := s.propose(ctx, "stop topics", commands...)
+		return func() {
+			s.failure = err
+			s.restart(func(p *partition) bool { return claimed[p] })
+		}
+	})
+}
+
+// trimIfDue makes the partitions follow the source's log start offsets, as far as they are committed.
+func (s *stream) trimIfDue(ctx context.Context, now time.Time) {
+	if s.isTrimming || s.link.mirror.Spec.GetKeep() || now.Before(s.trimAt) {
+		return
+	}
+	s.trimAt = now.Add(trimInterval)
+	view := s.cfg.Metadata.View()
+	var commands []*metav1.Command
+	for _, p := range s.partitions {
+		if start := min(p.sourceStart, p.committed); p.step == fetching && start > 0 {
+			if known, ok := view.Partition(p.id); ok && start > known.LogStart {
+				commands = append(commands, trimCommand(p.id, start))
+			}
+		}
+	}
+	if s.isTrimming = len(commands) > 0; s.isTrimming {
+		s.start(func() func() {
+			err := s.propose(ctx, "follow the source's log start offsets", commands...)
+			return func() { s.isTrimming, s.failure = false, err }
+		})
+	}
+}
+
+func trimCommand(partitionID uint64, start int64) *metav1.Command {
+	return fsm.NewCommand(&metav1.TrimPartition{PartitionId: partitionID, LogStartOffset: start, TimeMs: time.Now().UnixMilli(), Mirrored: true})
+}
+
+// propose proposes commands once. It ignores rejections, which only mean that this node's view was stale.
+func (s *stream) propose(ctx context.Context, what string, commands ...*metav1.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+	for cmd := range fsm.Batches(s.cfg.Metadata.View().FeatureLevel(), commands) {
+		_, err := s.cfg.Metadata.Propose(ctx, cmd)
+		if _, rejected := errors.AsType[*fsm.Rejection](err); err != nil && !rejected {
+			return fmt.Errorf("%s: %w", what, err)
+		}
+	}
+	return nil
+}

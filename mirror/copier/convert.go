@@ -1,0 +1,99 @@
+package copier
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// chunk holds the batches that the copy stores for the offsets from base up to but not including end.
+type chunk struct {
+	base, end int64
+	batches   []record.Batch
+}
+
+// convert returns the chunk for a response to a committed fetch at offset. It modifies the batches in place. After a bad
+// batch, it returns a *fault together with the chunk before that batch. whole means that the broker had to send the
+// first batch in full.
+func convert(p *kmsg.FetchResponseTopicPartition, offset int64, maxBatchBytes int, whole bool) (chunk, error) {
+	c := chunk{base: offset, end: offset}
+	aborts := newAbortFilter(p.AbortedTransactions)
+	for data := p.RecordBatches; len(data) > 0 && c.end < p.LastStableOffset; whole = false {
+		b, rest, err := record.ParseForeign(data)
+		switch {
+		case errors.Is(err, record.ErrTruncated) && !whole:
+			return c, nil // The broker cuts a response at its size limit.
+		case err != nil:
+		case b.NextOffset() > p.LastStableOffset:
+			return c, nil // The outcome of its transaction may be unknown.
+		case b.BaseOffset() < c.end && c.end > offset:
+			err = fmt.Errorf("the offsets decrease to %d", b.BaseOffset())
+		default:
+			err = c.add(b, aborts.drops(b), maxBatchBytes)
+		}
+		if err != nil {
+			return c, badBatch(c.end, err)
+		}
+		data = rest
+	}
+	return c, nil
+}
+
+func badBatch(offset int64, err error) error {
+	return faultf(fsm.FaultBadBatch, "the source's batch at offset %d cannot be stored: %v", offset, err)
+}
+
+// add extends the chunk to the end of a batch, and keeps the batch if a consumer needs it.
+func (c *chunk) add(b record.Batch, aborted bool, maxBatchBytes int) error {
+	end := b.NextOffset()
+	// Some brokers use control batches that end no transaction.
+	foreignControl := b.Control() && (!b.Transactional() || b.ProducerID() < 0)
+	if end > c.end && !aborted && !foreignControl && b.NumRecords() > 0 {
+		if err := b.Adopt(maxBatchBytes); err != nil {
+			return err
+		}
+		trimmed, err := b.TrimBefore(c.end)
+		if err != nil {
+			return err
+		}
+		if trimmed != nil {
+			c.batches = append(c.batches, trimmed)
+		}
+	}
+	c.end = max(c.end, end)
+	return nil
+}
+
+// abortFilter finds the aborted batches of one response. The response lists the aborted transactions that overlap it,
+// including those that began before it, so no state passes from one response to the next.
+type abortFilter struct {
+	later  []kmsg.FetchResponseTopicPartitionAbortedTransaction // sorted by first offset
+	active map[int64]bool                                       // by producer id
+}
+
+func newAbortFilter(aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction) abortFilter {
+	slices.SortFunc(aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+		return cmp.Compare(a.FirstOffset, b.FirstOffset)
+	})
+	return abortFilter{later: aborted, active: make(map[int64]bool)}
+}
+
+// drops reports whether a batch holds aborted records. It must see every batch, in order.
+func (f *abortFilter) drops(b record.Batch) bool {
+	for ; len(f.later) > 0 && f.later[0].FirstOffset < b.NextOffset(); f.later = f.later[1:] {
+		f.active[f.later[0].ProducerID] = true
+	}
+	if !b.Transactional() || !f.active[b.ProducerID()] {
+		return false
+	}
+	if b.Aborts() {
+		delete(f.active, b.ProducerID())
+	}
+	return !b.Control()
+}

@@ -1,0 +1,152 @@
+package source
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pause"
+)
+
+const (
+	// fetchTimeout limits one fetch, including its wait behind other fetches on the same connection.
+	fetchTimeout = 30 * time.Second
+	// emptyTailWait is how long the source gets to find records before their absence is believed.
+	emptyTailWait = 500 * time.Millisecond
+	// lastFetchByName is the last version of Fetch that identifies topics by their names.
+	lastFetchByName = 12
+)
+
+// ErrOtherTopic means that the source's topic was deleted and created again.
+var ErrOtherTopic = errors.New("the source's topic was deleted and created again")
+
+// FetchTarget is a partition in one leader epoch. Its fetches fail once the partition has another epoch.
+type FetchTarget struct {
+	TopicPartition
+
+	TopicID             [16]byte
+	Leader, LeaderEpoch int32
+	// Offset is the first offset to fetch.
+	Offset int64
+	// MayEndEmpty means that compaction may have removed all batches before the partition's last stable offset. It is
+	// false for StreamHouse, which keeps a last batch, and which sends no batches while its object store is slow.
+	MayEndEmpty bool
+}
+
+// FetchTarget finds the source of a mirrored topic's partition. The error wraps ErrOtherTopic if the topic's ID has changed.
+func (m *Metadata) FetchTarget(t *fsm.Topic, partition int32) (FetchTarget, error) {
+	found, want := m.Topics[t.Name], t.Mirror.GetSourceTopicId()
+	switch {
+	case found.Err != nil:
+		return FetchTarget{}, found.Err
+	case len(want) > 0 && found.ID != [16]byte{} && !bytes.Equal(want, found.ID[:]):
+		return FetchTarget{}, Errorf("%w: its ID is %x; expected %x", ErrOtherTopic, found.ID, want)
+	case int(partition) >= len(found.Partitions):
+		return FetchTarget{}, Errorf("the source's topic %s has no partition %d", t.Name, partition)
+	}
+	p := found.Partitions[partition]
+	if p.Leader < 0 {
+		return FetchTarget{}, Errorf("partition %d of the source's topic %s has no leader", partition, t.Name)
+	}
+	_, notStreamHouse := ulid.ParseStrict(m.ClusterID)
+	return FetchTarget{
+		TopicPartition: TopicPartition{t.Name, partition}, TopicID: found.ID, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
+		MayEndEmpty: notStreamHouse != nil && t.EffectiveConfig().Compacted,
+	}, nil
+}
+
+// Fetched is the response to a fetch.
+type Fetched struct {
+	// Partitions has one element for each target. An element is nil if the broker has omitted it, as it does to throttle.
+	Partitions []*kmsg.FetchResponseTopicPartition
+	// ByName means that the broker did not check the topics' IDs.
+	ByName bool
+}
+
+// fetchByName is a request for topics without IDs, which exist even on new brokers until their cluster is upgraded.
+type fetchByName struct{ *kmsg.FetchRequest }
+
+// MaxVersion implements kmsg.Request.
+func (fetchByName) MaxVersion() int16 { return lastFetchByName }
+
+// Fetch reads the committed batches of partitions that have the same leader. The broker fills maxBytes in the order of the
+// targets, and exceeds it only for the first batch. Fetch does not retry. It does not wait for new records either, because
+// all fetches to a broker share one connection, on which the broker serves one at a time.
+func (c *Client) Fetch(ctx context.Context, targets []FetchTarget, maxBytes int) (Fetched, error) {
+	return c.fetch(ctx, targets, maxBytes, 0)
+}
+
+func (c *Client) fetch(ctx context.Context, targets []FetchTarget, maxBytes int, wait time.Duration) (Fetched, error) {
+	r := kmsg.NewPtrFetchRequest()
+	r.IsolationLevel, r.MinBytes, r.MaxBytes, r.MaxWaitMillis = 1, 1, int32(maxBytes), int32(wait.Milliseconds())
+	req := kmsg.Request(r)
+	index, names := make(map[TopicPartition]int, len(targets)), make(map[[16]byte]string)
+	for i, t := range targets {
+		if i == 0 || t.Topic != targets[i-1].Topic {
+			r.Topics = append(r.Topics, kmsg.FetchRequestTopic{Topic: t.Topic, TopicID: t.TopicID})
+		}
+		if t.TopicID == [16]byte{} {
+			req = fetchByName{r}
+		}
+		p, topic := kmsg.NewFetchRequestTopicPartition(), &r.Topics[len(r.Topics)-1]
+		p.Partition, p.CurrentLeaderEpoch, p.FetchOffset, p.PartitionMaxBytes = t.Partition, t.LeaderEpoch, t.Offset, r.MaxBytes
+		topic.Partitions = append(topic.Partitions, p)
+		index[t.TopicPartition], names[t.TopicID] = i, t.Topic
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	raw, err := c.Broker(targets[0].Leader).Request(ctx, req)
+	if err != nil {
+		return Fetched{}, err
+	}
+	res := raw.(*kmsg.FetchResponse)
+	f := Fetched{Partitions: make([]*kmsg.FetchResponseTopicPartition, len(targets)), ByName: res.Version <= lastFetchByName}
+	for _, t := range res.Topics {
+		if !f.ByName {
+			t.Topic = names[t.TopicID]
+		}
+		for k := range t.Partitions {
+			if i, ok := index[TopicPartition{t.Topic, t.Partitions[k].Partition}]; ok {
+				f.Partitions[i] = &t.Partitions[k]
+			}
+		}
+	}
+	return f, CodeError(res.ErrorCode, "fetch")
+}
+
+// FetchOne is like Fetch for one partition, and returns the partition's error code as an error. If the result has no
+// batches, the source has none between the target's offset and the result's last stable offset.
+func (c *Client) FetchOne(ctx context.Context, t FetchTarget, maxBytes int) (*kmsg.FetchResponseTopicPartition, error) {
+	first, err := c.fetchOne(ctx, t, maxBytes, 0)
+	if err != nil || len(first.RecordBatches) > 0 || first.LastStableOffset <= t.Offset {
+		return first, err
+	}
+	second, err := c.fetchOne(ctx, t, maxBytes, emptyTailWait)
+	switch {
+	case err != nil || len(second.RecordBatches) > 0:
+		return second, err
+	case t.MayEndEmpty && second.LastStableOffset >= first.LastStableOffset:
+		return first, nil // Only the first end is certain to be older than the second read.
+	}
+	return nil, Errorf("the source sends no records at offset %d, although the partition ends at offset %d", t.Offset, first.LastStableOffset)
+}
+
+func (c *Client) fetchOne(ctx context.Context, t FetchTarget, maxBytes int, wait time.Duration) (*kmsg.FetchResponseTopicPartition, error) {
+	for {
+		f, err := c.fetch(ctx, []FetchTarget{t}, maxBytes, wait)
+		if err != nil {
+			return nil, err
+		}
+		if p := f.Partitions[0]; p != nil {
+			return p, CodeError(p.ErrorCode, "fetch")
+		}
+		if err := pause.For(ctx, pause.Grid); err != nil {
+			return nil, Errorf("the source throttles the mirror's fetches: %w", err)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+package verify
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/mirror/source"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// maxRemovedKeyBytes limits the memory for the keys of records that only one side has.
+const maxRemovedKeyBytes = 8 << 20
+
+// Stored is the result of one read of the copy.
+type Stored struct {
+	// Batches may include markers, which are then compared too.
+	Batches []byte
+	// Next is the offset at which to continue if there are no batches.
+	Next int64
+	// Manifest must not be older than the batches.
+	Manifest *fsm.Partition
+}
+
+// Comparison compares ranges of one partition.
+type Comparison struct {
+	Source *source.Client
+	Target source.FetchTarget
+	// FetchBytes is the size of one fetch from the source.
+	FetchBytes int
+	// ReadCopy reads the copy at offset, or at its log start offset if that is higher.
+	ReadCopy func(ctx context.Context, offset int64) (Stored, error)
+	// Compacted means that either side may have removed records.
+	Compacted bool
+	// CheckKeys requires a later record with the key of each record that one side has removed.
+	CheckKeys bool
+	// Enough may be nil. It ends a comparison early, but only after some progress.
+	Enough func(fetchedBytes int) bool
+}
+
+// Result is the outcome of a comparison.
+type Result struct {
+	// Next is the offset of the difference, or else the first offset that was not compared.
+	Next int64
+	// Equal counts the records that both sides have, and Removed those that one side has removed.
+	Equal, Removed int64
+	// Difference is empty if there is none. It never quotes a record.
+	Difference string
+}
+
+// run is the state of one call of Compare.
+type run struct {
+	*Comparison
+	Result
+
+	end          int64
+	ours, theirs side
+	manifest     *fsm.Partition
+	sourceEnd    int64 // the source's high watermark
+	fetchedBytes int
+	// removed holds the keys whose newest record so far is only on one side.
+	removed         map[string]removal
+	removedKeyBytes int
+}
+
+type removal struct {
+	offset int64
+	byCopy bool
+}
+
+// Compare compares the offsets from start up to but not including end, except those below either side's log start
+// offset. If the source's last stable offset is below end, Compare fails unless the source's log itself ends below end,
+// which is a difference. ctx must have a deadline.
+func (c *Comparison) Compare(ctx context.Context, start, end int64) (Result, error) {
+	r := run{Comparison: c, Result: Result{Next: min(start, end)}, end: end, removed: make(map[string]removal)}
+	for r.Next < end && r.Difference == "" {
+		var err error
+		switch {
+		case min(r.theirs.end, r.ours.end) > r.Next:
+			r.compareBelow(min(r.theirs.end, r.ours.end, end))
+		case r.Next > start && c.Enough != nil && c.Enough(r.fetchedBytes):
+			return r.Result, nil
+		case r.theirs.end <= r.Next:
+			err = r.readSource(ctx)
+		default:
+			err = r.readCopy(ctx)
+		}
+		if errors.Is(err, ErrSourceEndsEarlier) {
+			r.Difference = err.Error()
+		} else if err != nil {
+			return Result{}, err
+		}
+	}
+	if r.Difference == "" {
+		r.checkRemoved()
+	}
+	return r.Result, nil
+}
+
+// skipTo skips the offsets that one side has deleted.
+func (r *run) skipTo(logStart int64) {
+	if logStart > r.Next {
+		r.Next = min(logStart, r.end)
+		clear(r.removed) // The records that replaced them may be among the deleted ones.
+	}
+}
+
+// compareBelow compares the offsets below end, which both sides have read.
+func (r *run) compareBelow(end int64) {
+	for {
+		if r.Next = min(r.ours.seek(r.Next), r.theirs.seek(r.Next), end); r.Next == end {
+			return
+		}
+		if difference := r.compare(r.ours.at(r.Next), r.theirs.at(r.Next)); difference != "" {
+			r.Difference = fmt.Sprintf("at offset %d, %s", r.Next, difference)
+			return
+		}
+		r.Next++
+	}
+}
+
+// compare returns the difference between the entries at one offset, or "".
+func (r *run) compare(ours, theirs entry) string {
+	switch {
+	case ours.kind == committed && theirs.kind == committed:
+		if field := differingField(&ours.Record, &theirs.Record); field != "" {
+			return "the records have different " + field
+		}
+		r.Equal++
+		delete(r.removed, string(ours.Key))
+	case ours.kind == marker && theirs.kind == marker:
+		if differingField(&ours.Record, &theirs.Record) != "" {
+			return "the transaction markers differ"
+		}
+	case ours.kind == committed && theirs.kind == absent && r.Compacted:
+		r.noteRemoved(&ours.Record, false)
+	case ours.kind == absent && theirs.kind == committed && r.copyMayHaveRemoved(theirs.Offset):
+		r.noteRemoved(&theirs.Record, true)
+	case ours.kind == committed || theirs.kind == committed || ours.kind == marker && theirs.kind == aborted:
+		return fmt.Sprintf("the source has %s, but the copy has %s", theirs.kind, ours.kind)
+	}
+	return ""
+}
+
+func (r *run) copyMayHaveRemoved(offset int64) bool {
+	s, ok := r.manifest.FindSegment(offset)
+	return ok && s.Merged() && (r.Compacted || offset < r.manifest.CompactedEnd)
+}
+
+func (r *run) noteRemoved(rec *record.Record, byCopy bool) {
+	const bytesPerKey = 64
+	r.Removed++
+	delete(r.removed, string(rec.Key))
+	if r.CheckKeys && rec.Key != nil && rec.Value != nil && r.removedKeyBytes < maxRemovedKeyBytes {
+		r.removed[string(rec.Key)] = removal{rec.Offset, byCopy}
+		r.removedKeyBytes += len(rec.Key) + bytesPerKey
+	}
+}
+
+// checkRemoved finds the first record that a side has removed although it has no later record with the same key.
+func (r *run) checkRemoved() {
+	for _, m := range r.removed {
+		who, end := "source", r.sourceEnd
+		if m.byCopy {
+			who, end = "copy", r.manifest.NextBase()
+		}
+		if end <= r.end && m.offset < r.Next {
+			r.Next, r.Difference = m.offset, fmt.Sprintf("at offset %d, the %s has no record, although no later record has the same key", m.offset, who)
+		}
+	}
+}
+
+// differingField returns the name of the first field in which two records differ, in the plural, or "".
+func differingField(a, b *record.Record) string {
+	switch {
+	case a.TimestampMs != b.TimestampMs:
+		return "timestamps"
+	case !sameBytes(a.Key, b.Key):
+		return "keys"
+	case !sameBytes(a.Value, b.Value):
+		return "values"
+	case !slices.EqualFunc(a.Headers, b.Headers, func(x, y record.Header) bool { return x.Key == y.Key && sameBytes(x.Value, y.Value) }):
+		return "headers"
+	}
+	return ""
+}
+
+// sameBytes is like bytes.Equal, but distinguishes null from empty.
+func sameBytes(a, b []byte) bool { return (a == nil) == (b == nil) && bytes.Equal(a, b) }
