@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
@@ -62,6 +64,9 @@ func (a *Admin) refreshMirrorTopics(ctx context.Context, name string, topics []M
 	status, err := a.DescribeMirror(ctx, name, MirrorQuery{})
 	if err != nil {
 		return err
+	}
+	if status.outdated() {
+		return &Error{Code: codes.Unavailable, Reason: ErrNoLeader, Message: status.Mirror.Error} // The node may not know of the promotion.
 	}
 	for i := range topics {
 		at, found := slices.BinarySearchFunc(status.Topics, topics[i].Name, func(t MirrorTopic, name string) int { return cmp.Compare(t.Name, name) })

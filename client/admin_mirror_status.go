@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -109,13 +110,17 @@ type MirrorGroup struct {
 
 // MirrorNotice describes something that a mirror does not copy, or that needs the attention of an operator.
 type MirrorNotice struct {
-	// Kind is "topic", "config", "group", "acl", "user" or "schema". Later versions may add kinds.
+	// Kind is "topic", "config", "group", "acl", "user" or "schema", or "metadata" if the status may be stale. Later
+	// versions may add kinds.
 	Kind string
 	// Name is the name of the topic, group, user or subject, if the notice is about one.
 	Name string
 	// Message can contain text from the source.
 	Message string
 }
+
+// noticeOutdated is the kind of notice that a node adds if it cannot reach the metadata leader.
+const noticeOutdated = "metadata"
 
 // MirrorStatus describes a mirror in detail. Its lists are sorted by name.
 type MirrorStatus struct {
@@ -151,11 +156,20 @@ func (a *Admin) ListMirrors(ctx context.Context) ([]Mirror, error) {
 
 // DescribeMirror returns the progress of a mirror's topics and consumer groups, or [ErrMirrorNotFound].
 func (a *Admin) DescribeMirror(ctx context.Context, name string, q MirrorQuery) (MirrorStatus, error) {
-	res, err := mirrorRequest(ctx, a, idempotent, api.GetMirror, &streamhousev1.GetMirrorRequest{Name: name, Topics: q.Topics, IncludePartitions: q.Partitions})
-	if err != nil {
-		return MirrorStatus{}, err
-	}
-	return mirrorStatusFrom(res), nil
+	req := &streamhousev1.GetMirrorRequest{Name: name, Topics: q.Topics, IncludePartitions: q.Partitions}
+	status, err := call(ctx, a.c, idempotent, func(ctx context.Context, n *conn) (MirrorStatus, error) {
+		res, err := n.api().GetMirror(ctx, req)
+		status := mirrorStatusFrom(res)
+		if status.outdated() { // A node that is cut off keeps responding, so a caller that polls would never see a change.
+			a.c.rotateFrom(n)
+		}
+		return status, err
+	})
+	return status, explainUnimplemented(err, mirrorsUnimplemented)
+}
+
+func (s *MirrorStatus) outdated() bool {
+	return slices.ContainsFunc(s.Notices, func(n MirrorNotice) bool { return n.Kind == noticeOutdated })
 }
 
 // mirrorStatusResponse is the response of CreateMirror or GetMirror.

@@ -76,11 +76,13 @@ type MirrorDeletion struct {
 	DryRun bool
 }
 
+const mirrorsUnimplemented = "the node runs a version without mirrors; upgrade all nodes and finish the upgrade"
+
 func mirrorRequest[Req, Res any](
 	ctx context.Context, a *Admin, policy retryPolicy, method func(api, context.Context, *Req, ...grpc.CallOption) (*Res, error), req *Req,
 ) (*Res, error) {
 	res, err := request(ctx, a.c, policy, method, req)
-	return res, explainUnimplemented(err, "the node runs a version without mirrors; upgrade all nodes and finish the upgrade")
+	return res, explainUnimplemented(err, mirrorsUnimplemented)
 }
 
 // CreateMirror starts to copy topics from another cluster, so that every record keeps its offset. It returns what the

@@ -42,6 +42,8 @@ type recoverJSON struct {
 	// which users had one.
 	UsersWithoutPassword []string            `json:"users_without_password"`
 	Registry             recoverRegistryJSON `json:"schema_registry"`
+	// PausedMirrors lists the mirrors that copy nothing until an operator resumes them.
+	PausedMirrors []string `json:"paused_mirrors"`
 }
 
 type recoverRegistryJSON struct {
@@ -107,7 +109,8 @@ lost.
 
 Recovery restores uploaded records with their offsets, topics with their configs, the
 committed offsets of consumer groups, and the schema registry. Users are restored without
-their passwords. Records that were not uploaded are lost, and their number is unknown.
+their passwords, and mirrors are paused. Records that were not uploaded are lost, and their
+number is unknown.
 
 By default the command only shows the plan. Add --execute to prepare the recovery. This
 fails if a node of the cluster is still running, if objects listed in the newest metadata
@@ -211,7 +214,7 @@ func newRecoverJSON(c recovery.Cluster, p *recovery.Plan, executed bool) *recove
 		ClusterID: c.ID, ClusterName: c.Name, Recovery: r.RecoveryID, Checkpoint: p.Checkpoint, Damaged: append([]string{}, p.Corrupt...),
 		Objects: p.Objects, Records: r.Records(), LostRecords: r.LostRecords(), Topics: []recoverTopicJSON{},
 		Replaced: append([]string{}, r.Replaced...), Skipped: []recoverSkipJSON{}, Executed: executed,
-		LostRecordsIsLowerBound: true, UsersWithoutPassword: []string{},
+		LostRecordsIsLowerBound: true, UsersWithoutPassword: []string{}, PausedMirrors: append([]string{}, r.PausedMirrors...),
 		Registry: recoverRegistryJSON{
 			Schemas: p.View.Schemas().NumSchemas(), Versions: p.View.Schemas().NumVersions(),
 			LostChanges: p.LostSchemaChanges, Problems: append([]string{}, p.SchemaProblems...),
@@ -374,6 +377,10 @@ func (a *app) printRecoveryWarnings(j *recoverJSON) {
 	}
 	for _, s := range j.Skipped {
 		a.logf("skipped object %s: %s", s.Object, s.Reason)
+	}
+	for _, name := range j.PausedMirrors {
+		a.logf("the recovery pauses mirror %s, because the metadata backup may have missed a promotion; repeat any promotion that "+
+			"\"streamhouse mirror status %[1]s\" does not show, with --force, and then run \"streamhouse mirror resume %[1]s\"", name)
 	}
 	if users := j.UsersWithoutPassword; len(users) > 0 {
 		a.logf("passwords are not recovered; tokens and certificates stay valid. Run \"streamhouse user password NAME\" for each of "+

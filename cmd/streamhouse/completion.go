@@ -54,7 +54,7 @@ type finder func(ctx context.Context, admin *client.Admin, args []string) ([]str
 
 // argumentFinders maps each command to the finders of its positional arguments.
 func argumentFinders() map[string][]finder {
-	node, subject := []finder{findNodes}, []finder{findSubjects}
+	node, subject, mirror := []finder{findNodes}, []finder{findSubjects}, []finder{findMirrors}
 	return map[string][]finder{
 		"topic describe": {findTopics}, "topic alter": {findTopics}, "topic delete": {findTopics},
 		"produce": {findTopics}, "consume": {findTopics},
@@ -63,6 +63,8 @@ func argumentFinders() map[string][]finder {
 		"txn describe": {findTransactions}, "txn abort": {findTransactions},
 		"schema list": subject, "schema get": subject, "schema register": subject, "schema check": subject,
 		"schema delete": subject, "schema config": subject, "schema mode": subject,
+		"mirror status": mirror, "mirror verify": mirror, "mirror pause": mirror, "mirror resume": mirror,
+		"mirror reset": mirror, "mirror promote": mirror, "mirror delete": mirror,
 		"cluster drain": node, "cluster undrain": node, "cluster decommission": node,
 		"cluster transfer-leader": {findShards, findReplicaNodes},
 		"cluster shards":          {words("auto")}, "partition cancel": {findOpenMoves},
@@ -81,6 +83,7 @@ func flagFinders() map[string]finder {
 		"from": words("beginning", "end"), "to": words("beginning", "end"), "config": nil, "unset-config": words(fsm.ConfigKeys()...),
 		"to-shard": findShards, "to-node": findNodes, "user": findUsers, "operation": words(operations...),
 		"subject": findSubjects, "key-subject": findSubjects, "value-subject": findSubjects,
+		"topics": findMirrorTopics, "groups": nil, "source": nil, "secret": nil,
 	}
 }
 
@@ -164,6 +167,20 @@ func findTopics(ctx context.Context, admin *client.Admin, _ []string) ([]string,
 func findSubjects(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
 	subjects, err := admin.ListSubjects(ctx, "", false)
 	return mapStrings(subjects, func(s client.Subject) string { return s.Latest.Subject }), err
+}
+
+func findMirrors(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
+	mirrors, err := admin.ListMirrors(ctx)
+	return mapStrings(mirrors, func(m client.Mirror) string { return m.Name }), err
+}
+
+// findMirrorTopics returns the topics of the mirror named by the first argument.
+func findMirrorTopics(ctx context.Context, admin *client.Admin, args []string) ([]string, error) {
+	if len(args) == 0 {
+		return nil, nil
+	}
+	s, err := admin.DescribeMirror(ctx, args[0], client.MirrorQuery{})
+	return mirrorTopicNames(s.Topics), err
 }
 
 func findUsers(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {

@@ -51,6 +51,10 @@ func (c *connection) withFlags(cmd *cobra.Command) *cobra.Command {
 
 // open returns a client for the cluster.
 func (c *connection) open(a *app) (*client.Client, error) {
+	return c.openWithTimeout(a, min(c.timeout, maxRequestTimeout))
+}
+
+func (c *connection) openWithTimeout(a *app, requestTimeout time.Duration) (*client.Client, error) {
 	addrs, err := parseAddrs(c.addr)
 	if err != nil {
 		return nil, err
@@ -58,7 +62,7 @@ func (c *connection) open(a *app) (*client.Client, error) {
 	if c.timeout <= 0 {
 		return nil, usagef("--timeout %s: must be greater than 0", c.timeout)
 	}
-	cfg := client.Config{Addrs: addrs, ClientID: clientID, RequestTimeout: min(c.timeout, maxRequestTimeout), Logger: slog.New(noticeHandler{a.logf})}
+	cfg := client.Config{Addrs: addrs, ClientID: clientID, RequestTimeout: requestTimeout, Logger: slog.New(noticeHandler{a.logf})}
 	if path, ok := socketPath(addrs[0]); ok { // dial this socket for every address, because other nodes would not authorize the client
 		cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", path)
@@ -100,6 +104,19 @@ func (c *connection) withAdmin(ctx context.Context, a *app, fn func(context.Cont
 func (c *connection) adminRunE(a *app, fn func(ctx context.Context, admin *client.Admin, args []string) error) func(*cobra.Command, []string) error {
 	return a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 		return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error { return fn(ctx, admin, args) })
+	})
+}
+
+// longAdminRunE is like adminRunE for a command that waits for the cluster or for the user. --timeout applies to each
+// request instead of the whole command.
+func (c *connection) longAdminRunE(a *app, fn func(ctx context.Context, admin *client.Admin, args []string) error) func(*cobra.Command, []string) error {
+	return a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
+		cl, err := c.openWithTimeout(a, c.timeout)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = cl.Close() }() // all requests have completed
+		return fn(ctx, client.NewAdmin(cl), args)
 	})
 }
 

@@ -28,6 +28,8 @@ type topicJSON struct {
 	Details    []partitionJSON   `json:"partition_details,omitempty"`
 	// CompactionHeld is omitted by topic list, which does not know it.
 	CompactionHeld bool `json:"compaction_held,omitempty"`
+	// Mirror is omitted unless a mirror copies the topic.
+	Mirror string `json:"mirror,omitempty"`
 }
 
 type partitionJSON struct {
@@ -141,7 +143,8 @@ func (a *app) topicList() *cobra.Command {
 	return c.withFlags(&cobra.Command{
 		Use: "list", Aliases: []string{"ls"},
 		Short: "List all topics",
-		Long:  "List all topics by name, with their partition count, creation time and configs.",
+		Long: `List all topics by name, with their partition count, creation time and configs. If a topic is
+read-only because a mirror copies it, another column names the mirror.`,
 		Example: `  streamhouse topic list
   streamhouse topic list -o value                       # names only`,
 		Args: exactArgs(),
@@ -154,10 +157,11 @@ func (a *app) topicList() *cobra.Command {
 			rows := a.newTable("NAME", "PARTITIONS", "CREATED", "CONFIG")
 			for _, t := range topics {
 				j := newTopicJSON(t.Name, t.ID, t.Created, t.Config)
-				j.Partitions = int(t.Partitions)
+				j.Partitions, j.Mirror = int(t.Partitions), t.Mirror
 				list, names = append(list, j), append(names, j.Name)
 				rows.Add(j.Name, j.Partitions, j.Created, j.configText())
 			}
+			rows = withOptionalColumn(rows, "MIRROR", mapStrings(list, func(t topicJSON) string { return t.Mirror }))
 			return output.Write(a.stdout, c.format, list, rows, names)
 		}),
 	})
@@ -218,7 +222,7 @@ func listEnds(ctx context.Context, admin *client.Admin, topic string) (ends topi
 // writeTopic prints a topic.
 func (a *app) writeTopic(f output.Format, t client.Topic, ends topicEnds, blockers map[int32]*blockerJSON, details bool) error {
 	j := newTopicJSON(t.Name, t.ID, t.Created, t.Config)
-	j.Partitions, j.CompactionHeld = len(t.Partitions), t.CompactionHeld
+	j.Partitions, j.CompactionHeld, j.Mirror = len(t.Partitions), t.CompactionHeld, t.Mirror
 	if !details {
 		rows := a.newTable("NAME", "PARTITIONS", "CREATED", "CONFIG")
 		rows.Add(j.Name, j.Partitions, j.Created, j.configText())
@@ -249,6 +253,11 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends topicEnds, blocke
 	}
 	if _, err := fmt.Fprintf(a.stdout, "Topic %s, id %s, %s, created %s, config %s\n", j.Name, j.UUID, output.Count(j.Partitions, "partition"), j.Created, cmp.Or(j.configText(), "none")); err != nil {
 		return err
+	}
+	if t.Mirror != "" {
+		if _, err := fmt.Fprintln(a.stdout, a.style.Warn("Mirror "+t.Mirror+" copies this topic, which is read-only until it is promoted.")); err != nil {
+			return err
+		}
 	}
 	if err := a.appendTables(rows, a.blockersTable(j.Details)); err != nil {
 		return err
