@@ -2,11 +2,13 @@ package groups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -149,7 +151,10 @@ func (r *round) store(ctx context.Context, router *routing.Router, m *fsm.Mirror
 			continue
 		}
 		if g.offsets == nil {
-			errs[i] = g.err
+			// A wide pattern also selects groups that the mirror was never allowed to read. They only get a notice.
+			if here.IsCopy() || !errors.Is(g.err, kerr.GroupAuthorizationFailed) {
+				errs[i] = g.err
+			}
 			continue
 		}
 		next := &group.Copy{MirrorState: group.MirrorState{MirrorID: m.ID, Version: here.Version + 1}, Offsets: tm.translate(g, here.Offsets)}

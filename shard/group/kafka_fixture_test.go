@@ -103,6 +103,9 @@ func (f *kafkaFixture) Propose(_ context.Context, kind Kind, body []byte) (resul
 	if cmd.Commit != nil {
 		return result, f.registry.Commit(f.now.UnixMilli(), cmd.Commit, nothingDropped), err
 	}
+	if cmd.Copy != nil {
+		return result, f.registry.Copy(f.now.UnixMilli(), cmd.Group, cmd.Copy, nothingDropped), err
+	}
 	result, rejected = f.registry.Apply(f.now.UnixMilli(), cmd)
 	return result, rejected, err
 }

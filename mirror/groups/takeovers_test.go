@@ -1,0 +1,86 @@
+package groups
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
+
+func TestTakeoverWaitsForMembersTransactionsAndRecords(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		for _, groupType := range []string{"", "consumer", "streams"} {
+			f.setGroup("g", fakeGroup{members: 2, groupType: groupType})
+			f.requireWaiting("still has members")
+		}
+		f.setEnd("in", 20)
+		offsets := positions{"in": 15, "out": 99}
+		f.setGroup("g", fakeGroup{offsets: offsets, unstable: true})
+		f.requireWaiting("open transaction")
+		f.setGroup("g", fakeGroup{offsets: offsets})
+		f.requireWaiting("topic in has been copied up to offset 10 of 15")
+
+		time.AfterFunc(time.Second, func() {
+			f.setGroup("g", fakeGroup{offsets: offsets, members: 1})
+			f.copyTo("in", 15)
+		})
+		f.requireWaiting("still has members")
+		f.setGroup("g", fakeGroup{offsets: offsets})
+		require.NoError(t, f.admit("g"))
+		f.copyTo("in", 20) // This lets an old round finish.
+		f.rounds(2)
+		require.Equal(t, "g taken_over 0\n", format(f.copier.Status()))
+
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 16, "out": 99}})
+		f.rounds(1)
+		require.Contains(t, format(f.copier.Status()), "g: it has committed at the source since its takeover")
+		require.Equal(t, positions{"in": 15, "out": 10}, f.stored("g"))
+		require.Equal(t, 1, f.takeovers.stats(f.copier.mirror).takeovers)
+	})
+}
+
+func TestUnknownGroupNeedsOnlyTheSourcesResponse(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.source.SetMaxVersion(kmsg.ConsumerGroupDescribe, -1)
+		f.source.SetDown(true)
+		f.requireWaiting(f.copier.mirror.Spec.GetSource()[0])
+		require.Error(t, f.admit("g"), "only a finished mirror continues without its source")
+		f.source.SetDown(false)
+		f.rounds(1)
+		require.NoError(t, f.admit("g"))
+	})
+}
+
+func TestPausedMirrorCopiesNothingButAllowsTakeovers(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.change("m", &metav1.ChangeMirror{Change: &metav1.ChangeMirror_Pause_{Pause: &metav1.ChangeMirror_Pause{}}})
+		f.setEnd("in", 20)
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 15}})
+		f.requireWaiting("paused")
+		require.Zero(t, f.source.Requests(kmsg.ListGroups))
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 9}})
+		require.NoError(t, f.admit("g"))
+		require.Equal(t, positions{"in": 9}, f.stored("g"))
+	})
+}
+
+func TestFinishedMirrorDoesNotDependOnItsSource(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}, members: 1})
+		f.rounds(1)
+		f.promote("in", "out")
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 7}, members: 1})
+		f.requireWaiting("still has members")
+
+		f.source.SetDown(true)
+		require.NoError(t, f.admit("new"))
+		require.Error(t, f.admit("g"), "a short failure does not prove that the members are gone")
+		f.rounds(2)
+		require.NoError(t, f.admit("g"))
+		require.Equal(t, positions{"in": 7}, f.stored("g"))
+		require.NoError(t, f.copier.Status().Err)
+	})
+}
