@@ -19,6 +19,7 @@ type Admin struct {
 	*Transactions
 	*Cluster
 	*Scaling
+	*Mirrors
 }
 
 // core holds what the subjects share. They do not call each other.
@@ -46,7 +47,7 @@ func New(cfg Config) (*Admin, error) {
 	}
 	return &Admin{
 		Topics: &Topics{core: c}, Groups: &Groups{core: c, lagMonitor: newLagMonitor(&cfg)},
-		Transactions: &Transactions{c}, Cluster: &Cluster{core: c}, Scaling: &Scaling{c},
+		Transactions: &Transactions{c}, Cluster: &Cluster{core: c}, Scaling: &Scaling{c}, Mirrors: &Mirrors{c},
 	}, nil
 }
 

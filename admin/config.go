@@ -16,6 +16,8 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/mirror"
+	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/shard/merge"
 )
 
@@ -54,6 +56,8 @@ type Config struct {
 	Report func(ctx context.Context) *routing.NodeReport
 	// Balance returns the balancer's report. If nil, requests for it fail.
 	Balance func(ctx context.Context) (*balancer.Report, error)
+	// Mirrors carries out the requests about mirrors. If nil, the Admin uses a controller that never runs.
+	Mirrors *mirror.Controller
 	// Events holds the recent events of this node. It may be nil.
 	Events *events.Log
 	// MergePolicy determines which merges, purges and compactions are reported as due.
@@ -89,6 +93,11 @@ func (c *Config) setDefaults() {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Mirrors == nil {
+		none := source.NewPool(source.Dialer{})
+		none.Close() // A closed pool opens no connections that would outlive the Admin.
+		c.Mirrors = mirror.New(mirror.Config{NodeID: c.NodeID, Metadata: c.Metadata, Commands: c.Commands, Router: c.Router, Sources: none})
 	}
 	if c.Sampler == nil {
 		c.Sampler = charts.NewSampler(charts.SamplerConfig{})

@@ -17,7 +17,7 @@ import (
 // Env holds a node's external dependencies, so that a simulation can replace them. A nil field selects the real
 // implementation.
 type Env struct {
-	// Listen and Dial create the connections with other nodes and with clients.
+	// Listen and Dial create the connections with other nodes, with clients and with the sources of mirrors.
 	Listen func(ctx context.Context, addr string) (net.Listener, error)
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 	// Gossip returns the gossip transport bound to addr.

@@ -32,6 +32,9 @@ import (
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/listener/httpapi"
 	"github.com/streamhouse/streamhouse/listener/kafka"
+	"github.com/streamhouse/streamhouse/mirror"
+	"github.com/streamhouse/streamhouse/mirror/copier"
+	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/node/config"
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/shard/merge"
@@ -110,6 +113,9 @@ type Node struct {
 	scrubber       *scrub.Scrubber
 	controller     *controller.Controller
 	merger         *merge.Merger
+	sources        *source.Pool
+	copier         *copier.Copier
+	mirrors        *mirror.Controller
 }
 
 // New validates the settings and returns a node that is not started yet.

@@ -52,6 +52,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.newGuard,
 		n.startEvents,
 		n.startSchemaBackups,
+		n.newMirrorSources,
 		n.startShards,
 		n.startSampler,
 		n.newBalancer,
@@ -63,6 +64,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.startBalancer,
 		n.startScrubber,
 		n.startMerger,
+		n.startMirrors,
 		n.startMember,
 	}
 	for _, step := range steps {

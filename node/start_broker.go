@@ -25,6 +25,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/gossip"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	clientgrpc "github.com/streamhouse/streamhouse/listener/grpc"
+	"github.com/streamhouse/streamhouse/mirror/groups"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/segment"
 )
@@ -47,6 +48,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
 		OnAppend: n.meter.CountIn, Alive: n.alive, RejectsWrites: n.gossip.RejectsWrites,
+		GroupSource: groups.NewTakeovers(n.group, n.sources, n.reg),
 	})
 	shards := serve(ctx, "shards", n.fatal, n.shards.Run)
 	st.push("shards", shards.stop)
@@ -78,6 +80,7 @@ func (n *Node) startBroker(ctx context.Context, st *stack) error {
 		return err
 	}
 	st.push("broker", serve(ctx, "broker", n.fatal, n.broker.Run).stop)
+	n.newMirrors(router)
 	return n.startAdmin(ctx, st, router)
 }
 
@@ -91,6 +94,7 @@ func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router
 		ObjectStore: object.Redact(n.cfg.ObjectStore),
 		Report:      n.reporter.Report,
 		Balance:     n.balancer.Report,
+		Mirrors:     n.mirrors,
 		Events:      &n.events,
 		MergePolicy: n.mergePolicy(),
 		BucketPrice: n.cfg.ObjectStorePrice,
@@ -132,7 +136,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
 		Lag: n.admin.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
-		Events: &n.events, Sampler: n.sampler, Balancer: n.balancer,
+		Events: &n.events, Sampler: n.sampler, Balancer: n.balancer, Mirrors: n.mirrors,
 	})
 	if err != nil {
 		return err

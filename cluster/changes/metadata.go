@@ -31,8 +31,8 @@ type Metadata interface {
 	CurrentAt() time.Time
 }
 
-// RecordMetadata records the changes of nodes, shards, replicas, moves and the feature level until ctx is done. It skips
-// the changes that the node applies while it catches up, at startup or after it was cut off or frozen. They would get
+// RecordMetadata records the changes of nodes, shards, replicas, moves, mirrors and the feature level until ctx is done.
+// It skips the changes that the node applies while it catches up, at startup or after it was cut off or frozen. They would get
 // the wrong time, and the other nodes have recorded them.
 func RecordMetadata(ctx context.Context, meta Metadata, log *events.Log, metrics *Metrics) {
 	tick := time.NewTicker(contactCheckInterval)
@@ -73,6 +73,7 @@ func recordChanges(log *events.Log, before, after *fsm.View) {
 			Message: fmt.Sprintf("The cluster switched to feature level %d, which all of its nodes support.", level),
 		}))
 	}
+	recordMirrors(log, before, after)
 	recordShrink(log, before, after)
 	if after.SamePlacement(before) {
 		return

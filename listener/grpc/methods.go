@@ -31,6 +31,7 @@ func largeResponseMethods() map[string]bool {
 	methods[streamhousev1.SchemaService_ListSchemaVersions_FullMethodName] = true
 	methods[streamhousev1.SchemaService_GetSchema_FullMethodName] = true
 	methods[streamhousev1.SchemaService_GetSchemaSettings_FullMethodName] = true
+	methods[streamhousev1.MirrorService_GetMirror_FullMethodName] = true
 	return methods
 }
 

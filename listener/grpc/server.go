@@ -117,6 +117,7 @@ func (s *Server) Register(r reflection.GRPCServer) {
 	r.RegisterService(s.errorCounter.service(*s.admission.service(*s.guard.Service(streamhousev1.StreamHouseService_ServiceDesc))), s.service)
 	r.RegisterService(s.admission.service(streamhousev1.ClusterService_ServiceDesc), s.service)
 	r.RegisterService(s.admission.service(streamhousev1.ScalingService_ServiceDesc), s.service)
+	r.RegisterService(s.admission.service(streamhousev1.MirrorService_ServiceDesc), s.service)
 	r.RegisterService(s.admission.service(streamhousev1.SecurityService_ServiceDesc), &securityService{admin: s.admission.auth.Admin()})
 	if schemas := s.service.broker.Registry(); schemas != nil {
 		r.RegisterService(s.admission.service(streamhousev1.SchemaService_ServiceDesc), &schemaService{registry: schemas})
@@ -124,13 +125,14 @@ func (s *Server) Register(r reflection.GRPCServer) {
 	reflection.Register(r)
 }
 
-// service implements StreamHouseService, ClusterService and ScalingService. It translates the requests of the data
-// path, and Admin serves the others directly.
+// service implements StreamHouseService, ClusterService, ScalingService and MirrorService. It translates the requests
+// of the data path, and Admin serves the others directly.
 type service struct {
 	// Unlike the Unimplemented types, these supply no RPCs, so a missing or misnamed method does not compile.
 	streamhousev1.UnsafeStreamHouseServiceServer
 	streamhousev1.UnsafeClusterServiceServer
 	streamhousev1.UnsafeScalingServiceServer
+	streamhousev1.UnsafeMirrorServiceServer
 
 	*admin.Admin
 	broker *broker.Broker
@@ -141,4 +143,5 @@ var (
 	_ streamhousev1.StreamHouseServiceServer = (*service)(nil)
 	_ streamhousev1.ClusterServiceServer     = (*service)(nil)
 	_ streamhousev1.ScalingServiceServer     = (*service)(nil)
+	_ streamhousev1.MirrorServiceServer      = (*service)(nil)
 )

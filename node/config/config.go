@@ -75,6 +75,9 @@ type Config struct {
 	MergeMemory         int64
 	PurgeWithin         time.Duration
 
+	MirrorSecretsDir string
+	MirrorMemory     int64
+
 	ScrubBytesPerSecond int64
 	ScrubInterval       time.Duration
 
@@ -205,6 +208,9 @@ func (c *Config) settings() []setting {
 		{"merge-bytes-per-second", size(&c.MergeBytesPerSecond, 0, tib), "32MiB", "rate at which merges, purges and compaction read and write objects, or three times the upload rate if that is higher; merges slow down while writes wait for a CPU; 0 disables all three"},
 		{"merge-memory", size(&c.MergeMemory, 16*mib, 64*gib), "256MiB", "memory for a merge or a compaction pass; half of it holds keys, at about 14 bytes per key"},
 		{"purge-within", duration(&c.PurgeWithin, time.Second, 365*24*time.Hour), "24h", "rewrite an object at the latest this long after some of its records were deleted"},
+
+		{"mirror-secrets-dir", text(&c.MirrorSecretsDir, "dir", false), "", "directory with the secrets that mirrors use to connect to their sources; every node needs the same secrets"},
+		{"mirror-memory", size(&c.MirrorMemory, 16*mib, 64*gib), "256MiB", "memory for the records that mirrors have fetched and not uploaded yet; a node without mirrors uses none"},
 
 		{"scrub-bytes-per-second", size(&c.ScrubBytesPerSecond, 0, tib), "8MiB", "rate at which the scrubber reads logs and objects to verify them; 0 disables scrubbing"},
 		{"scrub-interval", duration(&c.ScrubInterval, time.Second, 365*24*time.Hour), "7d", "time between the starts of two full scrubs"},

@@ -1,0 +1,108 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/mirror"
+)
+
+// Mirrors copies topics from other clusters. It authorizes and audits the requests, which package mirror carries out.
+// Totals cover all topics, but a status names only the resources that the caller may describe.
+type Mirrors struct{ *core }
+
+// mirrorChange is a request that changes a mirror unless it is a dry run.
+type mirrorChange interface {
+	GetName() string
+	GetDryRun() bool
+}
+
+// changeMirror authorizes, serves and audits a request.
+func changeMirror[Request mirrorChange, Response any](ctx context.Context, a *Mirrors, r Request,
+	serve func(context.Context, Request) (*Response, error), action, details string,
+) (*Response, error) {
+	if err := a.auth.Authorize(ctx, access.Alter, access.Cluster); err != nil {
+		return nil, err
+	}
+	res, err := serve(ctx, r)
+	if r.GetDryRun() {
+		return res, err
+	}
+	return res, a.auth.AuditChange(ctx, err, "%s mirror %.100q with %s", action, r.GetName(), details)
+}
+
+// CreateMirror checks the source, creates a mirror with its topics, and lists what it cannot copy.
+func (a *Mirrors) CreateMirror(ctx context.Context, r *streamhousev1.CreateMirrorRequest) (*streamhousev1.CreateMirrorResponse, error) {
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Create, "create", mirror.DescribeSpec(r.GetSpec()))
+}
+
+// PauseMirror stops the copying of some topics, or of everything.
+func (a *Mirrors) PauseMirror(ctx context.Context, r *streamhousev1.PauseMirrorRequest) (*streamhousev1.PauseMirrorResponse, error) {
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Pause, "pause", fmt.Sprintf("topics=%q", r.GetTopics()))
+}
+
+// ResumeMirror continues after a pause or a fault.
+func (a *Mirrors) ResumeMirror(ctx context.Context, r *streamhousev1.ResumeMirrorRequest) (*streamhousev1.ResumeMirrorResponse, error) {
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Resume, "resume", fmt.Sprintf("skip=%t topics=%q", r.GetSkip(), r.GetTopics()))
+}
+
+// ResetMirror deletes the copies of topics, and copies them again.
+func (a *Mirrors) ResetMirror(ctx context.Context, r *streamhousev1.ResetMirrorRequest) (*streamhousev1.ResetMirrorResponse, error) {
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Reset, "reset", fmt.Sprintf("topics=%q", r.GetTopics()))
+}
+
+// PromoteMirror starts a planned promotion, or carries out a forced one.
+func (a *Mirrors) PromoteMirror(ctx context.Context, r *streamhousev1.PromoteMirrorRequest) (*streamhousev1.PromoteMirrorResponse, error) {
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Promote, "promote", fmt.Sprintf("force=%t topics=%q", r.GetForce(), r.GetTopics()))
+}
+
+// DeleteMirror deletes a mirror, and optionally its topics that are not promoted.
+func (a *Mirrors) DeleteMirror(ctx context.Context, r *streamhousev1.DeleteMirrorRequest) (*streamhousev1.DeleteMirrorResponse, error) {
+	return changeMirror(ctx, a, r, a.cfg.Mirrors.Delete, "delete", fmt.Sprintf("delete_topics=%t", r.GetDeleteTopics()))
+}
+
+// ListMirrors summarizes all mirrors.
+func (a *Mirrors) ListMirrors(ctx context.Context, _ *streamhousev1.ListMirrorsRequest) (*streamhousev1.ListMirrorsResponse, error) {
+	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
+		return nil, err
+	}
+	return a.cfg.Mirrors.List(ctx), nil
+}
+
+// noticeResources maps the kinds of notice to the resources that they name.
+var noticeResources = map[string]func(string) access.Resource{
+	"topic": access.Topic, "config": access.Topic, "group": access.Group, "schema": access.Subject,
+}
+
+// GetMirror returns the progress of a mirror, and what it has not copied.
+func (a *Mirrors) GetMirror(ctx context.Context, r *streamhousev1.GetMirrorRequest) (*streamhousev1.GetMirrorResponse, error) {
+	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
+		return nil, err
+	}
+	res, err := a.cfg.Mirrors.Get(ctx, r)
+	if err != nil || a.auth.Allows(ctx, access.Alter, access.Cluster) { // Whoever may promote a topic must see the outcome.
+		return res, err
+	}
+	res.Topics = slices.DeleteFunc(res.Topics, func(t *streamhousev1.MirrorTopic) bool { return a.locator.IsHidden(ctx, access.Topic(t.GetName())) })
+	res.Groups = slices.DeleteFunc(res.Groups, func(g *streamhousev1.MirrorGroup) bool { return a.locator.IsHidden(ctx, access.Group(g.GetName())) })
+	res.Notices = slices.DeleteFunc(res.Notices, func(n *streamhousev1.MirrorNotice) bool {
+		resource, named := noticeResources[n.GetKind()]
+		return named && n.GetName() != "" && a.locator.IsHidden(ctx, resource(n.GetName()))
+	})
+	return res, nil
+}
+
+// VerifyMirror compares a part of one partition with its source.
+func (a *Mirrors) VerifyMirror(ctx context.Context, r *streamhousev1.VerifyMirrorRequest) (*streamhousev1.VerifyMirrorResponse, error) {
+	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
+		return nil, err
+	}
+	if a.locator.IsHidden(ctx, access.Topic(r.GetTopic())) && !a.auth.Allows(ctx, access.Alter, access.Cluster) {
+		return nil, reason.New(reason.TopicNotFound, "mirror %.100q has no topic %.300q that the caller may describe", r.GetName(), r.GetTopic())
+	}
+	return a.cfg.Mirrors.Verify(ctx, a.broker.Reader(), r)
+}

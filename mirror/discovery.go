@@ -1,0 +1,186 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/mirror/source"
+)
+
+// internalTopics are a source's own state. Not every source marks them as internal.
+var internalTopics = []string{"__consumer_offsets", "__transaction_state", "__share_group_state", "__remote_log_metadata", "__cluster_metadata"}
+
+// topicPlan says how to make a mirror's topics, partition counts and configs equal to those of its source.
+type topicPlan struct {
+	// selected names the source's topics that match the mirror's patterns.
+	selected []string
+	// changes and failed are keyed by the name of a topic.
+	changes map[string]*metav1.ChangeMirror
+	failed  map[string]error
+	notices notices
+}
+
+// planTopics compares a view with a listing of the source's topics. It ignores the topics that are not listed.
+func planTopics(ctx context.Context, client *source.Client, view *fsm.View, m *fsm.Mirror, listing *source.Metadata) (*topicPlan, error) {
+	plan := &topicPlan{changes: make(map[string]*metav1.ChangeMirror), failed: make(map[string]error)}
+	var wanted []string
+	for _, name := range slices.Sorted(maps.Keys(listing.Topics)) {
+		theirs := listing.Topics[name]
+		if theirs.Internal || slices.Contains(internalTopics, name) || !m.Topics.Match(name) {
+			continue
+		}
+		plan.selected = append(plan.selected, name)
+		switch t, exists := view.Topic(name); {
+		case belongsTo(t, m) && (!view.Copying(t) || orphanCause(t, theirs) != ""):
+		case !belongsTo(t, m) && slices.Contains(m.DeletedTopics, name):
+			plan.notices.addf(noticeTopic, name, "not copied, because its copy was deleted here")
+		case exists && !belongsTo(t, m):
+			plan.failed[name] = reason.New(reason.TopicExists, "a topic with this name already exists here")
+		case theirs.Err != nil:
+			plan.failed[name] = theirs.Err
+		default:
+			wanted = append(wanted, name)
+		}
+	}
+	configs, err := client.Configs(ctx, wanted...)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range wanted {
+		if err := plan.addTopic(view, m, listing.Topics[name], configs[name]); err != nil {
+			plan.failed[name] = err
+		}
+	}
+	return plan, nil
+}
+
+// belongsTo reports whether a mirror has created a topic, which may be nil.
+func belongsTo(t *fsm.Topic, m *fsm.Mirror) bool { return t != nil && t.Mirror.GetMirror() == m.Name }
+
+func (p *topicPlan) addTopic(view *fsm.View, m *fsm.Mirror, theirs source.Topic, theirConfig source.TopicConfig) error {
+	if err := fsm.ValidateName(theirs.Name); err != nil {
+		return err
+	}
+	t, exists := view.Topic(theirs.Name)
+	config, err := translateConfigs(theirs.Name, theirConfig, &p.notices)
+	switch {
+	case err != nil && !exists:
+		return err
+	case err != nil:
+		config = t.Config // New partitions are still copied.
+	case !exists:
+		p.changes[theirs.Name] = addTopicChange(m, theirs, config)
+	}
+	if exists && (len(theirs.Partitions) > t.NumPartitions() || !maps.Equal(config, t.Config)) {
+		change := newChange(m, t)
+		change.Change = &metav1.ChangeMirror_SyncTopic_{SyncTopic: &metav1.ChangeMirror_SyncTopic{Partitions: uint32(len(theirs.Partitions)), Config: config}}
+		p.changes[t.Name] = change
+	}
+	if c, compacted := (&fsm.Topic{Config: config}).CompactionConfig(); compacted && c.DeleteRetentionMs < minStaleMs(m) {
+		p.notices.addf(noticeConfig, theirs.Name, "%s is only %d, so the source may remove a tombstone before it is copied; raise it to at least %d there",
+			fsm.ConfigDeleteRetention, c.DeleteRetentionMs, minStaleMs(m))
+	}
+	return err
+}
+
+// addTopicChange creates the copy of a topic, in place of an earlier copy if one is given.
+func addTopicChange(m *fsm.Mirror, theirs source.Topic, config map[string]string, replaced ...*fsm.Topic) *metav1.ChangeMirror {
+	id := uuid.New()
+	add := &metav1.ChangeMirror_AddTopic{Name: theirs.Name, Uuid: id[:], Partitions: uint32(len(theirs.Partitions)), Config: config}
+	if theirs.ID != [16]byte{} {
+		add.SourceTopicId = theirs.ID[:]
+	}
+	change := newChange(m, replaced...)
+	change.Change = &metav1.ChangeMirror_AddTopic_{AddTopic: add}
+	return change
+}
+
+// executePlan proposes the plan's changes, and adds the rejected ones to its failures.
+func (c *Controller) executePlan(ctx context.Context, m *fsm.Mirror, plan *topicPlan) error {
+	names := slices.Sorted(maps.Keys(plan.changes))
+	changes := make([]*metav1.ChangeMirror, len(names))
+	for i, name := range names {
+		changes[i] = plan.changes[name]
+	}
+	errs := c.proposeEach(ctx, changes)
+	if cmp.Or(errs...) == nil {
+		return nil
+	}
+	if err := c.meta.Barrier(ctx); err != nil {
+		return err
+	}
+	for i, err := range errs {
+		t, _ := c.meta.View().Topic(names[i])
+		switch rejection, rejected := errors.AsType[*fsm.Rejection](err); {
+		case err == nil:
+		case !rejected:
+			return err
+		case rejection.Reason == reason.WrongMirrorState: // The topic was paused or stopped in the meantime.
+		case rejection.Reason == reason.TopicExists && belongsTo(t, m): // A request and the supervisor have both discovered it.
+		default:
+			plan.failed[names[i]] = err
+		}
+	}
+	return nil
+}
+
+// syncTopics copies the listed topics, with their partition counts and configs.
+func (c *Controller) syncTopics(ctx context.Context, client *source.Client, m *fsm.Mirror, listing *source.Metadata) (*topicPlan, error) {
+	plan, err := planTopics(ctx, client, c.meta.View(), m, listing)
+	if err != nil {
+		return nil, err
+	}
+	return plan, c.executePlan(ctx, m, plan)
+}
+
+// report describes everything that the plan does not copy.
+func (p *topicPlan) report(m *fsm.Mirror) report {
+	r := report{notices: slices.Clone(p.notices)}
+	for _, pattern := range unusedPatterns(m.Spec.GetTopics(), p.selected) {
+		r.notices.addf(noticeTopic, "", "no topic that the mirror can see at the source matches %s", explainPattern(pattern))
+	}
+	for name, err := range p.failed {
+		r.notices.addf(noticeTopic, name, "cannot copy the topic or its configs: %v", err)
+	}
+	if len(p.failed) > 0 {
+		r.err = fmt.Errorf("%d of %d topics have errors", len(p.failed), len(p.selected))
+	}
+	return r
+}
+
+// discover copies new topics and changed configs, and stops orphaned topics.
+func (s *supervisor) discover(ctx context.Context, all selection) time.Duration {
+	if !isActive(all.mirror) {
+		clear(s.suspects)
+		return retryInterval
+	}
+	client, err := s.cfg.Sources.Get(all.mirror)
+	var listing *source.Metadata
+	if err == nil {
+		listing, err = client.Metadata(ctx)
+		s.stopOrphans(ctx, client, all, listing, err)
+	}
+	var plan *topicPlan
+	if err == nil {
+		plan, err = s.syncTopics(ctx, client, all.mirror, listing)
+	}
+	if err != nil {
+		s.setReport(ctx, partTopics, report{err: err})
+		return retryInterval
+	}
+	s.setReport(ctx, partTopics, plan.report(all.mirror))
+	if len(s.suspects) > 0 {
+		return retryInterval
+	}
+	return syncInterval
+}

@@ -1,0 +1,87 @@
+package mirror
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+var (
+	topicsDesc = prometheus.NewDesc("streamhouse_mirror_topics",
+		"Number of topics of a mirror in each state.", []string{"mirror", "state"}, nil)
+	lagRecordsDesc = prometheus.NewDesc("streamhouse_mirror_lag_records",
+		"Number of offsets that remain to be copied in the topics that are being copied.", []string{"mirror"}, nil)
+	lagSecondsDesc = prometheus.NewDesc("streamhouse_mirror_lag_seconds",
+		"Highest lag of the topics that are being copied. It keeps growing while the source is unreachable.", []string{"mirror"}, nil)
+	sourceUpDesc = prometheus.NewDesc("streamhouse_mirror_source_up",
+		"Whether the source responds (1 or 0). It is 1 for a mirror that is paused or promoted.", []string{"mirror"}, nil)
+	syncFailingDesc = prometheus.NewDesc("streamhouse_mirror_sync_failing",
+		"Whether the last attempt to copy the topics, groups, ACLs or schemas failed (1 or 0).", []string{"mirror", "part"}, nil)
+	groupsWaitingDesc = prometheus.NewDesc("streamhouse_mirror_groups_waiting",
+		"Number of consumer groups whose consumers here wait for the takeover.", []string{"mirror"}, nil)
+	strayRecordsDesc = prometheus.NewDesc("streamhouse_mirror_stray_records",
+		"Number of offsets that only the source has, in the topics that were promoted within the last day.", []string{"mirror"}, nil)
+)
+
+// topicStates lists the results of fsm.View.MirrorState.
+var topicStates = []string{stateMirroring, statePaused, statePromoting, statePromoted, "diverged", "gap", "stale", "orphaned", "bad_batch"}
+
+// collector computes the metrics at each scrape, so that they exist only on the node that supervises a mirror.
+type collector struct{ *Controller }
+
+// Describe implements prometheus.Collector.
+func (collector) Describe(out chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{topicsDesc, lagRecordsDesc, lagSecondsDesc, sourceUpDesc, syncFailingDesc, groupsWaitingDesc, strayRecordsDesc} {
+		out <- desc
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	view := c.meta.View()
+	for _, m := range view.Mirrors() {
+		if s := c.supervisorOf(m); s != nil {
+			for _, metric := range s.metrics(view, m) {
+				out <- metric
+			}
+		}
+	}
+}
+
+func (s *supervisor) metrics(view *fsm.View, m *fsm.Mirror) (out []prometheus.Metric) {
+	gauge := func(desc *prometheus.Desc, value float64, labels ...string) {
+		out = append(out, prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, append([]string{m.Name}, labels...)...))
+	}
+	status := s.offsets.Status()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var total progress
+	var strays int64
+	counts := make(map[string]float64)
+	for t := range view.MirrorTopics(m.Name) {
+		counts[view.MirrorState(t)]++
+		if strays += s.straysOf(t); view.Copying(t) {
+			total.add(s.progressOf(view, t))
+		}
+	}
+	for _, state := range topicStates {
+		gauge(topicsDesc, counts[state], state)
+	}
+	for _, p := range parts {
+		gauge(syncFailingDesc, oneIf(s.isFailing(m, p)), p.name)
+	}
+	gauge(syncFailingDesc, oneIf(isActive(m) && s.sourceErr == nil && status.Err != nil), "groups")
+	gauge(lagRecordsDesc, float64(total.lagRecords))
+	gauge(lagSecondsDesc, float64(total.lagMs)/1000)
+	gauge(sourceUpDesc, oneIf(!isActive(m) || s.sourceErr == nil))
+	gauge(groupsWaitingDesc, float64(status.Waiting))
+	gauge(strayRecordsDesc, float64(strays))
+	return out
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}

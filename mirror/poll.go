@@ -1,0 +1,147 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/mirror/source"
+)
+
+const (
+	// pollInterval separates two requests for the source's ends, and pollTimeout limits one of them.
+	pollInterval = time.Second
+	pollTimeout  = 8 * time.Second
+	// minRateWindow is the shortest time over which rates are measured. The window also spans several uploads.
+	minRateWindow = 10 * time.Second
+	// saveInterval is how often the metadata records that topics have caught up.
+	saveInterval = time.Minute
+	// minStaleLag keeps the normal lag of a mirror, or an election, from stopping a topic with a tiny delete.retention.ms.
+	minStaleLag = time.Minute
+)
+
+// hasComparableOffsets reports whether the offsets at the source still refer to the records of an unpromoted copy.
+func hasComparableOffsets(t *fsm.Topic) bool {
+	return t.Mirrored() && t.Mirror.GetFault() != fsm.FaultOrphaned && t.Mirror.GetFault() != fsm.FaultDiverged
+}
+
+// poll reads the source's ends, and stops the topics that are stale. It continues during a pause, so that the lag stays
+// known and an idle topic does not become stale.
+func (s *supervisor) poll(ctx context.Context, all selection) time.Duration {
+	if all.mirror.Finished {
+		return saveInterval
+	}
+	start, polled := time.Now(), all.where(hasComparableOffsets)
+	offsets, err := s.sourceOffsets(ctx, polled, source.HighWatermark)
+	if ctx.Err() != nil {
+		return 0
+	}
+	s.noteSource(start, err, isActive(all.mirror))
+	stops, saves := s.track(polled, offsets, err, start.UnixMilli())
+	s.stopTopics(ctx, all.view, stops)
+	if len(saves) > 0 && s.propose(ctx, saves...) == nil {
+		s.savedMs = start.UnixMilli()
+	}
+	return pollInterval
+}
+
+// sourceOffsets reads an offset of each selected partition. It checks the source even if there are none.
+func (c *Controller) sourceOffsets(ctx context.Context, sel selection, pos source.Position) (map[source.TopicPartition]source.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	client, err := c.cfg.Sources.Get(sel.mirror)
+	if err == nil && len(sel.topics) == 0 {
+		_, err = client.ClusterID(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return client.Offsets(ctx, pos, sel.partitions())
+}
+
+// noteSource records whether the source has responded, and logs only a change.
+func (s *supervisor) noteSource(at time.Time, err error, active bool) {
+	s.mu.Lock()
+	wasUp := s.sourceErr == nil
+	if s.sourceErr = err; err == nil {
+		s.seenMs = at.UnixMilli()
+	}
+	s.mu.Unlock()
+	switch {
+	case active && wasUp && err != nil:
+		s.log.Warn("failed to reach the source of a mirror; retrying", "error", err)
+	case active && !wasUp && err == nil:
+		s.log.Info("the source of a mirror is reachable again")
+	}
+}
+
+// track passes the result of a poll to the trackers. It returns the changes that stop stale topics, and those that save
+// the progress of the others if that is due.
+func (s *supervisor) track(polled selection, offsets map[source.TopicPartition]source.Offset, pollErr error, nowMs int64) (stops, saves []*metav1.ChangeMirror) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m, view := polled.mirror, polled.view
+	maps.DeleteFunc(s.trackers, func(id [16]byte, _ *tracker) bool { _, exists := view.TopicByUUID(id); return !exists })
+	saveEveryMs, unsaved := saveInterval.Milliseconds(), make(map[int64][]*fsm.Topic)
+	for _, t := range polled.topics {
+		tr := cmp.Or(s.trackers[t.UUID], new(tracker))
+		s.trackers[t.UUID], tr.err = tr, pollErr
+		tr.observeSource(t, offsets, nowMs)
+		tr.observeCopy(view, t, nowMs, max(minRateWindow.Milliseconds(), 5*m.Spec.GetIntervalMs()))
+		if c, compacted := t.CompactionConfig(); compacted {
+			limitMs := max(c.DeleteRetentionMs, minStaleMs(m))
+			saveEveryMs = min(saveEveryMs, limitMs/4) // A new leader must not mistake an old record of progress for lag.
+			if tr.isStale(view, t, nowMs, limitMs) {
+				if t.Mirror.GetFault() == fsm.FaultNone {
+					stops = append(stops, stopChange(m, fsm.FaultStale, staleMessage(c), t))
+				}
+				continue
+			}
+		}
+		if tr.advance(t, tr.counted); tr.reachedMs > t.Mirror.GetCaughtUpMs() {
+			unsaved[tr.reachedMs] = append(unsaved[tr.reachedMs], t)
+		}
+	}
+	if nowMs-s.savedMs < saveEveryMs {
+		return stops, nil
+	}
+	for _, timeMs := range slices.Sorted(maps.Keys(unsaved)) {
+		save := newChange(m, unsaved[timeMs]...)
+		save.TimeMs, save.Change = timeMs, &metav1.ChangeMirror_NoteCaughtUp_{NoteCaughtUp: &metav1.ChangeMirror_NoteCaughtUp{}}
+		saves = append(saves, save)
+	}
+	return stops, saves
+}
+
+func minStaleMs(m *fsm.Mirror) int64 { return minStaleLag.Milliseconds() + m.Spec.GetIntervalMs() }
+
+func staleMessage(c fsm.CompactionConfig) string {
+	return fmt.Sprintf("the copy was behind for longer than %s (%d), so the source may have removed tombstones that were not copied",
+		fsm.ConfigDeleteRetention, c.DeleteRetentionMs)
+}
+
+// isStale reports whether a record may have waited at the source for longer than limitMs. That includes a record that
+// has been copied by now, because after an outage the copier can catch up before the first poll succeeds.
+func (tr *tracker) isStale(view *fsm.View, t *fsm.Topic, nowMs, limitMs int64) bool {
+	sinceMs := max(tr.reachedMs, t.Mirror.GetCaughtUpMs())
+	if nowMs-sinceMs <= limitMs {
+		return false
+	}
+	for i, id := range t.PartitionIDs {
+		p, _ := view.Partition(id)
+		if tr.sourceEnd(i) > p.NextBase() {
+			return true
+		}
+		if n := len(p.Segments); n > 0 {
+			if _, uploadedMs := p.Segments[n-1].UploadTimes(); uploadedMs-sinceMs > limitMs {
+				return true
+			}
+		}
+	}
+	return false
+}

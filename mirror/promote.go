@@ -1,0 +1,139 @@
+package mirror
+
+import (
+	"context"
+	"time"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/mirror/groups"
+	"github.com/streamhouse/streamhouse/mirror/source"
+)
+
+// The default and the limits of a promotion's timeout.
+const (
+	defaultPromoteTimeout = time.Minute
+	minPromoteTimeout     = 10 * time.Second
+	maxPromoteTimeout     = time.Hour
+)
+
+// probeTimeout limits the wait for the source in a request that must also work without it.
+const probeTimeout = 2 * time.Second
+
+// Promote serves PromoteMirror. It succeeds for topics that are promoted already, so that a client can repeat it.
+func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirrorRequest) (*streamhousev1.PromoteMirrorResponse, error) {
+	timeoutMs, err := durationField("timeout_ms", r.GetTimeoutMs(), defaultPromoteTimeout, minPromoteTimeout, maxPromoteTimeout)
+	if err != nil {
+		return nil, err
+	}
+	var n notices
+	if !r.GetForce() && !r.GetDryRun() {
+		c.discoverNow(ctx, r.GetName(), &n)
+	}
+	sel, err := c.selectLatest(ctx, r.GetName(), r.GetTopics())
+	if err != nil {
+		return nil, err
+	}
+	if len(sel.topics) == 0 {
+		return nil, reason.New(reason.WrongMirrorState, "mirror %s has no topics to promote", sel.mirror.Name)
+	}
+	pending := sel.unpromoted()
+	change := newChange(sel.mirror, pending.topics...)
+	switch {
+	case r.GetForce():
+		release := c.mustReleaseGroups(ctx, pending)
+		change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}}
+		if release && len(sel.mirror.Spec.GetGroups()) > 0 {
+			n.addf(noticeGroup, "", "all consumer groups are taken over with the offsets that were last copied, so they may repeat records")
+		}
+	case len(pending.topics) == 0: // This finishes a mirror whose last topics a recovery has promoted.
+		change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{}}
+	default:
+		change.Change = &metav1.ChangeMirror_BeginPromotion_{BeginPromotion: &metav1.ChangeMirror_BeginPromotion{DeadlineMs: change.GetTimeMs() + timeoutMs}}
+	}
+	if err := c.apply(ctx, r.GetDryRun(), change); err != nil {
+		return nil, err
+	}
+	if change.GetBeginPromotion() != nil {
+		c.previewPromotion(ctx, pending, &n)
+	}
+	return &streamhousev1.PromoteMirrorResponse{Topics: c.describeAffected(ctx, sel, true), Notices: n.sorted()}, nil
+}
+
+// discoverNow adds the source's newest topics, which would never be copied if the promotion finished the mirror.
+func (c *Controller) discoverNow(ctx context.Context, name string, n *notices) {
+	m, ok := c.meta.View().Mirror(name)
+	if !ok || !isActive(m) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	plan, err := c.addNewTopics(ctx, m)
+	if err != nil {
+		n.addf(noticeTopic, "", "failed to look for new topics: %v", err)
+		return
+	}
+	for topic, err := range plan.failed {
+		n.addf(noticeTopic, topic, "remains at the source, because it cannot be copied: %v", err)
+	}
+}
+
+func (c *Controller) addNewTopics(ctx context.Context, m *fsm.Mirror) (*topicPlan, error) {
+	client, err := c.cfg.Sources.Get(m)
+	if err != nil {
+		return nil, err
+	}
+	listing, err := client.Metadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for t := range c.meta.View().MirrorTopics(m.Name) {
+		delete(listing.Topics, t.Name)
+	}
+	return c.syncTopics(ctx, client, m, listing)
+}
+
+// mustReleaseGroups reports whether a forced promotion takes over all consumer groups. If other topics remain and the
+// source works, their groups still depend on copied offsets, and each group can be taken over in the usual way.
+func (c *Controller) mustReleaseGroups(ctx context.Context, pending selection) bool {
+	if len(pending.topics) == len(selectAll(pending.view, pending.mirror).unpromoted().topics) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, err := c.sourceOffsets(ctx, selection{mirror: pending.mirror}, source.HighWatermark)
+	return err != nil
+}
+
+// previewPromotion adds a notice for everything that delays a promotion or remains at the source.
+func (c *Controller) previewPromotion(ctx context.Context, pending selection, n *notices) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	ends, err := c.sourceOffsets(ctx, pending, source.HighWatermark)
+	if err != nil {
+		n.addf(noticeTopic, "", "a promotion that is not forced waits for the source: %v", err)
+		return
+	}
+	for topic, differences := range c.differences(ctx, pending, ends) {
+		n.addf(noticeTopic, topic, "the promotion waits, because %s", listOf(differences, "; "))
+	}
+	client, err := c.cfg.Sources.Get(pending.mirror)
+	if err != nil {
+		return
+	}
+	for _, g := range c.listGroups(ctx, client, pending.mirror, n) {
+		if g.GetSourceMembers() > 0 {
+			n.addf(noticeGroup, g.GetName(), "still has members at the source (%d), which will not see the records that are written here", g.GetSourceMembers())
+		}
+	}
+}
+
+func (c *Controller) listGroups(ctx context.Context, client *source.Client, m *fsm.Mirror, n *notices) []*streamhousev1.MirrorGroup {
+	status, err := groups.List(ctx, c.meta.View(), c.cfg.Router, client, m)
+	if *n = append(*n, status.Notices...); err != nil {
+		n.addf(noticeGroup, "", "failed to list the consumer groups: %v", err)
+	}
+	return status.Groups
+}
