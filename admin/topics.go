@@ -72,7 +72,7 @@ func (a *Topics) ListTopics(ctx context.Context, _ *streamhousev1.ListTopicsRequ
 	res := &streamhousev1.ListTopicsResponse{Topics: make([]*streamhousev1.TopicSummary, len(topics)), Outdated: a.locator.Outdated()}
 	for i, t := range topics {
 		res.Topics[i] = &streamhousev1.TopicSummary{
-			Name: t.Name, Uuid: t.UUID[:], Partitions: int32(len(t.PartitionIDs)), Config: t.Config, CreatedMs: t.CreatedMs,
+			Name: t.Name, Uuid: t.UUID[:], Partitions: int32(len(t.PartitionIDs)), Config: t.Config, CreatedMs: t.CreatedMs, Mirror: copyingMirror(t),
 		}
 	}
 	return res, nil
@@ -141,13 +141,18 @@ func (a *Topics) replicaAddresses(t *locate.TopicInfo) []*streamhousev1.NodeAddr
 	return out
 }
 
+// copyingMirror returns the name of the mirror that makes a topic read-only, or "".
+func copyingMirror(t *fsm.Topic) string {
+	if !t.Mirrored() {
+		return ""
+	}
+	return t.Mirror.GetMirror()
+}
+
 func topicToProto(t *locate.TopicInfo) *streamhousev1.Topic {
 	out := &streamhousev1.Topic{
-		Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, CompactionHeld: t.CompactionHeld,
+		Name: t.Name, Uuid: t.UUID[:], Config: t.Config, CreatedMs: t.CreatedMs, CompactionHeld: t.CompactionHeld, Mirror: copyingMirror(t.Topic),
 		Partitions: make([]*streamhousev1.Partition, len(t.Partitions)),
-	}
-	if t.Mirrored() {
-		out.Mirror = t.Mirror.GetMirror()
 	}
 	for i, p := range t.Partitions {
 		out.Partitions[i] = &streamhousev1.Partition{

@@ -185,6 +185,9 @@ func abortedBecause(cause *reason.Error) *reason.Error {
 		}
 	}
 	e.Cause = cause
+	if cause.Reason == reason.TopicPromoting || cause.Reason == reason.GroupMirrored {
+		return e.With("cause", reason.NoLeader.String()) // older clients retry only the causes that they know
+	}
 	return e.With("cause", cause.Reason.String())
 }
 

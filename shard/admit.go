@@ -22,15 +22,17 @@ import (
 // recovery, and InitProducer assigns those producers a new id. Kafka producers are exempt, because they would keep
 // their id after the rejection and could never write again. They are treated as new producers instead.
 func (s *Shard) rejectReason(view *fsm.View, b *AppendBatch) reason.Reason {
-	if p, ok := view.Partition(b.PartitionID); ok {
-		if why := s.mirrorReason(view, p); why != reason.None {
-			return why
-		}
-	} else if view.PartitionDeleted(b.PartitionID) {
+	p, known := view.Partition(b.PartitionID)
+	if !known && view.PartitionDeleted(b.PartitionID) {
 		return reason.PartitionNotFound
 	}
 	if id := b.Data.ProducerID(); b.Rules == NativeRules && id >= 0 && id < view.FirstProducerID() {
 		return reason.UnknownProducer
+	}
+	if known {
+		if why := s.mirrorReason(view, p); why != reason.None {
+			return why
+		}
 	}
 	switch ref := b.Transaction; {
 	case b.hasTerms() && view.FeatureLevel() < fsm.FeatureLevelTransactions:

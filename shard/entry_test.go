@@ -48,7 +48,7 @@ func TestEntryWithUnknownVersion(t *testing.T) {
 	data[0] = entryVersion + 1
 	_, _, _, err := entryHeader(data)
 	require.ErrorIs(t, err, errEntryVersion)
-	data[0], data[1] = entryVersion, byte(kindMove+1)
+	data[0], data[1] = entryVersion, byte(kindAdvance+1)
 	_, _, _, err = entryHeader(data)
 	require.ErrorIs(t, err, errEntryVersion)
 }
@@ -56,6 +56,7 @@ func TestEntryWithUnknownVersion(t *testing.T) {
 func FuzzEntry(f *testing.F) {
 	f.Add(encodeAppend(5, AppendBatch{PartitionID: 1, Data: plainBatch(f, 3, "a")}, AppendBatch{PartitionID: 9, Data: plainBatch(f, 1, "b")}))
 	f.Add(encodeUploaded(5, []uploadedEnd{{1, 10}, {2, 20}}))
+	f.Add(encodeAdvance(5, []advance{{1, 10, 10, false}, {2, 20, 18, true}}))
 	f.Add(encodeDrop(5, []uint64{1, 2}))
 	commit := group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: 1, Offset: 10, Metadata: "m"}}}
 	f.Add(encodeCommit(5, commit))
@@ -86,6 +87,10 @@ func FuzzEntry(f *testing.F) {
 		case kindUploaded:
 			if ends, err := decodeUploaded(body); err == nil {
 				require.Equal(t, data, encodeUploaded(timeMs, ends))
+			}
+		case kindAdvance:
+			if items, err := decodeAdvance(body); err == nil {
+				require.Equal(t, data, encodeAdvance(timeMs, items))
 			}
 		case kindDrop:
 			if ids, err := decodeDrop(body); err == nil {

@@ -14,7 +14,7 @@ import (
 //
 //   - The leader proposes a batch only if its view has the promotion, and it has applied the last advance. The batch
 //     therefore gets an offset that no mirrored record has.
-//   - The leader reports where a partition ends only after CatchUp, because any node may already have served records from a
+//   - The leader rejects an offset as out of range only after CatchUp, because any node may already have served records from a
 //     newer manifest.
 
 // catchUpTimeout limits how long a request waits for a metadata barrier and an advance entry.

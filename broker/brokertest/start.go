@@ -146,7 +146,12 @@ func (m *shardMetadata) Watch() <-chan struct{} {
 	return m.changed
 }
 
-func (*shardMetadata) Barrier(context.Context) error { return nil }
+func (m *shardMetadata) Barrier(context.Context) error {
+	if len(m.View().Mirrors()) > 0 {
+		m.pin(nil) // see CopySegment
+	}
+	return nil
+}
 
 func (m *shardMetadata) Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
 	if cmd.GetFinishMove() != nil {

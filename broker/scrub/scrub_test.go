@@ -258,12 +258,13 @@ func TestSparseObjectIsIntact(t *testing.T) {
 	batch, err = batch.Filter(func(r record.Record) bool { return r.Offset%3 == 1 })
 	require.NoError(t, err)
 	w := segment.NewWriter(segment.Source{ClusterID: "C", NodeID: "n1"})
-	w.BeginRange(segment.Partition{ID: 1}, 0, 30)
+	w.BeginRange(segment.Partition{ID: 1, Mirrored: true}, 0, 30)
 	w.Append(batch, 10)
 	w.BeginRange(segment.Partition{ID: 2}, 0, 30)
 	o, err := w.Finish()
 	require.NoError(t, err)
 	require.NoError(t, bucket.Put(t.Context(), "C/sparse.seg", o.Body(), o.SizeBytes))
+	o.Segments[0].Mirrored = false // the manifest does not keep the flag
 	require.NoError(t, newScrubber(t, m, bucket).checkObject(t.Context(), m.View(), "C/sparse.seg", o.Segments))
 }
 

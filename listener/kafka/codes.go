@@ -132,6 +132,8 @@ func codeOf(err error) int16 {
 		return codeConcurrentTransactions
 	case reason.TransactionNotFound:
 		return codeTransactionalIDNotFound
+	case reason.GroupMirrored:
+		return codeCoordinatorLoading
 	case reason.TopicMirrored:
 		return codePolicyViolation
 	case reason.TooManyTransactions, reason.TopicPromoting: // all producers retry this code, and keep their metadata
