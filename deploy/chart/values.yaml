@@ -81,6 +81,9 @@ ingress:
   # Additional annotations, which override those of the chart.
   annotations: {}
 
+# Name of a secret with the files that mirrors need to log in at their sources. See docs/operating/mirror-secrets.md.
+mirrorSecret: ""
+
 # Additional node settings from docs/reference/configuration.md, such as {cache-bytes: 1GiB}. Setting shards fixes the
 # number of shards of a new cluster, so that it does not grow with replicas.
 settings:

@@ -72,6 +72,14 @@ func TestValuesForGoogleAndAzure(t *testing.T) {
 	require.True(t, selects(set.Spec.Selector.MatchLabels, set.Spec.Template.Labels))
 }
 
+func TestMirrorSecretIsMounted(t *testing.T) {
+	const dir = "/etc/streamhouse/mirror-secrets"
+	pod := render(t, chartDir, "secrets", "mirrorSecret=sources").statefulSet(t).Spec.Template.Spec
+	require.Contains(t, environ(t, &pod.Containers[0], ""), "STREAMHOUSE_MIRROR_SECRETS_DIR="+dir)
+	require.Contains(t, pod.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "mirror-secrets", MountPath: dir, ReadOnly: true})
+	require.Equal(t, "sources", pod.Volumes[len(pod.Volumes)-1].Secret.SecretName)
+}
+
 func TestInvalidValuesAreRejected(t *testing.T) {
 	for set, want := range map[string]string{
 		"replicas=2":                             "/replicas",

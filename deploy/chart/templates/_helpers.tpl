@@ -109,6 +109,7 @@ tls-node-name: {{ include "streamhouse.nodeName" . }}
 gossip-key-file: /etc/streamhouse/gossip/gossip.key
 client-ca-file: "{{ if .Values.tls.clientCASecret }}/etc/streamhouse/client-ca/ca.crt{{ end }}"
 client-anonymous: {{ .Values.tls.clientAnonymous }}
+mirror-secrets-dir: "{{ if .Values.mirrorSecret }}/etc/streamhouse/mirror-secrets{{ end }}"
 metrics-public: {{ .Values.monitoring.metricsPublic }}
 initial-security: enforce
 bootstrap-admin-file: /etc/streamhouse/bootstrap/admin

@@ -47,6 +47,9 @@
 {{- if .Values.objectStore.googleKeySecret }}
 - {name: google, mountPath: /etc/streamhouse/google, readOnly: true}
 {{- end }}
+{{- if .Values.mirrorSecret }}
+- {name: mirror-secrets, mountPath: /etc/streamhouse/mirror-secrets, readOnly: true}
+{{- end }}
 {{- end }}
 
 {{/* All volumes except the data volume. */}}
@@ -74,5 +77,13 @@
     secretName: {{ quote . }}
     defaultMode: 0440
     items: [{key: key.json, path: key.json}]
+{{- end }}
+{{- with .Values.mirrorSecret }}
+- name: mirror-secrets
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 0440
+    # The nodes must still start if the secret is deleted after a migration.
+    optional: true
 {{- end }}
 {{- end }}
