@@ -106,11 +106,18 @@ func (c *brokerConn) Read(p []byte) (int, error) {
 		return 0, c.fail(c.closedProblem(err))
 	case bytes.HasPrefix(p[:n], []byte{21, 3}): // a TLS alert
 		return 0, c.fail("the port requires TLS; use a secret with tls = true")
-	case n > 0 && p[0] != 0, n >= 8 && !bytes.Equal(p[4:8], make([]byte, 4)): // The first response is small, and has correlation ID 0.
+	case isHTTP2Settings(p[:n]), n > 0 && p[0] != 0: // Kafka starts with the size of a small response.
 		return 0, c.fail("the port does not serve the Kafka protocol")
 	}
 	c.responded.Store(n > 0)
 	return n, err
+}
+
+// isHTTP2Settings reports whether p starts with the greeting of a gRPC port. It resembles a Kafka frame up to the ID of
+// its first setting, where an ApiVersions response of that size would have a much larger number of entries.
+func isHTTP2Settings(p []byte) bool {
+	const settingBytes, maxSettingID = 6, 9
+	return len(p) > 10 && p[2] > 0 && p[2]%settingBytes == 0 && string(p[3:10]) == "\x04\x00\x00\x00\x00\x00\x00" && p[10] > 0 && p[10] <= maxSettingID
 }
 
 func (c *brokerConn) closedProblem(err error) string {

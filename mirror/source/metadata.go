@@ -16,6 +16,9 @@ import (
 // concurrentBrokers limits the brokers to which one query sends requests at a time.
 const concurrentBrokers = 64
 
+// internalTopics are a source's own state. Not every source marks them as internal.
+var internalTopics = []string{"__consumer_offsets", "__transaction_state", "__share_group_state", "__remote_log_metadata", "__cluster_metadata"}
+
 // Metadata describes a source as one of its brokers sees it.
 type Metadata struct {
 	ClusterID string
@@ -47,7 +50,7 @@ type Partition struct {
 // Metadata describes the given topics, and never creates them. Without topics, it describes all that the mirror's user
 // may see.
 func (c *Client) Metadata(ctx context.Context, topics ...string) (*Metadata, error) {
-	return c.metadata(ctx, c, namedTopics(topics))
+	return c.anyMetadata(ctx, namedTopics(topics))
 }
 
 // BrokerMetadata is like Metadata, but asks one broker. The views of the brokers can differ for some time.
@@ -66,7 +69,7 @@ func namedTopics(topics []string) (named []kmsg.MetadataRequestTopic) {
 
 // ClusterID returns the ID of the source.
 func (c *Client) ClusterID(ctx context.Context) (string, error) {
-	m, err := c.metadata(ctx, c, []kmsg.MetadataRequestTopic{})
+	m, err := c.anyMetadata(ctx, []kmsg.MetadataRequestTopic{})
 	if err != nil {
 		return "", err
 	}
@@ -78,7 +81,7 @@ func (c *Client) Check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	none := []kmsg.MetadataRequestTopic{}
-	m, err := c.metadata(ctx, c, none)
+	m, err := c.anyMetadata(ctx, none)
 	if err != nil {
 		return err
 	}
@@ -94,6 +97,10 @@ func (c *Client) Check(ctx context.Context) error {
 		})
 	}
 	return group.Wait()
+}
+
+func (c *Client) anyMetadata(ctx context.Context, topics []kmsg.MetadataRequestTopic) (*Metadata, error) {
+	return hedge(ctx, func(ctx context.Context) (*Metadata, error) { return c.metadata(ctx, c, topics) })
 }
 
 // metadata describes all topics if the list is nil, and none if it is empty.
@@ -127,7 +134,7 @@ func (c *Client) metadata(ctx context.Context, via kmsg.Requestor, topics []kmsg
 }
 
 func newTopic(res *kmsg.MetadataResponseTopic) (Topic, error) {
-	t := Topic{Name: *res.Topic, ID: res.TopicID, Internal: res.IsInternal}
+	t := Topic{Name: *res.Topic, ID: res.TopicID, Internal: res.IsInternal || slices.Contains(internalTopics, *res.Topic)}
 	if res.ErrorCode != 0 {
 		t.Err = CodeError(res.ErrorCode, fmt.Sprintf("describe topic %.255q", t.Name))
 		return t, nil
