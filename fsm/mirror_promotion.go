@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"iter"
+	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
@@ -51,13 +51,10 @@ func (m *mutation) promote(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
 	if r != nil {
 		return r
 	}
-	m.editMirror(mr.Name, func(mr *Mirror) {
-		mr.Finished = mr.Finished || allPromoted(m.MirrorTopics(mr.Name))
-		mr.GroupsReleased = mr.GroupsReleased || promote.GetReleaseGroups()
-	})
-	if now, _ := m.Mirror(mr.Name); promote.GetForce() && now.Finished && !mr.Finished && mr.Spec.GetRegistry() != "" {
-		m.schemas = m.schemas.SkipIDs() // Copied records may use schemas that are newer than the last import.
+	if promote.GetReleaseGroups() {
+		m.editMirror(mr.Name, func(mr *Mirror) { mr.GroupsReleased = true })
 	}
+	m.finishIfPromoted(mr.Name)
 	return nil
 }
 
@@ -68,13 +65,28 @@ func (t *Topic) markPromoted(nowMs int64, forced bool) {
 	}
 }
 
-// allPromoted reports whether there is at least one topic, and none is still mirrored.
-func allPromoted(topics iter.Seq[*Topic]) (promoted bool) {
-	for t := range topics {
+// finishIfPromoted finishes a mirror that has topics, once all of them are promoted.
+func (m *mutation) finishIfPromoted(name string) {
+	hasTopics := false
+	for t := range m.MirrorTopics(name) {
 		if t.Mirrored() {
-			return false
+			return
 		}
-		promoted = true
+		hasTopics = true
 	}
-	return promoted
+	if hasTopics {
+		m.finishMirror(name)
+	}
+}
+
+// finishMirror makes the schema registry writable again. If a promotion was forced, copied records may use schemas that
+// are newer than the last import, so their IDs are skipped.
+func (m *mutation) finishMirror(name string) {
+	m.editMirror(name, func(mr *Mirror) {
+		forced := func(t *Topic) bool { return t.Mirror.GetForced() }
+		if !mr.Finished && mr.Spec.GetRegistry() != "" && slices.ContainsFunc(slices.Collect(m.MirrorTopics(name)), forced) {
+			m.schemas = m.schemas.SkipIDs()
+		}
+		mr.Finished = true
+	})
 }

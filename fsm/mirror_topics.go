@@ -298,6 +298,6 @@ func (m *mutation) forgetMirroredTopic(t *Topic) {
 	m.editMirror(t.Mirror.GetMirror(), func(mr *Mirror) {
 		newest := mr.DeletedTopics[max(0, len(mr.DeletedTopics)-maxMirrorDeletedTopics+1):]
 		mr.DeletedTopics = append(slices.Clip(newest), t.Name)
-		mr.Finished = mr.Finished || allPromoted(m.MirrorTopics(mr.Name))
 	})
+	m.finishIfPromoted(t.Mirror.GetMirror())
 }

@@ -218,6 +218,7 @@ func (m *mutation) editMirror(name string, edit func(*Mirror)) {
 }
 
 func (m *mutation) deleteMirror(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
+	m.finishMirror(mr.Name)
 	for known := range m.MirrorTopics(mr.Name) {
 		switch {
 		case !known.Mirrored():

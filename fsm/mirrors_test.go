@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm/schemas"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -40,6 +41,7 @@ func newMirroringCluster(t *testing.T, spec string) *lostCluster {
 func (p *lostCluster) extend(name string, mirrored bool, base, end int64) bool {
 	e, shard := p.put(name, "orders", 0, base, end)
 	e.Mirrored = mirrored
+	p.objects[len(p.objects)-1].Footer.Segments[0].LogStartOffset = partitionOf(p.tb, p.state.View(), "orders", 0).LogStart
 	return p.apply(commit(name, shard, e)).GetSegments()[0] == metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED
 }
 
@@ -172,6 +174,32 @@ func TestRecoveryPausesMirrors(t *testing.T) {
 	require.Equal(t, []string{"old"}, report.PausedMirrors)
 	require.Zero(t, report.LostRecords())
 	require.EqualValues(t, 110, v.MirroredEnd(partitionOf(t, v, "orders", 0)))
+}
+
+func TestRecoveryEndsACopyAtItsFirstGap(t *testing.T) {
+	p := newMirroringCluster(t, "")
+	backup := p.state.View()
+	require.False(t, p.extend("third", true, 7, 9))
+	v, _ := p.runRecovery(backup)
+	require.Zero(t, partitionOf(t, v, "orders", 0).NextBase())
+
+	require.True(t, p.extend("first", true, 0, 5))
+	require.False(t, p.extend("of a deposed leader", true, 3, 7))
+	v, report := p.runRecovery(backup)
+	require.Equal(t, []string{"first"}, objectsOf(partitionOf(t, v, "orders", 0).Segments))
+	require.Zero(t, report.LostRecords())
+}
+
+func TestSchemaIDsAreSkippedHoweverAForcedMirrorEnds(t *testing.T) {
+	for _, last := range []*metav1.Command{deleteTopic(2, "other"), changeOld(t, `delete {delete_topics: true}`)} {
+		p := newMirroringCluster(t, `registry: "http://r"`)
+		p.mustApply(changeOld(t, `add_topic {name: "other" uuid: "uuid-of-topic-02" partitions: 1}`))
+		p.mustApply(changeOld(t, forceOrders))
+		p.mustApply(changeOld(t, `pause {}`))
+		require.Zero(t, p.state.View().Schemas().LastID(schemas.GlobalContext))
+		p.mustApply(last)
+		require.EqualValues(t, schemas.MaxUnsaved, p.state.View().Schemas().LastID(schemas.GlobalContext))
+	}
 }
 
 // Any sequence of changes leaves earlier views intact, survives a snapshot, and can be checked in advance and retried.

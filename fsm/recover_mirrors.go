@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -21,21 +22,45 @@ func (rb *rebuild) promotedAt(p *Partition, found []*candidate) (offset int64, o
 	return offset, ok
 }
 
-// dropMirroredOrphans removes the mirrored segments that the manifest rejected because of a promotion. Their offsets may
-// have been given to other records.
+// dropMirroredOrphans removes the mirrored segments that must not be in the manifest. After a promotion, their offsets
+// may have been given to other records. Before it, they follow an upload that had not finished.
 func (rb *rebuild) dropMirroredOrphans(p *Partition, found []*candidate) []*candidate {
 	end, promoted := rb.promotedAt(p, found)
-	if !promoted {
-		return found
+	why := "a mirror wrote it after its topic was promoted"
+	if promoted {
+		rb.promotedEnds[p.ID] = end
+	} else {
+		end, why = copiedWithoutGap(p, found), "a mirror wrote it, but the records before it are missing and must be copied first"
 	}
-	rb.promotedEnds[p.ID] = end
 	return slices.DeleteFunc(slices.Clone(found), func(s *candidate) bool {
 		orphan := s.mirrored && s.EndOffset > end
 		if orphan {
-			rb.reject(s, "a mirror wrote it after its topic was promoted")
+			rb.reject(s, why)
 		}
 		return orphan
 	})
+}
+
+// copiedWithoutGap returns how far adjacent segments lead from the offsets that are known to be committed. A mirror's
+// uploads overlap, so the bucket can have a segment without its predecessor. The mirror would never fill that gap, whereas
+// it copies a truncated end again.
+func copiedWithoutGap(p *Partition, found []*candidate) int64 {
+	committed := p.NextBase()
+	var logStart int64
+	for _, s := range found {
+		logStart = max(logStart, s.logStart)
+		if s.Merged() {
+			committed = max(committed, s.EndOffset)
+		}
+	}
+	end := max(committed, logStart)
+	reached := map[int64]bool{end: true}
+	for _, s := range slices.SortedFunc(slices.Values(found), func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }) {
+		if s.BaseOffset >= committed && (s.BaseOffset <= logStart || reached[s.BaseOffset]) {
+			reached[s.EndOffset], end = true, max(end, s.EndOffset)
+		}
+	}
+	return end
 }
 
 // recoverMirroredTopics promotes the topics to which clients have written since the backup, and cancels the other

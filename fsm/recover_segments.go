@@ -36,11 +36,9 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 	all := slices.Concat(listed, usable, corrupt)
 	usable = dropLostRaces(usable, p.NextBase())
 
-	_, known := rb.base.Partition(p.ID)
-	_, mirrored := rb.base.MirroredTopic(p.ID)
-	if (!known || mirrored && p.UploadedEnd == 0) && len(usable) > 0 {
-		// There is no way to tell whether earlier records were lost or deleted by retention, here or at a mirror's source.
-		p.LogStart = max(p.LogStart, slices.MinFunc(usable, func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }).BaseOffset)
+	if _, known := rb.base.Partition(p.ID); !known && len(usable) > 0 {
+		// There is no way to tell whether earlier records were lost or deleted by retention.
+		p.LogStart = slices.MinFunc(usable, func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }).BaseOffset
 	}
 	for _, s := range usable {
 		p.LogStart, p.UploadedEnd = max(p.LogStart, s.logStart), max(p.UploadedEnd, s.EndOffset)
