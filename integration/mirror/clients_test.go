@@ -172,7 +172,7 @@ func TestProducersAreRejectedUntilThePromotion(t *testing.T) {
 	for name, program := range programs {
 		c.awaitCopied("old", source, "writers-"+name)
 		out := strings.Join(outputLines(t, program, "write", servers, "writers-"+name, "1"), "; ")
-		require.Regexp(t, "PolicyViolationException|POLICY_VIOLATION|TOPIC_MIRRORED", out, name)
+		require.Regexp(t, "read-only until it is promoted|POLICY_VIOLATION", out, name)
 		t.Logf("%s: %s", name, out)
 	}
 

@@ -28,7 +28,7 @@ public class Counter {
         "processing.guarantee", StreamsConfig.EXACTLY_ONCE_V2,
         "dsl.store.suppliers.class", BuiltInDslStoreSuppliers.InMemoryDslStoreSuppliers.class,
         "statestore.cache.max.bytes", 0, // A cache would combine the outputs of a key.
-        "repartition.purge.interval.ms", 86_400_000, // A purge could delete records before the mirror has copied them.
+        "repartition.purge.interval.ms", 1000, // Purges overtake the copy of the repartition topic.
         "default.key.serde", Serdes.StringSerde.class,
         "default.value.serde", Serdes.StringSerde.class));
     var streams = new KafkaStreams(builder.build(), config);
