@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/internal/doctest"
 )
 
 var (
-	consoleBlock = regexp.MustCompile("(?s)```console\n(.*?)```")
 	// firstNodePID matches the row of n1 in the table that `make dev` prints.
 	firstNodePID = regexp.MustCompile(`(?m)^n1 +(\d+) `)
 	// variableOutput matches the parts of a command's output that differ from run to run.
@@ -48,42 +48,22 @@ func (s *manualSession) follow(t *testing.T, page string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(s.clone, page))
 	require.NoError(t, err)
-	steps := consoleSteps(string(text))
+	steps := doctest.ConsoleSteps(string(text))
 	require.NotEmpty(t, steps, "%s has no console blocks", page)
 	for _, step := range steps {
 		check := func(context.Context) error {
-			if printed := s.execute(t, step.command, step.shown); !matchesShownOutput(step.shown, printed) { //nolint:contextcheck // each command has its own timeout
-				return fmt.Errorf("%s: $ %s\nThe page shows:\n%s\nThe command printed:\n%s", page, step.command, step.shown, printed)
+			if printed := s.execute(t, step.Command, step.Shown); !matchesShownOutput(step.Shown, printed) { //nolint:contextcheck // each command has its own timeout
+				return fmt.Errorf("%s: $ %s\nThe page shows:\n%s\nThe command printed:\n%s", page, step.Command, step.Shown, printed)
 			}
 			return nil
 		}
 		// The test runs commands faster than a reader types them, so an election may still be in progress at this point.
-		if strings.Contains(step.command, "cluster status") {
+		if strings.Contains(step.Command, "cluster status") {
 			harness.Eventually(t, 30*time.Second, "the status matches the page", check)
 		} else {
 			require.NoError(t, check(t.Context()))
 		}
 	}
-}
-
-// consoleStep is a command on a page of the manual, and the output that the page shows below it.
-type consoleStep struct{ command, shown string }
-
-// consoleSteps returns the commands in the "console" blocks of a page. A command continues on the next line if it ends
-// with a pipe or within single quotes.
-func consoleSteps(page string) (steps []consoleStep) {
-	for _, block := range consoleBlock.FindAllStringSubmatch(page, -1) {
-		for _, text := range strings.Split("\n"+block[1], "\n$ ")[1:] {
-			command, shown, _ := strings.Cut(text, "\n")
-			for shown != "" && (strings.HasSuffix(command, "|") || strings.Count(command, "'")%2 == 1) {
-				var line string
-				line, shown, _ = strings.Cut(shown, "\n")
-				command += "\n" + line
-			}
-			steps = append(steps, consoleStep{command, shown})
-		}
-	}
-	return steps
 }
 
 // execute runs one command and returns its stdout and stderr. The first `make dev` refers to the cluster that is already
@@ -121,29 +101,9 @@ func pidOfFirstNode(t *testing.T, devOutput string) string {
 	return match[1]
 }
 
-// matchesShownOutput reports whether a command printed what the page shows. A line "..." on the page matches any number
-// of lines, and "..." within a line matches any part of that line. The comparison ignores spacing, blank lines, make's
-// own messages, and text that matches variableOutput.
+// matchesShownOutput reports whether a command printed what the page shows, apart from variableOutput.
 func matchesShownOutput(shown, printed string) bool {
-	var pattern strings.Builder
-	for line := range strings.Lines(normalizeOutput(shown)) {
-		if line == "...\n" {
-			pattern.WriteString(`(?:.*\n)*`)
-		} else {
-			pattern.WriteString(strings.ReplaceAll(regexp.QuoteMeta(line), regexp.QuoteMeta("..."), `.*`))
-		}
-	}
-	return regexp.MustCompile(`\A` + pattern.String() + `\z`).MatchString(normalizeOutput(printed))
-}
-
-func normalizeOutput(output string) string {
-	var normalized strings.Builder
-	for line := range strings.Lines(output) {
-		if line = strings.Join(strings.Fields(line), " "); line != "" && !strings.HasPrefix(line, "make[") {
-			normalized.WriteString(variableOutput.ReplaceAllString(line, "_") + "\n")
-		}
-	}
-	return normalized.String()
+	return doctest.MatchesOutput(shown, printed, variableOutput)
 }
 
 func TestShownOutputIsComparedStrictly(t *testing.T) {

@@ -56,3 +56,12 @@ func TestRecoverReportsLostSchemaChanges(t *testing.T) {
 		require.Contains(t, out.String(), "schema registry: revisions 4 to 5 are lost")
 	}
 }
+
+func TestRecoverReportsPausedMirrors(t *testing.T) {
+	plan := &recovery.Plan{View: fsm.New().View(), Report: &fsm.RecoveryReport{PausedMirrors: []string{"old"}}}
+	var out bytes.Buffer
+	a := &app{stdout: output.Pipe{W: &out}, stderr: &out}
+	require.NoError(t, a.writeRecovery(output.JSON, newRecoverJSON(recovery.Cluster{}, plan, false)))
+	require.Regexp(t, `"paused_mirrors": \[\s+"old"`, out.String())
+	require.Contains(t, out.String(), `"streamhouse mirror resume old"`)
+}

@@ -15,6 +15,13 @@ import (
 // terminal returns a pseudo-terminal. Bytes written to tty can be read from screen.
 func terminal(t *testing.T) (tty *os.File, screen *bufio.Reader) {
 	t.Helper()
+	tty, ptmx := openTerminal(t)
+	return tty, bufio.NewReader(ptmx)
+}
+
+// openTerminal returns both ends of a pseudo-terminal.
+func openTerminal(t *testing.T) (tty, ptmx *os.File) {
+	t.Helper()
 	ptmx, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, ptmx.Close()) })
@@ -25,7 +32,7 @@ func terminal(t *testing.T) (tty *os.File, screen *bufio.Reader) {
 	tty, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, tty.Close()) })
-	return tty, bufio.NewReader(ptmx)
+	return tty, ptmx
 }
 
 func TestColors(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,13 +76,17 @@ func (a *app) promoteMirror(ctx context.Context, admin *client.Admin, f *mirrorC
 // awaitPromotion waits for the outcome of a promotion that has started, and prints it.
 func (a *app) awaitPromotion(ctx context.Context, admin *client.Admin, f *mirrorChangeFlags, name string, change client.MirrorChange) error {
 	a.logf("waiting up to %s for the last writes at the source", units.FormatDuration(f.timeout))
+	if f.format == output.Table { // The notices describe the start, so they would be out of date below the outcome.
+		for _, n := range change.Notices {
+			a.logf("%s: %s", strings.TrimSpace(n.Kind+" "+groupNameText(n.Name)), n.Message)
+		}
+		change.Notices = nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, f.timeout+promotionGrace)
 	defer cancel()
 	log := progressLog{a: a, lastTime: time.Now()}
 	topics, err := admin.AwaitPromotion(ctx, name, change.Topics, func(topics []client.MirrorTopic) {
-		if p := totalProgress(topics); p.LagRecords > 0 {
-			log.report(mirrorProgressText(p) + firstTopicMessage(topics))
-		}
+		log.report(mirrorProgressText(totalProgress(topics)) + firstTopicMessage(topics))
 	})
 	if err != nil && !errors.Is(err, client.ErrWrongMirrorState) {
 		a.logf("the promotion may still finish; for its outcome, run: streamhouse mirror status %s", name)

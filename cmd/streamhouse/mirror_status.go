@@ -103,7 +103,7 @@ func (a *app) writeMirrorStatus(format output.Format, s *client.MirrorStatus) er
 var mirrorRemedies = map[client.MirrorState]string{
 	client.MirrorPaused:   "to continue copying %s, run: streamhouse mirror resume %s",
 	client.MirrorGap:      "to continue copying %s without the records that the source has deleted, run: streamhouse mirror resume %s --skip",
-	client.MirrorStale:    "to continue copying %s although deleted keys may remain here, run: streamhouse mirror resume %s --skip",
+	client.MirrorStale:    "the copy of %s may keep keys that the source has deleted; to delete it and copy it again, run: streamhouse mirror reset %s",
 	client.MirrorDiverged: "the copy of %s may have records that the source has lost; to delete it and copy it again, run: streamhouse mirror reset %s",
 	client.MirrorOrphaned: "to keep the copy of %s and make it writable, run: streamhouse mirror promote %s --force",
 	client.MirrorBadBatch: "to retry %s after fixing the cause, run: streamhouse mirror resume %s",

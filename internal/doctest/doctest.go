@@ -1,4 +1,4 @@
-// Package doctest keeps the generated sections of the manual equal to the code.
+// Package doctest keeps the generated sections of the manual equal to the code, and parses its examples for tests.
 package doctest
 
 import (

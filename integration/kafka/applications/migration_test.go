@@ -18,7 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
-// With the configuration in docs/clients/migrating.md, MirrorMaker 2 copies a topic and the offsets of its consumer
+// With the configuration in docs/clients/mirrormaker.md, MirrorMaker 2 copies a topic and the offsets of its consumer
 // group. A group that has no lag in Kafka ends up with no lag in StreamHouse.
 func TestMigrationGuide(t *testing.T) {
 	const batches = 30
@@ -74,7 +74,7 @@ func consumeAndCommit(t *testing.T, addrs []string, topic, group string, count i
 // migrationConfig writes the guide's mm2.properties with the addresses of the test's clusters, and returns its path.
 func migrationConfig(t *testing.T, source, target []string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/clients/migrating.md")
+	page, err := os.ReadFile("../../../docs/clients/mirrormaker.md")
 	require.NoError(t, err)
 	_, config, _ := strings.Cut(string(page), "```properties\n")
 	config, _, _ = strings.Cut(config, "```")
