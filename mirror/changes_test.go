@@ -1,0 +1,67 @@
+package mirror
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
+)
+
+func TestResumeSkipsOnlyWhenAsked(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.start("a", "b")
+		f.copyTo("a", 0, 10)
+		f.editTopic("a", func(topic *sourcetest.Topic) {
+			topic.Partitions[0] = sourcetest.Partition{LogStart: 25, HighWatermark: 40}
+		})
+		require.NoError(t, f.propose(t.Context(), stopChange(f.mirror(), fsm.FaultGap, "lost", f.stored("a"))))
+		require.NoError(t, errorOf(f.Pause(t.Context(), &streamhousev1.PauseMirrorRequest{Name: "old", Topics: []string{"b"}})))
+		res, err := f.Resume(t.Context(), &streamhousev1.ResumeMirrorRequest{Name: "old", Skip: true, DryRun: true})
+		require.NoError(t, err)
+		require.Contains(t, noticeText(res.GetNotices()), "10 to 24")
+		f.requireStates("gap", "paused")
+		res, err = f.Resume(t.Context(), &streamhousev1.ResumeMirrorRequest{Name: "old"})
+		require.NoError(t, err)
+		require.Contains(t, noticeText(res.GetNotices()), "topic a: remains stopped")
+		f.requireStates("gap", "mirroring")
+		require.NoError(t, errorOf(f.Resume(t.Context(), &streamhousev1.ResumeMirrorRequest{Name: "old", Skip: true})))
+		require.Equal(t, map[int32]int64{0: 25}, f.stored("a").Mirror.GetSkipTo())
+	})
+}
+
+func TestResetAndDeleteSpareWhatCannotBeCopiedAgain(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.start("a", "gone", "promoted")
+		f.promote(true, "promoted")
+		f.src.DeleteTopic("gone")
+		a, promoted := f.stored("a").UUID, f.stored("promoted").UUID
+		reset := func(topics ...string) error {
+			return errorOf(f.Reset(t.Context(), &streamhousev1.ResetMirrorRequest{Name: "old", Topics: topics}))
+		}
+		require.ErrorContains(t, reset(), "must have a pattern")
+		require.ErrorContains(t, reset(".*"), "nothing was reset")
+		brokertest.RequireReason(t, reason.TopicNotFound, reset("a", "typo"))
+		require.Equal(t, a, f.stored("a").UUID)
+		require.NoError(t, reset("a|promoted"))
+		require.NotEqual(t, a, f.stored("a").UUID)
+
+		brokertest.RequireReason(t, reason.WrongMirrorState, errorOf(f.Pause(t.Context(), &streamhousev1.PauseMirrorRequest{Name: "old", Topics: []string{"promoted"}})))
+		brokertest.RequireReason(t, reason.WrongMirrorState, errorOf(f.Delete(t.Context(), &streamhousev1.DeleteMirrorRequest{Name: "old"})))
+		res, err := f.Delete(t.Context(), &streamhousev1.DeleteMirrorRequest{Name: "old", DeleteTopics: true})
+		require.NoError(t, err)
+		require.Equal(t, []string{"a", "gone"}, res.GetDeletedTopics())
+		require.Equal(t, promoted, f.stored("promoted").UUID)
+		f.wait(time.Second)
+		requests := f.src.Requests(kmsg.Metadata)
+		f.wait(time.Hour)
+		require.Equal(t, requests, f.src.Requests(kmsg.Metadata))
+		require.Equal(t, -1, f.gauge("topics"))
+	})
+}

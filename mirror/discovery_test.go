@@ -1,0 +1,102 @@
+package mirror
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
+)
+
+func TestDiscoveryFollowsTheSource(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.start("a", "unwanted")
+		f.group.DeleteTopic(t, "unwanted")
+		f.addTopic("b")
+		f.setEnds("a", 0, 0)
+		f.editTopic("a", func(topic *sourcetest.Topic) { topic.Configs["retention.ms"] = "5000" })
+		restore := f.denyConfigs()
+		f.wait(syncInterval)
+		require.Nil(t, f.stored("b"), "it would get our default retention")
+		require.Equal(t, 2, f.stored("a").NumPartitions())
+		require.Equal(t, "-1", f.stored("a").Config["retention.ms"])
+		require.Equal(t, 1, f.gauge("sync_failing"))
+
+		restore()
+		f.editTopic("b", func(topic *sourcetest.Topic) { clear(topic.Defaults) })
+		f.wait(syncInterval)
+		require.Equal(t, "-1", f.stored("b").Config["retention.ms"])
+		require.Equal(t, "5000", f.stored("a").Config["retention.ms"])
+		require.Nil(t, f.stored("unwanted"))
+		require.Zero(t, f.gauge("sync_failing"))
+
+		f.addTopic("pad")
+		f.wait(syncInterval)
+		require.Regexp(t, "topic pad: .*already exists here", noticeText(f.get().GetNotices()))
+		require.Nil(t, f.stored("pad").Mirror)
+	})
+}
+
+func TestTopicsWithoutTheirOriginAreOrphaned(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.start("deleted", "kept", "recreated")
+		f.src.DeleteTopic("deleted")
+		f.addTopic("recreated", "retention.ms=1")
+		f.wait(syncInterval + retryInterval)
+		f.requireStates("orphaned", "mirroring", "orphaned")
+		require.Equal(t, "-1", f.stored("recreated").Config["retention.ms"])
+		require.Nil(t, f.topic("recreated").GetProgress().LagRecords)
+
+		f.src.SetClusterID("other")
+		f.addTopic("foreign")
+		f.wait(syncInterval + retryInterval)
+		f.requireStates("orphaned", "orphaned", "orphaned")
+	})
+}
+
+func TestWeakEvidenceOrphansNothing(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.start("a")
+		f.src.DeleteTopic("a")
+		f.wait(syncInterval) // One round misses the topic.
+		f.setEnds("a", 0)
+		f.wait(syncInterval)
+		f.requireStates("mirroring")
+
+		f.src.DeleteTopic("a")
+		restore := editResponses(f, kmsg.Metadata, func(res *kmsg.MetadataResponse) {
+			for i := range res.Topics {
+				res.Topics[i].ErrorCode = kerr.TopicAuthorizationFailed.Code
+			}
+		})
+		f.wait(3 * syncInterval)
+		f.requireStates("mirroring")
+		require.Contains(t, f.topic("a").GetMessage(), "lacks a permission")
+		restore()
+	})
+}
+
+func TestOneBrokerThatKnowsATopicOutweighsTheOthers(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.start("a")
+		f.withoutLeader(func() {
+			var responses atomic.Int64
+			editResponses(f, kmsg.Metadata, func(res *kmsg.MetadataResponse) {
+				res.Brokers = append(res.Brokers, kmsg.MetadataResponseBroker{NodeID: 1, Host: res.Brokers[0].Host, Port: res.Brokers[0].Port})
+				if len(res.Topics) > 0 && responses.Add(1) != 3 { // The listing and broker 0 come first.
+					res.Topics[0].ErrorCode = kerr.UnknownTopicOrPartition.Code
+				}
+			})
+			client, err := f.cfg.Sources.Get(f.mirror())
+			require.NoError(t, err)
+			listing, err := client.Metadata(t.Context())
+			require.NoError(t, err)
+			all := selectAll(f.group.View(), f.mirror())
+			require.Empty(t, askAllBrokers(t.Context(), client, listing, all)["a"])
+			require.NotEmpty(t, askAllBrokers(t.Context(), client, listing, all)["a"])
+		})
+	})
+}

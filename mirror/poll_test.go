@@ -1,0 +1,113 @@
+package mirror
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/mirror/copier"
+	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
+)
+
+func TestProgressOfABacklog(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.addTopic("a")
+		f.setEnds("a", 10_000)
+		f.start()
+		require.Nil(t, f.topic("a").GetProgress().RemainingSeconds)
+		for i := range int64(20) {
+			f.setEnds("a", 10_000+(i+1)*100)
+			f.copyTo("a", 0, (i+1)*300)
+			f.wait(time.Second)
+		}
+		p := f.List(t.Context()).GetMirrors()[0].GetProgress()
+		require.EqualValues(t, 6000, p.GetLagRecords())
+		require.InDelta(t, 21.5, p.GetLagSeconds(), 0.1)
+		require.InDelta(t, 300, p.GetRecordsPerSecond(), 0.1)
+		require.InDelta(t, 30_000, p.GetBytesPerSecond(), 0.1)
+		require.InDelta(t, 30, p.GetRemainingSeconds(), 0.1)
+		require.Equal(t, 6000, f.gauge("lag_records"))
+		f.copyTo("a", 0, 12_000)
+		require.Zero(t, f.topic("a").GetProgress().GetLagSeconds())
+	})
+}
+
+func TestStatusSaysWhatIsUnknown(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.start("a")
+		f.cfg.Problems = func() []copier.Problem {
+			return []copier.Problem{{Mirror: "old", Topic: "a", Message: "the upload failed"}}
+		}
+		require.Equal(t, "node n1: the upload failed", f.topic("a").GetMessage())
+		f.src.SetDown(true)
+		f.wait(5 * time.Minute)
+		require.Contains(t, f.get().GetMirror().GetError(), sourcetest.Addr)
+		require.Equal(t, []int{0, 300, 0}, []int{f.gauge("source_up"), f.gauge("lag_seconds"), f.gauge("sync_failing")})
+		require.LessOrEqual(t, f.logs.Load(), int64(2))
+		f.withoutLeader(func() {
+			require.Contains(t, noticeText(f.get().GetNotices()), "metadata : ")
+			require.Nil(t, f.topic("a").GetProgress().LagSeconds)
+			require.Equal(t, -1, f.gauge("topics"))
+		})
+		f.wait(pollTimeout)
+		require.Nil(t, f.topic("a").GetProgress().LagRecords)
+		require.Greater(t, f.gauge("lag_seconds"), 300)
+	})
+}
+
+func TestBusyTopicThatAlwaysLagsIsNotStale(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.addTopic("a", "cleanup.policy=compact", "delete.retention.ms=100")
+		f.start()
+		require.Contains(t, noticeText(f.get().GetNotices()), "delete.retention.ms is only 100")
+		for i := range int64(300) {
+			f.setEnds("a", i+4)
+			f.copyTo("a", 0, i+1)
+			if f.wait(time.Second); i%59 == 58 && i < 250 {
+				f.withoutLeader(func() {})
+			}
+		}
+		f.requireStates("mirroring")
+		require.InDelta(t, 3.5, f.topic("a").GetProgress().GetLagSeconds(), 1)
+	})
+}
+
+func TestOnlyCompactedTopicsThatWereBehindBecomeStale(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		for _, name := range []string{"behind", "caught-up-late", "idle"} {
+			f.addTopic(name, "cleanup.policy=compact")
+		}
+		f.start("plain")
+		f.setEnds("idle", 5)
+		f.copyTo("idle", 0, 5)
+		f.withoutLeader(func() {
+			for _, name := range []string{"behind", "caught-up-late", "plain"} {
+				f.setEnds(name, 10)
+			}
+			require.NoError(t, errorOf(f.Pause(t.Context(), &streamhousev1.PauseMirrorRequest{Name: "old"})))
+			f.wait(25 * time.Hour)
+			require.NoError(t, errorOf(f.Resume(t.Context(), &streamhousev1.ResumeMirrorRequest{Name: "old"})))
+			f.copyTo("caught-up-late", 0, 10)
+		})
+		f.requireStates("stale", "stale", "mirroring", "mirroring")
+		require.NoError(t, errorOf(f.Resume(t.Context(), &streamhousev1.ResumeMirrorRequest{Name: "old", Skip: true})))
+		f.wait(time.Minute)
+		f.requireStates("mirroring", "mirroring", "mirroring", "mirroring")
+	})
+}
+
+func TestMarksAreBoundedAndNeverUnderstateTheLag(t *testing.T) {
+	var tr tracker
+	for i := range int64(10_000) {
+		tr.addMark(mark{timeMs: i, ends: []int64{i}})
+	}
+	require.Len(t, tr.pending, maxMarks)
+	for end := int64(0); end < 10_000; end += 97 {
+		_, reachedMs := tr.reached(new(fsm.Topic), []int64{end})
+		require.LessOrEqual(t, reachedMs, end)
+		require.Greater(t, reachedMs, end-1000)
+	}
+}
