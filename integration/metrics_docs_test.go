@@ -48,6 +48,9 @@ func TestMetricsAreDocumented(t *testing.T) {
 	_, err := produce(callContext(t), c.Nodes[0], "orders", 0, "x", streamhousev1.Acks_ACKS_DURABLE)
 	require.NoError(t, err)
 	require.NoError(t, commit("billing", "orders", &streamhousev1.CommittedOffset{Offset: 1})(callContext(t), c.Nodes[1]))
+	source := harness.StartMirrorSource(t)
+	source.CreateTopic("copied", 1, nil)
+	source.MirrorTo(c.Nodes[0], "old", "copied")
 	httpGet(t, c.Nodes[0].URL("/api/v1/topics"), harness.ClientTLS(), "")
 	harness.Eventually(t, time.Minute, "all documented metrics are exported", func(ctx context.Context) error {
 		missing := make(map[string]bool)

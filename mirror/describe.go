@@ -135,7 +135,7 @@ func (o *observations) describe(sel selection, req *nodev1.GetMirrorStatusReques
 	res.Acls, res.Schemas = int32(max(len(sel.mirror.ACLs), o.reports[partACLs].count)), int32(o.reports[partSchemas].count)
 	var n notices
 	for _, p := range parts {
-		if n = append(n, o.reports[p].notices...); o.isFailing(sel.mirror, p) {
+		if n = append(n, o.reports[p].notices...); o.isFailing(sel.mirror, p) || sel.mirror.Finished && o.reports[p].err != nil && p == partACLs {
 			n.addf(p.noticeKind, "", "failed to copy the %s: %v", p.name, o.reports[p].err)
 		}
 	}

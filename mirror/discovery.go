@@ -17,9 +17,6 @@ import (
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
-// internalTopics are a source's own state. Not every source marks them as internal.
-var internalTopics = []string{"__consumer_offsets", "__transaction_state", "__share_group_state", "__remote_log_metadata", "__cluster_metadata"}
-
 // topicPlan says how to make a mirror's topics, partition counts and configs equal to those of its source.
 type topicPlan struct {
 	// selected names the source's topics that match the mirror's patterns.
@@ -36,7 +33,7 @@ func planTopics(ctx context.Context, client *source.Client, view *fsm.View, m *f
 	var wanted []string
 	for _, name := range slices.Sorted(maps.Keys(listing.Topics)) {
 		theirs := listing.Topics[name]
-		if theirs.Internal || slices.Contains(internalTopics, name) || !m.Topics.Match(name) {
+		if theirs.Internal || !m.Topics.Match(name) {
 			continue
 		}
 		plan.selected = append(plan.selected, name)

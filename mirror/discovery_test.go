@@ -8,12 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
 )
 
 func TestDiscoveryFollowsTheSource(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		f.start("a", "unwanted")
+		require.NoError(t, errorOf(f.Pause(t.Context(), &streamhousev1.PauseMirrorRequest{Name: "old", Topics: []string{"unwanted"}})))
 		f.group.DeleteTopic(t, "unwanted")
 		f.addTopic("b")
 		f.setEnds("a", 0, 0)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -20,7 +22,9 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
@@ -76,9 +80,10 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 			topics: make(map[string]*sourcetest.Topic), metrics: prometheus.NewPedanticRegistry(),
 		}
 		f.group.FinishUpgrade(t)
-		pool := source.NewPool(source.Dialer{Dial: f.src.Dial})
+		pool := source.NewPool(source.Dialer{Dial: f.dial})
 		f.Controller = New(Config{
 			NodeID: "n1", Metadata: f.group, Commands: f.group, Sources: pool, Registerer: f.metrics, Logger: slog.New(slog.NewTextHandler(&f.logs, nil)),
+			Registry: registry.New(registry.Config{Metadata: f.group, Auth: auth.New(auth.Config{Metadata: f.group})}),
 		})
 		done := make(chan error)
 		go func() { done <- f.Run(t.Context()) }()
@@ -89,6 +94,18 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 		})
 		test(t, f)
 	})
+}
+
+// dial connects to the source. Every other address hangs.
+func (f *fixture) dial(ctx context.Context, addr string) (net.Conn, error) {
+	if addr == sourcetest.Addr {
+		return f.src.Dial(ctx, addr)
+	}
+	select {
+	case <-ctx.Done():
+	case <-f.t.Context().Done():
+	}
+	return nil, os.ErrDeadlineExceeded
 }
 
 // wait advances the virtual clock.

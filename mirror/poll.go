@@ -105,6 +105,9 @@ func (s *supervisor) track(polled selection, offsets map[source.TopicPartition]s
 		}
 		if tr.advance(t, tr.counted); tr.reachedMs > t.Mirror.GetCaughtUpMs() {
 			unsaved[tr.reachedMs] = append(unsaved[tr.reachedMs], t)
+			if t.Mirror.GetCaughtUpMs() == t.CreatedMs { // The copier tolerates gaps until it learns that the first copy is over.
+				saveEveryMs = 0
+			}
 		}
 	}
 	if nowMs-s.savedMs < saveEveryMs {

@@ -32,6 +32,10 @@ func TestProgressOfABacklog(t *testing.T) {
 		require.Equal(t, 6000, f.gauge("lag_records"))
 		f.copyTo("a", 0, 12_000)
 		require.Zero(t, f.topic("a").GetProgress().GetLagSeconds())
+		f.wait(time.Second)
+		f.addTopic("b")
+		f.wait(syncInterval)
+		require.Greater(t, f.stored("b").Mirror.GetCaughtUpMs(), f.stored("b").CreatedMs, "the end of a first copy is saved at once")
 	})
 }
 
@@ -42,6 +46,7 @@ func TestStatusSaysWhatIsUnknown(t *testing.T) {
 			return []copier.Problem{{Mirror: "old", Topic: "a", Message: "the upload failed"}}
 		}
 		require.Equal(t, "node n1: the upload failed", f.topic("a").GetMessage())
+		require.Contains(t, f.List(t.Context()).GetMirrors()[0].GetError(), "node n1 is retrying")
 		f.src.SetDown(true)
 		f.wait(5 * time.Minute)
 		require.Contains(t, f.get().GetMirror().GetError(), sourcetest.Addr)

@@ -28,7 +28,7 @@ var errAttemptOver = errors.New("the promotion was canceled, because another of 
 //
 //  1. It waits until the copies have reached the source's high watermarks. No transaction is open then, because the
 //     copier reads only below the last stable offsets.
-//  2. It copies configs and schemas. Every schema that the records use was registered before their ends were read.
+//  2. It copies configs, ACLs and schemas. Every schema of the records was registered before their ends were read.
 //  3. It waits for the rest of the quiet period, which steps 1 and 2 overlap to keep the pause of writes short.
 //  4. It copies the offsets of consumer groups.
 //  5. It reads the ends once more, and promotes all topics with one command.
@@ -261,6 +261,10 @@ func (a *attempt) copyState(ctx context.Context, client *source.Client, listing 
 	if err := a.copyConfigs(ctx, client, listing); err != nil {
 		return err
 	}
+	// A finished mirror copies no ACLs, so this is the last chance. A failure is reported, but does not hold up writes.
+	brief, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	a.copyACLs(brief, a.members)
 	if err := a.importSchemas(ctx, a.members.mirror, a.schemas.Final); err != nil {
 		_ = pause.For(ctx, pollInterval) // An import reads the whole registry, so it is not retried at once.
 		return fmt.Errorf("copy the schemas: %w", err)

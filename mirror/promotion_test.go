@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
@@ -145,5 +146,45 @@ func TestPromotionFinishesARecoveredMirror(t *testing.T) {
 		require.Contains(t, f.get().GetMirror().GetError(), "recovery")
 		f.promote(false)
 		require.Equal(t, "promoted", f.get().GetMirror().GetState())
+	})
+}
+
+func TestHangingRegistryDelaysOnlyThePromotion(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		r := createRequest()
+		r.Spec.Registry = "http://registry.test"
+		m, err := f.newMirror(t.Context(), r)
+		require.NoError(t, err)
+		require.NoError(t, f.propose(t.Context(), createChange(m)))
+		f.wait(time.Second)
+		f.addTopic("a")
+		f.wait(syncInterval)
+		require.NotNil(t, f.topic("a").GetProgress().LagRecords)
+		f.promote(false)
+		f.wait(defaultPromoteTimeout)
+		require.Contains(t, f.topic("a").GetMessage(), "timed out: copy the schemas")
+		require.Equal(t, 1, f.gauge("sync_failing"))
+	})
+}
+
+func TestPromotionCopiesTheNewestACLs(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		serveACLs := func(resources ...kmsg.DescribeACLsResponseResource) {
+			f.src.Handle(kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response { return &kmsg.DescribeACLsResponse{Resources: resources} })
+		}
+		serveACLs()
+		f.addTopic("a")
+		r := createRequest()
+		r.Spec.Acls = true
+		require.NoError(t, errorOf(f.Create(t.Context(), r)))
+		f.wait(time.Second)
+		serveACLs(kmsg.DescribeACLsResponseResource{
+			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "a", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			ACLs: []kmsg.DescribeACLsResponseResourceACL{{Principal: "User:app", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}},
+		})
+		f.promote(false)
+		f.wait(2 * quietPeriod)
+		f.requireStates("promoted")
+		require.Len(t, f.mirror().ACLs, 1)
 	})
 }

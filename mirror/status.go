@@ -69,8 +69,8 @@ func (c *Controller) status(ctx context.Context, sel selection, req *nodev1.GetM
 	byNode := c.askNodes(ctx, &nodev1.GetMirrorErrorsRequest{MirrorId: sel.mirror.ID})
 	for _, node := range slices.Sorted(maps.Keys(byNode)) {
 		byTopic := byNode[node].GetTopics()
-		if text := byTopic[""]; text != "" && res.GetMirror().GetError() == "" {
-			res.Mirror.Error = fmt.Sprintf("node %s: %s", node, text)
+		if len(byTopic) > 0 && res.GetMirror().GetError() == "" { // The summary names no topic, which the caller may not see.
+			res.Mirror.Error = fmt.Sprintf("node %s is retrying the copy of some topics; their status has the errors", node)
 		}
 		for _, t := range res.GetTopics() {
 			if text := byTopic[t.GetName()]; text != "" && t.GetState() == stateMirroring && !strings.Contains(t.GetMessage(), text) {
@@ -149,7 +149,7 @@ func (c *Controller) GetMirrorStatus(ctx context.Context, req *nodev1.GetMirrorS
 	return &nodev1.GetMirrorStatusResponse{Status: c.localStatus(sel, req)}, nil
 }
 
-// GetMirrorErrors implements routing.Mirrors. An error of the mirror as a whole has an empty topic.
+// GetMirrorErrors implements routing.Mirrors.
 func (c *Controller) GetMirrorErrors(req *nodev1.GetMirrorErrorsRequest) *nodev1.GetMirrorErrorsResponse {
 	res := &nodev1.GetMirrorErrorsResponse{Topics: make(map[string]string)}
 	for _, p := range c.cfg.Problems() {
