@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -64,7 +65,7 @@ func (s *stream) startLocate(ctx context.Context, partitions []*partition) {
 // checked is the result of one partition's check.
 type checked struct {
 	manifest *fsm.Partition
-	// end is the end of the copy, and next the first offset to fetch. An operator has accepted the loss between them.
+	// end is the end of the copy, and next the first offset to fetch. The offsets between them are skipped.
 	end, next int64
 	err       error
 }
@@ -77,7 +78,7 @@ func (s *stream) startCheck(ctx context.Context, l *lane) {
 	copies := claim(partitions)
 	l.isChecking = true
 	s.start(func() func() {
-		started, results := time.Now(), make([]checked, len(copies))
+		results := make([]checked, len(copies))
 		err := s.check(ctx, copies, results)
 		return func() {
 			l.isChecking = false
@@ -85,7 +86,7 @@ func (s *stream) startCheck(ctx context.Context, l *lane) {
 				if r := results[i]; s.finish(p, cmp.Or(r.err, err)) {
 					p.step, p.committed, p.target.Offset = fetching, r.end, r.end
 					p.dataEnd, p.transactional = r.manifest.DataEnd(), r.manifest.HasTransactions()
-					p.behind, p.seenAt, p.sourceStart, p.emptyFetches = true, started, 0, 0
+					p.behind, p.seenAt, p.sourceStart, p.emptyFetches = true, time.Now(), r.manifest.LogStart, 0
 					s.open.add(p, chunk{base: r.end, end: r.next})
 				}
 			}
@@ -109,10 +110,8 @@ func (s *stream) check(ctx context.Context, partitions []partition, results []ch
 	if err != nil {
 		return err
 	}
-	barrierCtx, cancel := context.WithTimeout(ctx, jobTimeout)
-	defer cancel()
-	if err := s.cfg.Metadata.Barrier(barrierCtx); err != nil {
-		return fmt.Errorf("read the manifest: %w", err)
+	if err := s.barrier(ctx); err != nil {
+		return err
 	}
 	view := s.cfg.Metadata.View()
 	var trims []*metav1.Command
@@ -124,11 +123,25 @@ func (s *stream) check(ctx context.Context, partitions []partition, results []ch
 		case r.err != nil:
 		case r.end > r.manifest.NextBase():
 			trims = append(trims, trimCommand(p.id, r.end))
+		case r.next > r.end:
+			s.log.InfoContext(ctx, "skipping offsets that the source has deleted", "topic", p.topic.Name, "partition", p.number, "from", r.end, "to", r.next)
 		case start.Offset < r.end:
 			comparing.Go(func() { r.err = s.compareWithinLimits(ctx, src, p.target, r.manifest, start.Offset) })
 		}
 	}
-	return s.propose(ctx, "set the log start offsets", trims...)
+	if err := s.propose(ctx, "set the log start offsets", trims...); err != nil || len(trims) == 0 {
+		return err
+	}
+	return s.barrier(ctx) // The first footers must have these log start offsets.
+}
+
+func (s *stream) barrier(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
+	defer cancel()
+	if err := s.cfg.Metadata.Barrier(ctx); err != nil {
+		return fmt.Errorf("read the manifest: %w", err)
+	}
+	return nil
 }
 
 // position returns where a partition continues, given the source's log start offset.
@@ -142,10 +155,19 @@ func position(view *fsm.View, id uint64, start source.Offset) checked {
 	switch {
 	case p.UploadedEnd == 0: // An empty copy starts where the source does.
 		r.end = r.next
-	case r.next > max(r.end, t.Mirror.GetSkipTo()[p.Number]):
+	case r.next > max(r.end, t.Mirror.GetSkipTo()[p.Number]) && !expectsGaps(view, t):
 		r.err = faultf(fsm.FaultGap, "the source has deleted the offsets %d to %d before they were copied; its log starts at offset %d", r.end, r.next-1, r.next)
 	}
 	return r
+}
+
+// expectsGaps reports whether a healthy source deletes a topic's records before they are copied. The first copy starts
+// with the records that expire next, and would follow their deletion anyway. Kafka Streams deletes the records of a
+// repartition topic as soon as it has processed them.
+func expectsGaps(view *fsm.View, t *fsm.Topic) bool {
+	config := t.EffectiveConfig()
+	return view.FollowsSourceRetention(t) && t.Mirror.GetCaughtUpMs() == t.CreatedMs ||
+		strings.HasSuffix(t.Name, "-repartition") && config.RetentionMs == fsm.Unlimited && config.RetentionBytes == fsm.Unlimited
 }
 
 func (s *stream) compareWithinLimits(ctx context.Context, src *source.Client, t source.FetchTarget, p *fsm.Partition, sourceStart int64) error {

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/mirror/source"
@@ -106,7 +108,7 @@ func (s *stream) fetchIfDue(ctx context.Context, l *lane, now time.Time) {
 }
 
 func (s *stream) applyResponse(l *lane, partitions []*partition, res *response, err error) {
-	progress := false
+	progress, now := false, time.Now()
 	for i, p := range partitions {
 		f := &res.partitions[i]
 		advanced := f.end > f.base
@@ -118,12 +120,12 @@ func (s *stream) applyResponse(l *lane, partitions []*partition, res *response, 
 		if !s.finish(p, cmp.Or(err, f.err)) || !f.present {
 			continue
 		}
-		p.behind, p.sourceStart, p.seenAt = f.end < f.sourceEnd, f.sourceStart, res.sentAt
+		p.behind, p.sourceStart = f.end < f.sourceEnd, f.sourceStart
 		if !p.behind {
 			p.caughtUpAt = res.sentAt
 		}
 		if advanced || !p.behind {
-			progress, p.emptyFetches = true, 0
+			progress, p.emptyFetches, p.seenAt = true, 0, now
 			if !p.uploadFailed || p.committed == f.end {
 				p.clearError()
 			}
@@ -133,7 +135,7 @@ func (s *stream) applyResponse(l *lane, partitions []*partition, res *response, 
 	}
 	s.open.heldBytes += res.heldBytes
 	if l.isFetching = false; !progress {
-		l.backlogAt = time.Now().Add(minBackoff)
+		l.backlogAt = now.Add(minBackoff)
 	}
 	switch {
 	case res.took < slowFetch && res.bytes > l.fetchBytes/2:
@@ -246,22 +248,31 @@ func (s *stream) findReplaced(ctx context.Context, src *source.Client, partition
 	if !raw.ByName {
 		return nil
 	}
-	errs := make(map[string]error)
+	var mu sync.Mutex
+	var group errgroup.Group
+	group.SetLimit(checksPerBroker)
+	errs, compared := make(map[string]error), make(map[string]bool)
 	for i, part := range raw.Partitions {
 		p := &partitions[i]
-		if _, compared := errs[p.topic.Name]; compared || part == nil || part.ErrorCode != 0 {
+		if compared[p.topic.Name] || part == nil || part.ErrorCode != 0 {
 			continue
 		}
 		if part.LogStartOffset <= p.sourceStart && (len(part.RecordBatches) == 0 || sentAt.Sub(p.seenAt) <= maxUnseen) {
 			continue
 		}
 		if known, ok := s.cfg.Metadata.View().Partition(p.id); ok && len(known.Segments) > 0 {
-			errs[p.topic.Name] = nil
-			if err := s.compareNewest(ctx, src, p.target, known, part.LogStartOffset); err != nil {
-				// This is no fault yet, because the next check names the right partition.
-				errs[p.topic.Name] = errors.New("compare the newest records: " + err.Error())
-			}
+			compared[p.topic.Name] = true
+			group.Go(func() error {
+				if err := s.compareNewest(ctx, src, p.target, known, part.LogStartOffset); err != nil {
+					mu.Lock()
+					defer mu.Unlock()
+					// The error does not wrap the fault, which the next check finds again in the right partition.
+					errs[p.topic.Name] = errors.New("compare the newest records: " + err.Error())
+				}
+				return nil
+			})
 		}
 	}
+	_ = group.Wait() // errs holds the errors
 	return errs
 }

@@ -200,8 +200,12 @@ func (s *stream) upload(ctx context.Context, segments []plannedSegment, previous
 }
 
 func (s *stream) put(ctx context.Context, segments []plannedSegment) (string, *segment.Object, error) {
-	name, w := upload.NewObject(s.cfg.Metadata.View(), s.cfg.NodeID, s.shard)
+	view := s.cfg.Metadata.View()
+	name, w := upload.NewObject(view, s.cfg.NodeID, s.shard)
 	for i := range segments {
+		if p, ok := view.Partition(segments[i].description.ID); ok {
+			segments[i].description.Merge.LogStart = p.LogStart // A recovery then knows that no earlier object is missing.
+		}
 		w.BeginRange(segments[i].description, segments[i].base, segments[i].end)
 		for _, b := range segments[i].batches {
 			w.Append(b, b.BaseOffset())
