@@ -36,16 +36,15 @@ func (s *stream) startLocate(ctx context.Context, partitions []*partition) {
 	for _, p := range claim(partitions) {
 		names = append(names, p.topic.Name)
 	}
-	slices.Sort(names)
-	s.isLocating = true
+	s.locateAt = time.Now().Add(maxPollInterval) // The request may go to a broker that hangs, so others do not wait for it.
 	s.start(func() func() {
 		var meta *source.Metadata
 		src, err := s.cfg.Sources.Get(s.link.mirror)
 		if err == nil {
-			meta, err = src.Metadata(ctx, slices.Compact(names)...)
+			meta, err = src.Metadata(ctx, names...)
 		}
 		return func() {
-			s.isLocating = false
+			s.locateAt = time.Time{}
 			for _, p := range partitions {
 				target, err := source.FetchTarget{}, err
 				if err == nil {
@@ -100,13 +99,13 @@ func (s *stream) check(ctx context.Context, partitions []partition, results []ch
 	if err != nil {
 		return err
 	}
-	var names []source.TopicPartition
+	var targets []source.FetchTarget
 	for i := range partitions {
-		names = append(names, partitions[i].target.TopicPartition)
+		targets = append(targets, partitions[i].target)
 	}
 	// This request also keeps a broker that is down from getting fetches, which would reserve memory. It precedes the barrier,
 	// because a log start offset that is newer than the manifest could show a gap that another leader has copied.
-	starts, err := src.Offsets(ctx, source.LogStart, names)
+	starts, err := src.LogStarts(ctx, targets...)
 	if err != nil {
 		return err
 	}
@@ -118,7 +117,7 @@ func (s *stream) check(ctx context.Context, partitions []partition, results []ch
 	var comparing sync.WaitGroup
 	defer comparing.Wait()
 	for i := range partitions {
-		p, r, start := &partitions[i], &results[i], starts[names[i]]
+		p, r, start := &partitions[i], &results[i], starts[targets[i].TopicPartition]
 		switch *r = position(view, p.id, start); {
 		case r.err != nil:
 		case r.end > r.manifest.NextBase():

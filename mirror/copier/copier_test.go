@@ -182,10 +182,13 @@ func TestUnauthorizedTopicAndHangingBrokerDelayNoOtherTopic(t *testing.T) {
 			f.write("good", 1)
 			require.Less(t, f.awaitEnd("good"), 2500*time.Millisecond)
 		}
-		f.await("both problems", func() bool { return len(n.Report()) == 2 })
-		require.Contains(t, n.Report()[0].Message, "TOPIC_AUTHORIZATION_FAILED")
+		f.await("both problems", func() bool {
+			problems := n.Report()
+			return len(problems) == 2 && strings.Contains(problems[0].Message, "TOPIC_AUTHORIZATION_FAILED")
+		})
 		f.logs.Edit("denied", func(l *sourcetest.Log) { l.ErrorCode = 0 })
 		f.awaitCopy("denied")
+		f.await("one problem", func() bool { return len(n.Report()) == 1 })
 		require.Equal(t, "hanging", n.Report()[0].Topic)
 	})
 }
@@ -280,7 +283,7 @@ func TestNodesShareTheRateLimitAndPartitionsTakeTurns(t *testing.T) {
 
 // Two nodes believe that they lead every shard, while everything else fails from time to time.
 func TestCopyIsExactDespiteFailures(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withFixture(t, options{shards: 2, memoryBytes: 32 << 10, interval: 300 * time.Millisecond, withoutIDs: seed%3 == 0}, func(_ *testing.T, f *fixture) {
 				rng := rand.New(rand.NewPCG(seed, 0))

@@ -94,7 +94,7 @@ type stream struct {
 	jobs       int
 	uploads    int
 	turns      uint64
-	isLocating bool
+	locateAt   time.Time
 	isTrimming bool
 	trimAt     time.Time
 	wakeAt     time.Time
@@ -228,7 +228,7 @@ func (s *stream) schedule(ctx context.Context) {
 			s.lane(p.target.Leader).add(p)
 		}
 	}
-	if len(unlocated) > 0 && !s.isLocating {
+	if len(unlocated) > 0 && s.due(now, s.locateAt) {
 		s.startLocate(ctx, unlocated)
 	}
 	if len(faulty) > 0 {

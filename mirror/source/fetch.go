@@ -150,3 +150,26 @@ func (c *Client) fetchOne(ctx context.Context, t FetchTarget, maxBytes int, wait
 		}
 	}
 }
+
+// LogStarts is like Offsets for partitions that have the same leader. It asks only that broker, so no other can delay it.
+// A partition fails if it no longer has its target's topic ID and leader epoch.
+func (c *Client) LogStarts(ctx context.Context, targets ...FetchTarget) (map[TopicPartition]Offset, error) {
+	var topics []string
+	var partitions []TopicPartition
+	for _, t := range targets {
+		topics, partitions = append(topics, t.Topic), append(partitions, t.TopicPartition)
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	m, err := c.BrokerMetadata(ctx, targets[0].Leader, topics...)
+	if err != nil {
+		return nil, err
+	}
+	starts := listOffsets(ctx, c.Broker(targets[0].Leader), m, LogStart, partitions)
+	for _, t := range targets {
+		if starts[t.TopicPartition].Err == nil && (m.Topics[t.Topic].ID != t.TopicID || m.partition(t.TopicPartition).LeaderEpoch != t.LeaderEpoch) {
+			starts[t.TopicPartition] = Offset{-1, Errorf("the leader of %s has changed at the source", t.describe())}
+		}
+	}
+	return starts, nil
+}

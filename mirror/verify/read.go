@@ -140,18 +140,14 @@ func (c *Comparison) fetch(ctx context.Context, offset int64, maxBytes int) (_ *
 	if !errors.Is(err, kerr.OffsetOutOfRange) {
 		return nil, 0, err
 	}
-	starts, err := c.Source.Offsets(ctx, source.LogStart, []source.TopicPartition{t.TopicPartition})
+	starts, err := c.Source.LogStarts(ctx, t)
 	if err != nil {
 		return nil, 0, err
 	}
 	if start := starts[t.TopicPartition]; start.Err != nil || start.Offset > offset {
 		return nil, start.Offset, start.Err
 	}
-	// A new leader may have a lower log start offset, so the result counts only if the epoch has not changed since.
-	if _, err = c.Source.FetchOne(ctx, t, 1); err == nil || errors.Is(err, kerr.OffsetOutOfRange) {
-		err = fmt.Errorf("%w: its log ends below offset %d, which the copy has reached", ErrSourceEndsEarlier, offset)
-	}
-	return nil, 0, err
+	return nil, 0, fmt.Errorf("%w: its log ends below offset %d, which the copy has reached", ErrSourceEndsEarlier, offset)
 }
 
 // decode returns the entries of a response from offset on. It stops after it has decompressed maxBytes.
