@@ -27,6 +27,7 @@ const (
 	cutoverPartitions = 4
 	cutoverInput      = "counter-input"
 	cutoverOutput     = "counter-output"
+	cutoverPurged     = "counter-keys-repartition"
 )
 
 // A producer and a Kafka Streams application move from Kafka in the middle of their work, with the default interval. The
@@ -43,7 +44,18 @@ func TestCutoverLosesAndRepeatsNothing(t *testing.T) {
 	source.awaitOutputs(app, tenth)
 
 	c.createMirror("old", source, "--topics", "counter-.*", "--groups", "counter", "--interval", "2s")
+	c.awaitCopied("old", source, cutoverPurged)
+
+	// Streams deletes the records of a repartition topic once it has processed them, which must not stop the mirror.
+	c.run("mirror", "pause", "old", "--topics", cutoverPurged)
 	source.writeNumbers(2*tenth, 5*tenth)
+	harness.Eventually(t, waitTimeout, "a purge overtakes the copy", func(context.Context) error {
+		if start, end := source.starts(cutoverPurged)[0], c.ends(cutoverPurged)[0]; start <= end {
+			return fmt.Errorf("the source starts at %d, and the copy ends at %d", start, end)
+		}
+		return nil
+	})
+	c.run("mirror", "resume", "old")
 	source.awaitOutputs(app, 4*tenth)
 	require.NoError(t, app.Terminate(waitTimeout))
 	appStopped := time.Now()

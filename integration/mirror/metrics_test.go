@@ -48,24 +48,23 @@ func TestMirrorMetricsHaveTheirTrueValues(t *testing.T) {
 		}
 	}
 	source.commit(group, topic, 1, 2, 3)
-	c.createMirror("old", source, "--topics", ".*", "--groups", group)
+	c.createMirror("old", source, "--topics", ".*", "--groups", group, "--acls")
 	old := harness.Labels{"mirror": "old"}
 	for name, want := range map[string]int{
 		"copied_records_total": 3000, "copied_bytes_total": size, "source_up": 1, "topics": 2, "lag_records": 0, "lag_seconds": 0,
-		"sync_failing": 0, "groups_waiting": 0, "group_takeovers_total": 0, "stray_records": 0,
+		"sync_failing": 1, "groups_waiting": 0, "group_takeovers_total": 0, "stray_records": 0,
 	} {
 		c.awaitMirrorMetric(name, old, float64(want))
 	}
+	c.awaitMirrorMetric("sync_failing", harness.Labels{"part": "acls"}, 1) // The source has no authorizer.
 	c.run("mirror", "pause", "old", "--topics", "idle")
 	c.awaitMirrorMetric("topics", harness.Labels{"state": "paused"}, 1)
 	c.awaitMirrorMetric("topics", harness.Labels{"state": "mirroring"}, 1)
 	c.run("mirror", "resume", "old")
 
 	heal := c.Proxy.Down()
-	written := time.Now()
-	source.write(topic, 0, 123)
+	c.requireTrueLagSeconds(func() { source.write(topic, 0, 123) })
 	c.awaitMirrorMetric("lag_records", old, 123)
-	c.requireLagSecondsSince(written)
 	heal()
 	c.awaitMirrorMetric("copied_records_total", old, 3123)
 	c.awaitMirrorMetric("lag_records", old, 0)
@@ -79,11 +78,9 @@ func TestMirrorMetricsHaveTheirTrueValues(t *testing.T) {
 	c.awaitMirrorMetric("group_takeovers_total", old, 1)
 	c.awaitMirrorMetric("groups_waiting", old, 0)
 
-	killed := time.Now()
-	brokers.Kill(1)
+	c.requireTrueLagSeconds(func() { brokers.Kill(1) })
 	c.awaitMirrorMetric("source_up", old, 0)
-	c.awaitMirrorMetric("sync_failing", harness.Labels{"part": "groups"}, 1)
-	c.requireLagSecondsSince(killed)
+	c.awaitMirrorMetric("sync_failing", old, 0) // One outage causes one alert.
 	brokers.Restart(1)
 	c.awaitMirrorMetric("source_up", old, 1)
 
@@ -108,14 +105,17 @@ func TestMirrorMetricsHaveTheirTrueValues(t *testing.T) {
 	}
 }
 
-// requireLagSecondsSince checks that the lag grows to ten seconds, and then equals the time since the copy fell behind.
-func (c *target) requireLagSecondsSince(behind time.Time) {
+// requireTrueLagSeconds checks that the lag grows to ten seconds, and equals the time since the copy fell behind.
+func (c *target) requireTrueLagSeconds(fallBehind func()) {
 	c.t.Helper()
+	caughtUp := time.UnixMilli(c.status("old").GetMirror().GetSourceSeenMs())
+	fallBehind()
+	behind := time.Now()
 	var lag float64
 	harness.Eventually(c.t, waitTimeout, "the lag in seconds is true", func(context.Context) error {
-		const tolerance = 5 // The metadata leader only samples the source's ends.
+		const tolerance = 3 // The metadata leader only samples the source's ends.
 		lag = c.MustSum("streamhouse_mirror_lag_seconds", nil)
-		if elapsed := time.Since(behind).Seconds(); lag < 10 || lag < elapsed-tolerance || lag > elapsed+tolerance {
+		if elapsed := time.Since(behind).Seconds(); lag < 10 || lag < elapsed-tolerance || lag > time.Since(caughtUp).Seconds()+tolerance {
 			return fmt.Errorf("the lag is %.1f s after %.1f s", lag, elapsed)
 		}
 		return nil

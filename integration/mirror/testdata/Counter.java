@@ -4,6 +4,7 @@ import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
+import org.apache.kafka.streams.kstream.Repartitioned;
 import org.apache.kafka.streams.state.BuiltInDslStoreSuppliers;
 
 /**
@@ -15,7 +16,7 @@ public class Counter {
   public static void main(String[] args) {
     var builder = new StreamsBuilder();
     builder.<String, String>stream("counter-input")
-        .repartition()
+        .repartition(Repartitioned.as("keys"))
         .groupByKey()
         .aggregate(() -> "0", (key, value, previous) -> (Integer.parseInt(previous.split(" ")[0]) + 1) + " " + value)
         .toStream()
@@ -28,7 +29,7 @@ public class Counter {
         "processing.guarantee", StreamsConfig.EXACTLY_ONCE_V2,
         "dsl.store.suppliers.class", BuiltInDslStoreSuppliers.InMemoryDslStoreSuppliers.class,
         "statestore.cache.max.bytes", 0, // A cache would combine the outputs of a key.
-        "repartition.purge.interval.ms", 1000, // Purges overtake the copy of the repartition topic.
+        "repartition.purge.interval.ms", 1000, // The test waits for a purge.
         "default.key.serde", Serdes.StringSerde.class,
         "default.value.serde", Serdes.StringSerde.class));
     var streams = new KafkaStreams(builder.build(), config);
