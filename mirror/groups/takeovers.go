@@ -107,6 +107,9 @@ type checkResult struct {
 // check succeeds if a group has no members at the source, and the records below its offsets are here. It also succeeds,
 // with the stored offsets, if the source is gone after the promotion.
 func (t *Takeovers) check(ctx context.Context, m *fsm.Mirror, name string, stored []group.Offset) (res checkResult, err error) {
+	if err := ctx.Err(); err != nil { // One request may name many groups.
+		return res, err
+	}
 	// The caller's deadline must not make the source look unreachable.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
 	defer cancel()
