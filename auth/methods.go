@@ -246,6 +246,16 @@ var Methods = map[string]Method{
 	HTTPAPI + "SetBalanceMode": {Permissions: []Permission{AlterCluster}},
 	HTTPAPI + "SetShardCount":  {Permissions: []Permission{AlterCluster}},
 
+	// The HTTP API: mirrors.
+	HTTPAPI + "ListMirrors":   {Permissions: []Permission{DescribeCluster}},
+	HTTPAPI + "GetMirror":     {Permissions: []Permission{DescribeCluster}},
+	HTTPAPI + "VerifyMirror":  {Permissions: []Permission{DescribeCluster}},
+	HTTPAPI + "PauseMirror":   {Permissions: []Permission{AlterCluster}},
+	HTTPAPI + "ResumeMirror":  {Permissions: []Permission{AlterCluster}},
+	HTTPAPI + "ResetMirror":   {Permissions: []Permission{AlterCluster}},
+	HTTPAPI + "PromoteMirror": {Permissions: []Permission{AlterCluster}},
+	HTTPAPI + "DeleteMirror":  {Permissions: []Permission{AlterCluster}},
+
 	// The HTTP API: charts.
 	HTTPAPI + "GetCharts": {Permissions: []Permission{DescribeCluster, DescribeTopic, DescribeGroup}},
 

@@ -116,6 +116,7 @@ func New(cfg Config) *Server {
 	s.registerCluster()
 	s.registerMoves()
 	s.registerBalance()
+	s.registerMirrors()
 	s.registerCharts()
 	s.registerOpenAPI()
 	s.mux.HandleFunc("/", s.serveUnknown)

@@ -21,6 +21,7 @@ type TopicSummary struct {
 	Partitions          int      `json:"partitions" example:"6" doc:"The number of partitions."`
 	CreatedMs           int64    `json:"created_ms" doc:"When the topic was created."`
 	CleanupPolicy       string   `json:"cleanup_policy" example:"delete" doc:"The config cleanup.policy: delete, compact, or both separated by a comma."`
+	Mirror              string   `json:"mirror,omitzero" example:"old" doc:"The mirror that copies the topic, which is then read-only regardless of the caller's permissions. It is absent once the topic is promoted."`
 	SizeBytes           *int64   `json:"size_bytes,omitzero" doc:"The size of one copy of the retained records, as they are stored: with batch headers, and compressed if the producer compressed them. It is the bytes in the bucket plus those that wait for their upload, and is absent if a shard did not report the latter."`
 	BucketBytes         int64    `json:"bucket_bytes" doc:"The size of the topic's segments in the bucket. A segment counts until all of its records are deleted. Indexes, and objects that wait for their deletion, are not included."`
 	MonthlyCost         float64  `json:"monthly_cost" example:"0.23" doc:"An estimate of what bucket_bytes costs per month, in US dollars, at the node's --object-store-price. Requests and network traffic are not included."`
@@ -173,6 +174,9 @@ func newTopicSummary(t *admin.TopicSummary) TopicSummary {
 	out := TopicSummary{
 		Name: t.Name, Partitions: t.NumPartitions(), CreatedMs: t.CreatedMs, SizeBytes: t.RetainedBytes, BucketBytes: t.BucketBytes, MonthlyCost: t.MonthlyCost,
 		CleanupPolicy: cmp.Or(t.Config[fsm.ConfigCleanupPolicy], fsm.ConfigDefault(fsm.ConfigCleanupPolicy)),
+	}
+	if t.Mirrored() {
+		out.Mirror = t.Mirror.GetMirror()
 	}
 	if r := t.Rate; r != nil {
 		out.RecordsInPerSecond, out.BytesInPerSecond, out.RecordsOutPerSecond = &r.RecordsIn, &r.BytesIn, &r.RecordsOut
