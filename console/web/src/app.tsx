@@ -13,6 +13,8 @@ import { ChartsPage } from "./pages/charts";
 import { GroupPage } from "./pages/groups/group";
 import { GroupsPage } from "./pages/groups/list";
 import { LoginPage } from "./pages/login";
+import { MirrorsPage } from "./pages/mirrors/list";
+import { MirrorPage } from "./pages/mirrors/mirror";
 import { OverviewPage } from "./pages/overview/page";
 import { RecordPage } from "./pages/records/record";
 import { SchemasPage } from "./pages/schemas/list";
@@ -115,6 +117,8 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
       const id = query.get("id") ?? "";
       return name === undefined ? <TransactionsPage query={query} /> : <TransactionPage key={id} id={id} />;
     }
+    case "mirrors":
+      return name === undefined ? <MirrorsPage /> : <MirrorPage key={name} name={name} query={query} />;
     case "balance":
       return <BalancePage />;
     case "charts":

@@ -18,13 +18,18 @@ const finalReasons = /_NOT_FOUND$|^PERMISSION_DENIED$/;
 
 /**
  * useResource runs a request whenever key changes, and again intervalMs after each response, unless that is 0. A hidden
- * tab does not poll, so that a forgotten page costs the nodes nothing.
+ * tab does not poll, so that a forgotten page costs the nodes nothing. The interval may depend on the response.
  */
-export function useResource<T>(key: unknown[], call: Call<T>, intervalMs = pollMs): Resource<T> {
+export function useResource<T>(
+  key: unknown[],
+  call: Call<T>,
+  intervalMs: number | ((data?: T) => number) = pollMs,
+): Resource<T> {
   const id = JSON.stringify(key);
   const [state, setState] = useState<Omit<Resource<T>, "reload"> & { id: string }>({ id });
   const [reloads, setReloads] = useState(0);
   const latestCall = useLatest(call);
+  const latestInterval = useLatest(intervalMs);
 
   useEffect(() => {
     const abort = new AbortController();
@@ -41,14 +46,16 @@ export function useResource<T>(key: unknown[], call: Call<T>, intervalMs = pollM
       if (abort.signal.aborted) return;
       const keepOld = !finalReasons.test(result.error?.reason ?? "");
       setState((old) => ({ ...(keepOld && old.id === id ? old : {}), ...result, id }));
-      if (intervalMs > 0) timer = window.setTimeout(poll, intervalMs);
+      const interval = latestInterval.current;
+      const waitMs = typeof interval === "number" ? interval : interval("data" in result ? result.data : undefined);
+      if (waitMs > 0) timer = window.setTimeout(poll, waitMs);
     };
     void load();
     return () => {
       abort.abort();
       clearTimeout(timer);
     };
-  }, [id, reloads, intervalMs, latestCall]);
+  }, [id, reloads, latestInterval, latestCall]);
 
   const reload = useCallback(() => setReloads((n) => n + 1), []);
   return state.id === id ? { ...state, reload } : { reload };

@@ -89,6 +89,8 @@ interface OpenerProps {
   /** The dialog's title. It is also the button's accessible name, so it must start with the label. */
   title?: string;
   look?: "primary" | "quiet";
+  /** Disables the button, and says why. */
+  disabled?: string;
 }
 
 /** DialogButton is a button that opens a dialog. */
@@ -97,7 +99,14 @@ export function DialogButton(props: OpenerProps & { children: (close: () => void
   const close = (): void => setOpen(false);
   return (
     <>
-      <button class={props.look} aria-label={props.title} aria-haspopup="dialog" onClick={() => setOpen(true)}>
+      <button
+        class={props.look}
+        aria-label={props.title}
+        aria-haspopup="dialog"
+        disabled={props.disabled !== undefined}
+        title={props.disabled}
+        onClick={() => setOpen(true)}
+      >
         {props.label}
       </button>
       {open && (

@@ -12,6 +12,7 @@ const sections: { path?: string; label: string; needs?: Session["actions"][numbe
   { path: "schemas", label: "Schemas" },
   { path: "groups", label: "Groups" },
   { path: "transactions", label: "Transactions" },
+  { path: "mirrors", label: "Mirrors", needs: "describe_cluster" },
   { path: "balance", label: "Balance", needs: "describe_cluster" },
   { path: "charts", label: "Charts", needs: "describe_cluster" },
   { path: "access", label: "Access", needs: "describe_access" },

@@ -11,6 +11,7 @@ import { bytes, count, duration, recent, sentence } from "../../format";
 import { href } from "../../router";
 import { useCan } from "../../session";
 import { GroupTable } from "../groups/list";
+import { MirrorProblems } from "../mirrors/list";
 import { Events } from "./events";
 import { isUp, Nodes } from "./nodes";
 
@@ -37,6 +38,7 @@ function Overview(): VNode {
   const groups = useResource([], (signal) =>
     api.GET("/groups", { params: { query: { sort: "lag", limit: 5 } }, signal }),
   );
+  const mirrors = useResource([], (signal) => api.GET("/mirrors", { signal }));
   const charts = useDashboard("overview", {
     panel: ["producer-throughput", "consumer-throughput", "producer-latency"],
   });
@@ -46,6 +48,7 @@ function Overview(): VNode {
       {(c) => (
         <>
           <Verdict cluster={c} stale={stale} />
+          <MirrorProblems mirrors={mirrors.data?.mirrors ?? []} />
           {c.nodes.length > 0 && (
             <div class="columns">
               <div class="stack">

@@ -8,6 +8,7 @@ import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { clock, plural } from "../../format";
 import { withQuery } from "../../router";
+import { readOnlyReason } from "../mirrors/states";
 import type { Source } from "./detail";
 import { Export } from "./export";
 import { MissingPartitions, RecordList, SkippedRecords, UncommittedNotice } from "./list";
@@ -55,7 +56,7 @@ export function Records({
     <>
       <div class="toolbar-row" ref={row}>
         <Toolbar key={selectionKey} topic={topic} selection={selection} onSubmit={submitted} />
-        {source.writable && <WriteRecord topic={topic.name} onDone={written} />}
+        {source.writable && <WriteRecord topic={topic.name} disabled={readOnlyReason(topic)} onDone={written} />}
         <ReadingOptions reading={selection.reading} />
       </div>
       <UncommittedNotice reading={selection.reading} />

@@ -13,10 +13,12 @@ interface Props {
   topic: string;
   /** The record to start from, which must not be truncated. */
   original?: LogRecord;
+  /** Why the topic accepts no records. */
+  disabled?: string;
   onDone?: () => void;
 }
 
-export function WriteRecord({ topic, original, onDone }: Props): VNode {
+export function WriteRecord({ topic, original, disabled, onDone }: Props): VNode {
   const [written, setWritten] = useState<{ topic: string; partition: number; offset: string }>();
   const oldKey = original && { field: keyOf(original), decoded: original.key_decoded };
   const oldValue = original && { field: valueOf(original), decoded: original.value_decoded };
@@ -58,6 +60,7 @@ export function WriteRecord({ topic, original, onDone }: Props): VNode {
         label={original ? "Write again" : "Write a record"}
         look={original && "quiet"}
         submitLabel="Write"
+        disabled={disabled}
         run={write}
         onDone={onDone}
       >

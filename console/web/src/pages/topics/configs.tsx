@@ -8,6 +8,7 @@ import { Loaded } from "../../components/states";
 import { Table, type Column } from "../../components/table";
 import { Badge, Text } from "../../components/text";
 import { bytes, duration } from "../../format";
+import { readOnlyReason } from "../mirrors/states";
 
 /** A change to one of these configs can delete records. */
 const deletesRecords = /retention\.|cleanup\.policy|compaction\.lag/;
@@ -63,6 +64,7 @@ export function Configs({ topic, onChange }: { topic: Topic; onChange: () => voi
           title={`Edit ${c.name}`}
           submitLabel="Save"
           look="quiet"
+          disabled={readOnlyReason(topic)}
           confirmName={deletesRecords.test(c.name) ? topic.name : undefined}
           run={(values) => save(c.name, values)}
           onDone={() => {

@@ -13,6 +13,15 @@ import { approximate, bytes, bytesPerSecond, count, money } from "../../format";
 import { href, navigate } from "../../router";
 import { useCan } from "../../session";
 
+export function TopicBadges({ topic }: { topic: TopicSummary }): VNode {
+  return (
+    <>
+      {topic.cleanup_policy.includes("compact") && <Badge tone="neutral">compacted</Badge>}{" "}
+      {topic.mirror && <Badge tone="neutral">mirrored</Badge>}
+    </>
+  );
+}
+
 const columns: Column<TopicSummary>[] = [
   {
     title: "Topic",
@@ -22,7 +31,7 @@ const columns: Column<TopicSummary>[] = [
         <a class="name" href={href(["topics", t.name])}>
           <Text>{t.name}</Text>
         </a>{" "}
-        {t.cleanup_policy.includes("compact") && <Badge tone="neutral">compacted</Badge>}
+        <TopicBadges topic={t} />
       </>
     ),
   },

@@ -11,6 +11,7 @@ import { Badge, Text } from "../../components/text";
 import { bytes, count, plural, unknown } from "../../format";
 import { href } from "../../router";
 import { useCan } from "../../session";
+import { readOnlyReason } from "../mirrors/states";
 import { PlacementActions } from "./placement";
 
 /** Committed reads end before trailing markers and aborted records, and before an open transaction. */
@@ -76,6 +77,7 @@ export function Partitions({
         topic.actions.includes("alter") && (
           <Action
             label="Add partitions"
+            disabled={readOnlyReason(topic)}
             confirmName={topic.name}
             run={(values) =>
               request((signal) =>

@@ -7,15 +7,16 @@ import { oneOf } from "../../components/form";
 import { Page, Stat, Stats, Tabs } from "../../components/layout";
 import { Empty, Incomplete, Loaded } from "../../components/states";
 import { Pager } from "../../components/table";
-import { Badge } from "../../components/text";
 import { bytes, bytesPerSecond, count, money, perSecond } from "../../format";
 import { href, navigate } from "../../router";
 import { useRestricted } from "../../session";
 import { GroupTable } from "../groups/list";
+import { MirrorLink, readOnlyReason } from "../mirrors/states";
 import { Records } from "../records/browser";
 import { WriteRecord } from "../records/write";
 import { Blockers } from "../transactions/blockers";
 import { Configs } from "./configs";
+import { TopicBadges } from "./list";
 import { Partitions } from "./partitions";
 import { TopicSchemas } from "./schemas";
 import { Usage } from "./usage";
@@ -41,7 +42,7 @@ export function TopicPage({ name, tab, query }: Props): VNode {
     <Page
       title={name}
       parents={[{ label: "Topics", href: href(["topics"]) }]}
-      badge={topic.data?.cleanup_policy.includes("compact") && <Badge tone="neutral">compacted</Badge>}
+      badge={topic.data && <TopicBadges topic={topic.data} />}
       actions={
         topic.data?.actions.includes("delete") && (
           <Action
@@ -52,6 +53,7 @@ export function TopicPage({ name, tab, query }: Props): VNode {
           >
             <p>
               This permanently deletes the topic, all of its records, and the offsets that groups have committed for it.
+              {topic.data.mirror && " Its mirror will not copy it again."}
             </p>
           </Action>
         )
@@ -86,12 +88,18 @@ function Content(props: { topic: Topic; tab?: string; query: URLSearchParams; on
           </Stat>
         </Stats>
         <Incomplete shards={t.unavailable_shards} nodes={t.missing_nodes} />
+        {t.mirror && (
+          <p class="notice">
+            The mirror <MirrorLink name={t.mirror} search={t.name} /> copies this topic, so it is read-only until it is
+            promoted.
+          </p>
+        )}
         <Blockers topics={[t.name]} />
         <TopicSchemas topic={t} />
       </div>
       {tab !== "records" && hidden.includes("records") && t.actions.includes("write") && (
         <div class="toolbar-row">
-          <WriteRecord topic={t.name} onDone={onChange} />
+          <WriteRecord topic={t.name} disabled={readOnlyReason(t)} onDone={onChange} />
         </div>
       )}
       <Tabs
