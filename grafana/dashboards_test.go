@@ -69,6 +69,8 @@ var requiredPanels = map[string][]struct{ title, metrics string }{
 		{"Age of deleted data", "streamhouse_dead_oldest_seconds streamhouse_janitor_deletion_overdue_seconds"},
 		{"Dirty ratio", "streamhouse_compaction_dirty_ratio"},
 		{"Held topics", "streamhouse_compaction_held_topics"},
+		{"Mirror throughput", "streamhouse_mirror_copied_bytes_total"},
+		{"Mirror lag", "streamhouse_mirror_lag_seconds"},
 	},
 	"streamhouse-cache": {
 		{"Hit rate", "streamhouse_cache_hits_total streamhouse_cache_misses_total"},

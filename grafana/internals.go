@@ -6,10 +6,11 @@ func internals() Dashboard {
 	panels = append(panels, shardPanels(shardSelector)...)
 	panels = append(panels, tlsPanels()...)
 	panels = append(panels, schemaPanels()...)
+	panels = append(panels, mirrorPanels()...)
 	panels = append(panels, controllerPanels()...)
 	panels = append(panels, processPanels()...)
 	return dashboard("internals", "Internals",
-		"Raft, shards, the schema registry, the controller and the processes. Use it to investigate a problem that another dashboard shows.",
+		"Raft, shards, the schema registry, mirrors, the controller and the processes. Use it to investigate a problem that another dashboard shows.",
 		[]Variable{
 			variable("shard", "Shards of the cluster. Each shard is a Raft group.", `label_values(streamhouse_shard_leader, shard)`),
 			nodeVariable(),

@@ -208,7 +208,9 @@ func (l *liveTest) findValues(t *testing.T) {
 			require.NoError(t, err, v.Query)
 			require.NotEmpty(t, got, "%s: $%s", d.UID, v.Name)
 			for _, value := range got {
-				l.values[d.UID][v.Name] = append(l.values[d.UID][v.Name], string(value))
+				if value != mirroredTopic { // It has no producers or consumers, so their panels have no data for it.
+					l.values[d.UID][v.Name] = append(l.values[d.UID][v.Name], string(value))
+				}
 			}
 		}
 	}
@@ -392,7 +394,7 @@ var idleValues = map[string]map[string]float64{
 		"Transactions": 0, "Commit latency": 0, "Open transactions": 0, "Delayed transactions": 0,
 	},
 	"streamhouse-consumer": {"Throughput by topic and group": 0, "Rebalances": 0, "Error rates": 0, "Oldest open transaction": 0},
-	"streamhouse-storage":  {"Segment writes": 0, "Uploads": 0, "Upload success rate": 1, "PUT latency": 0, "Requests": 0, "Errors": 0},
+	"streamhouse-storage":  {"Segment writes": 0, "Uploads": 0, "Upload success rate": 1, "PUT latency": 0, "Requests": 0, "Errors": 0, "Mirror throughput": 0},
 	"streamhouse-cache":    {"Hit rate": 1, "Hits and misses": 0},
 }
 
@@ -431,11 +433,14 @@ func (l *liveTest) testIdle(t *testing.T, lag float64) {
 			want       float64
 		}{
 			{"streamhouse-overview", "Consumer lag", lag},
-			{"streamhouse-overview", "Partition leaders per node", 6},
+			{"streamhouse-overview", "Partition leaders per node", 7},
 			{"streamhouse-consumer", "Lag by partition", lag},
 			{"streamhouse-internals", "Metadata leader", 1},
 			{"streamhouse-internals", "Shards without a leader", 0},
 			{"streamhouse-internals", "Live nodes", 3},
+			{"streamhouse-internals", "Mirrors: topics", 1},
+			{"streamhouse-internals", "Mirrors: backlog", 0},
+			{"streamhouse-internals", "Mirrors: failures", 0},
 		} {
 			if got := l.sum(t, s.uid, s.title); got != s.want { //nolint:contextcheck // each query has its own timeout
 				return fmt.Errorf("%s is %v, not %v", s.title, got, s.want)

@@ -8,7 +8,7 @@ func storage() Dashboard {
 	retryRate := rate("", `streamhouse_s3_errors_total{operation="PUT", error_type="retry", node=~"$node"}`)
 	failureRate := rate("", `streamhouse_s3_errors_total{operation="PUT", error_type="failed", node=~"$node"}`)
 	return dashboard(string(c), "Storage",
-		"Uploads, requests to the object store, the size of the bucket, and merges, purges and compaction.",
+		"Uploads, requests to the object store, the size of the bucket, merges, purges, compaction and mirrors.",
 		[]Variable{
 			topicVariable(),
 			variable("partition", "Partitions that have a leader. Applies to the segment panels.",
@@ -48,5 +48,9 @@ func storage() Dashboard {
 			query{"max by (topic) (streamhouse_compaction_dirty_ratio)", "{{topic}}"})),
 		withWidth(6, c.panel(stat, "held-topics", style{steps: greenThen(threshold(1, "orange"))},
 			query{"max(streamhouse_compaction_held_topics)", "topics"})),
+		c.panel(graph, "mirror-throughput", style{steps: activitySteps()},
+			query{rate("mirror", "streamhouse_mirror_copied_bytes_total"), "{{mirror}}"}),
+		c.panel(graph, "mirror-lag", style{steps: greenThen(threshold(60, "orange"), threshold(300, "red"))},
+			query{"max by (mirror) (streamhouse_mirror_lag_seconds)", "{{mirror}}"}),
 	)
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // workload generates activity for every panel. It produces records, consumes new ones in groups, reads old ones from
-// the object store, runs transactions, sends invalid requests, and injects object store failures.
+// the object store, runs transactions, sends invalid requests, injects object store failures, and feeds a mirror.
 type workload struct {
 	cluster   *harness.Cluster
 	consumers []*harness.Consumer
@@ -33,6 +33,9 @@ type workload struct {
 // groupByTopic maps each topic to the consumer group that reads it.
 var groupByTopic = map[string]string{"orders": "workers", "clicks": "billing"}
 
+// mirroredTopic is the only topic at the source of the mirror.
+const mirroredTopic = "legacy"
+
 func startWorkload(t *testing.T, c *harness.Cluster, kafkaAddrs []string, p *harness.Prometheus) *workload {
 	t.Helper()
 	w := &workload{cluster: c, txns: transactionLoad{addrs: kafkaAddrs}}
@@ -44,6 +47,9 @@ func startWorkload(t *testing.T, c *harness.Cluster, kafkaAddrs []string, p *har
 	c.CreateTopic("orders", 3, map[string]string{"confluent.key.schema.validation": "true"})
 	// The topic has a dirty ratio, but that cannot exceed 1. No record is removed, so the lag of its group keeps growing.
 	c.CreateTopic("clicks", 3, map[string]string{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "1"})
+	source := harness.StartMirrorSource(t)
+	source.CreateTopic(mirroredTopic, 1, nil)
+	source.MirrorTo(c.Nodes[0], "old", "legacy-readers")
 	var err error
 	w.producer, err = client.NewProducer(c.Client(client.Config{}), client.ProducerConfig{})
 	require.NoError(t, err)
@@ -68,6 +74,9 @@ func startWorkload(t *testing.T, c *harness.Cluster, kafkaAddrs []string, p *har
 	w.repeat(ctx, 500*time.Millisecond, w.sendInvalidRequests)
 	w.repeat(ctx, 2*time.Second, w.failUploads)
 	w.repeat(ctx, 5*time.Second, w.joinAndLeave)
+	w.repeat(ctx, 100*time.Millisecond, func(ctx context.Context) {
+		_, _ = source.Nodes[0].Produce(ctx, &streamhousev1.ProduceRequest{Topic: mirroredTopic, Record: &streamhousev1.Record{Value: make([]byte, 200)}})
+	})
 	return w
 }
 

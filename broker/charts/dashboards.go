@@ -205,6 +205,12 @@ var dashboards = map[string][]panel{
 		value("Held topics", Count, noSamples,
 			"Topics that are not compacted since an upgrade, until you run streamhouse topic alter with --enable-compaction.",
 			total("topics", heldTopics)),
+		graph("Mirror throughput", BytesPerSecond, "No mirror copied records in this period",
+			"Bytes per second that each mirror copies from its source to the bucket. They are not part of the producer throughput.",
+			byDetail(mirrorBytes)),
+		graph("Mirror lag", Seconds, "No mirror reported its lag in this period",
+			"How far the slowest topic of each mirror is behind its source, not counting paused and stopped topics. It is normally a few seconds at most, and keeps growing while the source is unreachable.",
+			byDetail(mirrorLag)),
 	},
 	"cache": {
 		value("Hit rate", Ratio, noSamples,

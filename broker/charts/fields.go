@@ -149,6 +149,12 @@ var (
 	transactionLimits   = metricField(&schema{kind: maxGauge}, "transaction_limit_usage_ratio", "limit")
 )
 
+// A cluster has few mirrors, so their names can be details.
+var (
+	mirrorBytes = metricField(&schema{}, "mirror_copied_bytes_total", "mirror")
+	mirrorLag   = metricField(&schema{kind: maxGauge}, "mirror_lag_seconds", "mirror")
+)
+
 var ledPartitions = addField(&schema{kind: sumGauge}, Field{id: "led_partitions"})
 
 // The increase of a counter in the preceding hour is sampled as a gauge. Computing it for the oldest point of a chart
