@@ -57,7 +57,7 @@ func loadSecret(dir, name string) (*secret, error) {
 func (s *secret) load() error {
 	data, err := s.readFile(s.name)
 	if err != nil {
-		return fmt.Errorf("%w; every node needs the file in its --mirror-secrets-dir", err)
+		return fmt.Errorf("%w in --mirror-secrets-dir", err)
 	}
 	if s.values, err = parseSecret(string(data)); err != nil {
 		return err
