@@ -43,6 +43,7 @@ func (a *app) mirrorCreate() *cobra.Command {
 topics that the source creates later. None of them may exist in this cluster. The command
 connects to the source, lists what will and will not be copied, and returns while the copy
 runs in the background. A mirror's settings cannot be changed, so check them with --dry-run.
+RECORDS counts offsets, so it is an upper bound for compacted and transactional topics.
 
 The nodes connect to the source, not this command. For TLS and credentials, --secret names a
 secret in the --mirror-secrets-dir of every node.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,7 +87,11 @@ func (a *app) awaitPromotion(ctx context.Context, admin *client.Admin, f *mirror
 	defer cancel()
 	log := progressLog{a: a, lastTime: time.Now()}
 	topics, err := admin.AwaitPromotion(ctx, name, change.Topics, func(topics []client.MirrorTopic) {
-		log.report(mirrorProgressText(totalProgress(topics)) + firstTopicMessage(topics))
+		if p := totalProgress(topics); p.LagRecords > 0 {
+			log.report(mirrorProgressText(p))
+		} else if message := cmp.Or(mapStrings(topics, func(t client.MirrorTopic) string { return t.Message })...); message != "" {
+			log.report("waiting: " + message)
+		}
 	})
 	if err != nil && !errors.Is(err, client.ErrWrongMirrorState) {
 		a.logf("the promotion may still finish; for its outcome, run: streamhouse mirror status %s", name)

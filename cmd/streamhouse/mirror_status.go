@@ -38,7 +38,7 @@ it does not copy. LAG counts offsets, so it includes transaction markers and the
 compaction has removed. REMAINING estimates when the copy will have caught up.
 
 --watch reports the progress until the copy has caught up, and then shows the status. The
-copy has caught up when it has everything that the source had at the start of the command,
+copy has caught up when it has reached the source's end offsets from the first report,
 and lags by at most five seconds more than its interval. The command keeps waiting while a
 cluster is unreachable, but fails if a topic is paused or has a fault.
 

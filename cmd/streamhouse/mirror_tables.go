@@ -69,12 +69,12 @@ func remainingText(p client.MirrorProgress) string {
 
 // mirrorProgressText describes the progress in one line, and omits the figures that are unknown.
 func mirrorProgressText(p client.MirrorProgress) string {
-	text := "the lag is unknown"
+	text := "the lag is not known yet"
 	if p.LagRecords >= 0 {
 		text = output.Count(p.LagRecords, "record") + " behind"
 	}
 	if p.Lag >= time.Second {
-		text += " (" + units.FormatAge(p.Lag) + ")"
+		text += " (" + units.FormatAge(p.Lag.Round(time.Second)) + ")"
 	}
 	if rate := copyRateText(p); rate != "" {
 		text += ", copying " + rate

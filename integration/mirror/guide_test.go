@@ -68,7 +68,7 @@ func TestMigrationGuide(t *testing.T) {
 	registerAvro(t, g.registry, "late-value", `"boolean"`)
 	producer.stop()
 	g.page.follow("Move the producers")
-	require.ErrorIs(t, g.order(t.Context(), g.before["shop"].newClient(), 1), kerr.TopicAuthorizationFailed, "a forgotten producer")
+	g.requireRejected(g.before["shop"], kerr.TopicAuthorizationFailed, "a forgotten producer")
 	producer = g.startProducer(g.after["shop"])
 	g.awaitProgress("billing", "audit")
 	g.page.follow("Clean up")
@@ -94,8 +94,9 @@ func newGuideFixture(t *testing.T) *guideFixture {
 	t.Helper()
 	source, brokers := startSource(t, kafka.Options{Secure: true, Authorizer: true, Settings: []string{"super.users=User:ANONYMOUS;User:" + kafka.User}})
 	g := &guideFixture{
-		source: source, target: startTarget(t, harness.Options{Enforce: true}), before: make(map[string]*side), after: make(map[string]*side),
-		registry: harness.StartCluster(t, harness.Options{Nodes: 1, Plaintext: true}),
+		source: source, target: startTarget(t, harness.Options{Enforce: true, Flags: registryFlags}),
+		before: make(map[string]*side), after: make(map[string]*side),
+		registry: harness.StartCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: registryFlags}),
 	}
 	// The order of the IDs differs from that of the subjects, so a copy that assigned new IDs would be noticed.
 	registerAvro(t, g.registry, "orders-value", orderSchemaV1)
@@ -145,11 +146,17 @@ func (g *guideFixture) startMember(cluster map[string]*side, group string) shopP
 	return g.startConsumer(cluster[group], group, "")
 }
 
-func (g *guideFixture) requireReadOnly() {
+// requireRejected writes without idempotence, because a user without any write permission gets no producer id.
+func (g *guideFixture) requireRejected(user *side, want error, who string) {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(g.t.Context(), waitTimeout)
 	defer cancel()
-	require.ErrorIs(g.t, g.order(ctx, g.after["shop"].newClient(), 1), kerr.PolicyViolation, "a producer that moves too early")
+	require.ErrorIs(g.t, g.order(ctx, user.newClient(kgo.DisableIdempotentWrite()), 1), want, who)
+}
+
+func (g *guideFixture) requireReadOnly() {
+	g.t.Helper()
+	g.requireRejected(g.after["shop"], kerr.PolicyViolation, "a producer that moves too early")
 	require.Contains(g.t, g.target.run("topic", "describe", "orders"), "Mirror old copies this topic")
 	require.Regexp(g.t, `MIRROR\ncustomers .* old\norders .* old\n`, g.target.run("topic", "list"))
 }
@@ -176,5 +183,5 @@ func (g *guideFixture) requireMigrated() {
 	require.Greater(t, registerAvro(t, g.target.Cluster, "new-value", `"double"`), int32(schemas))
 	decoded := g.target.run("consume", "orders", "--decode", "--max", "1", "--partition", fmt.Sprint(orders[0].Partition))
 	require.Contains(t, decoded, fmt.Sprintf(`{"id":%s}`, orders[0].Key))
-	require.ErrorIs(t, g.order(t.Context(), g.after["audit"].newClient(), 1), kerr.TopicAuthorizationFailed, "a reader must not be able to write")
+	g.requireRejected(g.after["audit"], kerr.TopicAuthorizationFailed, "a user who may only read")
 }

@@ -79,7 +79,7 @@ func (p *manualPage) writeFile(name, text string) {
 // installSecret gives a cluster the secret that the page shows, and the CA that it names.
 func (p *manualPage) installSecret(c *target, name, caName string) {
 	p.t.Helper()
-	_, secret, found := strings.Cut(p.text, "```properties\n")
+	_, secret, found := strings.Cut(p.text, "```ini\n")
 	require.True(p.t, found, "the page shows no secret")
 	secret, _, _ = strings.Cut(secret, "```")
 	require.NoError(p.t, os.WriteFile(filepath.Join(c.secretsDir, name), []byte(secret), 0o600))
@@ -114,14 +114,20 @@ func (p *manualPage) followStep(step doctest.ConsoleStep) {
 		p.t.Logf("$ %s\n%s", step.Command, out)
 		return nil
 	}
+	var mismatch error
 	switch {
 	case strings.HasPrefix(step.Command, "export "):
 		p.exports += step.Command + "\n"
 	case strings.HasPrefix(step.Command, "streamhouse mirror status") && !strings.Contains(step.Command, "|"):
 		// The test is faster than a reader, and parts of the status are a few seconds old.
-		harness.Eventually(p.t, waitTimeout/2, "the status matches the page", check)
+		ctx, cancel := context.WithTimeout(p.t.Context(), waitTimeout/4)
+		defer cancel()
+		mismatch = harness.Poll(ctx, check)
 	default:
-		require.NoError(p.t, check(p.t.Context()))
+		mismatch = check(p.t.Context())
+	}
+	if mismatch != nil { // The procedure can continue, so one run shows everything that the page must change.
+		p.t.Error(mismatch)
 	}
 }
 

@@ -26,6 +26,8 @@ const (
 	orderSchemaV2  = `{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}`
 )
 
+var registryFlags = map[string]string{"http-api": "true"}
+
 // shop consists of the applications in the manual's examples: a producer of numbered orders, and consumer groups.
 type shop struct {
 	t        *testing.T

@@ -31,10 +31,12 @@ type standbyFixture struct {
 	primary, standby *target
 }
 
-func newStandbyFixture(t *testing.T, standby harness.Options) *standbyFixture {
+func newStandbyFixture(t *testing.T, standbyNodes int) *standbyFixture {
 	t.Helper()
-	standby.Enforce = true
-	f := &standbyFixture{primary: startTarget(t, harness.Options{Nodes: 1, Enforce: true}), standby: startTarget(t, standby)}
+	f := &standbyFixture{
+		primary: startTarget(t, harness.Options{Nodes: 1, Enforce: true, Flags: registryFlags}),
+		standby: startTarget(t, harness.Options{Nodes: standbyNodes, Enforce: true, Flags: registryFlags}),
+	}
 	f.shop = newShop(t, registerAvro(t, f.primary.Cluster, "orders-value", orderSchemaV2))
 	var addrs []string
 	for host, c := range map[string]*target{"primary.example.com": f.primary, "standby.example.com": f.standby} {
@@ -67,7 +69,7 @@ func (f *standbyFixture) startApplications(c *target) (producer, billing shopPro
 //  3. A reader of the standby never gets OFFSET_OUT_OF_RANGE.
 //  4. Copied offsets skip no input, and overwrite no commit.
 func TestFailoverAndFailback(t *testing.T) {
-	f := newStandbyFixture(t, harness.Options{})
+	f := newStandbyFixture(t, 3)
 	producer, billing := f.startApplications(f.primary)
 	f.abortOrders()
 	f.page.follow("Start the mirror", "Monitor the standby")
@@ -217,7 +219,7 @@ func (f *standbyFixture) requireInvoices(orders []*kgo.Record) {
 // A standby that has lost all its disks returns with a paused mirror, keeps a promoted topic writable, and continues
 // copying the other one when it is resumed.
 func TestRecoveredStandbyResumes(t *testing.T) {
-	f := newStandbyFixture(t, harness.Options{Nodes: 1})
+	f := newStandbyFixture(t, 1)
 	require.NoError(t, f.order(t.Context(), f.primary.client, 3000))
 	f.primary.write("invoices", 0, 100)
 	f.page.follow("Start the mirror")
