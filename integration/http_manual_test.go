@@ -29,7 +29,7 @@ func TestHTTPManual(t *testing.T) {
 	c := harness.StartCluster(t, harness.Options{Plaintext: true, Flags: stableLeaderFlags(map[string]string{"http-api": "true"})})
 	steps := doctest.ConsoleSteps(strings.ReplaceAll(page, devAddr, c.Nodes[0].HTTPAddr))
 	require.Len(t, steps, strings.Count(page, "\n$ "))
-	require.Contains(t, steps[0].command, c.Nodes[0].HTTPAddr, "the page must use only the address %s", devAddr)
+	require.Contains(t, steps[0].Command, c.Nodes[0].HTTPAddr, "the page must use only the address %s", devAddr)
 
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, ".exports"), nil, 0o600))
