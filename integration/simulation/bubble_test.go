@@ -69,6 +69,12 @@ func runInBubble(t *testing.T, dir, path string, run func(dir string, trace *Tra
 		all, undecided := h.CheckCounts()
 		trace.Event("checker", "%d of %d linearizability checks timed out", undecided, all)
 	}
+	if result.Mirror != nil {
+		for _, v := range result.Mirror.Check() {
+			trace.Event("checker", "%s", v)
+			t.Error(v)
+		}
+	}
 	require.NoError(t, errors.Join(trace.Flush(), file.Close()))
 	if result.Err != nil {
 		t.Error(result.Err)

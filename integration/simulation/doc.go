@@ -21,6 +21,11 @@
 //
 //	make simulate FAMILY=moves SEEDS=100
 //
+// Mirror runs (MirrorPlan) are the fourth family. The cluster mirrors a second one while partitions move and both have
+// faults, until an operator promotes the topics.
+//
+//	make simulate FAMILY=mirror SEEDS=100
+//
 // Scripts (script_test.go) use the same cluster and checks with a fixed sequence of faults.
 // docs/internals/adr/0015-simulation.md explains what a seed does and does not determine.
 package simulation

@@ -19,7 +19,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// lateRequest is a HandOver request or a proposal of FinishMove that is stuck in the network.
+// lateRequest is a request that is stuck in the network; see isDisturbable.
 type lateRequest struct {
 	request proto.Message
 	// The request arrives at due, or when the nodes have logged a number of further steps, whichever happens first. The
@@ -34,7 +34,7 @@ var errConnectionLost = reason.New(reason.OutcomeUnknown, "the simulation has dr
 // the fence up for longer, or it reports an unknown outcome and delivers the request later, for the first or the second
 // time.
 func (m *mover) intercept(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if from, _ := peer.FromContext(ctx); !isMoveRequest(req) || strings.HasPrefix(from.Addr.String(), cluster.ClientIP(moverHost)+":") {
+	if from, _ := peer.FromContext(ctx); !isDisturbable(req) || strings.HasPrefix(from.Addr.String(), cluster.ClientIP(moverHost)+":") {
 		return handler(ctx, req)
 	}
 	m.mu.Lock()
@@ -90,15 +90,28 @@ func (m *mover) setOutage(on bool) {
 	m.outage = on
 }
 
-func isMoveRequest(req any) bool {
+// isDisturbable reports whether a request hands over or finishes a move, or commits mirrored segments.
+func isDisturbable(req any) bool {
 	switch req := req.(type) {
 	case *nodev1.HandOverRequest:
 		return true
 	case *nodev1.ProposeMetadataRequest:
-		var cmd metav1.Command
-		return proto.Unmarshal(req.GetCommand(), &cmd) == nil && cmd.GetFinishMove() != nil
+		return lateEvent(req) != ""
 	default:
 		return false
+	}
+}
+
+// lateEvent returns the event under which Coverage counts the late arrival of a proposal, or "" if it is never late.
+func lateEvent(req *nodev1.ProposeMetadataRequest) string {
+	var cmd metav1.Command
+	switch err := proto.Unmarshal(req.GetCommand(), &cmd); {
+	case err == nil && cmd.GetFinishMove() != nil:
+		return lateFinishes
+	case err == nil && slices.ContainsFunc(cmd.GetCommitSegments().GetSegments(), (*metav1.SegmentEntry).GetMirrored):
+		return lateSegments
+	default:
+		return ""
 	}
 }
 
@@ -134,7 +147,7 @@ func (m *mover) deliver(ctx context.Context, request proto.Message) {
 		m.count(lateHandOvers)
 		_, err = m.peer.Clients[max(m.leaderOf(req.GetShard()), 0)].HandOver(ctx, req)
 	case *nodev1.ProposeMetadataRequest:
-		m.count(lateFinishes)
+		m.count(lateEvent(req))
 		_, err = m.peer.Clients[m.metadataLeader.Load()].ProposeMetadata(ctx, req)
 	}
 	m.trace.Event("network", "a late %T has arrived: %v", request, err)

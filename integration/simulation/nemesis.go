@@ -23,16 +23,12 @@ import (
 type nemesis struct {
 	s *sim
 
-	// crashLock serializes crashes. It is a channel because a goroutine that waits for a mutex blocks the virtual
-	// clock.
-	crashLock chan struct{}
-
 	mu     sync.Mutex
 	active map[*Fault]bool // guarded by mu
 }
 
 func newNemesis(s *sim) *nemesis {
-	return &nemesis{s: s, crashLock: make(chan struct{}, 1), active: make(map[*Fault]bool)}
+	return &nemesis{s: s, active: make(map[*Fault]bool)}
 }
 
 // run injects the faults, and returns when all of them have ended and the affected nodes have been restarted.
@@ -55,8 +51,8 @@ func (n *nemesis) run(ctx context.Context, faults []Fault) error {
 }
 
 func (n *nemesis) inject(ctx context.Context, f *Fault) error {
-	n.s.trace.Event("nemesis", "%s of n%d (n%d) starts", f.Kind, f.Node+1, f.Other+1)
-	defer n.s.trace.Event("nemesis", "%s of n%d ends", f.Kind, f.Node+1)
+	n.s.trace.Event("nemesis", "%s of %s (%s) starts", f.Kind, n.s.c.Nodes[f.Node].ID, n.s.c.Nodes[f.Other].ID)
+	defer n.s.trace.Event("nemesis", "%s of %s ends", f.Kind, n.s.c.Nodes[f.Node].ID)
 	switch f.Kind {
 	case KillNode:
 		return n.crashAndRestart(ctx, f, disk.LoseNone, nil)
@@ -163,6 +159,11 @@ func applyLinkFault(c *cluster.Cluster, links map[[2]string]wire.Link, f *Fault)
 	node, other := c.Nodes[f.Node].IP, c.Nodes[f.Other].IP
 	cut := wire.Link{Cut: true}
 	for _, nd := range c.Nodes {
+		if f.Kind == SourceUnreachable && (nd.IP == node || f.Random%2 == 0) {
+			for i := range nodes {
+				links[[2]string{cluster.SourceIP(i), nd.IP}] = cut // the responses arrive late
+			}
+		}
 		if nd.IP == node {
 			continue
 		}
@@ -271,8 +272,8 @@ func (n *nemesis) failDisk(ctx context.Context, f *Fault, nd *cluster.Node) erro
 }
 
 func (n *nemesis) crash(nd *cluster.Node, loss disk.Loss) error {
-	n.crashLock <- struct{}{}
-	defer func() { <-n.crashLock }()
+	n.s.crashLock <- struct{}{}
+	defer func() { <-n.s.crashLock }()
 	lost, err := nd.Crash(loss)
 	n.s.trace.Event(nd.ID, "crashed; unsynced writes are %s (%d)", loss, lost)
 	if err != nil {

@@ -83,6 +83,9 @@ func (s *sim) recoverFromBucket(ctx context.Context, uploaded map[history.Partit
 	}
 	s.keepForOperator(slices.DeleteFunc(names, plan.View.ObjectKnown)...)
 
+	if s.onRecovery != nil {
+		s.onRecovery(s.c.Metadata(), plan.View)
+	}
 	s.earlier = append(s.earlier, s.h)
 	s.h = s.h.Recover(history.Recovery{Uploaded: uploaded, Ends: uploadedEnds(plan.View)})
 	for _, n := range s.c.Nodes {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/simulation/cluster"
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/history"
@@ -26,9 +28,11 @@ type Result struct {
 	// History ends with the run. Earlier holds the histories that ended with a recovery from the bucket.
 	History *history.History
 	Earlier []*history.History
-	// Rewrites is set only by Run.
+	// Mirror is set only by RunMirror.
+	Mirror *history.Mirror
+	// Rewrites is not set by RunTransactions.
 	Rewrites Rewrites
-	// Coverage is set only by RunTransactions and RunMoves.
+	// Coverage is not set by Run.
 	Coverage Coverage
 	// Virtual is the duration of the run on the virtual clock.
 	Virtual time.Duration
@@ -75,8 +79,17 @@ type sim struct {
 	minAcked int
 	// One in durableOneIn writes to the cleaned topics uses acks=durable.
 	durableOneIn int
-	// mover is set only in the runs of a MovePlan.
+	// mover is set only in the runs of a MovePlan or a MirrorPlan.
 	mover *mover
+
+	// nodes is the size of the cluster. sourceOf is set if it is the source of a mirror.
+	nodes    int
+	sourceOf *cluster.Cluster
+	// onRecovery, if set, is called after a recovery from the bucket and before the nodes start.
+	onRecovery func(lost, recovered *fsm.View)
+	// crashLock serializes the crashes of a bubble. It is a channel because a goroutine that waits for a mutex blocks the
+	// virtual clock.
+	crashLock chan struct{}
 }
 
 // Run executes a plan in the caller's synctest bubble, and stores the nodes' files in dir. It returns after all of its
@@ -110,7 +123,7 @@ func (s *sim) runWorkloadAndVerify(ctx context.Context) error {
 }
 
 func newSim(plan Plan, trace *Trace) *sim {
-	s := &sim{plan: plan, h: history.New(), trace: trace, minAcked: minAcked, durableOneIn: 10}
+	s := &sim{plan: plan, h: history.New(), trace: trace, minAcked: minAcked, durableOneIn: 10, nodes: nodes, crashLock: make(chan struct{}, 1)}
 	s.h.Lease = lease
 	if plan.CorruptsObjects() {
 		s.flags = scrubFlags()
@@ -155,6 +168,9 @@ func (s *sim) execute(dir string, script func(context.Context) error) *Result {
 	trace := s.trace
 	var leaderRecorded atomic.Bool
 	trace.begin(func(group, node string, term uint64) {
+		if strings.HasPrefix(node, cluster.SourcePrefix) {
+			return
+		}
 		leaderRecorded.Store(true)
 		s.leaders.Store(group, node)
 		if !s.oldDisks.Load() { // old disks repeat the terms that followed their copy
@@ -199,7 +215,7 @@ func (s *sim) leaderOf(shard uint32) int {
 func (s *sim) stopping(ctx context.Context) bool { return s.stop.Load() || ctx.Err() != nil }
 
 func (s *sim) run(dir string, script func(context.Context) error) (err error) {
-	cfg := cluster.Config{Dir: dir, Nodes: nodes, Seed: s.plan.Seed, Logs: s.trace.logs, Flags: s.flags, Kafka: s.withTransactions}
+	cfg := cluster.Config{Dir: dir, Nodes: s.nodes, Seed: s.plan.Seed, Logs: s.trace.logs, Flags: s.flags, Kafka: s.withTransactions, SourceOf: s.sourceOf}
 	var interceptors []grpc.UnaryClientInterceptor
 	if s.mover != nil {
 		cfg.Kafka, cfg.Intercept, interceptors = true, s.mover.intercept, append(interceptors, s.inspectResponse)
@@ -273,7 +289,7 @@ func (s *sim) checkHealthy(ctx context.Context) error {
 				voters++
 			}
 		}
-		if voters != nodes || len(sh.GetReplicas()) != nodes || sh.GetLeader() == "" {
+		if voters != s.nodes || len(sh.GetReplicas()) != s.nodes || sh.GetLeader() == "" {
 			return fmt.Errorf("shard %d has leader %q, %d replicas and %d voters", sh.GetShard(), sh.GetLeader(), len(sh.GetReplicas()), voters)
 		}
 	}

@@ -121,11 +121,15 @@ func (x *transactionRun) count(event string) {
 }
 
 func (s *sim) createTransactionTopics(ctx context.Context) error {
+	deleteRetentionMs := "1000"
+	if s.sourceOf != nil {
+		deleteRetentionMs = "3600000" // a mirror stops a topic that lags by more than this
+	}
 	for _, req := range []*streamhousev1.CreateTopicRequest{
 		{Name: ordersTopic, Partitions: int32(len(orders))},
 		{Name: invoicesTopic, Partitions: int32(len(invoices))},
 		{Name: balancesTopic, Partitions: 1, Config: map[string]string{
-			fsm.ConfigCleanupPolicy: "compact", fsm.ConfigDeleteRetention: "1000", fsm.ConfigMinDirtyRatio: "0.1",
+			fsm.ConfigCleanupPolicy: "compact", fsm.ConfigDeleteRetention: deleteRetentionMs, fsm.ConfigMinDirtyRatio: "0.1",
 		}},
 	} {
 		if _, err := s.clients[0].CreateTopic(ctx, req); err != nil {

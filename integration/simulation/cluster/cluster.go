@@ -43,6 +43,8 @@ type Config struct {
 	Kafka bool
 	// Intercept, if set, wraps the RPCs that the nodes serve for each other.
 	Intercept grpc.UnaryServerInterceptor
+	// SourceOf, if set, is the cluster that will mirror this one. The nodes join its network, with the ids s1, s2 and so on.
+	SourceOf *Cluster
 }
 
 // Cluster is a running cluster. It may only be used in the synctest bubble in which it was created. It is safe for
@@ -68,7 +70,11 @@ var (
 func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 	c := &Cluster{Net: wire.New(cfg.Seed, HealthyLink), Bucket: bucket.New(cfg.Seed, HealthyBucket), cfg: cfg}
 	for i := range cfg.Nodes {
-		c.Nodes = append(c.Nodes, &Node{ID: fmt.Sprintf("n%d", i+1), IP: fmt.Sprintf("127.0.0.%d", i+1), c: c})
+		n := &Node{ID: fmt.Sprintf("n%d", i+1), IP: fmt.Sprintf("127.0.0.%d", i+1), c: c}
+		if cfg.SourceOf != nil {
+			c.Net, n.ID, n.IP = cfg.SourceOf.Net, fmt.Sprint(SourcePrefix, i+1), SourceIP(i)
+		}
+		c.Nodes = append(c.Nodes, n)
 	}
 	for _, n := range c.Nodes {
 		if err := n.Start(ctx); err != nil {
@@ -116,6 +122,12 @@ func (c *Cluster) Client(host int, log *slog.Logger, nodes ...*Node) (*client.Cl
 
 // ClientIP returns the IP address of a client host.
 func ClientIP(host int) string { return fmt.Sprintf("127.0.1.%d", host) }
+
+// SourcePrefix starts the ids of a source's nodes; see Config.SourceOf.
+const SourcePrefix = "s"
+
+// SourceIP returns the IP address of the source's node with the given index.
+func SourceIP(node int) string { return fmt.Sprintf("127.0.2.%d", node+1) }
 
 // Ready returns nil if all nodes are ready.
 func (c *Cluster) Ready(ctx context.Context) error {

@@ -177,3 +177,11 @@ func (p *Producer) Recover(ctx context.Context) error {
 	}
 	return p.Init(ctx)
 }
+
+// DeleteRecords deletes the records of a partition below an offset.
+func (c *Client) DeleteRecords(ctx context.Context, p history.Partition, below int64) error {
+	_, err := call(ctx, c, p, &kmsg.DeleteRecordsRequest{
+		Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: p.Topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: p.Number, Offset: below}}}},
+	}, func(r *kmsg.DeleteRecordsResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	return err
+}
