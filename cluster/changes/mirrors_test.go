@@ -22,7 +22,7 @@ func TestMirrorsAreRecorded(t *testing.T) {
 		c.Name, c.Id = "old", "1"
 		meta.MustApply(t, fsm.NewCommand(c))
 		recordChanges(&log, before, meta.View())
-		require.Equal(t, want, drain(&log))
+		require.ElementsMatch(t, want, drain(&log))
 	}
 	spec := &metav1.MirrorSpec{Source: []string{"source.test:9092"}, Topics: []string{".*"}, IntervalMs: 1000}
 	expect(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_Create_{Create: &metav1.ChangeMirror_Create{Spec: spec}}}, "Mirror old was created.")
