@@ -189,6 +189,7 @@ func TestOversizedBatchStopsOnlyItsTopic(t *testing.T) {
 	const large, small = "size-large", "size-small"
 	src, c := sharedSource(t), newTarget(t, harness.Options{Nodes: 1})
 	node := c.Nodes[0]
+	node.SetFlag("max-record-bytes", "1MiB")
 	node.SetFlag("max-request-bytes", "2MiB")
 	c.start()
 	src.createTopic(large, 1, "max.message.bytes=8000000")
