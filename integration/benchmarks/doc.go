@@ -7,6 +7,7 @@
 //	make bench-compare  compares StreamHouse with JetStream and Apache Kafka, and measures it with the delays of a
 //	                    deployment in a cloud, for docs/concepts/performance.md
 //	make bench-scaling  measures partition moves, the balancer and a growing cluster, for the same page
+//	make bench-mirror   compares a mirror from Apache Kafka with MirrorMaker 2, for the same page
 //
 // Three benchmarks measure the overhead of metrics, logging and tracing. Each tolerates the noise of a shared machine:
 //

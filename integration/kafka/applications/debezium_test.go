@@ -20,12 +20,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
 // Debezium captures the inserts into a PostgreSQL table. It runs in a distributed Kafka Connect worker, which creates
 // its own topics in the cluster and stores its configs, offsets and status there.
 func TestDebezium(t *testing.T) {
-	classPath := dependencyClassPath(t, "debezium")
+	classPath := kafka.ApplicationClassPath(t, "debezium")
 	db := startPostgres(t)
 	require.NoError(t, db.exec(t.Context(), "CREATE TABLE orders (id integer PRIMARY KEY)"))
 	c := startCluster(t)

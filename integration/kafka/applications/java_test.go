@@ -3,7 +3,6 @@
 package applications_test
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
 // smallJVMOptions make a JVM start quickly and use little memory and CPU.
@@ -27,29 +27,10 @@ func run(t *testing.T, program string, args ...string) {
 	require.NoError(t, err, "%s %s:\n%s", program, strings.Join(args, " "), out)
 }
 
-// dependencyClassPath returns the class path for the dependencies of an application's Maven project. The dependencies
-// are cached in the user's cache directory, and are downloaded again only if pom.xml changes.
-func dependencyClassPath(t *testing.T, app string) string {
-	t.Helper()
-	project := filepath.Join("testdata", app, "pom.xml")
-	content, err := os.ReadFile(project)
-	require.NoError(t, err)
-	cache, err := os.UserCacheDir()
-	require.NoError(t, err)
-	sum := sha256.Sum256(content)
-	dir := filepath.Join(cache, "streamhouse", "applications", fmt.Sprintf("%s-%x", app, sum[:6]))
-	if _, err := os.Stat(dir); err != nil {
-		partial := dir + ".tmp"
-		run(t, "mvn", "-q", "-B", "-f", project, "dependency:copy-dependencies", "-DincludeScope=runtime", "-DoutputDirectory="+partial)
-		require.NoError(t, os.Rename(partial, dir))
-	}
-	return filepath.Join(dir, "*")
-}
-
 // compileRelay compiles an application's Relay.java, and returns the class path needed to run it.
 func compileRelay(t *testing.T, app string) string {
 	t.Helper()
-	libs, classes := dependencyClassPath(t, app), t.TempDir()
+	libs, classes := kafka.ApplicationClassPath(t, app), t.TempDir()
 	run(t, "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", libs, "-d", classes, filepath.Join("testdata", app, "Relay.java"))
 	return classes + ":" + libs
 }

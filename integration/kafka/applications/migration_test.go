@@ -22,7 +22,7 @@ import (
 // group. A group that has no lag in Kafka ends up with no lag in StreamHouse.
 func TestMigrationGuide(t *testing.T) {
 	const batches = 30
-	classPath := dependencyClassPath(t, "mirrormaker")
+	classPath := kafka.ApplicationClassPath(t, "mirrormaker")
 	t.Setenv("KAFKA_HEAP", "256m")
 	t.Setenv("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1")
 	sourceAddrs := kafka.Start(t)

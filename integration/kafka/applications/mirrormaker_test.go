@@ -23,7 +23,7 @@ import (
 // config. If it rejects one, MirrorMaker only logs a warning and applies none of that topic's configs. The records of a
 // topic with unlimited retention would then expire after seven days.
 func TestMirrorMaker(t *testing.T) {
-	classPath := dependencyClassPath(t, "mirrormaker")
+	classPath := kafka.ApplicationClassPath(t, "mirrormaker")
 	t.Setenv("KAFKA_HEAP", "256m")
 	t.Setenv("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1")
 	sourceAddrs := kafka.Start(t)

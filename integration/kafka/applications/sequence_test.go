@@ -23,6 +23,7 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 	"github.com/streamhouse/streamhouse/integration/harness/install"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
@@ -63,7 +64,7 @@ type sequences struct {
 // prepareSequences installs the clients, and returns a function that creates their topics and starts them.
 func prepareSequences(t *testing.T) func(*cluster) *sequences {
 	t.Helper()
-	libs, classes := dependencyClassPath(t, "streams"), t.TempDir()
+	libs, classes := kafka.ApplicationClassPath(t, "streams"), t.TempDir()
 	run(t, "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", libs, "-d", classes, filepath.Join("testdata", "growth", "Sequence.java"))
 	python, packages := install.Pip(t, "confluent-kafka-2.16.2", "confluent-kafka==2.16.2")
 	return func(c *cluster) *sequences {
