@@ -57,7 +57,7 @@ func Plan(ctx context.Context, c *source.Client, view *fsm.View, m *fsm.Mirror) 
 	}
 	p := newPlan(view.Access(), m, listed)
 	if p.blocked != nil {
-		return Result{Notices: append(p.notices, &streamhousev1.MirrorNotice{Kind: kindACL, Message: p.blocked.Error()})}, nil
+		return Result{Notices: append(p.notices, &streamhousev1.MirrorNotice{Kind: kindACL, Message: p.blocked.Error()})}, nil //nolint:nilerr // The notice reports it.
 	}
 	return Result{ACLs: len(p.wanted), Notices: p.notices}, nil
 }

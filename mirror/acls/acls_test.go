@@ -51,11 +51,6 @@ func newFixture(t *testing.T, clusterACLs bool) *fixture {
 	return f
 }
 
-func run(t *testing.T, test func(*testing.T, *fixture)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, false)) })
-}
-
 func (f *fixture) Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
 	require.Less(f.t, proto.Size(cmd), 2<<20)
 	f.commands++
@@ -113,7 +108,8 @@ func notices(r acls.Result) string {
 }
 
 func TestOnlyCopiedACLsAreRemoved(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
 		own := allow("alice", "orders")
 		f.MustApply(t, fsm.NewCommand(&metav1.ChangeAccess{
 			AddAcls: access.ACLsToProto([]access.ACL{own}), PutUsers: []*metav1.PutUser{{Name: "alice", CreatedMs: 1}},
@@ -143,7 +139,8 @@ func TestOnlyCopiedACLsAreRemoved(t *testing.T) {
 }
 
 func TestDenyThatCannotBeStoredGrantsNothing(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
 		unstorable := deny("CN=eve\n\xff", "orders")
 		_, err := f.sync(allow("*", "orders"), deny("dan", "orders"), unstorable)
 		require.ErrorContains(t, err, `deny "User:CN=eve\n\xff"`)
@@ -161,7 +158,8 @@ func TestDenyThatCannotBeStoredGrantsNothing(t *testing.T) {
 }
 
 func TestClusterACLsNeedTheirFlag(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
 		admin := access.ACL{User: "ops", Host: "*", Type: access.Clusters, Name: "kafka-cluster", Operation: access.Alter}
 		require.Contains(t, notices(f.mustSync(admin)), "without --cluster-acls")
 		f.requireACLs()
@@ -172,7 +170,8 @@ func TestClusterACLsNeedTheirFlag(t *testing.T) {
 }
 
 func TestDenyThatStopsAllProducersStaysAtTheSource(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
 		fromHost, reads := deny("*", "orders"), deny("*", "orders")
 		fromHost.Host, reads.Operation = "192.0.2.1", access.Read
 		result := f.mustSync(deny("*", "orders"), deny("*", "*"), deny("*", "archive"), deny("eve", "orders"), fromHost, reads)
@@ -188,7 +187,8 @@ func TestFailedListingRemovesNothing(t *testing.T) {
 		sourcetest.Addr:      func(f *fixture) { f.server.SetDown(true) },
 		"another cluster":    func(f *fixture) { f.server.SetClusterID("other") },
 	} {
-		run(t, func(t *testing.T, f *fixture) {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, false)
 			f.mustSync(deny("eve", "orders"))
 			f.serve(0)
 			fail(f)
@@ -200,7 +200,8 @@ func TestFailedListingRemovesNothing(t *testing.T) {
 }
 
 func TestNoCommandLeavesAnAllowWithoutItsDeny(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
 		f.onCommand = func() {
 			state := f.View().Access()
 			for _, a := range state.ACLs() {
@@ -222,7 +223,8 @@ func TestNoCommandLeavesAnAllowWithoutItsDeny(t *testing.T) {
 }
 
 func TestTooManyACLsAreNotCopiedInPart(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
 		list := make([]access.ACL, 50_001)
 		for i := range list {
 			list[i] = allow("alice", fmt.Sprintf("t%05d", i))

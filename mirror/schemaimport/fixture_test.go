@@ -67,11 +67,11 @@ func subject(name string) registry.Subject { return registry.Subject{Context: ".
 var createCodecs sync.Once
 
 // run runs a test with a virtual clock.
-func run(t *testing.T, test func(*testing.T, *fixture)) {
+func run(t *testing.T, test func(*fixture)) {
 	t.Helper()
 	// The registry creates its compressor and decompressor at their first use. Their channels must not belong to a bubble.
 	createCodecs.Do(func() { newFixture(t).mustSync() })
-	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t)) })
+	synctest.Test(t, func(t *testing.T) { test(newFixture(t)) })
 }
 
 func newFixture(t *testing.T) *fixture {

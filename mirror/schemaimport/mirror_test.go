@@ -18,7 +18,8 @@ import (
 
 func TestMirrorFollowsTheSourceWithFewRequests(t *testing.T) {
 	for noIndex, maxRequests := range map[bool]int{false: 8, true: 5 + 23} {
-		run(t, func(t *testing.T, f *fixture) {
+		run(t, func(f *fixture) {
+			t := f.t
 			f.noIndex = noIndex
 			for i := range 20 {
 				f.versions = append(f.versions, sourceVersion{Subject: fmt.Sprint("s", i), Version: 1, ID: 2, Schema: `"int"`})
@@ -54,7 +55,8 @@ func TestMirrorFollowsTheSourceWithFewRequests(t *testing.T) {
 }
 
 func TestOnlyTheMirrorChangesTheRegistry(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	run(t, func(f *fixture) {
+		t := f.t
 		f.mustSync()
 		id, err := f.register("orders", " "+record("Order", "long"))
 		require.NoError(t, err)
@@ -78,7 +80,8 @@ func TestOnlyTheMirrorChangesTheRegistry(t *testing.T) {
 }
 
 func TestConflictStopsTheImportUntilItIsResolved(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	run(t, func(f *fixture) {
+		t := f.t
 		f.mustSync()
 		f.atSource(func() { // The source has deleted a subject permanently, and created it again.
 			f.versions[0] = sourceVersion{Subject: "invoices", Version: 1, ID: 30, Schema: `"string"`}
@@ -121,7 +124,8 @@ func TestRegistryIsWritableAfterAnInterruptedImport(t *testing.T) {
 			f.change(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_Delete_{Delete: &metav1.ChangeMirror_Delete{DeleteTopics: true}}})
 		},
 	} {
-		run(t, func(t *testing.T, f *fixture) {
+		run(t, func(f *fixture) {
+			t := f.t
 			proposals := 0
 			f.onPropose = func() {
 				if proposals++; proposals == 3 {
@@ -139,7 +143,8 @@ func TestRegistryIsWritableAfterAnInterruptedImport(t *testing.T) {
 }
 
 func TestForcedPromotionSkipsIDsOnceAndDurably(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	run(t, func(f *fixture) {
+		t := f.t
 		f.mustSync()
 		f.promote(true)
 		f.promote(true)
@@ -158,7 +163,8 @@ func TestForcedPromotionSkipsIDsOnceAndDurably(t *testing.T) {
 }
 
 func TestFailingRegistryNeitherRedirectsNorRevealsTheToken(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	run(t, func(f *fixture) {
+		t := f.t
 		f.mustSync()
 		for want, handler := range map[string]http.HandlerFunc{
 			"redirects are not followed": func(w http.ResponseWriter, r *http.Request) {
