@@ -66,7 +66,7 @@ func (c *requestContext) joinGroup(ctx context.Context, r *kmsg.JoinGroupRequest
 		return res, nil
 	}
 	joined, err := g.Join(ctx, join)
-	if res.ErrorCode = groupCode(err); err != nil {
+	if res.ErrorCode = joinGroupCode(err, join.Protocols); err != nil {
 		if joined.MemberID != "" {
 			res.MemberID = joined.MemberID
 		}

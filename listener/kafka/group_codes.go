@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -65,6 +66,23 @@ func replaceCode(code, from, to int16) int16 {
 		return to
 	}
 	return code
+}
+
+// standardAssignors are the names that most client libraries use for their built-in assignors.
+var standardAssignors = []string{"range", "roundrobin", "sticky", "cooperative-sticky"}
+
+// joinGroupCode returns the code for JoinGroup.
+//
+// A consumer may wait for minutes until a mirrored group is taken over. sarama, franz-go and librdkafka 1.5 would report
+// COORDINATOR_LOAD_IN_PROGRESS to the application, but they retry UNKNOWN_MEMBER_ID without a limit. They do so without a
+// backoff, which is safe because the coordinator has held the join. KafkaJS 1.15 stops at that code, and is recognized by
+// the name of its assignor.
+func joinGroupCode(err error, protocols []classic.Protocol) int16 {
+	if err != nil && reason.Of(err).Reason == reason.GroupMirrored &&
+		slices.ContainsFunc(protocols, func(p classic.Protocol) bool { return slices.Contains(standardAssignors, p.Name) }) {
+		return codeUnknownMember
+	}
+	return groupCode(err)
 }
 
 // syncGroupCode returns the code for SyncGroup. The Java client does not handle COORDINATOR_LOAD_IN_PROGRESS in this

@@ -36,3 +36,10 @@ func TestPermanentGroupErrorCodes(t *testing.T) {
 	require.Equal(t, codeStaleMemberEpoch, commitCode(group.ErrFencedEpoch, 9))
 	require.Equal(t, codeGroupNotFound, consumerHeartbeatCode(group.ErrClassic))
 }
+
+func TestJoinOfAMirroredGroupGetsACodeThatItsClientRetries(t *testing.T) {
+	err := reason.New(reason.GroupMirrored, "waiting")
+	require.Equal(t, codeUnknownMember, joinGroupCode(err, []classic.Protocol{{Name: "custom"}, {Name: "range"}}))
+	require.Equal(t, codeCoordinatorLoading, joinGroupCode(err, []classic.Protocol{{Name: "RoundRobinAssigner"}}))
+	require.Equal(t, codeCoordinatorLoading, joinGroupCode(group.ErrLeaving, []classic.Protocol{{Name: "range"}}))
+}

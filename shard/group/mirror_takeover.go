@@ -93,7 +93,7 @@ func (c *Coordinator) Admit(ctx context.Context, name string) error {
 
 // admitJoin repeats Admit for a part of the time that a classic member allows for a rebalance.
 func (c *Coordinator) admitJoin(ctx context.Context, name string, rebalanceTimeout time.Duration) error {
-	deadline := time.Now().Add(min(rebalanceTimeout/2, maxJoinHold))
+	deadline := time.Now().Add(min(max(rebalanceTimeout/2, takeoverInterval), maxJoinHold))
 	for {
 		err := c.Admit(ctx, name)
 		if err == nil || reason.Of(err).Reason != reason.GroupMirrored || time.Now().After(deadline) || pause.For(ctx, takeoverInterval) != nil {
