@@ -124,6 +124,15 @@ var routeProbes = map[string]routeProbe{
 	"PUT /cluster/balance/mode":         {body: `{"mode":"plan"}`},
 	"PUT /cluster/shard-count":          {body: `{"auto":true}`},
 
+	"GET /mirrors":                   {},
+	"GET /mirrors/{mirror}":          {},
+	"DELETE /mirrors/{mirror}":       {query: "delete_topics=true"},
+	"POST /mirrors/{mirror}/verify":  {body: `{"topic":"{topic}","partition":0}`, failure: "TOPIC_NOT_FOUND", unaudited: true},
+	"POST /mirrors/{mirror}/pause":   {body: `{}`},
+	"POST /mirrors/{mirror}/resume":  {body: `{}`, before: []string{"POST /mirrors/{mirror}/pause {}"}},
+	"POST /mirrors/{mirror}/reset":   {body: `{"topics":[".*"]}`},
+	"POST /mirrors/{mirror}/promote": {body: `{}`},
+
 	"GET /charts/{dashboard}": {otherQuery: "topic={topic}&group={group}"},
 }
 
@@ -142,11 +151,13 @@ func TestEveryHTTPRouteRequiresItsPermissions(t *testing.T) {
 	auditFile := filepath.Join(t.TempDir(), "audit.json")
 	c, admin := startEnforcingCluster(t, 1, fastUploadFlags(map[string]string{"http-api": "true", "audit-file": auditFile}))
 	createTransactionalID(t, c.Nodes[0], probeResource)
+	source := harness.StartMirrorSource(t)
+	source.CreateTopic(probeResource+"-copy", 1, nil)
 	routes := servedRoutes(t, c.Nodes[0])
 	probes := make(map[string][]probe)
 	for route, method := range routes {
 		require.Contains(t, routeProbes, route, "add a probe for the new route")
-		probes[method] = []probe{newRouteProbe(c.Nodes[0], admin, route)}
+		probes[method] = []probe{newRouteProbe(c.Nodes[0], admin, source, route)}
 	}
 	require.Len(t, routeProbes, len(routes), "remove the probes of the routes that no longer exist")
 	checkProbes(t, c, probes, isHTTPRoute)
@@ -189,19 +200,24 @@ func servedRoutes(t *testing.T, n *harness.Node) map[string]string {
 
 // newRouteProbe returns the probe of a route. Besides the checks of checkRule, it requires that a denial has the right
 // status, and that a permitted request is carried out.
-func newRouteProbe(n *harness.Node, admin *client.Admin, route string) probe {
+func newRouteProbe(n *harness.Node, admin *client.Admin, source *harness.MirrorSource, route string) probe {
 	p := routeProbes[route]
 	return func(t *testing.T, tlsConfig *tls.Config, _ [16]byte) string {
 		t.Helper()
 		parameters := []string{
 			"{topic}", probeResource, "{group}", probeResource, "{user}", "probe", "{node}", n.ID,
-			"{partition}", "0", "{offset}", "0", "{shard}", "0", "{move}", "999", "{dashboard}", "overview",
+			"{partition}", "0", "{offset}", "0", "{shard}", "0", "{move}", "999", "{dashboard}", "overview", "{mirror}", "old",
 		}
 		if strings.Contains(route, "{id}") || strings.Contains(p.body, "{secret}") {
 			secret := createAppToken(t, admin)
 			parameters = append(parameters, "{secret}", secret, "{id}", strings.Split(secret, "_")[1])
 		}
 		fill := strings.NewReplacer(parameters...).Replace
+		if strings.Contains(route, "{mirror}") { // Each request gets a new mirror, because a promotion cannot be undone.
+			source.MirrorTo(n, "old")
+			defer sendRoute(t, n, harness.ClientTLS(), fill("DELETE /topics/{topic}-copy"))
+			defer sendRoute(t, n, harness.ClientTLS(), "DELETE /mirrors/old?delete_topics=true")
+		}
 		for _, request := range p.before {
 			sendRoute(t, n, harness.ClientTLS(), fill(request))
 		}
@@ -280,11 +296,14 @@ func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 	}
 	createTransactionalID(t, n, "logs")
 	createTransactionalID(t, n, "hidden-transaction")
+	source := harness.StartMirrorSource(t)
+	source.CreateTopic("hidden-topic-copy", 1, nil)
+	source.MirrorTo(n, "old")
 
-	fill := strings.NewReplacer("{topic}", "logs", "{group}", "readers", "{partition}", "0", "{offset}", "0", "{dashboard}", "consumer").Replace
+	fill := strings.NewReplacer("{topic}", "logs", "{group}", "readers", "{partition}", "0", "{offset}", "0", "{dashboard}", "consumer", "{mirror}", "old").Replace
 	hidden := regexp.MustCompile(`hidden-(topic|group|transaction)`)
 	harness.Eventually(t, syncTimeout, "an administrator sees the hidden names", func(context.Context) error {
-		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/transactions?all=true", "/subjects", "/cluster/events", "/charts/consumer"} {
+		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/transactions?all=true", "/subjects", "/cluster/events", "/charts/consumer", "/mirrors/old"} {
 			if !hidden.MatchString(sendRoute(t, n, harness.ClientTLS(), "GET "+path)) { //nolint:contextcheck // the request has its own timeout
 				return fmt.Errorf("%s does not show them", path)
 			}

@@ -32,6 +32,10 @@ const (
 // which has no other node. A move finishes within milliseconds, so no generated request can cancel it in time.
 var alwaysRejected = []string{"DrainNode", "DecommissionNode", "CancelMove"}
 
+// withoutResource lists the operations that must get status 404. The cluster has no mirror, so that no generated request
+// makes the node connect to another cluster.
+var withoutResource = []string{"GetMirror", "VerifyMirror", "PauseMirror", "ResumeMirror", "ResetMirror", "PromoteMirror", "DeleteMirror"}
+
 func TestGeneratedRequestsGetValidResponses(t *testing.T) {
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{
 		"http-api": "true", "metrics-public": "true", "shards": "2", "upload-interval": "200ms", "disk-min-free": "0",
@@ -60,6 +64,8 @@ func TestGeneratedRequestsGetValidResponses(t *testing.T) {
 		codes := []string{"200", "201", "204"}
 		if slices.Contains(alwaysRejected, operation) {
 			codes = []string{"409"}
+		} else if slices.Contains(withoutResource, operation) {
+			codes = []string{"404"}
 		}
 		var reached float64
 		for _, code := range codes {
