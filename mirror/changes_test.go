@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,7 +16,8 @@ import (
 )
 
 func TestResumeSkipsOnlyWhenAsked(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a", "b")
 		f.copyTo("a", 0, 10)
 		f.editTopic("a", func(topic *sourcetest.Topic) {
@@ -37,7 +39,8 @@ func TestResumeSkipsOnlyWhenAsked(t *testing.T) {
 }
 
 func TestResetAndDeleteSpareWhatCannotBeCopiedAgain(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a", "gone", "promoted")
 		f.promote(true, "promoted")
 		f.src.DeleteTopic("gone")

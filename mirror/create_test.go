@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,7 +18,8 @@ import (
 )
 
 func TestCreateRejectsBadInput(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		for want, edit := range map[string]func(*streamhousev1.MirrorSpec){
 			"HOST:PORT":                    func(s *streamhousev1.MirrorSpec) { s.Source = []string{"user:hunter2@source.test:9092"} },
 			"at least one address":         func(s *streamhousev1.MirrorSpec) { s.Source = []string{" , "} },
@@ -51,7 +53,8 @@ func TestCreateRejectsBadInput(t *testing.T) {
 }
 
 func TestDryRunListsWhatCannotBeCopied(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.addTopic("__consumer_offsets")
 		f.addTopic("odd", "cleanup.policy=archive")
 		f.addTopic("orders", "vendor.tier=cold", "segment.bytes=2000000", "leader.replication.throttled.replicas=0:1")
@@ -77,7 +80,8 @@ func TestDryRunListsWhatCannotBeCopied(t *testing.T) {
 }
 
 func TestThousandsOfTopicsNeedFewCommands(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		for i := range 3000 {
 			f.addTopic(fmt.Sprint("t", i), "vendor.tier=cold")
 		}

@@ -3,6 +3,7 @@ package mirror
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,7 +14,8 @@ import (
 )
 
 func TestDiscoveryFollowsTheSource(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a", "unwanted")
 		require.NoError(t, errorOf(f.Pause(t.Context(), &streamhousev1.PauseMirrorRequest{Name: "old", Topics: []string{"unwanted"}})))
 		f.group.DeleteTopic(t, "unwanted")
@@ -43,7 +45,8 @@ func TestDiscoveryFollowsTheSource(t *testing.T) {
 }
 
 func TestTopicsWithoutTheirOriginAreOrphaned(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("deleted", "kept", "recreated")
 		f.src.DeleteTopic("deleted")
 		f.addTopic("recreated", "retention.ms=1")
@@ -60,7 +63,8 @@ func TestTopicsWithoutTheirOriginAreOrphaned(t *testing.T) {
 }
 
 func TestWeakEvidenceOrphansNothing(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a")
 		f.src.DeleteTopic("a")
 		f.wait(syncInterval) // One round misses the topic.
@@ -82,7 +86,8 @@ func TestWeakEvidenceOrphansNothing(t *testing.T) {
 }
 
 func TestOneBrokerThatKnowsATopicOutweighsTheOthers(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a")
 		f.withoutLeader(func() {
 			var responses atomic.Int64

@@ -72,28 +72,26 @@ func (c *lineCounter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{
-			t: t, group: &testGroup{Metadata: brokertest.NewMetadata(t)}, src: sourcetest.New(t),
-			topics: make(map[string]*sourcetest.Topic), metrics: prometheus.NewPedanticRegistry(),
-		}
-		f.group.FinishUpgrade(t)
-		pool := source.NewPool(source.Dialer{Dial: f.dial})
-		f.Controller = New(Config{
-			NodeID: "n1", Metadata: f.group, Commands: f.group, Sources: pool, Registerer: f.metrics, Logger: slog.New(slog.NewTextHandler(&f.logs, nil)),
-			Registry: registry.New(registry.Config{Metadata: f.group, Auth: auth.New(auth.Config{Metadata: f.group})}),
-		})
-		done := make(chan error)
-		go func() { done <- f.Run(t.Context()) }()
-		t.Cleanup(func() {
-			require.NoError(t, <-done)
-			pool.Close()
-			require.NoError(t, f.group.View().Check())
-		})
-		test(t, f)
+	f := &fixture{
+		t: t, group: &testGroup{Metadata: brokertest.NewMetadata(t)}, src: sourcetest.New(t),
+		topics: make(map[string]*sourcetest.Topic), metrics: prometheus.NewPedanticRegistry(),
+	}
+	f.group.FinishUpgrade(t)
+	pool := source.NewPool(source.Dialer{Dial: f.dial})
+	f.Controller = New(Config{
+		NodeID: "n1", Metadata: f.group, Commands: f.group, Sources: pool, Registerer: f.metrics, Logger: slog.New(slog.NewTextHandler(&f.logs, nil)),
+		Registry: registry.New(registry.Config{Metadata: f.group, Auth: auth.New(auth.Config{Metadata: f.group})}),
 	})
+	done := make(chan error)
+	go func() { done <- f.Run(t.Context()) }()
+	t.Cleanup(func() {
+		require.NoError(t, <-done)
+		pool.Close()
+		require.NoError(t, f.group.View().Check())
+	})
+	return f
 }
 
 // dial connects to the source. Every other address hangs.

@@ -47,7 +47,42 @@ func (s *supervisor) poll(ctx context.Context, all selection) time.Duration {
 	if len(saves) > 0 && s.propose(ctx, saves...) == nil {
 		s.savedMs = start.UnixMilli()
 	}
+	if err == nil {
+		s.markFirstCopies(ctx, polled)
+	}
 	return pollInterval
+}
+
+// inFirstCopy reports whether a topic has never caught up. The copier tolerates gaps until then, so the end of the first
+// copy is saved at once.
+func inFirstCopy(t *fsm.Topic) bool { return t.Mirror.GetCaughtUpMs() == t.CreatedMs }
+
+// markFirstCopies finds where the first copies end. The high watermarks are not enough, because a hanging transaction
+// keeps a copy from ever reaching them. The mark has the earliest possible time, so it does not reduce the lag.
+func (s *supervisor) markFirstCopies(ctx context.Context, polled selection) {
+	s.mu.Lock()
+	unmarked := polled.where(func(t *fsm.Topic) bool { return inFirstCopy(t) && s.trackers[t.UUID].firstCopy == nil })
+	s.mu.Unlock()
+	if len(unmarked.topics) == 0 {
+		return
+	}
+	stable, err := s.sourceOffsets(ctx, unmarked, source.LastStable)
+	if err != nil {
+		return // The next poll reports the error, and tries again.
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range unmarked.topics {
+		m := &mark{timeMs: t.CreatedMs + 1}
+		for _, tp := range partitionsOf(t.Name, t.NumPartitions()) {
+			if end := stable[tp]; end.Err == nil {
+				m.ends = append(m.ends, end.Offset)
+			}
+		}
+		if len(m.ends) == t.NumPartitions() {
+			s.trackers[t.UUID].firstCopy = m
+		}
+	}
 }
 
 // sourceOffsets reads an offset of each selected partition. It checks the source even if there are none.
@@ -105,7 +140,7 @@ func (s *supervisor) track(polled selection, offsets map[source.TopicPartition]s
 		}
 		if tr.advance(t, tr.counted); tr.reachedMs > t.Mirror.GetCaughtUpMs() {
 			unsaved[tr.reachedMs] = append(unsaved[tr.reachedMs], t)
-			if t.Mirror.GetCaughtUpMs() == t.CreatedMs { // The copier tolerates gaps until it learns that the first copy is over.
+			if inFirstCopy(t) {
 				saveEveryMs = 0
 			}
 		}

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,7 +14,8 @@ import (
 )
 
 func TestProgressOfABacklog(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.addTopic("a")
 		f.setEnds("a", 10_000)
 		f.start()
@@ -40,7 +42,8 @@ func TestProgressOfABacklog(t *testing.T) {
 }
 
 func TestStatusSaysWhatIsUnknown(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a")
 		f.cfg.Problems = func() []copier.Problem {
 			return []copier.Problem{{Mirror: "old", Topic: "a", Message: "the upload failed"}}
@@ -64,7 +67,8 @@ func TestStatusSaysWhatIsUnknown(t *testing.T) {
 }
 
 func TestBusyTopicThatAlwaysLagsIsNotStale(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.addTopic("a", "cleanup.policy=compact", "delete.retention.ms=100")
 		f.start()
 		require.Contains(t, noticeText(f.get().GetNotices()), "delete.retention.ms is only 100")
@@ -81,7 +85,8 @@ func TestBusyTopicThatAlwaysLagsIsNotStale(t *testing.T) {
 }
 
 func TestOnlyCompactedTopicsThatWereBehindBecomeStale(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		for _, name := range []string{"behind", "caught-up-late", "idle"} {
 			f.addTopic(name, "cleanup.policy=compact")
 		}
@@ -115,4 +120,21 @@ func TestMarksAreBoundedAndNeverUnderstateTheLag(t *testing.T) {
 		require.LessOrEqual(t, reachedMs, end)
 		require.Greater(t, reachedMs, end-1000)
 	}
+}
+
+func TestFirstCopyEndsDespiteAHangingTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.addTopic("a")
+		f.editTopic("a", func(topic *sourcetest.Topic) {
+			topic.Partitions[0] = sourcetest.Partition{LastStable: 5, HighWatermark: 9}
+		})
+		f.start()
+		f.wait(10 * time.Second)
+		require.True(t, inFirstCopy(f.stored("a")))
+		f.copyTo("a", 0, 5)
+		f.wait(time.Second)
+		require.False(t, inFirstCopy(f.stored("a")))
+		require.Equal(t, 12, f.gauge("lag_seconds"))
+	})
 }

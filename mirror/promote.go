@@ -43,9 +43,13 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 	change := newChange(sel.mirror, pending.topics...)
 	switch {
 	case r.GetForce():
-		release := c.mustReleaseGroups(ctx, pending)
+		release := pending.coversAllUnpromoted() // It is final, and the groups of remaining topics still need their offsets copied.
 		change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{Force: true, ReleaseGroups: release}}
-		if release && len(sel.mirror.Spec.GetGroups()) > 0 {
+		switch {
+		case len(sel.mirror.Spec.GetGroups()) == 0:
+		case !release:
+			n.addf(noticeGroup, "", "other topics remain, so the takeover of a consumer group still needs the source; force all topics if it is lost")
+		default:
 			n.addf(noticeGroup, "", "all consumer groups are taken over with the offsets that were last copied, so they may repeat records")
 		}
 	case len(pending.topics) == 0: // This finishes a mirror whose last topics a recovery has promoted.
@@ -95,16 +99,9 @@ func (c *Controller) addNewTopics(ctx context.Context, m *fsm.Mirror) (*topicPla
 	return c.syncTopics(ctx, client, m, listing)
 }
 
-// mustReleaseGroups reports whether a forced promotion takes over all consumer groups. If other topics remain and the
-// source works, their groups still depend on copied offsets, and each group can be taken over in the usual way.
-func (c *Controller) mustReleaseGroups(ctx context.Context, pending selection) bool {
-	if len(pending.topics) == len(selectAll(pending.view, pending.mirror).unpromoted().topics) {
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	_, err := c.sourceOffsets(ctx, selection{mirror: pending.mirror}, source.HighWatermark)
-	return err != nil
+// coversAllUnpromoted reports whether a promotion of the selected topics, which must be unpromoted, finishes the mirror.
+func (sel selection) coversAllUnpromoted() bool {
+	return len(sel.topics) == len(selectAll(sel.view, sel.mirror).unpromoted().topics)
 }
 
 // previewPromotion adds a notice for everything that delays a promotion or remains at the source.

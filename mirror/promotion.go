@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
@@ -275,11 +276,31 @@ func (a *attempt) copyState(ctx context.Context, client *source.Client, listing 
 func (a *attempt) promote(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, quietPeriod) // After a longer wait, the ends must be read again.
 	defer cancel()
+	if a.members.coversAllUnpromoted() {
+		if err := a.addLastTopics(ctx); err != nil {
+			return err
+		}
+	}
 	change := newChange(a.members.mirror, a.members.topics...)
 	change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{DeadlineMs: a.deadlineMs}}
 	if err := a.propose(ctx, change); err != nil {
 		return err
 	}
 	a.log.Info("promoted topics", "topics", listOf(a.members.names(), ", "))
+	return nil
+}
+
+// addLastTopics keeps the mirror from finishing while the source has a topic that was never copied. A name that is taken
+// here is no obstacle, because waiting would not free it and the status has reported it.
+func (a *attempt) addLastTopics(ctx context.Context) error {
+	plan, err := a.addNewTopics(ctx, a.members.mirror)
+	if err != nil {
+		return fmt.Errorf("look for new topics: %w", err)
+	}
+	for _, name := range plan.selected {
+		if err := plan.failed[name]; err != nil && reason.Of(err).Reason != reason.TopicExists {
+			return fmt.Errorf("topic %.255q would be left at the source: %w", name, err)
+		}
+	}
 	return nil
 }

@@ -24,7 +24,8 @@ func (f *fixture) promote(force bool, topics ...string) *streamhousev1.PromoteMi
 }
 
 func TestPromotionPausesWritesForTheQuietPeriodOnly(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a")
 		f.addTopic("newest")
 		f.setEnds("a", 10)
@@ -44,7 +45,8 @@ func TestPromotionPausesWritesForTheQuietPeriodOnly(t *testing.T) {
 }
 
 func TestPromotionWaitsForNewPartitionsAcrossLeaders(t *testing.T) {
-	withFixture(t, func(_ *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a", "b")
 		f.promote(false)
 		f.wait(4 * time.Second)
@@ -58,7 +60,8 @@ func TestPromotionWaitsForNewPartitionsAcrossLeaders(t *testing.T) {
 }
 
 func TestPromotionTimeoutNamesItsObstacle(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("busy", "open", "quiet")
 		f.editTopic("open", func(topic *sourcetest.Topic) { topic.Partitions[0].HighWatermark = 3 })
 		f.promote(false, "open", "quiet")
@@ -81,7 +84,8 @@ func TestPromotionTimeoutNamesItsObstacle(t *testing.T) {
 }
 
 func TestFaultCancelsTheWholePromotion(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a", "b")
 		f.promote(false)
 		require.NoError(t, f.propose(t.Context(), stopChange(f.mirror(), fsm.FaultGap, "lost", f.stored("a"))))
@@ -92,7 +96,8 @@ func TestFaultCancelsTheWholePromotion(t *testing.T) {
 }
 
 func TestForcedPromotionNeedsNoSource(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a", "b", "c")
 		f.setEnds("b", 10)
 		f.copyTo("b", 0, 6)
@@ -103,13 +108,16 @@ func TestForcedPromotionNeedsNoSource(t *testing.T) {
 		f.wait(time.Minute)
 		got := f.promote(true, "b").GetTopics()[0]
 		require.Equal(t, []int64{4, 10}, []int64{got.GetProgress().GetLagRecords(), got.GetPartitions()[0].GetSourceEndOffset()})
-		require.True(t, f.mirror().GroupsReleased)
+		require.False(t, f.mirror().GroupsReleased)
 		f.requireStates("promoted", "promoted", "mirroring")
+		f.promote(true, "c")
+		require.True(t, f.mirror().GroupsReleased)
 	})
 }
 
 func TestStrayWritesAreReportedForADay(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a", "failed-back")
 		f.setEnds("a", 10)
 		f.copyTo("a", 0, 10)
@@ -136,7 +144,8 @@ func TestStrayWritesAreReportedForADay(t *testing.T) {
 }
 
 func TestPromotionFinishesARecoveredMirror(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.start("a")
 		f.withoutLeader(func() {
 			f.promote(true)
@@ -150,7 +159,8 @@ func TestPromotionFinishesARecoveredMirror(t *testing.T) {
 }
 
 func TestHangingRegistryDelaysOnlyThePromotion(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		r := createRequest()
 		r.Spec.Registry = "http://registry.test"
 		m, err := f.newMirror(t.Context(), r)
@@ -168,7 +178,8 @@ func TestHangingRegistryDelaysOnlyThePromotion(t *testing.T) {
 }
 
 func TestPromotionCopiesTheNewestACLs(t *testing.T) {
-	withFixture(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		serveACLs := func(resources ...kmsg.DescribeACLsResponseResource) {
 			f.src.Handle(kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response { return &kmsg.DescribeACLsResponse{Resources: resources} })
 		}
@@ -186,5 +197,19 @@ func TestPromotionCopiesTheNewestACLs(t *testing.T) {
 		f.wait(2 * quietPeriod)
 		f.requireStates("promoted")
 		require.Len(t, f.mirror().ACLs, 1)
+	})
+}
+
+func TestPromotionLeavesNoNewTopicBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.start("a")
+		f.promote(false)
+		f.addTopic("late", "cleanup.policy=archive")
+		f.wait(2 * quietPeriod)
+		require.Contains(t, f.topic("a").GetMessage(), `"late" would be left at the source`)
+		f.addTopic("late")
+		f.wait(time.Second)
+		f.requireStates("promoted", "mirroring")
 	})
 }

@@ -49,6 +49,8 @@ type tracker struct {
 	// pending holds the marks that the copy had not reached at the last poll, oldest first.
 	pending   []mark
 	reachedMs int64
+	// firstCopy holds the last stable offsets at which the first copy ends, once they are known.
+	firstCopy *mark
 
 	counted []int64 // the ends of the copy that total covers
 	total   sample
@@ -112,6 +114,9 @@ func (tr *tracker) advance(t *fsm.Topic, copied []int64) {
 	var marks int
 	marks, tr.reachedMs = tr.reached(t, copied)
 	tr.pending = slices.Delete(tr.pending, 0, marks)
+	if first := tr.firstCopy; first != nil && first.reachedBy(copied) {
+		tr.reachedMs, tr.firstCopy = max(tr.reachedMs, first.timeMs), nil
+	}
 }
 
 // observeCopy counts the segments that were added since the last call. The ends alone would mislead, because the copy
