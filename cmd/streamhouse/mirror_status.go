@@ -160,7 +160,7 @@ func (a *app) watchMirror(ctx context.Context, admin *client.Admin, name string,
 		case err != nil:
 			log.report("failed to get the status; retrying: " + err.Error())
 		case checkNotStopped(&s) != nil || goal.reached(&s):
-			return nil
+			return nil //nolint:nilerr // the caller shows the status first, and then reports a stopped topic
 		case s.Mirror.Error != "":
 			log.report("waiting: " + s.Mirror.Error)
 		default:
