@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -63,7 +64,8 @@ func BenchmarkMirror(b *testing.B) {
 	rounds := interleave(b, 3, copyOf(narrow), copyOf(wide), func() sample { return m.benchProduce(b, narrow) })
 	of := func(side int, f figure) float64 { return median(samples(rounds[side]).of(f)) }
 	for side, name := range []string{"12 partitions", "1000 partitions", "bench produce"} {
-		b.Logf("%s: %.0f MB/s, %.2f CPU s/GB in the nodes", name, samples(rounds[side]).of(mbPerSecond), of(side, nodeCPU))
+		b.Logf("%s: %.0f MB/s, CPU s/GB: nodes %.2f, store %.2f, its proxy %.2f",
+			name, samples(rounds[side]).of(mbPerSecond), of(side, nodeCPU), of(side, storeCPU), of(side, clientCPU))
 	}
 	rate := of(0, mbPerSecond)
 	lag, writeRate := m.measureLag(b, dataset{"live", narrow.partitions, 2 * narrow.records}, rate/2)
@@ -87,8 +89,8 @@ func BenchmarkMirror(b *testing.B) {
 
 func startMigration(b *testing.B) *migration {
 	b.Helper()
-	c := harness.NewCluster(b, harness.Options{Plaintext: true, Flags: flags(nil)})
-	m := &migration{system: &system{cluster: c, addrs: startForKafka(c)}}
+	c := harness.NewCluster(b, harness.Options{Plaintext: true, StoreOverHTTPS: true, Flags: flags(nil)})
+	m := &migration{system: &system{cluster: c, addrs: startForKafka(c), storePIDs: []int{c.Gateway.PID()}}}
 	// These are Kafka's defaults, which the harness shortens for tests.
 	m.sourceAddrs = kafka.StartBrokers(b, kafka.Options{FullSpeed: true, Settings: []string{
 		"log.retention.check.interval.ms=300000", "log.cleaner.backoff.ms=15000",
@@ -157,15 +159,31 @@ func (m *migration) copyBacklog(b *testing.B, d dataset) sample {
 			require.Less(b, time.Since(start), copyTimeout)
 			// Scrapes take CPU time from the copy, so they are frequent only near its end.
 			remaining := time.Since(start).Seconds() * (float64(d.records) - copied) / (copied + 1)
-			sleep(b.Context(), time.Duration(min(max(remaining/2, 0.025), 0.5)*float64(time.Second)))
-			copied = 0
-			for _, n := range m.cluster.Nodes {
-				metrics := n.MustScrape(b)
-				copied += metrics.Sum("streamhouse_mirror_copied_records_total", map[string]string{"mirror": m.name})
-				m.peakMemoryMiB = max(m.peakMemoryMiB, metrics.Sum("streamhouse_mirror_memory_bytes", nil)/(1<<20))
-			}
+			sleep(b.Context(), time.Duration(min(max(remaining/2, 0.1), 1)*float64(time.Second)))
+			copied = m.scrapeCopied(b)
 		}
 	})
+}
+
+// scrapeCopied returns the number of copied records, and samples the memory. Parsing the metrics of all partitions would
+// slow down only the side that has many.
+func (m *migration) scrapeCopied(b *testing.B) (copied float64) {
+	b.Helper()
+	for _, n := range m.cluster.Nodes {
+		var text strings.Builder
+		_, err := getWith(b.Context(), harness.HTTP(), n.URL("/metrics"), "identity", &text)
+		require.NoError(b, err)
+		valueOf := func(series string) (value float64) {
+			if _, rest, ok := strings.Cut(text.String(), "\n"+series+" "); ok {
+				_, err := fmt.Sscan(rest, &value)
+				require.NoError(b, err)
+			}
+			return value
+		}
+		copied += valueOf(fmt.Sprintf("streamhouse_mirror_copied_records_total{mirror=%q}", m.name))
+		m.peakMemoryMiB = max(m.peakMemoryMiB, valueOf("streamhouse_mirror_memory_bytes")/(1<<20))
+	}
+	return copied
 }
 
 // measureLag writes a dataset to the source at a steady rate. It returns the p99 of the seconds from the source's

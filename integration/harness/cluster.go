@@ -25,6 +25,8 @@ type Options struct {
 	Flags map[string]string
 	// Env is added to the environment of every node.
 	Env []string
+	// StoreOverHTTPS makes the nodes use [Proxy.ListenHTTPS].
+	StoreOverHTTPS bool
 	// Plaintext disables TLS. By default, all ports require it.
 	Plaintext bool
 	// Enforce makes the cluster enforce ACLs and accept clients without a certificate. The harness's own clients are
@@ -80,6 +82,10 @@ func NewCluster(tb testing.TB, opts Options) *Cluster {
 	}
 	c.Proxy = startProxyAt(tb, proxyAddr, c.Gateway.Addr())
 	c.storeURL = StoreURL(c.Proxy.Addr(), Bucket, "test")
+	if opts.StoreOverHTTPS {
+		store := c.Proxy.ListenHTTPS(tb)
+		c.storeURL, c.opts.Env = store.URL(Bucket, "test"), slices.Concat(store.Env, opts.Env)
+	}
 	for range opts.Nodes {
 		c.Add()
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/storage/object"
 )
 
 // client returns an S3 client that does not retry.
@@ -127,4 +128,19 @@ func TestProxyDelaysAndCountsDownloads(t *testing.T) {
 	require.GreaterOrEqual(t, download("/bucket/key", 2), 100*time.Millisecond)
 	download("/bucket?list-type=2", 1)
 	require.Equal(t, harness.Downloads{Gets: 3, Bytes: 3 * objectBytes}, p.Downloads(), "a listing is not a download")
+}
+
+func TestProxyServesHTTPS(t *testing.T) {
+	c := harness.NewCluster(t, harness.Options{})
+	c.Proxy.SetSpeed(harness.DistantStore())
+	store := c.Proxy.ListenHTTPS(t)
+	store.Setenv(t)
+	bucket, err := object.Open(t.Context(), store.URL(harness.Bucket, "test"))
+	require.NoError(t, err)
+	data := bytes.Repeat([]byte("data"), 1<<20)
+	require.NoError(t, bucket.Put(t.Context(), "secured", bytes.NewReader(data), int64(len(data))))
+	got, err := object.RangeReader{Getter: bucket}.ReadRange(t.Context(), "secured", 1, 4)
+	require.NoError(t, err)
+	require.Equal(t, "atad", string(got))
+	require.Equal(t, 1, c.Proxy.Count(http.MethodPut, "secured"))
 }

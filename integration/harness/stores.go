@@ -3,10 +3,12 @@ package harness
 import (
 	"context"
 	"encoding/base64"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -122,6 +124,18 @@ func StartMinIO(tb testing.TB) Store {
 		return err
 	})
 	return httpsStore(addr, path("ca.crt"))
+}
+
+// ListenHTTPS makes the proxy also serve HTTPS, until the test ends. Over HTTP, the signature of an upload covers its
+// body, and computing that SHA-256 on both sides takes more CPU time than the rest of the upload.
+func (p *Proxy) ListenHTTPS(tb testing.TB) Store {
+	tb.Helper()
+	server, caFile := httptest.NewTLSServer(p), filepath.Join(tb.TempDir(), "ca.crt")
+	tb.Cleanup(server.Close)
+	if err := os.WriteFile(caFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		tb.Fatal(err)
+	}
+	return httpsStore(server.Listener.Addr().String(), caFile)
 }
 
 func httpsStore(addr, caFile string) Store {
