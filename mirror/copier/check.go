@@ -152,7 +152,7 @@ func position(view *fsm.View, id uint64, start source.Offset) checked {
 	p, _ := view.Partition(id)
 	r := checked{manifest: p, end: p.NextBase(), next: max(p.NextBase(), start.Offset)}
 	switch {
-	case p.UploadedEnd == 0: // An empty copy starts where the source does.
+	case p.UploadedEnd == 0 && t.Mirror.GetCaughtUpMs() == t.CreatedMs: // The first copy starts where the source does.
 		r.end = r.next
 	case r.next > max(r.end, t.Mirror.GetSkipTo()[p.Number]) && !expectsGaps(view, t):
 		r.err = faultf(fsm.FaultGap, "the source has deleted the offsets %d to %d before they were copied; its log starts at offset %d", r.end, r.next-1, r.next)

@@ -14,11 +14,11 @@ import (
 
 // copyAndChange copies records at the offsets 0 to 9 and a commit marker for the one at offset 8. It then changes the
 // source's log, both under a running copier and before one starts.
-func copyAndChange(t *testing.T, name string, change func(*fixture, *sourcetest.Log), then func(*testing.T, *fixture)) {
+func copyAndChange(t *testing.T, name string, change func(*fixture, *sourcetest.Log), then func(*fixture)) {
 	t.Helper()
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprintf("%s/restart=%t", name, restart), func(t *testing.T) {
-			withFixture(t, options{}, func(t *testing.T, f *fixture) {
+			withFixture(t, options{}, func(f *fixture) {
 				f.addTopic("a", 1)
 				f.write("a", 8)
 				f.logs.Edit("a", func(l *sourcetest.Log) {
@@ -33,7 +33,7 @@ func copyAndChange(t *testing.T, name string, change func(*fixture, *sourcetest.
 				if f.logs.Edit("a", func(l *sourcetest.Log) { change(f, l) }); restart {
 					f.start()
 				}
-				then(t, f)
+				then(f)
 			})
 		})
 	}
@@ -61,13 +61,13 @@ func TestDetectsDivergence(t *testing.T) {
 			l.Truncate(tc.truncate)
 			l.Start = 3
 			tc.then(f, l)
-		}, func(t *testing.T, f *fixture) {
+		}, func(f *fixture) {
 			for range 2 {
 				f.awaitFault("a", fsm.FaultDiverged, tc.message)
 				f.resume("a", nil)
 			}
 			p := f.partition("a", 0)
-			require.Equal(t, []int64{0, 11}, []int64{p.LogStart, p.NextBase()})
+			require.Equal(f.t, []int64{0, 11}, []int64{p.LogStart, p.NextBase()})
 		})
 	}
 }
@@ -84,7 +84,7 @@ func TestNewLeaderIsNoDivergence(t *testing.T) {
 		copyAndChange(t, name, func(_ *fixture, l *sourcetest.Log) {
 			l.LeaderEpoch++
 			change(l)
-		}, func(_ *testing.T, f *fixture) {
+		}, func(f *fixture) {
 			advance(30 * time.Second)
 			f.logs.Edit("a", func(l *sourcetest.Log) { l.Unreplicated = 0 })
 			f.write("a", 1)
@@ -94,11 +94,11 @@ func TestNewLeaderIsNoDivergence(t *testing.T) {
 }
 
 func TestDetectsTheLossOfRecordsThatWereOnlyFetched(t *testing.T) {
-	copyAndChange(t, "buffered", func(*fixture, *sourcetest.Log) {}, func(t *testing.T, f *fixture) {
+	copyAndChange(t, "buffered", func(*fixture, *sourcetest.Log) {}, func(f *fixture) {
 		advance(time.Second)
 		f.write("a", 2)
 		advance(time.Second)
-		require.EqualValues(t, 11, f.partition("a", 0).NextBase())
+		require.EqualValues(f.t, 11, f.partition("a", 0).NextBase())
 		f.logs.Edit("a", func(l *sourcetest.Log) {
 			l.Truncate(11)
 			f.fill(5, 1)(l)
@@ -108,7 +108,7 @@ func TestDetectsTheLossOfRecordsThatWereOnlyFetched(t *testing.T) {
 }
 
 func TestGapStopsTheTopicUntilItIsSkipped(t *testing.T) {
-	withFixture(t, options{keep: true}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{keep: true}, func(f *fixture) {
 		f.addTopic("a", 1)
 		f.write("a", 3)
 		f.start()
@@ -124,28 +124,33 @@ func TestGapStopsTheTopicUntilItIsSkipped(t *testing.T) {
 		f.awaitCopy("a")
 		f.write("a", 1)
 		f.awaitCopy("a")
-		require.Len(t, dataRecords(t, f.stored(f.partition("a", 0)), 0), 4)
+		require.Len(f.t, dataRecords(f.t, f.stored(f.partition("a", 0)), 0), 4)
 	})
 }
 
 func TestSkipsGapsDuringTheFirstCopyAndInRepartitionTopics(t *testing.T) {
-	withFixture(t, options{}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{}, func(f *fixture) {
 		f.start()
-		for _, topic := range []string{"first", "app-repartition", "later"} {
+		for _, topic := range []string{"first", "app-repartition", "later", "empty"} {
 			f.addTopic(topic, 1)
-			f.write(topic, 3)
+			if advance(time.Second); topic != "empty" {
+				f.write(topic, 3)
+			}
 			if f.awaitCopy(topic); topic != "first" {
 				f.change(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_NoteCaughtUp_{NoteCaughtUp: &metav1.ChangeMirror_NoteCaughtUp{}}}, topic)
 			}
 			f.logs.Edit(topic, func(l *sourcetest.Log) {
-				f.fill(5, 1)(l)
+				f.fill(7, 1)(l)
 				l.Start = 6
 			})
 		}
 		f.awaitCopy("first")
 		f.awaitCopy("app-repartition")
 		f.awaitFault("later", fsm.FaultGap, "offsets 3 to 5")
-		require.Zero(t, f.partition("later", 0).LogStart)
+		require.Zero(f.t, f.partition("later", 0).LogStart)
+		f.awaitFault("empty", fsm.FaultGap, "offsets 0 to 5")
+		f.resume("empty", map[int32]int64{0: 6})
+		f.awaitCopy("empty")
 	})
 }
 
@@ -165,7 +170,7 @@ func TestDetectsAReplacedSource(t *testing.T) {
 		{name: "longer topic between slow fetches", batches: 9, rate: 20},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			withFixture(t, options{withoutIDs: tc.id == [16]byte{}, rate: tc.rate}, func(t *testing.T, f *fixture) {
+			withFixture(t, options{withoutIDs: tc.id == [16]byte{}, rate: tc.rate}, func(f *fixture) {
 				f.addTopic("a", 1)
 				f.write("a", 5)
 				f.start()
@@ -181,7 +186,7 @@ func TestDetectsAReplacedSource(t *testing.T) {
 				f.logs.Edit("a", func(l *sourcetest.Log) { l.Start = tc.start })
 				f.awaitFault("a", want, "")
 				p := f.partition("a", 0)
-				require.Equal(t, []int64{0, 5}, []int64{p.LogStart, p.NextBase()})
+				require.Equal(f.t, []int64{0, 5}, []int64{p.LogStart, p.NextBase()})
 			})
 		})
 	}

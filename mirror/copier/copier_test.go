@@ -23,7 +23,7 @@ import (
 )
 
 func TestCopiesCommittedRecordsAndCountsThem(t *testing.T) {
-	withFixture(t, options{}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{}, func(f *fixture) {
 		f.addTopic("a", 2)
 		f.logs.Edit("a", func(l *sourcetest.Log) {
 			l.Write(-1, f.record(1), f.record(1), f.record(1))
@@ -32,45 +32,45 @@ func TestCopiesCommittedRecordsAndCountsThem(t *testing.T) {
 			l.Start = 1
 		})
 		n := f.start()
-		require.Less(t, f.awaitCopy("a"), time.Second, "old records must not wait for the interval")
+		require.Less(f.t, f.awaitCopy("a"), time.Second, "old records must not wait for the interval")
 		p := f.partition("a", 0)
-		require.Equal(t, []int64{1, 3}, []int64{p.LogStart, p.DataEnd()})
-		require.Equal(t, []int64{4, 2 * p.SegmentBytes(), 2 * p.SegmentBytes(), 0, 1},
+		require.Equal(f.t, []int64{1, 3}, []int64{p.LogStart, p.DataEnd()})
+		require.Equal(f.t, []int64{4, 2 * p.SegmentBytes(), 2 * p.SegmentBytes(), 0, 1},
 			[]int64{n.metric("copied_records_total"), n.metric("copied_bytes_total"), f.metered.Load(), n.metric("copy_errors_total"), f.puts.Load()})
-		attributes, err := f.Head(t.Context(), p.Segments[0].Object)
-		require.NoError(t, err)
-		footer, err := segment.ReadFooter(t.Context(), object.RangeReader{Getter: f}, p.Segments[0].Object, attributes.SizeBytes)
-		require.NoError(t, err)
-		require.True(t, footer.GetSegments()[0].GetEntry().GetMirrored())
-		require.EqualValues(t, 1, footer.GetSegments()[0].GetLogStartOffset())
+		attributes, err := f.Head(f.t.Context(), p.Segments[0].Object)
+		require.NoError(f.t, err)
+		footer, err := segment.ReadFooter(f.t.Context(), object.RangeReader{Getter: f}, p.Segments[0].Object, attributes.SizeBytes)
+		require.NoError(f.t, err)
+		require.True(f.t, footer.GetSegments()[0].GetEntry().GetMirrored())
+		require.EqualValues(f.t, 1, footer.GetSegments()[0].GetLogStartOffset())
 
 		f.change(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_Delete_{Delete: &metav1.ChangeMirror_Delete{DeleteTopics: true}}})
 		advance(time.Second)
-		require.EqualValues(t, -1, n.metric("copied_bytes_total"))
+		require.EqualValues(f.t, -1, n.metric("copied_bytes_total"))
 	})
 }
 
 func TestUploadsOncePerIntervalUnlessPromoting(t *testing.T) {
-	withFixture(t, options{}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{}, func(f *fixture) {
 		f.addTopic("a", 3)
 		f.start()
 		advance(time.Second)
 		for i := range 200 {
 			f.write("a", 1)
 			advance(100 * time.Millisecond)
-			require.GreaterOrEqual(t, f.partition("a", 2).NextBase(), int64(i-21), "the lag exceeds the interval")
+			require.GreaterOrEqual(f.t, f.partition("a", 2).NextBase(), int64(i-21), "the lag exceeds the interval")
 		}
-		require.InDelta(t, 10, f.puts.Load(), 2)
+		require.InDelta(f.t, 10, f.puts.Load(), 2)
 		f.change(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_BeginPromotion_{BeginPromotion: &metav1.ChangeMirror_BeginPromotion{DeadlineMs: 1}}}, "a")
 		for range 3 {
 			f.write("a", 1)
-			require.Less(t, f.awaitCopy("a"), 400*time.Millisecond)
+			require.Less(f.t, f.awaitCopy("a"), 400*time.Millisecond)
 		}
 	})
 }
 
 func TestFollowsLeadership(t *testing.T) {
-	withFixture(t, options{}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{}, func(f *fixture) {
 		f.addTopic("a", 1)
 		n := f.start()
 		advance(time.Second)
@@ -79,7 +79,7 @@ func TestFollowsLeadership(t *testing.T) {
 		fetches := f.server.Requests(kmsg.Fetch)
 		f.write("a", 1)
 		advance(time.Minute)
-		require.Equal(t, fetches, f.server.Requests(kmsg.Fetch))
+		require.Equal(f.t, fetches, f.server.Requests(kmsg.Fetch))
 		n.deposed.Store(false)
 		f.awaitCopy("a")
 	})
@@ -87,20 +87,20 @@ func TestFollowsLeadership(t *testing.T) {
 
 func TestFollowsTheLogStartUnlessItKeepsRecords(t *testing.T) {
 	for keep, want := range map[bool]int64{false: 4, true: 0} {
-		withFixture(t, options{keep: keep}, func(t *testing.T, f *fixture) {
+		withFixture(t, options{keep: keep}, func(f *fixture) {
 			f.addTopic("a", 1)
 			f.write("a", 5)
 			f.start()
 			f.awaitCopy("a")
 			f.logs.Edit("a", func(l *sourcetest.Log) { l.Start = 4 })
 			advance(3 * time.Second)
-			require.Equal(t, want, f.partition("a", 0).LogStart)
+			require.Equal(f.t, want, f.partition("a", 0).LogStart)
 		})
 	}
 }
 
 func TestBadBatchStopsOnlyItsTopic(t *testing.T) {
-	withFixture(t, options{}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{}, func(f *fixture) {
 		for _, topic := range []string{"bad", "good"} {
 			f.addTopic(topic, 1)
 			f.write(topic, 5)
@@ -109,7 +109,7 @@ func TestBadBatchStopsOnlyItsTopic(t *testing.T) {
 		f.logs.Edit("bad", flip)
 		f.start()
 		f.awaitFault("bad", fsm.FaultBadBatch, "partition 0: the source's batch at offset 3 ")
-		require.Len(t, f.stored(f.partition("bad", 0)), 3)
+		require.Len(f.t, f.stored(f.partition("bad", 0)), 3)
 		f.write("good", 1)
 		f.awaitCopy("good")
 		f.resume("bad", nil)
@@ -125,14 +125,14 @@ func TestSkipsAnEmptyTailOnlyIfCompactionExplainsIt(t *testing.T) {
 		topic, clusterID string
 		end              int64
 	}{{"compacted", "", 5}, {"plain", "", 2}, {"compacted", "01ARZ3NDEKTSV4RRFFQ69G5FAV", 2}} {
-		withFixture(t, options{clusterID: tc.clusterID}, func(t *testing.T, f *fixture) {
+		withFixture(t, options{clusterID: tc.clusterID}, func(f *fixture) {
 			f.addTopic(tc.topic, 2)
 			f.write(tc.topic, 5)
 			f.logs.Edit(tc.topic, func(l *sourcetest.Log) { l.Remove(2, 5) })
 			n := f.start()
 			advance(10 * time.Second)
-			require.Equal(t, tc.end, f.partition(tc.topic, 1).NextBase())
-			require.Equal(t, tc.end < 5, len(n.Report()) > 0)
+			require.Equal(f.t, tc.end, f.partition(tc.topic, 1).NextBase())
+			require.Equal(f.t, tc.end < 5, len(n.Report()) > 0)
 			n.stop()
 			f.start()
 			advance(10 * time.Second)
@@ -143,17 +143,17 @@ func TestSkipsAnEmptyTailOnlyIfCompactionExplainsIt(t *testing.T) {
 }
 
 func TestUnauthorizedTopicAndHangingBrokerDelayNoOtherTopic(t *testing.T) {
-	withFixture(t, options{shards: 40, memoryBytes: 16 << 20}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{shards: 40, memoryBytes: 16 << 20}, func(f *fixture) {
 		for _, topic := range []string{"denied", "good", "hanging"} {
 			f.addTopic(topic, 40)
 			f.write(topic, 1)
 		}
 		f.logs.Edit("denied", func(l *sourcetest.Log) { l.ErrorCode = kerr.TopicAuthorizationFailed.Code })
 		// The second broker responds to everything except fetches.
-		second, describe := sourcetest.New(t), f.server.Handle(kmsg.Metadata, nil)
+		second, describe := sourcetest.New(f.t), f.server.Handle(kmsg.Metadata, nil)
 		second.SetTopic("hanging", sourcetest.Topic{Partitions: make([]sourcetest.Partition, 40)})
 		second.Handle(kmsg.Fetch, func(kmsg.Request) kmsg.Response {
-			<-t.Context().Done()
+			<-f.t.Context().Done()
 			return nil
 		})
 		for _, s := range []*sourcetest.Server{f.server, second} {
@@ -180,7 +180,7 @@ func TestUnauthorizedTopicAndHangingBrokerDelayNoOtherTopic(t *testing.T) {
 		f.awaitEnd("good") // The first request for metadata may go to the second broker, and time out.
 		for range 10 {
 			f.write("good", 1)
-			require.Less(t, f.awaitEnd("good"), 2500*time.Millisecond)
+			require.Less(f.t, f.awaitEnd("good"), 2500*time.Millisecond)
 		}
 		f.await("both problems", func() bool {
 			problems := n.Report()
@@ -189,32 +189,32 @@ func TestUnauthorizedTopicAndHangingBrokerDelayNoOtherTopic(t *testing.T) {
 		f.logs.Edit("denied", func(l *sourcetest.Log) { l.ErrorCode = 0 })
 		f.awaitCopy("denied")
 		f.await("one problem", func() bool { return len(n.Report()) == 1 })
-		require.Equal(t, "hanging", n.Report()[0].Topic)
+		require.Equal(f.t, "hanging", n.Report()[0].Topic)
 	})
 }
 
 func TestReportsAFailingStoreUntilAnUploadSucceeds(t *testing.T) {
-	withFixture(t, options{memoryBytes: 1 << 20}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{memoryBytes: 1 << 20}, func(f *fixture) {
 		f.addTopic("a", 1)
 		f.logs.Edit("a", f.fill(80, 10_000))
 		f.failPuts.Store(math.MaxInt64)
 		n := f.start()
 		for range 200 {
 			advance(70 * time.Millisecond)
-			require.Len(t, n.Report(), 1)
-			require.Contains(t, n.Report()[0].Message, "put object")
+			require.Len(f.t, n.Report(), 1)
+			require.Contains(f.t, n.Report()[0].Message, "put object")
 		}
-		require.Less(t, f.puts.Load(), int64(20))
-		require.Positive(t, n.metric("copy_errors_total"))
+		require.Less(f.t, f.puts.Load(), int64(20))
+		require.Positive(f.t, n.metric("copy_errors_total"))
 		f.failPuts.Store(0)
 		f.awaitCopy("a")
-		require.Empty(t, n.Report())
+		require.Empty(f.t, n.Report())
 	})
 }
 
 func TestBacklogStaysWithinMemoryAndDoesNotWaitForTheInterval(t *testing.T) {
 	for _, shards := range []uint32{1, 50} {
-		withFixture(t, options{shards: shards, memoryBytes: 1 << 20, interval: time.Hour}, func(t *testing.T, f *fixture) {
+		withFixture(t, options{shards: shards, memoryBytes: 1 << 20, interval: time.Hour}, func(f *fixture) {
 			f.addTopic("a", 100)
 			f.logs.Edit("a", f.fill(20, 2000))
 			f.putTime.Store(int64(time.Second))
@@ -228,10 +228,10 @@ func TestBacklogStaysWithinMemoryAndDoesNotWaitForTheInterval(t *testing.T) {
 			})
 			n := f.start()
 			advance(900 * time.Millisecond)
-			require.Greater(t, fetched.Load(), int64(700<<10), "fetches must overlap the uploads")
-			require.LessOrEqual(t, fetched.Load(), n.metric("memory_bytes"))
+			require.Greater(f.t, fetched.Load(), int64(700<<10), "fetches must overlap the uploads")
+			require.LessOrEqual(f.t, fetched.Load(), n.metric("memory_bytes"))
 			f.await("the copy", func() bool {
-				require.LessOrEqual(t, n.metric("memory_bytes"), f.memoryBytes)
+				require.LessOrEqual(f.t, n.metric("memory_bytes"), f.memoryBytes)
 				return n.metric("copied_records_total") == 2000
 			})
 			f.awaitCopy("a")
@@ -240,7 +240,7 @@ func TestBacklogStaysWithinMemoryAndDoesNotWaitForTheInterval(t *testing.T) {
 }
 
 func TestCopiesBatchesThatExceedTheMemory(t *testing.T) {
-	withFixture(t, options{shards: 3, memoryBytes: 256 << 10}, func(_ *testing.T, f *fixture) {
+	withFixture(t, options{shards: 3, memoryBytes: 256 << 10}, func(f *fixture) {
 		f.addTopic("a", 6)
 		f.logs.Edit("a", f.fill(2, 300<<10))
 		f.start()
@@ -249,7 +249,7 @@ func TestCopiesBatchesThatExceedTheMemory(t *testing.T) {
 }
 
 func TestManyPartitionsGetLargeSegments(t *testing.T) {
-	withFixture(t, options{memoryBytes: 2 << 20}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{memoryBytes: 2 << 20}, func(f *fixture) {
 		f.addTopic("a", 1000)
 		f.logs.Edit("a", f.fill(10, 500))
 		f.start()
@@ -258,26 +258,26 @@ func TestManyPartitionsGetLargeSegments(t *testing.T) {
 		for i := range 1000 {
 			segments += len(f.partition("a", i).Segments)
 		}
-		require.Greater(t, f.puts.Load(), int64(5))
-		require.Less(t, segments, 1200)
+		require.Greater(f.t, f.puts.Load(), int64(5))
+		require.Less(f.t, segments, 1200)
 	})
 }
 
 func TestNodesShareTheRateLimitAndPartitionsTakeTurns(t *testing.T) {
-	withFixture(t, options{shards: 4, rate: 100_000}, func(t *testing.T, f *fixture) {
+	withFixture(t, options{shards: 4, rate: 100_000}, func(f *fixture) {
 		f.addTopic("backlog", 8)
 		f.addTopic("live", 8)
 		f.logs.Edit("backlog", f.fill(1000, 500))
 		f.start(0)
 		f.start(1, 2, 3)
 		advance(20 * time.Second)
-		require.LessOrEqual(t, f.metered.Load(), int64(2_050_000))
-		require.Greater(t, f.metered.Load(), int64(1_600_000))
+		require.LessOrEqual(f.t, f.metered.Load(), int64(2_050_000))
+		require.Greater(f.t, f.metered.Load(), int64(1_600_000))
 		for i := range 8 {
-			require.InDelta(t, 400, f.partition("backlog", i).NextBase(), 150)
+			require.InDelta(f.t, 400, f.partition("backlog", i).NextBase(), 150)
 		}
 		f.write("live", 1)
-		require.Less(t, f.awaitCopy("live"), 4*time.Second)
+		require.Less(f.t, f.awaitCopy("live"), 4*time.Second)
 	})
 }
 
@@ -285,7 +285,7 @@ func TestNodesShareTheRateLimitAndPartitionsTakeTurns(t *testing.T) {
 func TestCopyIsExactDespiteFailures(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withFixture(t, options{shards: 2, memoryBytes: 32 << 10, interval: 300 * time.Millisecond, withoutIDs: seed%3 == 0}, func(_ *testing.T, f *fixture) {
+			withFixture(t, options{shards: 2, memoryBytes: 32 << 10, interval: 300 * time.Millisecond, withoutIDs: seed%3 == 0}, func(f *fixture) {
 				rng := rand.New(rand.NewPCG(seed, 0))
 				f.addTopic("a", 4)
 				f.start()

@@ -54,7 +54,7 @@ type options struct {
 	clusterID         string
 }
 
-func withFixture(t *testing.T, o options, test func(*testing.T, *fixture)) {
+func withFixture(t *testing.T, o options, test func(*fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		o.shards, o.clusterID = max(o.shards, 1), cmp.Or(o.clusterID, sourcetest.ClusterID)
@@ -70,7 +70,7 @@ func withFixture(t *testing.T, o options, test func(*testing.T, *fixture)) {
 				IntervalMs: cmp.Or(o.interval, 2*time.Second).Milliseconds(),
 			},
 		}}})
-		test(t, f)
+		test(f)
 	})
 }
 
@@ -208,8 +208,8 @@ func (f *fixture) start(shards ...uint32) *node {
 	go func() { done <- n.Run(ctx) }()
 	n.stop = sync.OnceFunc(func() {
 		cancel()
-		assert.NoError(f.t, <-done)
-		pool.Close()
+		defer pool.Close()
+		require.NoError(f.t, <-done)
 		assert.Zero(f.t, n.metric("memory_bytes"))
 		assert.True(f.t, n.memory.free.TryAcquire(n.memory.limit))
 	})
