@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/integration/simulation/bucket"
@@ -119,20 +120,26 @@ func TestMirroredSegmentIsRejectedAfterThePromotion(t *testing.T) {
 func TestMirrorAcceptsNoWriteBeforeTheLastAdvance(t *testing.T) {
 	runMirrorScript(t, 1, func(ctx context.Context, s mirrorScenario) {
 		r, deliver := s.holdSegment(ctx)
-		s.kill(r.shardLeader)
+		s.must(s.nemesis.crash(s.c.Nodes[r.shardLeader], disk.LoseAll)) // the followers wait for their timeout
 		deliver()
-		s.promote(ctx)
-		var writers clientGroup
-		for _, node := range []int{r.metadataLeader, r.third} {
-			s.c.Nodes[node].SetDisk(disk.Behavior{Sync: 30 * time.Millisecond})
-			writers.run("writer", func() error {
-				return retryHealed(ctx, "write", func(ctx context.Context) error {
-					_, err := s.x.writeOnce(ctx, s.sim, node, orders[0], 1, streamhousev1.Acks_ACKS_UNSPECIFIED)
-					return err
-				})
-			})
+		// The public request could wait for the dead node until the election is over.
+		promoted, _ := s.c.Metadata().Topic(ordersTopic)
+		_, err := s.mover.propose(ctx, fsm.NewCommand(&metav1.ChangeMirror{
+			Name: mirrorName, Id: mirrorOf(s.c.Metadata()).ID, Topics: [][]byte{promoted.UUID[:]}, TimeMs: time.Now().UnixMilli(),
+			Change: &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{Force: true}},
+		}))
+		s.must(err)
+		var writers sync.WaitGroup
+		defer writers.Wait()
+		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+		defer cancel()
+		for s.x.log.CommittedEnd(orders[0], true) == 0 { // the writes overlap, because those that go to the dead node hang
+			for _, node := range []int{r.metadataLeader, r.third} {
+				s.c.Nodes[node].SetDisk(disk.Behavior{Sync: 50 * time.Millisecond})
+				writers.Go(func() { _, _ = s.x.writeOnce(ctx, s.sim, node, orders[0], 1, streamhousev1.Acks_ACKS_UNSPECIFIED) })
+			}
+			s.must(pause.For(ctx, 25*time.Millisecond))
 		}
-		s.must(writers.await())
 	})
 }
 
