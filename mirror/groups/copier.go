@@ -192,8 +192,8 @@ func (c *Copier) publish(ctx context.Context, m *fsm.Mirror, readErr error) {
 	c.status.Store(&s)
 }
 
-// Final runs a round for a promotion, after which the source may be shut down. It stores nothing if a topic that is not
-// being promoted is behind, because the source must then stay, and later rounds continue.
+// Final runs a round for a promotion, after which the source may be shut down. It waits for topics that are not
+// being promoted only if the offsets cannot be left to later rounds.
 func (c *Copier) Final(ctx context.Context) error {
 	view := c.cfg.Metadata.View()
 	m, ok := c.current(view)
@@ -214,7 +214,7 @@ func (c *Copier) Final(ctx context.Context) error {
 		behind = behind || exists && end < t.offset && !topic.Promoting()
 		return !exists
 	})
-	if behind {
+	if behind && r.canDefer(m, tm) {
 		return nil
 	}
 	if tm, err = awaitTargets(ctx, c.cfg.Metadata, m, r.topics, r.targets); err != nil {
@@ -222,4 +222,25 @@ func (c *Copier) Final(ctx context.Context) error {
 	}
 	superseded, err := r.store(ctx, c.cfg.Router, m, tm)
 	return cmp.Or(err, superseded)
+}
+
+// canDefer reports whether the source must stay after a promotion, and every group that reads a promoting topic has been
+// copied before. The deletion of its last topic can finish the mirror at any time, and it then ignores all other groups.
+func (r *round) canDefer(m *fsm.Mirror, tm topicMap) bool {
+	for name, g := range r.groups {
+		if here := r.here(name); here.IsCopy() || here.Mirror(tm.view) == nil {
+			continue
+		}
+		for tp := range g.offsets {
+			if t, ok := tm.copyOf(tp.Topic); ok && t.Promoting() {
+				return false
+			}
+		}
+	}
+	for t := range tm.view.MirrorTopics(m.Name) {
+		if t.Mirrored() && !t.Promoting() {
+			return true
+		}
+	}
+	return false
 }

@@ -3,6 +3,7 @@ package groups
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,7 +16,8 @@ import (
 )
 
 func TestOffsetsAreStoredOnlyAfterTheirOutput(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}, unstable: true})
 		f.source.Handle(kmsg.OffsetFetch, func(req kmsg.Request) kmsg.Response {
 			f.setEnd("out", 20) // Ends that were read before the offsets would miss this output.
@@ -39,7 +41,8 @@ func TestOffsetsAreStoredOnlyAfterTheirOutput(t *testing.T) {
 }
 
 func TestForcedPromotionDiscardsTheWaitingRound(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.setEnd("out", 20)
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
 		f.rounds(1)
@@ -52,7 +55,8 @@ func TestForcedPromotionDiscardsTheWaitingRound(t *testing.T) {
 }
 
 func TestOffsetsAreCappedInStoppedAndPromotedTopics(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.promote("in")
 		f.change("m", &metav1.ChangeMirror{Change: &metav1.ChangeMirror_Stop_{Stop: &metav1.ChangeMirror_Stop{Fault: fsm.FaultGap}}}, "out")
 		offsets := positions{"in": 15, "out": 16, "pad": 17, "unselected": 18}
@@ -69,7 +73,8 @@ func TestOffsetsAreCappedInStoppedAndPromotedTopics(t *testing.T) {
 }
 
 func TestRoundsWaitForALimitedTimeForNewTopics(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.setEnd("late", 4)
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5, "late": 3}})
 		f.rounds(int(discoveryTimeout / roundInterval))
@@ -85,7 +90,8 @@ func TestRoundsWaitForALimitedTimeForNewTopics(t *testing.T) {
 }
 
 func TestCopiesFollowResetsAndDeletionsButOutliveTheirSourceTopics(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5, "out": 6}})
 		f.rounds(1)
 		f.addTopic("m", "in", "in")
@@ -108,7 +114,8 @@ func TestCopiesFollowResetsAndDeletionsButOutliveTheirSourceTopics(t *testing.T)
 }
 
 func TestOffsetsOfAnotherClusterAreIgnored(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
 		f.source.SetClusterID("other")
 		f.requireWaiting("another cluster")
@@ -118,7 +125,8 @@ func TestOffsetsOfAnotherClusterAreIgnored(t *testing.T) {
 }
 
 func TestGroupGetsItsOffsetsInAllMirrorsOfItsSource(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.createMirror("second", "more")
 		f.setEnd("more", 4)
 		f.addTopic("second", "more")
@@ -130,7 +138,8 @@ func TestGroupGetsItsOffsetsInAllMirrorsOfItsSource(t *testing.T) {
 }
 
 func TestManyGroupsAreReadInBatchesAndWrittenOnlyIfChanged(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		const batches = 3
 		for i := range int64(batches * groupsPerRequest) {
 			f.setGroup(fmt.Sprint("g", i), fakeGroup{offsets: positions{"in": i % 10}})
@@ -148,7 +157,8 @@ func TestManyGroupsAreReadInBatchesAndWrittenOnlyIfChanged(t *testing.T) {
 }
 
 func TestGroupsThatCannotBeCopiedAreReported(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		offsets := positions{"in": 5}
 		for name, g := range map[string]fakeGroup{
 			"g": {offsets: offsets, members: 2}, "local": {offsets: offsets, members: 1}, "\xff": {offsets: offsets},
@@ -175,17 +185,40 @@ func TestGroupsThatCannotBeCopiedAreReported(t *testing.T) {
 	})
 }
 
-func TestFinalRoundWaitsOnlyForPromotingTopics(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
-		f.setEnd("out", 20)
+func TestOffsetsDoNotFollowADivergedSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
+		f.rounds(1)
+		f.change("m", &metav1.ChangeMirror{Change: &metav1.ChangeMirror_Stop_{Stop: &metav1.ChangeMirror_Stop{Fault: fsm.FaultDiverged}}}, "in")
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 9}})
+		f.rounds(1)
+		require.NoError(t, f.admit("g"))
+		require.Equal(t, positions{"in": 5}, f.stored("g"))
+	})
+}
+
+func TestFinalRoundWaitsUnlessLaterRoundsCanReplaceIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		begin := &metav1.ChangeMirror_BeginPromotion_{BeginPromotion: &metav1.ChangeMirror_BeginPromotion{DeadlineMs: 1}}
+		f.createMirror("second", "more")
+		f.setEnd("more", 4)
+		f.addTopic("second", "more")
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
+		f.change("m", &metav1.ChangeMirror{Change: begin}, "in")
+		require.ErrorContains(t, f.final(), "topic more", "the group was never copied")
+		f.copyTo("more", 4)
 		require.NoError(t, f.final())
-		begin := &metav1.ChangeMirror_BeginPromotion{DeadlineMs: 1}
-		f.change("m", &metav1.ChangeMirror{Change: &metav1.ChangeMirror_BeginPromotion_{BeginPromotion: begin}}, "in", "out")
-		require.ErrorContains(t, f.final(), "topic out")
-		require.Empty(t, f.stored("g"))
-		f.copyTo("out", 20)
+
+		f.setEnd("more", 8)
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 6}})
 		require.NoError(t, f.final())
 		require.Equal(t, positions{"in": 5}, f.stored("g"))
+		f.change("m", &metav1.ChangeMirror{Change: begin}, "out")
+		require.ErrorContains(t, f.final(), "topic more", "the promotion finishes the mirror")
+		f.copyTo("more", 8)
+		require.NoError(t, f.final())
+		require.Equal(t, positions{"in": 6}, f.stored("g"))
 	})
 }

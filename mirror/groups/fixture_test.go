@@ -49,36 +49,34 @@ type fixture struct {
 	groups map[string]fakeGroup
 }
 
-func run(t *testing.T, test func(t *testing.T, f *fixture)) {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{Cluster: brokertest.NewCluster(t, true), t: t, source: sourcetest.New(t), groups: make(map[string]fakeGroup)}
-		for _, key := range []kmsg.Key{kmsg.ListGroups, kmsg.DescribeGroups, kmsg.ConsumerGroupDescribe, kmsg.OffsetFetch} {
-			f.source.Handle(key, f.serve)
-		}
-		f.Meta.FinishUpgrade(t)
-		require.NoError(t, f.coordinator("local").CommitOffsets(t.Context(), "local", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 2}}))
-		f.createMirror("m", "in", "out", "late")
-		for _, topic := range []string{"in", "out"} {
-			f.setEnd(topic, 10)
-			f.addTopic("m", topic)
-			f.copyTo(topic, 10)
-		}
-		pool := source.NewPool(source.Dialer{Dial: f.source.Dial})
-		t.Cleanup(pool.Close)
-		f.takeovers = NewTakeovers(f.Meta, pool, nil)
-		for _, s := range f.Shards {
-			s.GroupCoordinator().UseMirrors(f.takeovers, f.Meta.Barrier)
-		}
-		f.copier = NewCopier(Config{Metadata: f.Meta, Router: f.Router, Pool: pool, Logger: slog.New(slog.DiscardHandler)}, f.Meta.View().Mirrors()[0])
-		var running sync.WaitGroup
-		running.Go(func() {
-			_ = pause.For(t.Context(), time.Second) // The test prepares the source first.
-			f.copier.Run(t.Context())
-		})
-		t.Cleanup(running.Wait)
-		test(t, f)
+	f := &fixture{Cluster: brokertest.NewCluster(t, true), t: t, source: sourcetest.New(t), groups: make(map[string]fakeGroup)}
+	for _, key := range []kmsg.Key{kmsg.ListGroups, kmsg.DescribeGroups, kmsg.ConsumerGroupDescribe, kmsg.OffsetFetch} {
+		f.source.Handle(key, f.serve)
+	}
+	f.Meta.FinishUpgrade(t)
+	require.NoError(t, f.coordinator("local").CommitOffsets(t.Context(), "local", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 2}}))
+	f.createMirror("m", "in", "out", "late")
+	for _, topic := range []string{"in", "out"} {
+		f.setEnd(topic, 10)
+		f.addTopic("m", topic)
+		f.copyTo(topic, 10)
+	}
+	pool := source.NewPool(source.Dialer{Dial: f.source.Dial})
+	t.Cleanup(pool.Close)
+	f.takeovers = NewTakeovers(f.Meta, pool, nil)
+	for _, s := range f.Shards {
+		s.GroupCoordinator().UseMirrors(f.takeovers, f.Meta.Barrier)
+	}
+	f.copier = NewCopier(Config{Metadata: f.Meta, Router: f.Router, Pool: pool, Logger: slog.New(slog.DiscardHandler)}, f.Meta.View().Mirrors()[0])
+	var running sync.WaitGroup
+	running.Go(func() {
+		_ = pause.For(t.Context(), time.Second) // The test prepares the source first.
+		f.copier.Run(t.Context())
 	})
+	t.Cleanup(running.Wait)
+	return f
 }
 
 func (f *fixture) rounds(n int) {

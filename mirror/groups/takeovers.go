@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
@@ -27,6 +26,8 @@ const (
 	downBackoff = 5 * time.Second
 	// goneAfter is how long the source of a finished mirror must fail before its groups continue without it.
 	goneAfter = 10 * time.Second
+	// maxFailureGap is the longest time between two failures that count as one outage.
+	maxFailureGap = time.Minute
 )
 
 // Takeovers checks groups at their sources for the coordinators of a node. It is safe for concurrent use.
@@ -43,11 +44,10 @@ var _ group.Source = (*Takeovers)(nil)
 
 type mirrorStats struct {
 	takeovers int
-	// failingSince is zero if the source responded to the last check.
-	failingSince time.Time
-	// downErr is the result of all checks until downUntil.
-	downErr   error
-	downUntil time.Time
+	// failingSince and failedAt are the times of the first and the last of consecutive failures to reach the source.
+	// downErr is the last error, or nil if the source has responded since.
+	failingSince, failedAt time.Time
+	downErr                error
 }
 
 // NewTakeovers returns a Takeovers. It starts no goroutines, and reg may be nil.
@@ -113,23 +113,11 @@ func (t *Takeovers) check(ctx context.Context, m *fsm.Mirror, name string, store
 	// The caller's deadline must not make the source look unreachable.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
 	defer cancel()
-	started := time.Now()
 	client, err := t.connect(ctx, m)
 	if err == nil {
-		res, err = t.checkSource(ctx, client, m, name, stored)
+		return t.checkSource(ctx, client, m, name, stored)
 	}
-	failed, gone := err != nil && (client == nil || reason.Of(err).Reason == reason.MirrorSourceFailed), false
-	t.update(m, func(s *mirrorStats) {
-		if !failed || !m.Finished {
-			s.failingSince = time.Time{}
-			return
-		}
-		if s.failingSince.IsZero() {
-			s.failingSince = started
-		}
-		gone = time.Since(s.failingSince) >= goneAfter
-	})
-	if gone {
+	if s := t.stats(m); m.Finished && s.failedAt.Sub(s.failingSince) >= goneAfter {
 		return checkResult{offsets: stored, sourceSum: group.SourceUnchecked}, nil
 	}
 	return res, err
@@ -137,18 +125,20 @@ func (t *Takeovers) check(ctx context.Context, m *fsm.Mirror, name string, store
 
 // connect returns a client once the source has responded with the right cluster id.
 func (t *Takeovers) connect(ctx context.Context, m *fsm.Mirror) (*source.Client, error) {
-	if s := t.stats(m); time.Now().Before(s.downUntil) {
+	if s := t.stats(m); s.downErr != nil && time.Since(s.failedAt) < downBackoff {
 		return nil, s.downErr
 	}
 	client, err := t.pool.Get(m)
 	if err == nil {
 		_, err = client.ClusterID(ctx)
 	}
-	if err != nil {
-		t.update(m, func(s *mirrorStats) { s.downErr, s.downUntil = err, time.Now().Add(downBackoff) })
-		return nil, err
-	}
-	return client, nil
+	t.update(m, func(s *mirrorStats) {
+		if s.downErr == nil || err == nil || time.Since(s.failedAt) > maxFailureGap {
+			s.failingSince = time.Now()
+		}
+		s.downErr, s.failedAt = err, time.Now()
+	})
+	return client, err
 }
 
 func (t *Takeovers) checkSource(ctx context.Context, client *source.Client, m *fsm.Mirror, name string, stored []group.Offset) (res checkResult, err error) {

@@ -2,16 +2,19 @@ package groups
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
 func TestTakeoverWaitsForMembersTransactionsAndRecords(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		for _, groupType := range []string{"", "consumer", "streams"} {
 			f.setGroup("g", fakeGroup{members: 2, groupType: groupType})
 			f.requireWaiting("still has members")
@@ -43,7 +46,8 @@ func TestTakeoverWaitsForMembersTransactionsAndRecords(t *testing.T) {
 }
 
 func TestUnknownGroupNeedsOnlyTheSourcesResponse(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.source.SetMaxVersion(kmsg.ConsumerGroupDescribe, -1)
 		f.source.SetDown(true)
 		f.requireWaiting(f.copier.mirror.Spec.GetSource()[0])
@@ -55,7 +59,8 @@ func TestUnknownGroupNeedsOnlyTheSourcesResponse(t *testing.T) {
 }
 
 func TestPausedMirrorCopiesNothingButAllowsTakeovers(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.change("m", &metav1.ChangeMirror{Change: &metav1.ChangeMirror_Pause_{Pause: &metav1.ChangeMirror_Pause{}}})
 		f.setEnd("in", 20)
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 15}})
@@ -68,16 +73,23 @@ func TestPausedMirrorCopiesNothingButAllowsTakeovers(t *testing.T) {
 }
 
 func TestFinishedMirrorDoesNotDependOnItsSource(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}, members: 1})
 		f.rounds(1)
 		f.promote("in", "out")
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 7}, members: 1})
 		f.requireWaiting("still has members")
 
+		f.setGroup("g", fakeGroup{errorCode: kerr.GroupAuthorizationFailed.Code})
+		f.requireWaiting("lacks a permission")
+		f.requireWaiting("lacks a permission")
+
 		f.source.SetDown(true)
 		require.NoError(t, f.admit("new"))
 		require.Error(t, f.admit("g"), "a short failure does not prove that the members are gone")
+		f.rounds(20)
+		require.Error(t, f.admit("g"), "nor does another one much later")
 		f.rounds(2)
 		require.NoError(t, f.admit("g"))
 		require.Equal(t, positions{"in": 7}, f.stored("g"))

@@ -28,11 +28,11 @@ func newTopicMap(view *fsm.View, m *fsm.Mirror, topics map[string]source.Topic) 
 	return topicMap{view, mirrors, topics}
 }
 
-// copyOf returns the copy of a topic, unless the source has deleted or recreated the topic.
+// copyOf returns the copy of a topic, unless the source's offsets no longer refer to its records.
 func (tm topicMap) copyOf(name string) (*fsm.Topic, bool) {
 	t, ok := tm.view.Topic(name)
 	original, exists := tm.source[name]
-	if !ok || !exists || t.Mirror.GetFault() == fsm.FaultOrphaned {
+	if !ok || !exists || t.Mirror.GetFault() == fsm.FaultOrphaned || t.Mirror.GetFault() == fsm.FaultDiverged {
 		return nil, false
 	}
 	if id := t.Mirror.GetSourceTopicId(); len(id) > 0 && original.ID != [16]byte{} && !bytes.Equal(id, original.ID[:]) {

@@ -145,7 +145,7 @@ func (c *Coordinator) ResumeMirrored(ctx context.Context, name string, exact boo
 		return nil, false, err
 	}
 	g, m, err := c.findMirror(ctx, name)
-	if err != nil || m == nil || ValidateKafkaName(name) != nil { //nolint:nilerr // a group with an invalid name has no offsets
+	if err != nil || m == nil || ValidateKafkaName(name) != nil { // a group with an invalid name has no offsets
 		return nil, false, err
 	}
 	cause := errNoSource

@@ -26,15 +26,13 @@ type mirrorFixture struct {
 	checks, taken int
 }
 
-func runMirrored(t *testing.T, test func(t *testing.T, f *mirrorFixture)) {
+func newMirrorFixture(t *testing.T) *mirrorFixture {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		f := &mirrorFixture{kafkaFixture: newKafkaFixture(t, fsm.FeatureLevel), sourceErr: errors.New("it has members")}
-		f.id, f.source = f.createTopic("t", 1)[0], f
-		f.createMirror("m")
-		require.NoError(t, f.sendCopy(1, 3))
-		test(t, f)
-	})
+	f := &mirrorFixture{kafkaFixture: newKafkaFixture(t, fsm.FeatureLevel), sourceErr: errors.New("it has members")}
+	f.id, f.source = f.createTopic("t", 1)[0], f
+	f.createMirror("m")
+	require.NoError(t, f.sendCopy(1, 3))
+	return f
 }
 
 func (f *kafkaFixture) createMirror(id string) {
@@ -119,7 +117,8 @@ var groupUses = map[string]func(f *mirrorFixture) error{
 func TestEveryUseOfAMirroredGroupWaitsForTheTakeover(t *testing.T) {
 	for name, use := range groupUses {
 		t.Run(name, func(t *testing.T) {
-			runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newMirrorFixture(t)
 				requireMirrored(t, use(f))
 				require.NoError(t, f.sendCopy(2, 4))
 				f.sourceErr = nil
@@ -139,7 +138,8 @@ func TestDelayedCopyNeverFollowsALocalUse(t *testing.T) {
 	for name, use := range groupUses {
 		for _, release := range []func(*mirrorFixture){(*mirrorFixture).releaseGroups, (*mirrorFixture).deleteMirror} {
 			t.Run(name, func(t *testing.T) {
-				runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+				synctest.Test(t, func(t *testing.T) {
+					f := newMirrorFixture(t)
 					release(f)
 					require.ErrorIs(t, f.sendCopy(2, 4), ErrCopyRejected)
 					require.NoError(t, use(f))
@@ -154,7 +154,8 @@ func TestDelayedCopyNeverFollowsALocalUse(t *testing.T) {
 }
 
 func TestOlderCopyNeverReplacesANewerOne(t *testing.T) {
-	runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMirrorFixture(t)
 		require.NoError(t, f.sendCopy(2, 1), "the source may rewind")
 		f.failOver()
 		require.ErrorIs(t, f.sendCopy(2, 5), ErrCopyRejected)
@@ -164,7 +165,8 @@ func TestOlderCopyNeverReplacesANewerOne(t *testing.T) {
 }
 
 func TestCopyRespectsLimitsAndDeletedTopics(t *testing.T) {
-	runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMirrorFixture(t)
 		require.Equal(t, reason.InvalidField, reason.Of(f.sendCopy(2, -1)).Reason)
 		f.registry.offsets = maxOffsets
 		require.NoError(t, f.sendCopy(2, 4))
@@ -176,7 +178,8 @@ func TestCopyRespectsLimitsAndDeletedTopics(t *testing.T) {
 }
 
 func TestRetriesOfConsumersDoNotFloodTheSource(t *testing.T) {
-	runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMirrorFixture(t)
 		for range 100 {
 			requireMirrored(t, f.Admit(t.Context(), "g"))
 		}
@@ -189,7 +192,8 @@ func TestRetriesOfConsumersDoNotFloodTheSource(t *testing.T) {
 }
 
 func TestReadingOffsetsNeverTakesAGroupOver(t *testing.T) {
-	runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMirrorFixture(t)
 		offsets, _, err := f.ResumeMirrored(t.Context(), "g", false)
 		require.NoError(t, err)
 		require.Equal(t, f.at(3), offsets)
@@ -208,7 +212,8 @@ func TestReadingOffsetsNeverTakesAGroupOver(t *testing.T) {
 }
 
 func TestCoordinatorWithAStaleViewDoesNotReleaseACopy(t *testing.T) {
-	runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMirrorFixture(t)
 		f.view = newKafkaFixture(t, fsm.FeatureLevel).view
 		f.barrier = func(context.Context) error { return errors.New("no leader") }
 		require.Equal(t, reason.ReplicaNotReady, reason.Of(f.commitAs("", -1, f.at(9)...)).Reason)
@@ -218,7 +223,8 @@ func TestCoordinatorWithAStaleViewDoesNotReleaseACopy(t *testing.T) {
 }
 
 func TestCopyExpiresOnlyAFullRetentionAfterItsRelease(t *testing.T) {
-	runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMirrorFixture(t)
 		require.Len(t, f.expireAfter(2*testRetention), 1)
 		require.True(t, f.registry.MirrorState("g").IsCopy())
 		f.releaseGroups()
@@ -229,7 +235,8 @@ func TestCopyExpiresOnlyAFullRetentionAfterItsRelease(t *testing.T) {
 }
 
 func TestTakeoverEndsWithItsGroupOrItsMirror(t *testing.T) {
-	runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMirrorFixture(t)
 		f.sourceErr = nil
 		require.NoError(t, f.Admit(t.Context(), "g"))
 		must(t)(f.RunGroup(t.Context(), Command{Group: "g", Delete: &Delete{}}))
@@ -246,7 +253,8 @@ func TestTakeoverEndsWithItsGroupOrItsMirror(t *testing.T) {
 }
 
 func TestMirrorStateIsMovedAndBackedUp(t *testing.T) {
-	runMirrored(t, func(t *testing.T, f *mirrorFixture) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newMirrorFixture(t)
 		f.sourceErr = nil
 		require.NoError(t, f.Admit(t.Context(), "g2"))
 		part, moved := hosted.NewPart(nil, []uint32{fsm.SlotOf("g"), fsm.SlotOf("g2")}), NewRegistry()
