@@ -20,7 +20,7 @@ import (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 // Clients of three libraries write, transact and consume while faults overlap. None of them stalls, and the logs agree
-// with what they were told, both before and after a recovery from the bucket.
+// with what they were told, both before and after a recovery from the bucket, and on a standby that has mirrored them.
 func TestCombinedFaults(t *testing.T) {
 	s := readSettings(t)
 	t.Logf("seed %d, faults %v for at least %v", s.seed, s.faults, s.duration)
@@ -31,6 +31,7 @@ func TestCombinedFaults(t *testing.T) {
 		logTotals(t, w)
 		t.Logf("seed %d, faults:%s", s.seed, formatCounts(n.counts))
 	}()
+	mirror := startStandby(w)
 	w.awaitProgress()
 	c.awaitCompaction()
 
@@ -44,7 +45,9 @@ func TestCombinedFaults(t *testing.T) {
 	}
 	w.finish()
 	w.readLogs("test/log")
-	requireValid(t, w.journal)
+	n.logf("fail over to the standby")
+	mirror.failOver()
+	mirror.requireNoSkippedInput(requireValid(t, w.journal))
 
 	w.writeToAllPartitions("test/open", true)
 	n.logf("recover from the bucket")

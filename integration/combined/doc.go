@@ -1,6 +1,9 @@
 // Package combined runs real Kafka clients against real nodes while several faults overlap. It then recovers the cluster
 // from the bucket, and compares the logs with what the clients were told. Its test is TestCombinedFaults.
 //
+// A standby mirrors the cluster during the faults. Its logs must pass the same checks, and its copied offsets must never
+// be ahead of the output that it has.
+//
 // # Settings
 //
 //	STREAMHOUSE_COMBINED_DURATION  how long to inject faults, such as 30m; each kind occurs at least once in any case

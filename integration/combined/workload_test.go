@@ -220,11 +220,15 @@ func (w *workload) writeToAllPartitions(name string, inTransaction bool) {
 
 // readLogs reads all committed records as a new client. It finds the end of each partition by writing a record that is
 // not part of the history, so it also fails if a partition rejects writes or a transaction stays open.
-func (w *workload) readLogs(name string) {
+func (w *workload) readLogs(name string) { w.readLogsOf(w.cluster.dir, name) }
+
+// readLogsOf is like readLogs for the cluster whose servers file is in dir.
+func (w *workload) readLogsOf(dir, name string) {
 	const endKey = "end"
 	ctx, cancel := context.WithTimeout(w.t.Context(), timeout)
 	defer cancel()
 	c := w.newFranzClient(name, role{reads: topics})
+	c.dir = dir
 	cl, err := kgo.NewClient(c.options(kgo.ConsumeTopics(topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.MetadataMinAge(interval), kgo.FetchMaxWait(interval))...)
 	require.NoError(w.t, err)

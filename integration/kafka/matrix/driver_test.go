@@ -22,6 +22,8 @@ const timeout = 2 * time.Minute
 type driver struct {
 	command []string
 	env     []string
+	// delay extends the timeout of a command that the test keeps waiting.
+	delay time.Duration
 }
 
 // record is a record as a consumer sees it.
@@ -42,7 +44,7 @@ type output struct {
 // run runs a driver command to completion. If the test eventually fails, the end of the client's log is printed.
 func (d driver) run(t *testing.T, command, bootstrap, topic string, count int, operands ...string) output {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout+d.delay)
 	defer cancel()
 	args := slices.Concat(d.command[1:], []string{command, bootstrap, topic, strconv.Itoa(count)}, operands)
 	cmd := exec.CommandContext(ctx, d.command[0], args...)
