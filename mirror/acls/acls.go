@@ -55,7 +55,7 @@ func Plan(ctx context.Context, c *source.Client, view *fsm.View, m *fsm.Mirror) 
 	if err != nil {
 		return Result{}, err
 	}
-	p := newPlan(view.Access(), m, listed)
+	p := newPlan(view, m, listed)
 	if p.blocked != nil {
 		return Result{Notices: append(p.notices, &streamhousev1.MirrorNotice{Kind: kindACL, Message: p.blocked.Error()})}, nil //nolint:nilerr // The notice reports it.
 	}
@@ -74,7 +74,7 @@ func Sync(ctx context.Context, c *source.Client, meta Metadata, m *fsm.Mirror) (
 	if !ok || current.ID != m.ID {
 		return Result{}, reason.New(reason.MirrorNotFound, "mirror %s was deleted", m.Name)
 	}
-	p := newPlan(view.Access(), current, listed)
+	p := newPlan(view, current, listed)
 	if err = propose(ctx, meta, m, p.changes); err == nil {
 		err = p.blocked
 	}

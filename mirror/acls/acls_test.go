@@ -180,6 +180,15 @@ func TestDenyThatStopsAllProducersStaysAtTheSource(t *testing.T) {
 	})
 }
 
+func TestDenyOnAPrefixOfOtherTopicsIsCopied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, audit := newFixture(t, false), deny("*", "audit-")
+		audit.Prefix = true
+		f.mustSync(audit)
+		f.requireACLs(audit)
+	})
+}
+
 func TestFailedListingRemovesNothing(t *testing.T) {
 	for want, fail := range map[string]func(*fixture){
 		"no authorizer":      func(f *fixture) { f.serve(kerr.SecurityDisabled.Code) },

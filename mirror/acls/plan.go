@@ -45,8 +45,8 @@ type plan struct {
 	noted   map[string]int // by kind
 }
 
-func newPlan(state *access.State, m *fsm.Mirror, listed []kmsg.CreateACLsRequestCreation) *plan {
-	p := &plan{noted: make(map[string]int)}
+func newPlan(view *fsm.View, m *fsm.Mirror, listed []kmsg.CreateACLsRequestCreation) *plan {
+	p, state := &plan{noted: make(map[string]int)}, view.Access()
 	if state.Mode() != access.Enforce {
 		p.notef(kindACL, "", "this cluster does not enforce ACLs yet; see streamhouse cluster security")
 	}
@@ -56,7 +56,7 @@ func newPlan(state *access.State, m *fsm.Mirror, listed []kmsg.CreateACLsRequest
 			cmp.Compare(a.ResourceName, b.ResourceName), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Host, b.Host))
 	})
 	for i := range listed {
-		p.consider(m, &listed[i])
+		p.consider(view, m, &listed[i])
 	}
 	p.compare(state, m)
 	p.noteUsers(state)
@@ -75,7 +75,7 @@ func (p *plan) notef(kind, name, format string, args ...any) {
 }
 
 // consider decides whether one of the source's ACLs is copied.
-func (p *plan) consider(m *fsm.Mirror, k *kmsg.CreateACLsRequestCreation) {
+func (p *plan) consider(view *fsm.View, m *fsm.Mirror, k *kmsg.CreateACLsRequestCreation) {
 	switch a, err := kafkaacl.Parse(k); {
 	case k.ResourceType == kmsg.ACLResourceTypeDelegationToken, k.ResourceType == kmsg.ACLResourceTypeUser:
 		p.notef(kindACL, "", "%s is not copied, because this cluster has no such resources", describe(k))
@@ -86,7 +86,7 @@ func (p *plan) consider(m *fsm.Mirror, k *kmsg.CreateACLsRequestCreation) {
 		if k.PermissionType != kmsg.ACLPermissionTypeAllow && p.blocked == nil {
 			p.blocked = source.Errorf("no ACL is copied until the source no longer has %s, which cannot be stored", describe(k))
 		}
-	case stopsProducers(m, a):
+	case stopsProducers(view, m, a):
 		p.notef(kindACL, "", "%s is not copied, because it would stop all producers here after the promotion", describe(k))
 	default:
 		p.wanted = append(p.wanted, a)
@@ -99,9 +99,12 @@ func (p *plan) consider(m *fsm.Mirror, k *kmsg.CreateACLsRequestCreation) {
 // stopsProducers reports whether an ACL denies everyone writes to topics that the mirror may copy. That is how an
 // operator stops the producers for a promotion, after which they must be able to write here. Until then, the topics are
 // read-only anyway.
-func stopsProducers(m *fsm.Mirror, a access.ACL) bool {
-	return a.Deny && a.User == access.Wildcard && a.Host == access.Wildcard && a.Type == access.Topics && a.Operation == access.Write &&
-		(a.Prefix || a.Name == access.Wildcard || m.Topics.Match(a.Name))
+func stopsProducers(view *fsm.View, m *fsm.Mirror, a access.ACL) bool {
+	if !a.Deny || a.User != access.Wildcard || a.Host != access.Wildcard || a.Type != access.Topics || a.Operation != access.Write {
+		return false
+	}
+	hasPrefix := func(t *fsm.Topic) bool { return strings.HasPrefix(t.Name, a.Name) }
+	return a.Name == access.Wildcard || m.Topics.Match(a.Name) || a.Prefix && slices.ContainsFunc(slices.Collect(view.MirrorTopics(m.Name)), hasPrefix)
 }
 
 func describe(k *kmsg.CreateACLsRequestCreation) string {
