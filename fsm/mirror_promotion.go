@@ -24,6 +24,35 @@ func (m *mutation) cancelPromotion(c *metav1.ChangeMirror) *Rejection {
 	})
 }
 
+// interruptTopics is like editMirroredTopics, for an edit that ends the copying. It cancels the promotion of the edited
+// topics and of all others in the same attempts, because an application's topics must be promoted together.
+func (m *mutation) interruptTopics(c *metav1.ChangeMirror, edit func(*metav1.TopicMirror)) *Rejection {
+	const message = "the promotion was canceled, because one of its topics was paused or has a fault"
+	attempts := make(map[int64]bool)
+	r := m.editMirroredTopics(c, func(t *Topic) *Rejection {
+		if t.Promoting() {
+			attempts[t.Mirror.GetDeadlineMs()] = true
+		}
+		t.abandonPromotion(c.GetTimeMs(), message)
+		edit(t.Mirror)
+		return nil
+	})
+	if len(attempts) > 0 {
+		m.abandonAttempts(c, message, func(deadlineMs int64) bool { return attempts[deadlineMs] })
+	}
+	return r
+}
+
+func (m *mutation) abandonAttempts(c *metav1.ChangeMirror, message string, match func(deadlineMs int64) bool) {
+	for known := range m.MirrorTopics(c.GetName()) {
+		if known.Promoting() && match(known.Mirror.GetDeadlineMs()) {
+			t := known.withOwnMirror()
+			t.abandonPromotion(c.GetTimeMs(), message)
+			m.setTopic(t)
+		}
+	}
+}
+
 // abandonPromotion returns a promoting topic to copying. The topic must not be in a View yet.
 func (t *Topic) abandonPromotion(nowMs int64, message string) {
 	if s := t.Mirror; t.Promoting() {
@@ -65,18 +94,16 @@ func (t *Topic) markPromoted(nowMs int64, forced bool) {
 	}
 }
 
-// finishIfPromoted finishes a mirror that has topics, once all of them are promoted.
 func (m *mutation) finishIfPromoted(name string) {
-	hasTopics := false
-	for t := range m.MirrorTopics(name) {
-		if t.Mirrored() {
-			return
-		}
-		hasTopics = true
-	}
-	if hasTopics {
+	if m.allPromoted(name) {
 		m.finishMirror(name)
 	}
+}
+
+// allPromoted reports whether a mirror has topics, and none of them is still mirrored.
+func (v *View) allPromoted(mirror string) bool {
+	topics := slices.Collect(v.MirrorTopics(mirror))
+	return len(topics) > 0 && !slices.ContainsFunc(topics, (*Topic).Mirrored)
 }
 
 // finishMirror makes the schema registry writable again. If a promotion was forced, copied records may use schemas that

@@ -232,21 +232,10 @@ func (v *View) checkCopying(t *Topic) *Rejection {
 }
 
 func (m *mutation) pauseMirror(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
-	const message = "the promotion was canceled by a pause"
 	if len(c.GetTopics()) > 0 {
-		return m.editMirroredTopics(c, func(t *Topic) *Rejection {
-			t.Mirror.Paused = true
-			t.abandonPromotion(c.GetTimeMs(), message)
-			return nil
-		})
+		return m.interruptTopics(c, func(s *metav1.TopicMirror) { s.Paused = true })
 	}
-	for known := range m.MirrorTopics(mr.Name) {
-		if known.Promoting() {
-			t := known.withOwnMirror()
-			t.abandonPromotion(c.GetTimeMs(), message)
-			m.setTopic(t)
-		}
-	}
+	m.abandonAttempts(c, "the promotion was canceled by a pause", func(int64) bool { return true })
 	m.editMirror(mr.Name, func(mr *Mirror) { mr.Paused = true })
 	return nil
 }
@@ -274,12 +263,10 @@ func (m *mutation) stopMirroredTopics(c *metav1.ChangeMirror) *Rejection {
 	if fault < FaultDiverged || fault > FaultBadBatch {
 		return invalid("fault", "%d is not a fault", fault)
 	}
-	return m.editMirroredTopics(c, func(t *Topic) *Rejection {
-		if t.Mirror.GetFault() == FaultNone {
-			t.abandonPromotion(c.GetTimeMs(), "")
-			t.Mirror.Fault, t.Mirror.Message = fault, shortMessage(c.GetStop().GetMessage())
+	return m.interruptTopics(c, func(s *metav1.TopicMirror) {
+		if s.GetFault() == FaultNone {
+			s.Fault, s.Message = fault, shortMessage(c.GetStop().GetMessage())
 		}
-		return nil
 	})
 }
 

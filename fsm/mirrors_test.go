@@ -92,6 +92,20 @@ func TestInterruptedPromotionCannotFinish(t *testing.T) {
 	}
 }
 
+func TestOneTopicInterruptsItsWholeAttempt(t *testing.T) {
+	const other = `topics: "uuid-of-topic-02" `
+	for deadline, want := range map[int]string{7: "mirroring", 8: "promoting"} {
+		for _, change := range []string{`pause {}`, `stop {fault: MIRROR_FAULT_GAP}`} {
+			p := newMirroringCluster(t, "")
+			p.mustApply(changeOld(t, `add_topic {name: "other" uuid: "uuid-of-topic-02" partitions: 1}`))
+			p.mustApply(changeOld(t, beginPromote))
+			p.mustApply(changeOld(t, other+fmt.Sprintf(`begin_promotion {deadline_ms: %d}`, deadline)))
+			p.mustApply(changeOld(t, other+change))
+			require.Equal(t, want, ordersState(p.state.View()))
+		}
+	}
+}
+
 func TestTrimNeverSkipsUncopiedRecords(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		p := newMirroringCluster(t, fmt.Sprint("keep: ", keep))
@@ -156,7 +170,8 @@ func TestRecoveryIgnoresMirroredOrphan(t *testing.T) {
 
 	require.True(t, p.extend("b", false, 5, 7))
 	for _, backup := range []*View{nil, copying, promoted} {
-		v, _ := p.runRecovery(backup)
+		v, report := p.runRecovery(backup)
+		require.Empty(t, report.PausedMirrors)
 		require.Equal(t, []string{"a", "b"}, objectsOf(partitionOf(t, v, "orders", 0).Segments))
 		require.Equal(t, "promoted", ordersState(v))
 		require.EqualValues(t, FeatureLevelMirrors, v.FeatureLevel())
@@ -174,6 +189,16 @@ func TestRecoveryPausesMirrors(t *testing.T) {
 	require.Equal(t, []string{"old"}, report.PausedMirrors)
 	require.Zero(t, report.LostRecords())
 	require.EqualValues(t, 110, v.MirroredEnd(partitionOf(t, v, "orders", 0)))
+}
+
+func TestRecoveryKeepsATopicMirroredThatIsNewerThanTheBackup(t *testing.T) {
+	p := newMirroringCluster(t, "")
+	backup := p.state.View()
+	p.mustApply(changeOld(t, ordersTopic+`add_topic {name: "orders" uuid: "uuid-of-topic-02" partitions: 1}`))
+	require.True(t, p.extend("a", true, 0, 5))
+	v, _ := p.runRecovery(backup)
+	require.Equal(t, "paused", ordersState(v))
+	require.EqualValues(t, 5, v.MirroredEnd(partitionOf(t, v, "orders", 0)))
 }
 
 func TestRecoveryEndsACopyAtItsFirstGap(t *testing.T) {

@@ -151,6 +151,7 @@ type freshTopic struct {
 	name       string
 	createdMs  int64 // creation time of the oldest object
 	lowestID   uint64
+	mirrored   bool // whether a mirror wrote one of the segments
 	partitions map[int32]freshPartition
 }
 
@@ -266,6 +267,7 @@ func (rb *rebuild) notePartition(o *FoundObject, uuid [16]byte, s *metav1.Footer
 	}
 	t.createdMs = min(t.createdMs, o.Footer.GetCreatedMs())
 	t.lowestID = min(t.lowestID, id)
+	t.mirrored = t.mirrored || s.GetEntry().GetMirrored()
 	number := int32(s.GetPartition())
 	if _, ok := t.partitions[number]; !ok {
 		t.partitions[number] = freshPartition{id: id, shard: rb.freshShard(id, o.Footer.GetShard())}
@@ -291,7 +293,7 @@ func (rb *rebuild) addNewTopics() {
 				rb.dropReplacedTopic(older)
 			}
 			byName[f.name] = uuid
-			t = &Topic{Name: f.name, UUID: uuid, CreatedMs: f.createdMs}
+			t = &Topic{Name: f.name, UUID: uuid, CreatedMs: f.createdMs, Mirror: rb.mirrorOfNewTopic(f)}
 			rb.topics[uuid] = t
 			rb.result.unknownConfig = append(rb.result.unknownConfig, uuid)
 		}

@@ -4,7 +4,18 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
+
+// mirrorOfNewTopic returns the state of a topic that a mirror has discovered or reset since the backup, or nil.
+func (rb *rebuild) mirrorOfNewTopic(f *freshTopic) *metav1.TopicMirror {
+	mr, ok := rb.base.firstMirror(func(mr *Mirror) bool { return f.mirrored && !mr.Finished && mr.Topics.Match(f.name) })
+	if !ok {
+		return nil
+	}
+	return &metav1.TopicMirror{Mirror: mr.Name, Phase: PhaseCopying, PhaseMs: f.createdMs, CaughtUpMs: f.createdMs}
+}
 
 // promotedAt returns the offset at which clients began to write to a partition that may have been mirrored. If the backup
 // has missed the promotion, the first ordinary upload reveals it. A merged segment proves nothing, because it may have
@@ -87,12 +98,12 @@ func (rb *rebuild) recoverMirroredTopics() {
 	}
 }
 
-// pauseMirrors adds the mirrors of the backup to the recovered view. They are paused, because the backup may have missed
-// a promotion that no upload reveals.
+// pauseMirrors adds the mirrors of the backup to the recovered view. Those that still copy are paused, because the backup
+// may have missed a promotion that no upload reveals.
 func (rb *rebuild) pauseMirrors(v *View) {
 	for _, known := range rb.base.mirrors {
 		mr := *known
-		if !mr.Finished {
+		if mr.Finished = mr.Finished || v.allPromoted(mr.Name); !mr.Finished {
 			mr.Paused, mr.Recovered = true, true
 			rb.result.PausedMirrors = append(rb.result.PausedMirrors, mr.Name)
 		}

@@ -22,8 +22,6 @@ const (
 	promotionInterval = 200 * time.Millisecond
 )
 
-var errAttemptOver = errors.New("the promotion was canceled, because another of its topics was paused or has a fault")
-
 // attempt is a planned promotion. Its topics are those that are promoting with its deadline. It takes these steps, and
 // starts again whenever an end at the source changes:
 //
@@ -94,13 +92,10 @@ func (a *attempt) drive(ctx context.Context) {
 	}
 }
 
-// reload updates the members, and reports whether none has returned to copying. The topics of an application must be
-// promoted together or not at all.
-func (a *attempt) reload() (intact bool) {
+// reload updates the members.
+func (a *attempt) reload() {
 	all, _ := a.current()
-	dropped := all.where(func(t *fsm.Topic) bool { return t.Mirror.GetPhase() == fsm.PhaseCopying && a.members.has(t.Name) })
 	a.members = all.where(func(t *fsm.Topic) bool { return t.Promoting() && t.Mirror.GetDeadlineMs() == a.deadlineMs })
-	return len(dropped.topics) == 0
 }
 
 // tryUntilDeadline returns why the attempt must be canceled, or nil if it has no topics left.
@@ -110,10 +105,7 @@ func (a *attempt) tryUntilDeadline(ctx context.Context) error {
 	defer a.setObstacle(nil)
 	var obstacle error
 	for ctx.Err() == nil {
-		if !a.reload() {
-			return errAttemptOver
-		}
-		if len(a.members.topics) == 0 {
+		if a.reload(); len(a.members.topics) == 0 {
 			return nil
 		}
 		err := a.step(ctx)
