@@ -20,8 +20,8 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
-// In each round, a broker of the source is killed, a partition of the copy moves, and the leaders of that partition and
-// of the metadata are killed.
+// In each round, a partition of the copy moves, and its new leader is killed. The metadata leader is then killed together
+// with a broker of the source, or with a second node, which breaks every quorum.
 func TestCopySurvivesKillsAndMoves(t *testing.T) {
 	const topic, partitions, rounds = "orders", 6, 10
 	source, brokers := startSource(t, kafka.Options{Brokers: 2})
@@ -30,19 +30,29 @@ func TestCopySurvivesKillsAndMoves(t *testing.T) {
 	source.createTopic(topic, partitions)
 	c.createMirror("old", source, "--topics", topic)
 	load := source.startMixedLoad(topic, partitions)
-	restart := func(n *harness.Node) {
-		n.Kill()
+	nodeKills, brokerKills := 0, 0
+	restart := func(nodes ...*harness.Node) {
+		for _, n := range nodes {
+			n.Kill()
+			nodeKills++
+		}
 		c.start()
 	}
 	for round := range rounds {
 		c.awaitProgress("old", source, topic)
-		partition, broker := int32(round%partitions), round%2+1
+		partition := int32(round % partitions)
 		c.moveToNextShard(admin, topic, partition)
 		restart(c.Node(c.Topic(topic).GetPartitions()[partition].GetLeader()))
-		source.awaitFullReplication()
-		brokers.Kill(broker)
-		restart(c.MetadataLeader())
-		brokers.Restart(broker)
+		if leader := c.MetadataLeader(); round%2 == 1 {
+			restart(leader, c.Others(leader)[0])
+		} else {
+			broker := brokerKills%2 + 1
+			source.awaitFullReplication()
+			brokers.Kill(broker)
+			brokerKills++
+			restart(leader)
+			brokers.Restart(broker)
+		}
 		t.Logf("round %d: the copy ends at %v", round+1, c.ends(topic))
 	}
 	c.awaitProgress("old", source, topic)
@@ -55,7 +65,7 @@ func TestCopySurvivesKillsAndMoves(t *testing.T) {
 	require.Positive(t, load.commits.Load())
 	require.Positive(t, load.aborts.Load())
 	t.Logf("after %d kills of Kafka brokers, %d kills of nodes and %d moves, %d records are equal; %d transactions were committed, and %d aborted",
-		rounds, 2*rounds, rounds, equal, load.commits.Load(), load.aborts.Load())
+		brokerKills, nodeKills, rounds, equal, load.commits.Load(), load.aborts.Load())
 }
 
 // awaitProgress waits until every partition of the copy has passed the source's current end.
