@@ -200,7 +200,7 @@ func TestOversizedBatchStopsOnlyItsTopic(t *testing.T) {
 	c.createMirror("old", src, "--topics", "size-.*")
 	message := c.awaitFault(large, "bad_batch", 1)
 	require.Contains(t, message, "offset 7")
-	require.Contains(t, message, "--max-request-bytes")
+	require.Contains(t, message, "the limit of 2097152")
 	c.requireStillCopied(src, small)
 
 	node.Stop()
