@@ -10,6 +10,7 @@ export default defineConfig({
     { name: "functions", testMatch: "functions.spec.ts" },
     { name: "empty", testMatch: "empty.spec.ts" },
     { name: "open", testMatch: "open/*.spec.ts" },
+    { name: "mirrors", testMatch: "mirrors.spec.ts" },
     { name: "access", testMatch: "access.spec.ts" },
     { name: "outage", testMatch: "outage.spec.ts" },
     { name: "proxy", testMatch: "proxy.spec.ts" },

@@ -43,6 +43,7 @@ func TestBrowser(t *testing.T) {
 		kafkatxn.Open(t, kafkaAddrs, id, topic, []int32{1})
 		return map[string]string{"id": id, "topic": topic}
 	})
+	handleMirrorSource(t, ctl)
 	nodes := make(map[string]any)
 	for _, n := range c.Nodes {
 		nodes[n.ID] = map[string]string{"url": n.URL(""), "grpc": n.GRPCAddr}

@@ -207,11 +207,16 @@ test("a restricted viewer gets only the data and the buttons that it may use", a
     expect(url.includes("/") ? rows.slice(0, 1) : rows, url).toEqual([[first]]);
     await expect(actions, url).toHaveCount(0);
   }
-  for (const url of ["groups/billing", "access"]) {
+  for (const url of ["groups/billing", "access", "mirrors/old"]) {
     await visit(page, url);
     await expect(page.getByRole("main"), url).toContainText("permission");
     await expect(actions, url).toHaveCount(0);
   }
+
+  await asAdmin("PATCH", "/acls", { add: [{ user: "viewer", resource_type: "cluster", operation: "describe" }] });
+  await visit(page, "mirrors/old");
+  await expect(page.getByText("The mirror has no topics that you may see")).toBeVisible();
+  await expect(actions).toHaveCount(0);
 
   await asAdmin("PATCH", "/users/viewer", { disabled: true });
   await link(page, "Topics").click();

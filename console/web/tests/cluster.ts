@@ -59,6 +59,16 @@ export const proxy = (): Promise<Proxied> => send("POST", `${env.control}/proxy`
 export const kill = (node: NodeId): Promise<void> => send("POST", `${env.control}/kill/${node}`);
 export const start = (node: NodeId): Promise<void> => send("POST", `${env.control}/start/${node}`);
 
+/** source starts another cluster on its first call, with the topics of integration/console/mirror_test.go. */
+export const source = (): Promise<{ url: string; grpc: string; kafka: string }> =>
+  send("POST", `${env.control}/source`);
+/** trimSource deletes the first five records of the source's topic visits. */
+export const trimSource = (): Promise<void> => send("POST", `${env.control}/source/trim`);
+
+export async function sourceApi<T>(method: string, path: string, body?: unknown): Promise<T> {
+  return send(method, `${(await source()).url}/api/v1${path}`, body);
+}
+
 const run = promisify(execFile);
 
 export async function cli<T>(...args: string[]): Promise<T> {
