@@ -24,7 +24,7 @@ func TestMirrorRequestsAreFilteredAndAudited(t *testing.T) {
 	f := newFixture(t)
 	f.Meta.FinishUpgrade(t)
 	var audit strings.Builder
-	f.core.auth = auth.New(auth.Config{Metadata: f.Meta, Audit: slog.New(slog.NewTextHandler(&audit, nil))})
+	f.auth = auth.New(auth.Config{Metadata: f.Meta, Audit: slog.New(slog.NewTextHandler(&audit, nil))})
 	change := func(c *metav1.ChangeMirror) {
 		c.Name, c.Id = "old", "1"
 		f.Meta.MustApply(t, fsm.NewCommand(c))

@@ -49,7 +49,7 @@ func TestCutoverLosesAndRepeatsNothing(t *testing.T) {
 	// Streams deletes the records of a repartition topic once it has processed them, which must not stop the mirror.
 	c.run("mirror", "pause", "old", "--topics", cutoverPurged)
 	source.writeNumbers(2*tenth, 5*tenth)
-	harness.Eventually(t, waitTimeout, "a purge overtakes the copy", func(context.Context) error {
+	eventually(t, "a purge overtakes the copy", func() error {
 		if start, end := source.starts(cutoverPurged)[0], c.ends(cutoverPurged)[0]; start <= end {
 			return fmt.Errorf("the source starts at %d, and the copy ends at %d", start, end)
 		}

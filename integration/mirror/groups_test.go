@@ -45,7 +45,7 @@ func mirrorGroups(source *side, c *target) groupMirror {
 
 func (m groupMirror) awaitOffset(group string, offset int64) {
 	m.t.Helper()
-	harness.Eventually(m.t, waitTimeout, "copy the offset of "+group, func(context.Context) error { //nolint:contextcheck // side has its own timeout
+	eventually(m.t, "copy the offset of "+group, func() error {
 		if got := m.committed(group, groupTopic)[0]; got != offset {
 			return fmt.Errorf("got offset %d; expected %d", got, offset)
 		}
@@ -101,7 +101,7 @@ func (m groupMirror) checkRollingRestart(protocols ...string) {
 		require.EqualValues(t, 1, m.awaitGroup(name, "waiting", "still has members").GetSourceMembers())
 		m.awaitOffset(name, 1)
 	}
-	require.EqualValues(t, len(protocols), m.MustSum("streamhouse_mirror_groups_waiting", nil))
+	require.InDelta(t, len(protocols), m.MustSum("streamhouse_mirror_groups_waiting", nil), 0)
 	require.NoError(t, pause.For(t.Context(), 20*time.Second)) // The restart outlasts the client's retries of one request.
 	for _, name := range protocols {
 		consumeNext(t, old[name], 1)
@@ -114,7 +114,7 @@ func (m groupMirror) checkRollingRestart(protocols ...string) {
 		require.Equal(t, []int64{3}, m.committed(name, groupTopic))
 		moved[name].Close()
 	}
-	require.EqualValues(t, len(protocols), m.MustSum("streamhouse_mirror_group_takeovers_total", nil))
+	require.InDelta(t, len(protocols), m.MustSum("streamhouse_mirror_group_takeovers_total", nil), 0)
 }
 
 // checkReaders reads the offsets of an idle group as tools and consumers without membership do.

@@ -3,7 +3,6 @@
 package mirror_test
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -19,7 +18,7 @@ import (
 func (c *target) awaitMirrorMetric(name string, labels harness.Labels, want float64) {
 	c.t.Helper()
 	name = "streamhouse_mirror_" + name
-	harness.Eventually(c.t, waitTimeout, fmt.Sprint(name, labels), func(context.Context) error {
+	eventually(c.t, fmt.Sprint(name, labels), func() error {
 		series, sum := 0, 0.0
 		for _, n := range c.Running() {
 			metrics := n.MustScrape(c.t)
@@ -93,7 +92,7 @@ func TestMirrorMetricsHaveTheirTrueValues(t *testing.T) {
 
 	c.run("mirror", "delete", "old")
 	for _, n := range c.Nodes {
-		harness.Eventually(t, waitTimeout, "the mirror's series are removed from "+n.ID, func(context.Context) error {
+		eventually(t, "the mirror's series are removed from "+n.ID, func() error {
 			metrics := n.MustScrape(t)
 			for name := range metrics {
 				if len(metrics.Select(name, old)) > 0 {
@@ -112,7 +111,7 @@ func (c *target) requireTrueLagSeconds(fallBehind func()) {
 	fallBehind()
 	behind := time.Now()
 	var lag float64
-	harness.Eventually(c.t, waitTimeout, "the lag in seconds is true", func(context.Context) error {
+	eventually(c.t, "the lag in seconds is true", func() error {
 		const tolerance = 3 // The metadata leader only samples the source's ends.
 		lag = c.MustSum("streamhouse_mirror_lag_seconds", nil)
 		if elapsed := time.Since(behind).Seconds(); lag < 10 || lag < elapsed-tolerance || lag > time.Since(caughtUp).Seconds()+tolerance {

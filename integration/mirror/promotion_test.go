@@ -38,7 +38,7 @@ func moveShapesIn(t *testing.T, source *side, c *target, names shapes) {
 	source.writeInterleavedTransactions(names.transactional, 0)
 	source.trim(names.trimmed, 1, 150)
 	c.awaitCopied("old", source, topics...)
-	harness.Eventually(t, waitTimeout, "the copy follows the log start offsets", func(context.Context) error {
+	eventually(t, "the copy follows the log start offsets", func() error {
 		if want, got := source.starts(names.trimmed), c.starts(names.trimmed); !slices.Equal(want, got) {
 			return fmt.Errorf("the copy starts at %v, and the source at %v", got, want)
 		}

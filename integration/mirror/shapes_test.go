@@ -12,8 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
 // allCodecs is in the order of the codecs' numbers.
@@ -50,7 +48,7 @@ func (s *side) writeShapes(prefix string) shapes {
 		}
 		s.trim(names.trimmed, p, 137)
 	}
-	harness.Eventually(s.t, waitTimeout, "Kafka's cleaner has run", func(context.Context) error {
+	eventually(s.t, "Kafka's cleaner has run", func() error {
 		for p, records := range s.read(names.compacted) {
 			if len(records) != survivorsOfCleaning {
 				return fmt.Errorf("partition %d has %d records; expected %d", p, len(records), survivorsOfCleaning)
@@ -137,7 +135,7 @@ func (s *side) writeInterleavedTransactions(topic string, partition int32) {
 // awaitStable waits until a topic has no open transaction. Kafka writes the markers after it has responded to EndTxn.
 func (s *side) awaitStable(topic string) {
 	s.t.Helper()
-	harness.Eventually(s.t, waitTimeout, topic+" has no open transaction", func(context.Context) error {
+	eventually(s.t, topic+" has no open transaction", func() error {
 		if stable, ends := s.awaitOffsets(s.admin.ListCommittedOffsets, topic), s.ends(topic); !slices.Equal(stable, ends) {
 			return fmt.Errorf("the last stable offsets are %v, and the ends are %v", stable, ends)
 		}

@@ -212,3 +212,9 @@ func formatRecord(r *kgo.Record) string {
 	return fmt.Sprintf("offset %d, time %d of type %d, key %q (null: %t), value %q (null: %t), headers %q",
 		r.Offset, r.Timestamp.UnixMilli(), r.Attrs.TimestampType(), r.Key, r.Key == nil, r.Value, r.Value == nil, r.Headers)
 }
+
+// eventually polls a condition whose requests have their own timeouts.
+func eventually(tb testing.TB, what string, condition func() error) {
+	tb.Helper()
+	harness.Eventually(tb, waitTimeout, what, func(context.Context) error { return condition() })
+}

@@ -122,10 +122,10 @@ func manifestOf(view *fsm.View, p history.Partition) *fsm.Partition {
 
 // execute starts both clusters, creates the mirror, runs a script that must promote it, and checks the copy.
 func (x *mirrorRun) execute(dir string, script func(context.Context) error) *Result {
-	result := x.sim.execute(dir, func(context.Context) error { //nolint:contextcheck // the source's run provides the context
+	result := x.sim.execute(dir, func(context.Context) error {
 		x.trace.Event("plan", "%s", x.plan)
 		x.source.sourceOf, x.source.nodes = x.c, x.plan.SourceNodes
-		return x.source.run(dir, func(ctx context.Context) error {
+		return x.source.run(dir, func(ctx context.Context) error { //nolint:contextcheck // the source's run provides the context
 			defer func() { x.log.EndEpoch(copyEnds(x.c.Metadata())) }()
 			for _, step := range []func(context.Context) error{x.fillSource, x.createMirror, script, x.verify} {
 				if err := step(ctx); err != nil {

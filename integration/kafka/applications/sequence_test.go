@@ -23,8 +23,8 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
-	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 	"github.com/streamhouse/streamhouse/integration/harness/install"
+	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
