@@ -136,7 +136,7 @@ func (o *observations) describe(sel selection, req *nodev1.GetMirrorStatusReques
 	var n notices
 	for _, p := range parts {
 		if n = append(n, o.reports[p].notices...); o.isFailing(sel.mirror, p) || sel.mirror.Finished && o.reports[p].err != nil && p == partACLs {
-			n.addf(p.noticeKind, "", "failed to copy the %s: %v", p.name, o.reports[p].err)
+			n.addf(p.noticeKind, "", "failed to copy the %s: %v", p.noun, o.reports[p].err)
 		}
 	}
 	res.Notices = n

@@ -27,12 +27,12 @@ const (
 )
 
 // part is a kind of state that is copied in rounds.
-type part struct{ name, noticeKind string }
+type part struct{ name, noun, noticeKind string }
 
 var (
-	partTopics  = part{"topics", noticeTopic}
-	partACLs    = part{"acls", noticeACL}
-	partSchemas = part{"schemas", noticeSchema}
+	partTopics  = part{"topics", "topics", noticeTopic}
+	partACLs    = part{"acls", "ACLs", noticeACL}
+	partSchemas = part{"schemas", "schemas", noticeSchema}
 	parts       = []part{partTopics, partACLs, partSchemas}
 )
 
