@@ -1,6 +1,7 @@
 package benchmarks
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -46,7 +47,29 @@ func BenchmarkMirror(b *testing.B) {
 		b.Skip("skipped with -short, because it needs Java; use -dataset-mib 64 for a quick run")
 	}
 	pages, first := newPublisher(b), len(report.results)
-	m := startMigration(b)
+	var rate float64
+	var mirrorMaker string
+	b.Run("backlog", func(b *testing.B) { rate, mirrorMaker = compareBacklogs(b) })
+	require.Positive(b, rate, "the lag is measured at half of the backlog's rate")
+	b.Run("lag", func(b *testing.B) {
+		m := startMigration(b, memoryDir(b), memoryDir(b)) // Like the S3 server, Kafka does not fsync.
+		d := largeDataset(12)
+		lag, writeRate := m.measureLag(b, dataset{"live", d.partitions, 2 * d.records}, rate/2)
+		addResult(result{
+			label: fmt.Sprintf("Lag at half of the backlog's rate with an interval of %s, p99", mirrorInterval), value: lag, unit: "s",
+			target: atMost(mirrorInterval.Seconds() + 1),
+		})
+		addQuotient("Writes to the source during that measurement vs. the backlog's rate", "MB/s", atLeast(0.48), writeRate, rate)
+	})
+	if pages != nil && !b.Failed() {
+		pages.publish(b, mirrorSection, report.results[first:], "Apache Kafka "+kafka.Version(), mirrorMaker)
+	}
+}
+
+// compareBacklogs adds the results for backlogs. It returns the mirror's rate in MB/s, and MirrorMaker's version.
+func compareBacklogs(b *testing.B) (rate float64, mirrorMaker string) {
+	b.Helper()
+	m := startMigration(b, "", "")
 	narrow, wide := largeDataset(12), largeDataset(1000)
 	m.load(b, narrow)
 	m.load(b, wide)
@@ -67,33 +90,26 @@ func BenchmarkMirror(b *testing.B) {
 		b.Logf("%s: %.0f MB/s, CPU s/GB: nodes %.2f, store %.2f, its proxy %.2f",
 			name, samples(rounds[side]).of(mbPerSecond), of(side, nodeCPU), of(side, storeCPU), of(side, clientCPU))
 	}
-	rate := of(0, mbPerSecond)
-	lag, writeRate := m.measureLag(b, dataset{"live", narrow.partitions, 2 * narrow.records}, rate/2)
+	rate = of(0, mbPerSecond)
 	mirrorMakerRate, mirrorMaker := m.runMirrorMaker(b, narrow)
 
 	addQuotient("Copying a backlog, mirror vs. MirrorMaker 2", "MB/s", atLeast(2), rate, mirrorMakerRate)
 	addQuotient("Copying a backlog vs. `streamhouse bench produce`", "MB/s", atLeast(1), rate, of(2, mbPerSecond))
 	addQuotient("Copying a backlog, 1000 partitions vs. 12", "MB/s", atLeast(0.7), of(1, mbPerSecond), rate)
-	addResult(result{
-		label: fmt.Sprintf("Lag at half of the backlog's rate with an interval of %s, p99", mirrorInterval), value: lag, unit: "s",
-		target: atMost(mirrorInterval.Seconds() + 1),
-	})
-	addQuotient("Writes to the source during that measurement vs. the backlog's rate", "MB/s", atLeast(0.48), writeRate, rate)
 	addResult(result{label: "Memory for batches on one node, highest sample", value: m.peakMemoryMiB, unit: "MiB", target: atMost(mirrorMemoryMiB)})
 	addQuotient("Resident memory of three nodes after a backlog, 1000 partitions vs. 12", "MB", nil, of(1, nodeMemory), of(0, nodeMemory))
 	addQuotient("CPU time of three nodes, copying vs. `streamhouse bench produce`", "s/GB", nil, of(0, nodeCPU), of(2, nodeCPU))
-	if pages != nil && !b.Failed() {
-		pages.publish(b, mirrorSection, report.results[first:], "Apache Kafka "+kafka.Version(), mirrorMaker)
-	}
+	return rate, mirrorMaker
 }
 
-func startMigration(b *testing.B) *migration {
+// startMigration keeps the objects and the source's logs in the given directories, or on the nodes' disk if they are empty.
+func startMigration(b *testing.B, objectDir, sourceDir string) *migration {
 	b.Helper()
-	c := harness.NewCluster(b, harness.Options{Plaintext: true, StoreOverHTTPS: true, Flags: flags(nil)})
+	c := harness.NewCluster(b, harness.Options{Plaintext: true, StoreOverHTTPS: true, ObjectDir: objectDir, Flags: flags(nil)})
 	m := &migration{system: &system{cluster: c, addrs: startForKafka(c), storePIDs: []int{c.Gateway.PID()}}}
 	// These are Kafka's defaults, which the harness shortens for tests.
 	m.sourceAddrs = kafka.StartBrokers(b, kafka.Options{FullSpeed: true, Settings: []string{
-		"log.retention.check.interval.ms=300000", "log.cleaner.backoff.ms=15000",
+		"log.retention.check.interval.ms=300000", "log.cleaner.backoff.ms=15000", "log.dirs=" + cmp.Or(sourceDir, b.TempDir()),
 	}}).Addrs
 	m.source, m.target = kadm.NewClient(kafkaClient(b, m.sourceAddrs)), kadm.NewClient(kafkaClient(b, m.addrs))
 	for _, n := range c.Nodes {
