@@ -19,6 +19,8 @@ type deposedReplica struct {
 	deposed bool
 }
 
+func (*deposedReplica) CatchUp(context.Context, uint64) error { return nil }
+
 func (r *deposedReplica) Local(uint32) (Replica, bool) { return r, true }
 
 func (r *deposedReplica) Bounds(uint64) shard.Bounds { return shard.Bounds{} }
