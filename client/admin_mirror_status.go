@@ -110,8 +110,8 @@ type MirrorGroup struct {
 
 // MirrorNotice describes something that a mirror does not copy, or that needs the attention of an operator.
 type MirrorNotice struct {
-	// Kind is "topic", "config", "group", "acl", "user", "schema" or "node", or "metadata" if the status may be stale.
-	// Later versions may add kinds.
+	// Kind is "topic", "config", "group", "acl", "user", "schema" or "node". It is "metadata" if the status may be stale, and
+	// "failure" if the last copy of topics, offsets, ACLs or schemas has failed. Later versions may add kinds.
 	Kind string
 	// Name is the name of the topic, group, user or subject, if the notice is about one.
 	Name string

@@ -42,6 +42,7 @@ func (o *observations) trackerOf(t *fsm.Topic) *tracker {
 	return o.trackers[t.UUID]
 }
 
+// straysOf returns the count for the alert, which ends with the watch. The status keeps the count.
 func (o *observations) straysOf(t *fsm.Topic) int64 {
 	if !isWatchedForStrays(t) {
 		return 0
@@ -100,7 +101,7 @@ func (o *observations) describeTopic(view *fsm.View, t *fsm.Topic, withPartition
 	tr, p := o.trackerOf(t), o.progressOf(view, t)
 	out := &streamhousev1.MirrorTopic{
 		Name: t.Name, State: view.MirrorState(t), Message: t.Mirror.GetMessage(), Progress: p.proto(),
-		PartitionCount: int32(t.NumPartitions()), StrayRecords: o.straysOf(t),
+		PartitionCount: int32(t.NumPartitions()), StrayRecords: o.strays[t.UUID],
 	}
 	switch {
 	case t.Mirror.GetForced(): // Its last known lag is what was lost.
@@ -135,8 +136,9 @@ func (o *observations) describe(sel selection, req *nodev1.GetMirrorStatusReques
 	res.Acls, res.Schemas = int32(max(len(sel.mirror.ACLs), o.reports[partACLs].count)), int32(o.reports[partSchemas].count)
 	var n notices
 	for _, p := range parts {
+		// A promotion finishes even if its copy of the ACLs fails, and no later round corrects that.
 		if n = append(n, o.reports[p].notices...); o.isFailing(sel.mirror, p) || sel.mirror.Finished && o.reports[p].err != nil && p == partACLs {
-			n.addf(p.noticeKind, "", "failed to copy the %s: %v", p.noun, o.reports[p].err)
+			n.addf(noticeFailure, "", "failed to copy the %s: %v", p.noun, o.reports[p].err)
 		}
 	}
 	res.Notices = n

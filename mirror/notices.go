@@ -14,10 +14,10 @@ const (
 	noticeTopic    = "topic"
 	noticeConfig   = "config"
 	noticeGroup    = "group"
-	noticeACL      = "acl"
 	noticeSchema   = "schema"
 	noticeNode     = "node"
 	noticeMetadata = "metadata"
+	noticeFailure  = "failure"
 )
 
 const (

@@ -140,6 +140,7 @@ func TestStrayWritesAreReportedForADay(t *testing.T) {
 		require.Equal(t, 5, f.gauge("stray_records"))
 		f.wait(time.Minute)
 		require.Zero(t, f.gauge("stray_records"))
+		require.EqualValues(t, 5, f.topic("a").GetStrayRecords(), "the status outlasts the alert")
 	})
 }
 
@@ -197,6 +198,24 @@ func TestPromotionCopiesTheNewestACLs(t *testing.T) {
 		f.wait(2 * quietPeriod)
 		f.requireStates("promoted")
 		require.Len(t, f.mirror().ACLs, 1)
+	})
+}
+
+func TestStatusReportsThatAPromotionFailedToCopyACLs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.src.Handle(kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response { return &kmsg.DescribeACLsResponse{} })
+		f.addTopic("a")
+		r := createRequest()
+		r.Spec.Acls = true
+		require.NoError(t, errorOf(f.Create(t.Context(), r)))
+		f.wait(time.Second)
+		f.src.Handle(kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response { return &kmsg.DescribeACLsResponse{ErrorCode: -1} })
+		f.promote(false)
+		f.wait(2 * quietPeriod)
+		f.requireStates("promoted")
+		require.Len(t, f.get().GetNotices(), 1)
+		require.Equal(t, noticeFailure, f.get().GetNotices()[0].GetKind())
 	})
 }
 

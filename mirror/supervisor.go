@@ -27,12 +27,12 @@ const (
 )
 
 // part is a kind of state that is copied in rounds.
-type part struct{ name, noun, noticeKind string }
+type part struct{ name, noun string }
 
 var (
-	partTopics  = part{"topics", "topics", noticeTopic}
-	partACLs    = part{"acls", "ACLs", noticeACL}
-	partSchemas = part{"schemas", "schemas", noticeSchema}
+	partTopics  = part{"topics", "topics"}
+	partACLs    = part{"acls", "ACLs"}
+	partSchemas = part{"schemas", "schemas"}
 	parts       = []part{partTopics, partACLs, partSchemas}
 )
 

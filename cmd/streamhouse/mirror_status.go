@@ -62,9 +62,9 @@ has a fault, or if the source has received records after the promotion.`,
 			case err != nil:
 				return err
 			case check:
-				return checkMirror(&s)
+				return cmp.Or(checkMirror(&s), checkAllVisible(&s, query.Topics))
 			case watch:
-				return checkNotStopped(&s)
+				return cmp.Or(checkNotStopped(&s), checkAllVisible(&s, query.Topics))
 			default:
 				return nil
 			}
@@ -138,9 +138,22 @@ func checkNotStopped(s *client.MirrorStatus) error {
 	return nil
 }
 
+// checkAllVisible keeps a check of the whole mirror from passing without the topics that the caller may not describe.
+func checkAllVisible(s *client.MirrorStatus, patterns []string) error {
+	if hidden := int(s.Mirror.Topics) - len(s.Topics); hidden > 0 && len(patterns) == 0 {
+		return fmt.Errorf("cannot check %s that you may not describe; select the others with --topics", output.Count(hidden, "topic"))
+	}
+	return nil
+}
+
 func checkMirror(s *client.MirrorStatus) error {
 	if s.Mirror.Error != "" {
 		return errors.New(s.Mirror.Error)
+	}
+	for _, n := range s.Notices {
+		if n.Kind == "failure" {
+			return errors.New(n.Message)
+		}
 	}
 	for i := range s.Topics {
 		if t := &s.Topics[i]; t.StrayRecords > 0 {

@@ -118,6 +118,8 @@ func TestMirrorCheck(t *testing.T) {
 		`topics {state: "mirroring"} topics {state: "promoting"} topics {state: "promoted"}`: exitOK,
 
 		`mirror {error: "the source is unreachable"}`: exitFailed,
+		`mirror {topics: 1}`:                          exitFailed,
+		`notices {kind: "failure" message: "m"}`:      exitFailed,
 		`mirror {state: "paused"}`:                    exitFailed,
 		`topics {state: "a_future_fault"}`:            exitFailed,
 		`topics {state: "promoted" stray_records: 1}`: exitFailed,

@@ -46,6 +46,9 @@ offset of each partition. With -o value, it prints only the topics that fail.`,
 			if err != nil {
 				return withMirrorFlagNames(err)
 			}
+			if err := checkAllVisible(&s, topics); err != nil {
+				return err
+			}
 			if len(s.Topics) == 0 {
 				return fmt.Errorf("mirror %s has no topics to compare", args[0])
 			}

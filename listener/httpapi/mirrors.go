@@ -92,7 +92,7 @@ type MirrorGroup struct {
 
 // MirrorNotice describes something that a mirror does not copy, or that needs the attention of an operator.
 type MirrorNotice struct {
-	Kind    string `json:"kind" example:"config" doc:"One of topic, config, group, acl, user, schema, node and metadata. Later releases may add kinds."`
+	Kind    string `json:"kind" example:"config" doc:"One of topic, config, group, acl, user, schema, node, metadata and failure. Later releases may add kinds."`
 	Name    string `json:"name,omitzero" doc:"The name of the topic, group, user or subject, if the notice is about one."`
 	Message string `json:"message" doc:"A description for people."`
 }

@@ -181,6 +181,7 @@ func (c *Copier) publish(ctx context.Context, m *fsm.Mirror, readErr error) {
 	if err := cmp.Or(readErr, c.storeErr); err != nil && !m.Finished { // The source of a finished mirror may be shut down.
 		s.Err = err
 		s.notify("", "failed to copy offsets: "+err.Error())
+		s.Notices[0].Kind = "failure"
 		if c.Status().Err == nil {
 			c.cfg.Logger.Warn("failed to copy the offsets of consumer groups; retrying", "mirror", m.Name, "error", err)
 		}

@@ -594,7 +594,7 @@ func (x *MirrorGroup) GetSourceMembers() int32 {
 // MirrorNotice describes something that a mirror does not copy, or that needs the attention of an operator.
 type MirrorNotice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of "topic", "config", "group", "acl", "user" and "schema". Later versions may add kinds.
+	// "topic", "config", "group", "acl", "user", "schema", "node", "metadata" or "failure". Later versions may add kinds.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The name of the topic, group, user or subject, if the notice is about one.
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
