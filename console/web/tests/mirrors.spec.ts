@@ -64,9 +64,9 @@ test("the command of the empty page creates a mirror, whose topics are read-only
   const compared = await api("POST", "/mirrors/old/verify", { topic: "invoices", partition: 0, offset: "1" });
   expect(compared).toMatchObject({ done: true, equal_records: 2, next_offset: "3" });
   await visit(page, "mirrors");
-  expect(await cells(page, "Mirrors", "Mirror", "Source", "State", "Topics", "Remaining")).toEqual([
-    ["old", kafka, "Mirroring", "52", "Caught up"],
-  ]);
+  await expect
+    .poll(() => cells(page, "Mirrors", "Mirror", "Source", "State", "Topics", "Remaining"))
+    .toEqual([["old", kafka, "Mirroring", "52", "Caught up"]]);
   await expectFits(page, "the list of mirrors");
 
   await visit(page, "topics?search=invoices");
@@ -89,7 +89,7 @@ test("pause a topic, find its gap from the overview, resume it, and promote anot
   await visit(page, "mirrors/old");
   let dialog = await dryRun(page, "Pause", "vists");
   await expect(dialog.getByRole("alert")).toContainText("vists");
-  await field(dialog, "Topics").fill("vis.*");
+  await field(dialog, "Topics").fill("vis*");
   await button(dialog, "Show the dry run").click();
   expect(await cells(page, "Affected topics", "Topic")).toEqual([["visits"]]);
   expect(await status("visits")).toMatchObject({ topics: [{ state: "mirroring" }] });

@@ -60,7 +60,8 @@ function Steps({ mirror, change, offerSkip, onDone, onClose }: Props & { onClose
   if (!plan) {
     const preview = async (values: Values): Promise<void> => {
       const patterns = values.text("topics");
-      const body = { topics: patterns ? patterns.split(/\s+/) : undefined, skip: values.checked("skip") || undefined };
+      const topics = patterns ? patterns.split(/\s+/).map(expandWildcards) : undefined;
+      const body = { topics, skip: values.checked("skip") || undefined };
       setPlan({ ...(await send({ ...body, dry_run: true })), body });
     };
     return (
@@ -102,4 +103,9 @@ function Steps({ mirror, change, offerSkip, onDone, onClose }: Props & { onClose
       {plan.body.skip && <p class="notice warning">The copy will permanently lack the skipped records.</p>}
     </ActionForm>
   );
+}
+
+/** Reads `orders*` as `orders.*`, as the command line does. */
+function expandWildcards(pattern: string): string {
+  return /^[\w.*-]+$/.test(pattern) ? pattern.replace(/\.?\*+/g, ".*") : pattern;
 }
