@@ -33,11 +33,25 @@ func TestProgressOfABacklog(t *testing.T) {
 		require.InDelta(t, 30, p.GetRemainingSeconds(), 0.1)
 		require.Equal(t, 6000, f.gauge("lag_records"))
 		f.copyTo("a", 0, 12_000)
-		require.Zero(t, f.topic("a").GetProgress().GetLagSeconds())
 		f.wait(time.Second)
+		require.Zero(t, f.topic("a").GetProgress().GetLagSeconds())
 		f.addTopic("b")
 		f.wait(syncInterval)
 		require.Greater(t, f.stored("b").Mirror.GetCaughtUpMs(), f.stored("b").CreatedMs, "the end of a first copy is saved at once")
+	})
+}
+
+func TestBusyTopicLagsBetweenAnUploadAndTheNextPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.start("a")
+		f.setEnds("a", 10)
+		f.wait(pollInterval)
+		f.setEnds("a", 20)
+		f.copyTo("a", 0, 15)
+		p := f.topic("a").GetProgress()
+		require.InDelta(t, 0.5, p.GetLagSeconds(), 0.1)
+		require.Equal(t, new(0.0), p.RemainingSeconds)
 	})
 }
 

@@ -14,7 +14,7 @@ const (
 	maxMarks = 32
 	// rateSamples is the number of samples in the window over which rates are measured.
 	rateSamples = 10
-	// freshFor is how long a copy that has reached the source's last known ends counts as having no lag.
+	// freshFor is how long a copy that has reached the last known ends of an idle source counts as having no lag.
 	freshFor = 2 * pollTimeout
 
 	unknownOffset = -1
@@ -46,6 +46,8 @@ type tracker struct {
 	// sourceEnds holds the last known high watermarks, and err the reason why the last poll did not update all of them.
 	sourceEnds []int64
 	err        error
+	// busy is set if the last poll found new records.
+	busy bool
 	// pending holds the marks that the copy had not reached at the last poll, oldest first.
 	pending   []mark
 	reachedMs int64
@@ -59,6 +61,7 @@ type tracker struct {
 
 // observeSource records the result of a poll that started at startMs.
 func (tr *tracker) observeSource(t *fsm.Topic, offsets map[source.TopicPartition]source.Offset, startMs int64) {
+	tr.busy = false
 	for i, tp := range partitionsOf(t.Name, t.NumPartitions()) {
 		if i == len(tr.sourceEnds) {
 			tr.sourceEnds = append(tr.sourceEnds, unknownOffset)
@@ -70,6 +73,7 @@ func (tr *tracker) observeSource(t *fsm.Topic, offsets map[source.TopicPartition
 		}
 		if known := tr.sourceEnds[i]; known != unknownOffset {
 			tr.total.written += end.Offset - known
+			tr.busy = tr.busy || end.Offset > known
 		}
 		tr.sourceEnds[i] = end.Offset
 	}
@@ -146,6 +150,8 @@ type progress struct {
 	lagRecords, lagMs               int64
 	recordsUnknown, secondsUnknown  bool
 	byteRate, recordRate, writeRate float64
+	// outdated means that the source's ends have not been read recently.
+	outdated bool
 }
 
 // progress compares the copy with what is known about the source. The tracker may be nil.
@@ -159,7 +165,9 @@ func (tr *tracker) progress(t *fsm.Topic, copied []int64, nowMs int64) (p progre
 		p.lagRecords += max(0, theirs-end)
 	}
 	_, reachedMs := tr.reached(t, copied)
-	if age := nowMs - reachedMs; p.lagRecords > 0 || tr.err != nil || age > freshFor.Milliseconds() {
+	// An upload often passes the ends of the last poll, but a busy source has newer records by then.
+	age := nowMs - reachedMs
+	if p.outdated = tr.err != nil || age > freshFor.Milliseconds(); p.outdated || tr.busy || p.lagRecords > 0 {
 		p.lagMs = max(0, age)
 	}
 	if first := tr.samples[0]; tr.total.timeMs > first.timeMs {
@@ -180,6 +188,7 @@ func (tr *tracker) sourceEnd(partition int) int64 {
 }
 
 func (p *progress) add(o progress) {
+	p.outdated = p.outdated || o.outdated
 	p.lagRecords, p.lagMs = p.lagRecords+o.lagRecords, max(p.lagMs, o.lagMs)
 	p.recordsUnknown, p.secondsUnknown = p.recordsUnknown || o.recordsUnknown, p.secondsUnknown || o.secondsUnknown
 	p.byteRate, p.recordRate, p.writeRate = p.byteRate+o.byteRate, p.recordRate+o.recordRate, p.writeRate+o.writeRate
@@ -195,7 +204,7 @@ func (p *progress) proto() *streamhousev1.MirrorProgress {
 	}
 	out.LagRecords = new(p.lagRecords)
 	switch {
-	case p.lagRecords == 0 && p.lagMs == 0:
+	case p.lagRecords == 0 && !p.outdated:
 		out.RemainingSeconds = new(0.0)
 	case p.lagRecords > 0 && p.recordRate > p.writeRate:
 		out.RemainingSeconds = new(float64(p.lagRecords) / (p.recordRate - p.writeRate))
