@@ -7,20 +7,28 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/auth"
+	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
+// AllocsPerRun counts the allocations of the whole process, so this test must not start shards.
 func TestAccountAllocatesNothing(t *testing.T) {
-	f, ctx := newFixture(t), auth.WithCall(t.Context(), auth.SocketCaller(), "")
-	f.Meta.CreateTopic(t, "t", 1, nil)
-	f.write(t, "t", "a")
-	r := f.fetch(t, 0)
-	require.Positive(t, r.Bytes())
+	meta, ctx := brokertest.NewMetadata(t), auth.WithCall(t.Context(), auth.SocketCaller(), "")
+	counted := 0
+	rd := New(Config{
+		Metadata: meta, Auth: auth.New(auth.Config{Metadata: meta}),
+		CountBytes: func(_ uint64, n int) { counted += n }, CountRecords: func(string, string, int) {},
+	})
+	r := &PartitionRead{Topic: "t", ref: locate.PartitionRef{Topic: &fsm.Topic{Name: "t"}, Partition: &fsm.Partition{ID: 1}}}
+	r.Records.Bytes = 100
 	reads := slices.Repeat([]PartitionRead{*r}, 100)
 	var err error
 	require.Zero(t, testing.AllocsPerRun(100, func() {
-		err = f.accountPartition(ctx, r.ref, "", r.Bytes())
-		f.accountFetch(ctx, reads)
+		err = rd.accountPartition(ctx, r.ref, "", r.Bytes())
+		rd.accountFetch(ctx, reads)
 	}))
 	require.NoError(t, err)
+	require.Positive(t, counted)
 	require.Equal(t, *r, reads[0])
 }
