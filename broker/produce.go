@@ -356,7 +356,10 @@ func (w *plannedWrite) addBatch(ref locate.PartitionRef, batch record.Batch, sta
 	batch.SetLeaderEpoch(w.batchEpoch)
 	w.batches = append(w.batches, &partitionBatch{
 		number: ref.Partition.Number, shard: ref.Partition.Shard, records: stats.Records,
-		batch: shard.AppendBatch{PartitionID: ref.Partition.ID, Topic: ref.Topic.Name, Data: batch, PayloadBytes: stats.PayloadBytes, Rules: w.rules},
+		batch: shard.AppendBatch{
+			PartitionID: ref.Partition.ID, Topic: ref.Topic.Name, Data: batch, PayloadBytes: stats.PayloadBytes, Rules: w.rules,
+			Mirrored: fsm.EverMirrored(ref.Topic, ref.Partition),
+		},
 	})
 }
 

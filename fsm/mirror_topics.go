@@ -78,6 +78,10 @@ func (v *View) MirroredEnd(p *Partition) int64 {
 	return p.promotedEnd
 }
 
+// EverMirrored reports whether a mirror copies a partition of topic t, or has left it with an end above 0. If it is false,
+// it is also false in every later view, because a mirror never takes over an existing topic.
+func EverMirrored(t *Topic, p *Partition) bool { return t.Mirrored() || p.promotedEnd > 0 }
+
 // Copying reports whether a topic is mirrored, is not paused, and has no fault.
 func (v *View) Copying(t *Topic) bool {
 	mr, ok := v.Mirror(t.Mirror.GetMirror())

@@ -91,6 +91,8 @@ type AppendBatch struct {
 	// Rules select the sequence check. They are not forwarded between nodes, because Kafka clients write directly to
 	// the leader.
 	Rules Rules
+	// Mirrored must be set if fsm.EverMirrored is true in the sender's view, which may be newer than the leader's.
+	Mirrored bool
 	// Transaction is the transaction to which the batch belongs. It must be set exactly if the batch is transactional.
 	Transaction *txn.Ref
 	// ExpectedOffset makes the append conditional: the batch is stored only if it gets this base offset.

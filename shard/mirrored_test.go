@@ -69,7 +69,7 @@ func (n *node) awaitBounds(id uint64, want Bounds) {
 
 func (n *node) storeOne(id uint64) AppendResult {
 	n.t.Helper()
-	results, err := n.shard.Append(n.t.Context(), []AppendBatch{{PartitionID: id, Data: plainBatch(n.t, 1, "v")}}, false)
+	results, err := n.shard.Append(n.t.Context(), []AppendBatch{{PartitionID: id, Mirrored: true, Data: plainBatch(n.t, 1, "v")}}, false)
 	require.NoError(n.t, err)
 	return results[0]
 }
@@ -128,11 +128,15 @@ func TestLeaderWithoutMetadataRejectsNoWritePermanently(t *testing.T) {
 	id := n.addMirroredTopic()
 	n.metadata.unavailable.Store(true)
 	for _, id := range []uint64{id, id + 1} {
-		_, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: id, Data: plainBatch(t, 1, "v")}}, false)
+		_, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: id, Mirrored: true, Data: plainBatch(t, 1, "v")}}, false)
 		require.ErrorIs(t, err, errBehindManifest)
 		require.ErrorIs(t, n.shard.CatchUp(t.Context(), id), errBehindManifest)
 	}
-	require.Equal(t, AppendResult{}, n.storeOne(1), "an ordinary partition needs no barrier")
+	for _, id := range []uint64{1, id + 1} {
+		results, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: id, Data: plainBatch(t, 1, "v")}}, false)
+		require.NoError(t, err, "an ordinary partition needs no barrier, even if it is newer than the view")
+		require.Equal(t, []AppendResult{{}}, results)
+	}
 	require.NoError(t, n.shard.CatchUp(t.Context(), 1))
 }
 

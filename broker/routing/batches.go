@@ -13,6 +13,7 @@ func batchesToProto(batches []shard.AppendBatch) []*nodev1.PartitionBatch {
 	for i, b := range batches {
 		out[i] = &nodev1.PartitionBatch{
 			PartitionId: b.PartitionID, RecordBatch: b.Data, PayloadBytes: b.PayloadBytes, Topic: b.Topic, ExpectedOffset: b.ExpectedOffset,
+			Mirrored: b.Mirrored,
 		}
 		if b.Transaction != nil {
 			out[i].Transaction = b.Transaction.Proto()
@@ -33,7 +34,7 @@ func batchesFromProto(in []*nodev1.PartitionBatch) ([]shard.AppendBatch, error) 
 			return nil, reason.Invalid("record_batch", "got %d trailing bytes after the batch; expected none", len(rest))
 		}
 		batches[i] = shard.AppendBatch{
-			PartitionID: b.GetPartitionId(), Topic: b.GetTopic(), Data: data, PayloadBytes: b.GetPayloadBytes(),
+			PartitionID: b.GetPartitionId(), Topic: b.GetTopic(), Data: data, PayloadBytes: b.GetPayloadBytes(), Mirrored: b.GetMirrored(),
 			ExpectedOffset: b.ExpectedOffset, //nolint:protogetter // nil differs from 0
 		}
 		if b.GetTransaction() != nil {

@@ -540,8 +540,10 @@ type PartitionBatch struct {
 	Transaction *v1.TransactionRef `protobuf:"bytes,5,opt,name=transaction,proto3" json:"transaction,omitempty"`
 	// The offset that the batch must get, if any.
 	ExpectedOffset *int64 `protobuf:"varint,6,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set if a mirror copies the partition or has copied records to it. It exists from feature level 14.
+	Mirrored      bool `protobuf:"varint,7,opt,name=mirrored,proto3" json:"mirrored,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartitionBatch) Reset() {
@@ -614,6 +616,13 @@ func (x *PartitionBatch) GetExpectedOffset() int64 {
 		return *x.ExpectedOffset
 	}
 	return 0
+}
+
+func (x *PartitionBatch) GetMirrored() bool {
+	if x != nil {
+		return x.Mirrored
+	}
+	return false
 }
 
 type RunTransactionRequest struct {
@@ -6053,14 +6062,15 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\rAppendRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12=\n" +
 	"\abatches\x18\x02 \x03(\v2#.streamhouse.node.v1.PartitionBatchR\abatches\x12\x18\n" +
-	"\adurable\x18\x03 \x01(\bR\adurable\"\x9a\x02\n" +
+	"\adurable\x18\x03 \x01(\bR\adurable\"\xb6\x02\n" +
 	"\x0ePartitionBatch\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12!\n" +
 	"\frecord_batch\x18\x02 \x01(\fR\vrecordBatch\x12#\n" +
 	"\rpayload_bytes\x18\x03 \x01(\x03R\fpayloadBytes\x12\x14\n" +
 	"\x05topic\x18\x04 \x01(\tR\x05topic\x12E\n" +
 	"\vtransaction\x18\x05 \x01(\v2#.streamhouse.meta.v1.TransactionRefR\vtransaction\x12,\n" +
-	"\x0fexpected_offset\x18\x06 \x01(\x03H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
+	"\x0fexpected_offset\x18\x06 \x01(\x03H\x00R\x0eexpectedOffset\x88\x01\x01\x12\x1a\n" +
+	"\bmirrored\x18\a \x01(\bR\bmirroredB\x12\n" +
 	"\x10_expected_offset\"\xe6\x01\n" +
 	"\x15RunTransactionRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12A\n" +
