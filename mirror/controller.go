@@ -113,7 +113,7 @@ func (c *Controller) supervise(ctx context.Context, wg *sync.WaitGroup, mirrors 
 		if c.supervisors[m.ID] == nil {
 			s := newSupervisor(c, m)
 			running, stop := context.WithCancel(ctx)
-			s.stop, c.supervisors[m.ID] = stop, s
+			s.stop, s.stopped, c.supervisors[m.ID] = stop, running.Done(), s
 			wg.Go(func() { s.run(running) })
 		}
 	}

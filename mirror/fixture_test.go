@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
+	"google.golang.org/grpc/test/bufconn"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -41,6 +42,8 @@ type fixture struct {
 	topics  map[string]*sourcetest.Topic
 	metrics *prometheus.Registry
 	logs    lineCounter
+	// sourceRegistry, if set, accepts the connections to every address but the broker's.
+	sourceRegistry *bufconn.Listener
 }
 
 // testGroup applies every command twice, as the metadata group may after a timeout.
@@ -82,7 +85,10 @@ func newFixture(t *testing.T) *fixture {
 	pool := source.NewPool(source.Dialer{Dial: f.dial})
 	f.Controller = New(Config{
 		NodeID: "n1", Metadata: f.group, Commands: f.group, Sources: pool, Registerer: f.metrics, Logger: slog.New(slog.NewTextHandler(&f.logs, nil)),
-		Registry: registry.New(registry.Config{Metadata: f.group, Auth: auth.New(auth.Config{Metadata: f.group})}),
+		Registry: registry.New(registry.Config{
+			Metadata: f.group, Auth: auth.New(auth.Config{Metadata: f.group}),
+			AwaitMirror: func(ctx context.Context) error { return f.AwaitSchemas(ctx) },
+		}),
 	})
 	done := make(chan error)
 	go func() { done <- f.Run(t.Context()) }()
@@ -98,6 +104,9 @@ func newFixture(t *testing.T) *fixture {
 func (f *fixture) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if addr == sourcetest.Addr {
 		return f.src.Dial(ctx, addr)
+	}
+	if f.sourceRegistry != nil {
+		return f.sourceRegistry.DialContext(ctx)
 	}
 	select {
 	case <-ctx.Done():

@@ -17,9 +17,8 @@ import (
 )
 
 const (
-	// syncInterval separates two copies of topics, configs and ACLs, and schemaInterval two imports of schemas.
-	syncInterval   = 30 * time.Second
-	schemaInterval = time.Minute
+	// syncInterval separates two copies of topics, configs and ACLs.
+	syncInterval = 30 * time.Second
 	// retryInterval is the wait after a round that was skipped, has failed, or has a finding that the next must confirm.
 	retryInterval = 5 * time.Second
 	// roundTimeout limits one round of any task. The first import of a large registry continues in the next round.
@@ -50,8 +49,11 @@ type supervisor struct {
 	name, id string
 	log      *slog.Logger
 	stop     context.CancelFunc
+	stopped  <-chan struct{}
 	offsets  *groups.Copier
 	schemas  *schemaimport.Mirror
+	// schemaRequests passes the requests for an import to copySchemas. Each is a buffered channel for the outcome.
+	schemaRequests chan chan<- error
 
 	suspects map[[16]byte]bool // the topics that looked orphaned in the last round; owned by discover
 	savedMs  int64             // when progress was last saved; owned by poll
@@ -64,7 +66,7 @@ func newSupervisor(c *Controller, m *fsm.Mirror) *supervisor {
 	return &supervisor{
 		Controller: c, name: m.Name, id: m.ID, log: c.log.With("mirror", m.Name),
 		offsets: groups.NewCopier(groups.Config{Metadata: c.meta, Router: c.cfg.Router, Pool: c.cfg.Sources, Logger: c.cfg.Logger}, m),
-		schemas: schemaimport.NewMirror(c.cfg.Sources.Dialer(), c.cfg.Registry, m),
+		schemas: schemaimport.NewMirror(c.cfg.Sources.Dialer(), c.cfg.Registry, m), schemaRequests: make(chan chan<- error),
 		observations: observations{
 			trackers: make(map[[16]byte]*tracker), strays: make(map[[16]byte]int64),
 			obstacles: make(map[int64]error), reports: make(map[part]report),
@@ -80,9 +82,10 @@ func (s *supervisor) run(ctx context.Context) {
 		}
 	}
 	var wg sync.WaitGroup
-	for _, t := range []task{s.poll, s.discover, s.watchStrays, s.copyACLs, s.copySchemas} {
+	for _, t := range []task{s.poll, s.discover, s.watchStrays, s.copyACLs} {
 		wg.Go(func() { s.repeat(ctx, t) })
 	}
+	wg.Go(func() { s.copySchemas(ctx) })
 	wg.Go(func() { s.offsets.Run(ctx) })
 	s.drivePromotions(ctx)
 	wg.Wait()
@@ -146,21 +149,4 @@ func (s *supervisor) copyACLs(ctx context.Context, all selection) time.Duration 
 	}
 	s.setReport(ctx, partACLs, report{res.ACLs, res.Notices, err})
 	return syncInterval
-}
-
-func (s *supervisor) copySchemas(ctx context.Context, all selection) time.Duration {
-	if !isActive(all.mirror) {
-		return retryInterval
-	}
-	_ = s.importSchemas(ctx, all.mirror, s.schemas.Sync) // The report has the error.
-	return schemaInterval
-}
-
-func (s *supervisor) importSchemas(ctx context.Context, m *fsm.Mirror, round func(context.Context) (schemaimport.Result, error)) error {
-	if m.Spec.GetRegistry() == "" {
-		return nil
-	}
-	res, err := round(ctx)
-	s.setReport(ctx, partSchemas, report{res.Versions, res.Notices, err})
-	return err
 }

@@ -30,6 +30,9 @@ func (n *Node) newMirrors(router *routing.Router) {
 	})
 }
 
+// awaitMirroredSchemas lets the registry call the controller, which is created after it.
+func (n *Node) awaitMirroredSchemas(ctx context.Context) error { return n.mirrors.AwaitSchemas(ctx) }
+
 // startMirrors starts copying the mirrored partitions that this node leads. The controller supervises mirrors only while
 // this node leads the metadata group.
 func (n *Node) startMirrors(ctx context.Context, st *stack) error {

@@ -13,6 +13,10 @@ import (
 // subject in the default context, a subject of that name in another context may have the ID instead: a consumer of a
 // mirrored topic knows its subject, but not the context into which its schemas were copied.
 func (r *Registry) SchemaByID(ctx context.Context, hint Subject, id int32) (*Schema, error) {
+	return findOrCopy(ctx, r, func() (*Schema, error) { return r.storedByID(ctx, hint, id) })
+}
+
+func (r *Registry) storedByID(ctx context.Context, hint Subject, id int32) (*Schema, error) {
 	state, hint := r.local(), r.inTopicContext(hint)
 	if s, certain := findID(state, hint, id); certain && r.seemsReadable(ctx, s) {
 		return s, r.authorizeSchema(ctx, state, s, schema.Identifier{ID: id})
@@ -70,6 +74,10 @@ func findID(state *schemas.State, hint Subject, id int32) (s *Schema, certain bo
 // SchemasByGUID returns the schemas that have a GUID and that the caller may read. They have the same text, but may
 // be in different contexts. The result is not empty unless there is an error.
 func (r *Registry) SchemasByGUID(ctx context.Context, guid [16]byte) ([]*Schema, error) {
+	return findOrCopy(ctx, r, func() ([]*Schema, error) { return r.storedByGUID(ctx, guid) })
+}
+
+func (r *Registry) storedByGUID(ctx context.Context, guid [16]byte) ([]*Schema, error) {
 	state, err := r.current(ctx)
 	if err != nil {
 		return nil, err

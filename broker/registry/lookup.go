@@ -22,6 +22,10 @@ func (r *Registry) Lookup(ctx context.Context, name Subject, in Input, withDelet
 	if err := in.validate(); err != nil {
 		return Version{}, err
 	}
+	return findOrCopy(ctx, r, func() (Version, error) { return r.lookupStored(ctx, name, in, withDeleted) })
+}
+
+func (r *Registry) lookupStored(ctx context.Context, name Subject, in Input, withDeleted bool) (Version, error) {
 	return currentOrLocal(ctx, r, func(state *schemas.State) (Version, error) {
 		subject, err := r.resolve(ctx, state, access.Read, name)
 		if err != nil {

@@ -6,7 +6,28 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/reason"
 )
+
+// findOrCopy calls find. If that finds nothing while a mirror copies the registry, it has the mirror catch up and calls
+// find again. Records arrive sooner than the next periodic import, and a consumer fails if their schema is unknown.
+func findOrCopy[T any](ctx context.Context, r *Registry, find func() (T, error)) (T, error) {
+	found, err := find()
+	if code, _ := CodeOf(err); code != CodeSchemaNotFound && code != CodeSubjectNotFound {
+		return found, err
+	}
+	m, ok := r.meta.View().SchemaMirror()
+	if !ok || m.Paused || r.awaitMirror == nil {
+		return found, err
+	}
+	copyErr := r.awaitMirror(ctx)
+	if found, err = find(); err != nil && copyErr != nil && reason.Of(err).Reason == reason.SchemaNotFound {
+		// Released clients retry this reason, but not a miss. The cause is omitted, because it can name subjects that the
+		// caller may not see.
+		return found, reason.New(reason.NoLeader, "%v, but mirror %s has not caught up with the source's registry; retry, or check the mirror's status", err, m.Name)
+	}
+	return found, err
+}
 
 // MirrorWriter changes the registry for a mirror. It checks no permissions and follows no aliases. It also ignores the
 // modes instead of switching them, so an interrupted import leaves nothing to restore. Its changes fail with

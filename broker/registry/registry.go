@@ -53,12 +53,14 @@ type Metadata interface {
 	Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error)
 }
 
-// Config configures a Registry. Registerer may be nil.
+// Config configures a Registry. Registerer and AwaitMirror may be nil.
 type Config struct {
 	Metadata Metadata
 	// Auth authorizes each operation for the caller in its context.
 	Auth       *auth.Authorizer
 	Registerer prometheus.Registerer
+	// AwaitMirror returns once a mirror has copied the schemas that its source had before the call.
+	AwaitMirror func(ctx context.Context) error
 }
 
 // Registry serves the schema registry on one node. It is safe for concurrent use.
@@ -68,6 +70,8 @@ type Registry struct {
 	metrics *metrics
 	cache   parsedCache
 	turns   subjectTurns
+
+	awaitMirror func(ctx context.Context) error
 	// checking limits the work on the schemas of requests. loading limits the parsing of stored schemas for records, so
 	// that produce requests do not wait behind compatibility checks.
 	checking, loading semaphore
@@ -78,7 +82,7 @@ type Registry struct {
 // New returns a Registry. It starts no goroutines.
 func New(cfg Config) *Registry {
 	r := &Registry{
-		meta: cfg.Metadata, auth: cfg.Auth, turns: newSubjectTurns(),
+		meta: cfg.Metadata, auth: cfg.Auth, turns: newSubjectTurns(), awaitMirror: cfg.AwaitMirror,
 		checking: make(semaphore, concurrentParses), loading: make(semaphore, concurrentParses),
 	}
 	r.metrics = newMetrics(cfg.Registerer, r)

@@ -5826,6 +5826,80 @@ func (x *GetMirrorStatusResponse) GetStatus() *v11.GetMirrorResponse {
 	return nil
 }
 
+// CopyMirrorSchemasRequest is empty, because only one mirror at a time copies a registry.
+type CopyMirrorSchemasRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyMirrorSchemasRequest) Reset() {
+	*x = CopyMirrorSchemasRequest{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyMirrorSchemasRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyMirrorSchemasRequest) ProtoMessage() {}
+
+func (x *CopyMirrorSchemasRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyMirrorSchemasRequest.ProtoReflect.Descriptor instead.
+func (*CopyMirrorSchemasRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
+}
+
+// CopyMirrorSchemasResponse confirms the copy.
+type CopyMirrorSchemasResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyMirrorSchemasResponse) Reset() {
+	*x = CopyMirrorSchemasResponse{}
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyMirrorSchemasResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyMirrorSchemasResponse) ProtoMessage() {}
+
+func (x *CopyMirrorSchemasResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyMirrorSchemasResponse.ProtoReflect.Descriptor instead.
+func (*CopyMirrorSchemasResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
+}
+
 // GetMirrorErrorsRequest identifies a mirror.
 type GetMirrorErrorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5839,7 +5913,7 @@ type GetMirrorErrorsRequest struct {
 
 func (x *GetMirrorErrorsRequest) Reset() {
 	*x = GetMirrorErrorsRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5851,7 +5925,7 @@ func (x *GetMirrorErrorsRequest) String() string {
 func (*GetMirrorErrorsRequest) ProtoMessage() {}
 
 func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[93]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5864,7 +5938,7 @@ func (x *GetMirrorErrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsRequest.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{93}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetMirrorErrorsRequest) GetMirrorId() string {
@@ -5894,7 +5968,7 @@ type GetMirrorErrorsResponse struct {
 
 func (x *GetMirrorErrorsResponse) Reset() {
 	*x = GetMirrorErrorsResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5906,7 +5980,7 @@ func (x *GetMirrorErrorsResponse) String() string {
 func (*GetMirrorErrorsResponse) ProtoMessage() {}
 
 func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[94]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5919,7 +5993,7 @@ func (x *GetMirrorErrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMirrorErrorsResponse.ProtoReflect.Descriptor instead.
 func (*GetMirrorErrorsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{94}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetMirrorErrorsResponse) GetTopics() map[string]string {
@@ -5945,7 +6019,7 @@ type GetBalancePlanRequest struct {
 
 func (x *GetBalancePlanRequest) Reset() {
 	*x = GetBalancePlanRequest{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6031,7 @@ func (x *GetBalancePlanRequest) String() string {
 func (*GetBalancePlanRequest) ProtoMessage() {}
 
 func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[95]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6044,7 @@ func (x *GetBalancePlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanRequest.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{95}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{97}
 }
 
 // GetBalancePlanResponse is the balancer's view of the cluster.
@@ -5983,7 +6057,7 @@ type GetBalancePlanResponse struct {
 
 func (x *GetBalancePlanResponse) Reset() {
 	*x = GetBalancePlanResponse{}
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5995,7 +6069,7 @@ func (x *GetBalancePlanResponse) String() string {
 func (*GetBalancePlanResponse) ProtoMessage() {}
 
 func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_node_v1_node_proto_msgTypes[96]
+	mi := &file_streamhouse_node_v1_node_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6008,7 +6082,7 @@ func (x *GetBalancePlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBalancePlanResponse.ProtoReflect.Descriptor instead.
 func (*GetBalancePlanResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{96}
+	return file_streamhouse_node_v1_node_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetBalancePlanResponse) GetBalance() *v11.GetBalanceResponse {
@@ -6451,7 +6525,9 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\arequest\x18\x01 \x01(\v2 .streamhouse.v1.GetMirrorRequestR\arequest\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\bR\asummary\"T\n" +
 	"\x17GetMirrorStatusResponse\x129\n" +
-	"\x06status\x18\x01 \x01(\v2!.streamhouse.v1.GetMirrorResponseR\x06status\"e\n" +
+	"\x06status\x18\x01 \x01(\v2!.streamhouse.v1.GetMirrorResponseR\x06status\"\x1a\n" +
+	"\x18CopyMirrorSchemasRequest\"\x1b\n" +
+	"\x19CopyMirrorSchemasResponse\"e\n" +
 	"\x16GetMirrorErrorsRequest\x12\x1b\n" +
 	"\tmirror_id\x18\x01 \x01(\tR\bmirrorId\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.streamhouse.v1.MirrorSpecR\x04spec\"\xbe\x01\n" +
@@ -6468,7 +6544,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x1dMEMBERSHIP_CHANGE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eMEMBERSHIP_CHANGE_ADD_NONVOTER\x10\x01\x12\x1d\n" +
 	"\x19MEMBERSHIP_CHANGE_PROMOTE\x10\x02\x12\x1c\n" +
-	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xca\x1c\n" +
+	"\x18MEMBERSHIP_CHANGE_REMOVE\x10\x032\xbe\x1d\n" +
 	"\vNodeService\x12K\n" +
 	"\x04Join\x12 .streamhouse.node.v1.JoinRequest\x1a!.streamhouse.node.v1.JoinResponse\x12l\n" +
 	"\x0fProposeMetadata\x12+.streamhouse.node.v1.ProposeMetadataRequest\x1a,.streamhouse.node.v1.ProposeMetadataResponse\x12r\n" +
@@ -6496,7 +6572,8 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\aGetLoad\x12#.streamhouse.node.v1.GetLoadRequest\x1a$.streamhouse.node.v1.GetLoadResponse\x12i\n" +
 	"\x0eGetBalancePlan\x12*.streamhouse.node.v1.GetBalancePlanRequest\x1a+.streamhouse.node.v1.GetBalancePlanResponse\x12l\n" +
 	"\x0fGetMirrorStatus\x12+.streamhouse.node.v1.GetMirrorStatusRequest\x1a,.streamhouse.node.v1.GetMirrorStatusResponse\x12l\n" +
-	"\x0fGetMirrorErrors\x12+.streamhouse.node.v1.GetMirrorErrorsRequest\x1a,.streamhouse.node.v1.GetMirrorErrorsResponse\x12f\n" +
+	"\x0fGetMirrorErrors\x12+.streamhouse.node.v1.GetMirrorErrorsRequest\x1a,.streamhouse.node.v1.GetMirrorErrorsResponse\x12r\n" +
+	"\x11CopyMirrorSchemas\x12-.streamhouse.node.v1.CopyMirrorSchemasRequest\x1a..streamhouse.node.v1.CopyMirrorSchemasResponse\x12f\n" +
 	"\rGetNodeReport\x12).streamhouse.node.v1.GetNodeReportRequest\x1a*.streamhouse.node.v1.GetNodeReportResponse\x12]\n" +
 	"\n" +
 	"GetReplica\x12&.streamhouse.node.v1.GetReplicaRequest\x1a'.streamhouse.node.v1.GetReplicaResponse\x12`\n" +
@@ -6522,7 +6599,7 @@ func file_streamhouse_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
+var file_streamhouse_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
 var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(MembershipChange)(0),              // 0: streamhouse.node.v1.MembershipChange
 	(*JoinRequest)(nil),                // 1: streamhouse.node.v1.JoinRequest
@@ -6618,37 +6695,39 @@ var file_streamhouse_node_v1_node_proto_goTypes = []any{
 	(*GetLoadResponse)(nil),            // 91: streamhouse.node.v1.GetLoadResponse
 	(*GetMirrorStatusRequest)(nil),     // 92: streamhouse.node.v1.GetMirrorStatusRequest
 	(*GetMirrorStatusResponse)(nil),    // 93: streamhouse.node.v1.GetMirrorStatusResponse
-	(*GetMirrorErrorsRequest)(nil),     // 94: streamhouse.node.v1.GetMirrorErrorsRequest
-	(*GetMirrorErrorsResponse)(nil),    // 95: streamhouse.node.v1.GetMirrorErrorsResponse
-	(*GetBalancePlanRequest)(nil),      // 96: streamhouse.node.v1.GetBalancePlanRequest
-	(*GetBalancePlanResponse)(nil),     // 97: streamhouse.node.v1.GetBalancePlanResponse
-	nil,                                // 98: streamhouse.node.v1.JoinRequest.ListenersEntry
-	nil,                                // 99: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
-	nil,                                // 100: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	(*v1.TransactionRef)(nil),          // 101: streamhouse.meta.v1.TransactionRef
-	(*v1.TransactionCommand)(nil),      // 102: streamhouse.meta.v1.TransactionCommand
-	(*v1.TransactionMarker)(nil),       // 103: streamhouse.meta.v1.TransactionMarker
-	(*v1.ShardTransactionalId)(nil),    // 104: streamhouse.meta.v1.ShardTransactionalId
-	(*v1.GroupCopy)(nil),               // 105: streamhouse.meta.v1.GroupCopy
-	(*v11.NodeReport)(nil),             // 106: streamhouse.v1.NodeReport
-	(*v11.NodeLoad)(nil),               // 107: streamhouse.v1.NodeLoad
-	(*v11.ShardLoad)(nil),              // 108: streamhouse.v1.ShardLoad
-	(*v11.GetMirrorRequest)(nil),       // 109: streamhouse.v1.GetMirrorRequest
-	(*v11.GetMirrorResponse)(nil),      // 110: streamhouse.v1.GetMirrorResponse
-	(*v11.MirrorSpec)(nil),             // 111: streamhouse.v1.MirrorSpec
-	(*v11.GetBalanceResponse)(nil),     // 112: streamhouse.v1.GetBalanceResponse
+	(*CopyMirrorSchemasRequest)(nil),   // 94: streamhouse.node.v1.CopyMirrorSchemasRequest
+	(*CopyMirrorSchemasResponse)(nil),  // 95: streamhouse.node.v1.CopyMirrorSchemasResponse
+	(*GetMirrorErrorsRequest)(nil),     // 96: streamhouse.node.v1.GetMirrorErrorsRequest
+	(*GetMirrorErrorsResponse)(nil),    // 97: streamhouse.node.v1.GetMirrorErrorsResponse
+	(*GetBalancePlanRequest)(nil),      // 98: streamhouse.node.v1.GetBalancePlanRequest
+	(*GetBalancePlanResponse)(nil),     // 99: streamhouse.node.v1.GetBalancePlanResponse
+	nil,                                // 100: streamhouse.node.v1.JoinRequest.ListenersEntry
+	nil,                                // 101: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	nil,                                // 102: streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	(*v1.TransactionRef)(nil),          // 103: streamhouse.meta.v1.TransactionRef
+	(*v1.TransactionCommand)(nil),      // 104: streamhouse.meta.v1.TransactionCommand
+	(*v1.TransactionMarker)(nil),       // 105: streamhouse.meta.v1.TransactionMarker
+	(*v1.ShardTransactionalId)(nil),    // 106: streamhouse.meta.v1.ShardTransactionalId
+	(*v1.GroupCopy)(nil),               // 107: streamhouse.meta.v1.GroupCopy
+	(*v11.NodeReport)(nil),             // 108: streamhouse.v1.NodeReport
+	(*v11.NodeLoad)(nil),               // 109: streamhouse.v1.NodeLoad
+	(*v11.ShardLoad)(nil),              // 110: streamhouse.v1.ShardLoad
+	(*v11.GetMirrorRequest)(nil),       // 111: streamhouse.v1.GetMirrorRequest
+	(*v11.GetMirrorResponse)(nil),      // 112: streamhouse.v1.GetMirrorResponse
+	(*v11.MirrorSpec)(nil),             // 113: streamhouse.v1.MirrorSpec
+	(*v11.GetBalanceResponse)(nil),     // 114: streamhouse.v1.GetBalanceResponse
 }
 var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
-	98,  // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
+	100, // 0: streamhouse.node.v1.JoinRequest.listeners:type_name -> streamhouse.node.v1.JoinRequest.ListenersEntry
 	8,   // 1: streamhouse.node.v1.AppendRequest.batches:type_name -> streamhouse.node.v1.PartitionBatch
-	101, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	102, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
+	103, // 2: streamhouse.node.v1.PartitionBatch.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	104, // 3: streamhouse.node.v1.RunTransactionRequest.command:type_name -> streamhouse.meta.v1.TransactionCommand
 	8,   // 4: streamhouse.node.v1.RunTransactionRequest.writes:type_name -> streamhouse.node.v1.PartitionBatch
-	101, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	103, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
-	104, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
+	103, // 5: streamhouse.node.v1.RunTransactionResponse.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	105, // 6: streamhouse.node.v1.WriteMarkerRequest.marker:type_name -> streamhouse.meta.v1.TransactionMarker
+	106, // 7: streamhouse.node.v1.GetTransactionsResponse.states:type_name -> streamhouse.meta.v1.ShardTransactionalId
 	17,  // 8: streamhouse.node.v1.GetTransactionsResponse.parts:type_name -> streamhouse.node.v1.OpenPart
-	101, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	103, // 9: streamhouse.node.v1.OpenPart.transaction:type_name -> streamhouse.meta.v1.TransactionRef
 	19,  // 10: streamhouse.node.v1.AppendResponse.results:type_name -> streamhouse.node.v1.AppendResult
 	22,  // 11: streamhouse.node.v1.GetHighWatermarkResponse.ends:type_name -> streamhouse.node.v1.TransactionEnds
 	26,  // 12: streamhouse.node.v1.GetUsageResponse.partitions:type_name -> streamhouse.node.v1.PartitionUsage
@@ -6659,17 +6738,17 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	32,  // 17: streamhouse.node.v1.CommitOffsetsRequest.offsets:type_name -> streamhouse.node.v1.GroupOffset
 	32,  // 18: streamhouse.node.v1.FetchOffsetsResponse.offsets:type_name -> streamhouse.node.v1.GroupOffset
 	42,  // 19: streamhouse.node.v1.GetMirroredGroupsResponse.groups:type_name -> streamhouse.node.v1.MirroredGroup
-	105, // 20: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
+	107, // 20: streamhouse.node.v1.MirroredGroup.copy:type_name -> streamhouse.meta.v1.GroupCopy
 	44,  // 21: streamhouse.node.v1.ProbePartitionsRequest.probes:type_name -> streamhouse.node.v1.PartitionProbe
 	46,  // 22: streamhouse.node.v1.ProbePartitionsResponse.results:type_name -> streamhouse.node.v1.PartitionProbeResult
 	49,  // 23: streamhouse.node.v1.GetGroupSummariesResponse.groups:type_name -> streamhouse.node.v1.GroupSummary
 	50,  // 24: streamhouse.node.v1.GroupSummary.topics:type_name -> streamhouse.node.v1.TopicLag
 	53,  // 25: streamhouse.node.v1.GetGroupReportResponse.partitions:type_name -> streamhouse.node.v1.GroupPartitionReport
 	54,  // 26: streamhouse.node.v1.GetGroupReportResponse.rebalances:type_name -> streamhouse.node.v1.GroupRebalance
-	106, // 27: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
+	108, // 27: streamhouse.node.v1.GetNodeReportResponse.report:type_name -> streamhouse.v1.NodeReport
 	57,  // 28: streamhouse.node.v1.GetReplicaRequest.group:type_name -> streamhouse.node.v1.Group
 	68,  // 29: streamhouse.node.v1.GetReplicaResponse.servers:type_name -> streamhouse.node.v1.Server
-	99,  // 30: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
+	101, // 30: streamhouse.node.v1.GetReplicasResponse.replicas:type_name -> streamhouse.node.v1.GetReplicasResponse.ReplicasEntry
 	64,  // 31: streamhouse.node.v1.GetEventsResponse.events:type_name -> streamhouse.node.v1.Event
 	65,  // 32: streamhouse.node.v1.Event.election:type_name -> streamhouse.node.v1.Election
 	57,  // 33: streamhouse.node.v1.DigestLogRequest.group:type_name -> streamhouse.node.v1.Group
@@ -6685,13 +6764,13 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	84,  // 43: streamhouse.node.v1.SampleResult.series:type_name -> streamhouse.node.v1.SampleSeries
 	75,  // 44: streamhouse.node.v1.SampleSeries.key:type_name -> streamhouse.node.v1.SampleKey
 	85,  // 45: streamhouse.node.v1.SampleSeries.columns:type_name -> streamhouse.node.v1.SampleColumn
-	107, // 46: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
-	108, // 47: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
-	109, // 48: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
-	110, // 49: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
-	111, // 50: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
-	100, // 51: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
-	112, // 52: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
+	109, // 46: streamhouse.node.v1.GetLoadResponse.node:type_name -> streamhouse.v1.NodeLoad
+	110, // 47: streamhouse.node.v1.GetLoadResponse.shards:type_name -> streamhouse.v1.ShardLoad
+	111, // 48: streamhouse.node.v1.GetMirrorStatusRequest.request:type_name -> streamhouse.v1.GetMirrorRequest
+	112, // 49: streamhouse.node.v1.GetMirrorStatusResponse.status:type_name -> streamhouse.v1.GetMirrorResponse
+	113, // 50: streamhouse.node.v1.GetMirrorErrorsRequest.spec:type_name -> streamhouse.v1.MirrorSpec
+	102, // 51: streamhouse.node.v1.GetMirrorErrorsResponse.topics:type_name -> streamhouse.node.v1.GetMirrorErrorsResponse.TopicsEntry
+	114, // 52: streamhouse.node.v1.GetBalancePlanResponse.balance:type_name -> streamhouse.v1.GetBalanceResponse
 	59,  // 53: streamhouse.node.v1.GetReplicasResponse.ReplicasEntry.value:type_name -> streamhouse.node.v1.GetReplicaResponse
 	1,   // 54: streamhouse.node.v1.NodeService.Join:input_type -> streamhouse.node.v1.JoinRequest
 	3,   // 55: streamhouse.node.v1.NodeService.ProposeMetadata:input_type -> streamhouse.node.v1.ProposeMetadataRequest
@@ -6716,57 +6795,59 @@ var file_streamhouse_node_v1_node_proto_depIdxs = []int32{
 	15,  // 74: streamhouse.node.v1.NodeService.GetTransactions:input_type -> streamhouse.node.v1.GetTransactionsRequest
 	88,  // 75: streamhouse.node.v1.NodeService.HandOver:input_type -> streamhouse.node.v1.HandOverRequest
 	90,  // 76: streamhouse.node.v1.NodeService.GetLoad:input_type -> streamhouse.node.v1.GetLoadRequest
-	96,  // 77: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
+	98,  // 77: streamhouse.node.v1.NodeService.GetBalancePlan:input_type -> streamhouse.node.v1.GetBalancePlanRequest
 	92,  // 78: streamhouse.node.v1.NodeService.GetMirrorStatus:input_type -> streamhouse.node.v1.GetMirrorStatusRequest
-	94,  // 79: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
-	55,  // 80: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
-	58,  // 81: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
-	60,  // 82: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
-	62,  // 83: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
-	66,  // 84: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
-	69,  // 85: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
-	71,  // 86: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
-	76,  // 87: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
-	80,  // 88: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
-	86,  // 89: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
-	2,   // 90: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
-	4,   // 91: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
-	6,   // 92: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
-	18,  // 93: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
-	21,  // 94: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
-	25,  // 95: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
-	28,  // 96: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
-	30,  // 97: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
-	33,  // 98: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
-	35,  // 99: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
-	37,  // 100: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
-	39,  // 101: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
-	41,  // 102: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
-	45,  // 103: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
-	48,  // 104: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
-	52,  // 105: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
-	74,  // 106: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
-	10,  // 107: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
-	12,  // 108: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
-	14,  // 109: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
-	16,  // 110: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
-	89,  // 111: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
-	91,  // 112: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
-	97,  // 113: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
-	93,  // 114: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
-	95,  // 115: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
-	56,  // 116: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
-	59,  // 117: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
-	61,  // 118: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
-	63,  // 119: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
-	67,  // 120: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
-	70,  // 121: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
-	72,  // 122: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
-	77,  // 123: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
-	82,  // 124: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
-	87,  // 125: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
-	90,  // [90:126] is the sub-list for method output_type
-	54,  // [54:90] is the sub-list for method input_type
+	96,  // 79: streamhouse.node.v1.NodeService.GetMirrorErrors:input_type -> streamhouse.node.v1.GetMirrorErrorsRequest
+	94,  // 80: streamhouse.node.v1.NodeService.CopyMirrorSchemas:input_type -> streamhouse.node.v1.CopyMirrorSchemasRequest
+	55,  // 81: streamhouse.node.v1.NodeService.GetNodeReport:input_type -> streamhouse.node.v1.GetNodeReportRequest
+	58,  // 82: streamhouse.node.v1.NodeService.GetReplica:input_type -> streamhouse.node.v1.GetReplicaRequest
+	60,  // 83: streamhouse.node.v1.NodeService.GetReplicas:input_type -> streamhouse.node.v1.GetReplicasRequest
+	62,  // 84: streamhouse.node.v1.NodeService.GetEvents:input_type -> streamhouse.node.v1.GetEventsRequest
+	66,  // 85: streamhouse.node.v1.NodeService.DigestLog:input_type -> streamhouse.node.v1.DigestLogRequest
+	69,  // 86: streamhouse.node.v1.NodeService.ChangeMembership:input_type -> streamhouse.node.v1.ChangeMembershipRequest
+	71,  // 87: streamhouse.node.v1.NodeService.TransferLeadership:input_type -> streamhouse.node.v1.TransferLeadershipRequest
+	76,  // 88: streamhouse.node.v1.NodeService.RankSamples:input_type -> streamhouse.node.v1.RankSamplesRequest
+	80,  // 89: streamhouse.node.v1.NodeService.ReadSamples:input_type -> streamhouse.node.v1.ReadSamplesRequest
+	86,  // 90: streamhouse.node.v1.NodeService.GetTopicRates:input_type -> streamhouse.node.v1.GetTopicRatesRequest
+	2,   // 91: streamhouse.node.v1.NodeService.Join:output_type -> streamhouse.node.v1.JoinResponse
+	4,   // 92: streamhouse.node.v1.NodeService.ProposeMetadata:output_type -> streamhouse.node.v1.ProposeMetadataResponse
+	6,   // 93: streamhouse.node.v1.NodeService.ReadMetadataIndex:output_type -> streamhouse.node.v1.ReadMetadataIndexResponse
+	18,  // 94: streamhouse.node.v1.NodeService.Append:output_type -> streamhouse.node.v1.AppendResponse
+	21,  // 95: streamhouse.node.v1.NodeService.GetHighWatermark:output_type -> streamhouse.node.v1.GetHighWatermarkResponse
+	25,  // 96: streamhouse.node.v1.NodeService.GetUsage:output_type -> streamhouse.node.v1.GetUsageResponse
+	28,  // 97: streamhouse.node.v1.NodeService.Fetch:output_type -> streamhouse.node.v1.FetchResponse
+	30,  // 98: streamhouse.node.v1.NodeService.FindOffset:output_type -> streamhouse.node.v1.FindOffsetResponse
+	33,  // 99: streamhouse.node.v1.NodeService.CommitOffsets:output_type -> streamhouse.node.v1.CommitOffsetsResponse
+	35,  // 100: streamhouse.node.v1.NodeService.FetchOffsets:output_type -> streamhouse.node.v1.FetchOffsetsResponse
+	37,  // 101: streamhouse.node.v1.NodeService.RunGroup:output_type -> streamhouse.node.v1.RunGroupResponse
+	39,  // 102: streamhouse.node.v1.NodeService.GetGroups:output_type -> streamhouse.node.v1.GetGroupsResponse
+	41,  // 103: streamhouse.node.v1.NodeService.GetMirroredGroups:output_type -> streamhouse.node.v1.GetMirroredGroupsResponse
+	45,  // 104: streamhouse.node.v1.NodeService.ProbePartitions:output_type -> streamhouse.node.v1.ProbePartitionsResponse
+	48,  // 105: streamhouse.node.v1.NodeService.GetGroupSummaries:output_type -> streamhouse.node.v1.GetGroupSummariesResponse
+	52,  // 106: streamhouse.node.v1.NodeService.GetGroupReport:output_type -> streamhouse.node.v1.GetGroupReportResponse
+	74,  // 107: streamhouse.node.v1.NodeService.ForwardKafka:output_type -> streamhouse.node.v1.ForwardKafkaResponse
+	10,  // 108: streamhouse.node.v1.NodeService.RunTransaction:output_type -> streamhouse.node.v1.RunTransactionResponse
+	12,  // 109: streamhouse.node.v1.NodeService.WriteMarker:output_type -> streamhouse.node.v1.WriteMarkerResponse
+	14,  // 110: streamhouse.node.v1.NodeService.AwaitTransactions:output_type -> streamhouse.node.v1.AwaitTransactionsResponse
+	16,  // 111: streamhouse.node.v1.NodeService.GetTransactions:output_type -> streamhouse.node.v1.GetTransactionsResponse
+	89,  // 112: streamhouse.node.v1.NodeService.HandOver:output_type -> streamhouse.node.v1.HandOverResponse
+	91,  // 113: streamhouse.node.v1.NodeService.GetLoad:output_type -> streamhouse.node.v1.GetLoadResponse
+	99,  // 114: streamhouse.node.v1.NodeService.GetBalancePlan:output_type -> streamhouse.node.v1.GetBalancePlanResponse
+	93,  // 115: streamhouse.node.v1.NodeService.GetMirrorStatus:output_type -> streamhouse.node.v1.GetMirrorStatusResponse
+	97,  // 116: streamhouse.node.v1.NodeService.GetMirrorErrors:output_type -> streamhouse.node.v1.GetMirrorErrorsResponse
+	95,  // 117: streamhouse.node.v1.NodeService.CopyMirrorSchemas:output_type -> streamhouse.node.v1.CopyMirrorSchemasResponse
+	56,  // 118: streamhouse.node.v1.NodeService.GetNodeReport:output_type -> streamhouse.node.v1.GetNodeReportResponse
+	59,  // 119: streamhouse.node.v1.NodeService.GetReplica:output_type -> streamhouse.node.v1.GetReplicaResponse
+	61,  // 120: streamhouse.node.v1.NodeService.GetReplicas:output_type -> streamhouse.node.v1.GetReplicasResponse
+	63,  // 121: streamhouse.node.v1.NodeService.GetEvents:output_type -> streamhouse.node.v1.GetEventsResponse
+	67,  // 122: streamhouse.node.v1.NodeService.DigestLog:output_type -> streamhouse.node.v1.DigestLogResponse
+	70,  // 123: streamhouse.node.v1.NodeService.ChangeMembership:output_type -> streamhouse.node.v1.ChangeMembershipResponse
+	72,  // 124: streamhouse.node.v1.NodeService.TransferLeadership:output_type -> streamhouse.node.v1.TransferLeadershipResponse
+	77,  // 125: streamhouse.node.v1.NodeService.RankSamples:output_type -> streamhouse.node.v1.RankSamplesResponse
+	82,  // 126: streamhouse.node.v1.NodeService.ReadSamples:output_type -> streamhouse.node.v1.ReadSamplesResponse
+	87,  // 127: streamhouse.node.v1.NodeService.GetTopicRates:output_type -> streamhouse.node.v1.GetTopicRatesResponse
+	91,  // [91:128] is the sub-list for method output_type
+	54,  // [54:91] is the sub-list for method input_type
 	54,  // [54:54] is the sub-list for extension type_name
 	54,  // [54:54] is the sub-list for extension extendee
 	0,   // [0:54] is the sub-list for field type_name
@@ -6785,7 +6866,7 @@ func file_streamhouse_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_node_v1_node_proto_rawDesc), len(file_streamhouse_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   100,
+			NumMessages:   102,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

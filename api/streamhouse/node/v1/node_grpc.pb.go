@@ -48,6 +48,7 @@ const (
 	NodeService_GetBalancePlan_FullMethodName     = "/streamhouse.node.v1.NodeService/GetBalancePlan"
 	NodeService_GetMirrorStatus_FullMethodName    = "/streamhouse.node.v1.NodeService/GetMirrorStatus"
 	NodeService_GetMirrorErrors_FullMethodName    = "/streamhouse.node.v1.NodeService/GetMirrorErrors"
+	NodeService_CopyMirrorSchemas_FullMethodName  = "/streamhouse.node.v1.NodeService/CopyMirrorSchemas"
 	NodeService_GetNodeReport_FullMethodName      = "/streamhouse.node.v1.NodeService/GetNodeReport"
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
 	NodeService_GetReplicas_FullMethodName        = "/streamhouse.node.v1.NodeService/GetReplicas"
@@ -122,10 +123,13 @@ type NodeServiceClient interface {
 	// GetBalancePlan returns the balancer's view of the cluster. It must be sent to the metadata leader.
 	GetBalancePlan(ctx context.Context, in *GetBalancePlanRequest, opts ...grpc.CallOption) (*GetBalancePlanResponse, error)
 	// GetMirrorStatus returns the progress of a mirror. Only the metadata leader knows all of it. Nodes before feature
-	// level 14 implement neither this RPC nor the next.
+	// level 14 implement neither this RPC nor the next two.
 	GetMirrorStatus(ctx context.Context, in *GetMirrorStatusRequest, opts ...grpc.CallOption) (*GetMirrorStatusResponse, error)
 	// GetMirrorErrors returns what keeps this node from copying for a mirror.
 	GetMirrorErrors(ctx context.Context, in *GetMirrorErrorsRequest, opts ...grpc.CallOption) (*GetMirrorErrorsResponse, error)
+	// CopyMirrorSchemas returns once the schemas that a mirror's source had before the call are copied. It must be sent to
+	// the metadata leader.
+	CopyMirrorSchemas(ctx context.Context, in *CopyMirrorSchemasRequest, opts ...grpc.CallOption) (*CopyMirrorSchemasResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error)
@@ -418,6 +422,16 @@ func (c *nodeServiceClient) GetMirrorErrors(ctx context.Context, in *GetMirrorEr
 	return out, nil
 }
 
+func (c *nodeServiceClient) CopyMirrorSchemas(ctx context.Context, in *CopyMirrorSchemasRequest, opts ...grpc.CallOption) (*CopyMirrorSchemasResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CopyMirrorSchemasResponse)
+	err := c.cc.Invoke(ctx, NodeService_CopyMirrorSchemas_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetNodeReportResponse)
@@ -580,10 +594,13 @@ type NodeServiceServer interface {
 	// GetBalancePlan returns the balancer's view of the cluster. It must be sent to the metadata leader.
 	GetBalancePlan(context.Context, *GetBalancePlanRequest) (*GetBalancePlanResponse, error)
 	// GetMirrorStatus returns the progress of a mirror. Only the metadata leader knows all of it. Nodes before feature
-	// level 14 implement neither this RPC nor the next.
+	// level 14 implement neither this RPC nor the next two.
 	GetMirrorStatus(context.Context, *GetMirrorStatusRequest) (*GetMirrorStatusResponse, error)
 	// GetMirrorErrors returns what keeps this node from copying for a mirror.
 	GetMirrorErrors(context.Context, *GetMirrorErrorsRequest) (*GetMirrorErrorsResponse, error)
+	// CopyMirrorSchemas returns once the schemas that a mirror's source had before the call are copied. It must be sent to
+	// the metadata leader.
+	CopyMirrorSchemas(context.Context, *CopyMirrorSchemasRequest) (*CopyMirrorSchemasResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error)
@@ -693,6 +710,9 @@ func (UnimplementedNodeServiceServer) GetMirrorStatus(context.Context, *GetMirro
 }
 func (UnimplementedNodeServiceServer) GetMirrorErrors(context.Context, *GetMirrorErrorsRequest) (*GetMirrorErrorsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetMirrorErrors not implemented")
+}
+func (UnimplementedNodeServiceServer) CopyMirrorSchemas(context.Context, *CopyMirrorSchemasRequest) (*CopyMirrorSchemasResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CopyMirrorSchemas not implemented")
 }
 func (UnimplementedNodeServiceServer) GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetNodeReport not implemented")
@@ -1213,6 +1233,24 @@ func _NodeService_GetMirrorErrors_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_CopyMirrorSchemas_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CopyMirrorSchemasRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).CopyMirrorSchemas(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_CopyMirrorSchemas_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).CopyMirrorSchemas(ctx, req.(*CopyMirrorSchemasRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_GetNodeReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetNodeReportRequest)
 	if err := dec(in); err != nil {
@@ -1503,6 +1541,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetMirrorErrors",
 			Handler:    _NodeService_GetMirrorErrors_Handler,
+		},
+		{
+			MethodName: "CopyMirrorSchemas",
+			Handler:    _NodeService_CopyMirrorSchemas_Handler,
 		},
 		{
 			MethodName: "GetNodeReport",
