@@ -8,6 +8,7 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/schemas"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
@@ -34,7 +35,7 @@ type Mirror struct {
 type Result struct {
 	// Versions counts the source's versions that this cluster has, or would have after a dry run.
 	Versions int
-	// Notices lists the conflicts.
+	// Notices lists the conflicts, and the versions that only this cluster has.
 	Notices []*streamhousev1.MirrorNotice
 }
 
@@ -72,7 +73,7 @@ func (m *Mirror) run(ctx context.Context, kind round) (Result, error) {
 	if kind == finalRound {
 		m.cache.expire()
 	}
-	report, err := m.importOnce(ctx, Options{DryRun: kind == dryRound, SkipModes: true, Logf: func(string, ...any) {}})
+	report, leftovers, err := m.importOnce(ctx, Options{DryRun: kind == dryRound, SkipModes: true, Logf: func(string, ...any) {}})
 	if report == nil {
 		return Result{Versions: m.copied}, err
 	}
@@ -83,6 +84,7 @@ func (m *Mirror) run(ctx context.Context, kind round) (Result, error) {
 	for _, c := range report.Conflicts[:min(conflicts, maxNotices)] {
 		result.Notices = append(result.Notices, c.notice())
 	}
+	result.Notices = append(result.Notices, leftovers[:min(len(leftovers), maxNotices-len(result.Notices))]...)
 	switch {
 	case kind == dryRound && conflicts == 0:
 		result.Versions += report.Imported
@@ -98,13 +100,17 @@ func (c Conflict) notice() *streamhousev1.MirrorNotice {
 	if c.Version != 0 {
 		message = fmt.Sprintf("version %d stops the import: %s", c.Version, c.Reason)
 	}
-	return &streamhousev1.MirrorNotice{Kind: "schema", Name: source.Printable(c.Subject), Message: source.Printable(message)}
+	return newNotice(c.Subject, message)
 }
 
-func (m *Mirror) importOnce(ctx context.Context, options Options) (*Report, error) {
+func newNotice(subject, message string) *streamhousev1.MirrorNotice {
+	return &streamhousev1.MirrorNotice{Kind: "schema", Name: source.Printable(subject), Message: source.Printable(message)}
+}
+
+func (m *Mirror) importOnce(ctx context.Context, options Options) (report *Report, leftovers []*streamhousev1.MirrorNotice, err error) {
 	access, err := m.dialer.Registry(m.mirror.Spec)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	from := NewSource(SourceConfig{Registry: access, Timeout: mirrorRequestTimeout, Advice: Advice{
 		Timeout:     "check the registry's address and the firewalls",
@@ -114,11 +120,30 @@ func (m *Mirror) importOnce(ctx context.Context, options Options) (*Report, erro
 	defer from.Close()
 	scopes, err := (&reader{source: from, options: options, cache: &m.cache}).read(ctx)
 	if err != nil {
-		return nil, source.Errorf("%w", err)
+		return nil, nil, source.Errorf("%w", err)
 	}
 	target := &local{registry: m.registry, writer: m.registry.MirrorWriter(m.mirror.ID)}
 	if target.state, err = target.writer.State(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return (&importer{target: target, options: options}).run(ctx, scopes)
+	report, err = (&importer{target: target, options: options}).run(ctx, scopes)
+	return report, findLeftovers(target.state, scopes), err
+}
+
+// findLeftovers describes up to maxNotices live versions that the source lacks, usually after a permanent delete there. A
+// mirror does not delete them, because a source that has lost its schemas looks the same.
+func findLeftovers(ours *schemas.State, scopes []*scope) (notices []*streamhousev1.MirrorNotice) {
+	theirs := make(map[schemas.Subject]*scope, len(scopes))
+	for _, s := range scopes {
+		theirs[s.to] = s
+	}
+	for subject := range ours.Subjects(schemas.Subject{}) {
+		for v := range ours.NewestFirst(subject, false) {
+			if len(notices) < maxNotices && theirs[subject].find(v.Number) == nil {
+				notices = append(notices, newNotice(subject.String(),
+					fmt.Sprintf("version %d does not exist at the source; to delete it here, pause the mirror first", v.Number)))
+			}
+		}
+	}
+	return notices
 }

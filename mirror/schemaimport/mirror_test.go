@@ -109,6 +109,20 @@ func TestConflictStopsTheImportUntilItIsResolved(t *testing.T) {
 	})
 }
 
+func TestPermanentDeleteAtTheSourceIsOnlyReported(t *testing.T) {
+	run(t, func(f *fixture) {
+		t := f.t
+		f.mustSync()
+		before := f.View()
+		f.atSource(func() { f.versions = f.versions[1:3] })
+		result, err := f.mirror.Sync(t.Context())
+		require.NoError(t, err)
+		require.Len(t, result.Notices, 2)
+		require.Regexp(t, "invoices.*version 1 does not exist.*orders.*version 4 does not exist", fmt.Sprint(result.Notices))
+		require.Same(t, before, f.View())
+	})
+}
+
 func (f *fixture) promote(force bool) {
 	topics := [][]byte{topicUUID}
 	if !force {
