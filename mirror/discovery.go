@@ -77,6 +77,8 @@ func (p *topicPlan) addTopic(view *fsm.View, m *fsm.Mirror, theirs source.Topic,
 		config = t.Config // New partitions are still copied.
 	case !exists:
 		p.changes[theirs.Name] = addTopicChange(m, theirs, config)
+	case m.Spec.GetKeep():
+		keepRetention(t, config, &p.notices)
 	}
 	if exists && (len(theirs.Partitions) > t.NumPartitions() || !maps.Equal(config, t.Config)) {
 		change := newChange(m, t)

@@ -44,6 +44,32 @@ func TestDiscoveryFollowsTheSource(t *testing.T) {
 	})
 }
 
+func TestKeepCopiesOnlyALongerRetention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.addTopic("a", "retention.ms=5000")
+		f.addTopic("b", "retention.ms=5000")
+		f.addTopic("c", "retention.ms=5000", "cleanup.policy=compact")
+		r := createRequest()
+		r.Spec.Keep = true
+		require.NoError(t, errorOf(f.Create(t.Context(), r)))
+		f.editTopic("a", func(topic *sourcetest.Topic) {
+			topic.Configs["retention.ms"], topic.Configs["retention.bytes"] = "1", "1"
+		})
+		f.editTopic("b", func(topic *sourcetest.Topic) { topic.Configs["retention.ms"] = "9000" })
+		f.editTopic("c", func(topic *sourcetest.Topic) { topic.Configs["cleanup.policy"] = "delete" })
+		f.wait(2 * syncInterval)
+		for name, want := range map[string]int64{"a": 5000, "b": 9000, "c": -1} {
+			c := f.stored(name).EffectiveConfig()
+			require.Equal(t, []int64{want, -1}, []int64{c.RetentionMs, c.RetentionBytes}, name)
+		}
+		require.Contains(t, noticeText(f.get().GetNotices()), "config a: retention.ms remains 5000")
+
+		require.NoError(t, errorOf(f.Reset(t.Context(), &streamhousev1.ResetMirrorRequest{Name: "old", Topics: []string{"a"}})))
+		require.Equal(t, "1", f.stored("a").Config["retention.ms"])
+	})
+}
+
 func TestTopicsWithoutTheirOriginAreOrphaned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

@@ -50,3 +50,17 @@ func isNeedlessDefault(key, value string) bool {
 	// A config without a default of its own, such as message.timestamp.difference.max.ms, sets no limit unless it is given.
 	return !fsm.ConfigHasEffect(key) || value == cmp.Or(fsm.ConfigDefault(key), strconv.FormatInt(math.MaxInt64, 10))
 }
+
+// keepRetention removes the changes from config that would make a topic's records expire sooner. Lowering the retention is
+// a common way to empty a Kafka topic, and the copy must survive that if the mirror was created with --keep.
+func keepRetention(t *fsm.Topic, config map[string]string, n *notices) {
+	have, want := t.EffectiveConfig(), (&fsm.Topic{Config: config}).EffectiveConfig()
+	keep := func(key string, ours, theirs int64) {
+		if theirs != fsm.Unlimited && (ours == fsm.Unlimited || theirs < ours) {
+			config[key] = strconv.FormatInt(ours, 10)
+			n.addf(noticeConfig, t.Name, "%s remains %d because of --keep, although it is %d at the source; to apply that, reset the topic", key, ours, theirs)
+		}
+	}
+	keep(fsm.ConfigRetentionMs, have.RetentionMs, want.RetentionMs)
+	keep(fsm.ConfigRetentionBytes, have.RetentionBytes, want.RetentionBytes)
+}
