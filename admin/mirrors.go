@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -93,7 +94,30 @@ func (a *Mirrors) GetMirror(ctx context.Context, r *streamhousev1.GetMirrorReque
 		resource, named := noticeResources[n.GetKind()]
 		return named && n.GetName() != "" && a.locator.IsHidden(ctx, resource(n.GetName()))
 	})
+	for _, t := range res.GetTopics() {
+		t.Message = a.redactTopics(ctx, t.GetMessage())
+	}
+	for _, g := range res.GetGroups() {
+		g.Message = a.redactTopics(ctx, g.GetMessage())
+	}
+	for _, n := range res.GetNotices() {
+		n.Message = a.redactTopics(ctx, n.GetMessage())
+	}
 	return res, nil
+}
+
+var possibleTopicName = regexp.MustCompile(`[\w.-]+`)
+
+// redactTopics removes the names of hidden topics from a message. A promotion or a group names the partitions that it waits
+// for, which can belong to any topic.
+func (a *Mirrors) redactTopics(ctx context.Context, message string) string {
+	view := a.cfg.Metadata.View()
+	return possibleTopicName.ReplaceAllStringFunc(message, func(word string) string {
+		if t, ok := view.Topic(word); ok && t.Mirror != nil && a.locator.IsHidden(ctx, access.Topic(word)) {
+			return "(hidden)"
+		}
+		return word
+	})
 }
 
 // VerifyMirror compares a part of one partition with its source.

@@ -35,6 +35,10 @@ func TestMirrorRequestsAreFilteredAndAudited(t *testing.T) {
 		add := &metav1.ChangeMirror_AddTopic{Name: name, Uuid: fmt.Appendf(nil, "%16s", name), Partitions: 1}
 		change(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_AddTopic_{AddTopic: add}})
 	}
+	orders := [][]byte{fmt.Appendf(nil, "%16s", "orders")}
+	timeout := &metav1.ChangeMirror_CancelPromotion{DeadlineMs: 9, Message: "writes went to orders/0, payroll/0"}
+	change(&metav1.ChangeMirror{Topics: orders, Change: &metav1.ChangeMirror_BeginPromotion_{BeginPromotion: &metav1.ChangeMirror_BeginPromotion{DeadlineMs: 9}}})
+	change(&metav1.ChangeMirror{Topics: orders, Change: &metav1.ChangeMirror_CancelPromotion_{CancelPromotion: timeout}})
 	f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeAccess{Mode: "enforce", AddAcls: []*metav1.Acl{
 		{User: "viewer", Host: "*", ResourceType: "cluster", Name: access.Cluster.Name, Operation: "describe"},
 		{User: "viewer", Host: "*", ResourceType: "topic", Name: "orders", Operation: "describe"},
@@ -47,6 +51,7 @@ func TestMirrorRequestsAreFilteredAndAudited(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, status.GetTopics(), 1)
 	require.NotContains(t, status.String(), "payroll")
+	require.Equal(t, "writes went to orders/0, (hidden)/0", status.GetTopics()[0].GetMessage())
 	brokertest.RequireReason(t, reason.TopicNotFound, errorOf(f.VerifyMirror(viewer, &streamhousev1.VerifyMirrorRequest{Name: "old", Topic: "payroll"})))
 	brokertest.RequireReason(t, reason.PermissionDenied, errorOf(f.PauseMirror(viewer, &streamhousev1.PauseMirrorRequest{Name: "old", DryRun: true})))
 
