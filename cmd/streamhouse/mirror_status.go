@@ -20,6 +20,8 @@ const (
 	// caughtUpMargin is how far a copy may lag beyond its interval and still count as caught up. The lag behind a busy
 	// source never reaches zero.
 	caughtUpMargin = 5 * time.Second
+	// noticeFailure is the kind of notice that reports a failed copy.
+	noticeFailure = "failure"
 	// progressInterval is the minimum time between two lines about the progress of a command.
 	progressInterval = 2 * time.Second
 )
@@ -151,7 +153,7 @@ func checkMirror(s *client.MirrorStatus) error {
 		return errors.New(s.Mirror.Error)
 	}
 	for _, n := range s.Notices {
-		if n.Kind == "failure" {
+		if n.Kind == noticeFailure {
 			return errors.New(n.Message)
 		}
 	}

@@ -153,10 +153,12 @@ func TestMirrorPromoteWaitsForTheOutcome(t *testing.T) {
 	started := fromText(t, &streamhousev1.PromoteMirrorResponse{}, promoting+` notices {kind: "group" name: "g" message: "still has members"}`)
 	s := newMirrorScript(t, started, statusResponse(t, promoting), clienttest.Break(),
 		statusResponse(t, `topics {name: "t" state: "mirroring"} notices {kind: "metadata"}`),
-		statusResponse(t, `topics {name: "other" state: "mirroring"} topics {name: "t" state: "promoted"}`))
+		statusResponse(t, `topics {name: "other" state: "mirroring"} topics {name: "t" state: "promoted"}`),
+		statusResponse(t, `notices {kind: "failure" message: "failed to copy the ACLs"}`))
 	r := s.mirror("promote old --topics t --timeout 5m")
 	require.Equal(t, exitOK, r.code, r.stderr)
 	require.Contains(t, r.stderr, "group g: still has members\n")
+	require.Contains(t, r.stderr, "warning: failed to copy the ACLs\n")
 	require.Contains(t, r.stderr, "promoted 1 topic in ")
 	s.requireRequest(0, `name: "old" topics: "t" timeout_ms: 300000`)
 
