@@ -46,6 +46,9 @@ func convert(p *kmsg.FetchResponseTopicPartition, offset int64, maxBatchBytes in
 }
 
 func badBatch(offset int64, err error) error {
+	if errors.Is(err, record.ErrTooLarge) {
+		err = fmt.Errorf("%w; raise --max-request-bytes on all nodes", err)
+	}
 	return faultf(fsm.FaultBadBatch, "the source's batch at offset %d cannot be stored: %v", offset, err)
 }
 

@@ -144,7 +144,7 @@ func TestConversionStopsAtABadBatch(t *testing.T) {
 		"message format 0":     new(kmsg.MessageV0).AppendTo(nil),
 		"message format 1":     (&kmsg.MessageV1{Magic: 1, Value: make([]byte, 100)}).AppendTo(nil),
 		"offsets decrease":     l.Batches[0],
-		"exceeds the limit":    l.Batches[2],
+		"--max-request-bytes":  l.Batches[2],
 		"CRC32C":               append(slices.Clone(l.Batches[1][:len(l.Batches[1])-1]), 1),
 		"unknown compression":  editHeader(t, l.Batches[1], func(h *kmsg.RecordBatch) { h.Attributes = 7 }),
 		"invalid record count": editHeader(t, l.Batches[1], func(h *kmsg.RecordBatch) { h.NumRecords = -1 }),

@@ -76,7 +76,7 @@ func (c *Client) explain(s *secret, err error) error {
 	case hasCode:
 		message = "responded with " + code.Message
 	case closedEarly && s.mechanism == "":
-		message = "closed the connection at the first request; if it requires SASL, use a secret with a mechanism, a user and a password"
+		message = "closed the connection at the first request; unless it is restarting, it probably requires SASL, so use a secret with a mechanism, a user and a password"
 	case errors.Is(err, context.DeadlineExceeded):
 		message = "did not respond in time"
 	default:
