@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
 // Kinds of notice; see streamhouse.v1.MirrorNotice.
@@ -30,7 +31,7 @@ const (
 type notices []*streamhousev1.MirrorNotice
 
 func (n *notices) addf(kind, name, format string, args ...any) {
-	*n = append(*n, &streamhousev1.MirrorNotice{Kind: kind, Name: validText(name), Message: validText(fmt.Sprintf(format, args...))})
+	*n = append(*n, &streamhousev1.MirrorNotice{Kind: kind, Name: source.Printable(name), Message: source.Printable(fmt.Sprintf(format, args...))})
 }
 
 // sorted returns the notices in order of their kinds and names, and counts those above maxNoticesPerKind instead of
@@ -50,14 +51,11 @@ func (n *notices) sorted() (out notices) {
 	return out
 }
 
-// validText makes text from the source fit for a protobuf string.
-func validText(s string) string { return strings.ToValidUTF8(fmt.Sprintf("%.1024s", s), "?") }
-
 func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
-	return validText(err.Error())
+	return source.Printable(err.Error())
 }
 
 // listOf joins the first items, and counts the others.

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -17,13 +16,12 @@ import (
 // orphanCause says why one broker's description of a topic is not that of the copy's origin, or returns "". Other errors,
 // such as a missing permission, prove nothing.
 func orphanCause(t *fsm.Topic, theirs source.Topic) string {
-	id := t.Mirror.GetSourceTopicId()
-	switch hasIDs := len(id) > 0 && theirs.ID != [16]byte{}; {
+	switch hasIDs := len(t.Mirror.GetSourceTopicId()) > 0 && theirs.ID != [16]byte{}; {
 	case errors.Is(theirs.Err, kerr.UnknownTopicOrPartition):
 		return "the topic was deleted at the source"
 	case theirs.Err != nil, len(theirs.Partitions) == 0:
 		return ""
-	case hasIDs && !bytes.Equal(id, theirs.ID[:]), !hasIDs && len(theirs.Partitions) < t.NumPartitions():
+	case theirs.Replaces(t), !hasIDs && len(theirs.Partitions) < t.NumPartitions():
 		return "the topic was deleted and recreated at the source"
 	default:
 		return ""

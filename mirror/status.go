@@ -13,6 +13,7 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
 // List serves ListMirrors.
@@ -154,7 +155,7 @@ func (c *Controller) GetMirrorErrors(req *nodev1.GetMirrorErrorsRequest) *nodev1
 	res := &nodev1.GetMirrorErrorsResponse{Topics: make(map[string]string)}
 	for _, p := range c.cfg.Problems() {
 		if m, ok := c.meta.View().Mirror(p.Mirror); ok && m.ID == req.GetMirrorId() {
-			res.Topics[p.Topic] = validText(p.Message)
+			res.Topics[p.Topic] = source.Printable(p.Message)
 		}
 	}
 	if spec := req.GetSpec(); spec != nil {

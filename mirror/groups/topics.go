@@ -1,7 +1,6 @@
 package groups
 
 import (
-	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -32,10 +31,7 @@ func newTopicMap(view *fsm.View, m *fsm.Mirror, topics map[string]source.Topic) 
 func (tm topicMap) copyOf(name string) (*fsm.Topic, bool) {
 	t, ok := tm.view.Topic(name)
 	original, exists := tm.source[name]
-	if !ok || !exists || t.Mirror.GetFault() == fsm.FaultOrphaned || t.Mirror.GetFault() == fsm.FaultDiverged {
-		return nil, false
-	}
-	if id := t.Mirror.GetSourceTopicId(); len(id) > 0 && original.ID != [16]byte{} && !bytes.Equal(id, original.ID[:]) {
+	if !ok || !exists || original.Replaces(t) || t.Mirror.GetFault() == fsm.FaultOrphaned || t.Mirror.GetFault() == fsm.FaultDiverged {
 		return nil, false
 	}
 	return t, slices.ContainsFunc(tm.mirrors, func(m *fsm.Mirror) bool { return m.Name == t.Mirror.GetMirror() })

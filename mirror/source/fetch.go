@@ -1,7 +1,6 @@
 package source
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -44,7 +43,7 @@ func (m *Metadata) FetchTarget(t *fsm.Topic, partition int32) (FetchTarget, erro
 	switch {
 	case found.Err != nil:
 		return FetchTarget{}, found.Err
-	case len(want) > 0 && found.ID != [16]byte{} && !bytes.Equal(want, found.ID[:]):
+	case found.Replaces(t):
 		return FetchTarget{}, Errorf("%w: its ID is %x; expected %x", ErrOtherTopic, found.ID, want)
 	case int(partition) >= len(found.Partitions):
 		return FetchTarget{}, Errorf("the source's topic %s has no partition %d", t.Name, partition)

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/fsm"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -37,6 +40,12 @@ type Topic struct {
 	Err error
 	// Partitions is indexed by the partition's number.
 	Partitions []Partition
+}
+
+// Replaces reports whether the IDs prove that a topic is not the one from which a copy was made.
+func (t Topic) Replaces(copied *fsm.Topic) bool {
+	id := copied.Mirror.GetSourceTopicId()
+	return len(id) > 0 && t.ID != [16]byte{} && !bytes.Equal(id, t.ID[:])
 }
 
 // Partition is a partition of a source.
