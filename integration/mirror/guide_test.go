@@ -65,6 +65,13 @@ func TestMigrationGuide(t *testing.T) {
 		g.awaitProgress("billing", "audit")
 	}
 
+	for _, n := range g.target.Nodes { // Unlike some serializers, this client does not retry.
+		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, n.ID)
+		got, err := n.SchemaByID(t.Context(), registerAvro(t, g.registry, n.ID+"-value", text))
+		require.NoError(t, err, "a consumer needs the schema that a producer has just registered")
+		require.JSONEq(t, text, got)
+	}
+
 	registerAvro(t, g.registry, "late-value", `"boolean"`)
 	producer.stop()
 	g.page.follow("Move the producers")
@@ -172,7 +179,7 @@ func (g *guideFixture) requireMigrated() {
 	require.Equal(t, "compact", g.target.Topic("customers").GetConfig()["cleanup.policy"])
 	require.NotContains(t, g.target.run("topic", "list"), "MIRROR")
 
-	const schemas = 4
+	const schemas = 7
 	for id := int32(1); id <= schemas; id++ {
 		want, err := g.registry.Nodes[0].SchemaByID(t.Context(), id)
 		require.NoError(t, err)

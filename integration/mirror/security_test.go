@@ -189,7 +189,7 @@ func checkWrongLogins(t *testing.T, c secureTarget, b *kafka.Brokers) {
 	c.expectRejected("unknown authority", addr(kafka.TLS), "hosts = 127.0.0.1\ntls-ca = other-ca.crt")
 	c.expectRejected("client certificate", addr(kafka.MutualTLS), secretWithTLS)
 	c.expectRejected("client certificate", addr(kafka.MutualTLS), secretWithTLS+strings.ReplaceAll(secretCertificate, "user", "other-user"))
-	c.expectRejected("if it requires SASL", addr(kafka.SASLOverTLS), secretWithTLS)
+	c.expectRejected("requires SASL", addr(kafka.SASLOverTLS), secretWithTLS)
 	c.expectRejected("does not expect a SASL login", addr(kafka.TLS), secretWithTLS+login)
 	c.expectRejected("does not offer the SASL mechanism SCRAM-SHA-256", addr(kafka.SASL), secretWithoutTLS+secretLogin("SCRAM-SHA-256", kafka.Password))
 	for _, mechanism := range []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"} {
