@@ -17,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror/acls"
+	"github.com/streamhouse/streamhouse/mirror/groups"
 	"github.com/streamhouse/streamhouse/mirror/schemaimport"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
@@ -149,7 +150,7 @@ func (c *Controller) planMirror(ctx context.Context, client *source.Client, m *f
 }
 
 // previewMirror describes what a new mirror will copy. It fails if the source rejects the request for its ACLs or
-// schemas, because a mirror's spec cannot be corrected later.
+// schemas, or if another mirror has one of its groups, because a mirror's spec cannot be corrected later.
 func (c *Controller) previewMirror(ctx context.Context, client *source.Client, m *fsm.Mirror, plan *topicPlan) (*streamhousev1.CreateMirrorResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
@@ -158,11 +159,12 @@ func (c *Controller) previewMirror(ctx context.Context, client *source.Client, m
 	var (
 		wg                sync.WaitGroup
 		n                 notices
+		consumers         groups.Status
 		rules             acls.Result
 		schemas           schemaimport.Result
 		aclErr, schemaErr error
 	)
-	wg.Go(func() { res.Groups = c.listGroups(ctx, client, m, &n) })
+	wg.Go(func() { consumers = c.listGroups(ctx, client, m, &n) })
 	if m.Spec.GetAcls() {
 		wg.Go(func() { rules, aclErr = acls.Plan(ctx, client, view, m) })
 	}
@@ -177,6 +179,9 @@ func (c *Controller) previewMirror(ctx context.Context, client *source.Client, m
 	}
 	res.Topics, res.Mirror.Progress = previewTopics(ctx, client, plan)
 	wg.Wait()
+	if res.Groups = consumers.Groups; consumers.Conflict != nil {
+		return nil, reason.Invalid("groups", "%v; select other groups, or promote and delete that mirror first", consumers.Conflict)
+	}
 	res.Mirror.Topics, res.Acls, res.Schemas = int32(len(res.GetTopics())), int32(rules.ACLs), int32(schemas.Versions)
 	res.Notices = slices.Concat(n, rules.Notices, schemas.Notices)
 	return res, cmp.Or(aclErr, schemaErr)

@@ -120,17 +120,17 @@ func (c *Controller) previewPromotion(ctx context.Context, pending selection, n 
 	if err != nil {
 		return
 	}
-	for _, g := range c.listGroups(ctx, client, pending.mirror, n) {
+	for _, g := range c.listGroups(ctx, client, pending.mirror, n).Groups {
 		if g.GetSourceMembers() > 0 {
 			n.addf(noticeGroup, g.GetName(), "still has members at the source (%d), which will not see the records that are written here", g.GetSourceMembers())
 		}
 	}
 }
 
-func (c *Controller) listGroups(ctx context.Context, client *source.Client, m *fsm.Mirror, n *notices) []*streamhousev1.MirrorGroup {
+func (c *Controller) listGroups(ctx context.Context, client *source.Client, m *fsm.Mirror, n *notices) groups.Status {
 	status, err := groups.List(ctx, c.meta.View(), c.cfg.Router, client, m)
 	if *n = append(*n, status.Notices...); err != nil {
 		n.addf(noticeGroup, "", "failed to list the consumer groups: %v", err)
 	}
-	return status.Groups
+	return status
 }

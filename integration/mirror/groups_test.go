@@ -284,3 +284,21 @@ func TestGroupsOfReleasedGoClientsOutlastTheWait(t *testing.T) {
 		f()
 	}
 }
+
+func TestGroupsOfTwoClustersMoveOneAfterTheOther(t *testing.T) {
+	single := harness.Options{Nodes: 1, Plaintext: true}
+	first, second, c := startTarget(t, single), startTarget(t, single), startTarget(t, single)
+	mirrorGroups(first.side, c)
+	second.createTopic("invoices", 1)
+	second.write("invoices", 0, 10)
+	second.commit("billing", "invoices", 7)
+	create := []string{"mirror", "create", "second", "--source", second.addrs[0], "--topics", "invoices", "--groups", ".*"}
+	out, err := c.tryRun(create...)
+	require.Error(t, err)
+	require.Contains(t, out+err.Error(), `group "billing" is also selected by mirror old`)
+
+	c.promote("old")
+	c.run(create...)
+	c.promote("second")
+	require.Equal(t, []int64{7}, c.committed("billing", "invoices"))
+}

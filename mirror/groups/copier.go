@@ -178,18 +178,16 @@ func (c *Copier) publish(ctx context.Context, m *fsm.Mirror, readErr error) {
 		return
 	}
 	var s Status
-	if err := cmp.Or(readErr, c.storeErr); err != nil && !m.Finished { // The source of a finished mirror may be shut down.
-		s.Err = err
-		s.notify("", "failed to copy offsets: "+err.Error())
-		s.Notices[0].Kind = "failure"
-		if c.Status().Err == nil {
-			c.cfg.Logger.Warn("failed to copy the offsets of consumer groups; retrying", "mirror", m.Name, "error", err)
-		}
-	}
 	if r := c.pending; r != nil && r.behind != nil && time.Since(r.started) >= slowRound {
 		s.notify("", fmt.Sprintf("the offsets that were read %s ago wait for records: %s", time.Since(r.started).Round(time.Second), r.behind))
 	}
 	c.latest.describe(&s, c.cfg.Metadata.View(), m)
+	if err := cmp.Or(readErr, c.storeErr, s.Conflict); err != nil && !m.Finished { // The source of a finished mirror may be shut down.
+		s.fail(err)
+		if c.Status().Err == nil {
+			c.cfg.Logger.Warn("failed to copy the offsets of consumer groups; retrying", "mirror", m.Name, "error", err)
+		}
+	}
 	c.status.Store(&s)
 }
 

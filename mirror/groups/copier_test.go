@@ -137,6 +137,37 @@ func TestGroupGetsItsOffsetsInAllMirrorsOfItsSource(t *testing.T) {
 	})
 }
 
+func (f *fixture) mirrorAnotherCluster(createdMs int64) {
+	spec := &metav1.MirrorSpec{Source: []string{"other.test:1"}, Topics: []string{"other"}, Groups: []string{".*"}, IntervalMs: 1}
+	f.Meta.MustApply(f.t, fsm.NewCommand(&metav1.ChangeMirror{
+		Name: "other", Id: "other", TimeMs: createdMs,
+		Change: &metav1.ChangeMirror_Create_{Create: &metav1.ChangeMirror_Create{SourceClusterId: "other", Spec: spec}},
+	}))
+}
+
+func TestGroupThatAMirrorOfAnotherClusterSelectsIsAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.mirrorAnotherCluster(1)
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
+		f.rounds(1)
+		require.ErrorContains(t, f.copier.Status().Err, `group "g" is also selected by mirror other`)
+	})
+}
+
+func TestCopyDoesNotPassToAMirrorOfAnotherCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
+		f.rounds(1)
+		f.promote("in", "out")
+		f.mirrorAnotherCluster(time.Now().UnixMilli())
+		f.setGroup("g", fakeGroup{offsets: positions{"in": 7}})
+		require.NoError(t, f.admit("g"))
+		require.Equal(t, positions{"in": 7}, f.stored("g"))
+	})
+}
+
 func TestManyGroupsAreReadInBatchesAndWrittenOnlyIfChanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

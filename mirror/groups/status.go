@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -33,6 +34,9 @@ type Status struct {
 	Waiting int
 	// Err says why offsets are not being copied. It also has a notice.
 	Err error
+	// Conflict names the first of the source's groups that belongs to a mirror of another cluster. Its consumers must not
+	// move here, because they would be checked against that cluster, and would start without their offsets.
+	Conflict error
 }
 
 func (s *Status) notify(name, message string) {
@@ -44,6 +48,11 @@ func (s *Status) notify(name, message string) {
 			Kind: "group", Name: strings.ToValidUTF8(fmt.Sprintf("%.1024s", name), "\uFFFD"), Message: strings.ToValidUTF8(message, "\uFFFD"),
 		})
 	}
+}
+
+func (s *Status) fail(err error) {
+	notice := &streamhousev1.MirrorNotice{Kind: "failure", Message: source.Printable("failed to copy offsets: " + err.Error())}
+	s.Err, s.Notices = err, slices.Insert(s.Notices, 0, notice)
 }
 
 // List describes the groups of a mirror without changing them. The mirror need not exist yet.
@@ -70,7 +79,7 @@ func (r *round) describe(s *Status, view *fsm.View, m *fsm.Mirror) {
 	for _, name := range slices.Compact(names) {
 		g, here := r.groups[name], r.here(name)
 		owner := here.Mirror(view)
-		if _, exists := view.Mirror(m.Name); !exists && !here.InUse && (owner == nil || owner.Finished) {
+		if _, exists := view.Mirror(m.Name); !exists && !here.InUse && (owner == nil || owner.Finished && owner.SourceClusterID == m.SourceClusterID) {
 			owner = m
 		}
 		owned, known := owner != nil && owner.Name == m.Name, here.MirrorID != "" && here.MirrorID == m.ID
@@ -93,7 +102,8 @@ func (r *round) describe(s *Status, view *fsm.View, m *fsm.Mirror) {
 		case owned:
 		case owner != nil:
 			if owner.SourceClusterID != m.SourceClusterID {
-				s.notify(name, fmt.Sprintf("it is not copied, because mirror %s copies a group of this name from another cluster", owner.Name))
+				s.notify(name, fmt.Sprintf("it is not copied, because mirror %s of another cluster also selects it", owner.Name))
+				s.Conflict = cmp.Or(s.Conflict, fmt.Errorf("group %.255q is also selected by mirror %s, which copies another cluster", name, owner.Name))
 			}
 			continue
 		case known:

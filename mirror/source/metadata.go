@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/streamhouse/streamhouse/fsm"
-	"golang.org/x/sync/errgroup"
 )
 
 // concurrentBrokers limits the brokers to which one query sends requests at a time.

@@ -21,14 +21,16 @@ type Mirrored struct {
 }
 
 // Mirror returns the mirror that copies the group until its takeover, or nil if clients may use the group. A finished
-// mirror is responsible only for the copies that it has made, so that new groups do not depend on the old cluster.
+// mirror is responsible only for the copies that it has made, so that new groups do not depend on the old cluster. A
+// copy never passes to a mirror of another cluster, which could not tell whether its members have stopped.
 func (g *Mirrored) Mirror(view *fsm.View) *fsm.Mirror {
 	if g.InUse {
 		return nil
 	}
 	m, ok := view.GroupMirror(g.Name)
-	if ok && m.Finished {
-		m = mirrorWithID(view, g.MirrorID)
+	own := mirrorWithID(view, g.MirrorID)
+	if ok && (m.Finished || g.IsCopy() && own != nil && own.SourceClusterID != m.SourceClusterID) {
+		m = own
 	}
 	if m == nil || m.GroupsReleased || g.TakenOver && g.MirrorID == m.ID {
 		return nil
