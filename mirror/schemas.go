@@ -78,18 +78,22 @@ func (s *supervisor) copySchemas(ctx context.Context) {
 			wait, err = schemaInterval, s.importSchemas(round, all.mirror, s.schemas.Sync)
 			cancel()
 		}
+		atLeast := minSchemaInterval
+		if err != nil {
+			atLeast = retryInterval
+		}
 		for _, outcome := range waiting {
 			outcome <- err
 		}
-		if waiting = s.collectSchemaRequests(ctx, wait); ctx.Err() != nil {
+		if waiting = s.collectSchemaRequests(ctx, atLeast, wait); ctx.Err() != nil {
 			return
 		}
 	}
 }
 
-// collectSchemaRequests returns when the next import is due, which is after wait unless there are requests.
-func (s *supervisor) collectSchemaRequests(ctx context.Context, wait time.Duration) (waiting []chan<- error) {
-	earliest, due := time.Now().Add(minSchemaInterval), time.NewTimer(pause.Aligned(wait))
+// collectSchemaRequests returns when the next import is due, which is after wait, or after atLeast if there are requests.
+func (s *supervisor) collectSchemaRequests(ctx context.Context, atLeast, wait time.Duration) (waiting []chan<- error) {
+	earliest, due := time.Now().Add(atLeast), time.NewTimer(pause.Aligned(wait))
 	defer due.Stop()
 	for {
 		select {

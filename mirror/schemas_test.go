@@ -79,6 +79,8 @@ func TestMissingSchemaIsCopiedOnRequest(t *testing.T) {
 
 		in := registry.Input{Text: fixedSchema(theirs.last.Add(1))}
 		require.NoError(t, errorOf(f.cfg.Registry.Lookup(t.Context(), registry.Subject{Context: ".", Name: "2"}, in, false)))
+		in.Text = fixedSchema(theirs.last.Add(1))
+		require.NoError(t, errorOf(f.cfg.Registry.Register(t.Context(), registry.Subject{Context: ".", Name: "3"}, in)))
 
 		var clients sync.WaitGroup
 		f.withoutLeader(func() {

@@ -13,6 +13,9 @@ import (
 // subject in the default context, a subject of that name in another context may have the ID instead: a consumer of a
 // mirrored topic knows its subject, but not the context into which its schemas were copied.
 func (r *Registry) SchemaByID(ctx context.Context, hint Subject, id int32) (*Schema, error) {
+	if r.mayAwaitMirror() && lacksIDElsewhere(r.local(), r.inTopicContext(hint), id) {
+		_ = r.awaitMirror(ctx) // If the source is unavailable, the stored schemas must still be served.
+	}
 	return findOrCopy(ctx, r, func() (*Schema, error) { return r.storedByID(ctx, hint, id) })
 }
 
@@ -69,6 +72,22 @@ func findID(state *schemas.State, hint Subject, id int32) (s *Schema, certain bo
 		certain = certain && (context == schemas.DefaultContext || context == schemas.GlobalContext)
 	}
 	return s, certain
+}
+
+// lacksIDElsewhere reports whether findID would settle for a schema of the default context, although a new version of the
+// subject in another context could have the ID.
+func lacksIDElsewhere(state *schemas.State, hint Subject, id int32) (lacks bool) {
+	if _, ok := state.Schema(hint.Context, id); !ok || hint.Name == "" || hint.Context != schemas.DefaultContext {
+		return false
+	}
+	for context := range state.Contexts() {
+		subject := Subject{Context: context, Name: hint.Name}
+		if _, used := state.VersionWithID(subject, id); used {
+			return false
+		}
+		lacks = lacks || context != schemas.DefaultContext && context != schemas.GlobalContext
+	}
+	return lacks
 }
 
 // SchemasByGUID returns the schemas that have a GUID and that the caller may read. They have the same text, but may

@@ -13,20 +13,21 @@ import (
 // find again. Records arrive sooner than the next periodic import, and a consumer fails if their schema is unknown.
 func findOrCopy[T any](ctx context.Context, r *Registry, find func() (T, error)) (T, error) {
 	found, err := find()
-	if code, _ := CodeOf(err); code != CodeSchemaNotFound && code != CodeSubjectNotFound {
-		return found, err
-	}
-	m, ok := r.meta.View().SchemaMirror()
-	if !ok || m.Paused || r.awaitMirror == nil {
+	if code, _ := CodeOf(err); code != CodeSchemaNotFound && code != CodeSubjectNotFound || !r.mayAwaitMirror() {
 		return found, err
 	}
 	copyErr := r.awaitMirror(ctx)
 	if found, err = find(); err != nil && copyErr != nil && reason.Of(err).Reason == reason.SchemaNotFound {
 		// Released clients retry this reason, but not a miss. The cause is omitted, because it can name subjects that the
 		// caller may not see.
-		return found, reason.New(reason.NoLeader, "%v, but mirror %s has not caught up with the source's registry; retry, or check the mirror's status", err, m.Name)
+		return found, reason.New(reason.NoLeader, "%v, but a mirror has not caught up with its source's registry; retry, or check the mirror's status", err)
 	}
 	return found, err
+}
+
+func (r *Registry) mayAwaitMirror() bool {
+	m, ok := r.meta.View().SchemaMirror()
+	return ok && !m.Paused && r.awaitMirror != nil
 }
 
 // MirrorWriter changes the registry for a mirror. It checks no permissions and follows no aliases. It also ignores the

@@ -28,7 +28,7 @@ func (r *Registry) Register(ctx context.Context, name Subject, in Input) (v Vers
 	}
 	// Most requests come from a producer that has just started, and whose schema exists.
 	subject, missing := name, false
-	v, err = currentOrLocal(ctx, r, func(state *schemas.State) (_ Version, err error) {
+	find := func(state *schemas.State) (_ Version, err error) {
 		missing = false
 		if subject, err = r.resolve(ctx, state, access.Write, name); err != nil {
 			return Version{}, err
@@ -38,7 +38,8 @@ func (r *Registry) Register(ctx context.Context, name Subject, in Input) (v Vers
 			return Version{}, cmp.Or(err, errSchemaNotInSubject(subject))
 		}
 		return *existing, nil
-	})
+	}
+	v, err = findOrCopy(ctx, r, func() (Version, error) { return currentOrLocal(ctx, r, find) })
 	if code, _ := CodeOf(err); !missing || code != CodeSchemaNotFound {
 		return v, err
 	}

@@ -87,7 +87,10 @@ func newFixture(t *testing.T) *fixture {
 		},
 	}
 	f.FinishUpgrade(t)
-	f.registry = registry.New(registry.Config{Metadata: f, Auth: auth.New(auth.Config{Metadata: f})})
+	f.registry = registry.New(registry.Config{Metadata: f, Auth: auth.New(auth.Config{Metadata: f}), AwaitMirror: func(ctx context.Context) error {
+		_, err := f.mirror.Sync(ctx)
+		return err
+	}})
 
 	listener, server := bufconn.Listen(4096), &http.Server{Handler: f, ReadHeaderTimeout: time.Minute}
 	var serving sync.WaitGroup

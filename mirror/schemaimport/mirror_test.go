@@ -123,6 +123,22 @@ func TestPermanentDeleteAtTheSourceIsOnlyReported(t *testing.T) {
 	})
 }
 
+func TestNewIDOfAnotherContextIsNotMistakenForTheDefaultOne(t *testing.T) {
+	run(t, func(f *fixture) {
+		t := f.t
+		f.versions = append(f.versions, sourceVersion{Subject: ":.eu:prices", Version: 1, ID: 6, Schema: `"int"`})
+		f.mustSync()
+		f.atSource(func() {
+			f.versions = append(f.versions, sourceVersion{Subject: ":.eu:prices", Version: 2, ID: 7, Schema: `"long"`})
+		})
+		found, err := f.registry.SchemaByID(t.Context(), subject("prices"), 7)
+		require.NoError(t, err)
+		text, err := registry.Text(found)
+		require.NoError(t, err)
+		require.Equal(t, `"long"`, text)
+	})
+}
+
 func (f *fixture) promote(force bool) {
 	topics := [][]byte{topicUUID}
 	if !force {
