@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -94,30 +93,30 @@ func (a *Mirrors) GetMirror(ctx context.Context, r *streamhousev1.GetMirrorReque
 		resource, named := noticeResources[n.GetKind()]
 		return named && n.GetName() != "" && a.locator.IsHidden(ctx, resource(n.GetName()))
 	})
-	for _, t := range res.GetTopics() {
-		t.Message = a.redactTopics(ctx, t.GetMessage())
-	}
-	for _, g := range res.GetGroups() {
-		g.Message = a.redactTopics(ctx, g.GetMessage())
-	}
-	for _, n := range res.GetNotices() {
-		n.Message = a.redactTopics(ctx, n.GetMessage())
+	scope, copiesSchemas := a.auth.Scope(ctx), res.GetMirror().GetSpec().GetRegistry() != ""
+	seesAll := func(t access.ResourceType) bool { return scope.AllowsAll(access.Describe, t) }
+	if !seesAll(access.Topics) || !seesAll(access.Groups) || copiesSchemas && !seesAll(access.Subjects) {
+		withholdMessages(res)
 	}
 	return res, nil
 }
 
-var possibleTopicName = regexp.MustCompile(`[\w.-]+`)
-
-// redactTopics removes the names of hidden topics from a message. A promotion or a group names the partitions that it waits
-// for, which can belong to any topic.
-func (a *Mirrors) redactTopics(ctx context.Context, message string) string {
-	view := a.cfg.Metadata.View()
-	return possibleTopicName.ReplaceAllStringFunc(message, func(word string) string {
-		if t, ok := view.Topic(word); ok && t.Mirror != nil && a.locator.IsHidden(ctx, access.Topic(word)) {
-			return "(hidden)"
+// withholdMessages replaces the messages of a status, because one about a topic or a group can name any other resource.
+func withholdMessages(res *streamhousev1.GetMirrorResponse) {
+	withhold := func(message *string) {
+		if *message != "" {
+			*message = "the details require the permission to describe all topics, groups and subjects"
 		}
-		return word
-	})
+	}
+	for _, t := range res.GetTopics() {
+		withhold(&t.Message)
+	}
+	for _, g := range res.GetGroups() {
+		withhold(&g.Message)
+	}
+	for _, n := range res.GetNotices() {
+		withhold(&n.Message)
+	}
 }
 
 // VerifyMirror compares a part of one partition with its source.

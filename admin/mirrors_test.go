@@ -51,9 +51,16 @@ func TestMirrorRequestsAreFilteredAndAudited(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, status.GetTopics(), 1)
 	require.NotContains(t, status.String(), "payroll")
-	require.Equal(t, "writes went to orders/0, (hidden)/0", status.GetTopics()[0].GetMessage())
 	brokertest.RequireReason(t, reason.TopicNotFound, errorOf(f.VerifyMirror(viewer, &streamhousev1.VerifyMirrorRequest{Name: "old", Topic: "payroll"})))
 	brokertest.RequireReason(t, reason.PermissionDenied, errorOf(f.PauseMirror(viewer, &streamhousev1.PauseMirrorRequest{Name: "old", DryRun: true})))
+
+	f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeAccess{AddAcls: []*metav1.Acl{
+		{User: "viewer", Host: "*", ResourceType: "topic", Name: "*", Operation: "describe"},
+		{User: "viewer", Host: "*", ResourceType: "group", Name: "*", Operation: "describe"},
+	}}))
+	status, err = f.GetMirror(viewer, &streamhousev1.GetMirrorRequest{Name: "old"})
+	require.NoError(t, err)
+	require.Equal(t, timeout.GetMessage(), status.GetTopics()[0].GetMessage())
 
 	audit.Reset()
 	require.NoError(t, errorOf(f.PauseMirror(operator, &streamhousev1.PauseMirrorRequest{Name: "old", DryRun: true})))
