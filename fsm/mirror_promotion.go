@@ -69,6 +69,7 @@ func (m *mutation) promote(mr *Mirror, c *metav1.ChangeMirror) *Rejection {
 			return wrongMirrorState("the promotion of topic %s was canceled or restarted", t.Name)
 		}
 		t.markPromoted(c.GetTimeMs(), promote.GetForce())
+		t.Mirror.Message = shortMessage(promote.GetMessage())
 		for _, id := range t.PartitionIDs {
 			known, _ := m.Partition(id)
 			p := *known

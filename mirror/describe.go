@@ -136,8 +136,7 @@ func (o *observations) describe(sel selection, req *nodev1.GetMirrorStatusReques
 	res.Acls, res.Schemas = int32(max(len(sel.mirror.ACLs), o.reports[partACLs].count)), int32(o.reports[partSchemas].count)
 	var n notices
 	for _, p := range parts {
-		// A promotion finishes even if its copy of the ACLs fails, and no later round corrects that.
-		if n = append(n, o.reports[p].notices...); o.isFailing(sel.mirror, p) || sel.mirror.Finished && o.reports[p].err != nil && p == partACLs {
+		if n = append(n, o.reports[p].notices...); o.isFailing(sel.mirror, p) {
 			n.addf(noticeFailure, "", "failed to copy the %s: %v", p.noun, o.reports[p].err)
 		}
 	}

@@ -268,13 +268,19 @@ func (a *attempt) copyState(ctx context.Context, client *source.Client, listing 
 func (a *attempt) promote(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, quietPeriod) // After a longer wait, the ends must be read again.
 	defer cancel()
+	promote := &metav1.ChangeMirror_Promote{DeadlineMs: a.deadlineMs}
 	if a.members.coversAllUnpromoted() {
 		if err := a.addLastTopics(ctx); err != nil {
 			return err
 		}
+		a.mu.Lock()
+		if err := a.reports[partACLs].err; err != nil { // No later round corrects it, so it must outlast this leader.
+			promote.Message = "failed to copy the ACLs: " + errorText(err)
+		}
+		a.mu.Unlock()
 	}
 	change := newChange(a.members.mirror, a.members.topics...)
-	change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{DeadlineMs: a.deadlineMs}}
+	change.Change = &metav1.ChangeMirror_Promote_{Promote: promote}
 	if err := a.propose(ctx, change); err != nil {
 		return err
 	}

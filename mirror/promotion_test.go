@@ -214,8 +214,8 @@ func TestStatusReportsThatAPromotionFailedToCopyACLs(t *testing.T) {
 		f.promote(false)
 		f.wait(2 * quietPeriod)
 		f.requireStates("promoted")
-		require.Len(t, f.get().GetNotices(), 1)
-		require.Equal(t, noticeFailure, f.get().GetNotices()[0].GetKind())
+		f.withoutLeader(func() {})
+		require.Contains(t, f.topic("a").GetMessage(), "failed to copy the ACLs")
 	})
 }
 

@@ -97,23 +97,8 @@ func (a *app) awaitPromotion(ctx context.Context, admin *client.Admin, f *mirror
 		a.logf("the promotion may still finish; for its outcome, run: streamhouse mirror status %s", name)
 		return fmt.Errorf("wait for the promotion: %w", err)
 	}
-	if change.Topics = topics; err == nil {
-		a.warnOfMirrorFailures(ctx, admin, name)
-	}
+	change.Topics = topics
 	return errors.Join(err, a.writeMirrorChange(f, name, change))
-}
-
-// warnOfMirrorFailures reports what a successful promotion could not copy. It continues if the ACLs fail, for example.
-func (a *app) warnOfMirrorFailures(ctx context.Context, admin *client.Admin, name string) {
-	status, err := admin.DescribeMirror(ctx, name, client.MirrorQuery{})
-	if err != nil {
-		a.logf("warning: failed to check that everything was copied: %v", err)
-	}
-	for _, n := range status.Notices {
-		if n.Kind == noticeFailure {
-			a.logf("warning: %s", n.Message)
-		}
-	}
 }
 
 // totalProgress combines the known figures of some topics.

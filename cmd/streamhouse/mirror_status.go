@@ -20,8 +20,6 @@ const (
 	// caughtUpMargin is how far a copy may lag beyond its interval and still count as caught up. The lag behind a busy
 	// source never reaches zero.
 	caughtUpMargin = 5 * time.Second
-	// noticeFailure is the kind of notice that reports a failed copy.
-	noticeFailure = "failure"
 	// progressInterval is the minimum time between two lines about the progress of a command.
 	progressInterval = 2 * time.Second
 )
@@ -153,11 +151,14 @@ func checkMirror(s *client.MirrorStatus) error {
 		return errors.New(s.Mirror.Error)
 	}
 	for _, n := range s.Notices {
-		if n.Kind == noticeFailure {
+		if n.Kind == "failure" {
 			return errors.New(n.Message)
 		}
 	}
 	for i := range s.Topics {
+		if t := &s.Topics[i]; t.State == client.MirrorPromoted && t.Message != "" {
+			return fmt.Errorf("the promotion of topic %s was incomplete: %s", t.Name, t.Message)
+		}
 		if t := &s.Topics[i]; t.StrayRecords > 0 {
 			return fmt.Errorf("topic %s is promoted, but the source has %s beyond the end of the copy", t.Name, output.Count(t.StrayRecords, "record"))
 		}

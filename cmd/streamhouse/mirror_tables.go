@@ -101,7 +101,7 @@ func (a *app) mirrorTopicsTable(topics []client.MirrorTopic) *output.Rows {
 }
 
 func mirrorTopicMessage(t client.MirrorTopic) string {
-	if t.Message == "" && t.StrayRecords > 0 {
+	if t.StrayRecords > 0 {
 		return "the source has " + output.Count(t.StrayRecords, "record") + " beyond the end of the copy"
 	}
 	return t.Message

@@ -119,6 +119,7 @@ func TestMirrorCheck(t *testing.T) {
 
 		`mirror {error: "the source is unreachable"}`: exitFailed,
 		`mirror {topics: 1}`:                          exitFailed,
+		`topics {state: "promoted" message: "m"}`:     exitFailed,
 		`notices {kind: "failure" message: "m"}`:      exitFailed,
 		`mirror {state: "paused"}`:                    exitFailed,
 		`topics {state: "a_future_fault"}`:            exitFailed,
@@ -153,12 +154,10 @@ func TestMirrorPromoteWaitsForTheOutcome(t *testing.T) {
 	started := fromText(t, &streamhousev1.PromoteMirrorResponse{}, promoting+` notices {kind: "group" name: "g" message: "still has members"}`)
 	s := newMirrorScript(t, started, statusResponse(t, promoting), clienttest.Break(),
 		statusResponse(t, `topics {name: "t" state: "mirroring"} notices {kind: "metadata"}`),
-		statusResponse(t, `topics {name: "other" state: "mirroring"} topics {name: "t" state: "promoted"}`),
-		statusResponse(t, `notices {kind: "failure" message: "failed to copy the ACLs"}`))
+		statusResponse(t, `topics {name: "other" state: "mirroring"} topics {name: "t" state: "promoted"}`))
 	r := s.mirror("promote old --topics t --timeout 5m")
 	require.Equal(t, exitOK, r.code, r.stderr)
 	require.Contains(t, r.stderr, "group g: still has members\n")
-	require.Contains(t, r.stderr, "warning: failed to copy the ACLs\n")
 	require.Contains(t, r.stderr, "promoted 1 topic in ")
 	s.requireRequest(0, `name: "old" topics: "t" timeout_ms: 300000`)
 

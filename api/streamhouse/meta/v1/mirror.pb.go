@@ -402,7 +402,7 @@ type TopicMirror struct {
 	Forced bool        `protobuf:"varint,6,opt,name=forced,proto3" json:"forced,omitempty"`
 	Paused bool        `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
 	Fault  MirrorFault `protobuf:"varint,8,opt,name=fault,proto3,enum=streamhouse.meta.v1.MirrorFault" json:"fault,omitempty"`
-	// Describes the fault, or why the last promotion failed.
+	// Describes the fault, why the last promotion failed, or what a successful one could not copy.
 	Message string `protobuf:"bytes,9,opt,name=message,proto3" json:"message,omitempty"`
 	// The copy has every record that the source had at this time. It starts at the creation of the topic.
 	CaughtUpMs int64 `protobuf:"varint,10,opt,name=caught_up_ms,json=caughtUpMs,proto3" json:"caught_up_ms,omitempty"`
@@ -1313,6 +1313,8 @@ type ChangeMirror_Promote struct {
 	Force      bool  `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	// Takes over all consumer groups with the offsets that they have.
 	ReleaseGroups bool `protobuf:"varint,3,opt,name=release_groups,json=releaseGroups,proto3" json:"release_groups,omitempty"`
+	// Describes what the promotion could not copy.
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1366,6 +1368,13 @@ func (x *ChangeMirror_Promote) GetReleaseGroups() bool {
 		return x.ReleaseGroups
 	}
 	return false
+}
+
+func (x *ChangeMirror_Promote) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 // SyncAcls adds and removes ACLs. An ACL that exists already does not become the mirror's, and only the mirror's ACLs
@@ -1473,7 +1482,7 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\askip_to\x18\v \x03(\v2,.streamhouse.meta.v1.TopicMirror.SkipToEntryR\x06skipTo\x1a9\n" +
 	"\vSkipToEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xc4\x11\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xdf\x11\n" +
 	"\fChangeMirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x17\n" +
@@ -1534,12 +1543,13 @@ const file_streamhouse_meta_v1_mirror_proto_rawDesc = "" +
 	"\x0fCancelPromotion\x12\x1f\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x03R\n" +
 	"deadlineMs\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\x1ag\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x1a\x81\x01\n" +
 	"\aPromote\x12\x1f\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x03R\n" +
 	"deadlineMs\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12%\n" +
-	"\x0erelease_groups\x18\x03 \x01(\bR\rreleaseGroups\x1ah\n" +
+	"\x0erelease_groups\x18\x03 \x01(\bR\rreleaseGroups\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x1ah\n" +
 	"\bSyncAcls\x12*\n" +
 	"\x03add\x18\x01 \x03(\v2\x18.streamhouse.meta.v1.AclR\x03add\x120\n" +
 	"\x06remove\x18\x02 \x03(\v2\x18.streamhouse.meta.v1.AclR\x06removeB\b\n" +
