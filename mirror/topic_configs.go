@@ -58,7 +58,7 @@ func keepRetention(t *fsm.Topic, config map[string]string, n *notices) {
 	keep := func(key string, ours, theirs int64) {
 		if theirs != fsm.Unlimited && (ours == fsm.Unlimited || theirs < ours) {
 			config[key] = strconv.FormatInt(ours, 10)
-			n.addf(noticeConfig, t.Name, "%s remains %d because of --keep, although it is %d at the source; to apply that, reset the topic", key, ours, theirs)
+			n.addf(noticeConfig, t.Name, "%s remains %d because of --keep, although it is %d at the source", key, ours, theirs)
 		}
 	}
 	keep(fsm.ConfigRetentionMs, have.RetentionMs, want.RetentionMs)
