@@ -91,11 +91,15 @@ main-job:
 
 # The packages in SEQUENTIAL start no goroutines, so the detector could find nothing in them.
 SEQUENTIAL := storage/record|fsm/access|fsm/schemas|schema|node/config|internal/archtest|internal/lines|tools/mutate
-# The tests in RACE_NIGHTLY move many megabytes, which takes the detector minutes. CI runs them only without it.
+# The tests in RACE_NIGHTLY move many megabytes or check many random inputs, which takes the detector minutes. CI runs them
+# only without it.
 RACE_NIGHTLY := TestLargeEntries|TestBitFlip|TestFooterCacheLimitsDecodedSize|TestSnapshotLimitsPinnedBytes|TestSnapshotItemIsBounded
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestThousandReadersDoNotThrash|TestRandomHistoriesKeepWhatMustStay|TestRecoverRandomHistories
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestExpensiveInputIsLimited|TestCheckStopsAtItsLimit|TestTextAndDescriptorAreOneSchema
-RACE_NIGHTLY := $(RACE_NIGHTLY)|TestLargeClusterConvergesAndRests
+RACE_NIGHTLY := $(RACE_NIGHTLY)|TestLargeClusterConvergesAndRests|TestConversionKeepsExactlyTheCommittedRecords
+RACE_NIGHTLY := $(RACE_NIGHTLY)|TestRandomMirrorChanges|TestMoveProperties|TestNewIDsEvictAbandonedOnes|TestUnusableTimestamps
+RACE_NIGHTLY := $(RACE_NIGHTLY)|TestOnlyForgottenProducersResume|TestKeyedWritesDoNotEvictProducers|TestLargeSchemasCanBeCompared
+RACE_NIGHTLY := $(RACE_NIGHTLY)|TestCompatibleReaderAcceptsTheWritersValues|TestPolicyKeepsItsLimitsWithMixedRetention
 test-race:
 	$(TEST) -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
 
@@ -168,7 +172,8 @@ bench-smoke: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Run each benchma
 # newest release, rotates certificates, and covers kills, corruption and moves in TestFaults, shorter tests and the simulation.
 INTEGRATION_NIGHTLY := TestAlerts TestMigrationToTLSAndACLs TestUpgradeFromReleases/2072b31 TestClusterRecoversFromExpiredCertificates \
 	TestKillEveryFiveSeconds TestNemesis TestRollingRestartUnderLoad TestCorruptReplicaNeverVotes/(truncated|missing)_file \
-	TestSlotMovesAndRecovery TestUnusableObjectStorePreventsStartup/unreachable_endpoint TestUnavailableOTLPEndpointCausesNoDelay
+	TestSlotMovesAndRecovery TestUnusableObjectStorePreventsStartup/unreachable_endpoint TestUnavailableOTLPEndpointCausesNoDelay \
+	TestOverloadIsRejected
 space := $() $()
 integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration tests, with real nodes and a real S3 server
 	@tools/kafkaclients.sh kcat curl jq

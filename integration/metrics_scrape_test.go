@@ -36,7 +36,7 @@ func countSeries(t *testing.T, c *harness.Cluster) int {
 // label value.
 func TestUnknownNamesCreateNoSeries(t *testing.T) {
 	t.Parallel()
-	const names = 10_000
+	names := 1000 * harness.Repeat(10)
 	c := harness.StartCluster(t, harness.Options{Flags: stableLeaderFlags(map[string]string{"shards": "1"})})
 	c.CreateTopic("orders", 1, nil)
 	_, err := produce(callContext(t), c.Nodes[0], "orders", 0, "x", 0)
@@ -73,10 +73,10 @@ func TestUnknownNamesCreateNoSeries(t *testing.T) {
 	}
 	// A request that names a group is counted only after the node has asked the coordinator whether the group exists.
 	harness.Eventually(t, time.Minute, "all reads and commits are counted without a group", func(context.Context) error {
-		if n := totalIncrease("streamhouse_consumer_records_total", harness.Labels{"topic": "orders", "consumer_group": ""}); n != names {
+		if n := totalIncrease("streamhouse_consumer_records_total", harness.Labels{"topic": "orders", "consumer_group": ""}); n != float64(names) {
 			return fmt.Errorf("counted %v records", n)
 		}
-		if n := totalIncrease("streamhouse_consumer_errors_total", harness.Labels{"topic": "orders", "consumer_group": ""}); n != names {
+		if n := totalIncrease("streamhouse_consumer_errors_total", harness.Labels{"topic": "orders", "consumer_group": ""}); n != float64(names) {
 			return fmt.Errorf("counted %v failed commits", n)
 		}
 		return nil

@@ -24,10 +24,10 @@ const runbookBaseURL = "https://github.com/streamhouse/streamhouse/blob/main/doc
 
 // rule is a recording or alerting rule as written in a rule file.
 type rule struct {
-	Record      string            `yaml:"record"`
+	Record      string            `yaml:"record,omitempty"`
 	Alert       string            `yaml:"alert"`
 	Expr        string            `yaml:"expr"`
-	For         string            `yaml:"for"`
+	For         string            `yaml:"for,omitempty"`
 	Labels      map[string]string `yaml:"labels"`
 	Annotations map[string]string `yaml:"annotations"`
 }
@@ -102,13 +102,37 @@ func TestRulesPassPromtool(t *testing.T) {
 	require.NotEmpty(t, tests)
 	requireTool(t, "promtool", "check", "config", deployPath(t, "prometheus", "prometheus.yml"))
 	requireTool(t, "promtool", append([]string{"check", "rules"}, rules...)...)
-	requireTool(t, "promtool", append([]string{"test", "rules"}, tests...)...)
+	for _, path := range tests {
+		requireTool(t, "promtool", "test", "rules", withObservedAlerts(t, path))
+	}
 	requireTool(t, "amtool", "check-config", deployPath(t, "alertmanager", "alertmanager.yml"))
 
 	tested := expectedAlerts(t, tests)
 	for name := range readAlerts(t) {
 		require.Contains(t, tested, name, "no promtool test expects this alert to fire")
 	}
+}
+
+// withObservedAlerts returns a promtool test that loads only the alerts that it can observe. promtool evaluates every rule at
+// every step, which takes minutes for all tests. No rule depends on an alert, so the results are the same.
+func withObservedAlerts(t *testing.T, path string) string {
+	t.Helper()
+	test, err := os.ReadFile(path)
+	require.NoError(t, err)
+	if bytes.Count(test, []byte("ALERTS")) != bytes.Count(test, []byte(`ALERTS{alertname="`)) {
+		return path // It selects alerts without naming them.
+	}
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, os.DirFS(deployPath(t, "prometheus", "rules"))))
+	var f ruleFile
+	decodeStrictly(t, filepath.Join(dir, "alerts.yml"), &f)
+	for i, g := range f.Groups {
+		f.Groups[i].Rules = slices.DeleteFunc(g.Rules, func(r rule) bool { return !bytes.Contains(test, []byte(r.Alert)) })
+	}
+	alerts, err := yaml.Marshal(f)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), alerts, 0o600))
+	return filepath.Join(dir, "tests", filepath.Base(path))
 }
 
 // alertname matches an alert's name in an expression or in labels.
