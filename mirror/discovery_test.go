@@ -39,6 +39,9 @@ func TestDiscoveryFollowsTheSource(t *testing.T) {
 
 		f.addTopic("pad")
 		f.wait(syncInterval)
+		for _, n := range f.get().GetNotices() {
+			n.Message = "edited for another caller"
+		}
 		require.Regexp(t, "topic pad: .*already exists here", noticeText(f.get().GetNotices()))
 		require.Nil(t, f.stored("pad").Mirror)
 	})

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -109,9 +111,9 @@ func (c *Controller) localStatus(sel selection, req *nodev1.GetMirrorStatusReque
 	res := s.describe(sel, req)
 	if !req.GetSummary() {
 		n := notices(slices.Concat(res.GetNotices(), status.Notices))
-		res.Groups, res.Notices = slices.Clone(status.Groups), n.sorted()
+		res.Groups, res.Notices = status.Groups, n.sorted()
 	}
-	return res
+	return proto.CloneOf(res) // The groups and notices are shared, and callers edit the response.
 }
 
 // describeAffected returns the present status of the topics that a request has selected.
