@@ -206,6 +206,10 @@ func (c *Copier) Final(ctx context.Context) error {
 	if err := c.readSource(ctx, r, m); err != nil {
 		return err
 	}
+	var status Status
+	if r.describe(&status, c.cfg.Metadata.View(), m); status.Conflict != nil {
+		return status.Conflict // A finished mirror would never copy the group.
+	}
 	tm, behind := newTopicMap(c.cfg.Metadata.View(), m, r.topics), false
 	r.targets = slices.DeleteFunc(r.targets, func(t target) bool {
 		_, end, exists := tm.partition(t.TopicPartition)

@@ -153,6 +153,7 @@ func TestGroupThatAMirrorOfAnotherClusterSelectsIsAFailure(t *testing.T) {
 		f.setGroup("g", fakeGroup{offsets: positions{"in": 5}})
 		f.rounds(1)
 		require.ErrorContains(t, f.copier.Status().Err, `group "g" is also selected by mirror other`)
+		require.ErrorContains(t, f.final(), "mirror other")
 	})
 }
 
