@@ -13,8 +13,8 @@ import (
 // subject in the default context, a subject of that name in another context may have the ID instead: a consumer of a
 // mirrored topic knows its subject, but not the context into which its schemas were copied.
 func (r *Registry) SchemaByID(ctx context.Context, hint Subject, id int32) (*Schema, error) {
-	if r.mayAwaitMirror() && lacksIDElsewhere(r.local(), r.inTopicContext(hint), id) {
-		_ = r.awaitMirror(ctx) // If the source is unavailable, the stored schemas must still be served.
+	if r.mayAwaitMirror() && lacksIDElsewhere(r.local(), r.inTopicContext(hint), id) && r.awaitMirror(ctx) != nil {
+		return nil, errMirrorBehind
 	}
 	return findOrCopy(ctx, r, func() (*Schema, error) { return r.storedByID(ctx, hint, id) })
 }
@@ -85,7 +85,8 @@ func lacksIDElsewhere(state *schemas.State, hint Subject, id int32) (lacks bool)
 		if _, used := state.VersionWithID(subject, id); used {
 			return false
 		}
-		lacks = lacks || context != schemas.DefaultContext && context != schemas.GlobalContext
+		_, exists := state.Latest(subject, true)
+		lacks = lacks || exists && context != schemas.DefaultContext
 	}
 	return lacks
 }

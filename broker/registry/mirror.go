@@ -9,6 +9,10 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
+// errMirrorBehind has a reason that released clients retry. It omits the cause, which can name subjects that the caller may
+// not see.
+var errMirrorBehind = reason.Sentinel(reason.NoLeader, "the schema is not here, and a mirror has not caught up with its source's registry; retry, or check the mirror's status")
+
 // findOrCopy calls find. If that finds nothing while a mirror copies the registry, it has the mirror catch up and calls
 // find again. Records arrive sooner than the next periodic import, and a consumer fails if their schema is unknown.
 func findOrCopy[T any](ctx context.Context, r *Registry, find func() (T, error)) (T, error) {
@@ -18,9 +22,7 @@ func findOrCopy[T any](ctx context.Context, r *Registry, find func() (T, error))
 	}
 	copyErr := r.awaitMirror(ctx)
 	if found, err = find(); err != nil && copyErr != nil && reason.Of(err).Reason == reason.SchemaNotFound {
-		// Released clients retry this reason, but not a miss. The cause is omitted, because it can name subjects that the
-		// caller may not see.
-		return found, reason.New(reason.NoLeader, "%v, but a mirror has not caught up with its source's registry; retry, or check the mirror's status", err)
+		return found, errMirrorBehind
 	}
 	return found, err
 }

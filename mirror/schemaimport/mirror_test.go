@@ -131,6 +131,10 @@ func TestNewIDOfAnotherContextIsNotMistakenForTheDefaultOne(t *testing.T) {
 		f.atSource(func() {
 			f.versions = append(f.versions, sourceVersion{Subject: ":.eu:prices", Version: 2, ID: 7, Schema: `"long"`})
 		})
+		f.atSource(func() { f.override = http.NotFound })
+		_, err := f.registry.SchemaByID(t.Context(), subject("prices"), 7)
+		require.ErrorContains(t, err, "has not caught up")
+		f.atSource(func() { f.override = nil })
 		found, err := f.registry.SchemaByID(t.Context(), subject("prices"), 7)
 		require.NoError(t, err)
 		text, err := registry.Text(found)
