@@ -74,7 +74,7 @@ type MirrorTopic struct {
 	Name string
 	// State is the state of the topic.
 	State MirrorState
-	// Message describes the fault, an error that is being retried, or why the last promotion failed.
+	// Message describes the fault, an error that is being retried, or what failed in the last promotion.
 	Message string
 	// Progress says how far the topic is behind.
 	Progress MirrorProgress

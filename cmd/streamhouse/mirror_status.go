@@ -43,7 +43,8 @@ and lags by at most five seconds more than its interval. The command keeps waiti
 cluster is unreachable, but fails if a topic is paused or has a fault.
 
 With --check, the command fails if the mirror cannot make progress, if a topic is paused or
-has a fault, or if the source has received records after the promotion.`,
+has a fault, or if the source has received records after the promotion. If the promotion
+could not copy the ACLs, it fails until the mirror is deleted.`,
 		Example: `  streamhouse mirror status old --watch
   streamhouse mirror status old --topics orders --partitions
   streamhouse mirror status old -o json | jq .lag_seconds`,

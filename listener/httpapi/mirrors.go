@@ -68,7 +68,7 @@ type MirrorStatus struct {
 type MirrorTopic struct {
 	Name           string            `json:"name" example:"orders" doc:"The topic's name."`
 	State          string            `json:"state" example:"mirroring" doc:"One of mirroring, paused, promoting and promoted, or a fault: diverged, gap, stale, orphaned or bad_batch. Later releases may add states."`
-	Message        string            `json:"message,omitzero" doc:"Describes the fault, an error that is being retried, or why the last promotion failed."`
+	Message        string            `json:"message,omitzero" doc:"Describes the fault, an error that is being retried, or what failed in the last promotion."`
 	Progress       MirrorProgress    `json:"progress" doc:"How far the topic is behind its source."`
 	PartitionCount int32             `json:"partition_count" doc:"The number of partitions."`
 	Partitions     []MirrorPartition `json:"partitions,omitzero" doc:"The partitions. They are listed for a promotion, and with include_partitions."`

@@ -46,7 +46,7 @@ func convert(p *kmsg.FetchResponseTopicPartition, offset int64, maxBatchBytes in
 }
 
 func badBatch(offset int64, err error) error {
-	if errors.Is(err, record.ErrTooLarge) {
+	if e, ok := errors.AsType[*record.TooLargeError](err); ok && e.Limit < record.MaxDecompressedBytes {
 		err = fmt.Errorf("%w; raise --max-request-bytes on all nodes", err)
 	}
 	return faultf(fsm.FaultBadBatch, "the source's batch at offset %d cannot be stored: %v", offset, err)

@@ -366,7 +366,7 @@ type MirrorTopic struct {
 	// One of "mirroring", "paused", "promoting" and "promoted", or a fault: "diverged", "gap", "stale", "orphaned" or
 	// "bad_batch". Later versions may add states.
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	// Describes the fault, an error that is being retried, or why the last promotion failed.
+	// Describes the fault, an error that is being retried, or what failed in the last promotion.
 	Message        string          `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	Progress       *MirrorProgress `protobuf:"bytes,4,opt,name=progress,proto3" json:"progress,omitempty"`
 	PartitionCount int32           `protobuf:"varint,5,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
