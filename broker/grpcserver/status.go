@@ -88,6 +88,11 @@ var reasonCodes = map[reason.Reason]codes.Code{
 	reason.MirrorExists:             codes.AlreadyExists,
 	reason.WrongMirrorState:         codes.FailedPrecondition,
 	reason.MirrorSourceFailed:       codes.FailedPrecondition,
+	reason.QueueExists:              codes.AlreadyExists,
+	reason.WrongGroupType:           codes.FailedPrecondition,
+	reason.QueueFull:                codes.FailedPrecondition,
+	reason.AlreadySettled:           codes.FailedPrecondition,
+	reason.LockLost:                 codes.FailedPrecondition,
 }
 
 // retryDelays holds the RetryInfo delay for each reason that maps to RESOURCE_EXHAUSTED.

@@ -79,6 +79,11 @@ const (
 	MirrorExists             Reason = 65
 	WrongMirrorState         Reason = 66
 	MirrorSourceFailed       Reason = 67
+	QueueExists              Reason = 68
+	WrongGroupType           Reason = 69
+	QueueFull                Reason = 70
+	AlreadySettled           Reason = 71
+	LockLost                 Reason = 72
 )
 
 var names = map[Reason]string{
@@ -150,6 +155,11 @@ var names = map[Reason]string{
 	MirrorExists:             "MIRROR_EXISTS",
 	WrongMirrorState:         "WRONG_MIRROR_STATE",
 	MirrorSourceFailed:       "MIRROR_SOURCE_FAILED",
+	QueueExists:              "QUEUE_EXISTS",
+	WrongGroupType:           "WRONG_GROUP_TYPE",
+	QueueFull:                "QUEUE_FULL",
+	AlreadySettled:           "ALREADY_SETTLED",
+	LockLost:                 "LOCK_LOST",
 }
 
 // String returns the name that clients see, such as "TOPIC_NOT_FOUND".

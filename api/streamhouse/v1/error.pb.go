@@ -167,6 +167,16 @@ const (
 	ErrorReason_ERROR_REASON_WRONG_MIRROR_STATE ErrorReason = 66
 	// FAILED_PRECONDITION: the mirror's source is unreachable, is not trusted, or has rejected a request.
 	ErrorReason_ERROR_REASON_MIRROR_SOURCE_FAILED ErrorReason = 67
+	// ALREADY_EXISTS: a queue with this name exists.
+	ErrorReason_ERROR_REASON_QUEUE_EXISTS ErrorReason = 68
+	// FAILED_PRECONDITION: the request uses the name of a queue for a consumer group, or the reverse.
+	ErrorReason_ERROR_REASON_WRONG_GROUP_TYPE ErrorReason = 69
+	// FAILED_PRECONDITION: the queue has too many unsettled records to take more back.
+	ErrorReason_ERROR_REASON_QUEUE_FULL ErrorReason = 70
+	// FAILED_PRECONDITION: the record is settled, possibly by an earlier attempt of the same request.
+	ErrorReason_ERROR_REASON_ALREADY_SETTLED ErrorReason = 71
+	// FAILED_PRECONDITION: the lock has expired or was released, or the queue was reset.
+	ErrorReason_ERROR_REASON_LOCK_LOST ErrorReason = 72
 )
 
 // Enum value maps for ErrorReason.
@@ -240,6 +250,11 @@ var (
 		65: "ERROR_REASON_MIRROR_EXISTS",
 		66: "ERROR_REASON_WRONG_MIRROR_STATE",
 		67: "ERROR_REASON_MIRROR_SOURCE_FAILED",
+		68: "ERROR_REASON_QUEUE_EXISTS",
+		69: "ERROR_REASON_WRONG_GROUP_TYPE",
+		70: "ERROR_REASON_QUEUE_FULL",
+		71: "ERROR_REASON_ALREADY_SETTLED",
+		72: "ERROR_REASON_LOCK_LOST",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                 0,
@@ -310,6 +325,11 @@ var (
 		"ERROR_REASON_MIRROR_EXISTS":               65,
 		"ERROR_REASON_WRONG_MIRROR_STATE":          66,
 		"ERROR_REASON_MIRROR_SOURCE_FAILED":        67,
+		"ERROR_REASON_QUEUE_EXISTS":                68,
+		"ERROR_REASON_WRONG_GROUP_TYPE":            69,
+		"ERROR_REASON_QUEUE_FULL":                  70,
+		"ERROR_REASON_ALREADY_SETTLED":             71,
+		"ERROR_REASON_LOCK_LOST":                   72,
 	}
 )
 
@@ -424,7 +444,7 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\bmetadata\x18\x04 \x03(\v2#.streamhouse.v1.Error.MetadataEntryR\bmetadata\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xbb\x12\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*\xd8\x13\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x12 \n" +
@@ -494,7 +514,12 @@ const file_streamhouse_v1_error_proto_rawDesc = "" +
 	"\x1dERROR_REASON_MIRROR_NOT_FOUND\x10@\x12\x1e\n" +
 	"\x1aERROR_REASON_MIRROR_EXISTS\x10A\x12#\n" +
 	"\x1fERROR_REASON_WRONG_MIRROR_STATE\x10B\x12%\n" +
-	"!ERROR_REASON_MIRROR_SOURCE_FAILED\x10CBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
+	"!ERROR_REASON_MIRROR_SOURCE_FAILED\x10C\x12\x1d\n" +
+	"\x19ERROR_REASON_QUEUE_EXISTS\x10D\x12!\n" +
+	"\x1dERROR_REASON_WRONG_GROUP_TYPE\x10E\x12\x1b\n" +
+	"\x17ERROR_REASON_QUEUE_FULL\x10F\x12 \n" +
+	"\x1cERROR_REASON_ALREADY_SETTLED\x10G\x12\x1a\n" +
+	"\x16ERROR_REASON_LOCK_LOST\x10HBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
 
 var (
 	file_streamhouse_v1_error_proto_rawDescOnce sync.Once

@@ -128,6 +128,9 @@ type Command struct {
 	//	*Command_CancelMove
 	//	*Command_PinPartitions
 	//	*Command_ChangeMirror
+	//	*Command_ChangeShareGroup
+	//	*Command_SaveShareOffsets
+	//	*Command_CopyShareOffsets
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -485,6 +488,33 @@ func (x *Command) GetChangeMirror() *ChangeMirror {
 	return nil
 }
 
+func (x *Command) GetChangeShareGroup() *ChangeShareGroup {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ChangeShareGroup); ok {
+			return x.ChangeShareGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSaveShareOffsets() *SaveShareOffsets {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SaveShareOffsets); ok {
+			return x.SaveShareOffsets
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCopyShareOffsets() *CopyShareOffsets {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CopyShareOffsets); ok {
+			return x.CopyShareOffsets
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -629,6 +659,18 @@ type Command_ChangeMirror struct {
 	ChangeMirror *ChangeMirror `protobuf:"bytes,38,opt,name=change_mirror,json=changeMirror,proto3,oneof"`
 }
 
+type Command_ChangeShareGroup struct {
+	ChangeShareGroup *ChangeShareGroup `protobuf:"bytes,39,opt,name=change_share_group,json=changeShareGroup,proto3,oneof"`
+}
+
+type Command_SaveShareOffsets struct {
+	SaveShareOffsets *SaveShareOffsets `protobuf:"bytes,40,opt,name=save_share_offsets,json=saveShareOffsets,proto3,oneof"`
+}
+
+type Command_CopyShareOffsets struct {
+	CopyShareOffsets *CopyShareOffsets `protobuf:"bytes,41,opt,name=copy_share_offsets,json=copyShareOffsets,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterNode) isCommand_Command() {}
@@ -698,6 +740,12 @@ func (*Command_CancelMove) isCommand_Command() {}
 func (*Command_PinPartitions) isCommand_Command() {}
 
 func (*Command_ChangeMirror) isCommand_Command() {}
+
+func (*Command_ChangeShareGroup) isCommand_Command() {}
+
+func (*Command_SaveShareOffsets) isCommand_Command() {}
+
+func (*Command_CopyShareOffsets) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -2515,7 +2563,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xbd\x14\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xc2\x16\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2559,7 +2607,10 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\vcancel_move\x18$ \x01(\v2\x1f.streamhouse.meta.v1.CancelMoveH\x00R\n" +
 	"cancelMove\x12K\n" +
 	"\x0epin_partitions\x18% \x01(\v2\".streamhouse.meta.v1.PinPartitionsH\x00R\rpinPartitions\x12H\n" +
-	"\rchange_mirror\x18& \x01(\v2!.streamhouse.meta.v1.ChangeMirrorH\x00R\fchangeMirrorB\t\n" +
+	"\rchange_mirror\x18& \x01(\v2!.streamhouse.meta.v1.ChangeMirrorH\x00R\fchangeMirror\x12U\n" +
+	"\x12change_share_group\x18' \x01(\v2%.streamhouse.meta.v1.ChangeShareGroupH\x00R\x10changeShareGroup\x12U\n" +
+	"\x12save_share_offsets\x18( \x01(\v2%.streamhouse.meta.v1.SaveShareOffsetsH\x00R\x10saveShareOffsets\x12U\n" +
+	"\x12copy_share_offsets\x18) \x01(\v2%.streamhouse.meta.v1.CopyShareOffsetsH\x00R\x10copyShareOffsetsB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
@@ -2783,10 +2834,13 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*CancelMove)(nil),          // 40: streamhouse.meta.v1.CancelMove
 	(*PinPartitions)(nil),       // 41: streamhouse.meta.v1.PinPartitions
 	(*ChangeMirror)(nil),        // 42: streamhouse.meta.v1.ChangeMirror
-	(NodeState)(0),              // 43: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 44: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 45: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 46: streamhouse.meta.v1.SegmentEntry
+	(*ChangeShareGroup)(nil),    // 43: streamhouse.meta.v1.ChangeShareGroup
+	(*SaveShareOffsets)(nil),    // 44: streamhouse.meta.v1.SaveShareOffsets
+	(*CopyShareOffsets)(nil),    // 45: streamhouse.meta.v1.CopyShareOffsets
+	(NodeState)(0),              // 46: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 47: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 48: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 49: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
@@ -2824,28 +2878,31 @@ var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	40, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
 	41, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
 	42, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
-	1,  // 35: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	37, // 36: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	28, // 37: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	43, // 38: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	44, // 39: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	44, // 40: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	45, // 41: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	29, // 42: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	30, // 43: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	46, // 44: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	46, // 45: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	46, // 46: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	31, // 47: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	37, // 48: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	27, // 49: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 50: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	26, // 51: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	43, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
+	44, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
+	45, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
+	1,  // 38: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	37, // 39: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	28, // 40: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	46, // 41: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	47, // 42: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	47, // 43: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	48, // 44: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	29, // 45: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	30, // 46: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	49, // 47: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	49, // 48: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	49, // 49: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	31, // 50: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	37, // 51: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	27, // 52: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 53: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	26, // 54: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -2857,6 +2914,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 	file_streamhouse_meta_v1_mirror_proto_init()
 	file_streamhouse_meta_v1_move_proto_init()
 	file_streamhouse_meta_v1_schema_proto_init()
+	file_streamhouse_meta_v1_share_group_proto_init()
 	file_streamhouse_meta_v1_state_proto_init()
 	file_streamhouse_meta_v1_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_InitCluster)(nil),
@@ -2894,6 +2952,9 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_CancelMove)(nil),
 		(*Command_PinPartitions)(nil),
 		(*Command_ChangeMirror)(nil),
+		(*Command_ChangeShareGroup)(nil),
+		(*Command_SaveShareOffsets)(nil),
+		(*Command_CopyShareOffsets)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

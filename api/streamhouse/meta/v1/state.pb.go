@@ -463,8 +463,10 @@ type SnapshotHeader struct {
 	FreshProducerId int64 `protobuf:"varint,17,opt,name=fresh_producer_id,json=freshProducerId,proto3" json:"fresh_producer_id,omitempty"`
 	// The highest first_producer_id among the placements that were evicted.
 	EvictedFirstProducerId int64 `protobuf:"varint,18,opt,name=evicted_first_producer_id,json=evictedFirstProducerId,proto3" json:"evicted_first_producer_id,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// The last generation that a share partition was given.
+	ShareGeneration uint64 `protobuf:"varint,19,opt,name=share_generation,json=shareGeneration,proto3" json:"share_generation,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -630,6 +632,13 @@ func (x *SnapshotHeader) GetEvictedFirstProducerId() int64 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetShareGeneration() uint64 {
+	if x != nil {
+		return x.ShareGeneration
+	}
+	return 0
+}
+
 // SnapshotItem is one of the messages that follow the header.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -649,6 +658,7 @@ type SnapshotItem struct {
 	//	*SnapshotItem_Move
 	//	*SnapshotItem_GroupConfig
 	//	*SnapshotItem_Mirror
+	//	*SnapshotItem_ShareGroup
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -817,6 +827,15 @@ func (x *SnapshotItem) GetMirror() *MirrorItem {
 	return nil
 }
 
+func (x *SnapshotItem) GetShareGroup() *ShareGroupItem {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_ShareGroup); ok {
+			return x.ShareGroup
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -878,6 +897,10 @@ type SnapshotItem_Mirror struct {
 	Mirror *MirrorItem `protobuf:"bytes,16,opt,name=mirror,proto3,oneof"`
 }
 
+type SnapshotItem_ShareGroup struct {
+	ShareGroup *ShareGroupItem `protobuf:"bytes,17,opt,name=share_group,json=shareGroup,proto3,oneof"`
+}
+
 func (*SnapshotItem_Node) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Shard) isSnapshotItem_Item() {}
@@ -905,6 +928,8 @@ func (*SnapshotItem_Move) isSnapshotItem_Item() {}
 func (*SnapshotItem_GroupConfig) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Mirror) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_ShareGroup) isSnapshotItem_Item() {}
 
 // NodeItem is a registered node.
 type NodeItem struct {
@@ -1991,7 +2016,7 @@ var File_streamhouse_meta_v1_state_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/state.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\"z\n" +
+	"\x1fstreamhouse/meta/v1/state.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\"z\n" +
 	"\aReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
@@ -2023,7 +2048,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\bdata_end\x18\x03 \x01(\x03R\adataEnd\x12\x1c\n" +
 	"\tabandoned\x18\x04 \x01(\bR\tabandonedB\x10\n" +
 	"\x0e_unstable_fromB\x0f\n" +
-	"\r_aborted_from\"\xee\x05\n" +
+	"\r_aborted_from\"\x99\x06\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2047,7 +2072,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\ascaling\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.SetScalingR\ascaling\x12!\n" +
 	"\fbackup_index\x18\x14 \x01(\x04R\vbackupIndex\x12*\n" +
 	"\x11fresh_producer_id\x18\x11 \x01(\x03R\x0ffreshProducerId\x129\n" +
-	"\x19evicted_first_producer_id\x18\x12 \x01(\x03R\x16evictedFirstProducerId\"\x8b\a\n" +
+	"\x19evicted_first_producer_id\x18\x12 \x01(\x03R\x16evictedFirstProducerId\x12)\n" +
+	"\x10share_generation\x18\x13 \x01(\x04R\x0fshareGeneration\"\xd3\a\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
@@ -2063,7 +2089,9 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06layout\x18\v \x01(\v2\x1f.streamhouse.meta.v1.LayoutItemH\x00R\x06layout\x123\n" +
 	"\x04move\x18\f \x01(\v2\x1d.streamhouse.meta.v1.MoveItemH\x00R\x04move\x12I\n" +
 	"\fgroup_config\x18\x0f \x01(\v2$.streamhouse.meta.v1.GroupConfigItemH\x00R\vgroupConfig\x129\n" +
-	"\x06mirror\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.MirrorItemH\x00R\x06mirrorB\x06\n" +
+	"\x06mirror\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.MirrorItemH\x00R\x06mirror\x12F\n" +
+	"\vshare_group\x18\x11 \x01(\v2#.streamhouse.meta.v1.ShareGroupItemH\x00R\n" +
+	"shareGroupB\x06\n" +
 	"\x04item\"\xa3\x04\n" +
 	"\bNodeItem\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -2230,7 +2258,8 @@ var file_streamhouse_meta_v1_state_proto_goTypes = []any{
 	(*LayoutItem)(nil),          // 25: streamhouse.meta.v1.LayoutItem
 	(*MoveItem)(nil),            // 26: streamhouse.meta.v1.MoveItem
 	(*MirrorItem)(nil),          // 27: streamhouse.meta.v1.MirrorItem
-	(*TopicMirror)(nil),         // 28: streamhouse.meta.v1.TopicMirror
+	(*ShareGroupItem)(nil),      // 28: streamhouse.meta.v1.ShareGroupItem
+	(*TopicMirror)(nil),         // 29: streamhouse.meta.v1.TopicMirror
 }
 var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	1,  // 0: streamhouse.meta.v1.Replica.state:type_name -> streamhouse.meta.v1.ReplicaState
@@ -2250,21 +2279,22 @@ var file_streamhouse_meta_v1_state_proto_depIdxs = []int32{
 	26, // 14: streamhouse.meta.v1.SnapshotItem.move:type_name -> streamhouse.meta.v1.MoveItem
 	13, // 15: streamhouse.meta.v1.SnapshotItem.group_config:type_name -> streamhouse.meta.v1.GroupConfigItem
 	27, // 16: streamhouse.meta.v1.SnapshotItem.mirror:type_name -> streamhouse.meta.v1.MirrorItem
-	0,  // 17: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
-	19, // 18: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
-	2,  // 19: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
-	20, // 20: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
-	28, // 21: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
-	11, // 22: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
-	3,  // 23: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	21, // 24: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
-	18, // 25: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
-	3,  // 26: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	28, // 17: streamhouse.meta.v1.SnapshotItem.share_group:type_name -> streamhouse.meta.v1.ShareGroupItem
+	0,  // 18: streamhouse.meta.v1.NodeItem.state:type_name -> streamhouse.meta.v1.NodeState
+	19, // 19: streamhouse.meta.v1.NodeItem.listeners:type_name -> streamhouse.meta.v1.NodeItem.ListenersEntry
+	2,  // 20: streamhouse.meta.v1.ShardItem.replicas:type_name -> streamhouse.meta.v1.Replica
+	20, // 21: streamhouse.meta.v1.TopicItem.config:type_name -> streamhouse.meta.v1.TopicItem.ConfigEntry
+	29, // 22: streamhouse.meta.v1.TopicItem.mirror:type_name -> streamhouse.meta.v1.TopicMirror
+	11, // 23: streamhouse.meta.v1.PartitionItem.segments:type_name -> streamhouse.meta.v1.SegmentRef
+	3,  // 24: streamhouse.meta.v1.SegmentRef.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	21, // 25: streamhouse.meta.v1.GroupConfigItem.config:type_name -> streamhouse.meta.v1.GroupConfigItem.ConfigEntry
+	18, // 26: streamhouse.meta.v1.ObjectFooter.segments:type_name -> streamhouse.meta.v1.FooterSegment
+	3,  // 27: streamhouse.meta.v1.FooterSegment.entry:type_name -> streamhouse.meta.v1.SegmentEntry
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_state_proto_init() }
@@ -2276,6 +2306,7 @@ func file_streamhouse_meta_v1_state_proto_init() {
 	file_streamhouse_meta_v1_mirror_proto_init()
 	file_streamhouse_meta_v1_move_proto_init()
 	file_streamhouse_meta_v1_schema_proto_init()
+	file_streamhouse_meta_v1_share_group_proto_init()
 	file_streamhouse_meta_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
 	file_streamhouse_meta_v1_state_proto_msgTypes[4].OneofWrappers = []any{
 		(*SnapshotItem_Node)(nil),
@@ -2292,6 +2323,7 @@ func file_streamhouse_meta_v1_state_proto_init() {
 		(*SnapshotItem_Move)(nil),
 		(*SnapshotItem_GroupConfig)(nil),
 		(*SnapshotItem_Mirror)(nil),
+		(*SnapshotItem_ShareGroup)(nil),
 	}
 	file_streamhouse_meta_v1_state_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
