@@ -4,15 +4,15 @@ import (
 	"context"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // GroupConfigs returns all configs of a group, sorted by name. The caller must be allowed to perform op on the group.
 // The group need not exist.
-func (a *Groups) GroupConfigs(ctx context.Context, op access.Operation, group string) ([]broker.GroupConfig, error) {
+func (a *Groups) GroupConfigs(ctx context.Context, op access.Operation, group string) ([]groupconfig.Entry, error) {
 	if err := a.auth.Authorize(ctx, op, access.Group(group)); err != nil {
 		return nil, err
 	}
@@ -20,7 +20,7 @@ func (a *Groups) GroupConfigs(ctx context.Context, op access.Operation, group st
 		return nil, reason.Invalid("group", "the name is empty; there is no default resource for groups")
 	}
 	view, _ := a.locator.CurrentView(ctx)
-	return broker.EffectiveGroupConfigs(view.GroupConfig(group)), nil
+	return groupconfig.Effective(view.GroupConfig(group)), nil
 }
 
 // AlterGroupConfigs atomically changes the configs of a group. The group need not exist, and deleting the group does
@@ -29,7 +29,7 @@ func (a *Groups) AlterGroupConfigs(ctx context.Context, group string, change fsm
 	if err := a.auth.Authorize(ctx, access.AlterConfigs, access.Group(group)); err != nil {
 		return err
 	}
-	change, err := broker.ParseGroupConfigChange(change)
+	change, err := groupconfig.ParseChange(change)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,11 @@ func (a *Groups) tryGroupConfigChange(ctx context.Context, group string, change 
 	if err != nil {
 		return err
 	}
-	if err := broker.CheckGroupConfigs(config); err != nil {
+	var topics []*fsm.Topic
+	if g, ok := view.ShareGroup(group); ok {
+		topics = view.ShareTopics(g)
+	}
+	if err := groupconfig.Check(config, topics); err != nil {
 		return err
 	}
 	if validateOnly {

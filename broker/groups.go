@@ -8,6 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
@@ -16,14 +17,9 @@ const (
 	maxGroupTopics          = 1000
 	maxClientIDBytes        = 249
 	defaultSessionTimeout   = 30 * time.Second
-	minSessionTimeout       = time.Second
-	maxSessionTimeout       = 30 * time.Minute
 	defaultRebalanceTimeout = 5 * time.Minute
 	minRebalanceTimeout     = time.Second
 	maxRebalanceTimeout     = 24 * time.Hour
-	// heartbeatsPerSession is roughly how many heartbeats can be lost before a session expires.
-	heartbeatsPerSession = 6
-	maxHeartbeatInterval = 3 * time.Second
 	// rebalanceInterval is the heartbeat interval of a member that is waiting for partitions or must revoke partitions.
 	rebalanceInterval = 250 * time.Millisecond
 )
@@ -80,7 +76,7 @@ func (b *Broker) Heartbeat(ctx context.Context, h *Heartbeat) (*Assignment, erro
 // newAssignment builds the response to a heartbeat, including the interval until the next one.
 func (b *Broker) newAssignment(ctx context.Context, result group.Result, sessionTimeoutMs int32) (a *Assignment, err error) {
 	a = &Assignment{
-		Epoch: result.Epoch, Interval: min(time.Duration(sessionTimeoutMs)*time.Millisecond/heartbeatsPerSession, maxHeartbeatInterval),
+		Epoch: result.Epoch, Interval: groupconfig.DefaultHeartbeat(time.Duration(sessionTimeoutMs) * time.Millisecond),
 	}
 	if result.Waiting {
 		a.Interval = min(a.Interval, rebalanceInterval)
@@ -110,7 +106,8 @@ func checkHeartbeat(h *Heartbeat) error {
 	if m.Topics, err = normalizeSubscription(m.Topics); err != nil {
 		return err
 	}
-	m.SessionTimeoutMs, err = checkTimeout("session_timeout_ms", m.SessionTimeoutMs, defaultSessionTimeout, minSessionTimeout, maxSessionTimeout)
+	m.SessionTimeoutMs, err = checkTimeout("session_timeout_ms", m.SessionTimeoutMs, defaultSessionTimeout,
+		groupconfig.MinSessionTimeout, groupconfig.MaxSessionTimeout)
 	if err != nil {
 		return err
 	}
@@ -174,4 +171,9 @@ func (b *Broker) LeaveGroup(ctx context.Context, name string, l group.Leave) err
 		return nil
 	}
 	return err
+}
+
+// ConsumerTimeouts returns the configured timeouts for a group's KIP-848 members. It does not block.
+func (b *Broker) ConsumerTimeouts(group string) groupconfig.Consumer {
+	return groupconfig.ConsumerOf(b.meta.View().GroupConfig(group))
 }

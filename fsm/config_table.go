@@ -21,6 +21,8 @@ const (
 	ConfigCleanupPolicy = "cleanup.policy"
 	// ConfigConditionalAppend makes the writes of Kafka clients conditional if they have a certain record header.
 	ConfigConditionalAppend = "conditional.append.enable"
+	// ConfigDeadLetters lets queues write their dead letters to the topic.
+	ConfigDeadLetters = "errors.deadletterqueue.group.enable"
 	// The remaining keys control compaction. CompactionConfig describes them.
 	ConfigMinDirtyRatio    = "min.cleanable.dirty.ratio"
 	ConfigMinCompactionLag = "min.compaction.lag.ms"
@@ -107,6 +109,11 @@ var topicConfigs = []TopicConfig{
 		values:      between(0, math.MaxInt64), kafkaValues: integerIn(0, math.MaxInt64),
 	},
 	{
+		Key: ConfigDeadLetters, Type: BoolConfig, Default: "false",
+		Description: "Whether queues may write their dead letters to the topic.",
+		values:      parseBoolean,
+	},
+	{
 		Key: ConfigConditionalAppend, Type: BoolConfig, Default: "false", extension: true,
 		Description: "Whether a record from a Kafka client is stored only at the offset that its header streamhouse-expected-offset names.",
 		values:      oneOf("false", "true"), kafkaValues: parseBoolean,
@@ -147,7 +154,6 @@ var topicConfigs = []TopicConfig{
 	{Key: "compression.lz4.level", Type: IntConfig, Default: "9", Synonym: "compression.lz4.level"},
 	{Key: "compression.type", Type: StringConfig, Default: "producer", Synonym: "compression.type"},
 	{Key: "compression.zstd.level", Type: IntConfig, Default: "3", Synonym: "compression.zstd.level"},
-	{Key: "errors.deadletterqueue.group.enable", Type: BoolConfig, Default: "false"},
 	{Key: "file.delete.delay.ms", Type: LongConfig, Default: "60000", Synonym: "log.segment.delete.delay.ms"},
 	{Key: "flush.messages", Type: LongConfig, Default: "1", Synonym: "log.flush.interval.messages"},
 	{Key: "flush.ms", Type: LongConfig, Default: "0"},

@@ -173,6 +173,8 @@ type EffectiveConfig struct {
 	Compacted bool
 	// ConditionalAppend enables the record header with which Kafka clients name an expected offset.
 	ConditionalAppend bool
+	// DeadLetters lets queues write their dead letters to the topic.
+	DeadLetters bool
 	// AppendTime replaces the producer's timestamps with the broker's time.
 	AppendTime bool
 	// TimestampBeforeMs and TimestampAfterMs limit how far a record's timestamp may be before or after the broker's
@@ -210,6 +212,7 @@ func (t *Topic) EffectiveConfig() EffectiveConfig {
 	set(ConfigTimestampBefore, 0, &c.TimestampBeforeMs)
 	set(ConfigTimestampAfter, 0, &c.TimestampAfterMs)
 	c.ConditionalAppend = t.Config[ConfigConditionalAppend] == "true"
+	c.DeadLetters = strings.EqualFold(strings.TrimSpace(t.Config[ConfigDeadLetters]), "true")
 	c.AppendTime = t.Config[ConfigTimestampType] == logAppendTime
 	if policy, ok := t.Config[ConfigCleanupPolicy]; ok {
 		c.Compacted = t.hasCompactPolicy()

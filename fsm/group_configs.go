@@ -84,10 +84,17 @@ func (v *View) changedGroupConfig(group string, change GroupConfigChange) (map[s
 	return config, checkGroupConfig(v.groupConfigs, group, config)
 }
 
-// checkGroupConfig rejects a group's new configs if they exceed a limit.
-func checkGroupConfig(all groupConfigs, group string, config map[string]string) *Rejection {
+func checkGroupName(group string) *Rejection {
 	if group == "" || len(group) > maxConfiguredGroupBytes || !utf8.ValidString(group) {
 		return invalid("group", "got %.64q (%d bytes); must be 1 to %d bytes of UTF-8", group, len(group), maxConfiguredGroupBytes)
+	}
+	return nil
+}
+
+// checkGroupConfig rejects a group's new configs if they exceed a limit.
+func checkGroupConfig(all groupConfigs, group string, config map[string]string) *Rejection {
+	if r := checkGroupName(group); r != nil {
+		return r
 	}
 	size := 0
 	for key, value := range config {

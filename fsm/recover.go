@@ -374,6 +374,7 @@ func (rb *rebuild) view() (*View, error) {
 	rb.addObjects(b, live)
 	v := b.view()
 	rb.pauseMirrors(v)
+	rb.recoverShareGroups(v)
 	if err := v.Check(); err != nil {
 		return nil, fmt.Errorf("rebuilt metadata is inconsistent: %w", err)
 	}

@@ -108,6 +108,7 @@ func (sw *snapshotWriter) view(v *View) {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_Schema{Schema: item}})
 	}
 	sw.mirrors(v)
+	sw.shareGroups(v)
 	sw.end()
 }
 
@@ -128,6 +129,7 @@ func (sw *snapshotWriter) header(v *View) {
 		RecoveryId:      v.recoveryID,
 		RecoveredFrom:   v.recoveredFrom,
 		LastNodeNumber:  v.lastNodeNumber,
+		ShareGeneration: v.shareGeneration,
 
 		SecurityModeUnknown: v.securityModeUnknown,
 		Scaling:             v.scaling.proto(),

@@ -191,6 +191,7 @@ func (m *mutation) removeTopic(t *Topic, nowMs int64) {
 		m.placements.add(t.Name, homes, m.freshProducerID)
 	}
 	m.pruneMoves(nowMs)
+	m.unsubscribeAll(t)
 	m.journal.topics.add(m.index, t.Name)
 	m.topics = m.topics.Delete(t.Name)
 	m.topicsByUUID = m.topicsByUUID.Delete(string(t.UUID[:]))

@@ -52,7 +52,9 @@ type View struct {
 	access  *access.State
 	schemas *schemas.State
 
-	groupConfigs groupConfigs
+	groupConfigs    groupConfigs
+	shareGroups     persistent.SortedMap[string, *ShareGroup]
+	shareGeneration uint64
 
 	mirrors []*Mirror // sorted by name
 }

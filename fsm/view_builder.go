@@ -26,6 +26,7 @@ type viewBuilder struct {
 	access       *access.State
 	schemas      *schemas.State
 	groupConfigs groupConfigs
+	shareGroups  persistent.SortedMap[string, *ShareGroup]
 
 	lastPartition *Partition        // the most recent partition; later items may add segments to it
 	names         map[string]string // interned object names
@@ -45,6 +46,7 @@ func newViewBuilder() *viewBuilder {
 		access:       access.New(),
 		schemas:      schemas.New(),
 		groupConfigs: newGroupConfigs(),
+		shareGroups:  persistent.NewSortedMap[string, *ShareGroup](),
 	}
 }
 
@@ -62,6 +64,7 @@ func (b *viewBuilder) view() *View {
 	v.placements = b.placements
 	v.journal = journal{origin: new(byte)}
 	v.groupConfigs = b.groupConfigs
+	v.shareGroups = b.shareGroups
 	for number, count := range v.countPartitions() {
 		v.layout.shards[number].partitions = count
 	}
@@ -90,6 +93,7 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 		recoveryID:      h.GetRecoveryId(),
 		recoveredFrom:   h.GetRecoveredFrom(),
 		lastNodeNumber:  h.GetLastNodeNumber(),
+		shareGeneration: h.GetShareGeneration(),
 
 		securityModeUnknown: h.GetSecurityModeUnknown(),
 		layout:              newLayout(h.GetShards()),
@@ -144,6 +148,8 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 		return b.groupConfig(it.GroupConfig)
 	case *metav1.SnapshotItem_Mirror:
 		return b.mirror(it.Mirror)
+	case *metav1.SnapshotItem_ShareGroup:
+		return b.shareGroup(it.ShareGroup)
 	default:
 		return fmt.Errorf("unknown item type %T", it)
 	}

@@ -183,7 +183,8 @@ func (c *Checkpointer) due(now time.Time) bool {
 	switch {
 	case v.ClusterID() == "":
 		return false
-	case last == nil || !v.SameTopics(last) || v.Access() != last.Access() || !v.SameGroupConfigs(last) || !v.SameMirrors(last):
+	case last == nil || !v.SameTopics(last) || v.Access() != last.Access() || !v.SameGroupConfigs(last) || !v.SameMirrors(last) ||
+		!v.SameShareGroups(last):
 		c.changedAt.CompareAndSwap(0, now.UnixNano())
 		return last == nil || now.Sub(c.lastAt) >= spacing
 	default:

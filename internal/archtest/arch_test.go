@@ -61,6 +61,7 @@ var areas = []area{
 	{"shard/slots", 21},
 	{"shard/hosted", 22},
 	{"shard/txn", 23},
+	{"shard/share", 24},
 	{"shard/group", 24}, // a pure state machine that shards apply
 	{"shard/upload", 24},
 	{"shard/merge", 25},
@@ -77,6 +78,7 @@ var areas = []area{
 	{"broker/brokertest", 32},
 	{"broker/locate", 32},
 	{"broker/fetch", 33},
+	{"broker/queue", 35},
 	{"broker", 34},
 	{"admin/health", 25},      // uses only the client
 	{"admin/offsetreset", 25}, // uses only the client

@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
@@ -162,8 +162,8 @@ func (c *requestContext) behaviorConfigs() []configEntry {
 		staticConfig("compression.type", kmsg.ConfigTypeString, "producer"),
 		staticConfig("inter.broker.protocol.version", kmsg.ConfigTypeString, "4.0"),
 	}
-	for _, config := range broker.EffectiveGroupConfigs(nil) {
-		if config.Name == broker.GroupSessionTimeoutMs || config.Name == broker.GroupHeartbeatIntervalMs {
+	for _, config := range groupconfig.Effective(nil) {
+		if config.Name == groupconfig.ConsumerSessionTimeoutMs || config.Name == groupconfig.ConsumerHeartbeatIntervalMs {
 			all = append(all, staticConfig("group."+config.Name, kmsg.ConfigTypeInt, config.Value))
 		}
 	}

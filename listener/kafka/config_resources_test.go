@@ -8,10 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 )
 
 // resourceConfigs returns a resource's non-null configs, and the error code.
@@ -76,17 +76,17 @@ func TestRootLoggerSetsLogLevel(t *testing.T) {
 func TestGroupConfigs(t *testing.T) {
 	const group = kmsg.ConfigResourceTypeGroupConfig
 	f := newFixture(t)
-	require.Equal(t, codeUnsupportedVersion, f.setResourceConfig(t, group, "g", broker.GroupSessionTimeoutMs, "9000"), "before the upgrade is finished")
+	require.Equal(t, codeUnsupportedVersion, f.setResourceConfig(t, group, "g", groupconfig.ConsumerSessionTimeoutMs, "9000"), "before the upgrade is finished")
 	f.Meta.FinishUpgrade(t)
-	require.Zero(t, f.setResourceConfig(t, group, "g", broker.GroupSessionTimeoutMs, " 9000"))
+	require.Zero(t, f.setResourceConfig(t, group, "g", groupconfig.ConsumerSessionTimeoutMs, " 9000"))
 	for key, value := range map[string]string{
-		broker.GroupHeartbeatIntervalMs: "9000", broker.GroupSessionTimeoutMs: "4294967296", "share.isolation.level": "none", "retention.ms": "1",
+		groupconfig.ConsumerHeartbeatIntervalMs: "9000", groupconfig.ConsumerSessionTimeoutMs: "4294967296", "share.isolation.level": "none", "retention.ms": "1",
 	} {
 		require.Equal(t, codeInvalidConfig, f.setResourceConfig(t, group, "g", key, value), key)
 	}
-	require.Equal(t, codeInvalidRequest, f.setResourceConfig(t, group, "\xff", broker.GroupSessionTimeoutMs, "9000"))
+	require.Equal(t, codeInvalidRequest, f.setResourceConfig(t, group, "\xff", groupconfig.ConsumerSessionTimeoutMs, "9000"))
 	configs, _ := f.resourceConfigs(t, group, "g")
-	require.Subset(t, configs, map[string]string{broker.GroupSessionTimeoutMs: "9000", broker.GroupHeartbeatIntervalMs: "1500"})
+	require.Subset(t, configs, map[string]string{groupconfig.ConsumerSessionTimeoutMs: "9000", groupconfig.ConsumerHeartbeatIntervalMs: "1500"})
 
 	require.Zero(t, f.setResourceConfig(t, group, "other", "share.auto.offset.reset", "earliest"))
 	f.grantAnonymous(t, map[access.Resource]access.Operation{access.Cluster: access.DescribeConfigs, access.Group("g"): access.AlterConfigs})
@@ -96,7 +96,7 @@ func TestGroupConfigs(t *testing.T) {
 	require.Equal(t, codeGroupAuthorization, code)
 
 	f.Meta.Down = metadata.ErrNoLeader
-	require.Equal(t, codeRequestTimedOut, f.setResourceConfig(t, group, "g", broker.GroupSessionTimeoutMs, ""))
+	require.Equal(t, codeRequestTimedOut, f.setResourceConfig(t, group, "g", groupconfig.ConsumerSessionTimeoutMs, ""))
 }
 
 // A repeated resource is described once, with every config that any of its entries selects.

@@ -7,22 +7,24 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-var groupConfigTypes = map[broker.GroupConfigType]kmsg.ConfigType{
-	broker.GroupConfigInt:    kmsg.ConfigTypeInt,
-	broker.GroupConfigBool:   kmsg.ConfigTypeBoolean,
-	broker.GroupConfigString: kmsg.ConfigTypeString,
-	broker.GroupConfigList:   kmsg.ConfigTypeList,
+var groupConfigTypes = map[groupconfig.Type]kmsg.ConfigType{
+	groupconfig.Int:    kmsg.ConfigTypeInt,
+	groupconfig.Bool:   kmsg.ConfigTypeBoolean,
+	groupconfig.String: kmsg.ConfigTypeString,
+	groupconfig.List:   kmsg.ConfigTypeList,
 }
 
 // describeGroupConfigs returns all configs of a group (KIP-848). The group does not have to exist.
 func (c *requestContext) describeGroupConfigs(ctx context.Context, group string) ([]configEntry, error) {
 	configs, err := c.admin.GroupConfigs(ctx, access.DescribeConfigs, group)
+	// Tools copy what they find here to Apache Kafka, which would reject an extension.
+	configs = slices.DeleteFunc(configs, func(e groupconfig.Entry) bool { return e.Extension && !e.IsSet })
 	all := make([]configEntry, len(configs))
 	for i := range configs {
 		config := &configs[i]
@@ -47,8 +49,8 @@ func (c *requestContext) alterGroupConfigs(ctx context.Context, change *configCh
 		case kmsg.IncrementalAlterConfigOpDelete:
 			out.Unset = append(out.Unset, op.Name)
 		default:
-			i := slices.IndexFunc(configs, func(config broker.GroupConfig) bool { return config.Name == op.Name })
-			if i < 0 || configs[i].Type != broker.GroupConfigList {
+			i := slices.IndexFunc(configs, func(config groupconfig.Entry) bool { return config.Name == op.Name })
+			if i < 0 || configs[i].Type != groupconfig.List {
 				return reason.Invalid("config", "cannot apply %s to %.64q, which is not a list", op.Op, op.Name)
 			}
 			out.Set[op.Name] = editGroupList(configs[i].Value, *op.Value, op.Op == kmsg.IncrementalAlterConfigOpAppend)

@@ -1,0 +1,120 @@
+package groupconfig
+
+import (
+	"errors"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+const (
+	minLockDuration = time.Second
+	maxLockDuration = time.Hour
+	maxDeliveries   = 1000
+	maxLocks        = 100_000
+	// maxAge precedes every record, and keeps a duration from overflowing.
+	maxAge = 200 * 365 * 24 * time.Hour
+)
+
+// Share holds the effective configs of a share group.
+type Share struct {
+	ReadCommitted bool
+	LockDuration  time.Duration
+	DeliveryLimit int
+	// MaxLocks limits the locked records of one share partition.
+	MaxLocks int
+	Renew    bool
+	// Heartbeat is at most half of Session.
+	Session, Heartbeat time.Duration
+	// AssignAll gives every member every partition.
+	AssignAll bool
+	// Backoff is the wait after the first delivery. It doubles with each further one, up to BackoffMax, which is at least
+	// Backoff.
+	Backoff, BackoffMax time.Duration
+	// Delay enables the header that gives a record a due time.
+	Delay      bool
+	OrderByKey bool
+	// DeadLetterTopic is empty if dead records are dropped. CopyRecord adds the key and the value to a dead letter.
+	DeadLetterTopic string
+	CopyRecord      bool
+}
+
+// ShareOf interprets the configs of a share group.
+func ShareOf(config map[string]string) Share {
+	v := values(config)
+	session, backoff := v.duration(ShareSessionTimeoutMs), v.duration(BackoffMs)
+	return Share{
+		ReadCommitted:   v.text(IsolationLevel) == "read_committed",
+		LockDuration:    v.duration(LockDurationMs),
+		DeliveryLimit:   v.integer(DeliveryLimit),
+		MaxLocks:        v.integer(MaxLocks),
+		Renew:           v.text(RenewEnable) == "true",
+		Session:         session,
+		Heartbeat:       min(v.duration(ShareHeartbeatIntervalMs), session/2),
+		AssignAll:       v.text(Assignor) == "all",
+		Backoff:         backoff,
+		BackoffMax:      max(v.duration(BackoffMaxMs), backoff),
+		Delay:           v.text(DelayEnable) == "true",
+		OrderByKey:      v.text(Ordering) == "key",
+		DeadLetterTopic: v.text(DeadLetterTopic),
+		CopyRecord:      v.text(DeadLetterCopy) == "true",
+	}
+}
+
+// AffectsQueues reports whether a config has an effect on share groups.
+func AffectsQueues(name string) bool {
+	_, known := definitions[name]
+	return known && name != "share.assignment.interval.ms" && (strings.HasPrefix(name, "share.") || strings.HasPrefix(name, "errors."))
+}
+
+func checkDeadLetterTopic(name string) error {
+	switch {
+	case name == "":
+		return nil
+	case strings.HasPrefix(name, "__"):
+		return errors.New("must not start with two underscores")
+	}
+	return fsm.ValidateName(name)
+}
+
+// Start says where a share group starts in a new topic. If neither flag is set, that is the first record that is no older
+// than Age.
+type Start struct {
+	Earliest, Latest bool
+	Age              time.Duration
+}
+
+// StartOf interprets the config AutoOffsetReset.
+func StartOf(config map[string]string) Start {
+	start, _ := parseStart(values(config).text(AutoOffsetReset))
+	return start
+}
+
+func checkAutoOffsetReset(value string) error {
+	if _, ok := parseStart(value); !ok {
+		return errors.New("must be earliest, latest, or an ISO 8601 duration as in by_duration:PT1H")
+	}
+	return nil
+}
+
+// byDuration matches the durations of ISO 8601 that Java accepts, which have no unit above days.
+var byDuration = regexp.MustCompile(`^by_duration:(?i)\+?P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:[.,]\d{0,9})?)S)?)?$`)
+
+func parseStart(value string) (Start, bool) {
+	if value == "earliest" || value == "latest" {
+		return Start{Earliest: value == "earliest", Latest: value == "latest"}, true
+	}
+	parts := byDuration.FindStringSubmatch(value)
+	if parts == nil || strings.ContainsAny(value[len(value)-1:], "PTpt") {
+		return Start{}, false
+	}
+	var age float64
+	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
+		n, _ := strconv.ParseFloat(strings.Replace(parts[i+1], ",", ".", 1), 64) // An omitted part counts as 0.
+		age += n * float64(unit)
+	}
+	return Start{Age: time.Duration(min(age, float64(maxAge)))}, true
+}

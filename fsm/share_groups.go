@@ -1,0 +1,278 @@
+package fsm
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/persistent"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+func init() {
+	declare((*mutation).changeShareGroup, commandRules{level: FeatureLevelQueues, tooLow: queuesTooLow})
+}
+
+// Share groups never expire, so these limits cap the memory that clients can consume on every node.
+const (
+	maxShareGroups = 10_000
+	// maxSharePartitions is checked when a group adds a topic. It does not keep a topic from growing.
+	maxSharePartitions = 200_000
+)
+
+// ShareGroup holds the topics of a queue and where it starts in their partitions. The state of individual records is in
+// the shards of those partitions. It is immutable once it is in a View.
+type ShareGroup struct {
+	Name string
+
+	// changeID identifies the last ChangeShareGroup that was applied.
+	changeID uint64
+	// topics maps the UUID of each topic to the generation of its subscription.
+	topics map[[16]byte]uint64
+	// starts is keyed by partition id. A partition without an entry starts at 0, in the generation of its topic.
+	starts persistent.Map[uint64, ShareStart]
+}
+
+// ShareStart says where a share partition starts if its shard has no state of that generation.
+type ShareStart struct {
+	// Generation rises with each subscription and reset. It is never 0.
+	Generation uint64
+	// Offset is the start offset as it was last set or saved. It may be below the log start offset.
+	Offset int64
+
+	// sourceOffset is the last offset that a mirror has reported, if copied is set.
+	sourceOffset int64
+	copied       bool
+}
+
+func newShareGroup(name string) *ShareGroup {
+	return &ShareGroup{Name: name, topics: make(map[[16]byte]uint64), starts: persistent.NewMap[uint64, ShareStart]()}
+}
+
+func (g *ShareGroup) clone() *ShareGroup {
+	out := *g
+	out.topics = maps.Clone(g.topics)
+	return &out
+}
+
+// HasTopic reports whether the group consumes a topic.
+func (g *ShareGroup) HasTopic(uuid [16]byte) bool { return g.topics[uuid] != 0 }
+
+// Start returns where the group starts in a partition. ok is false unless the group consumes the partition's topic.
+func (g *ShareGroup) Start(p *Partition) (start ShareStart, ok bool) {
+	if start, ok = g.starts.Get(p.ID); ok {
+		return start, true
+	}
+	return ShareStart{Generation: g.topics[p.TopicUUID]}, g.HasTopic(p.TopicUUID)
+}
+
+func (g *ShareGroup) removeTopic(t *Topic) {
+	delete(g.topics, t.UUID)
+	for _, id := range t.PartitionIDs {
+		g.starts = g.starts.Delete(id)
+	}
+}
+
+// ShareGroup returns a share group by its name.
+func (v *View) ShareGroup(name string) (*ShareGroup, bool) { return v.shareGroups.Get(name) }
+
+// ShareGroups iterates over the share groups whose names are at or after from, sorted by name.
+func (v *View) ShareGroups(from string) iter.Seq[*ShareGroup] {
+	return persistent.Values(v.shareGroups.From(from))
+}
+
+// NumShareGroups returns how many share groups exist.
+func (v *View) NumShareGroups() int { return v.shareGroups.Len() }
+
+// ShareTopics returns the topics of a share group, sorted by name.
+func (v *View) ShareTopics(g *ShareGroup) []*Topic {
+	topics := make([]*Topic, 0, len(g.topics))
+	for uuid := range g.topics {
+		if t, ok := v.TopicByUUID(uuid); ok {
+			topics = append(topics, t)
+		}
+	}
+	slices.SortFunc(topics, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
+	return topics
+}
+
+// ShareStart is like ShareGroup.Start for a group and a partition that need not exist.
+func (v *View) ShareStart(group string, partitionID uint64) (start ShareStart, ok bool) {
+	g, hasGroup := v.ShareGroup(group)
+	p, hasPartition := v.Partition(partitionID)
+	if !hasGroup || !hasPartition {
+		return start, false
+	}
+	return g.Start(p)
+}
+
+// ShareGeneration returns the last generation that was issued. A view says nothing about a share partition with a higher
+// generation.
+func (v *View) ShareGeneration() uint64 { return v.shareGeneration }
+
+// SameShareGroups reports whether two views have the same share groups, apart from the offsets that were saved or copied.
+func (v *View) SameShareGroups(other *View) bool {
+	if v.shareGroups == other.shareGroups {
+		return true
+	}
+	for name, g := range v.shareGroups.All() {
+		if o, ok := other.ShareGroup(name); !ok || o.changeID != g.changeID || len(o.topics) != len(g.topics) {
+			return false
+		}
+	}
+	return v.NumShareGroups() == other.NumShareGroups()
+}
+
+// CheckQueues returns a *Rejection if the cluster is below the feature level of share groups.
+func (v *View) CheckQueues() error {
+	if v.featureLevel < FeatureLevelQueues {
+		return queuesTooLow(v.featureLevel)
+	}
+	return nil
+}
+
+func queuesTooLow(current uint32) *Rejection {
+	return reject(reason.FeatureLevelTooLow, "queues require feature level %d, but the cluster is at level %d; finish the upgrade first",
+		FeatureLevelQueues, current)
+}
+
+// QueueNotFound returns the rejection for a share group that does not exist.
+func QueueNotFound(name string) *Rejection {
+	return reject(reason.GroupNotFound, "queue %s does not exist", quoteShort(name))
+}
+
+func (m *mutation) changeShareGroup(c *metav1.ChangeShareGroup) *Rejection {
+	name := c.GetGroup()
+	switch known, exists := m.ShareGroup(name); {
+	case c.GetId() == 0:
+		return invalid("id", "must not be 0")
+	case exists && known.changeID == c.GetId(), !exists && c.GetDelete():
+		return nil
+	case exists && c.GetMustNotExist():
+		return reject(reason.QueueExists, "queue %s already exists", quoteShort(name))
+	case !exists && c.GetMustExist():
+		return QueueNotFound(name)
+	}
+	if r := m.alterGroupConfig(&metav1.AlterGroupConfig{
+		Group: name, SetConfig: c.GetSetConfig(), UnsetConfig: c.GetUnsetConfig(), ConfigChecksum: c.GetConfigChecksum(),
+	}); r != nil {
+		return r
+	}
+	if c.GetDelete() {
+		m.shareGroups = m.shareGroups.Delete(name)
+		return nil
+	}
+	g, r := m.editShareGroup(name)
+	if r != nil {
+		return r
+	}
+	g.changeID = c.GetId()
+	for _, b := range c.GetUnsubscribe() {
+		uuid, r := parseUUID(b)
+		if r != nil {
+			return r
+		}
+		if t, ok := m.TopicByUUID(uuid); ok {
+			g.removeTopic(t)
+		}
+	}
+	if r := m.subscribe(g, c.GetSubscribe()); r != nil {
+		return r
+	}
+	return m.restartSharePartitions(g, c.GetRestart())
+}
+
+// editShareGroup returns a group that the mutation may change, and issues the generation for those changes. It creates
+// the group if necessary.
+func (m *mutation) editShareGroup(name string) (*ShareGroup, *Rejection) {
+	g, exists := m.ShareGroup(name)
+	if !exists {
+		if m.NumShareGroups() >= maxShareGroups {
+			return nil, reject(reason.GroupFull, "the cluster has reached the limit of %d queues; delete unused ones", maxShareGroups)
+		}
+		if r := checkGroupName(name); r != nil {
+			return nil, r
+		}
+		g = newShareGroup(name)
+	}
+	g = g.clone()
+	m.shareGroups = m.shareGroups.Set(name, g)
+	m.shareGeneration++
+	return g, nil
+}
+
+// subscribe adds topics to a group. Members race to add the same topic, and only the first may choose the offsets.
+func (m *mutation) subscribe(g *ShareGroup, offsets []*metav1.ShareOffset) *Rejection {
+	before := len(g.topics)
+	for _, o := range offsets {
+		p, r := m.partitionOf(o)
+		if r != nil {
+			return r
+		}
+		if !g.HasTopic(p.TopicUUID) || g.topics[p.TopicUUID] == m.shareGeneration {
+			g.topics[p.TopicUUID] = m.shareGeneration
+			m.startAt(g, p, o.GetOffset())
+		}
+	}
+	if len(g.topics) == before {
+		return nil
+	}
+	if n := m.countSharePartitions(); n > maxSharePartitions {
+		return reject(reason.GroupFull, "the queues would consume %d partitions in total; the limit is %d", n, maxSharePartitions)
+	}
+	return nil
+}
+
+func (m *mutation) restartSharePartitions(g *ShareGroup, offsets []*metav1.ShareOffset) *Rejection {
+	for _, o := range offsets {
+		p, r := m.partitionOf(o)
+		if r != nil {
+			return r
+		}
+		if t, _ := m.TopicByUUID(p.TopicUUID); !g.HasTopic(t.UUID) {
+			return invalid("topic", "queue %s does not consume topic %s", quoteShort(g.Name), t.Name)
+		}
+		m.startAt(g, p, o.GetOffset())
+	}
+	return nil
+}
+
+func (m *mutation) startAt(g *ShareGroup, p *Partition, offset int64) {
+	start, _ := g.Start(p)
+	start.Generation, start.Offset = m.shareGeneration, offset
+	g.starts = g.starts.Set(p.ID, start)
+}
+
+func (v *View) partitionOf(o *metav1.ShareOffset) (*Partition, *Rejection) {
+	p, ok := v.Partition(o.GetPartitionId())
+	switch {
+	case !ok:
+		return nil, reject(reason.TopicNotFound, "the topic of partition id %d has been deleted", o.GetPartitionId())
+	case o.GetOffset() < 0:
+		return nil, invalid("offset", "got %d; must not be negative", o.GetOffset())
+	}
+	return p, nil
+}
+
+func (v *View) countSharePartitions() (n int) {
+	for _, g := range v.shareGroups.All() {
+		for uuid := range g.topics {
+			t, _ := v.TopicByUUID(uuid)
+			n += t.NumPartitions()
+		}
+	}
+	return n
+}
+
+// unsubscribeAll removes a deleted topic from the share groups.
+func (m *mutation) unsubscribeAll(t *Topic) {
+	for name, g := range m.shareGroups.All() {
+		if g.HasTopic(t.UUID) {
+			g = g.clone()
+			g.removeTopic(t)
+			m.shareGroups = m.shareGroups.Set(name, g)
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package fsm
+
+import (
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
+
+func init() {
+	declare((*mutation).saveShareOffsets, commandRules{level: FeatureLevelQueues})
+	declare((*mutation).copyShareOffsets, commandRules{level: FeatureLevelQueues, tooLow: queuesTooLow})
+}
+
+// saveShareOffsets may lower an offset, because a redrive lowers the start offset of a share partition.
+func (m *mutation) saveShareOffsets(c *metav1.SaveShareOffsets) *Rejection {
+	known, ok := m.ShareGroup(c.GetGroup())
+	if !ok {
+		return nil
+	}
+	g := *known
+	for _, o := range c.GetOffsets() {
+		if start, ok := m.ShareStart(g.Name, o.GetPartitionId()); ok && start.Generation == o.GetGeneration() && o.GetOffset() >= 0 {
+			start.Offset = o.GetOffset()
+			g.starts = g.starts.Set(o.GetPartitionId(), start)
+		}
+	}
+	m.shareGroups = m.shareGroups.Set(g.Name, &g)
+	return nil
+}
+
+// NewShareCopies returns those offsets of a command that the mirror may copy and has not reported before. They are
+// limited to the records that have been copied.
+func (v *View) NewShareCopies(c *metav1.CopyShareOffsets) (offsets []*metav1.ShareOffset) {
+	if mr, ok := v.Mirror(c.GetMirror()); !ok || mr.Paused || mr.GroupsReleased {
+		return nil
+	}
+	for _, o := range c.GetOffsets() {
+		p, r := v.partitionOf(o)
+		if r != nil {
+			continue
+		}
+		t, _ := v.TopicByUUID(p.TopicUUID)
+		start, subscribed := v.ShareStart(c.GetGroup(), p.ID)
+		// After a promotion, a queue that an operator has deleted here must not come back.
+		if t.Mirror.GetMirror() != c.GetMirror() || !subscribed && !t.Mirrored() {
+			continue
+		}
+		if offset := min(o.GetOffset(), v.MirroredEnd(p)); !start.copied || start.sourceOffset != offset {
+			offsets = append(offsets, &metav1.ShareOffset{PartitionId: p.ID, Offset: offset})
+		}
+	}
+	return offsets
+}
+
+// copyShareOffsets restarts share partitions where the source's group stands. That never skips a record that the group
+// has not settled, so a share group needs no takeover. It does repeat work, and therefore a share partition that has
+// advanced here since the last copy is not moved back.
+//
+// The first copy does move it back, because a consumer that joined here before that copy may have started at the end.
+func (m *mutation) copyShareOffsets(c *metav1.CopyShareOffsets) *Rejection {
+	offsets := m.NewShareCopies(c)
+	if len(offsets) == 0 {
+		return nil
+	}
+	if _, exists := m.ShareGroup(c.GetGroup()); !exists && m.GroupConfig(c.GetGroup()) == nil {
+		if r := m.alterGroupConfig(&metav1.AlterGroupConfig{Group: c.GetGroup(), SetConfig: c.GetConfig()}); r != nil {
+			return r
+		}
+	}
+	g, r := m.editShareGroup(c.GetGroup())
+	if r == nil {
+		r = m.subscribe(g, offsets)
+	}
+	if r != nil {
+		return r
+	}
+	for _, o := range offsets {
+		p, _ := m.Partition(o.GetPartitionId())
+		start, _ := g.Start(p)
+		advanced := start.Offset > m.MirroredEnd(p) || start.copied && start.Offset > start.sourceOffset
+		if o.GetOffset() > start.Offset || o.GetOffset() < start.Offset && !advanced {
+			start.Generation, start.Offset = m.shareGeneration, o.GetOffset()
+		}
+		start.sourceOffset, start.copied = o.GetOffset(), true
+		g.starts = g.starts.Set(p.ID, start)
+	}
+	return nil
+}
