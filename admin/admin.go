@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/broker/queue"
 	"github.com/streamhouse/streamhouse/broker/routing"
 )
 
@@ -31,6 +32,7 @@ type core struct {
 	router  *routing.Router
 	locator *locate.Locator
 	broker  *broker.Broker
+	queues  *queue.Service
 	charts  *charts.Cluster
 }
 
@@ -44,12 +46,18 @@ func New(cfg Config) (*Admin, error) {
 		cfg: cfg, meta: cfg.Metadata, router: cfg.Router, charts: newCharts(&cfg),
 		broker: cfg.Broker, auth: cfg.Broker.Auth(), locator: cfg.Broker.Locator(),
 		log: cfg.Logger.With("logger", "broker"), // operators filter their logs by this name
+		queues: queue.New(queue.Config{
+			NodeID: cfg.NodeID, Metadata: cfg.Metadata, Commands: cfg.Commands, Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger,
+		}),
 	}
 	return &Admin{
 		Topics: &Topics{core: c}, Groups: &Groups{core: c, lagMonitor: newLagMonitor(&cfg)},
 		Transactions: &Transactions{c}, Cluster: &Cluster{core: c}, Scaling: &Scaling{c}, Mirrors: &Mirrors{c},
 	}, nil
 }
+
+// QueueService returns the component that serves the consumers of queues.
+func (a *Admin) QueueService() *queue.Service { return a.Cluster.queues }
 
 // Run samples the lag of consumer groups and the rates of topics. It returns nil when ctx is done. Requests are served
 // even if Run is not running.
