@@ -40,7 +40,7 @@ func (v *View) NewShareCopies(c *metav1.CopyShareOffsets) (offsets []*metav1.Sha
 		t, _ := v.TopicByUUID(p.TopicUUID)
 		start, subscribed := v.ShareStart(c.GetGroup(), p.ID)
 		// After a promotion, a queue that an operator has deleted here must not come back.
-		if t.Mirror.GetMirror() != c.GetMirror() || !subscribed && !t.Mirrored() {
+		if t.Mirror == nil || !subscribed && !t.Mirrored() {
 			continue
 		}
 		if offset := min(o.GetOffset(), v.MirroredEnd(p)); !start.copied || start.sourceOffset != offset {

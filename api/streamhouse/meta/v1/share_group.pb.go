@@ -280,7 +280,7 @@ func (x *SaveShareOffsets) GetOffsets() []*ShareOffset {
 }
 
 // CopyShareOffsets reports the start offsets of a share group at a mirror's source. It creates the group and adds the
-// topics if necessary, and ignores the partitions that the mirror does not copy.
+// topics if necessary, and ignores the partitions that no mirror has created.
 type CopyShareOffsets struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Mirror  string                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
