@@ -158,9 +158,11 @@ func ParseChange(change fsm.GroupConfigChange) (fsm.GroupConfigChange, error) {
 // Check returns an error if the configs of a group contradict each other, or the topics that it consumes as a queue.
 func Check(config map[string]string, topics []*fsm.Topic) error {
 	v := values(config)
-	if heartbeat, session := v.integer(ConsumerHeartbeatIntervalMs), v.integer(ConsumerSessionTimeoutMs); heartbeat >= session {
-		return reason.Invalid("config", "invalid %s %d: must be less than %s, which is %d",
-			ConsumerHeartbeatIntervalMs, heartbeat, ConsumerSessionTimeoutMs, session)
+	for _, names := range [][2]string{{ConsumerHeartbeatIntervalMs, ConsumerSessionTimeoutMs}, {ShareHeartbeatIntervalMs, ShareSessionTimeoutMs}} {
+		// A default heartbeat interval adapts to the session timeout.
+		if heartbeat, session := v.integer(names[0]), v.integer(names[1]); config[names[0]] != "" && heartbeat >= session {
+			return reason.Invalid("config", "invalid %s %d: must be less than %s, which is %d", names[0], heartbeat, names[1], session)
+		}
 	}
 	if name := v.text(DeadLetterTopic); slices.ContainsFunc(topics, func(t *fsm.Topic) bool { return t.Name == name }) {
 		return reason.Invalid("config", "invalid %s %q: the queue would consume its own dead letters", DeadLetterTopic, name)

@@ -39,6 +39,10 @@ const (
 	NodeService_GetGroupSummaries_FullMethodName  = "/streamhouse.node.v1.NodeService/GetGroupSummaries"
 	NodeService_GetGroupReport_FullMethodName     = "/streamhouse.node.v1.NodeService/GetGroupReport"
 	NodeService_ForwardKafka_FullMethodName       = "/streamhouse.node.v1.NodeService/ForwardKafka"
+	NodeService_PrepareQueue_FullMethodName       = "/streamhouse.node.v1.NodeService/PrepareQueue"
+	NodeService_GetQueueMembers_FullMethodName    = "/streamhouse.node.v1.NodeService/GetQueueMembers"
+	NodeService_GetQueuePartitions_FullMethodName = "/streamhouse.node.v1.NodeService/GetQueuePartitions"
+	NodeService_GetUnsettled_FullMethodName       = "/streamhouse.node.v1.NodeService/GetUnsettled"
 	NodeService_RunTransaction_FullMethodName     = "/streamhouse.node.v1.NodeService/RunTransaction"
 	NodeService_WriteMarker_FullMethodName        = "/streamhouse.node.v1.NodeService/WriteMarker"
 	NodeService_AwaitTransactions_FullMethodName  = "/streamhouse.node.v1.NodeService/AwaitTransactions"
@@ -106,6 +110,15 @@ type NodeServiceClient interface {
 	// ForwardKafka serves a Kafka group request that a client sent to the previous coordinator. Nodes before feature
 	// level 8 do not implement it.
 	ForwardKafka(ctx context.Context, in *ForwardKafkaRequest, opts ...grpc.CallOption) (*ForwardKafkaResponse, error)
+	// PrepareQueue precedes the creation of a queue, and fails if a consumer group has its name. It must be sent to the
+	// group's coordinator. Nodes before feature level 15 implement neither this RPC nor the next three.
+	PrepareQueue(ctx context.Context, in *PrepareQueueRequest, opts ...grpc.CallOption) (*PrepareQueueResponse, error)
+	// GetQueueMembers returns the Kafka members of a queue. It must be sent to the group's coordinator.
+	GetQueueMembers(ctx context.Context, in *GetQueueMembersRequest, opts ...grpc.CallOption) (*GetQueueMembersResponse, error)
+	// GetQueuePartitions counts the unsettled records of share partitions. It must be sent to their shard's leader.
+	GetQueuePartitions(ctx context.Context, in *GetQueuePartitionsRequest, opts ...grpc.CallOption) (*GetQueuePartitionsResponse, error)
+	// GetUnsettled lists unsettled records of a share partition. It must be sent to its shard's leader.
+	GetUnsettled(ctx context.Context, in *GetUnsettledRequest, opts ...grpc.CallOption) (*GetUnsettledResponse, error)
 	// RunTransaction executes a command on the coordinator of a transactional id. Nodes before feature level 10
 	// implement none of the RPCs for transactions.
 	RunTransaction(ctx context.Context, in *RunTransactionRequest, opts ...grpc.CallOption) (*RunTransactionResponse, error)
@@ -326,6 +339,46 @@ func (c *nodeServiceClient) ForwardKafka(ctx context.Context, in *ForwardKafkaRe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ForwardKafkaResponse)
 	err := c.cc.Invoke(ctx, NodeService_ForwardKafka_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) PrepareQueue(ctx context.Context, in *PrepareQueueRequest, opts ...grpc.CallOption) (*PrepareQueueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PrepareQueueResponse)
+	err := c.cc.Invoke(ctx, NodeService_PrepareQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetQueueMembers(ctx context.Context, in *GetQueueMembersRequest, opts ...grpc.CallOption) (*GetQueueMembersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetQueueMembersResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetQueueMembers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetQueuePartitions(ctx context.Context, in *GetQueuePartitionsRequest, opts ...grpc.CallOption) (*GetQueuePartitionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetQueuePartitionsResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetQueuePartitions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) GetUnsettled(ctx context.Context, in *GetUnsettledRequest, opts ...grpc.CallOption) (*GetUnsettledResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetUnsettledResponse)
+	err := c.cc.Invoke(ctx, NodeService_GetUnsettled_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -577,6 +630,15 @@ type NodeServiceServer interface {
 	// ForwardKafka serves a Kafka group request that a client sent to the previous coordinator. Nodes before feature
 	// level 8 do not implement it.
 	ForwardKafka(context.Context, *ForwardKafkaRequest) (*ForwardKafkaResponse, error)
+	// PrepareQueue precedes the creation of a queue, and fails if a consumer group has its name. It must be sent to the
+	// group's coordinator. Nodes before feature level 15 implement neither this RPC nor the next three.
+	PrepareQueue(context.Context, *PrepareQueueRequest) (*PrepareQueueResponse, error)
+	// GetQueueMembers returns the Kafka members of a queue. It must be sent to the group's coordinator.
+	GetQueueMembers(context.Context, *GetQueueMembersRequest) (*GetQueueMembersResponse, error)
+	// GetQueuePartitions counts the unsettled records of share partitions. It must be sent to their shard's leader.
+	GetQueuePartitions(context.Context, *GetQueuePartitionsRequest) (*GetQueuePartitionsResponse, error)
+	// GetUnsettled lists unsettled records of a share partition. It must be sent to its shard's leader.
+	GetUnsettled(context.Context, *GetUnsettledRequest) (*GetUnsettledResponse, error)
 	// RunTransaction executes a command on the coordinator of a transactional id. Nodes before feature level 10
 	// implement none of the RPCs for transactions.
 	RunTransaction(context.Context, *RunTransactionRequest) (*RunTransactionResponse, error)
@@ -683,6 +745,18 @@ func (UnimplementedNodeServiceServer) GetGroupReport(context.Context, *GetGroupR
 }
 func (UnimplementedNodeServiceServer) ForwardKafka(context.Context, *ForwardKafkaRequest) (*ForwardKafkaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ForwardKafka not implemented")
+}
+func (UnimplementedNodeServiceServer) PrepareQueue(context.Context, *PrepareQueueRequest) (*PrepareQueueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PrepareQueue not implemented")
+}
+func (UnimplementedNodeServiceServer) GetQueueMembers(context.Context, *GetQueueMembersRequest) (*GetQueueMembersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetQueueMembers not implemented")
+}
+func (UnimplementedNodeServiceServer) GetQueuePartitions(context.Context, *GetQueuePartitionsRequest) (*GetQueuePartitionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetQueuePartitions not implemented")
+}
+func (UnimplementedNodeServiceServer) GetUnsettled(context.Context, *GetUnsettledRequest) (*GetUnsettledResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetUnsettled not implemented")
 }
 func (UnimplementedNodeServiceServer) RunTransaction(context.Context, *RunTransactionRequest) (*RunTransactionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RunTransaction not implemented")
@@ -1067,6 +1141,78 @@ func _NodeService_ForwardKafka_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServiceServer).ForwardKafka(ctx, req.(*ForwardKafkaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_PrepareQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PrepareQueueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).PrepareQueue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_PrepareQueue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).PrepareQueue(ctx, req.(*PrepareQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetQueueMembers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetQueueMembersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetQueueMembers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetQueueMembers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetQueueMembers(ctx, req.(*GetQueueMembersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetQueuePartitions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetQueuePartitionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetQueuePartitions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetQueuePartitions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetQueuePartitions(ctx, req.(*GetQueuePartitionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_GetUnsettled_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetUnsettledRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).GetUnsettled(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_GetUnsettled_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).GetUnsettled(ctx, req.(*GetUnsettledRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1505,6 +1651,22 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ForwardKafka",
 			Handler:    _NodeService_ForwardKafka_Handler,
+		},
+		{
+			MethodName: "PrepareQueue",
+			Handler:    _NodeService_PrepareQueue_Handler,
+		},
+		{
+			MethodName: "GetQueueMembers",
+			Handler:    _NodeService_GetQueueMembers_Handler,
+		},
+		{
+			MethodName: "GetQueuePartitions",
+			Handler:    _NodeService_GetQueuePartitions_Handler,
+		},
+		{
+			MethodName: "GetUnsettled",
+			Handler:    _NodeService_GetUnsettled_Handler,
 		},
 		{
 			MethodName: "RunTransaction",
