@@ -53,6 +53,11 @@ const (
 	NodeService_GetMirrorStatus_FullMethodName    = "/streamhouse.node.v1.NodeService/GetMirrorStatus"
 	NodeService_GetMirrorErrors_FullMethodName    = "/streamhouse.node.v1.NodeService/GetMirrorErrors"
 	NodeService_CopyMirrorSchemas_FullMethodName  = "/streamhouse.node.v1.NodeService/CopyMirrorSchemas"
+	NodeService_LockRecords_FullMethodName        = "/streamhouse.node.v1.NodeService/LockRecords"
+	NodeService_AwaitRecords_FullMethodName       = "/streamhouse.node.v1.NodeService/AwaitRecords"
+	NodeService_SettleRecords_FullMethodName      = "/streamhouse.node.v1.NodeService/SettleRecords"
+	NodeService_RefundRecords_FullMethodName      = "/streamhouse.node.v1.NodeService/RefundRecords"
+	NodeService_RequeueRecords_FullMethodName     = "/streamhouse.node.v1.NodeService/RequeueRecords"
 	NodeService_GetNodeReport_FullMethodName      = "/streamhouse.node.v1.NodeService/GetNodeReport"
 	NodeService_GetReplica_FullMethodName         = "/streamhouse.node.v1.NodeService/GetReplica"
 	NodeService_GetReplicas_FullMethodName        = "/streamhouse.node.v1.NodeService/GetReplicas"
@@ -143,6 +148,17 @@ type NodeServiceClient interface {
 	// CopyMirrorSchemas returns once the schemas that a mirror's source had before the call are copied. It must be sent to
 	// the metadata leader.
 	CopyMirrorSchemas(ctx context.Context, in *CopyMirrorSchemasRequest, opts ...grpc.CallOption) (*CopyMirrorSchemasResponse, error)
+	// LockRecords locks records of a queue and returns them. Like the next four RPCs, it must be sent to the shard's
+	// leader, and nodes before feature level 15 do not implement it.
+	LockRecords(ctx context.Context, in *LockRecordsRequest, opts ...grpc.CallOption) (*LockRecordsResponse, error)
+	// AwaitRecords waits until a queue has a record to deliver. It locks nothing.
+	AwaitRecords(ctx context.Context, in *AwaitRecordsRequest, opts ...grpc.CallOption) (*AwaitRecordsResponse, error)
+	// SettleRecords accepts, releases, rejects or renews locked records.
+	SettleRecords(ctx context.Context, in *SettleRecordsRequest, opts ...grpc.CallOption) (*SettleRecordsResponse, error)
+	// RefundRecords unlocks records, and takes back their deliveries.
+	RefundRecords(ctx context.Context, in *RefundRecordsRequest, opts ...grpc.CallOption) (*RefundRecordsResponse, error)
+	// RequeueRecords makes settled records available again.
+	RequeueRecords(ctx context.Context, in *RequeueRecordsRequest, opts ...grpc.CallOption) (*RequeueRecordsResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error)
@@ -485,6 +501,56 @@ func (c *nodeServiceClient) CopyMirrorSchemas(ctx context.Context, in *CopyMirro
 	return out, nil
 }
 
+func (c *nodeServiceClient) LockRecords(ctx context.Context, in *LockRecordsRequest, opts ...grpc.CallOption) (*LockRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LockRecordsResponse)
+	err := c.cc.Invoke(ctx, NodeService_LockRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) AwaitRecords(ctx context.Context, in *AwaitRecordsRequest, opts ...grpc.CallOption) (*AwaitRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitRecordsResponse)
+	err := c.cc.Invoke(ctx, NodeService_AwaitRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) SettleRecords(ctx context.Context, in *SettleRecordsRequest, opts ...grpc.CallOption) (*SettleRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SettleRecordsResponse)
+	err := c.cc.Invoke(ctx, NodeService_SettleRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) RefundRecords(ctx context.Context, in *RefundRecordsRequest, opts ...grpc.CallOption) (*RefundRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RefundRecordsResponse)
+	err := c.cc.Invoke(ctx, NodeService_RefundRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) RequeueRecords(ctx context.Context, in *RequeueRecordsRequest, opts ...grpc.CallOption) (*RequeueRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RequeueRecordsResponse)
+	err := c.cc.Invoke(ctx, NodeService_RequeueRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodeServiceClient) GetNodeReport(ctx context.Context, in *GetNodeReportRequest, opts ...grpc.CallOption) (*GetNodeReportResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetNodeReportResponse)
@@ -663,6 +729,17 @@ type NodeServiceServer interface {
 	// CopyMirrorSchemas returns once the schemas that a mirror's source had before the call are copied. It must be sent to
 	// the metadata leader.
 	CopyMirrorSchemas(context.Context, *CopyMirrorSchemasRequest) (*CopyMirrorSchemasResponse, error)
+	// LockRecords locks records of a queue and returns them. Like the next four RPCs, it must be sent to the shard's
+	// leader, and nodes before feature level 15 do not implement it.
+	LockRecords(context.Context, *LockRecordsRequest) (*LockRecordsResponse, error)
+	// AwaitRecords waits until a queue has a record to deliver. It locks nothing.
+	AwaitRecords(context.Context, *AwaitRecordsRequest) (*AwaitRecordsResponse, error)
+	// SettleRecords accepts, releases, rejects or renews locked records.
+	SettleRecords(context.Context, *SettleRecordsRequest) (*SettleRecordsResponse, error)
+	// RefundRecords unlocks records, and takes back their deliveries.
+	RefundRecords(context.Context, *RefundRecordsRequest) (*RefundRecordsResponse, error)
+	// RequeueRecords makes settled records available again.
+	RequeueRecords(context.Context, *RequeueRecordsRequest) (*RequeueRecordsResponse, error)
 	// GetNodeReport returns the status that a node reports about itself. Nodes before feature level 5 do not implement
 	// it.
 	GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error)
@@ -787,6 +864,21 @@ func (UnimplementedNodeServiceServer) GetMirrorErrors(context.Context, *GetMirro
 }
 func (UnimplementedNodeServiceServer) CopyMirrorSchemas(context.Context, *CopyMirrorSchemasRequest) (*CopyMirrorSchemasResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CopyMirrorSchemas not implemented")
+}
+func (UnimplementedNodeServiceServer) LockRecords(context.Context, *LockRecordsRequest) (*LockRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method LockRecords not implemented")
+}
+func (UnimplementedNodeServiceServer) AwaitRecords(context.Context, *AwaitRecordsRequest) (*AwaitRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitRecords not implemented")
+}
+func (UnimplementedNodeServiceServer) SettleRecords(context.Context, *SettleRecordsRequest) (*SettleRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SettleRecords not implemented")
+}
+func (UnimplementedNodeServiceServer) RefundRecords(context.Context, *RefundRecordsRequest) (*RefundRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RefundRecords not implemented")
+}
+func (UnimplementedNodeServiceServer) RequeueRecords(context.Context, *RequeueRecordsRequest) (*RequeueRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RequeueRecords not implemented")
 }
 func (UnimplementedNodeServiceServer) GetNodeReport(context.Context, *GetNodeReportRequest) (*GetNodeReportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetNodeReport not implemented")
@@ -1397,6 +1489,96 @@ func _NodeService_CopyMirrorSchemas_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_LockRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LockRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).LockRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_LockRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).LockRecords(ctx, req.(*LockRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_AwaitRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).AwaitRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_AwaitRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).AwaitRecords(ctx, req.(*AwaitRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_SettleRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SettleRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).SettleRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_SettleRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).SettleRecords(ctx, req.(*SettleRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_RefundRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RefundRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).RefundRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_RefundRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).RefundRecords(ctx, req.(*RefundRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_RequeueRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RequeueRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).RequeueRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_RequeueRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).RequeueRecords(ctx, req.(*RequeueRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeService_GetNodeReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetNodeReportRequest)
 	if err := dec(in); err != nil {
@@ -1707,6 +1889,26 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CopyMirrorSchemas",
 			Handler:    _NodeService_CopyMirrorSchemas_Handler,
+		},
+		{
+			MethodName: "LockRecords",
+			Handler:    _NodeService_LockRecords_Handler,
+		},
+		{
+			MethodName: "AwaitRecords",
+			Handler:    _NodeService_AwaitRecords_Handler,
+		},
+		{
+			MethodName: "SettleRecords",
+			Handler:    _NodeService_SettleRecords_Handler,
+		},
+		{
+			MethodName: "RefundRecords",
+			Handler:    _NodeService_RefundRecords_Handler,
+		},
+		{
+			MethodName: "RequeueRecords",
+			Handler:    _NodeService_RequeueRecords_Handler,
 		},
 		{
 			MethodName: "GetNodeReport",
