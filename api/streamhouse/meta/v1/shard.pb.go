@@ -45,6 +45,7 @@ type ShardSnapshotItem struct {
 	//	*ShardSnapshotItem_Fence
 	//	*ShardSnapshotItem_Slot
 	//	*ShardSnapshotItem_Transfer
+	//	*ShardSnapshotItem_SharePartition
 	Item          isShardSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -249,6 +250,15 @@ func (x *ShardSnapshotItem) GetTransfer() *ShardTransfer {
 	return nil
 }
 
+func (x *ShardSnapshotItem) GetSharePartition() *ShardSharePartition {
+	if x != nil {
+		if x, ok := x.Item.(*ShardSnapshotItem_SharePartition); ok {
+			return x.SharePartition
+		}
+	}
+	return nil
+}
+
 type isShardSnapshotItem_Item interface {
 	isShardSnapshotItem_Item()
 }
@@ -333,6 +343,11 @@ type ShardSnapshotItem_Transfer struct {
 	Transfer *ShardTransfer `protobuf:"bytes,18,opt,name=transfer,proto3,oneof"`
 }
 
+type ShardSnapshotItem_SharePartition struct {
+	// This item exists from feature level 15.
+	SharePartition *ShardSharePartition `protobuf:"bytes,19,opt,name=share_partition,json=sharePartition,proto3,oneof"`
+}
+
 func (*ShardSnapshotItem_Header) isShardSnapshotItem_Item() {}
 
 func (*ShardSnapshotItem_Partition) isShardSnapshotItem_Item() {}
@@ -368,6 +383,8 @@ func (*ShardSnapshotItem_Fence) isShardSnapshotItem_Item() {}
 func (*ShardSnapshotItem_Slot) isShardSnapshotItem_Item() {}
 
 func (*ShardSnapshotItem_Transfer) isShardSnapshotItem_Item() {}
+
+func (*ShardSnapshotItem_SharePartition) isShardSnapshotItem_Item() {}
 
 // ShardLog starts a replica's index of its own Raft log. Other replicas cannot use the index, because their logs cover
 // different ranges and may have held different uncommitted entries.
@@ -1310,7 +1327,8 @@ var File_streamhouse_meta_v1_shard_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\n" +
-	"\x1fstreamhouse/meta/v1/shard.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a%streamhouse/meta/v1/transaction.proto\"\xea\t\n" +
+	"\x1fstreamhouse/meta/v1/shard.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a)streamhouse/meta/v1/share_partition.proto\x1a%streamhouse/meta/v1/transaction.proto\"\xbf\n" +
+	"\n" +
 	"\x11ShardSnapshotItem\x12B\n" +
 	"\x06header\x18\x01 \x01(\v2(.streamhouse.meta.v1.ShardSnapshotHeaderH\x00R\x06header\x12C\n" +
 	"\tpartition\x18\x02 \x01(\v2#.streamhouse.meta.v1.ShardPartitionH\x00R\tpartition\x12@\n" +
@@ -1332,7 +1350,8 @@ const file_streamhouse_meta_v1_shard_proto_rawDesc = "" +
 	"\x10transactional_id\x18\x0f \x01(\v2).streamhouse.meta.v1.ShardTransactionalIdH\x00R\x0ftransactionalId\x127\n" +
 	"\x05fence\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.ShardFenceH\x00R\x05fence\x124\n" +
 	"\x04slot\x18\x11 \x01(\v2\x1e.streamhouse.meta.v1.ShardSlotH\x00R\x04slot\x12@\n" +
-	"\btransfer\x18\x12 \x01(\v2\".streamhouse.meta.v1.ShardTransferH\x00R\btransferB\x06\n" +
+	"\btransfer\x18\x12 \x01(\v2\".streamhouse.meta.v1.ShardTransferH\x00R\btransfer\x12S\n" +
+	"\x0fshare_partition\x18\x13 \x01(\v2(.streamhouse.meta.v1.ShardSharePartitionH\x00R\x0esharePartitionB\x06\n" +
 	"\x04item\"i\n" +
 	"\bShardLog\x12\x1d\n" +
 	"\n" +
@@ -1452,9 +1471,10 @@ var file_streamhouse_meta_v1_shard_proto_goTypes = []any{
 	(*ShardFence)(nil),                 // 19: streamhouse.meta.v1.ShardFence
 	(*ShardSlot)(nil),                  // 20: streamhouse.meta.v1.ShardSlot
 	(*ShardTransfer)(nil),              // 21: streamhouse.meta.v1.ShardTransfer
-	(*ShardPartitionTransactions)(nil), // 22: streamhouse.meta.v1.ShardPartitionTransactions
-	(*ShardCustody)(nil),               // 23: streamhouse.meta.v1.ShardCustody
-	(*GroupMirrorState)(nil),           // 24: streamhouse.meta.v1.GroupMirrorState
+	(*ShardSharePartition)(nil),        // 22: streamhouse.meta.v1.ShardSharePartition
+	(*ShardPartitionTransactions)(nil), // 23: streamhouse.meta.v1.ShardPartitionTransactions
+	(*ShardCustody)(nil),               // 24: streamhouse.meta.v1.ShardCustody
+	(*GroupMirrorState)(nil),           // 25: streamhouse.meta.v1.GroupMirrorState
 }
 var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.meta.v1.ShardSnapshotItem.header:type_name -> streamhouse.meta.v1.ShardSnapshotHeader
@@ -1475,17 +1495,18 @@ var file_streamhouse_meta_v1_shard_proto_depIdxs = []int32{
 	19, // 15: streamhouse.meta.v1.ShardSnapshotItem.fence:type_name -> streamhouse.meta.v1.ShardFence
 	20, // 16: streamhouse.meta.v1.ShardSnapshotItem.slot:type_name -> streamhouse.meta.v1.ShardSlot
 	21, // 17: streamhouse.meta.v1.ShardSnapshotItem.transfer:type_name -> streamhouse.meta.v1.ShardTransfer
-	22, // 18: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
-	23, // 19: streamhouse.meta.v1.ShardPartition.custody:type_name -> streamhouse.meta.v1.ShardCustody
-	6,  // 20: streamhouse.meta.v1.ShardPartition.forgotten_producers:type_name -> streamhouse.meta.v1.ShardForgottenProducers
-	8,  // 21: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
-	24, // 22: streamhouse.meta.v1.ShardGroupOffset.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
-	5,  // 23: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	22, // 18: streamhouse.meta.v1.ShardSnapshotItem.share_partition:type_name -> streamhouse.meta.v1.ShardSharePartition
+	23, // 19: streamhouse.meta.v1.ShardPartition.transactions:type_name -> streamhouse.meta.v1.ShardPartitionTransactions
+	24, // 20: streamhouse.meta.v1.ShardPartition.custody:type_name -> streamhouse.meta.v1.ShardCustody
+	6,  // 21: streamhouse.meta.v1.ShardPartition.forgotten_producers:type_name -> streamhouse.meta.v1.ShardForgottenProducers
+	8,  // 22: streamhouse.meta.v1.ShardProducer.batches:type_name -> streamhouse.meta.v1.ShardProducerBatch
+	25, // 23: streamhouse.meta.v1.ShardGroupOffset.mirror:type_name -> streamhouse.meta.v1.GroupMirrorState
+	5,  // 24: streamhouse.meta.v1.ShardSeed.partitions:type_name -> streamhouse.meta.v1.ShardPartition
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_shard_proto_init() }
@@ -1495,6 +1516,7 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 	}
 	file_streamhouse_meta_v1_group_proto_init()
 	file_streamhouse_meta_v1_move_proto_init()
+	file_streamhouse_meta_v1_share_partition_proto_init()
 	file_streamhouse_meta_v1_transaction_proto_init()
 	file_streamhouse_meta_v1_shard_proto_msgTypes[0].OneofWrappers = []any{
 		(*ShardSnapshotItem_Header)(nil),
@@ -1515,6 +1537,7 @@ func file_streamhouse_meta_v1_shard_proto_init() {
 		(*ShardSnapshotItem_Fence)(nil),
 		(*ShardSnapshotItem_Slot)(nil),
 		(*ShardSnapshotItem_Transfer)(nil),
+		(*ShardSnapshotItem_SharePartition)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,49 @@
+package share
+
+import (
+	"context"
+
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/storage/record"
+)
+
+// Node is what a Leader needs from the layers above the shard. It must be safe for concurrent use.
+type Node interface {
+	// ReadBatches reads from a partition that this node leads, without waiting for new records. On behalf of
+	// BeginAcquire, it gets the context of that call, and the Leader keeps no reference to the batches.
+	ReadBatches(ctx context.Context, req ReadRequest) (ReadResult, error)
+	// WriteDeadLetters appends letters, which are sorted by offset, to the group's dead-letter topic. It returns how many
+	// of the first letters are committed, which is at least one unless it fails. The originals may have been deleted.
+	WriteDeadLetters(ctx context.Context, key Key, cfg groupconfig.Share, letters []Letter) (stored int, err error)
+}
+
+// ReadRequest asks for whole batches, starting with the first one that ends after Offset.
+type ReadRequest struct {
+	PartitionID uint64
+	// Offset is below the high watermark, and with Committed below the last stable offset.
+	Offset int64
+	// MaxBytes does not apply to the first batch.
+	MaxBytes int
+	// Committed asks for ReadResult.Aborted.
+	Committed bool
+	// Sequential is set if the following batches will be read next, so that prefetching them pays off.
+	Sequential bool
+}
+
+// ReadResult has consecutive batches as they are stored, including markers and aborted batches.
+type ReadResult struct {
+	Batches []record.Batch
+	// Aborted covers the batches that were below the last stable offset when the read began.
+	Aborted record.AbortedSet
+	// Next is where the following read starts. The offsets from ReadRequest.Offset up to Next that Batches lacks have been
+	// removed for good. It may be 0 if there are batches.
+	Next int64
+}
+
+// Letter identifies a record that has failed for good.
+type Letter struct {
+	Offset     int64
+	Deliveries int
+	// Rejected is set if a consumer rejected the record. Otherwise it has reached the delivery limit.
+	Rejected bool
+}
