@@ -118,6 +118,13 @@ func (c *Client) connLocked(addr string) (*conn, error) {
 	return n, nil
 }
 
+// addKnownNodesLocked lets requests fail over to all nodes that the client has discovered. The caller must hold c.mu.
+func (c *Client) addKnownNodesLocked() {
+	for _, addr := range slices.Sorted(maps.Values(c.addrs)) {
+		_, _ = c.connLocked(addr) // skip invalid addresses
+	}
+}
+
 // anyNode returns the connection to use for requests that any node can serve.
 func (c *Client) anyNode() (*conn, error) {
 	c.mu.Lock()
@@ -146,9 +153,7 @@ func (c *Client) recordFailure(n *conn, err error) {
 	c.metrics.retries.Inc()
 	c.mu.Lock()
 	if e, ok := errors.AsType[*Error](err); ok && e.NotSent { // n may be the only node with a connection, so add the other known nodes
-		for _, addr := range slices.Sorted(maps.Values(c.addrs)) {
-			_, _ = c.connLocked(addr) // skip invalid addresses
-		}
+		c.addKnownNodesLocked()
 	}
 	c.rotateFromLocked(n)
 	now := time.Now()

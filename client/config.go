@@ -53,7 +53,8 @@ type Config struct {
 	Registerer prometheus.Registerer
 	// TracerProvider, if not nil, enables tracing. The client creates a span for every RPC and for every produced
 	// batch. A batch's span is a child of the span in which the batch's first record was produced, and links to the
-	// spans in which the other records were produced.
+	// spans in which the other records were produced. A [Worker] creates a span for each call of its handler, as a
+	// child of the trace context in the record's headers if there is one.
 	TracerProvider trace.TracerProvider
 	// Propagator injects the trace context into requests. If TracerProvider is set, the default is W3C Trace Context,
 	// the only format that nodes understand.

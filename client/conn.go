@@ -95,12 +95,14 @@ type api struct {
 	streamhousev1.SchemaServiceClient
 	streamhousev1.ScalingServiceClient
 	streamhousev1.MirrorServiceClient
+	streamhousev1.QueueServiceClient
 }
 
 func (n *conn) api() api {
 	return api{
 		streamhousev1.NewStreamHouseServiceClient(n.grpc), streamhousev1.NewClusterServiceClient(n.grpc), streamhousev1.NewSecurityServiceClient(n.grpc),
 		streamhousev1.NewSchemaServiceClient(n.grpc), streamhousev1.NewScalingServiceClient(n.grpc), streamhousev1.NewMirrorServiceClient(n.grpc),
+		streamhousev1.NewQueueServiceClient(n.grpc),
 	}
 }
 

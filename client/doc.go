@@ -2,7 +2,7 @@
 // gRPC API.
 //
 // A [Client] holds the connections to one cluster and caches topic metadata. Create one Client per application, share
-// it between any number of [Producer], [Consumer] and [Admin] values, and close it last:
+// it between any number of [Producer], [Consumer], [Worker] and [Admin] values, and close it last:
 //
 //	c, err := client.New(client.Config{Addrs: []string{"127.0.0.1:50051"}})
 //	if err != nil {
@@ -38,6 +38,12 @@
 //
 // Delivery is at least once. After a failure, records that were processed but not committed are delivered again.
 // Without a failure, each record is delivered once.
+//
+// # Queues
+//
+// A queue hands out the records of its topics one by one, as jobs. [Admin.CreateQueue] creates one, and [Worker.Run]
+// calls a function for each job. A job that fails is delivered again, and finally becomes a dead letter. The header
+// from [DeliverAt] delays a job. [Client.Receive] and [Client.Settle] serve applications that manage locks themselves.
 //
 // # Transactions
 //

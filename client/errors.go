@@ -64,7 +64,7 @@ const (
 	ErrInstanceInUse Reason = "INSTANCE_ID_IN_USE"
 	// ErrNotOwned means that the consumer does not own the partition, or has lost it.
 	ErrNotOwned Reason = "PARTITION_NOT_OWNED"
-	// ErrGroupNotFound means that the group has neither members nor committed offsets.
+	// ErrGroupNotFound means that the group has neither members nor committed offsets, or that the queue does not exist.
 	ErrGroupNotFound Reason = "GROUP_NOT_FOUND"
 	// ErrGroupNotEmpty means that the operation is not allowed while the group has members.
 	ErrGroupNotEmpty Reason = "GROUP_NOT_EMPTY"
@@ -157,7 +157,7 @@ func (e *Error) Is(target error) bool {
 	}
 }
 
-// ConfigError reports an invalid value in a [Config], [ProducerConfig] or [ConsumerConfig].
+// ConfigError reports an invalid value in a [Config], [ProducerConfig], [ConsumerConfig] or [WorkerConfig].
 type ConfigError struct {
 	// Field is the name of the invalid field.
 	Field string

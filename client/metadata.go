@@ -44,6 +44,20 @@ func (c *Client) topic(ctx context.Context, name string) (*topicMeta, error) {
 	return t, nil
 }
 
+// cachedShard returns the shard of a partition without waiting. It refreshes missing or old metadata in the background.
+func (c *Client) cachedShard(tp TopicPartition) (shard uint32, known bool) {
+	c.mu.Lock()
+	t := c.topics[tp.Topic]
+	c.mu.Unlock()
+	if known = t != nil && int(tp.Partition) < len(t.shards); known {
+		shard = t.shards[tp.Partition]
+	}
+	if !known || time.Since(t.fetchedAt) > c.cfg.MetadataMaxAge {
+		c.startRefresh(tp.Topic)
+	}
+	return shard, known
+}
+
 // refresh fetches the metadata of a topic and waits for the result. Concurrent callers share one request. If a shared
 // request finds no topic, refresh sends a new one, because the topic may have been created after the shared request
 // started.
