@@ -64,7 +64,7 @@ func planTopics(ctx context.Context, client *source.Client, view *fsm.View, m *f
 // belongsTo reports whether a mirror has created a topic, which may be nil.
 func belongsTo(t *fsm.Topic, m *fsm.Mirror) bool { return t != nil && t.Mirror.GetMirror() == m.Name }
 
-func (p *topicPlan) addTopic(view *fsm.View, m *fsm.Mirror, theirs source.Topic, theirConfig source.TopicConfig) error {
+func (p *topicPlan) addTopic(view *fsm.View, m *fsm.Mirror, theirs source.Topic, theirConfig source.Config) error {
 	if err := fsm.ValidateName(theirs.Name); err != nil {
 		return err
 	}

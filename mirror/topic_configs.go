@@ -17,7 +17,7 @@ var retentionConfigs = []string{fsm.ConfigCleanupPolicy, fsm.ConfigRetentionMs}
 
 // translateConfigs returns the configs that make a topic behave here as it does at the source. It omits the source's
 // defaults if they equal ours or have no effect here, and adds a notice for each other config that it cannot copy.
-func translateConfigs(topic string, theirs source.TopicConfig, n *notices) (map[string]string, error) {
+func translateConfigs(topic string, theirs source.Config, n *notices) (map[string]string, error) {
 	if theirs.Err != nil {
 		return nil, theirs.Err
 	}

@@ -82,7 +82,7 @@ func (c *Copier) Run(ctx context.Context) {
 			switch tm, err := awaitTargets(interval, c.cfg.Metadata, m, r.topics, r.targets); {
 			case err == nil:
 				c.pending = nil
-				_, c.storeErr = r.store(ctx, c.cfg.Router, m, tm)
+				_, c.storeErr = r.store(ctx, c.cfg, m, tm)
 				c.publish(ctx, m, readErr)
 			case errors.Is(err, errStopped): // The output for its offsets may never arrive, for example after a forced promotion.
 				c.pending = nil
@@ -223,7 +223,7 @@ func (c *Copier) Final(ctx context.Context) error {
 	if tm, err = awaitTargets(ctx, c.cfg.Metadata, m, r.topics, r.targets); err != nil {
 		return err
 	}
-	superseded, err := r.store(ctx, c.cfg.Router, m, tm)
+	superseded, err := r.store(ctx, c.cfg, m, tm)
 	return cmp.Or(err, superseded)
 }
 

@@ -195,13 +195,13 @@ func TestGroupsThatCannotBeCopiedAreReported(t *testing.T) {
 		offsets := positions{"in": 5}
 		for name, g := range map[string]fakeGroup{
 			"g": {offsets: offsets, members: 2}, "local": {offsets: offsets, members: 1}, "\xff": {offsets: offsets},
-			"queue": {groupType: "share"}, "denied": {errorCode: kerr.GroupAuthorizationFailed.Code},
+			"denied": {errorCode: kerr.GroupAuthorizationFailed.Code},
 		} {
 			f.setGroup(name, g)
 		}
 		f.rounds(1)
 		status := format(f.copier.Status())
-		for _, want := range []string{"g mirroring 2", "local: it was already in use here", "name is invalid", "share group", "lacks a permission"} {
+		for _, want := range []string{"g mirroring 2", "local: it was already in use here", "name is invalid", "lacks a permission"} {
 			require.Contains(t, status, want)
 		}
 		require.Equal(t, offsets, f.stored("g"))

@@ -13,6 +13,8 @@
 // wait for the partitions that the group reads, or for the last stable offsets, which another producer's transaction can
 // hold below the output.
 //
+// The start offsets of share groups take the same steps, but are stored in the metadata, and need no takeover.
+//
 // Takeovers runs on every node, and tells its coordinators when a group has left the source. Package group holds the
 // replicated state.
 package groups

@@ -34,6 +34,7 @@ type fakeGroup struct {
 	groupType string
 	unstable  bool
 	errorCode int16
+	config    map[string]string
 }
 
 // fixture has real coordinators, and a mirror "m" whose topics "in" and "out" are copied up to their end at offset 10.

@@ -87,9 +87,18 @@ func (r *round) readSource(ctx context.Context, client *source.Client, m *fsm.Mi
 			groups[name] = &sourceGroup{}
 		}
 	}
-	supported := maps.Clone(groups)
-	maps.DeleteFunc(supported, func(name string, g *sourceGroup) bool { return unsupported(name, g) != "" })
-	fetchOffsets(ctx, client, supported, false)
+	consumer, share := make(map[string]*sourceGroup), make(map[string]*sourceGroup)
+	for name, g := range groups {
+		switch {
+		case unsupported(name) != "":
+		case g.groupType == typeShare:
+			share[name] = g
+		default:
+			consumer[name] = g
+		}
+	}
+	fetchOffsets(ctx, client, consumer, false)
+	fetchShareGroups(ctx, client, share)
 	meta, err := client.Metadata(ctx)
 	if err == nil {
 		r.groups, r.topics = groups, meta.Topics
@@ -98,12 +107,9 @@ func (r *round) readSource(ctx context.Context, client *source.Client, m *fsm.Mi
 }
 
 // unsupported says why a group cannot be copied, or returns "".
-func unsupported(name string, g *sourceGroup) string {
+func unsupported(name string) string {
 	if err := group.ValidateKafkaName(name); err != nil {
 		return "it is not copied, because its name is invalid: " + err.Error()
-	}
-	if g.groupType == typeShare {
-		return "it is not copied, because it is a share group"
 	}
 	return ""
 }
@@ -138,7 +144,7 @@ func (r *round) reachable(later *round) bool {
 
 // store sends the offsets that have changed to their coordinators. A group that fails does not affect the others.
 // superseded is the rejection of a group that has changed here since the round started.
-func (r *round) store(ctx context.Context, router *routing.Router, m *fsm.Mirror, tm topicMap) (superseded, err error) {
+func (r *round) store(ctx context.Context, cfg Config, m *fsm.Mirror, tm topicMap) (superseded, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	names := slices.Sorted(maps.Keys(r.groups))
@@ -147,21 +153,25 @@ func (r *round) store(ctx context.Context, router *routing.Router, m *fsm.Mirror
 	requests.SetLimit(concurrentRequests)
 	for i, name := range names {
 		g, here := r.groups[name], r.here(name)
-		if owner := here.Mirror(tm.view); owner == nil || owner.ID != m.ID || owner.Paused {
+		if !copies(tm.view, m, g, here) {
 			continue
 		}
 		if g.offsets == nil {
 			// A wide pattern also selects groups that the mirror was never allowed to read. They only get a notice.
-			if here.IsCopy() || !errors.Is(g.err, kerr.GroupAuthorizationFailed) {
+			if _, isQueue := tm.view.ShareGroup(name); isQueue || here.IsCopy() || !errors.Is(g.err, kerr.GroupAuthorizationFailed) {
 				errs[i] = g.err
 			}
+			continue
+		}
+		if g.groupType == typeShare {
+			requests.Go(func() error { errs[i] = storeShareGroup(ctx, cfg.Metadata, m, tm, name, g); return nil })
 			continue
 		}
 		next := &group.Copy{MirrorState: group.MirrorState{MirrorID: m.ID, Version: here.Version + 1}, Offsets: tm.translate(g, here.Offsets)}
 		if slices.Equal(next.Offsets, here.Offsets) && (here.MirrorID == m.ID || len(next.Offsets) == 0) {
 			continue
 		}
-		requests.Go(func() error { errs[i] = storeCopy(ctx, router, tm.view, name, next); return nil })
+		requests.Go(func() error { errs[i] = storeCopy(ctx, cfg.Router, tm.view, name, next); return nil })
 	}
 	_ = requests.Wait() // errs holds the errors
 	for i, e := range errs {
@@ -175,6 +185,16 @@ func (r *round) store(ctx context.Context, router *routing.Router, m *fsm.Mirror
 		}
 	}
 	return superseded, err
+}
+
+// copies reports whether a mirror is the one that copies a group of its source.
+func copies(view *fsm.View, m *fsm.Mirror, g *sourceGroup, here *group.Mirrored) bool {
+	if g.groupType == typeShare {
+		return shareObstacle(view, m, here) == ""
+	}
+	owner := here.Mirror(view)
+	_, isQueue := view.ShareGroup(here.Name)
+	return !isQueue && owner != nil && owner.ID == m.ID && !owner.Paused
 }
 
 // storeCopy follows the group if its slot moves. The version makes a retry safe.

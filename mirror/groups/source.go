@@ -28,7 +28,7 @@ const (
 	typeShare    = "share"
 )
 
-// sourceGroup is a consumer group at the source.
+// sourceGroup is a consumer group or a share group at the source.
 type sourceGroup struct {
 	// groupType is empty if the source does not report it.
 	groupType string
@@ -37,6 +37,8 @@ type sourceGroup struct {
 	// offsets have no partition ids. They are nil if err is set.
 	offsets map[source.TopicPartition]group.Offset
 	err     error
+	// config is set only for a share group.
+	config map[string]string
 }
 
 // sum returns the group's group.MirrorState.SourceSum.
@@ -57,7 +59,7 @@ func listGroups(ctx context.Context, client *source.Client, selects func(name st
 		return nil, err
 	}
 	groups := make(map[string]*sourceGroup)
-	var classic, consumer []string
+	var classic, consumer, share []string
 	for _, listed := range res.Groups {
 		if !selects(listed.Group) {
 			continue
@@ -68,6 +70,8 @@ func listGroups(ctx context.Context, client *source.Client, selects func(name st
 		case strings.EqualFold(listed.GroupState, stateEmpty), strings.EqualFold(listed.GroupState, stateDead):
 		case g.groupType == typeConsumer:
 			g.members, consumer = 1, append(consumer, listed.Group)
+		case g.groupType == typeShare:
+			g.members, share = 1, append(share, listed.Group)
 		default:
 			g.members, classic = 1, append(classic, listed.Group)
 		}
@@ -79,6 +83,9 @@ func listGroups(ctx context.Context, client *source.Client, selects func(name st
 	}
 	for names := range slices.Chunk(consumer, groupsPerRequest) {
 		describeConsumer(ctx, client, names, counts)
+	}
+	for names := range slices.Chunk(share, groupsPerRequest) {
+		describeShare(ctx, client, names, counts)
 	}
 	for name, g := range groups {
 		if n, ok := counts[name]; ok {

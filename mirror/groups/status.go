@@ -89,8 +89,16 @@ func (r *round) describe(s *Status, view *fsm.View, m *fsm.Mirror) {
 			}
 			g = &sourceGroup{}
 		}
-		if why := unsupported(name, g); why != "" {
+		if why := unsupported(name); why != "" {
 			s.notify(name, why)
+			continue
+		}
+		if g.groupType == typeShare {
+			s.addShareGroup(m, tm, g, here)
+			continue
+		}
+		if _, isQueue := view.ShareGroup(name); isQueue {
+			s.notify(name, "it is not copied, because a queue has its name here")
 			continue
 		}
 		out := &streamhousev1.MirrorGroup{Name: name, State: StateMirroring, SourceMembers: int32(g.members)}

@@ -104,7 +104,7 @@ func TestQueriesWithAndWithoutTopicIDs(t *testing.T) {
 			}
 			configs, err := c.Configs(t.Context(), "orders", "missing")
 			require.NoError(t, err)
-			require.Equal(t, source.TopicConfig{Values: map[string]string{"a": "1", "b": "2"}, Explicit: map[string]bool{"a": true}}, configs["orders"])
+			require.Equal(t, source.Config{Values: map[string]string{"a": "1", "b": "2"}, Explicit: map[string]bool{"a": true}}, configs["orders"])
 			require.ErrorIs(t, configs["missing"].Err, kerr.UnknownTopicOrPartition)
 		})
 	}

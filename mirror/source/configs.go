@@ -11,24 +11,33 @@ import (
 // topicsPerConfigRequest keeps a response at about a megabyte.
 const topicsPerConfigRequest = 500
 
-// TopicConfig holds the configs of a topic, or the reason why they are unknown.
-type TopicConfig struct {
+// Config holds the configs of a topic or a group, or the reason why they are unknown.
+type Config struct {
 	// Values holds the effective values, except those that are null or sensitive.
 	Values map[string]string
-	// Explicit holds the keys that are set on the topic itself.
+	// Explicit holds the keys that are set on a topic itself.
 	Explicit map[string]bool
 	Err      error
 }
 
 // Configs returns an entry for each topic.
-func (c *Client) Configs(ctx context.Context, topics ...string) (map[string]TopicConfig, error) {
-	configs := make(map[string]TopicConfig, len(topics))
-	missing := TopicConfig{Err: Errorf("the source did not report the topic's configs")}
-	for chunk := range slices.Chunk(topics, topicsPerConfigRequest) {
+func (c *Client) Configs(ctx context.Context, topics ...string) (map[string]Config, error) {
+	return c.configs(ctx, kmsg.ConfigResourceTypeTopic, "topic", topics)
+}
+
+// GroupConfigs returns an entry for each group.
+func (c *Client) GroupConfigs(ctx context.Context, groups ...string) (map[string]Config, error) {
+	return c.configs(ctx, kmsg.ConfigResourceTypeGroupConfig, "group", groups)
+}
+
+func (c *Client) configs(ctx context.Context, resource kmsg.ConfigResourceType, noun string, names []string) (map[string]Config, error) {
+	configs := make(map[string]Config, len(names))
+	missing := Config{Err: Errorf("the source did not report the %s's configs", noun)}
+	for chunk := range slices.Chunk(names, topicsPerConfigRequest) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, name := range chunk {
 			configs[name] = missing
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: resource, ResourceName: name})
 		}
 		res, err := req.RequestWith(ctx, c)
 		if err != nil {
@@ -36,7 +45,7 @@ func (c *Client) Configs(ctx context.Context, topics ...string) (map[string]Topi
 		}
 		for i, r := range res.Resources {
 			if _, requested := configs[r.ResourceName]; requested {
-				configs[r.ResourceName] = newTopicConfig(&res.Resources[i])
+				configs[r.ResourceName] = newConfig(noun, &res.Resources[i])
 			}
 		}
 	}
@@ -46,11 +55,11 @@ func (c *Client) Configs(ctx context.Context, topics ...string) (map[string]Topi
 	return configs, nil
 }
 
-func newTopicConfig(r *kmsg.DescribeConfigsResponseResource) TopicConfig {
+func newConfig(noun string, r *kmsg.DescribeConfigsResponseResource) Config {
 	if r.ErrorCode != 0 {
-		return TopicConfig{Err: CodeError(r.ErrorCode, fmt.Sprintf("describe the configs of topic %.255q", r.ResourceName))}
+		return Config{Err: CodeError(r.ErrorCode, fmt.Sprintf("describe the configs of %s %.255q", noun, r.ResourceName))}
 	}
-	t := TopicConfig{Values: make(map[string]string, len(r.Configs)), Explicit: make(map[string]bool)}
+	t := Config{Values: make(map[string]string, len(r.Configs)), Explicit: make(map[string]bool)}
 	for _, config := range r.Configs {
 		if config.Value == nil || config.IsSensitive {
 			continue

@@ -1,0 +1,85 @@
+package groups
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+)
+
+func (f *fixture) serveShare(request kmsg.Request) kmsg.Response {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch req := request.(type) {
+	case *kmsg.ShareGroupDescribeRequest:
+		res := &kmsg.ShareGroupDescribeResponse{}
+		for _, name := range req.GroupIDs {
+			members := make([]kmsg.ShareGroupDescribeResponseGroupMember, f.groups[name].members)
+			res.Groups = append(res.Groups, kmsg.ShareGroupDescribeResponseGroup{GroupID: name, Members: members})
+		}
+		return res
+	case *kmsg.DescribeShareGroupOffsetsRequest:
+		res := &kmsg.DescribeShareGroupOffsetsResponse{}
+		for _, wanted := range req.Groups {
+			out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: wanted.GroupID}
+			for topic, offset := range f.groups[wanted.GroupID].offsets {
+				p := []kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{{StartOffset: offset}}
+				out.Topics = append(out.Topics, kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: topic, Partitions: p})
+			}
+			res.Groups = append(res.Groups, out)
+		}
+		return res
+	default:
+		res := &kmsg.DescribeConfigsResponse{}
+		for _, r := range request.(*kmsg.DescribeConfigsRequest).Resources {
+			g := f.groups[r.ResourceName]
+			out := kmsg.DescribeConfigsResponseResource{ResourceType: r.ResourceType, ResourceName: r.ResourceName, ErrorCode: g.errorCode}
+			for name, value := range g.config {
+				out.Configs = append(out.Configs, kmsg.DescribeConfigsResponseResourceConfig{Name: name, Value: &value})
+			}
+			res.Resources = append(res.Resources, out)
+		}
+		return res
+	}
+}
+
+func TestShareGroupsGetTheirStartOffsetsAndConfigs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		for _, key := range []kmsg.Key{kmsg.ShareGroupDescribe, kmsg.DescribeShareGroupOffsets, kmsg.DescribeConfigs} {
+			f.source.Handle(key, f.serveShare)
+		}
+		start := func() int64 {
+			id, _ := f.Meta.View().PartitionID("in", 0)
+			s, _ := f.Meta.View().ShareStart("q", id)
+			return s.Offset
+		}
+		config := map[string]string{groupconfig.IsolationLevel: "read_committed", groupconfig.DeliveryLimit: "5", "share.unknown": "1"}
+		f.setGroup("q", fakeGroup{groupType: typeShare, offsets: positions{"in": 5, "out": -1}, members: 3, config: config})
+		f.setGroup("local", fakeGroup{groupType: typeShare, offsets: positions{"in": 5}})
+		f.setGroup("denied", fakeGroup{groupType: typeShare, offsets: positions{"in": 5}, errorCode: kerr.GroupAuthorizationFailed.Code})
+		f.rounds(2)
+		require.EqualValues(t, 5, start())
+		require.Equal(t, map[string]string{groupconfig.IsolationLevel: "read_committed"}, f.Meta.View().GroupConfig("q"))
+		require.Equal(t, 1, f.Meta.View().NumShareGroups())
+		require.Empty(t, f.stored("q"))
+		status := format(f.copier.Status())
+		for _, want := range []string{"q mirroring 3", "a consumer group has its name here", "lacks a permission"} {
+			require.Contains(t, status, want)
+		}
+		require.NotContains(t, status, "configs differ")
+
+		f.setEnd("out", 20)
+		f.setGroup("q", fakeGroup{groupType: typeShare, offsets: positions{"in": 8}})
+		f.rounds(2)
+		require.EqualValues(t, 5, start(), "the offsets wait for the output and the dead letters")
+		require.Contains(t, format(f.copier.Status()), "configs differ")
+		f.copyTo("out", 20)
+		require.NoError(t, f.final())
+		require.EqualValues(t, 8, start())
+	})
+}
