@@ -603,3 +603,49 @@ groups:
           summary: "Consumers wait for mirror {{ $labels.mirror }} to take over their group"
           description: "{{ $value | humanize }} consumer groups wait for their takeover. Their consumers in this cluster get no records."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorGroupWaiting.md
+
+  - name: streamhouse-queues
+    rules:
+      - alert: QueueRecordsDeleted
+        expr: sum by (job, queue) (increase(streamhouse_queue_dropped_records_total{reason="retention"}[10m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Queue {{ $labels.queue }} has lost records to retention"
+          description: "{{ $value | humanize }} records were deleted in the last 10 minutes before the queue had settled them."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueRecordsDeleted.md
+      - alert: QueueBacklogOld
+        expr: max by (job, queue) (streamhouse_queue_oldest_due_age_seconds) > 900
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Queue {{ $labels.queue }} has records that no worker takes"
+          description: "The oldest ready record has been due for {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueBacklogOld.md
+      - alert: QueueDeadLettersStuck
+        expr: sum by (job, queue) (increase(streamhouse_queue_dead_letter_errors_total[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Queue {{ $labels.queue }} cannot store its dead letters"
+          description: "Writes to the dead-letter topic have failed for 5 minutes."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueDeadLettersStuck.md
+      - alert: QueueFull
+        expr: sum by (job, queue) (streamhouse_queue_full_partitions) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Queue {{ $labels.queue }} has too many unsettled records"
+          description: "{{ $value | humanize }} partitions of the queue read no further records."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueFull.md
+      - alert: QueueRecordsFailing
+        expr: sum by (job, queue) (increase(streamhouse_queue_dropped_records_total{reason="failed"}[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Queue {{ $labels.queue }} drops records that have failed"
+          description: "{{ $value | humanize }} records were rejected or reached the delivery limit in the last 10 minutes, and the queue has no dead-letter topic."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueRecordsFailing.md

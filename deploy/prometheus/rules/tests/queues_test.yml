@@ -1,0 +1,87 @@
+# Tests for the alerts in the group streamhouse-queues, with unscaled durations.
+rule_files:
+  - ../recording.yml
+  - ../alerts.yml
+
+evaluation_interval: 1m
+
+tests:
+  - name: QueueRecordsDeleted fires and resolves
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_queue_dropped_records_total{job="streamhouse",instance="n1:8080",node="n1",queue="mailer",reason="retention"}'
+        values: '0x4 7x50'
+    promql_expr_test:
+      - eval_time: 4m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsDeleted",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 5m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsDeleted",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="QueueRecordsDeleted"}', value: 1}]
+      - eval_time: 37m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsDeleted",alertstate="firing"})
+        exp_samples: []
+
+  - name: QueueBacklogOld fires and resolves
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_queue_oldest_due_age_seconds{job="streamhouse",instance="n1:8080",node="n1",queue="mailer"}'
+        values: '0x4 1000x30 0x20'
+    promql_expr_test:
+      - eval_time: 14m
+        expr: count by (alertname) (ALERTS{alertname="QueueBacklogOld",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 15m
+        expr: count by (alertname) (ALERTS{alertname="QueueBacklogOld",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="QueueBacklogOld"}', value: 1}]
+      - eval_time: 37m
+        expr: count by (alertname) (ALERTS{alertname="QueueBacklogOld",alertstate="firing"})
+        exp_samples: []
+
+  - name: QueueDeadLettersStuck fires and resolves
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_queue_dead_letter_errors_total{job="streamhouse",instance="n1:8080",node="n1",queue="mailer"}'
+        values: '0x4 1+1x25 26x20'
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersStuck",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 10m
+        expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersStuck",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="QueueDeadLettersStuck"}', value: 1}]
+      - eval_time: 37m
+        expr: count by (alertname) (ALERTS{alertname="QueueDeadLettersStuck",alertstate="firing"})
+        exp_samples: []
+
+  - name: QueueFull fires and resolves
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_queue_full_partitions{job="streamhouse",instance="n1:8080",node="n1",queue="mailer"}'
+        values: '0x4 1x30 0x20'
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname) (ALERTS{alertname="QueueFull",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 10m
+        expr: count by (alertname) (ALERTS{alertname="QueueFull",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="QueueFull"}', value: 1}]
+      - eval_time: 37m
+        expr: count by (alertname) (ALERTS{alertname="QueueFull",alertstate="firing"})
+        exp_samples: []
+
+  - name: QueueRecordsFailing fires and resolves
+    interval: 1m
+    input_series:
+      - series: 'streamhouse_queue_dropped_records_total{job="streamhouse",instance="n1:8080",node="n1",queue="mailer",reason="failed"}'
+        values: '0x4 7x50'
+    promql_expr_test:
+      - eval_time: 4m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsFailing",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 5m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsFailing",alertstate="firing"})
+        exp_samples: [{labels: '{alertname="QueueRecordsFailing"}', value: 1}]
+      - eval_time: 37m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsFailing",alertstate="firing"})
+        exp_samples: []
