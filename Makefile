@@ -44,7 +44,7 @@ DEV_ARGS     ?=
 # Restricts make bench-compare to one part: Sustained, JetStream, Kafka, Alone, Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 PART         ?=
-# If empty, make bench-compare, bench-mirror and bench-scaling leave the performance page unchanged.
+# If empty, make bench-compare, bench-mirror, bench-queue and bench-scaling leave the performance page unchanged.
 PUBLISH      ?= -update-docs
 
 # The monitoring tools that the tests and make observe use.
@@ -56,7 +56,7 @@ export PATH := $(BIN):$(PATH)
 # By default, the race detector delays the exit of every process by a second, and the tests run hundreds of CLI commands.
 export GORACE ?= atexit_sleep_ms=0
 
-.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-race lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-mirror bench-release bench-scaling integration kafka combined openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
+.PHONY: help build dev observe simulate test s3-server-timed test-unit-timed test-unit main-job test-race lint generate verify fuzz bench bench-smoke bench-compare bench-merge bench-mirror bench-queue bench-release bench-scaling integration kafka combined openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -139,8 +139,8 @@ verify: ## Check that generated files and go.mod files are up to date
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 	@tools/fuzz.sh $(FUZZTIME)
 
-bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare, bench-merge, bench-mirror, bench-release and bench-scaling
-	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Mirror|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
+bench: $(BIN)/versitygw ## Run the cluster benchmarks, except those of bench-compare, bench-merge, bench-mirror, bench-queue, bench-release and bench-scaling
+	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Mirror|Queue|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
 # A published table must come from one run of this version, so other runs only print their results. Sustained,
 # Deployed and Transactions have tables of their own.
@@ -155,6 +155,10 @@ bench-merge: $(BIN)/versitygw ## Run the merge policy for weeks on a virtual clo
 bench-mirror: $(BIN)/versitygw ## Compare a mirror from Apache Kafka with MirrorMaker 2, and update the performance page
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkMirror$$' -benchtime 1x -timeout 30m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
+
+bench-queue: $(BIN)/versitygw ## Compare queues with the share groups of Apache Kafka, and update the performance page
+	@tools/kafkaclients.sh java mvn
+	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkQueue$$' -benchtime 1x -timeout 30m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-release: $(BIN)/versitygw $(RELEASED) ## Compare the performance of this version with the latest release
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkRelease$$' -benchtime 1x -timeout 60m -v ./benchmarks

@@ -15,7 +15,7 @@ import (
 
 const performancePage = "docs/concepts/performance.md"
 
-var updateDocs = flag.Bool("update-docs", false, "publish the results of BenchmarkCompare, BenchmarkMirror and BenchmarkScaling in "+performancePage+" and README.md")
+var updateDocs = flag.Bool("update-docs", false, "publish the results of BenchmarkCompare, BenchmarkMirror, BenchmarkQueue and BenchmarkScaling in "+performancePage+" and README.md")
 
 // section is a generated part of a Markdown page.
 type section struct{ page, name, command string }
