@@ -789,13 +789,14 @@ func (x *RequeueRecordsRequest) GetOffsets() []int64 {
 	return nil
 }
 
-// RequeueRecordsResponse lists the offsets that were not requeued.
+// RequeueRecordsResponse counts the offsets of the request.
 type RequeueRecordsResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Retention or compaction has removed these records.
-	Deleted []int64 `protobuf:"varint,1,rep,packed,name=deleted,proto3" json:"deleted,omitempty"`
-	// These offsets are beyond the end of the partition.
-	Unknown       []int64 `protobuf:"varint,2,rep,packed,name=unknown,proto3" json:"unknown,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Requeued int64                  `protobuf:"varint,1,opt,name=requeued,proto3" json:"requeued,omitempty"`
+	// Offsets below the log start offset.
+	Deleted int64 `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// Offsets that have never had a record.
+	Unknown       int64 `protobuf:"varint,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -830,18 +831,25 @@ func (*RequeueRecordsResponse) Descriptor() ([]byte, []int) {
 	return file_streamhouse_node_v1_queue_delivery_proto_rawDescGZIP(), []int{13}
 }
 
-func (x *RequeueRecordsResponse) GetDeleted() []int64 {
+func (x *RequeueRecordsResponse) GetRequeued() int64 {
+	if x != nil {
+		return x.Requeued
+	}
+	return 0
+}
+
+func (x *RequeueRecordsResponse) GetDeleted() int64 {
 	if x != nil {
 		return x.Deleted
 	}
-	return nil
+	return 0
 }
 
-func (x *RequeueRecordsResponse) GetUnknown() []int64 {
+func (x *RequeueRecordsResponse) GetUnknown() int64 {
 	if x != nil {
 		return x.Unknown
 	}
-	return nil
+	return 0
 }
 
 var File_streamhouse_node_v1_queue_delivery_proto protoreflect.FileDescriptor
@@ -905,10 +913,11 @@ const file_streamhouse_node_v1_queue_delivery_proto_rawDesc = "" +
 	"\x15RefundRecordsResponse\"k\n" +
 	"\x15RequeueRecordsRequest\x128\n" +
 	"\x04from\x18\x01 \x01(\v2$.streamhouse.node.v1.SharePartitionsR\x04from\x12\x18\n" +
-	"\aoffsets\x18\x02 \x03(\x03R\aoffsets\"L\n" +
-	"\x16RequeueRecordsResponse\x12\x18\n" +
-	"\adeleted\x18\x01 \x03(\x03R\adeleted\x12\x18\n" +
-	"\aunknown\x18\x02 \x03(\x03R\aunknownBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/node/v1;nodev1b\x06proto3"
+	"\aoffsets\x18\x02 \x03(\x03R\aoffsets\"h\n" +
+	"\x16RequeueRecordsResponse\x12\x1a\n" +
+	"\brequeued\x18\x01 \x01(\x03R\brequeued\x12\x18\n" +
+	"\adeleted\x18\x02 \x01(\x03R\adeleted\x12\x18\n" +
+	"\aunknown\x18\x03 \x01(\x03R\aunknownBCZAgithub.com/streamhouse/streamhouse/api/streamhouse/node/v1;nodev1b\x06proto3"
 
 var (
 	file_streamhouse_node_v1_queue_delivery_proto_rawDescOnce sync.Once
