@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
+	"github.com/streamhouse/streamhouse/shard/group/sharemembers"
 	"github.com/streamhouse/streamhouse/shard/hosted"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
@@ -41,6 +42,7 @@ type Coordinator struct {
 	view     func() *fsm.View
 	sessions *sessions
 	classic  *classic.Coordinator
+	shares   sharemembers.Table
 	// retention is how long a group without members is kept. Zero keeps it forever.
 	retention time.Duration
 	logger    *slog.Logger
@@ -72,12 +74,14 @@ func (c *Coordinator) Lead(ctx context.Context) (run func()) {
 	c.sessions.reset(c.members(), time.Now().Add(inheritedGrace))
 	c.history.reset() // another leader may have rebalanced the groups in the meantime
 	c.classic.Start()
+	c.shares.Reset(new(slots.All()))
 	return func() { c.runSessions(ctx) }
 }
 
 // runSessions removes members whose sessions have expired and deletes expired groups, until ctx is done.
 func (c *Coordinator) runSessions(ctx context.Context) {
 	defer c.classic.Stop()
+	defer c.shares.Reset(new(slots.All()))
 	var lastExpiry time.Time
 	for {
 		select {
@@ -86,6 +90,7 @@ func (c *Coordinator) runSessions(ctx context.Context) {
 		case <-time.After(pause.Aligned(sessionTick)):
 		}
 		c.followMoves()
+		c.expireShareMembers()
 		var removals errgroup.Group
 		removals.SetLimit(maxConcurrentRemovals)
 		for _, m := range c.sessions.expired(c.members(), time.Now()) {

@@ -75,6 +75,9 @@ func (c *Coordinator) findMirror(ctx context.Context, name string) (Mirrored, *f
 // Admit returns nil if clients may join a group or commit its offsets. If a mirror copies the group, Admit tries to take
 // it over, and fails with GROUP_MIRRORED if that is not possible yet.
 func (c *Coordinator) Admit(ctx context.Context, name string) error {
+	if err := c.checkNotQueue(ctx, name); err != nil {
+		return err
+	}
 	_, m, err := c.findMirror(ctx, name)
 	if err != nil || m == nil {
 		return err

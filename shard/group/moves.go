@@ -130,6 +130,7 @@ func (c *Coordinator) followMoves() {
 		c.sessions.resetSlots(changed, c.members(), time.Now().Add(inheritedGrace))
 		c.history.forgetSlots(changed)
 		c.classic.FollowMoves()
+		c.shares.Reset(changed)
 	})
 }
 
