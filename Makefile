@@ -184,12 +184,13 @@ integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration t
 	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$(BUILD_TAG) $$tag" -parallel $(PARALLEL) \
 	-skip '$(subst $(space),|,$(INTEGRATION_NIGHTLY:%=^%$$))' -timeout 40m . ./harness/...
 
-kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, compare responses with Apache Kafka, and mirror its topics
+kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, compare responses with Apache Kafka, mirror its topics, and work on queues
 	@tools/kafkaclients.sh
 	cd integration && $(TEST) -timeout 30m ./kafka
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./kafka/matrix
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./schemas
 	cd integration && $(TEST) -count=1 -timeout 10m ./mirror
+	cd integration && $(TEST) -count=1 -timeout 10m ./queue
 
 combined: $(BIN)/versitygw ## Run three Kafka clients together under moves and faults; set STREAMHOUSE_COMBINED_DURATION for a longer run
 	@tools/kafkaclients.sh java mvn python3
