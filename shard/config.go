@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/share"
 )
 
 // Settings are the node settings that apply to shards. A new setting needs a field here and a row in the table in
@@ -57,6 +58,8 @@ type Config struct {
 	Groups GroupBackups
 	// GroupSource checks mirrored consumer groups at their source. It may be nil.
 	GroupSource group.Source
+	// Queues reads records and writes dead letters for queues. If it is nil, queues deliver nothing.
+	Queues share.Node
 	// Leaders reaches the other shards that take part in a transaction or a move. It may be nil if there are no other shards.
 	Leaders Leaders
 	// Budget limits the disk usage of the node's logs.

@@ -14,6 +14,7 @@ import (
 var registrations = []registration{
 	{newGroupRegistry, newGroupCoordinator},
 	{newTransactionRegistry, newTransactionCoordinator},
+	{newShareRegistry, newShareLeader},
 }
 
 // registration has the constructors of a hosted state machine.
@@ -57,7 +58,10 @@ func (s *state) decodeHostedStep(in *metav1.ShardStep) (*hosted.Step, error) {
 // hostedLog exposes the shard's log to the leader of the machine of type M.
 type hostedLog[M hosted.Machine] struct{ *Shard }
 
-var _ hosted.StepLog[hosted.Stepper] = hostedLog[hosted.Stepper]{}
+var (
+	_ hosted.StepLog[hosted.Stepper] = hostedLog[hosted.Stepper]{}
+	_ hosted.Partitions              = hostedLog[hosted.Machine]{}
+)
 
 // Ready implements hosted.Log.
 func (l hostedLog[M]) Ready() error { return l.checkLeader() }
@@ -74,3 +78,32 @@ func (l hostedLog[M]) ProposeStep(ctx context.Context, in *metav1.ShardStep) (an
 	o, err := l.proposeStep(ctx, &step{encoded: in}, nil)
 	return o.hosted, cmp.Or(err, o.Rejection)
 }
+
+// QueueStep implements hosted.StepLog.
+func (l hostedLog[M]) QueueStep(in *metav1.ShardStep, done func(any, error)) error {
+	if err := l.cfg.Budget.CheckGroups(); err != nil {
+		return err
+	}
+	r, err := newStepRequest(in, nil)
+	if err != nil {
+		return err
+	}
+	r.onFinish = func() { done(r.outcome.hosted, cmp.Or(l.withLeader(r.err), r.outcome.Rejection)) }
+	return l.proposer.enqueue(r, nil)
+}
+
+// FlushSteps implements hosted.StepLog.
+func (l hostedLog[M]) FlushSteps() { signal(l.proposer.wake) }
+
+// Ends implements hosted.Partitions.
+func (l hostedLog[M]) Ends(partitionID uint64) (highWatermark, lastStable int64, err error) {
+	ends, err := l.LeaderBounds(partitionID)
+	// The state cannot tell an empty partition from one that has always been in another shard.
+	if p, ok := l.cfg.Metadata.View().Partition(partitionID); err == nil && ok && p.Shard != l.cfg.Shard {
+		err = ErrMoved
+	}
+	return ends.HighWatermark, ends.LastStable, err
+}
+
+// AwaitUploads implements hosted.Partitions.
+func (l hostedLog[M]) AwaitUploads(ctx context.Context) error { return l.awaitOutputs(ctx) }

@@ -45,6 +45,16 @@ var machineCases = map[string]machineCase{
 		enlist := &txn.Command{Op: txn.OpEnlist, Ref: ref, Participants: txn.NewParticipants([]uint64{s.partitionID}, nil)}
 		return cmp.Or(started.Rejection, m.step(&step{command: enlist}).steps[0].Rejection)
 	}},
+	"*share.Registry": {byPartition: true, write: func(m *testFSM, s subject) error {
+		var last uint64
+		for _, item := range m.fsm.state.hostedItems(hosted.NewPart([]uint64{s.partitionID}, nil)) {
+			last = max(last, item.GetSharePartition().GetSequence())
+		}
+		return m.step(&step{encoded: &metav1.ShardStep{Share: &metav1.ShareStep{
+			Group: s.key, PartitionId: s.partitionID, Generation: 1, StartOffset: 10, Previous: last, Sequence: last + 1,
+			Operation: &metav1.ShareStep_Requeue{Requeue: &metav1.ShareOffsetSet{Pages: []int64{0}, Masks: []uint64{1 << last}}},
+		}}}).steps[0].Rejection
+	}},
 	"shard.counters": {byPartition: true, write: func(m *testFSM, s subject) error {
 		return m.step(&step{encoded: incrementStep(s.partitionID)}).steps[0].Rejection
 	}},

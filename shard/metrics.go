@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/internal/tracing"
+	"github.com/streamhouse/streamhouse/shard/share"
 )
 
 // Metrics holds the metrics that all shards of a node share. It is safe for concurrent use.
@@ -26,6 +27,7 @@ type Metrics struct {
 
 	segments     *segmentCollector
 	transactions *transactionMetrics
+	queues       *share.Metrics
 	movePause    prometheus.Histogram
 	onAppend     func(partitionID uint64, bytes int) // may be nil
 }
@@ -48,6 +50,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
 		}, []string{"topic"}),
 		segments: newSegmentCollector(),
+		queues:   share.NewMetrics(reg),
 		movePause: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "streamhouse_move_pause_seconds", Help: "Time for which a move stopped the writes at its source shard, in seconds.",
 			Buckets: prometheus.ExponentialBuckets(0.004, 2, 13),

@@ -47,11 +47,16 @@ type request struct {
 	done       chan struct{} // closed when results or err are set
 	results    []AppendResult
 	err        error
+	// onFinish is set if no caller waits for the request. Queueing such a request does not wake the proposer.
+	onFinish func()
 }
 
 func (r *request) finish(results []AppendResult, err error) {
 	r.results, r.err = results, err
 	close(r.done)
+	if r.onFinish != nil {
+		r.onFinish()
+	}
 }
 
 // proposer coalesces append requests into Raft entries, so that many requests share one fsync and one round of
@@ -101,15 +106,23 @@ func (p *proposer) begin(batches []AppendBatch, span trace.Span) (*request, erro
 
 // beginStep queues a step. batches holds its writes, followed by its control batches.
 func (p *proposer) beginStep(st *step, batches []AppendBatch) (*request, error) {
-	r := &request{span: noop.Span{}, step: st.proto(), batches: batches, done: make(chan struct{})}
+	r, err := newStepRequest(st.proto(), batches)
+	if err != nil {
+		return nil, err
+	}
+	r.counts = p.metrics.countBatches(r.single[:0], batches[:st.writes])
+	return r, p.enqueue(r, batches[:st.writes])
+}
+
+func newStepRequest(st *metav1.ShardStep, batches []AppendBatch) (*request, error) {
+	r := &request{span: noop.Span{}, step: st, batches: batches, done: make(chan struct{})}
 	// Encoding fails if a string is not UTF-8. That must be detected before the step shares an entry with other requests.
 	encoded, err := proto.Marshal(r.step)
 	if err != nil {
 		return nil, reason.Invalid("command", "failed to encode: %s", err)
 	}
 	r.bytes = len(encoded) + entrySize(batches)
-	r.counts = p.metrics.countBatches(r.single[:0], batches[:st.writes])
-	return r, p.enqueue(r, batches[:st.writes])
+	return r, nil
 }
 
 // wait returns the results of a request. If ctx is done while the request is still queued, wait withdraws it and
@@ -142,7 +155,9 @@ func (p *proposer) enqueue(r *request, writes []AppendBatch) error {
 		return newMovedError(ids)
 	}
 	p.queue = append(p.queue, r)
-	signal(p.wake)
+	if r.onFinish == nil {
+		signal(p.wake)
+	}
 	return nil
 }
 
@@ -267,12 +282,12 @@ func observeCommit(took time.Duration, sc trace.SpanContext) {
 
 func (p *proposer) shutDown() {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.closed = true
-	for _, r := range p.queue {
+	queued := p.queue
+	p.closed, p.queue = true, nil
+	p.mu.Unlock()
+	for _, r := range queued { // onFinish may take a lock under which requests are queued
 		r.finish(nil, ErrClosed)
 	}
-	p.queue = nil
 }
 
 // complete waits for the outcome of the entry and gives each request its share of the results.

@@ -33,4 +33,22 @@ type StepLog[M Stepper] interface {
 	// replica has applied it. It takes ownership of the step, which every replica must be able to decode. Any error other
 	// than OUTCOME_UNKNOWN means that nothing has changed.
 	ProposeStep(ctx context.Context, step *metav1.ShardStep) (result any, err error)
+	// QueueStep is like ProposeStep, but does not block. Steps are logged in the order of the calls, and may stay queued
+	// until FlushSteps is called, so that several share an entry. Unless QueueStep fails, another goroutine calls done once
+	// with the outcome. done must not block.
+	QueueStep(step *metav1.ShardStep, done func(result any, err error)) error
+	// FlushSteps has the queued steps proposed. It does not block.
+	FlushSteps()
+}
+
+// Partitions is a Leader's access to the partitions of its shard. It must be safe for concurrent use.
+type Partitions interface {
+	// Number returns the shard's number.
+	Number() uint32
+	// Ends fails like Log.Ready, and with MOVED unless the shard holds the partition.
+	Ends(partitionID uint64) (highWatermark, lastStable int64, err error)
+	// Watch sends a non-blocking signal to changed whenever the result of Ends may have changed, until stop is called.
+	Watch(partitionIDs []uint64, changed chan<- struct{}) (stop func())
+	// AwaitUploads waits until all records that any shard committed before the call are in the object store.
+	AwaitUploads(ctx context.Context) error
 }

@@ -964,6 +964,7 @@ type ShardStep struct {
 	CommitKind    uint32              `protobuf:"varint,5,opt,name=commit_kind,json=commitKind,proto3" json:"commit_kind,omitempty"`
 	Commit        []byte              `protobuf:"bytes,6,opt,name=commit,proto3" json:"commit,omitempty"`
 	PendingCommit *GroupPendingCommit `protobuf:"bytes,7,opt,name=pending_commit,json=pendingCommit,proto3" json:"pending_commit,omitempty"`
+	Share         *ShareStep          `protobuf:"bytes,8,opt,name=share,proto3" json:"share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1047,6 +1048,13 @@ func (x *ShardStep) GetPendingCommit() *GroupPendingCommit {
 	return nil
 }
 
+func (x *ShardStep) GetShare() *ShareStep {
+	if x != nil {
+		return x.Share
+	}
+	return nil
+}
+
 // ShardBatchTerms are the conditions under which one batch of an entry is stored.
 type ShardBatchTerms struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1115,7 +1123,7 @@ var File_streamhouse_meta_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_transaction_proto_rawDesc = "" +
 	"\n" +
-	"%streamhouse/meta/v1/transaction.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\";\n" +
+	"%streamhouse/meta/v1/transaction.proto\x12\x13streamhouse.meta.v1\x1a\x1fstreamhouse/meta/v1/group.proto\x1a)streamhouse/meta/v1/share_partition.proto\";\n" +
 	"\x13TransactionProducer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\"\x99\x01\n" +
@@ -1190,7 +1198,7 @@ const file_streamhouse_meta_v1_transaction_proto_rawDesc = "" +
 	"\n" +
 	"ShardSteps\x124\n" +
 	"\x05steps\x18\x01 \x03(\v2\x1e.streamhouse.meta.v1.ShardStepR\x05steps\x12:\n" +
-	"\x05terms\x18\x02 \x03(\v2$.streamhouse.meta.v1.ShardBatchTermsR\x05terms\"\xcb\x02\n" +
+	"\x05terms\x18\x02 \x03(\v2$.streamhouse.meta.v1.ShardBatchTermsR\x05terms\"\x81\x03\n" +
 	"\tShardStep\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12\x16\n" +
 	"\x06writes\x18\x02 \x01(\rR\x06writes\x12A\n" +
@@ -1199,7 +1207,8 @@ const file_streamhouse_meta_v1_transaction_proto_rawDesc = "" +
 	"\vcommit_kind\x18\x05 \x01(\rR\n" +
 	"commitKind\x12\x16\n" +
 	"\x06commit\x18\x06 \x01(\fR\x06commit\x12N\n" +
-	"\x0epending_commit\x18\a \x01(\v2'.streamhouse.meta.v1.GroupPendingCommitR\rpendingCommit\"\xb6\x01\n" +
+	"\x0epending_commit\x18\a \x01(\v2'.streamhouse.meta.v1.GroupPendingCommitR\rpendingCommit\x124\n" +
+	"\x05share\x18\b \x01(\v2\x1e.streamhouse.meta.v1.ShareStepR\x05share\"\xb6\x01\n" +
 	"\x0fShardBatchTerms\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12E\n" +
 	"\vtransaction\x18\x02 \x01(\v2#.streamhouse.meta.v1.TransactionRefR\vtransaction\x12,\n" +
@@ -1236,6 +1245,7 @@ var file_streamhouse_meta_v1_transaction_proto_goTypes = []any{
 	(*ShardStep)(nil),                  // 13: streamhouse.meta.v1.ShardStep
 	(*ShardBatchTerms)(nil),            // 14: streamhouse.meta.v1.ShardBatchTerms
 	(*GroupKafkaCommit)(nil),           // 15: streamhouse.meta.v1.GroupKafkaCommit
+	(*ShareStep)(nil),                  // 16: streamhouse.meta.v1.ShareStep
 }
 var file_streamhouse_meta_v1_transaction_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.meta.v1.TransactionRef.producer:type_name -> streamhouse.meta.v1.TransactionProducer
@@ -1262,12 +1272,13 @@ var file_streamhouse_meta_v1_transaction_proto_depIdxs = []int32{
 	4,  // 21: streamhouse.meta.v1.ShardStep.command:type_name -> streamhouse.meta.v1.TransactionCommand
 	3,  // 22: streamhouse.meta.v1.ShardStep.marker:type_name -> streamhouse.meta.v1.TransactionMarker
 	11, // 23: streamhouse.meta.v1.ShardStep.pending_commit:type_name -> streamhouse.meta.v1.GroupPendingCommit
-	1,  // 24: streamhouse.meta.v1.ShardBatchTerms.transaction:type_name -> streamhouse.meta.v1.TransactionRef
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	16, // 24: streamhouse.meta.v1.ShardStep.share:type_name -> streamhouse.meta.v1.ShareStep
+	1,  // 25: streamhouse.meta.v1.ShardBatchTerms.transaction:type_name -> streamhouse.meta.v1.TransactionRef
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_transaction_proto_init() }
@@ -1276,6 +1287,7 @@ func file_streamhouse_meta_v1_transaction_proto_init() {
 		return
 	}
 	file_streamhouse_meta_v1_group_proto_init()
+	file_streamhouse_meta_v1_share_partition_proto_init()
 	file_streamhouse_meta_v1_transaction_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,126 @@
+package share
+
+import (
+	"context"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/internal/reason"
+)
+
+// Acquisition is a lock that may not be committed yet. The caller must call Wait unless Records is 0.
+type Acquisition struct {
+	// Records is the number of records that are being locked, and Bytes is the size of their batches.
+	Records, Bytes int
+	// Throttled is set if the records have failed so often that they should not be delivered together with others.
+	Throttled bool
+
+	leader   *Leader
+	key      Key
+	commit   *commit
+	acquired Acquired
+}
+
+// BeginAcquire reads the lowest records that are ready, and queues a step that locks them. It does not wait for records.
+func (l *Leader) BeginAcquire(ctx context.Context, req AcquireRequest) (*Acquisition, error) {
+	if len(req.Holder) > MaxHolderBytes || !utf8.ValidString(req.Holder) {
+		return nil, reason.Invalid("holder", "the name of the consumer must be at most %d bytes of UTF-8", MaxHolderBytes)
+	}
+	req.Holder = strings.Clone(req.Holder) // It may be part of a request's buffer.
+	if err := l.AwaitGeneration(ctx, req.Generation); err != nil {
+		return nil, err
+	}
+	q, err := l.queue(req.Key)
+	if err != nil {
+		return nil, err
+	}
+	a, worthwhile := &Acquisition{leader: l, key: q.key}, false
+	err = q.do(func() error {
+		if req.Session {
+			q.sessions[req.Holder] = q.now
+		}
+		a.acquired = Acquired{Generation: q.draft.generation, LockDuration: q.config.LockDuration}
+		worthwhile = req.MaxRecords > 0 && q.deliverableLocked()
+		return nil
+	})
+	if worthwhile {
+		if err = q.acquire(ctx, &req, a); a.commit == nil {
+			l.Flush() // The plan may have admitted or discarded records.
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+func (q *queue) acquire(ctx context.Context, req *AcquireRequest, a *Acquisition) error {
+	if err := q.catchUp(ctx); err != nil {
+		return err
+	}
+	select {
+	case q.turn <- struct{}{}:
+		defer q.endTurn()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	pl := &plan{queue: q, req: req}
+	if err := pl.run(ctx); err != nil || pl.records == 0 {
+		return err
+	}
+	return q.doWith(pl.draft, func() (err error) {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		before := q.draft.locked
+		a.commit, err = q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Acquire{Acquire: &metav1.ShareAcquire{
+			Offsets: pl.picked.proto(), MaxLocks: int32(q.config.MaxLocks),
+			Holder: &metav1.ShareHolder{Name: req.Holder, Session: req.Session, DurationMs: q.config.LockDuration.Milliseconds()},
+		}}})
+		a.Records, a.Bytes, a.Throttled = q.draft.locked-before, pl.bytes, pl.throttled
+		a.acquired = Acquired{Generation: q.draft.generation, LockID: q.draft.sequence, LockDuration: q.config.LockDuration, Batches: pl.batches}
+		return err
+	})
+}
+
+// endTurn lets the next fetch plan, and has the next watcher woken if records remain.
+func (q *queue) endTurn() {
+	<-q.turn
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.watchers.quietUntil = time.Time{}
+	q.notifyLocked()
+}
+
+// Wait returns the records once their lock is committed. If it fails, it tries to refund them.
+func (a *Acquisition) Wait(ctx context.Context) (Acquired, error) {
+	if a.commit == nil {
+		return a.acquired, nil
+	}
+	if err := a.leader.await(ctx, a.commit); err != nil {
+		a.leader.Refund(a.key, a.acquired.LockID)
+		return Acquired{}, err
+	}
+	a.acquired.Ranges, a.acquired.Records = a.commit.result.locked, int(a.commit.result.events[eventDelivered])
+	return a.acquired, nil
+}
+
+// Refund makes records available that never reached their holder, and takes back their delivery. Without offsets, it
+// refunds all that the lock holds. It does not wait, and if it fails, the lock expires.
+func (l *Leader) Refund(key Key, lockID uint64, offsets ...int64) {
+	defer l.Flush()
+	_ = l.with(key, func(q *queue) error {
+		held := q.draft.locks[lockID]
+		if held == nil {
+			return nil
+		}
+		set := held.offsets
+		if len(offsets) > 0 {
+			set = setOf(offsets...)
+		}
+		_, err := q.unlockLocked(&metav1.ShareUnlock{Lock: lockID, Offsets: set.proto(), Outcome: outcomeRefunded})
+		return err
+	})
+}

@@ -1,0 +1,170 @@
+package share
+
+import (
+	"math/bits"
+	"slices"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
+
+const (
+	outcomeAccepted = metav1.ShareOutcome_SHARE_OUTCOME_ACCEPTED
+	outcomeReleased = metav1.ShareOutcome_SHARE_OUTCOME_RELEASED
+	outcomeRejected = metav1.ShareOutcome_SHARE_OUTCOME_REJECTED
+	outcomeExpired  = metav1.ShareOutcome_SHARE_OUTCOME_EXPIRED
+	outcomeRefunded = metav1.ShareOutcome_SHARE_OUTCOME_REFUNDED
+
+	causeRetention    = metav1.ShareDiscardCause_SHARE_DISCARD_CAUSE_RETENTION
+	causeCompaction   = metav1.ShareDiscardCause_SHARE_DISCARD_CAUSE_COMPACTION
+	causeInvisible    = metav1.ShareDiscardCause_SHARE_DISCARD_CAUSE_INVISIBLE
+	causeLetterStored = metav1.ShareDiscardCause_SHARE_DISCARD_CAUSE_LETTER_STORED
+	causeNoLetter     = metav1.ShareDiscardCause_SHARE_DISCARD_CAUSE_NO_LETTER
+)
+
+// result is what a step has done.
+type result struct {
+	// locked lists the records that the step has locked.
+	locked []Range
+	events [numEvents]int64
+}
+
+// apply applies a step that has passed checkStep. A rejection means that nothing has changed.
+func (p *partition) apply(st *metav1.ShareStep) (*result, error) {
+	if st.GetGeneration() != p.generation || st.GetPrevious() != p.sequence || st.GetAdmit() != nil && st.GetAdmit().GetFromOffset() != p.next {
+		return nil, errStaleStep
+	}
+	p.sequence = st.GetSequence()
+	res := &result{}
+	switch op := st.GetOperation().(type) {
+	case *metav1.ShareStep_Admit:
+		p.insertRecords(op.Admit.GetRecords())
+		p.next = op.Admit.GetToOffset()
+	case *metav1.ShareStep_Acquire:
+		p.acquire(op.Acquire, st.GetTimeMs(), res)
+	case *metav1.ShareStep_Acknowledge:
+		for _, u := range op.Acknowledge.GetUnlocks() {
+			p.unlock(u, op.Acknowledge, st.GetTimeMs(), res)
+		}
+	case *metav1.ShareStep_Discard:
+		p.discard(op.Discard, res)
+	case *metav1.ShareStep_Requeue:
+		p.requeue(op.Requeue, st.GetTimeMs(), res)
+	}
+	return res, nil
+}
+
+func (p *partition) acquire(op *metav1.ShareAcquire, nowMs int64, res *result) {
+	granted, size := make(offsetSet, 0, len(op.GetOffsets().GetPages())), 0
+	for c := range chunksIn(op.GetOffsets()) {
+		if c = p.filter(c, func(s status) bool { return s.due(nowMs) }); c.mask != 0 {
+			c.mask &^= p.pages[c.page].blocked
+			c = c.lowest(int(op.GetMaxLocks()) - p.locked - size)
+			granted.add(c)
+			size += c.size()
+		}
+	}
+	if size == 0 {
+		return
+	}
+	p.locks[p.sequence] = &lock{holder: op.GetHolder(), offsets: make(offsetSet, 0, len(granted))}
+	for _, c := range granted {
+		p.change(c, func(s status, _ int) status {
+			return status{state: locked, lock: p.sequence, deliveries: s.deliveries + 1, deliverySize: int32(size)}
+		})
+		res.locked = p.pages[c.page].appendRanges(res.locked, c.mask)
+	}
+	res.events[eventDelivered] = int64(size)
+}
+
+// appendRanges appends some of the page's records to dst, which ends below them.
+func (pg *page) appendRanges(dst []Range, mask uint64) []Range {
+	for mask != 0 {
+		at := bits.TrailingZeros64(mask)
+		s := pg.spans[slices.IndexFunc(pg.spans, func(s span) bool { return s.mask>>at&1 != 0 })]
+		length := bits.TrailingZeros64(^(s.mask & mask >> at))
+		first := pg.number*pageOffsets + int64(at)
+		if n := len(dst); n > 0 && dst[n-1].Last+1 == first && dst[n-1].Deliveries == int(s.deliveries) {
+			dst[n-1].Last += int64(length)
+		} else {
+			dst = append(dst, Range{First: first, Last: first + int64(length) - 1, Deliveries: int(s.deliveries)})
+		}
+		mask &^= 1<<(at+length) - 1
+	}
+	return dst
+}
+
+func (p *partition) unlock(u *metav1.ShareUnlock, rules *metav1.ShareAcknowledge, nowMs int64, res *result) {
+	for c := range chunksIn(u.GetOffsets()) {
+		p.change(p.filter(c, heldBy(u.GetLock())), func(s status, records int) status {
+			res.events[outcomeEvents[u.GetOutcome()]] += int64(records)
+			if s = afterDelivery(s, u, rules, nowMs); s.dead() && !rules.GetDeadLetters() {
+				res.events[eventFailed] += int64(records)
+				return status{}
+			}
+			return s
+		})
+	}
+}
+
+// afterDelivery returns the status of a locked record once its delivery has ended.
+func afterDelivery(s status, u *metav1.ShareUnlock, rules *metav1.ShareAcknowledge, nowMs int64) status {
+	s.state, s.lock, s.dueMs = available, 0, nowMs
+	switch {
+	case u.GetOutcome() == outcomeAccepted:
+		return status{}
+	case u.GetOutcome() == outcomeRefunded:
+		s.deliveries--
+		return s
+	case u.GetOutcome() == outcomeRejected:
+		return status{state: rejected, deliveries: s.deliveries}
+	case s.deliveries >= rules.GetDeliveryLimit():
+		return status{state: exhausted, deliveries: s.deliveries}
+	}
+	delayMs := u.GetDelayMs()
+	if u.DelayMs == nil {
+		// Both configs have 31 bits, so 31 doublings reach the maximum and do not overflow.
+		delayMs = min(rules.GetBackoffMs()<<min(max(s.deliveries-1, 0), 31), rules.GetBackoffMaxMs())
+	}
+	if delayMs > 0 {
+		s.state, s.dueMs = scheduled, nowMs+min(delayMs, maxDueMs-nowMs)
+	}
+	return s
+}
+
+// discard leaves locked records to their holders, because the next record with the same key must not start early.
+func (p *partition) discard(op *metav1.ShareDiscard, res *result) {
+	affected, count := status.awaitsDelivery, &res.events[causeEvents[op.GetCause()]]
+	if op.GetCause() == causeLetterStored || op.GetCause() == causeNoLetter {
+		affected = status.dead
+	}
+	if op.GetCause() == causeLetterStored {
+		p.letterSequence = p.sequence
+	}
+	for c := range chunksIn(op.GetOffsets()) {
+		c = p.filter(c, affected)
+		*count += int64(c.size())
+		p.settle(c)
+	}
+	if start := op.GetLogStartOffset(); start > p.next {
+		*count += start - p.next
+		p.next = start
+	}
+}
+
+// requeue includes dead records, because a redrive can see a letter before its record is discarded.
+func (p *partition) requeue(offsets *metav1.ShareOffsetSet, nowMs int64, res *result) {
+	for c := range chunksIn(offsets) {
+		p.settle(p.filter(c, status.dead))
+		c = p.settledOf(c)
+		p.insert(c, status{state: available, dueMs: nowMs})
+		res.events[eventRequeued] += int64(c.size())
+	}
+}
+
+// settledOf returns those of the offsets that are settled.
+func (p *partition) settledOf(c chunk) chunk {
+	if pg := p.pages[c.page]; pg != nil {
+		c.mask &^= pg.unsettled
+	}
+	return c.within(0, p.next)
+}

@@ -1,0 +1,113 @@
+package share
+
+import (
+	"context"
+	"fmt"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
+
+// commit is the outcome of a queued step.
+type commit struct {
+	done   chan struct{} // closed when the other fields are set
+	result *result
+	err    error
+}
+
+// submitLocked queues a step of which only the operation is set, and applies it to the draft. The caller must flush.
+func (q *queue) submitLocked(st *metav1.ShareStep) (*commit, error) {
+	d := q.draft
+	if d.sequence == 0 {
+		// The conditions may be older than the barrier.
+		if !q.term.caughtUp.Load() || !q.isCurrent(d.generation) {
+			return nil, errNotReady
+		}
+		st.StartOffset = d.next
+	}
+	st.Group, st.PartitionId, st.Generation, st.TimeMs = q.key.Group, q.key.PartitionID, d.generation, q.now.UnixMilli()
+	st.Previous, st.Sequence = d.sequence, q.term.nextSequence(d.sequence, q.now)
+	if err := checkStep(st); err != nil { // In the log, such a step would stop every replica.
+		return nil, fmt.Errorf("prepare a step of queue %q: %w", q.key.Group, err)
+	}
+	c := &commit{done: make(chan struct{})}
+	err := q.term.cfg.Log.QueueStep(&metav1.ShardStep{Share: st}, func(res any, err error) {
+		c.result, _ = res.(*result)
+		c.err = err
+		q.finish(d, st.GetSequence(), c)
+	})
+	if err != nil {
+		return nil, err
+	}
+	d.inFlight++
+	d.last = c
+	_, err = d.apply(st)
+	d.reindex(st.GetTimeMs())
+	return c, err
+}
+
+func (q *queue) isCurrent(generation uint64) bool {
+	start, _ := q.term.cfg.Metadata.View().ShareStart(q.key.Group, q.key.PartitionID)
+	return start.Generation == generation
+}
+
+// finish handles the outcome of a step.
+func (q *queue) finish(d *draft, sequence uint64, c *commit) {
+	defer close(c.done)
+	if c.err == nil {
+		q.term.cfg.Metrics.count(q.key.Group, &c.result.events)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	d.inFlight--
+	if d.failed = d.failed || c.err != nil; d == q.draft && !d.failed {
+		q.startTimerLocked(sequence)
+		q.startLettersLocked()
+	}
+	q.notifyLocked()
+}
+
+// await flushes, and waits for the outcome of a step and thus of all steps before it. c may be nil.
+func (l *Leader) await(ctx context.Context, c *commit) error {
+	if c == nil {
+		return nil
+	}
+	select {
+	case <-c.done:
+		return c.err
+	default:
+		l.Flush()
+	}
+	select {
+	case <-c.done:
+		return c.err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", errUnknownOutcome, ctx.Err())
+	}
+}
+
+// unlockLocked queues a step that ends deliveries. It returns nil if there are none.
+func (q *queue) unlockLocked(unlocks ...*metav1.ShareUnlock) (*commit, error) {
+	if len(unlocks) == 0 {
+		return nil, nil
+	}
+	c, err := q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Acknowledge{Acknowledge: &metav1.ShareAcknowledge{
+		Unlocks: unlocks, DeliveryLimit: int32(q.config.DeliveryLimit), DeadLetters: q.config.DeadLetterTopic != "",
+		BackoffMs: q.config.Backoff.Milliseconds(), BackoffMaxMs: q.config.BackoffMax.Milliseconds(),
+	}}})
+	for _, u := range unlocks {
+		if t := q.draft.timers[u.GetLock()]; t != nil && q.draft.locks[u.GetLock()] == nil {
+			t.Stop()
+			delete(q.draft.timers, u.GetLock())
+		}
+	}
+	return c, err
+}
+
+// discardLocked queues a step that settles records, if there are any.
+func (q *queue) discardLocked(cause metav1.ShareDiscardCause, offsets offsetSet) error {
+	if len(offsets) == 0 {
+		return nil
+	}
+	_, err := q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Discard{Discard: &metav1.ShareDiscard{Cause: cause, Offsets: offsets.proto()}}})
+	return err
+}

@@ -1,0 +1,221 @@
+package share
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+)
+
+// queue is the leader's state for one share partition.
+type queue struct {
+	term *term
+	key  Key
+	// turn is held by the fetch that is planning, also during its reads. It guards reads.
+	turn  chan struct{}
+	reads readHints
+	// changed wakes the goroutine that serves the watchers.
+	changed chan struct{}
+
+	// mu is taken before the locks of the shard.
+	mu     sync.Mutex
+	closed bool
+	conditions
+	// draft is nil until it is loaded. loaded is set if there has ever been one.
+	draft  *draft
+	loaded bool
+	// sessions has the time at which each attached member last fetched.
+	sessions map[string]time.Time
+	watchers watchers
+	letters  letterState
+}
+
+// conditions is what a queue has last seen of the clock, the metadata and the shard.
+type conditions struct {
+	now    time.Time
+	view   *fsm.View
+	config groupconfig.Share
+	// saved has the generation 0 unless the group consumes the partition.
+	saved fsm.ShareStart
+	// end is the end of the partition at the group's isolation level.
+	logStart, end, highWatermark int64
+	shardUnsettled               int
+}
+
+// draft is a copy of a share partition to which the leader applies each step as it queues it. A step names its
+// predecessor, so the replicas either reach the same state or reject it.
+type draft struct {
+	*partition
+	inFlight int
+	// last is the step that was queued last, or nil.
+	last *commit
+	// failed is set if a step has failed. The draft is then replaced, once the outcomes of all its steps are known.
+	failed bool
+	timers map[uint64]*lockTimer
+	head   head
+}
+
+// do calls f under the queue's lock, with a current draft and conditions. It fails unless the leader holds its lease and
+// serves the share partition.
+func (q *queue) do(f func() error) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err := q.refreshLocked(); err != nil {
+		return err
+	}
+	return f()
+}
+
+// doWith is like do, for work that is valid only for the draft with which it began.
+func (q *queue) doWith(d *draft, f func() error) error {
+	return q.do(func() error {
+		if q.draft != d {
+			return errStaleStep
+		}
+		return f()
+	})
+}
+
+func (q *queue) refreshLocked() error {
+	cfg := &q.term.cfg
+	q.now = time.Now()
+	highWatermark, lastStable, err := cfg.Partitions.Ends(q.key.PartitionID)
+	if err != nil || q.closed {
+		return cmp.Or(err, errNotReady)
+	}
+	if view := cfg.Metadata.View(); view != q.view {
+		q.view, q.config = view, configOf(view, q.key.Group)
+		q.saved, _ = view.ShareStart(q.key.Group, q.key.PartitionID)
+		if p, ok := view.Partition(q.key.PartitionID); ok {
+			q.logStart = p.LogStart
+		}
+	}
+	if q.highWatermark, q.end = highWatermark, highWatermark; q.config.ReadCommitted {
+		q.end = lastStable
+	}
+	var generation, sequence uint64
+	cfg.Log.Read(func(r *Registry) {
+		q.shardUnsettled = r.unsettled
+		if p := r.partitions[q.key]; p != nil {
+			if generation = p.generation; generation == q.saved.Generation {
+				sequence = p.sequence
+			}
+		}
+	})
+	switch d := q.draft; {
+	case generation > q.view.ShareGeneration():
+		return errNotReady
+	case q.saved.Generation == 0:
+		q.dropDraftLocked()
+		if id := q.key.PartitionID; generation > 0 && !q.term.leads(q.view, id) && !q.view.PartitionDeleted(id) {
+			return errNotReady // The view lacks a partition that was added to the topic.
+		}
+		return ErrNotSubscribed
+	case d == nil || d.generation != q.saved.Generation || d.inFlight == 0 && (d.failed || d.sequence != sequence):
+		return q.loadLocked()
+	case d.failed:
+		return errNotReady
+	}
+	q.draft.reindex(q.now.UnixMilli())
+	return nil
+}
+
+// loadLocked makes a new draft from the applied state, and starts its lock timers.
+func (q *queue) loadLocked() error {
+	q.dropDraftLocked()
+	state := &metav1.ShardSharePartition{Generation: q.saved.Generation, NextOffset: q.saved.Offset}
+	q.term.cfg.Log.Read(func(r *Registry) {
+		if p := r.partitions[q.key]; p != nil && p.generation == q.saved.Generation {
+			state = p.proto(q.key)
+		}
+	})
+	p, err := partitionFromProto(state)
+	if err != nil {
+		return fmt.Errorf("copy the state of queue %q: %w", q.key.Group, err)
+	}
+	p.reindex(q.now.UnixMilli())
+	q.draft = &draft{partition: p, timers: make(map[uint64]*lockTimer)}
+	for _, l := range state.GetLocks() {
+		q.startTimerLocked(l.GetId())
+	}
+	if !q.loaded {
+		q.loaded = true
+		q.refundSessionsLocked()
+	}
+	signal(q.changed)
+	return nil
+}
+
+func (q *queue) dropDraftLocked() {
+	if q.draft != nil {
+		for _, t := range q.draft.timers {
+			t.Stop()
+		}
+		q.draft = nil
+	}
+}
+
+func (q *queue) close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed = true
+	q.dropDraftLocked()
+	q.watchers.signalAll()
+	signal(q.changed)
+}
+
+// catchUp must precede the first step of a share partition. With a stale view, that step could recreate a deleted queue,
+// which would deliver its records again.
+func (q *queue) catchUp(ctx context.Context) error {
+	if q.term.caughtUp.Load() {
+		return nil
+	}
+	exists := false
+	if err := q.do(func() error { exists = q.draft.sequence != 0; return nil }); err != nil || exists {
+		return err
+	}
+	if err := q.term.barrier(ctx); err != nil {
+		return err
+	}
+	q.term.caughtUp.Store(true)
+	return nil
+}
+
+// capacityLocked returns how many more records may become unsettled.
+func (q *queue) capacityLocked() int {
+	used := q.draft.unsettled
+	return max(min(maxPartitionUnsettled-used, maxShardUnsettled-q.shardUnsettled), minPartitionUnsettled-used, 0)
+}
+
+// discardDeletedLocked settles the records that retention has deleted before they were delivered.
+func (q *queue) discardDeletedLocked() error {
+	var deleted offsetSet
+	q.draft.collectWaiting(&deleted, 0, q.logStart, nil)
+	if len(deleted) == 0 && q.draft.next >= q.logStart {
+		return nil
+	}
+	_, err := q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Discard{Discard: &metav1.ShareDiscard{
+		Cause: causeRetention, Offsets: deleted.proto(), LogStartOffset: q.logStart,
+	}}})
+	return err
+}
+
+// maintain does the queue's periodic work, and reports whether the queue is still needed.
+func (q *queue) maintain() (needed bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	signal(q.changed) // A config or the capacity of the shard may have changed.
+	if q.refreshLocked() != nil {
+		return q.draft != nil || len(q.watchers.waiting) > 0
+	}
+	maps.DeleteFunc(q.sessions, func(_ string, last time.Time) bool { return q.now.Sub(last) > q.config.LockDuration+sessionIdleTime })
+	_ = q.discardDeletedLocked() // The next tick retries.
+	q.startLettersLocked()
+	return true
+}
