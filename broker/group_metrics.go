@@ -237,7 +237,9 @@ func (b *Broker) syncGroups(ctx context.Context) {
 	byShard := make(map[uint32][]string)
 	view := b.meta.View()
 	for _, name := range b.metrics.groups() {
-		if number, ok := view.GroupShard(name); ok {
+		if _, isQueue := view.ShareGroup(name); isQueue {
+			b.metrics.resolve(name, true)
+		} else if number, ok := view.GroupShard(name); ok {
 			byShard[number] = append(byShard[number], name)
 		} else {
 			b.metrics.flushErrors(name)

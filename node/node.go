@@ -17,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/charts"
 	"github.com/streamhouse/streamhouse/broker/host"
+	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/broker/scrub"
 	"github.com/streamhouse/streamhouse/cluster/balancer"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
@@ -108,6 +109,7 @@ type Node struct {
 	groups         *host.Replicas
 	broker         *broker.Broker
 	admin          *admin.Admin
+	queues         routing.QueueNode
 	api            *httpapi.Server // nil without --http-api
 	kafkaServer    *kafka.Server   // nil without a Kafka listener
 	scrubber       *scrub.Scrubber

@@ -48,7 +48,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
 		OnAppend: n.meter.CountIn, Alive: n.alive, RejectsWrites: n.gossip.RejectsWrites,
-		GroupSource: groups.NewTakeovers(n.group, n.sources, n.reg),
+		GroupSource: groups.NewTakeovers(n.group, n.sources, n.reg), Queues: &n.queues,
 	})
 	shards := serve(ctx, "shards", n.fatal, n.shards.Run)
 	st.push("shards", shards.stop)
@@ -111,6 +111,7 @@ func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router
 	if err != nil {
 		return err
 	}
+	n.queues.Set(n.admin.QueueService())
 	n.reg.MustRegister(n.admin.LagMonitor())
 	st.push("admin", serve(ctx, "admin", n.fatal, n.admin.Run).stop)
 	return nil

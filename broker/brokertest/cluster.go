@@ -29,6 +29,7 @@ type Cluster struct {
 	History *History
 	Router  *routing.Router
 
+	queues       routing.QueueNode
 	fencing      atomic.Bool  // set while Fence runs a move
 	transactions atomic.Int32 // numbers the transactions of Script
 }

@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -48,6 +49,8 @@ type Peer struct {
 	Down   bool
 	// Stalled makes GetHighWatermark, ProbePartitions, GetUsage, GetReplica and GetReplicas hang.
 	Stalled bool
+	// Frozen makes all requests hang.
+	Frozen atomic.Bool
 	// ExtraServers lists the servers that each Raft group has in addition to n1 and n2.
 	ExtraServers []replica.Server
 	// Replaying simulates a leader that has not applied its configuration yet.
@@ -129,7 +132,7 @@ func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...
 	if p.OldRelease && (name == "GetReplicas" || name == "GetEvents" || name == "GetUsage") {
 		return status.Error(codes.Unimplemented, "unknown method")
 	}
-	if p.Stalled && (name == "GetReplica" || name == "GetReplicas" || name == "GetHighWatermark" || name == "ProbePartitions" || name == "GetUsage") {
+	if p.Frozen.Load() || p.Stalled && (name == "GetReplica" || name == "GetReplicas" || name == "GetHighWatermark" || name == "ProbePartitions" || name == "GetUsage") {
 		<-ctx.Done()
 	}
 	if slices.Contains(p.Unimplemented, name) {

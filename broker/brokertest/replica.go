@@ -8,6 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
@@ -77,6 +78,14 @@ func (r *Replica) GroupCoordinator() *group.Coordinator {
 		return group.NewCoordinator(followerLog{r.GroupLog(), err}, r.meta.View, 0, slog.New(slog.DiscardHandler))
 	}
 	return r.Shard.GroupCoordinator()
+}
+
+// Queues implements routing.Replica.
+func (r *Replica) Queues() *share.Leader {
+	if err := r.checkLeader(); err != nil {
+		return share.Unavailable(err)
+	}
+	return r.Shard.Queues()
 }
 
 // followerLog is a log that can be read, but is not ready for requests.

@@ -46,7 +46,7 @@ func (c *Cluster) start(t *testing.T, number uint32, view *fsm.View) {
 			Timeouts: replica.Timeouts{Heartbeat: 2 * never, Election: 2 * never, Lease: never, Commit: never},
 			Fatal:    func(err error) { t.Errorf("shard %d failed: %v", number, err) },
 		},
-		Budget: shard.NewBudget(dir, 1<<40, 0), Metrics: shard.NewMetrics(nil),
+		Budget: shard.NewBudget(dir, 1<<40, 0), Metrics: shard.NewMetrics(nil), Queues: &c.queues,
 		Settings: shard.Settings{UploadBytes: 1, UploadInterval: never, CheckpointBytes: 1, TailBytes: 1 << 30},
 	})
 	require.NoError(t, err)

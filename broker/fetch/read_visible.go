@@ -87,15 +87,10 @@ func (rd *Reader) removeHidden(ctx context.Context, f *ReadResult, isolation Iso
 	}
 	var aborted record.AbortedSet
 	if isolation == ReadCommitted {
-		live := f.remote
-		if live == nil {
-			live = new(rd.localAborted(f.manifest, f.Offset, batches.End))
-		}
-		ranges, err := rd.abortedRanges(ctx, f.manifest, *live, f.Offset, batches)
-		if err != nil {
+		var err error
+		if aborted, err = rd.abortedSet(ctx, f, batches); err != nil {
 			return err
 		}
-		aborted = record.NewAbortedSet(ranges)
 	}
 	var kept []byte
 	start, at := 0, 0 // the visible batches in f.Batches[start:at] are not in kept yet
@@ -111,6 +106,16 @@ func (rd *Reader) removeHidden(ctx context.Context, f *ReadResult, isolation Iso
 	}
 	f.Batches = appendRun(kept, f.Batches[start:], len(f.Batches))
 	return nil
+}
+
+// abortedSet returns the aborted ranges for the batches of a committed read.
+func (rd *Reader) abortedSet(ctx context.Context, f *ReadResult, batches record.SharedBatches) (record.AbortedSet, error) {
+	live := f.remote
+	if live == nil {
+		live = new(rd.localAborted(f.manifest, f.Offset, batches.End))
+	}
+	ranges, err := rd.abortedRanges(ctx, f.manifest, *live, f.Offset, batches)
+	return record.NewAbortedSet(ranges), err
 }
 
 // appendRun appends consecutive batches to kept, whose final size is at most limit. The first run is not copied, and

@@ -29,6 +29,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
@@ -62,6 +63,8 @@ type Config struct {
 	Groups shard.GroupBackups
 	// GroupSource checks mirrored consumer groups at their source. It may be nil.
 	GroupSource group.Source
+	// Queues reads records and writes dead letters for queues. It may be nil.
+	Queues share.Node
 	// LogWrites records metrics for the writes to the shards' logs. It may be nil.
 	LogWrites *raftlog.WriteMonitor
 	// Disk performs the file operations of the shards' logs. The default is raftlog.OSDisk.
@@ -269,8 +272,8 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 		ClusterID:   view.ClusterID(),
 		NodeID:      h.cfg.NodeID,
 		Groups:      h.cfg.Groups,
-		GroupSource: h.cfg.GroupSource,
-		Leaders:     h.leaders,
+		GroupSource: h.cfg.GroupSource, Queues: h.cfg.Queues,
+		Leaders: h.leaders,
 		Replica: replica.Config{
 			Dir: h.dir(number, replicaID), Group: transport.Shard(number), ID: replicaID, Addr: h.cfg.RaftAddr,
 			Store: replica.WAL, Transport: h.cfg.Transport, Timeouts: h.cfg.Timeouts, Logger: h.cfg.Logger,

@@ -91,6 +91,21 @@ func TryReserve(ctx context.Context, n int) bool {
 	return true
 }
 
+// Resize changes the reservation to n bytes once the size of the response is known. It does not wait, and reports whether
+// there was enough capacity.
+func Resize(ctx context.Context, n int) bool {
+	r, ok := ctx.Value(responseKey{}).(*Response)
+	if !ok {
+		return true
+	}
+	r.Shrink(n)
+	if more := int64(n) - r.reserved; more > 0 && !r.limiter.growResponse(more) {
+		return false
+	}
+	r.reserved = int64(n)
+	return true
+}
+
 // ReleaseReservation releases the bytes that Reserve and TryReserve have reserved, and the pooled buffers.
 func ReleaseReservation(ctx context.Context) {
 	if r, ok := ctx.Value(responseKey{}).(*Response); ok {

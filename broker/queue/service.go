@@ -32,6 +32,7 @@ type Service struct {
 	locator *locate.Locator
 	broker  *broker.Broker
 	reader  *fetch.Reader
+	stalls  stalls
 }
 
 // New returns a Service. It starts no goroutines.

@@ -112,6 +112,22 @@ func (r *Router) OnLeader(ctx context.Context, call Call, attempt func(context.C
 	return nil
 }
 
+// TryLeader calls attempt with the shard's presumed leader, and once more if that replica names another. It is for callers
+// that have other shards to turn to, and returns the error of the attempt as it is. timeout includes the search for the leader.
+func (r *Router) TryLeader(ctx context.Context, shard uint32, timeout time.Duration, attempt func(context.Context, Target) error) error {
+	attemptCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for hint, retried := "", false; ; retried = true {
+		err := r.attempt(attemptCtx, Call{Shard: shard}, hint, false, attempt)
+		if err == nil || ctx.Err() != nil { // A canceled request says nothing about the leader.
+			return err
+		}
+		if hint = r.leaders.recordFailure(shard, reason.Of(err)); hint == "" || retried {
+			return err
+		}
+	}
+}
+
 func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.Context, Target) error) *reason.Error {
 	maybeWritten := call.MaybeWritten // an earlier attempt may have been applied
 	hint := ""

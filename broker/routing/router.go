@@ -64,7 +64,7 @@ func New(cfg Config) (*Router, error) {
 	}
 	return &Router{
 		cfg: cfg, leaders: newLeaderCache(), tracer: tracing.New(cfg.TracerProvider),
-		service: &service{cfg: ServerConfig{Replicas: cfg.Replicas}},
+		service: &service{cfg: ServerConfig{Replicas: cfg.Replicas}, polls: NewPolls()},
 	}, nil
 }
 

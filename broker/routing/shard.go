@@ -6,6 +6,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/group"
+	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -74,6 +75,8 @@ type Replica interface {
 	Usage(ctx context.Context, q shard.UsageQuery) ([]shard.Usage, error)
 	// GroupCoordinator returns the coordinator of the shard's consumer groups.
 	GroupCoordinator() *group.Coordinator
+	// Queues returns the leader of the shard's share partitions. Its methods fail on a follower.
+	Queues() *share.Leader
 }
 
 var _ Replica = (*shard.Shard)(nil)

@@ -66,6 +66,8 @@ func (c *errorCounter) count(method string, req any, err error) {
 		group := ""
 		if g, ok := req.(interface{ GetGroup() string }); ok {
 			group = g.GetGroup()
+		} else if q, ok := req.(interface{ GetQueue() string }); ok {
+			group = q.GetQueue()
 		}
 		c.broker.CountConsumeError(topic, group, err)
 	}

@@ -21,6 +21,7 @@ var (
 		streamhousev1.StreamHouseService_Consume_FullMethodName:              true,
 		streamhousev1.StreamHouseService_ConsumeRecordBatches_FullMethodName: true,
 		streamhousev1.StreamHouseService_ConsumeStream_FullMethodName:        true,
+		streamhousev1.QueueService_Receive_FullMethodName:                    true,
 	}
 )
 
@@ -32,10 +33,14 @@ func largeResponseMethods() map[string]bool {
 	methods[streamhousev1.SchemaService_GetSchema_FullMethodName] = true
 	methods[streamhousev1.SchemaService_GetSchemaSettings_FullMethodName] = true
 	methods[streamhousev1.MirrorService_GetMirror_FullMethodName] = true
+	methods[streamhousev1.QueueService_ListQueues_FullMethodName] = true
+	methods[streamhousev1.QueueService_DescribeQueue_FullMethodName] = true
+	methods[streamhousev1.QueueService_ListUnsettled_FullMethodName] = true
 	return methods
 }
 
 // isConsumer reports whether a method's failures are counted as consumer errors.
 func isConsumer(method string) bool {
-	return readMethods[method] || method == streamhousev1.StreamHouseService_CommitOffset_FullMethodName
+	return readMethods[method] || method == streamhousev1.StreamHouseService_CommitOffset_FullMethodName ||
+		method == streamhousev1.QueueService_Settle_FullMethodName
 }

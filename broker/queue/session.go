@@ -1,0 +1,85 @@
+package queue
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/streamhouse/streamhouse/shard/share"
+)
+
+// Member identifies a Kafka share consumer.
+type Member struct{ Group, ID string }
+
+// Session serves a Kafka share consumer from the partitions that this node leads. It is safe for concurrent use.
+type Session struct {
+	s      *Service
+	member Member
+
+	mu sync.Mutex
+	// leaders has the partitions in which the member may hold locks, by their ids.
+	leaders map[uint64]*share.Leader
+	closed  bool
+	why     share.Departure
+}
+
+// NewSession returns a session, which the caller must close.
+func (s *Service) NewSession(m Member) *Session {
+	return &Session{s: s, member: m, leaders: make(map[uint64]*share.Leader)}
+}
+
+func (se *Session) key(partitionID uint64) share.Key {
+	return share.Key{Group: se.member.Group, PartitionID: partitionID}
+}
+
+// Forget gives up the member's share of a partition's locks. The member keeps the records that it holds.
+func (se *Session) Forget(topicID [16]byte, partition int32) {
+	t, ok := se.s.meta.View().TopicByUUID(topicID)
+	if !ok || partition < 0 || int(partition) >= len(t.PartitionIDs) {
+		return
+	}
+	id := t.PartitionIDs[partition]
+	se.mu.Lock()
+	leader := se.leaders[id]
+	se.mu.Unlock()
+	if leader != nil {
+		leader.Detach(se.key(id), se.member.ID, share.Forgotten)
+	}
+}
+
+// Close releases the member's records, and waits for that until ctx is done. lost means that the member has not asked for
+// it, and may still be working. Close is idempotent, and a concurrent Fetch releases what it locks afterward.
+func (se *Session) Close(ctx context.Context, lost bool) {
+	se.mu.Lock()
+	if !se.closed {
+		se.closed, se.why = true, share.Closed
+		if lost {
+			se.why = share.Lost
+		}
+	}
+	leaders, why := se.leaders, se.why
+	se.leaders = make(map[uint64]*share.Leader)
+	se.mu.Unlock()
+	ids := slices.Sorted(maps.Keys(leaders))
+	pending := make([]*share.Pending, len(ids))
+	for i, id := range ids {
+		pending[i] = leaders[id].Detach(se.key(id), se.member.ID, why)
+	}
+	for _, id := range ids {
+		leaders[id].Flush()
+	}
+	for _, p := range pending {
+		_ = p.Wait(ctx) // After a failure, the locks expire or the next leader ends them.
+	}
+}
+
+// remember notes the partitions from which the member has tried to acquire. It returns false if the session is closed.
+func (se *Session) remember(parts []*PartitionFetch) (open bool) {
+	se.mu.Lock()
+	defer se.mu.Unlock()
+	for _, p := range parts {
+		se.leaders[p.claim.Key.PartitionID] = p.claim.Leader
+	}
+	return !se.closed
+}
