@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/mirror/source"
@@ -29,9 +30,11 @@ const (
 // Config configures a Copier. All fields are required.
 type Config struct {
 	Metadata Metadata
-	Router   *routing.Router
-	Pool     *source.Pool
-	Logger   *slog.Logger
+	// Propose applies a metadata command.
+	Propose func(context.Context, *metav1.Command) (*metav1.Result, error)
+	Router  *routing.Router
+	Pool    *source.Pool
+	Logger  *slog.Logger
 }
 
 // Copier copies the offsets of one mirror's groups. It is safe for concurrent use, and so are two copiers of one mirror.

@@ -70,7 +70,7 @@ func newFixture(t *testing.T) *fixture {
 	for _, s := range f.Shards {
 		s.GroupCoordinator().UseMirrors(f.takeovers, f.Meta.Barrier)
 	}
-	f.copier = NewCopier(Config{Metadata: f.Meta, Router: f.Router, Pool: pool, Logger: slog.New(slog.DiscardHandler)}, f.Meta.View().Mirrors()[0])
+	f.copier = NewCopier(Config{Metadata: f.Meta, Propose: f.Meta.Propose, Router: f.Router, Pool: pool, Logger: slog.New(slog.DiscardHandler)}, f.Meta.View().Mirrors()[0])
 	var running sync.WaitGroup
 	running.Go(func() {
 		_ = pause.For(t.Context(), time.Second) // The test prepares the source first.

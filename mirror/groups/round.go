@@ -164,7 +164,7 @@ func (r *round) store(ctx context.Context, cfg Config, m *fsm.Mirror, tm topicMa
 			continue
 		}
 		if g.groupType == typeShare {
-			requests.Go(func() error { errs[i] = storeShareGroup(ctx, cfg.Metadata, m, tm, name, g); return nil })
+			requests.Go(func() error { errs[i] = storeShareGroup(ctx, cfg, m, tm, name, g); return nil })
 			continue
 		}
 		next := &group.Copy{MirrorState: group.MirrorState{MirrorID: m.ID, Version: here.Version + 1}, Offsets: tm.translate(g, here.Offsets)}

@@ -104,7 +104,7 @@ func shareObstacle(view *fsm.View, m *fsm.Mirror, here *group.Mirrored) string {
 }
 
 // storeShareGroup proposes the start offsets that have changed. The metadata decides whether they apply.
-func storeShareGroup(ctx context.Context, meta Metadata, m *fsm.Mirror, tm topicMap, name string, g *sourceGroup) error {
+func storeShareGroup(ctx context.Context, cfg Config, m *fsm.Mirror, tm topicMap, name string, g *sourceGroup) error {
 	c := &metav1.CopyShareOffsets{Mirror: m.Name, Group: name, Config: g.config}
 	for _, o := range tm.translate(g, nil) {
 		c.Offsets = append(c.Offsets, &metav1.ShareOffset{PartitionId: o.PartitionID, Offset: o.Offset})
@@ -112,7 +112,7 @@ func storeShareGroup(ctx context.Context, meta Metadata, m *fsm.Mirror, tm topic
 	if len(tm.view.NewShareCopies(c)) == 0 {
 		return nil
 	}
-	_, err := meta.Propose(ctx, fsm.NewCommand(c))
+	_, err := cfg.Propose(ctx, fsm.NewCommand(c))
 	return err
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
@@ -20,8 +19,6 @@ type Metadata interface {
 	Watch() <-chan struct{}
 	// Barrier blocks until View reflects everything that was committed before the call, or until ctx is done.
 	Barrier(ctx context.Context) error
-	// Propose applies a command through the metadata leader.
-	Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error)
 }
 
 // errStopped means that a partition cannot reach its target.
