@@ -160,6 +160,7 @@ func TestConformance(t *testing.T) {
 		exchanges []exchange
 	}{
 		{"basics", basicExchanges()},
+		{"share-fetch", shareFetchExchanges()},
 		{"produce", produceExchanges()},
 		{"fetch", fetchExchanges()},
 		{"groups", groupExchanges()},
@@ -191,5 +192,6 @@ func startKafkaWithoutRetention(t *testing.T) string {
 		return kafka.Start(t)[0]
 	}
 	t.Setenv("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1") // Kafka starts sooner, and its speed does not matter here.
-	return kafka.Start(t, "log.initial.task.delay.ms=3600000")[0]
+	// One partition of share state is ready much sooner than the default of 50.
+	return kafka.Start(t, "log.initial.task.delay.ms=3600000", "share.coordinator.state.topic.num.partitions=1")[0]
 }

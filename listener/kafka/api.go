@@ -69,7 +69,7 @@ func (a api) withQuota(quota access.QuotaKind) api {
 }
 
 // fromLevel returns an entry whose versions from firstVersion on are neither advertised nor served below a feature level.
-func (a api) fromLevel(level uint32, firstVersion int16) api { //nolint:unparam // each row names its level
+func (a api) fromLevel(level uint32, firstVersion int16) api {
 	a.level, a.levelMin = level, firstVersion
 	return a
 }

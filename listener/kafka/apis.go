@@ -80,5 +80,9 @@ func apis() map[kmsg.Key]api {
 		kmsg.ConsumerGroupDescribe:   newAPI(0, 1, (*requestContext).consumerGroupDescribe).needs(auth.DescribeGroup),
 		kmsg.ListConfigResources:     newAPI(0, 1, (*requestContext).listConfigResources).needs(auth.DescribeClusterConfigs),
 		kmsg.DescribeTopicPartitions: newAPI(0, 0, (*requestContext).describeTopicPartitions).needs(auth.DescribeTopic).forAnyUser(),
+		kmsg.ShareFetch: newAPI(1, 2, (*requestContext).shareFetch).fromLevel(fsm.FeatureLevelQueues, 0).
+			needs(auth.ReadGroup, auth.ReadTopic).withQuota(access.ConsumeBytes),
+		kmsg.ShareAcknowledge: newAPI(1, 2, (*requestContext).shareAcknowledge).fromLevel(fsm.FeatureLevelQueues, 0).
+			needs(auth.ReadGroup, auth.ReadTopic),
 	}
 }

@@ -154,6 +154,7 @@ func (c *requestContext) behaviorConfigs() []configEntry {
 		number("group.max.session.timeout.ms", maxSessionTimeout.Milliseconds()),
 		number("group.consumer.min.session.timeout.ms", minSessionTimeout.Milliseconds()),
 		number("group.consumer.max.session.timeout.ms", maxSessionTimeout.Milliseconds()),
+		number("group.share.max.share.sessions", maxShareSessions),
 		staticConfig("group.coordinator.rebalance.protocols", kmsg.ConfigTypeList, "classic,consumer"),
 		staticConfig("log.retention.ms", kmsg.ConfigTypeLong, fsm.ConfigDefault(fsm.ConfigRetentionMs)),
 		staticConfig("log.retention.bytes", kmsg.ConfigTypeLong, fsm.ConfigDefault(fsm.ConfigRetentionBytes)),
@@ -163,7 +164,9 @@ func (c *requestContext) behaviorConfigs() []configEntry {
 		staticConfig("inter.broker.protocol.version", kmsg.ConfigTypeString, "4.0"),
 	}
 	for _, config := range groupconfig.Effective(nil) {
-		if config.Name == groupconfig.ConsumerSessionTimeoutMs || config.Name == groupconfig.ConsumerHeartbeatIntervalMs {
+		switch config.Name {
+		case groupconfig.ConsumerSessionTimeoutMs, groupconfig.ConsumerHeartbeatIntervalMs, groupconfig.ShareSessionTimeoutMs,
+			groupconfig.ShareHeartbeatIntervalMs, groupconfig.LockDurationMs, groupconfig.DeliveryLimit, groupconfig.MaxLocks:
 			all = append(all, staticConfig("group."+config.Name, kmsg.ConfigTypeInt, config.Value))
 		}
 	}

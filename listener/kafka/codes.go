@@ -91,7 +91,11 @@ const (
 	codeMismatchedEndpointType       int16 = 114
 	codeUnsupportedEndpointType      int16 = 115
 	codeTransactionAbortable         int16 = 120
+	codeInvalidRecordState           int16 = 121
+	codeShareSessionNotFound         int16 = 122
+	codeInvalidShareSessionEpoch     int16 = 123
 	codeInvalidRegex                 int16 = 128
+	codeShareSessionLimit            int16 = 133
 )
 
 // codeOf returns the error code of a partition-level failure, or 0 for nil. Clients retry after codeRequestTimedOut and

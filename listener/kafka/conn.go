@@ -27,6 +27,8 @@ const (
 	// memory that other requests may be waiting for.
 	stallTimeout    = 30 * time.Second
 	readBufferBytes = 4 << 10
+	// watchAfter is how long a request runs before onDisconnect starts to read. Most requests of a busy client end sooner.
+	watchAfter = 50 * time.Millisecond
 )
 
 // conn is a client connection.
@@ -53,6 +55,8 @@ type conn struct {
 
 	unresolved unresolvedBatches
 	lookups    failedLookups
+	// shareSessions holds the sessions that end with this connection. It is guarded by shareSessions.mu of the server.
+	shareSessions map[*shareSession]struct{}
 
 	mu       sync.Mutex
 	draining bool // guarded by mu
@@ -110,6 +114,25 @@ func (c *conn) setDeadlineUnlessDraining(deadline time.Time) {
 	}
 }
 
+// onDisconnect calls f if the connection ends before stop is called. It consumes no input. Only the reader may call it,
+// and must call stop before it reads again.
+func (c *conn) onDisconnect(f func()) (stop func()) {
+	done := make(chan struct{})
+	timer := time.AfterFunc(watchAfter, func() {
+		defer close(done)
+		if _, err := c.in.Peek(c.in.Size()); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+			f()
+		}
+	})
+	return func() {
+		if !timer.Stop() {
+			c.setDeadlineUnlessDraining(time.Unix(1, 0))
+			<-done
+			c.setDeadlineUnlessDraining(time.Time{})
+		}
+	}
+}
+
 // abort closes the connection and cancels its requests, including blocked ones such as JoinGroup.
 func (c *conn) abort() {
 	c.cancel()
@@ -132,6 +155,7 @@ func (c *conn) serve(ctx context.Context) {
 	err := c.read(ctx)
 	close(c.pending)
 	wg.Wait()
+	c.server.shareSessions.disconnect(ctx, c)
 	switch frameErr := new(badFrameError); {
 	case errors.As(err, &frameErr), errors.As(writeErr, &frameErr):
 		c.server.log.Warn("closed a connection after a protocol error", "from", c.RemoteAddr().String(), "client_id", c.clientID, "error", frameErr)

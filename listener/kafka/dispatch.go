@@ -19,7 +19,8 @@ type requestContext struct {
 	// host is the client's IP address.
 	host string
 	id   *identity
-	// producer is nil for a forwarded request.
+	// conn and producer are nil for a forwarded request.
+	conn     *conn
 	producer *producerConn
 	// unresolved tracks the connection's idempotent batches that have no final outcome yet.
 	unresolved *unresolvedBatches
@@ -35,7 +36,7 @@ const lookupTimeout = time.Second
 // connection.
 func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error) {
 	host, _ := hostPort(c.RemoteAddr().String())
-	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id, producer: &c.producer}
+	rc := &requestContext{Server: c.server, listener: c.listener, clientID: r.clientID, host: host, id: &c.id, conn: c, producer: &c.producer}
 	a, known := c.server.apiAt(r.key, c.server.broker.View().FeatureLevel())
 	if r.key == kmsg.ApiVersions && r.version > a.max {
 		return &pendingRequest{request: *r, respond: func(context.Context) (kmsg.Response, error) { return c.server.versions(0, codeUnsupportedVersion), nil }}, nil
@@ -55,7 +56,9 @@ func (c *conn) dispatch(ctx context.Context, r *request) (*pendingRequest, error
 		}
 		return &pendingRequest{request: *r, respond: rc.startProduce(ctx, produce)}, nil
 	}
-	if r.key != kmsg.Fetch && r.key != kmsg.JoinGroup && r.key != kmsg.SyncGroup { // these wait for records or other members, with their own timeouts
+	switch r.key {
+	case kmsg.Fetch, kmsg.ShareFetch, kmsg.JoinGroup, kmsg.SyncGroup: // these wait for records or other members, with their own timeouts
+	default:
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, routing.DefaultDeadline)
 		defer cancel()

@@ -72,7 +72,9 @@ type frameBuilder struct {
 	spans     []span
 }
 
-func (f *frameBuilder) flexible() bool { return f.version >= 12 }
+const flexibleFetchVersion = 12
+
+func (f *frameBuilder) flexible() bool { return f.version >= flexibleFetchVersion }
 
 func (f *frameBuilder) int16(v int16) { f.buf = binary.BigEndian.AppendUint16(f.buf, uint16(v)) }
 func (f *frameBuilder) int32(v int32) { f.buf = binary.BigEndian.AppendUint32(f.buf, uint32(v)) }
@@ -94,6 +96,15 @@ func (f *frameBuilder) string(s string) {
 		f.int16(int16(len(s))) //nolint:gosec // the length of names is limited
 	}
 	f.buf = append(f.buf, s...)
+}
+
+// nullableString supports only the flexible versions.
+func (f *frameBuilder) nullableString(s *string) {
+	if s == nil {
+		f.length(-1)
+	} else {
+		f.string(*s)
+	}
 }
 
 // tags appends an empty set of tagged fields.
@@ -124,14 +135,18 @@ func (f *frameBuilder) partition(p *kmsg.FetchResponseTopicPartition, records fe
 	if f.version >= 11 {
 		f.int32(p.PreferredReadReplica)
 	}
+	f.records(records)
+	if f.flexible() {
+		f.partitionTags(p)
+	}
+}
+
+func (f *frameBuilder) records(records fetchedRecords) {
 	bytes := sizeOf(records.parts)
 	f.length(bytes)
 	if bytes > 0 {
 		f.endFields()
 		f.spans = append(f.spans, span{size: bytes, parts: records.parts, source: new(records.source)})
-	}
-	if f.flexible() {
-		f.partitionTags(p)
 	}
 }
 
@@ -172,19 +187,19 @@ func (f *frameBuilder) nodeEndpoints(brokers []kmsg.FetchResponseBroker) {
 	field := frameBuilder{version: f.version}
 	field.length(len(brokers))
 	for _, b := range brokers {
-		field.int32(b.NodeID)
-		field.string(b.Host)
-		field.int32(b.Port)
-		if b.Rack == nil {
-			field.buf = append(field.buf, 0)
-		} else {
-			field.string(*b.Rack)
-		}
-		field.tags()
+		field.nodeEndpoint(b)
 	}
 	f.buf = append(f.buf, 1, 0) // one tagged field, with tag 0
 	f.buf = binary.AppendUvarint(f.buf, uint64(len(field.buf)))
 	f.buf = append(f.buf, field.buf...)
+}
+
+func (f *frameBuilder) nodeEndpoint(b kmsg.FetchResponseBroker) {
+	f.int32(b.NodeID)
+	f.string(b.Host)
+	f.int32(b.Port)
+	f.nullableString(b.Rack)
+	f.tags()
 }
 
 // end returns the frame, with its length filled in.

@@ -1,17 +1,17 @@
 package kafka
 
 import (
-	"encoding/binary"
 	"hash/crc32"
 
 	"github.com/streamhouse/streamhouse/broker/fetch"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 const (
 	// rereadBytes limits how much of an evicted response is reread at a time. A larger batch is still read whole.
 	rereadBytes = 512 << 10
-	// batchPrefixBytes is the size of the first two fields of a record batch: the base offset and the length.
-	batchPrefixBytes = 12
+	// batchPrefixBytes is the size of a record batch's fields from the base offset to the last offset delta.
+	batchPrefixBytes = 27
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -30,18 +30,22 @@ type span struct {
 }
 
 // evictedSpans returns spans that describe the batches of s without holding their bytes. Each span covers at most limit
-// bytes, or a single larger batch.
+// bytes, or a single larger batch. It has consecutive offsets, because a reread would also return the batches that a
+// share fetch has skipped.
 func (s *span) evictedSpans(limit int) []span {
 	var out []span
+	var next int64
 	in := partsReader{rest: s.parts}
 	for left := s.size; left > 0; {
 		var prefix [batchPrefixBytes]byte
 		filled := 0
 		in.read(len(prefix), func(b []byte) { filled += copy(prefix[filled:], b) })
-		size := len(prefix) + int(binary.BigEndian.Uint32(prefix[8:]))
-		if len(out) == 0 || out[len(out)-1].size+size > limit {
-			out = append(out, span{source: s.source, offset: int64(binary.BigEndian.Uint64(prefix[:]))}) //nolint:gosec // a signed field
+		head := record.Batch(prefix[:])
+		size := head.SizeBytes()
+		if len(out) == 0 || out[len(out)-1].size+size > limit || head.BaseOffset() != next {
+			out = append(out, span{source: s.source, offset: head.BaseOffset()})
 		}
+		next = head.NextOffset()
 		last := &out[len(out)-1]
 		last.checksum = crc32.Update(last.checksum, castagnoli, prefix[:])
 		in.read(size-len(prefix), func(b []byte) { last.checksum = crc32.Update(last.checksum, castagnoli, b) })

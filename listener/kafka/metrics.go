@@ -39,6 +39,13 @@ func newFetchMetrics(reg prometheus.Registerer, responses *inflight.Limiter) fet
 	}
 }
 
+// registerShareSessionGauge registers the number of share sessions with reg, which may be nil.
+func registerShareSessionGauge(reg prometheus.Registerer, sessions *shareSessions) {
+	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "streamhouse_kafka_share_sessions", Help: "Number of share sessions that Kafka consumers of queues have open on this node.",
+	}, func() float64 { return float64(sessions.count()) })
+}
+
 // forwardMetrics count the group requests that this node has forwarded to a new coordinator.
 type forwardMetrics struct {
 	// succeeded counts the requests that a coordinator served, even if the response carries an error code.

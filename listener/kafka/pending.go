@@ -76,9 +76,12 @@ func (p *pendingRequest) resolve(ctx context.Context) {
 		if throttled, ok := res.(kmsg.SetThrottleResponse); ok {
 			throttled.SetThrottle(throttleMillis(p.throttle))
 		}
-		if fetched, ok := res.(*fetchResponse); ok {
+		switch fetched := res.(type) {
+		case *fetchResponse:
 			p.spans, p.memory = fetched.frame(p.correlationID), fetched.memory
-		} else {
+		case *shareFetchResponse:
+			p.spans, p.memory = fetched.frame(p.correlationID), fetched.memory
+		default:
 			p.frame, p.err = responseFrame(p.correlationID, res)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/inflight"
 	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/broker/queue"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/disk"
 )
@@ -75,6 +76,9 @@ type Server struct {
 	stallTimeout time.Duration
 	fetchMetrics fetchMetrics
 
+	queues        *queue.Service
+	shareSessions *shareSessions
+
 	forwarding     forwarding
 	forwardMetrics forwardMetrics
 
@@ -107,8 +111,10 @@ func NewServer(cfg Config) (*Server, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	responses := inflight.NewLimiter(cfg.MaxInflightBytes)
+	shareSessions := newShareSessions(cfg.Admin.QueueService())
+	registerShareSessionGauge(cfg.Registerer, shareSessions)
 	return &Server{
-		admin: cfg.Admin, locator: cfg.Broker.Locator(),
+		admin: cfg.Admin, locator: cfg.Broker.Locator(), queues: cfg.Admin.QueueService(), shareSessions: shareSessions,
 		cfg: cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
@@ -179,6 +185,7 @@ func (s *Server) remove(c *conn) {
 // Close stops accepting connections and requests. It waits up to grace for the requests in flight to complete, and then
 // closes all connections.
 func (s *Server) Close(grace time.Duration) error {
+	s.shareSessions.stop()
 	s.mu.Lock()
 	s.closed = true
 	var errs []error

@@ -6,6 +6,7 @@
 #   librdkafka.sh BOOTSTRAP admin        the admin test, 0081, with both protocols
 #   librdkafka.sh BOOTSTRAP compaction   the compaction test, 0077, which also needs what kafka.sh needs
 #   librdkafka.sh BOOTSTRAP transactions the full variants of the tests that use transactions, which need the same
+#   librdkafka.sh BOOTSTRAP share        the tests of the share consumer
 #
 # Needs a C and a C++ compiler, make, npm and RapidJSON. The build takes minutes, and stays in the cache.
 set -euo pipefail
@@ -13,7 +14,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 version=1.11.1
 cache=${KAFKA_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kafka-reference}/librdkafka-$version
 source=$cache/package/deps/librdkafka
-mode=${2:?expected the mode: classic, consumer, admin, compaction or transactions}
+mode=${2:?expected the mode: classic, consumer, admin, compaction, transactions or share}
 
 skipped_tests=(
   0033                # its consumer may automatically recreate the topics that the test deletes
@@ -90,8 +91,12 @@ transactions)
   "$here/kafka.sh" compile java java/*.java
   KAFKA_PATH=$cache/kafka TESTS=0061,0098,0103,0129,0137 ./test-runner -p5 -E -L 2>&1
   ;;
+share)
+  # These tests require Kafka 4.2, so the other modes skip them.
+  TEST_KAFKA_VERSION=4.2.0 TESTS=$(seq -s, -f %04g 170 185) ./test-runner -p7 -E -L 2>&1
+  ;;
 *)
-  echo "unknown mode $mode; expected classic, consumer, admin, compaction or transactions" >&2
+  echo "unknown mode $mode; expected classic, consumer, admin, compaction, transactions or share" >&2
   exit 2
   ;;
 esac
