@@ -8,6 +8,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/queue"
+	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -44,14 +45,14 @@ func (c *requestContext) shareFetch(ctx context.Context, r *kmsg.ShareFetchReque
 	res := &shareFetchResponse{ShareFetchResponse: kmsg.NewPtrShareFetchResponse(), records: make(map[sharePartitionKey]fetchedRecords)}
 	ctx, res.memory = c.responses.WithPooledResponse(ctx)
 	c.onWritten = res.memory.End
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer c.conn.onDisconnect(cancel)() // A fetch without a client would hold its old records, and lock new ones.
-
 	req, limits := parseShareFetch(r), queue.Limits{
 		MaxRecords: int(r.MaxRecords), MaxBytes: min(int(r.MaxBytes), c.cfg.MaxRequestBytes), BatchSize: int(r.BatchSize),
 		Exact: r.ShareAcquireMode == recordLimit, Wait: min(time.Duration(max(r.MaxWaitMillis, 0))*time.Millisecond, maxFetchWait),
 	}
+	ctx, cancel := context.WithTimeout(ctx, limits.Wait+routing.DefaultDeadline)
+	defer cancel()
+	defer c.conn.onDisconnect(cancel)() // A fetch without a client would hold its old records, and lock new ones.
+
 	from, err := c.admitShare(ctx, req)
 	if res.ErrorCode, res.ErrorMessage = codeOf(err), c.message(ctx, err); res.ErrorCode != 0 {
 		return res, nil
