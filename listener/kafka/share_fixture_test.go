@@ -10,8 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/share"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // shareFixture has the queue "q", which consumes the topic "jobs" of two partitions.
@@ -32,7 +34,9 @@ func newShareFixture(t *testing.T, config map[string]string) *shareFixture {
 }
 
 // store writes one batch to partition 0.
-func (f *shareFixture) store(values ...string) { f.Store(f.t, f.topic.PartitionIDs[0], values...) }
+func (f *shareFixture) store(values ...string) {
+	f.StoreBatch(f.t, f.topic.PartitionIDs[0], brokertest.RawBatch(f.t, record.BuilderConfig{ProducerID: -1}, values...))
+}
 
 // shareClient is a member with its own connection. Its requests name partition 0.
 type shareClient struct {
