@@ -17,6 +17,7 @@ import (
 type Admin struct {
 	*Topics
 	*Groups
+	*Queues
 	*Transactions
 	*Cluster
 	*Scaling
@@ -52,7 +53,7 @@ func New(cfg Config) (*Admin, error) {
 	}
 	return &Admin{
 		Topics: &Topics{core: c}, Groups: &Groups{core: c, lagMonitor: newLagMonitor(&cfg)},
-		Transactions: &Transactions{c}, Cluster: &Cluster{core: c}, Scaling: &Scaling{c}, Mirrors: &Mirrors{c},
+		Transactions: &Transactions{c}, Cluster: &Cluster{core: c}, Scaling: &Scaling{c}, Mirrors: &Mirrors{c}, Queues: &Queues{c},
 	}, nil
 }
 

@@ -146,7 +146,7 @@ func (a *Groups) groupState(ctx context.Context, name string) (*GroupInfo, error
 		return nil, err
 	}
 	if len(groups) == 0 {
-		return nil, groupNotFound(name)
+		return nil, a.groupNotFound(ctx, name)
 	}
 	return &GroupInfo{NamedState: groups[0], Shard: number, Coordinator: coordinator}, nil
 }

@@ -133,14 +133,18 @@ func (a *Groups) DeleteGroup(ctx context.Context, r *streamhousev1.DeleteGroupRe
 	}
 	_, err := a.broker.RunGroupCommand(ctx, group.Command{Group: name, Delete: &group.Delete{}})
 	if err != nil && reason.Of(err).Reason == reason.GroupNotFound {
-		return nil, groupNotFound(name)
+		return nil, a.groupNotFound(ctx, name)
 	}
 	return &streamhousev1.DeleteGroupResponse{}, a.auth.AuditChange(ctx, err, "delete group %s", name)
 }
 
 // groupNotFound returns the error for a missing group. If the name is valid only under Kafka's rules, it returns an
 // invalid name error instead.
-func groupNotFound(name string) error {
+func (a *Groups) groupNotFound(ctx context.Context, name string) error {
+	view, _ := a.locator.CurrentView(ctx)
+	if _, isQueue := view.ShareGroup(name); isQueue {
+		return group.NotConsumerGroup(name)
+	}
 	if err := locate.CheckGroupName(name); err != nil {
 		return err
 	}

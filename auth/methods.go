@@ -43,6 +43,7 @@ const (
 	securityPrefix = "/streamhouse.v1.SecurityService/"
 	scalingPrefix  = "/streamhouse.v1.ScalingService/"
 	mirrorPrefix   = "/streamhouse.v1.MirrorService/"
+	queuePrefix    = "/streamhouse.v1.QueueService/"
 	schemaPrefix   = "/streamhouse.v1.SchemaService/"
 )
 
@@ -106,6 +107,18 @@ var Methods = map[string]Method{
 	servicePrefix + "ListTransactions":    {Permissions: []Permission{DescribeTransactionalID}, AnyUser: true},
 	servicePrefix + "DescribeTransaction": {Permissions: []Permission{DescribeTransactionalID}, Alternatives: []Permission{DescribeGroup}},
 	servicePrefix + "AbortTransaction":    {Permissions: []Permission{WriteTransactionalID}, Alternatives: []Permission{ReadGroup, AlterCluster}},
+
+	// Configs require AlterConfigs, a new topic requires Read, and the removal of a topic requires Delete on the group.
+	queuePrefix + "CreateQueue":   {Permissions: []Permission{ReadGroup, ReadTopic, AlterGroupConfigs}},
+	queuePrefix + "AlterQueue":    {Permissions: []Permission{AlterGroupConfigs, ReadGroup, DeleteGroup, ReadTopic}},
+	queuePrefix + "Receive":       {Permissions: []Permission{ReadGroup, ReadTopic}, Quota: access.ConsumeBytes},
+	queuePrefix + "Settle":        {Permissions: []Permission{ReadGroup, ReadTopic}},
+	queuePrefix + "ListQueues":    {Permissions: []Permission{DescribeGroup}, AnyUser: true},
+	queuePrefix + "DescribeQueue": {Permissions: []Permission{DescribeGroup}},
+	queuePrefix + "ListUnsettled": {Permissions: []Permission{DescribeGroup, DescribeTopic}},
+	queuePrefix + "ResetQueue":    {Permissions: []Permission{ReadGroup, ReadTopic}},
+	queuePrefix + "RedriveQueue":  {Permissions: []Permission{ReadGroup, ReadTopic}},
+	queuePrefix + "DeleteQueue":   {Permissions: []Permission{DeleteGroup}},
 
 	clusterPrefix + "GetClusterStatus":  {Permissions: []Permission{DescribeCluster}, Diagnostic: true},
 	clusterPrefix + "ListClusterEvents": {Permissions: []Permission{DescribeCluster}, Diagnostic: true},

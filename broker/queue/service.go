@@ -3,6 +3,8 @@ package queue
 import (
 	"log/slog"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/fetch"
@@ -33,6 +35,8 @@ type Service struct {
 	broker  *broker.Broker
 	reader  *fetch.Reader
 	stalls  stalls
+
+	subscribing singleflight.Group
 }
 
 // New returns a Service. It starts no goroutines.

@@ -115,6 +115,7 @@ func (s *Server) Idle() bool { return s.guard.Idle() }
 // Register registers the services, including server reflection.
 func (s *Server) Register(r reflection.GRPCServer) {
 	r.RegisterService(s.errorCounter.service(*s.admission.service(*s.guard.Service(streamhousev1.StreamHouseService_ServiceDesc))), s.service)
+	r.RegisterService(s.errorCounter.service(*s.admission.service(*s.guard.Service(streamhousev1.QueueService_ServiceDesc))), s.service)
 	r.RegisterService(s.admission.service(streamhousev1.ClusterService_ServiceDesc), s.service)
 	r.RegisterService(s.admission.service(streamhousev1.ScalingService_ServiceDesc), s.service)
 	r.RegisterService(s.admission.service(streamhousev1.MirrorService_ServiceDesc), s.service)
@@ -125,14 +126,15 @@ func (s *Server) Register(r reflection.GRPCServer) {
 	reflection.Register(r)
 }
 
-// service implements StreamHouseService, ClusterService, ScalingService and MirrorService. It translates the requests
-// of the data path, and Admin serves the others directly.
+// service implements StreamHouseService, ClusterService, ScalingService, MirrorService and QueueService. It translates
+// the requests of the data path, and Admin serves the others directly.
 type service struct {
 	// Unlike the Unimplemented types, these supply no RPCs, so a missing or misnamed method does not compile.
 	streamhousev1.UnsafeStreamHouseServiceServer
 	streamhousev1.UnsafeClusterServiceServer
 	streamhousev1.UnsafeScalingServiceServer
 	streamhousev1.UnsafeMirrorServiceServer
+	streamhousev1.UnsafeQueueServiceServer
 
 	*admin.Admin
 	broker *broker.Broker
@@ -143,5 +145,6 @@ var (
 	_ streamhousev1.StreamHouseServiceServer = (*service)(nil)
 	_ streamhousev1.ClusterServiceServer     = (*service)(nil)
 	_ streamhousev1.ScalingServiceServer     = (*service)(nil)
+	_ streamhousev1.QueueServiceServer       = (*service)(nil)
 	_ streamhousev1.MirrorServiceServer      = (*service)(nil)
 )

@@ -75,7 +75,17 @@ func apis() map[kmsg.Key]api {
 		kmsg.DescribeCluster:              newAPI(0, 2, (*requestContext).describeCluster).forAnyUser(),
 		kmsg.DescribeTransactions: newAPI(0, 0, (*requestContext).describeTransactions).fromLevel(fsm.FeatureLevelTransactions, 0).
 			needs(auth.DescribeTransactionalID),
-		kmsg.ListTransactions:        newAPI(0, 2, (*requestContext).listTransactions).needs(auth.DescribeTransactionalID).forAnyUser(),
+		kmsg.ListTransactions: newAPI(0, 2, (*requestContext).listTransactions).needs(auth.DescribeTransactionalID).forAnyUser(),
+		kmsg.ShareGroupHeartbeat: newAPI(1, 1, (*requestContext).shareGroupHeartbeat).fromLevel(fsm.FeatureLevelQueues, 0).
+			needs(auth.ReadGroup, auth.ReadTopic),
+		kmsg.ShareGroupDescribe: newAPI(1, 1, (*requestContext).shareGroupDescribe).fromLevel(fsm.FeatureLevelQueues, 0).
+			needs(auth.DescribeGroup),
+		kmsg.DescribeShareGroupOffsets: newAPI(0, 1, (*requestContext).describeShareGroupOffsets).fromLevel(fsm.FeatureLevelQueues, 0).
+			needs(auth.DescribeGroup, auth.DescribeTopic),
+		kmsg.AlterShareGroupOffsets: newAPI(0, 0, (*requestContext).alterShareGroupOffsets).fromLevel(fsm.FeatureLevelQueues, 0).
+			needs(auth.ReadGroup, auth.ReadTopic),
+		kmsg.DeleteShareGroupOffsets: newAPI(0, 0, (*requestContext).deleteShareGroupOffsets).fromLevel(fsm.FeatureLevelQueues, 0).
+			needs(auth.DeleteGroup, auth.ReadTopic),
 		kmsg.ConsumerGroupHeartbeat:  newAPI(0, 1, (*requestContext).consumerGroupHeartbeat).needs(auth.ReadGroup, auth.ReadTopic),
 		kmsg.ConsumerGroupDescribe:   newAPI(0, 1, (*requestContext).consumerGroupDescribe).needs(auth.DescribeGroup),
 		kmsg.ListConfigResources:     newAPI(0, 1, (*requestContext).listConfigResources).needs(auth.DescribeClusterConfigs),

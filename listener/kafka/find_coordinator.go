@@ -16,10 +16,10 @@ const (
 	shareKey       = 2
 )
 
-// findCoordinator handles FindCoordinator v0-v6 (KIP-699, KIP-890, KIP-932). The coordinator of a consumer group or
+// findCoordinator handles FindCoordinator v0-v6 (KIP-699, KIP-890, KIP-932). The coordinator of a group or
 // a transactional id is the leader of its shard.
 //
-// Unlike Kafka, it rejects share groups, which are not supported.
+// Unlike Kafka, it rejects the key type of the share coordinator, which only Kafka's brokers look for.
 func (c *requestContext) findCoordinator(ctx context.Context, r *kmsg.FindCoordinatorRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrFindCoordinatorResponse()
 	if r.Version >= 4 {
@@ -51,7 +51,7 @@ func (c *requestContext) coordinator(ctx context.Context, key string, kind int8,
 			return out
 		}
 	case shareKey:
-		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("share groups are not supported")
+		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new("there is no share coordinator; use key type 0 (group) for a share group")
 		return out
 	default:
 		out.ErrorCode, out.ErrorMessage = codeInvalidRequest, new(fmt.Sprintf("unsupported key type %d: must be %d (group) or %d (transaction)", kind, groupKey, transactionKey))

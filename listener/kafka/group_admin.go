@@ -139,19 +139,22 @@ func groupStateName(g *group.State) string {
 	}
 }
 
-// listGroups handles ListGroups v0-v5 (KIP-518, KIP-848). It returns the groups that this node coordinates; clients
-// query every node.
+// listGroups handles ListGroups v0-v5 (KIP-518, KIP-848, KIP-932). It returns the groups that this node coordinates;
+// clients query every node.
 //
 // Unlike in Kafka, permission to describe the cluster does not reveal all groups.
 func (c *requestContext) listGroups(ctx context.Context, r *kmsg.ListGroupsRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrListGroupsResponse()
 	groups, err := c.broker.LocalGroups(ctx)
-	res.ErrorCode = listGroupsCode(err)
 	for i := range groups {
 		if g := listedGroup(&groups[i]); passesFilter(r.StatesFilter, g.GroupState) && passesFilter(r.TypesFilter, g.GroupType) {
 			res.Groups = append(res.Groups, g)
 		}
 	}
+	if err == nil && passesFilter(r.TypesFilter, shareProtocol) {
+		err = c.listShareGroups(ctx, r, res)
+	}
+	res.ErrorCode = listGroupsCode(err)
 	return res, nil
 }
 
@@ -203,6 +206,9 @@ func (c *requestContext) deleteGroup(ctx context.Context, name string) error {
 		}
 	}
 	_, err := c.admin.DeleteGroup(ctx, &streamhousev1.DeleteGroupRequest{Group: name})
+	if isWrongGroupType(err) {
+		return c.admin.DeleteShareGroup(ctx, name)
+	}
 	if groupCode(err) == codeInvalidGroup { // a group with an invalid name cannot exist
 		return group.ErrNoGroup
 	}

@@ -45,7 +45,7 @@ func groupCode(err error) int16 {
 		return codeInvalidRequest
 	case reason.GroupNotEmpty:
 		return codeGroupNotEmpty
-	case reason.GroupNotFound:
+	case reason.GroupNotFound, reason.WrongGroupType:
 		return codeGroupNotFound
 	case reason.GroupFull, reason.CoordinatorFull:
 		return codeGroupFull
@@ -82,7 +82,14 @@ func joinGroupCode(err error, protocols []classic.Protocol) int16 {
 		slices.ContainsFunc(protocols, func(p classic.Protocol) bool { return slices.Contains(standardAssignors, p.Name) }) {
 		return codeUnknownMember
 	}
+	if isWrongGroupType(err) {
+		return codeInconsistentProtocol
+	}
 	return groupCode(err)
+}
+
+func isWrongGroupType(err error) bool {
+	return err != nil && reason.Of(err).Reason == reason.WrongGroupType
 }
 
 // syncGroupCode returns the code for SyncGroup. The Java client does not handle COORDINATOR_LOAD_IN_PROGRESS in this
@@ -103,7 +110,7 @@ func listGroupsCode(err error) int16 {
 	return replaceCode(groupCode(err), codeNotCoordinator, codeCoordinatorLoading)
 }
 
-// consumerHeartbeatCode returns the code for ConsumerGroupHeartbeat.
+// consumerHeartbeatCode returns the code for ConsumerGroupHeartbeat and ShareGroupHeartbeat.
 func consumerHeartbeatCode(err error) int16 {
 	switch {
 	case errors.Is(err, group.ErrInvalidPattern):

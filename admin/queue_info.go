@@ -1,0 +1,183 @@
+package admin
+
+import (
+	"context"
+	"encoding/base64"
+	"slices"
+	"strings"
+	"sync"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker/fetch"
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/share"
+)
+
+const (
+	defaultQueuePageSize = 100
+	maxQueuePageSize     = 1000
+)
+
+var errQueuePageToken = reason.Invalid("page_token", "must be the next_page_token of an earlier response")
+
+// parseQueuePage returns the size of a page and the text in its token.
+func parseQueuePage(size int32, token string) (limit int, from string, err error) {
+	text, err := base64.RawURLEncoding.DecodeString(token)
+	switch {
+	case err != nil:
+		return 0, "", errQueuePageToken
+	case size < 0:
+		return 0, "", reason.Invalid("page_size", "got %d; must not be negative", size)
+	case size == 0:
+		size = defaultQueuePageSize
+	}
+	return min(int(size), maxQueuePageSize), string(text), nil
+}
+
+func queuePageToken(from string) string { return base64.RawURLEncoding.EncodeToString([]byte(from)) }
+
+// ListQueues returns a page of the queues that the caller may describe. It omits the helper queues of redrives, whose
+// records are not waiting for a worker.
+func (a *Queues) ListQueues(ctx context.Context, r *streamhousev1.ListQueuesRequest) (*streamhousev1.ListQueuesResponse, error) {
+	limit, from, err := parseQueuePage(r.GetPageSize(), r.GetPageToken())
+	if err != nil {
+		return nil, err
+	}
+	view, _ := a.locator.CurrentView(ctx)
+	res, filter := &streamhousev1.ListQueuesResponse{}, strings.ToLower(r.GetFilter())
+	var keys []share.Key
+	byName := make(map[string]*streamhousev1.QueueSummary)
+	for g := range view.ShareGroups(from) {
+		if share.IsRedriveGroup(g.Name) || !strings.Contains(strings.ToLower(g.Name), filter) || a.locator.IsHidden(ctx, access.Group(g.Name)) {
+			continue
+		}
+		if len(res.Queues) == limit {
+			res.NextPageToken = queuePageToken(g.Name)
+			break
+		}
+		summary, partitions := a.newSummary(ctx, view, g)
+		res.Queues, keys, byName[g.Name] = append(res.Queues, summary), append(keys, partitions...), summary
+	}
+	for i, p := range a.router.QueuePartitions(ctx, view, keys) {
+		addToSummary(byName[keys[i].Group], p)
+	}
+	return res, nil
+}
+
+// DescribeQueue returns the configs, partitions and members of a queue. It marks the parts whose leaders do not respond.
+func (a *Queues) DescribeQueue(ctx context.Context, r *streamhousev1.DescribeQueueRequest) (*streamhousev1.DescribeQueueResponse, error) {
+	view, g, err := a.findQueue(ctx, access.Describe, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	summary, keys := a.newSummary(ctx, view, g)
+	res := &streamhousev1.DescribeQueueResponse{Summary: summary}
+	if a.auth.Allows(ctx, access.DescribeConfigs, access.Group(g.Name)) {
+		for _, e := range groupconfig.Effective(view.GroupConfig(g.Name)) {
+			if groupconfig.AffectsQueues(e.Name) {
+				res.Configs = append(res.Configs, &streamhousev1.QueueConfig{Name: e.Name, Value: e.Value, IsSet: e.IsSet})
+			}
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, routing.QueueReportTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	wg.Go(func() { res.Members, res.MembersUnavailable = a.visibleMembers(ctx, g.Name) })
+	wg.Go(func() { res.DeadLetters = a.countDeadLetters(ctx, view, g.Name, summary.GetDeadLetterTopic()) })
+	res.Partitions = a.router.QueuePartitions(ctx, view, keys)
+	wg.Wait()
+	for _, p := range res.Partitions {
+		addToSummary(summary, p)
+		if p.GetDeadLetterError() != "" && summary.GetDeadLetterTopic() == hiddenTopic {
+			p.DeadLetterError = "the dead-letter topic is unusable"
+		}
+	}
+	return res, nil
+}
+
+// hiddenTopic stands for a dead-letter topic that the caller may not see. An empty name would claim that the queue drops
+// failed records. No topic can have this name.
+const hiddenTopic = "(hidden)"
+
+// newSummary returns the summary of a queue without its counts, and the partitions that it covers.
+func (a *Queues) newSummary(ctx context.Context, view *fsm.View, g *fsm.ShareGroup) (*streamhousev1.QueueSummary, []share.Key) {
+	letters := groupconfig.ShareOf(view.GroupConfig(g.Name)).DeadLetterTopic
+	if letters != "" && a.locator.IsHidden(ctx, access.Topic(letters)) && !a.auth.Allows(ctx, access.DescribeConfigs, access.Group(g.Name)) {
+		letters = hiddenTopic
+	}
+	s := &streamhousev1.QueueSummary{Name: g.Name, Counts: &streamhousev1.QueueCounts{}, DeadLetterTopic: letters}
+	topics := a.visibleTopics(ctx, view, g)
+	for _, t := range topics {
+		s.Topics = append(s.Topics, t.Name)
+	}
+	return s, sharePartitions(g.Name, topics...)
+}
+
+func sharePartitions(group string, topics ...*fsm.Topic) (keys []share.Key) {
+	for _, t := range topics {
+		for _, id := range t.PartitionIDs {
+			keys = append(keys, share.Key{Group: group, PartitionID: id})
+		}
+	}
+	return keys
+}
+
+func addToSummary(s *streamhousev1.QueueSummary, p *streamhousev1.QueuePartition) {
+	if p.GetUnavailable() {
+		s.UnavailablePartitions++
+	}
+	s.OldestDueAgeMs = max(s.GetOldestDueAgeMs(), p.GetOldestDueAgeMs())
+	sum, c := s.GetCounts(), p.GetCounts()
+	sum.Ready += c.GetReady()
+	sum.Locked += c.GetLocked()
+	sum.Delayed += c.GetDelayed()
+	sum.Blocked += c.GetBlocked()
+	sum.Dead += c.GetDead()
+}
+
+func queueLag(c *streamhousev1.QueueCounts) int64 {
+	return c.GetReady() + c.GetLocked() + c.GetDelayed() + c.GetBlocked() + c.GetDead()
+}
+
+func (a *Queues) visibleMembers(ctx context.Context, name string) (members []*streamhousev1.QueueMember, unavailable bool) {
+	members, _, err := a.router.QueueMembers(ctx, name)
+	hidden := func(topic string) bool { return a.locator.IsHidden(ctx, access.Topic(topic)) }
+	for _, m := range members {
+		m.Topics = slices.DeleteFunc(slices.Clone(m.GetTopics()), hidden)
+		m.Assignment = slices.DeleteFunc(m.GetAssignment(), func(a *streamhousev1.QueueAssignment) bool { return hidden(a.GetTopic()) })
+	}
+	return members, err != nil
+}
+
+// countDeadLetters returns the offsets of a dead-letter topic that no redrive of a queue has covered, or nil if that is
+// unknown.
+func (a *Queues) countDeadLetters(ctx context.Context, view *fsm.View, name, topic string) *int64 {
+	t, exists := view.Topic(topic)
+	if !exists || a.locator.IsHidden(ctx, access.Topic(topic)) {
+		return nil
+	}
+	var n int64
+	if helper, ok := view.ShareGroup(share.RedriveGroup(name)); ok && helper.HasTopic(t.UUID) {
+		for _, p := range a.router.QueuePartitions(ctx, view, sharePartitions(helper.Name, t)) {
+			if p.GetUnavailable() {
+				return nil
+			}
+			n += queueLag(p.GetCounts())
+		}
+		return &n
+	}
+	ends, err := a.broker.Reader().ListOffsets(ctx, topic, nil, fetch.Latest)
+	if err != nil {
+		return nil
+	}
+	for _, end := range ends {
+		if p, ok := view.Partition(end.PartitionID); ok {
+			n += end.Offset - p.LogStart
+		}
+	}
+	return &n
+}
