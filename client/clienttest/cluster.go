@@ -4,6 +4,9 @@
 //
 // Unlike in a real cluster, sessions never expire on their own, static membership is not supported, and transactions
 // leave no gaps between offsets.
+//
+// Queues have locks, backoff, delays, order by key, dead letters and redrive, and [Cluster.AdvanceQueues] skips their
+// waits. They do not limit locks or bytes, do not make late deliveries smaller, and cannot start by_duration.
 package clienttest
 
 import (
@@ -39,6 +42,11 @@ type Cluster struct {
 	partitionsCreated uint64
 	nodeState         map[string]streamhousev1.NodeState
 	calls             []string
+
+	queues map[string]*queue
+	// lastQueueID is the last number that was used for a generation or a lock.
+	lastQueueID      uint64
+	queueClockOffset time.Duration
 }
 
 type topic struct {
@@ -63,6 +71,7 @@ const createdMs = 1767225600000
 func New() *Cluster {
 	return &Cluster{
 		topics: make(map[string]*topic), offsets: make(map[offsetKey]*streamhousev1.CommittedOffset), groups: make(map[string]*group),
+		queues: make(map[string]*queue),
 		nodeState: map[string]streamhousev1.NodeState{
 			"n1": streamhousev1.NodeState_NODE_STATE_ACTIVE,
 			"n2": streamhousev1.NodeState_NODE_STATE_ACTIVE,
@@ -74,6 +83,7 @@ func New() *Cluster {
 type Node struct {
 	streamhousev1.UnimplementedStreamHouseServiceServer
 	streamhousev1.UnimplementedClusterServiceServer
+	streamhousev1.UnimplementedQueueServiceServer
 	c *Cluster
 	// Before runs before each request. It also runs before each write in a stream, with the method name "write". If it
 	// returns an error, the node responds with that error.
@@ -122,6 +132,7 @@ func (c *Cluster) start(ctx context.Context) (*Node, error) {
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(64 << 20))
 	streamhousev1.RegisterStreamHouseServiceServer(n.server, n)
 	streamhousev1.RegisterClusterServiceServer(n.server, n)
+	streamhousev1.RegisterQueueServiceServer(n.server, n)
 	go func() { // Kill waits for this goroutine
 		defer close(n.stopped)
 		_ = n.server.Serve(l) // returns after Stop

@@ -82,6 +82,9 @@ func (n *Node) GroupHeartbeat(_ context.Context, r *streamhousev1.GroupHeartbeat
 		return nil, err
 	}
 	defer n.c.mu.Unlock()
+	if n.c.queues[r.GetGroup()] != nil {
+		return nil, groupError(streamhousev1.ErrorReason_ERROR_REASON_WRONG_GROUP_TYPE, strconv.Quote(r.GetGroup())+" is a queue")
+	}
 	g := n.c.groups[r.GetGroup()]
 	if g == nil {
 		g = &group{members: make(map[string]*member)}
