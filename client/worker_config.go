@@ -37,7 +37,8 @@ type Outcome struct {
 	Action SettleAction
 	// HandlerErr is the error that the handler returned, or says why the handler did not run or return.
 	HandlerErr error
-	// Err is nil if the cluster has confirmed the action. Otherwise the record may be delivered again, or already was.
+	// Err is nil if the cluster has confirmed the action, or if a retry found the record in the state that the action
+	// leads to. Otherwise the record may be delivered again, or already was.
 	Err error
 }
 

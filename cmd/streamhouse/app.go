@@ -97,8 +97,8 @@ with SIGABRT, which shells report as 134.`,
   streamhouse consume events
   streamhouse cluster status`,
 		a.serverCommand(), a.devCommand(), a.tlsCommand(),
-		a.topicCommand(), a.partitionCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.txnCommand(), a.schemaCommand(),
-		a.mirrorCommand(), a.userCommand(), a.tokenCommand(), a.aclCommand(), a.quotaCommand(),
+		a.topicCommand(), a.partitionCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.queueCommand(), a.txnCommand(),
+		a.schemaCommand(), a.mirrorCommand(), a.userCommand(), a.tokenCommand(), a.aclCommand(), a.quotaCommand(),
 		a.clusterCommand(), a.healthCommand(), a.segmentCommand(), a.benchCommand(), a.versionCommand(), a.completionCommand(),
 	)
 	root.SilenceErrors, root.SilenceUsage = true, true

@@ -54,12 +54,14 @@ type finder func(ctx context.Context, admin *client.Admin, args []string) ([]str
 
 // argumentFinders maps each command to the finders of its positional arguments.
 func argumentFinders() map[string][]finder {
-	node, subject, mirror := []finder{findNodes}, []finder{findSubjects}, []finder{findMirrors}
+	node, subject, mirror, queue := []finder{findNodes}, []finder{findSubjects}, []finder{findMirrors}, []finder{findQueues}
 	return map[string][]finder{
 		"topic describe": {findTopics}, "topic alter": {findTopics}, "topic delete": {findTopics},
 		"produce": {findTopics}, "consume": {findTopics},
 		"bench produce": {findTopics}, "bench consume": {findTopics}, "bench e2e": {findTopics},
 		"group describe": {findGroups}, "group reset": {findGroups}, "group delete": {findGroups},
+		"queue describe": queue, "queue alter": queue, "queue reset": queue, "queue delete": queue,
+		"queue receive": queue, "queue unsettled": queue, "queue redrive": queue,
 		"txn describe": {findTransactions}, "txn abort": {findTransactions},
 		"schema list": subject, "schema get": subject, "schema register": subject, "schema check": subject,
 		"schema delete": subject, "schema config": subject, "schema mode": subject,
@@ -84,6 +86,7 @@ func flagFinders() map[string]finder {
 		"to-shard": findShards, "to-node": findNodes, "user": findUsers, "operation": words(operations...),
 		"subject": findSubjects, "key-subject": findSubjects, "value-subject": findSubjects,
 		"topics": findMirrorTopics, "groups": nil, "source": nil, "secret": nil,
+		"dead-letter-topic": findTopics, "add-topic": findTopics, "remove-topic": findTopics,
 	}
 }
 
@@ -111,6 +114,9 @@ func (a *app) registerCompletions(cmd *cobra.Command) {
 		}
 		if name == "to" && path == "cluster shrink" {
 			find = findNodes
+		}
+		if name == "unset-config" && path == "queue alter" {
+			find = findQueueConfigs
 		}
 		_ = cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			return a.find(cmd, find, args, prefix)
@@ -196,6 +202,20 @@ func findTransactions(ctx context.Context, admin *client.Admin, _ []string) ([]s
 func findGroups(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
 	groups, err := admin.ListGroups(ctx)
 	return mapStrings(groups, func(g client.GroupSummary) string { return groupNameText(g.Name) }), err
+}
+
+func findQueues(ctx context.Context, admin *client.Admin, _ []string) ([]string, error) {
+	queues, err := admin.ListQueues(ctx)
+	return mapStrings(queues, func(q client.QueueSummary) string { return groupNameText(q.Name) }), err
+}
+
+// findQueueConfigs returns the configs of the queue named by the first argument.
+func findQueueConfigs(ctx context.Context, admin *client.Admin, args []string) ([]string, error) {
+	if len(args) == 0 {
+		return nil, nil
+	}
+	q, err := admin.DescribeQueue(ctx, args[0])
+	return mapStrings(q.Configs, func(c client.QueueConfig) string { return c.Name }), err
 }
 
 // findPartitions returns the partitions of the topic named by the first argument.

@@ -35,8 +35,9 @@ A node that is killed stays down, and the other nodes keep running. To start it 
 Enter or send SIGUSR1 to this command. If you run the command again with the same directory,
 the cluster restarts with its data. Flags after -- are passed to every node.
 
-With --demo, the command also writes about 35 records per second to five topics, and reads
-them in three consumer groups. One group lags, because it is slow on one partition.`,
+With --demo, the command also writes about 35 records per second to six topics, and reads
+them in three consumer groups and a queue. One group lags, because it is slow on one
+partition. Some of the queue's jobs fail, and become dead letters.`,
 		Example: `  streamhouse dev
   streamhouse dev --demo
   streamhouse dev --nodes 1 --data-dir /tmp/one -- --log-level debug`,
@@ -57,7 +58,7 @@ them in three consumer groups. One group lags, because it is slow on one partiti
 	f.StringVar(&cfg.Dir, "data-dir", "./data/dev", "`directory` for the data and logs of all nodes")
 	_ = cmd.MarkFlagDirname("data-dir") // the flag exists
 	f.StringVar(&cfg.ObjectStore, "object-store", "", "`url` of the object store (default: <data-dir>/objects)")
-	f.BoolVar(&withDemo, "demo", false, "run a small, steady workload with a lagging consumer group")
+	f.BoolVar(&withDemo, "demo", false, "run a small, steady workload with a lagging consumer group and a queue")
 	f.BoolVar(&cfg.TLS, "tls", false, "use TLS on all ports, with certificates in <data-dir>/tls")
 	numberFlag(f, &cfg.GRPCPort, "grpc-port", "", 50051, "gRPC `port` of n1; increases by one for each further node")
 	numberFlag(f, &cfg.HTTPPort, "http-port", "", 8080, "HTTP `port` of n1")
@@ -146,6 +147,7 @@ func (a *app) showCluster(cfg dev.Config, c *dev.Cluster, nodes []*dev.Node, wit
 		"  scrape   curl -s %[2]s/metrics", binaryName, curlArgs)
 	if withDemo {
 		a.logf("  demo     %s group describe %s", binaryName, demo.LaggingGroup)
+		a.logf("  queue    %s queue describe %s", binaryName, demo.Queue)
 	}
 	if last := nodes[len(nodes)-1]; len(nodes) > 1 {
 		a.logf("  fail     kill -9 %d (node %s); to start it again, %s", last.PID, last.ID, cfg.RestartHint)

@@ -114,7 +114,7 @@ high_watermark.`,
 		RunE: c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
 			described, err := admin.DescribeGroup(ctx, args[0])
 			if err != nil {
-				return err
+				return pointToQueue(ctx, admin, "describe", args[0], err)
 			}
 			g := newGroupJSON(described)
 			if c.format == output.Table {
@@ -240,7 +240,10 @@ func (a *app) writeGroup(g groupJSON) error {
 }
 
 func (a *app) groupDelete() *cobra.Command {
-	return a.deleteCommand((*client.Admin).DeleteGroup, &cobra.Command{
+	remove := func(admin *client.Admin, ctx context.Context, name string) error {
+		return pointToQueue(ctx, admin, "delete", name, admin.DeleteGroup(ctx, name))
+	}
+	return a.deleteCommand(remove, &cobra.Command{
 		Use:   "delete GROUP",
 		Short: "Delete an empty group and its committed offsets",
 		Long: `Delete a group and its committed offsets. The group must have no members, so stop its

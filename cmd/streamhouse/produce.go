@@ -27,6 +27,7 @@ type produceFlags struct {
 	headers                           []string
 	partition, create                 int32
 	expectedOffset                    int64
+	delay                             time.Duration
 	idempotencyKey                    string
 	keySchema, valueSchema            serde.Choice
 }
@@ -74,6 +75,9 @@ With --value-subject, each value is JSON, and is encoded with a schema of that s
 prefixed with the schema's ID. --key-subject does the same for keys. The command stops at a
 line that does not match the schema, and names the field.
 
+With --delay, each record gets the header streamhouse-deliver-at. A queue that was created with
+--delays holds the record back until then. All other consumers see it immediately.
+
 With --expected-offset, all records are written as one batch, and only if the first one gets
 that offset. Otherwise nothing is written, and the error names the partition's log end
 offset. With --idempotency-key, repeating a command that succeeded succeeds again.`,
@@ -104,6 +108,7 @@ offset. With --idempotency-key, repeating a command that succeeded succeeds agai
 	fl.StringVar(&f.acks, "acks", "quorum", "when to acknowledge a write: `quorum` (on disk on a majority of replicas) or durable (in the object store)")
 	numberFlag(fl, &f.expectedOffset, "expected-offset", "", 0, "write only if the partition ends at this `offset`; requires --partition (default: no condition)")
 	fl.StringVar(&f.idempotencyKey, "idempotency-key", "", "`text` that identifies this writer, so that a conditional write can be repeated")
+	durationFlag(fl, &f.delay, "delay", 0, "how long queues with delays hold each record back")
 	schemaChoiceFlags(fl, "key", &f.keySchema)
 	schemaChoiceFlags(fl, "value", &f.valueSchema)
 	f.file = "-"
@@ -129,12 +134,13 @@ type produceJob struct {
 	encoders               lines.Encoders
 	// headers are added to every record.
 	headers []client.Header
+	delay   time.Duration
 	logf    func(format string, args ...any)
 }
 
 func (f *produceFlags) job(cmd *cobra.Command, topic string) (*produceJob, error) {
 	j := &produceJob{
-		conn: &f.connection, topic: topic, file: f.file, create: f.create, acks: client.Acks(f.acks),
+		conn: &f.connection, topic: topic, file: f.file, create: f.create, acks: client.Acks(f.acks), delay: f.delay,
 		keying: lines.KeySpec{Separator: lines.Unescape(f.separator)}, input: f.input, keySchema: f.keySchema, valueSchema: f.valueSchema,
 	}
 	if !slices.Contains([]string{inputLines, inputJSON, inputWhole}, f.input) {
@@ -149,6 +155,13 @@ func (f *produceFlags) job(cmd *cobra.Command, topic string) (*produceJob, error
 			return nil, usagef("--header %q: must be NAME=VALUE", h)
 		}
 		j.headers = append(j.headers, client.Header{Key: name, Value: []byte(value)})
+	}
+	if f.delay < 0 {
+		return nil, usagef("--delay %s: must not be negative", f.delay)
+	}
+	if f.delay > 0 && f.idempotencyKey != "" {
+		return nil, usagef("--delay cannot be combined with --idempotency-key, because each run would write another due time; "+
+			"use --header %s=MILLISECONDS", client.DeliverAtHeader)
 	}
 	if j.acks != client.AcksQuorum && j.acks != client.AcksDurable {
 		return nil, usagef("--acks %q: must be quorum or durable", f.acks)
@@ -307,6 +320,10 @@ func (j *produceJob) nextRecord(in *lines.Reader) (*client.Record, error) {
 		}
 		r.Topic = j.topic
 		r.Headers = append(r.Headers, j.headers...)
+		if j.delay > 0 { // A copied record may already have a due time.
+			r.Headers = slices.DeleteFunc(r.Headers, func(h client.Header) bool { return h.Key == client.DeliverAtHeader })
+			r.Headers = append(r.Headers, client.DeliverAt(time.Now().Add(j.delay)))
+		}
 		if j.partition != nil {
 			r.Partition = *j.partition
 		}

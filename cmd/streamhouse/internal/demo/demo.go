@@ -26,7 +26,7 @@ const (
 	closeTimeout = 2 * time.Second
 )
 
-// Workload produces to the demo's topics and consumes them in groups.
+// Workload produces to the demo's topics and consumes them in groups and a queue.
 type Workload struct {
 	cfg  client.Config
 	logf func(format string, args ...any)
@@ -110,6 +110,11 @@ func (w *Workload) Run(ctx context.Context) {
 			})
 		}
 	}
+	wg.Go(func() {
+		if err := w.runMailer(ctx); err != nil && ctx.Err() == nil {
+			w.logf("demo: the worker of queue %s has stopped: %v", Queue, err)
+		}
+	})
 	w.produce(ctx)
 	wg.Wait()
 	_ = w.client.Close() // nothing depends on the last records

@@ -39,6 +39,7 @@ var topics = []topic{
 	{logsTopic, 3, oneHour, 20, 7 * time.Minute, (*generator).logLine},
 	{"sensor-readings", 2, oneHour, 4, 17 * time.Minute, (*generator).reading},
 	{paymentsTopic, 2, oneHour, 2, 19 * time.Minute, (*generator).payment},
+	{emailsTopic, 2, oneHour, 1, 3 * time.Minute, (*generator).email},
 	{"inventory", 1, compacted, 2, 13 * time.Minute, (*generator).stockLevel},
 }
 
@@ -63,6 +64,7 @@ var products = []struct {
 // generator makes up records.
 type generator struct {
 	orders     int64   // the number of orders so far
+	emails     int     // the number of emails since the start
 	paymentIDs []int32 // the IDs of paymentSchemas
 }
 

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+)
+
+// These types are the output of -o json. Their field names are stable.
+type (
+	queueResetJSON struct {
+		Queue      string                    `json:"queue"`
+		Executed   bool                      `json:"executed"`
+		Partitions []queuePartitionResetJSON `json:"partitions"`
+	}
+	queuePartitionResetJSON struct {
+		Topic     string `json:"topic"`
+		Partition int32  `json:"partition"`
+		From      int64  `json:"from"`
+		To        int64  `json:"to"`
+	}
+	redriveJSON struct {
+		Requeued int64 `json:"requeued"`
+		Skipped  int64 `json:"skipped"`
+		Deleted  int64 `json:"deleted"`
+	}
+)
+
+func (a *app) queueCommand() *cobra.Command {
+	return withAlias("queues", parentCommand("queue", "Manage queues, and work on their records",
+		`Manage queues, which Kafka calls share groups. A queue hands out the records of its topics as
+jobs. A consumer locks a record, and then accepts it, releases it for another attempt, or
+rejects it. To add a job, produce a record to one of the queue's topics.`,
+		`  streamhouse queue create mailer --topic emails --backoff 1s
+  streamhouse queue receive mailer -- ./send-mail
+  streamhouse queue describe mailer`,
+		a.queueCreate(), a.queueList(), a.queueDescribe(), a.queueAlter(), a.queueReset(), a.queueDelete(),
+		a.queueReceive(), a.queueUnsettled(), a.queueRedrive()))
+}
+
+func (a *app) queueReset() *cobra.Command {
+	var (
+		c         connection
+		topic, to string
+		partition int32
+		execute   bool
+	)
+	cmd := &cobra.Command{
+		Use:   "reset QUEUE --to POSITION",
+		Short: "Restart a queue at another position",
+		Long: `Restart a queue at another position. The queue forgets its locks and delivery counts, skips
+the records before that position, and delivers all later ones, even if they were accepted.
+
+By default the command only shows the new offsets. Add --execute to apply them. The queue
+must have no Kafka members, so stop those consumers first.`,
+		Example: `  streamhouse queue reset mailer --to 1h
+  streamhouse queue reset mailer --to end --execute     # drop the backlog
+  streamhouse queue reset mailer --topic emails --partition 3 --to 1200 --execute`,
+		Args: exactArgs("QUEUE"),
+	}
+	cmd.RunE = c.adminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+		if to == "" {
+			return usagef("--to is required")
+		}
+		pos, err := parsePosition("--to", to)
+		if err != nil {
+			return err
+		}
+		reset := client.QueueReset{To: pos, Topic: topic, DryRun: !execute}
+		if cmd.Flags().Changed("partition") {
+			if topic == "" {
+				return usagef("--partition requires --topic")
+			}
+			reset.Partitions = []int32{partition}
+		}
+		results, err := admin.ResetQueue(ctx, args[0], reset)
+		if err != nil {
+			return err
+		}
+		j := queueResetJSON{Queue: args[0], Executed: execute, Partitions: []queuePartitionResetJSON{}}
+		rows := a.newTable("TOPIC", "PARTITION", "FROM", "TO")
+		for _, r := range results {
+			j.Partitions = append(j.Partitions, queuePartitionResetJSON{r.Topic, r.Partition, r.PreviousOffset, r.Offset})
+			rows.Add(r.Topic, r.Partition, r.PreviousOffset, r.Offset)
+		}
+		err = output.Write(a.stdout, c.format, j, rows, []string{groupNameText(j.Queue)})
+		if execute {
+			a.logf("reset %s of queue %s", output.Count(len(results), "partition"), groupNameText(j.Queue))
+		} else {
+			a.logf("nothing was changed; add --execute to apply this plan")
+		}
+		return err
+	})
+	cmd.Flags().StringVar(&topic, "topic", "", "reset only this topic (default: all)")
+	numberFlag(cmd.Flags(), &partition, "partition", "p", 0, "reset only this partition of --topic (default: all)")
+	cmd.Flags().StringVar(&to, "to", "", "`position` to reset to: beginning, end, an offset, a time such as 2026-01-31T12:00:00Z, or an age such as 1h")
+	cmd.Flags().BoolVar(&execute, "execute", false, "apply the new offsets instead of only showing them")
+	return c.withFlags(cmd)
+}
+
+func (a *app) queueDelete() *cobra.Command {
+	return a.deleteCommand((*client.Admin).DeleteQueue, &cobra.Command{
+		Use:   "delete QUEUE",
+		Short: "Delete a queue, but not its records",
+		Long: `Delete a queue with its configs and its progress. Its topics and dead letters remain. The
+queue must have no Kafka members, so stop those consumers first.`,
+		Example: `  streamhouse queue delete mailer`,
+		Args:    exactArgs("QUEUE"),
+	})
+}
+
+func (a *app) queueRedrive() *cobra.Command {
+	var c connection
+	cmd := &cobra.Command{
+		Use:   "redrive QUEUE",
+		Short: "Deliver the originals of a queue's dead letters again",
+		Long: `Deliver the originals of a queue's dead letters again, with new delivery counts. Nothing is
+produced, so the other consumers of the topic see no duplicates.
+
+The command covers the letters that exist when it starts, and that no earlier redrive has
+covered. SKIPPED counts the records in the dead-letter topic that are not letters of this
+queue. DELETED counts the letters whose originals no longer exist.`,
+		Example: `  streamhouse queue redrive mailer`,
+		Args:    exactArgs("QUEUE"),
+		RunE: c.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
+			r, err := admin.RedriveQueue(ctx, args[0])
+			if err != nil {
+				if r == (client.RedriveResult{}) {
+					return err
+				}
+				err = fmt.Errorf("the redrive is incomplete, and continues if you repeat the command: %w", err)
+			}
+			rows := a.newTable("REQUEUED", "SKIPPED", "DELETED")
+			rows.Add(r.Requeued, r.Skipped, r.Deleted)
+			return errors.Join(err, output.Write(a.stdout, c.format, redriveJSON(r), rows, []string{fmt.Sprint(r.Requeued)}))
+		}),
+	}
+	c.flags(cmd, output.Table, maxRequestTimeout, "maximum time to wait for each request")
+	return cmd
+}
+
+// pointToQueue explains the error of "group COMMAND" if the name belongs to a queue.
+func pointToQueue(ctx context.Context, admin *client.Admin, command, name string, err error) error {
+	if !errors.Is(err, client.ErrGroupNotFound) && !errors.Is(err, client.ErrWrongGroupType) {
+		return err
+	}
+	if _, queueErr := admin.DescribeQueue(ctx, name); queueErr != nil {
+		return err
+	}
+	return fmt.Errorf(`%q is a queue, not a consumer group; use "streamhouse queue %s" (%w)`, name, command, client.ErrWrongGroupType)
+}
