@@ -41,6 +41,13 @@ func (h *History) Read(ctx context.Context, req prefetch.Request) ([]byte, error
 	return buffers.LeaseOf(ctx).Join([][]byte{data}), nil
 }
 
+// Fail sets the error of an object while reads may be running.
+func (h *History) Fail(object string, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.Errs[object] = err
+}
+
 // Prepare implements fetch.History. All reads are ready unless the store hangs.
 func (h *History) Prepare(_ context.Context, reqs []prefetch.Request, _ int) []bool {
 	return slices.Repeat([]bool{!h.Hangs}, len(reqs))

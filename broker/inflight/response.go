@@ -92,7 +92,7 @@ func TryReserve(ctx context.Context, n int) bool {
 }
 
 // Resize changes the reservation to n bytes once the size of the response is known. It does not wait, and reports whether
-// there was enough capacity.
+// there was enough capacity. If not, nothing remains reserved.
 func Resize(ctx context.Context, n int) bool {
 	r, ok := ctx.Value(responseKey{}).(*Response)
 	if !ok {
@@ -100,7 +100,10 @@ func Resize(ctx context.Context, n int) bool {
 	}
 	r.Shrink(n)
 	if more := int64(n) - r.reserved; more > 0 && !r.limiter.growResponse(more) {
-		return false
+		// An idle limiter accepts any size, but the response's own reservation keeps it from being idle.
+		if r.Shrink(0); !r.limiter.tryAcquire(int64(n)) {
+			return false
+		}
 	}
 	r.reserved = int64(n)
 	return true

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/locate"
-	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -21,11 +20,7 @@ func (s *Service) ReadBatches(ctx context.Context, req share.ReadRequest) (share
 	if !ok {
 		return share.ReadResult{}, locate.ErrUnknownPartition
 	}
-	res, err := s.reader.ReadForQueue(ctx, ref, req)
-	if hasReason(err, reason.OffsetOutOfRange) { // Retention has overtaken the read. The next plan counts the loss.
-		err = routing.ErrSlowRead
-	}
-	return res, err
+	return s.reader.ReadForQueue(ctx, ref, req)
 }
 
 // visitRecords calls visit for each of the sorted offsets until it returns false. The record is nil if it has been deleted

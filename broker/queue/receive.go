@@ -56,7 +56,7 @@ func (s *Service) Receive(ctx context.Context, req *streamhousev1.ReceiveRequest
 	err := r.lockAny(ctx)
 	for err == nil && len(r.locks) == 0 {
 		inflight.ReleaseReservation(ctx)
-		if r.isDue() {
+		if r.isDue() && ctx.Err() == nil {
 			return r.respondEmpty()
 		}
 		err = r.awaitAndLock(ctx)
@@ -152,8 +152,7 @@ func (r *receiver) lockAny(ctx context.Context) error {
 		if lockedAt.IsZero() {
 			lockedAt, timeout = time.Now(), min(time.Duration(r.locks[0].GetLockDurationMs())*time.Millisecond/4, maxTopUpTimeout)
 		}
-		// A leader always returns its first record, so it is asked only if a typical one still fits.
-		if r.records >= r.maxRecords || r.bytes+r.bytes/r.records > r.maxBytes || time.Since(lockedAt) > timeout/2 {
+		if r.isFull() || time.Since(lockedAt) > timeout/2 {
 			break
 		}
 	}
@@ -164,6 +163,14 @@ func (r *receiver) lockAny(ctx context.Context) error {
 		r.lock(ctx, r.sources[slow], lockTimeout, readTimeout)
 	}
 	return nil
+}
+
+// isFull reports whether a response with records should get no more. A leader always returns its first record, so it is asked
+// only if a typical one still fits. Records that have failed repeatedly may crash the worker, so they must not meet those of
+// another shard that are on their last delivery.
+func (r *receiver) isFull() bool {
+	suspect := slices.Max(r.locks[len(r.locks)-1].GetDeliveryCounts()) > 2
+	return suspect || r.records >= r.maxRecords || r.bytes+r.bytes/r.records > r.maxBytes
 }
 
 // lock asks one leader for the records that are still missing.

@@ -67,7 +67,7 @@ func (r *receiver) awaitSignals(ctx context.Context) map[uint32]bool {
 		w := &watches[i]
 		w.err = r.failures[from.GetShard()]
 		wg.Go(func() {
-			if w.run(ctx, r.s, from, until); w.ready || w.err == nil {
+			if w.run(ctx, r.s, from, until); w.ready {
 				cancel()
 			}
 		})
@@ -92,20 +92,27 @@ type shardWatch struct {
 // run waits for a signal until the given time, and follows elections. A move counts as a signal, which makes the caller
 // look up the partitions again.
 func (w *shardWatch) run(ctx context.Context, s *Service, from *nodev1.SharePartitions, until time.Time) {
+	// Only the first request to a healthy shard may run late, which is how a frozen leader is noticed. Nothing watches the
+	// other shards during that time.
+	retryCtx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
 	for first := true; !w.ready && time.Now().Before(until); first = false {
-		if (w.err != nil || !first) && pause.For(ctx, retryDelay) != nil {
-			return
+		attemptCtx := ctx
+		if w.err != nil || !first {
+			if attemptCtx = retryCtx; pause.For(attemptCtx, retryDelay) != nil {
+				return
+			}
 		}
 		wait := max(time.Until(until), 0) + time.Millisecond // The request rounds down.
 		if hasReason(w.err, reason.NoLeader) {
 			wait = time.Millisecond // A full wait would not show that the leader is back.
 		}
-		err := s.tryLeader(ctx, from.GetShard(), wait+routing.QueryTimeout/2, func(ctx context.Context, t routing.Target) (err error) {
+		err := s.tryLeader(attemptCtx, from.GetShard(), wait+routing.QueryTimeout/2, func(ctx context.Context, t routing.Target) (err error) {
 			w.ready, err = t.AwaitRecords(ctx, from, wait)
 			w.ready = w.ready || hasReason(err, reason.Moved) || isGone(err)
 			return err
 		})
-		if ctx.Err() != nil {
+		if attemptCtx.Err() != nil {
 			return
 		}
 		w.err = err

@@ -2,7 +2,6 @@ package routing
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -61,7 +60,7 @@ func (p *claimPlan) add(ctx context.Context, claims []*Claim, timeout time.Durat
 	for i, c := range claims {
 		p.remaining.Key = c.Key
 		a, err := c.Leader.BeginAcquire(ctx, p.remaining)
-		if err != nil && (ctx.Err() != nil || errors.Is(err, ErrSlowRead)) {
+		if err != nil && ctx.Err() != nil {
 			c.Err = ErrSlowRead
 			return claims[i:]
 		}

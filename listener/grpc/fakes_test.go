@@ -96,6 +96,7 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: router, Status: f.Status, Broker: c.broker,
 	})
 	require.NoError(t, err)
+	f.ServeQueues(a.QueueService())
 	cfg.Broker, cfg.Admin = c.broker, a
 	s, err := NewServer(cfg)
 	require.NoError(t, err)
