@@ -67,7 +67,7 @@ func errorType(why reason.Reason) string {
 	case reason.OutOfOrderSequence, reason.ProducerFenced, reason.UnknownProducer, reason.DuplicateSequence:
 		return typeSequence
 	case reason.UnknownMember, reason.FencedMemberEpoch, reason.InstanceIDInUse, reason.PartitionNotOwned, reason.GroupNotEmpty,
-		reason.StaleCommit:
+		reason.StaleCommit, reason.LockLost, reason.AlreadySettled:
 		return typeMembership
 	case reason.LogFull, reason.DiskFull, reason.TooManyInflightBytes, reason.GroupFull, reason.CoordinatorFull:
 		return typeThrottled

@@ -219,8 +219,8 @@ func (f *fixture) stats(id uint64) share.Stats {
 	return stats
 }
 
-// counted returns the sum of a core metric's series for the queue.
-func (f *fixture) counted(name string) (n int) {
+// counted returns the sum of a core metric's series for the queue whose second label, the topic or the error type, has a value.
+func (f *fixture) counted(name, value string) (n int) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), time.Second)
 	defer cancel()
@@ -229,7 +229,7 @@ func (f *fixture) counted(name string) (n int) {
 	require.NoError(f.t, err)
 	for _, family := range families {
 		for _, m := range family.GetMetric() {
-			if family.GetName() == name && m.GetLabel()[0].GetValue() == "q" {
+			if family.GetName() == name && m.GetLabel()[0].GetValue() == "q" && m.GetLabel()[1].GetValue() == value {
 				n += int(m.GetCounter().GetValue())
 			}
 		}

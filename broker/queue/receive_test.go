@@ -30,7 +30,7 @@ func TestReceiveLocksExactlyWhatItReturns(t *testing.T) {
 		require.EqualValues(t, 7, f.stats(f.ids[0]).Locked+f.stats(f.ids[1]).Locked)
 		require.Len(t, f.receive(0), 1)
 		require.Equal(t, []int32{1, 1}, countsOf(f.drain()))
-		require.Equal(t, 10, f.counted("streamhouse_consumer_records_total"))
+		require.Equal(t, 10, f.counted("streamhouse_consumer_records_total", "jobs"))
 		require.Positive(t, f.metered.Load())
 	})
 }
@@ -152,7 +152,7 @@ func TestFailedShardDoesNotHoldUpTheOthers(t *testing.T) {
 				}
 				require.LessOrEqual(t, time.Since(started), firstLockTimeout)
 				require.Empty(t, f.receive(10))
-				require.Equal(t, 1, f.counted("streamhouse_consumer_errors_total"))
+				require.Equal(t, 1, f.counted("streamhouse_consumer_errors_total", "unavailable"))
 
 				setFault(f, false)
 				f.advance(probeInterval)

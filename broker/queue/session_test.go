@@ -49,7 +49,7 @@ func TestFetchCommitsAcknowledgementsWithItsLocks(t *testing.T) {
 			f.advance(time.Millisecond)
 		}
 		require.Equal(t, before+10, f.Shards[0].Replica().Raft().LastIndex())
-		require.Equal(t, 11, f.counted("streamhouse_consumer_records_total"))
+		require.Equal(t, 11, f.counted("streamhouse_consumer_records_total", "jobs"))
 	})
 }
 

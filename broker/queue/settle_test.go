@@ -35,7 +35,7 @@ func TestSettleIsSafeToRepeat(t *testing.T) {
 		require.Equal(t, []int32{2}, countsOf(again))
 		require.Equal(t, []reason.Reason{reason.AlreadySettled, reason.LockLost}, f.trySettle(release, held))
 		require.Equal(t, []reason.Reason{reason.LockLost, reason.None, reason.AlreadySettled}, f.trySettle(accept, deliveries{held[1], again[0], again[0]}))
-		require.Equal(t, 2, f.counted("streamhouse_consumer_errors_total"))
+		require.Equal(t, 2, f.counted("streamhouse_consumer_errors_total", "membership"))
 	})
 }
 
