@@ -12,7 +12,7 @@ func newShareLeader(s *Shard) hosted.Leader {
 	log := hostedLog[*share.Registry]{s}
 	return share.NewLeader(share.Config{
 		Log: log, Partitions: log, Metadata: s.cfg.Metadata, Node: s.cfg.Queues,
-		SaveInterval: s.cfg.UploadInterval, Metrics: s.cfg.Metrics.queues, Logger: s.log,
+		Lease: s.cfg.Replica.Timeouts.Heartbeat, SaveInterval: s.cfg.UploadInterval, Metrics: s.cfg.Metrics.queues, Logger: s.log,
 	})
 }
 

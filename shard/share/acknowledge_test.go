@@ -84,7 +84,7 @@ func TestNewLeaderRefundsSessionsAndKeepsNativeLocks(t *testing.T) {
 		f.pass(20 * time.Second)
 		f.elect()
 		f.settle(f.receive("0"), Accept)
-		f.pass(29 * time.Second)
+		f.pass(30 * time.Second) // The old leader may have renewed the lock for as long as its lease lasted.
 		f.settle(got, Accept, 1)
 		f.pass(time.Second)
 		f.receive("2x2")
@@ -113,7 +113,7 @@ func TestOrderedLocksOfLostSessionExpire(t *testing.T) {
 		f.leader.Detach(f.key, "a", Lost)
 		f.elect()
 		f.receive("")
-		f.pass(30 * time.Second)
+		f.pass(31 * time.Second)
 		f.receive("0x2")
 	})
 }

@@ -299,3 +299,13 @@ func TestWatchersAreWokenInOrder(t *testing.T) {
 		require.Equal(t, []int{0, 1, 2}, woken(0))
 	})
 }
+
+func TestResponseOmitsPickedRecordsThatWereNotLocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.produce(plain(2)...)
+		f.produce(plain(2)...)
+		f.set(func() { f.beforeRead = f.trim }) // Retention deletes the first batch while the plan reads the second.
+		f.receive("2-3")
+	})
+}

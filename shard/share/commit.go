@@ -60,7 +60,7 @@ func (q *queue) finish(d *draft, sequence uint64, c *commit) {
 	defer q.mu.Unlock()
 	d.inFlight--
 	if d.failed = d.failed || c.err != nil; d == q.draft && !d.failed {
-		q.startTimerLocked(sequence)
+		q.startTimerLocked(sequence, 0)
 		q.startLettersLocked()
 	}
 	q.notifyLocked()

@@ -60,6 +60,7 @@ type world struct {
 	unreadableBelow                                     int64
 	staleView                                           *fsm.View
 	afterLetters                                        func()
+	beforeRead                                          func(offset int64)
 
 	entries, reads, readBytes int
 	letters                   []Letter
@@ -179,6 +180,9 @@ func (w *world) Propose(_ context.Context, cmd *metav1.Command) (*metav1.Result,
 }
 
 func (w *world) ReadBatches(_ context.Context, req ReadRequest) (ReadResult, error) {
+	if before := get(w, &w.beforeRead); before != nil {
+		before(req.Offset)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if req.Offset < w.unreadableBelow {
@@ -255,7 +259,7 @@ func (f *fixture) elect() {
 	f.resign()
 	f.set(func() { f.registry = restored(f.tb, f.registry) })
 	f.leader = NewLeader(Config{
-		Log: f.world, Partitions: f.world, Metadata: f.world, Node: f.world, SaveInterval: 5 * time.Second,
+		Log: f.world, Partitions: f.world, Metadata: f.world, Node: f.world, Lease: time.Second, SaveInterval: 5 * time.Second,
 		Metrics: f.metrics, Logger: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(f.tb.Context())

@@ -20,6 +20,8 @@ type Config struct {
 	Partitions hosted.Partitions
 	Metadata   Metadata
 	Node       Node
+	// Lease is how long a leader that has transferred its leadership may fail to notice, and go on renewing locks.
+	Lease time.Duration
 	// SaveInterval is how often changed start offsets are saved to the metadata.
 	SaveInterval time.Duration
 	Metrics      *Metrics

@@ -142,7 +142,7 @@ func (q *queue) loadLocked() error {
 	p.reindex(q.now.UnixMilli())
 	q.draft = &draft{partition: p, timers: make(map[uint64]*lockTimer)}
 	for _, l := range state.GetLocks() {
-		q.startTimerLocked(l.GetId())
+		q.startTimerLocked(l.GetId(), q.term.cfg.Lease)
 	}
 	if !q.loaded {
 		q.loaded = true

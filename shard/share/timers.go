@@ -25,12 +25,12 @@ func (t *lockTimer) deadlineOf(offset int64) time.Time {
 	return t.deadline
 }
 
-// startTimerLocked gives a lock its full duration, if the lock exists. An earlier leader may have renewed it under a
-// newer config, so the longer duration applies.
-func (q *queue) startTimerLocked(id uint64) {
+// startTimerLocked gives a lock its full duration and some extra time, if the lock exists. An earlier leader may have
+// renewed it under a newer config, so the longer duration applies.
+func (q *queue) startTimerLocked(id uint64, extra time.Duration) {
 	d := q.draft
 	if l := d.locks[id]; l != nil {
-		duration := max(time.Duration(l.holder.GetDurationMs())*time.Millisecond, q.config.LockDuration)
+		duration := extra + max(time.Duration(l.holder.GetDurationMs())*time.Millisecond, q.config.LockDuration)
 		d.timers[id] = &lockTimer{deadline: time.Now().Add(duration), Timer: time.AfterFunc(duration, func() { q.expire(d, id) })}
 	}
 }
