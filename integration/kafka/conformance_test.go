@@ -165,6 +165,7 @@ func TestConformance(t *testing.T) {
 		{"fetch", fetchExchanges()},
 		{"groups", groupExchanges()},
 		{"transactions", transactionExchanges()},
+		{"share-groups", shareGroupExchanges()},
 		{"topics", topicExchanges()},
 		{"cluster", clusterExchanges()},
 		{"epochs", epochExchanges()},
