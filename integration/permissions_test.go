@@ -66,6 +66,7 @@ func TestEveryMethodRequiresItsPermissions(t *testing.T) {
 	probes := grpcProbes(t, n)
 	maps.Copy(probes, kafkaProbes(t, kafka))
 	maps.Copy(probes, nativeTransactionProbes(n))
+	adaptQueueProbes(c, kafka, probes)
 	probes[auth.HTTPMetrics], probes[auth.HTTPDebug] = []probe{httpProbe(n.URL("/metrics"))}, []probe{httpProbe(n.URL("/debug/pprof/cmdline"))}
 	checkProbes(t, c, probes, func(method string) bool { return !isHTTPRoute(method) && !isRegistryRoute(method) })
 }
@@ -306,12 +307,17 @@ func kafkaRequest(t *testing.T, key, version int16, topicID [16]byte) kmsg.Reque
 		"Records": []byte(batch), "Acks": -1, "SessionTimeoutMillis": 10_000, "MemberID": "m", "Protocol": "range", "ProtocolType": "consumer",
 		"TransactionalID": probeResource, "TransactionalIDs": probeResource, "StateFilters": []string{}, "ProducerIDFilters": []int64{}, "DurationFilterMillis": -1,
 		"StatesFilter": []string{}, "TypesFilter": []string{}, "Name": "retention.ms", "Value": "-1", "Type": "user", "Key": "request_rate", "Remove": true,
+		"GroupID": probeResource, "GroupIDs": probeResource,
 	})
 	switch r := req.(type) {
 	case *kmsg.MetadataRequest:
 		if version == 0 {
 			r.Topics = nil
 		}
+	case *kmsg.ShareFetchRequest:
+		r.Topics[0].Partitions[0].AcknowledgementBatches, r.ForgottenTopicsData, r.MaxRecords, r.MaxBytes = nil, nil, 1, 1
+	case *kmsg.ShareAcknowledgeRequest:
+		r.ShareSessionEpoch = 1
 	case *kmsg.OffsetFetchRequest:
 		// As in Kafka, an unknown member of a consumer group is rejected before the topics are authorized.
 		r.Groups[0].MemberID, r.Groups[0].MemberEpoch = nil, -1
@@ -355,7 +361,18 @@ func sendKafka(t *testing.T, addr string, tlsConfig *tls.Config, req kmsg.Reques
 	require.NoError(t, err)
 	defer func() { _ = conn.Close() }()
 	require.NoError(t, conn.SetDeadline(time.Now().Add(syncTimeout)))
-	_, err = conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
+	if req.Key() == kmsg.ShareAcknowledge.Int16() { // It needs a share session, which ends with its connection.
+		open := &kmsg.ShareFetchRequest{Version: 1, GroupID: new(probeResource), MemberID: new("m")}
+		if exchangeKafka(t, conn, open) == nil {
+			return nil
+		}
+	}
+	return exchangeKafka(t, conn, req)
+}
+
+func exchangeKafka(t *testing.T, conn io.ReadWriter, req kmsg.Request) kmsg.Response {
+	t.Helper()
+	_, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
 	require.NoError(t, err)
 	var size uint32
 	if binary.Read(conn, binary.BigEndian, &size) != nil {
