@@ -100,8 +100,10 @@ RACE_NIGHTLY := $(RACE_NIGHTLY)|TestLargeClusterConvergesAndRests|TestConversion
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestRandomMirrorChanges|TestMoveProperties|TestNewIDsEvictAbandonedOnes|TestUnusableTimestamps
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestOnlyForgottenProducersResume|TestKeyedWritesDoNotEvictProducers|TestLargeSchemasCanBeCompared
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestCompatibleReaderAcceptsTheWritersValues|TestPolicyKeepsItsLimitsWithMixedRetention
+# These packages take long with the detector, and have little concurrency of their own. CI also runs them only without it.
+RACE_NIGHTLY_PACKAGES := cmd/streamhouse|fsm|schema/avro|schema/jsonschema|schema/protobuf|storage/segment
 test-race:
-	$(TEST) -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL))$$')
+	$(TEST) -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL)$(RACE_NIGHTLY_PACKAGES:%=|%))$$')
 
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
 	@[ $(SEED) != 0 ] || echo "simulating from FIRST=$(FIRST)"
@@ -177,16 +179,19 @@ bench-smoke: $(BIN)/versitygw $(BIN)/nats-server $(RELEASED) ## Run each benchma
 INTEGRATION_NIGHTLY := TestAlerts TestMigrationToTLSAndACLs TestUpgradeFromReleases/2072b31 TestClusterRecoversFromExpiredCertificates \
 	TestKillEveryFiveSeconds TestNemesis TestRollingRestartUnderLoad TestCorruptReplicaNeverVotes/(truncated|missing)_file \
 	TestSlotMovesAndRecovery TestUnusableObjectStorePreventsStartup/unreachable_endpoint TestUnavailableOTLPEndpointCausesNoDelay \
-	TestOverloadIsRejected
+	TestOverloadIsRejected TestUnknownNamesCreateNoSeries TestObserveScript TestScrapersDoNotAffectProducers \
+	TestOperatorSeesFailingRewrites TestCertificateExpiryClosesStream TestToolsMoveAPartition
 space := $() $()
 integration: $(MONITORING) $(BIN)/versitygw $(RELEASED) ## Run the integration tests, with real nodes and a real S3 server
 	@tools/kafkaclients.sh kcat curl jq
 	cd integration && tag=$$(../tools/faults.sh) && $(TEST) -tags "$(BUILD_TAG) $$tag" -parallel $(PARALLEL) \
 	-skip '$(subst $(space),|,$(INTEGRATION_NIGHTLY:%=^%$$))' -timeout 40m . ./harness/...
 
+# These slow tests run only in make nightly. CI still runs franz-go and SASL in the other tests of clients.
+KAFKA_NIGHTLY := TestFranzGo|TestKafkaConnect|TestSASLWithKafkaTools
 kafka: $(BIN)/versitygw ## Test Kafka clients in six languages, compare responses with Apache Kafka, mirror its topics, and work on queues
 	@tools/kafkaclients.sh
-	cd integration && $(TEST) -timeout 30m ./kafka
+	cd integration && $(TEST) -skip '^($(KAFKA_NIGHTLY))$$' -timeout 30m ./kafka
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./kafka/matrix
 	cd integration && $(TEST) -parallel 6 -count=1 -timeout 30m ./schemas
 	cd integration && $(TEST) -count=1 -timeout 10m ./mirror

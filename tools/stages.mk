@@ -3,13 +3,13 @@
 #
 # Stages never overlap. A compiler or the race detector beside a real cluster starves its nodes, and the test then fails
 # without a bug. The stages that need the CPU come first, because they report the most common mistakes soonest.
-LONG_STAGES := test-race:30m simulate-briefly:15m integration:45m kafka:40m combined:15m dashboards:15m browser:20m
+LONG_STAGES := test-race:30m simulate-briefly:15m integration:45m kafka:40m combined:15m dashboards:15m browser-briefly:20m
 CI_STAGES   := test:20m verify:15m lint:30m $(LONG_STAGES)
 
 NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
 	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
 	nightly-mirror:2h nightly-queue:1h applications:2h bench-smoke:30m bench:1h bench-compare:2h bench-merge:1h bench-mirror:30m \
-	bench-queue:30m bench-release:1h bench-scaling:1h
+	bench-queue:30m bench-release:1h bench-scaling:1h browser:20m
 
 # Restricts make nightly to the named stages, as in STAGES="chart mutants".
 STAGES ?=
@@ -18,7 +18,7 @@ nightly-stage = $(or $(filter $(1):%,$(NIGHTLY_STAGES)),$(error "$(1)" is not a 
 # Runs the long versions of the tests.
 NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "$(BUILD_TAG) nightly $$tag" -p 1 -count=1 -timeout 115m
 
-.PHONY: ci test-long simulate-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
+.PHONY: ci test-long simulate-briefly browser-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
 
 # Go's build cache depends on the directory unless paths are trimmed, so each fresh clone would compile every package again.
 # Test results must not come from that cache.
@@ -30,7 +30,10 @@ test-long: ## Run the race detector, simulated clusters, and the tests with real
 
 simulate-briefly:
 	cd integration && $(TEST) -skip '^TestSimulation$$' ./simulation/...
-	@$(MAKE) simulate BUDGET=90s
+	@$(MAKE) simulate BUDGET=60s
+
+browser-briefly:
+	@$(MAKE) browser BROWSER_ARGS="--grep-invert 'the views of the (cluster|topics)|kill nodes'"
 
 nightly: ## Run the slow tests and the benchmarks, and print a table of the stages; STAGES selects some
 	@PUBLISH= tools/stages.sh $(if $(STAGES),$(foreach s,$(STAGES),$(call nightly-stage,$(s))),$(NIGHTLY_STAGES))
@@ -43,7 +46,7 @@ nightly-openapi:
 
 nightly-unit:
 	$(TEST) -tags "$(BUILD_TAG) nightly" -timeout 30m ./cluster/balancer
-	$(MAKE) test-race RACE_NIGHTLY=
+	$(MAKE) test-race RACE_NIGHTLY= RACE_NIGHTLY_PACKAGES=
 
 # In Go 1.26, the timers of a synctest bubble share one context of the race detector, which can crash if two threads fire
 # timers at once. The detector finds races on one thread too.
