@@ -288,7 +288,7 @@ type UnsettledRecord struct {
 }
 
 // ListUnsettled returns the records that a queue has read but not settled, sorted by topic, partition and offset. A
-// queue reads records only when consumers request them, so the result omits most of a backlog.
+// queue reads due records only when consumers request them, so the result omits most of a backlog.
 func (a *Admin) ListUnsettled(ctx context.Context, name string, filter UnsettledFilter) ([]UnsettledRecord, error) {
 	const prefix = "UNSETTLED_STATE_"
 	state := streamhousev1.UnsettledState_value[prefix+strings.ToUpper(string(filter.State))]

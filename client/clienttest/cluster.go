@@ -6,7 +6,8 @@
 // leave no gaps between offsets.
 //
 // Queues have locks, backoff, delays, order by key, dead letters and redrive, and [Cluster.AdvanceQueues] skips their
-// waits. They do not limit locks or bytes, do not make late deliveries smaller, and cannot start by_duration.
+// waits. They do not limit locks or bytes, do not make late deliveries smaller, and cannot start by_duration. Only
+// Receive reads new records, and it reads all of them, so a delayed record counts as ready until then.
 package clienttest
 
 import (

@@ -225,7 +225,7 @@ func (a *app) queueUnsettled() *cobra.Command {
 		Use:   "unsettled QUEUE",
 		Short: "List the records that a queue has read but not settled",
 		Long: `List the records that a queue has read but not settled, without locking them. A queue reads
-records only when consumers request them, so the list omits most of a backlog.
+due records only when consumers request them, so the list omits most of a backlog.
 
 DUE is when a delayed record can be delivered, or when a lock expires.`,
 		Example: `  streamhouse queue unsettled mailer --state locked
