@@ -227,6 +227,18 @@ var Methods = map[string]Method{
 	HTTPAPI + "CommitOffsets": {Permissions: []Permission{ReadGroup, ReadTopic}},
 	HTTPAPI + "PlanReset":     {Permissions: []Permission{DescribeGroup, DescribeTopic}},
 
+	// The HTTP API: queues.
+	HTTPAPI + "CreateQueue":    {Permissions: []Permission{ReadGroup, ReadTopic, AlterGroupConfigs}},
+	HTTPAPI + "AlterQueue":     {Permissions: []Permission{AlterGroupConfigs, ReadGroup, DeleteGroup, ReadTopic}},
+	HTTPAPI + "ReceiveRecords": {Permissions: []Permission{ReadGroup, ReadTopic}, Quota: access.ConsumeBytes},
+	HTTPAPI + "SettleRecords":  {Permissions: []Permission{ReadGroup, ReadTopic}},
+	HTTPAPI + "ListQueues":     {Permissions: []Permission{DescribeGroup}, AnyUser: true},
+	HTTPAPI + "GetQueue":       {Permissions: []Permission{DescribeGroup}},
+	HTTPAPI + "ListUnsettled":  {Permissions: []Permission{DescribeGroup, DescribeTopic}},
+	HTTPAPI + "ResetQueue":     {Permissions: []Permission{ReadGroup, ReadTopic}},
+	HTTPAPI + "RedriveQueue":   {Permissions: []Permission{ReadGroup, ReadTopic}},
+	HTTPAPI + "DeleteQueue":    {Permissions: []Permission{DeleteGroup}},
+
 	// The HTTP API: transactions.
 	HTTPAPI + "ListTransactions": {Permissions: []Permission{DescribeTransactionalID}, AnyUser: true},
 	HTTPAPI + "GetTransaction":   {Permissions: []Permission{DescribeTransactionalID}, Alternatives: []Permission{DescribeGroup}},

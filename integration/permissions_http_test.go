@@ -94,6 +94,18 @@ var routeProbes = map[string]routeProbe{
 	"GET /groups/{group}/offsets/{topic}": {},
 	"PUT /groups/{group}/offsets/{topic}": {body: `{"offsets":[{"partition":0,"offset":"0"}]}`, unaudited: true},
 
+	// The queue takes the place of the consumer group; see createRouteQueue.
+	"GET /queues":                   {},
+	"POST /queues":                  {body: `{"name":"{queue}","topics":["{topic}"],"configs":{"share.ordering":"key"}}`, before: []string{"DELETE /queues/{queue}"}},
+	"GET /queues/{queue}":           {},
+	"PATCH /queues/{queue}":         {body: `{"unset":["errors.deadletterqueue.topic.name"],"add_topics":["{topic}-dead"],"remove_topics":["{topic}"]}`},
+	"DELETE /queues/{queue}":        {},
+	"POST /queues/{queue}/receive":  {unaudited: true},
+	"POST /queues/{queue}/settle":   {body: `{"settlements":[{"receipt":"{receipt}","action":"accept"}]}`, unaudited: true},
+	"GET /queues/{queue}/unsettled": {otherQuery: "topic={topic}"},
+	"POST /queues/{queue}/reset":    {body: `{"topic":"{topic}","to":"end"}`},
+	"POST /queues/{queue}/redrive":  {},
+
 	// The transactional id has the same name as the topic.
 	"GET /transactions":          {query: "all=true"},
 	"GET /transactions/describe": {query: "id={topic}"},
@@ -140,6 +152,22 @@ func createTransactionalID(t *testing.T, n *harness.Node, id string) {
 	t.Helper()
 	_, err := n.InitTransactions(callContext(t), &streamhousev1.InitTransactionsRequest{Producer: &streamhousev1.InitTransactionsRequest_TransactionalId{TransactionalId: id}})
 	require.NoError(t, err)
+}
+
+// createRouteQueue replaces any consumer group of that name with a queue, whose dead letters go to a topic that is named
+// after its first topic. It locks the queue's records, and returns a receipt.
+func createRouteQueue(t *testing.T, n *harness.Node, name string, topics ...string) string {
+	t.Helper()
+	fill := strings.NewReplacer("{queue}", name, "{topic}", topics[0], "{topics}", strings.Join(topics, `","`)).Replace
+	send := func(request string) string { return sendRoute(t, n, harness.ClientTLS(), fill(request)) }
+	send("DELETE /groups/{queue}")
+	send(`POST /topics {"name":"{topic}-dead","configs":{"errors.deadletterqueue.group.enable":"true"}}`)
+	send(writeProbeRecord)
+	require.Equal(t, "204 ", send(`POST /queues {"name":"{queue}","topics":["{topics}"],"configs":{"errors.deadletterqueue.topic.name":"{topic}-dead"}}`))
+	response := send(`POST /queues/{queue}/receive {"max_records":10,"wait_ms":20000}`)
+	receipt := regexp.MustCompile(`"receipt":"([^"]+)"`).FindStringSubmatch(response)
+	require.NotNil(t, receipt, response)
+	return receipt[1]
 }
 
 func isHTTPRoute(method string) bool { return strings.HasPrefix(method, auth.HTTPAPI) }
@@ -212,6 +240,11 @@ func newRouteProbe(n *harness.Node, admin *client.Admin, source *harness.MirrorS
 			secret := createAppToken(t, admin)
 			parameters = append(parameters, "{secret}", secret, "{id}", strings.Split(secret, "_")[1])
 		}
+		if strings.Contains(route, "/queues") {
+			parameters = append(parameters, "{queue}", probeResource, "{receipt}", createRouteQueue(t, n, probeResource, probeResource))
+			defer sendRoute(t, n, harness.ClientTLS(), "DELETE /topics/"+probeResource+"-dead")
+			defer sendRoute(t, n, harness.ClientTLS(), "DELETE /queues/"+probeResource)
+		}
 		fill := strings.NewReplacer(parameters...).Replace
 		if strings.Contains(route, "{mirror}") { // Each request gets a new mirror, because a promotion cannot be undone.
 			source.MirrorTo(n, "old")
@@ -268,7 +301,7 @@ func sendHTTP(t *testing.T, n *harness.Node, tlsConfig *tls.Config, prefix, requ
 	return fmt.Sprintf("%d %s", res.StatusCode, text)
 }
 
-// No route reveals the name of a topic, a consumer group, a transactional id or a subject to a user that may not see it.
+// No route reveals the name of a topic, a group, a queue, a transactional id or a subject to a user that may not see it.
 func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 	t.Parallel()
 	c, admin := startEnforcingCluster(t, 1, fastUploadFlags(map[string]string{"http-api": "true"}))
@@ -289,21 +322,24 @@ func TestHTTPRoutesHideTopicsAndGroups(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, admin.AddACLs(callContext(t),
-		allowACL("alice", "describe", "cluster", ""), allowACL("alice", "all", "topic", "logs"), allowACL("alice", "all", "group", "readers"),
+		allowACL("alice", "describe", "cluster", ""), allowACL("alice", "all", "topic", "logs"), allowACL("alice", "all", "group", "readers*"),
 		allowACL("alice", "all", "transactional-id", "logs"), allowACL("alice", "all", "subject", "logs")))
 	for _, subject := range []string{"logs", "hidden-topic-value"} {
 		require.Regexp(t, `^200 `, sendRoute(t, n, harness.ClientTLS(), "POST /subjects/versions?subject="+subject+" "+probeVersion))
 	}
+	createRouteQueue(t, n, "readers-queue", "logs", "hidden-topic")
+	createRouteQueue(t, n, "hidden-group-queue", "logs")
 	createTransactionalID(t, n, "logs")
 	createTransactionalID(t, n, "hidden-transaction")
 	source := harness.StartMirrorSource(t)
 	source.CreateTopic("hidden-topic-copy", 1, nil)
 	source.MirrorTo(n, "old")
 
-	fill := strings.NewReplacer("{topic}", "logs", "{group}", "readers", "{partition}", "0", "{offset}", "0", "{dashboard}", "consumer", "{mirror}", "old").Replace
+	fill := strings.NewReplacer("{topic}", "logs", "{group}", "readers", "{queue}", "readers-queue",
+		"{partition}", "0", "{offset}", "0", "{dashboard}", "consumer", "{mirror}", "old").Replace
 	hidden := regexp.MustCompile(`hidden-(topic|group|transaction)`)
 	harness.Eventually(t, syncTimeout, "an administrator sees the hidden names", func(context.Context) error {
-		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/transactions?all=true", "/subjects", "/cluster/events", "/charts/consumer", "/mirrors/old"} {
+		for _, path := range []string{"/topics", "/groups", "/groups/readers", "/queues", "/queues/readers-queue", "/transactions?all=true", "/subjects", "/cluster/events", "/charts/consumer", "/mirrors/old"} {
 			if !hidden.MatchString(sendRoute(t, n, harness.ClientTLS(), "GET "+path)) { //nolint:contextcheck // the request has its own timeout
 				return fmt.Errorf("%s does not show them", path)
 			}

@@ -15,6 +15,7 @@ EXISTING = {
     "partition": 0,
     "offset": "0",
     "group": "billing",
+    "queue": "mailer",
     "user": "billing",
     "id": os.environ["DISPOSABLE_TOKEN_ID"],
     "node": "n1",
@@ -29,6 +30,8 @@ DISPOSABLE = {
     "AlterTopicConfigs": {"topic": "altered"},
     "DeleteTopic": {"topic": "disposable"},
     "DeleteGroup": {"group": "disposable"},
+    "AlterQueue": {"queue": "altered-queue"},
+    "DeleteQueue": {"queue": "disposable-queue"},
     "AlterSubject": {"subject": "altered-value"},
     "RegisterSchema": {"subject": "altered-value"},
     "DeleteSubject": {"subject": "disposable-value"},
@@ -37,7 +40,7 @@ DISPOSABLE = {
 
 # Schemathesis also takes values from examples and responses. These names are always replaced, so that it cannot delete
 # the shared resources or revoke its own credentials.
-RESERVED = ("orders", "orders-value", "billing", ADMIN, TOKEN.split("_")[1])
+RESERVED = ("orders", "orders-value", "billing", "mailer", "letters", ADMIN, TOKEN.split("_")[1])
 
 
 @schemathesis.serializer("application/jsonl", "application/x-ndjson")
@@ -70,6 +73,12 @@ def before_call(context, case, kwargs):
         case.body = case.body | {"id": TRANSACTIONAL_ID}
     if steer and operation == "ContinueRecords" and isinstance(case.body, dict) and "cursor" in case.body:
         case.body = case.body | {"cursor": os.environ["CURSOR"]}
+    if steer and operation == "CreateQueue" and isinstance(case.body, dict) and "topics" in case.body:
+        case.body = case.body | {"topics": ["orders"]}
+    if steer and operation == "SettleRecords" and isinstance(case.body, dict):
+        settlements = case.body.get("settlements")
+        if isinstance(settlements, list) and settlements and isinstance(settlements[0], dict):
+            case.body = case.body | {"settlements": [settlements[0] | {"receipt": os.environ["RECEIPT"]}]}
     if "subject" in (case.query or {}) and (steer or case.query["subject"] in RESERVED):
         case.query["subject"] = existing["subject"]
     if steer and operation in ("GetSubjectVersion", "DeleteSubject"):
@@ -81,4 +90,5 @@ def before_call(context, case, kwargs):
     if operation == "SetQuotas" and ADMIN in ascii(case.body):
         case.body = {"quotas": []}
     cap(case.query, "wait_ms", 10, 25_000)
+    cap(case.body, "wait_ms", 10, 20_000)
     cap(case.body, "partitions", 16, 100_000)

@@ -44,7 +44,7 @@ func TestGeneratedRequestsGetValidResponses(t *testing.T) {
 	c.Start()
 	c.WaitInSync(time.Minute)
 	api := &client{t: t, url: node.URL("/api/v1")}
-	env := api.createResources()
+	env := append(api.createResources(), "RECEIPT="+api.createQueues())
 	// Repeating the abort of this transaction succeeds too.
 	kafkatxn.Open(t, kafka, "billing-1", "disposable", []int32{0})
 	operations := api.operations()
@@ -162,6 +162,19 @@ func (c *client) createResources() (env []string) {
 	c.call(http.MethodPatch, "/users/"+adminUser, `{"admin":true}`, nil)
 	c.token = admin.Secret
 	return []string{"ADMIN_USER=" + adminUser, "ADMIN_TOKEN=" + admin.Secret, "DISPOSABLE_TOKEN_ID=" + disposable.Token.ID, "CURSOR=" + page.Cursor}
+}
+
+// createQueues creates the queues that hooks.py refers to, and returns the receipt of a delivery.
+func (c *client) createQueues() string {
+	c.t.Helper()
+	c.call(http.MethodPost, "/topics", `{"name":"letters","configs":{"errors.deadletterqueue.group.enable":"true"}}`, nil)
+	for _, name := range []string{"mailer", "altered-queue", "disposable-queue"} {
+		c.call(http.MethodPost, "/queues", `{"name":"`+name+`","topics":["orders"],"configs":{"errors.deadletterqueue.topic.name":"letters"}}`, nil)
+	}
+	var received struct{ Deliveries []struct{ Receipt string } }
+	c.call(http.MethodPost, "/queues/mailer/receive", `{"wait_ms":20000}`, &received)
+	require.NotEmpty(c.t, received.Deliveries)
+	return received.Deliveries[0].Receipt
 }
 
 // operations returns the ids of all operations in the node's OpenAPI document.

@@ -77,7 +77,7 @@ type getChartsInput struct {
 	Dashboard string   `path:"dashboard" enum:"overview,producer,consumer,storage,cache" doc:"The dashboard."`
 	RangeMs   int64    `query:"range_ms" default:"900000" minimum:"5000" maximum:"3600000" doc:"How far back the charts reach."`
 	Topic     string   `query:"topic" maxLength:"249" doc:"Restrict the panels that are about topics to this topic."`
-	Group     string   `query:"group" maxLength:"255" doc:"Restrict the panels that are about consumer groups to this group."`
+	Group     string   `query:"group" maxLength:"255" doc:"Restrict the panels that are about consumer groups or queues to the one with this name."`
 	Panel     []string `query:"panel" maxItems:"32" doc:"The ids of the panels to return, separated by commas. The default is all."`
 }
 

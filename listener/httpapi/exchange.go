@@ -176,15 +176,15 @@ func (x *exchange) countFailure(err error) {
 	if !x.s.started.Load() || x.route.streams && (x.r.Context().Err() != nil || errors.Is(err, errClientGone)) {
 		return
 	}
-	topic := ""
+	var topic, queue string
 	if x.admitted {
-		topic = x.r.PathValue("topic")
+		topic, queue = x.r.PathValue("topic"), x.r.PathValue("queue")
 	}
 	switch auth.Methods[x.route.method()].Quota {
 	case access.ProduceBytes:
 		x.s.broker.CountProduceError(topic, err)
 	case access.ConsumeBytes:
-		x.s.broker.CountConsumeError(topic, "", err)
+		x.s.broker.CountConsumeError(topic, queue, err)
 	default:
 	}
 }

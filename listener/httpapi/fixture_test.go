@@ -69,6 +69,7 @@ func newUnstartedFixture(t *testing.T, cfg Config, options ...func(*backendConfi
 	f.auth, c.admin.Broker = c.Auth, f.broker
 	f.admin, err = admin.New(c.admin)
 	require.NoError(t, err)
+	f.ServeQueues(f.admin.QueueService())
 	f.backend = Backend{Admin: f.admin, Broker: f.broker, Requests: inflight.NewLimiter(64 << 20), Responses: inflight.NewLimiter(64 << 20), GRPCAddr: "n1:9090"}
 	cfg.NodeID, cfg.Version, cfg.Auth = "n1", "test", f.auth
 	cfg.WaitingFor = func() string { return "the other nodes" }

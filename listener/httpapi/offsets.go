@@ -96,17 +96,26 @@ func (s *Server) commitOffsets(ctx context.Context, in *commitOffsetsInput) (*no
 	return nil, s.broker.CommitOffsets(ctx, &broker.OffsetCommit{Group: in.Group, Topics: []broker.TopicCommit{{Topic: in.Topic, Partitions: partitions}}})
 }
 
+func checkResetTarget(to string, offset *Offset, timestampMs *int64) error {
+	switch {
+	case (to == "offset") != (offset != nil):
+		return reason.Invalid("offset", `must be present if and only if to is "offset"`)
+	case (to == "timestamp") != (timestampMs != nil):
+		return reason.Invalid("timestamp_ms", `must be present if and only if to is "timestamp"`)
+	}
+	return nil
+}
+
 func (s *Server) planReset(ctx context.Context, in *planResetInput) (*ResetPlan, error) {
 	r := &in.Body
 	reset := admin.OffsetReset{Group: in.Group, Topic: r.Topic, To: fetch.Earliest, Offset: (*int64)(r.Offset)}
-	switch {
-	case (r.To == "offset") != (r.Offset != nil):
-		return nil, reason.Invalid("offset", `must be present if and only if to is "offset"`)
-	case (r.To == "timestamp") != (r.TimestampMs != nil):
-		return nil, reason.Invalid("timestamp_ms", `must be present if and only if to is "timestamp"`)
-	case r.To == "timestamp":
+	if err := checkResetTarget(r.To, r.Offset, r.TimestampMs); err != nil {
+		return nil, err
+	}
+	switch r.To {
+	case "timestamp":
 		reset.To = fetch.AtTime(*r.TimestampMs)
-	case r.To == "end":
+	case "end":
 		reset.To = fetch.Latest
 	}
 	if r.Partition != nil {

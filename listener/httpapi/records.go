@@ -60,14 +60,23 @@ type SourceParams struct {
 	Topic         string `path:"topic" example:"orders" doc:"The topic's name."`
 	MaxValueBytes int    `query:"max_value_bytes" minimum:"0" doc:"Truncates each key, value and header to this size, and keeps 100 headers of a record. 0 means no limit."`
 	Isolation     string `query:"isolation" enum:"read_committed,read_uncommitted" default:"read_committed" doc:"read_committed omits aborted records, and stops before the oldest open transaction. read_uncommitted returns those records too."`
-	Decode        bool   `query:"decode" doc:"Adds key_decoded and value_decoded to the records that name a schema of the registry."`
-	KeyFormat     string `query:"key_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Like value_format, but for the keys."`
-	ValueFormat   string `query:"value_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Decodes each value into value_decoded as a big-endian number or as text, instead of with a schema. Filters also match the result."`
+	DecodeParams
+}
+
+// DecodeParams say how keys and values are decoded.
+type DecodeParams struct {
+	Decode      bool   `query:"decode" doc:"Adds key_decoded and value_decoded to the records that name a schema of the registry."`
+	KeyFormat   string `query:"key_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Like value_format, but for the keys."`
+	ValueFormat string `query:"value_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Decodes each value into value_decoded as a big-endian number or as text, instead of with a schema. Filters also match the result."`
+}
+
+func (p DecodeParams) decoding() browse.Source {
+	return browse.Source{Decode: p.Decode, KeyFormat: browse.Format(p.KeyFormat), ValueFormat: browse.Format(p.ValueFormat)}
 }
 
 func (p SourceParams) source(partition Optional[int32]) browse.Source {
-	src := browse.Source{Topic: p.Topic, Partition: browse.AllPartitions, MaxValueBytes: p.MaxValueBytes, Decode: p.Decode}
-	src.KeyFormat, src.ValueFormat = browse.Format(p.KeyFormat), browse.Format(p.ValueFormat)
+	src := p.decoding()
+	src.Topic, src.Partition, src.MaxValueBytes = p.Topic, browse.AllPartitions, p.MaxValueBytes
 	if p.Isolation == "read_uncommitted" {
 		src.Isolation = fetch.ReadUncommitted
 	}

@@ -112,6 +112,7 @@ func New(cfg Config) *Server {
 	s.registerRecords()
 	s.registerSubjects()
 	s.registerGroups()
+	s.registerQueues()
 	s.registerTransactions()
 	s.registerCluster()
 	s.registerMoves()
