@@ -16,6 +16,8 @@ import { LoginPage } from "./pages/login";
 import { MirrorsPage } from "./pages/mirrors/list";
 import { MirrorPage } from "./pages/mirrors/mirror";
 import { OverviewPage } from "./pages/overview/page";
+import { QueuesPage } from "./pages/queues/list";
+import { QueuePage } from "./pages/queues/queue";
 import { RecordPage } from "./pages/records/record";
 import { SchemasPage } from "./pages/schemas/list";
 import { SubjectPage } from "./pages/schemas/subject";
@@ -113,6 +115,12 @@ function View({ route: { path, query }, onSignIn }: { route: Route; onSignIn: ()
     }
     case "groups":
       return name === undefined ? <GroupsPage query={query} /> : <GroupPage key={name} name={name} />;
+    case "queues":
+      return name === undefined ? (
+        <QueuesPage query={query} />
+      ) : (
+        <QueuePage key={name} name={name} tab={tab} query={query} />
+      );
     case "transactions": {
       const id = query.get("id") ?? "";
       return name === undefined ? <TransactionsPage query={query} /> : <TransactionPage key={id} id={id} />;

@@ -190,6 +190,7 @@ test("a restricted viewer gets only the data and the buttons that it may use", a
     "Topics",
     "Schemas",
     "Groups",
+    "Queues",
     "Transactions",
   ]);
 

@@ -11,6 +11,7 @@ const sections: { path?: string; label: string; needs?: Session["actions"][numbe
   { path: "topics", label: "Topics" },
   { path: "schemas", label: "Schemas" },
   { path: "groups", label: "Groups" },
+  { path: "queues", label: "Queues" },
   { path: "transactions", label: "Transactions" },
   { path: "mirrors", label: "Mirrors", needs: "describe_cluster" },
   { path: "balance", label: "Balance", needs: "describe_cluster" },

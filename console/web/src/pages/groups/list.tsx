@@ -14,6 +14,15 @@ import { LagTime, StateBadge } from "./badges";
 
 const shownTopics = 3;
 
+export function TopicNames({ topics }: { topics: string[] }): VNode {
+  return (
+    <>
+      <Text>{topics.slice(0, shownTopics).join(", ")}</Text>
+      {topics.length > shownTopics && <span class="muted"> and {count(topics.length - shownTopics)} more</span>}
+    </>
+  );
+}
+
 const columns: Column<GroupSummary>[] = [
   {
     title: "Group",
@@ -32,12 +41,7 @@ const columns: Column<GroupSummary>[] = [
   {
     title: "Topics",
     secondary: true,
-    cell: (g) => (
-      <>
-        <Text>{g.topics.slice(0, shownTopics).join(", ")}</Text>
-        {g.topics.length > shownTopics && <span class="muted"> and {count(g.topics.length - shownTopics)} more</span>}
-      </>
-    ),
+    cell: (g) => <TopicNames topics={g.topics} />,
   },
   { title: "Members", kind: "number", secondary: true, cell: (g) => count(g.members) },
   { title: "Lag in records", kind: "number", cell: (g) => count(g.lag) },

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import type { Assignment, Group, Member, Rebalance } from "../../api/schema";
+import type { Assignment, Group, Member, QueueMember, Rebalance } from "../../api/schema";
 import { Card } from "../../components/layout";
 import { Empty } from "../../components/states";
 import { Table, type Column } from "../../components/table";
@@ -20,7 +20,8 @@ function describe({ topic, partitions }: Assignment): string {
   return `${topic}: ${partitions.slice(0, shownPartitions).join(", ")}${more > 0 ? ` and ${count(more)} more` : ""}`;
 }
 
-const memberColumns: Column<Member>[] = [
+/** The members of a queue have only some of the fields. */
+export const memberColumns: Column<QueueMember & Partial<Member>>[] = [
   {
     title: "Consumer",
     cell: (m) => (
@@ -43,7 +44,7 @@ const memberColumns: Column<Member>[] = [
             <Text>{describe(a)}</Text>
           </p>
         ))}
-        {m.revoking.map((a) => (
+        {m.revoking?.map((a) => (
           <p key={a.topic} class="notable">
             Revoking <Text>{describe(a)}</Text>
           </p>

@@ -8,7 +8,7 @@ import { Table, type Column } from "../../components/table";
 import { plural } from "../../format";
 import { OffsetInput, TimeInput } from "../records/toolbar";
 
-const targets = { start: "The oldest record", end: "The end", timestamp: "A time", offset: "An offset" };
+export const targets = { start: "The oldest record", end: "The end", timestamp: "A time", offset: "An offset" };
 
 function effect({ from, to }: Move): string {
   if (from === undefined) return "First commit";

@@ -11,7 +11,7 @@ import { recordHref } from "./selection";
 const previewChars = 240;
 const previewBytes = 32;
 
-function Preview({ field, decoded }: { field: Field; decoded?: DecodedField }): VNode {
+export function Preview({ field, decoded }: { field: Field; decoded?: DecodedField }): VNode {
   if (decoded?.json) return <Text>{readable(decoded.json).slice(0, previewChars)}</Text>;
   if (isNull(field)) return <i class="muted">null</i>;
   if (isBinary(field)) return <span class="hex">{hex(bytesOf(field).subarray(0, previewBytes))}</span>;

@@ -14,7 +14,7 @@ import { readOnlyReason } from "../mirrors/states";
 const deletesRecords = /retention\.|cleanup\.policy|compaction\.lag/;
 
 /** inWords translates a number of milliseconds or bytes, and returns "" for other values. */
-function inWords({ name, value }: TopicConfig): string {
+export function inWords({ name, value }: Pick<TopicConfig, "name" | "value">): string {
   const n = Number(value);
   if (!/\.(ms|bytes)$/.test(name) || value === "" || Number.isNaN(n) || n === 0) return "";
   if (n < 0 || n > Number.MAX_SAFE_INTEGER) return "no limit";

@@ -1,0 +1,138 @@
+import type { VNode } from "preact";
+import { api } from "../../api/client";
+import { useResource } from "../../api/resource";
+import type { Queue, Record as LogRecord } from "../../api/schema";
+import { isNull, valueOf } from "../../bytes";
+import { Card } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { Pager, Table, type Column } from "../../components/table";
+import { Text } from "../../components/text";
+import { plural, recent, unknown } from "../../format";
+import { href } from "../../router";
+import { MissingPartitions, Preview, SkippedRecords } from "../records/list";
+import { recordHref } from "../records/selection";
+import { RecordLink, type Position } from "./states";
+
+const prefix = "__dlq.errors.";
+
+function header(letter: LogRecord, name: string): string | undefined {
+  return letter.headers.findLast((h) => h.key === prefix + name)?.value;
+}
+
+/** originalOf checks the headers, because any producer can write a record that looks like a letter. */
+function originalOf(letter: LogRecord): Position | undefined {
+  const [topic = "", partition = "", offset = ""] = ["topic", "partition", "offset"].map((name) =>
+    header(letter, name),
+  );
+  const valid = /^(?!\.\.?$)[\w.-]+$/.test(topic) && /^\d{1,9}$/.test(partition) && /^\d{1,19}$/.test(offset);
+  return valid ? { topic, partition: Number(partition), offset } : undefined;
+}
+
+export function DeadLetters({ queue, cursor }: { queue: Queue; cursor?: string }): VNode {
+  if (queue.dead_letter_topic === "(hidden)")
+    return <Empty title="You do not have permission to see the dead letters" />;
+  if (queue.dead_letter_topic) return <Letters queue={queue} topic={queue.dead_letter_topic} cursor={cursor} />;
+  return (
+    <div class="card">
+      <Empty title="The queue has no dead-letter topic">
+        <p>
+          It drops the records that are rejected or reach the delivery limit. To keep them, set{" "}
+          <code>errors.deadletterqueue.topic.name</code> to a topic with{" "}
+          <code>errors.deadletterqueue.group.enable=true</code>.
+        </p>
+      </Empty>
+    </div>
+  );
+}
+
+/** Like the other lists of records, Letters does not poll. It only reloads when the first letter is waiting. */
+function Letters({ queue, topic, cursor }: { queue: Queue; topic: string; cursor?: string }): VNode {
+  const path = { topic };
+  const query = { limit: 50, max_value_bytes: 1024, decode: true };
+  const page = useResource(
+    [topic, cursor, Boolean(queue.dead_letters)],
+    (signal) =>
+      cursor
+        ? api.POST("/topics/{topic}/records/next", { params: { path, query }, body: { cursor }, signal })
+        : api.GET("/topics/{topic}/records", { params: { path, query: { ...query, from: "end" } }, signal }),
+    0,
+  );
+  const letters = page.data?.records.filter((r) => header(r, "group") === queue.name) ?? [];
+  const columns: Column<LogRecord>[] = [
+    {
+      title: "Original record",
+      cell: (r) => {
+        const at = originalOf(r);
+        return at ? <RecordLink queue={queue} at={at} /> : unknown;
+      },
+    },
+    { title: "Letter", cell: (r) => <a href={recordHref(topic, r)}>{recent(r.timestamp_ms)}</a> },
+    {
+      title: "Deliveries",
+      kind: "number",
+      secondary: true,
+      cell: (r) => <Text>{header(r, "delivery.count")?.slice(0, 10) ?? unknown}</Text>,
+    },
+    { title: "Reason", cell: (r) => <Text>{header(r, "message") ?? unknown}</Text> },
+  ];
+  if (letters.some((r) => !isNull(valueOf(r)))) {
+    columns.push({
+      title: "Value",
+      secondary: true,
+      cell: (r) => (
+        <span class="data">
+          <Preview field={valueOf(r)} decoded={r.value_decoded} />
+        </span>
+      ),
+    });
+  }
+  const search = href(["topics", topic, "records"], { in: "header", q: `${prefix}group=${queue.name}` });
+  return (
+    <Card
+      title="Dead letters, newest first"
+      aside={
+        <button class="quiet" onClick={page.reload}>
+          Refresh
+        </button>
+      }
+    >
+      <Loaded resource={page}>
+        {({ records, more, skipped, next_cursor: next, unavailable_partitions: missing }) => (
+          <>
+            <SkippedRecords count={skipped} />
+            <MissingPartitions partitions={missing} />
+            {records.length > letters.length && (
+              <p class="notice neutral">
+                This page omits {plural(records.length - letters.length, "record")} that this queue did not write.{" "}
+                <a href={search}>Search the whole topic for its letters</a>.
+              </p>
+            )}
+            {letters.length > 0 ? (
+              <Table
+                label="Dead letters"
+                columns={columns}
+                rows={letters}
+                rowKey={(r) => `${r.partition}/${r.offset}`}
+              />
+            ) : (
+              <Empty title={`There are no dead letters${more || cursor || missing ? " on this page" : ""}`} />
+            )}
+            <Pager
+              page={{ next_cursor: more ? next : undefined }}
+              shown={letters.length}
+              cursor={cursor}
+              unit="on this page"
+            />
+            <p class="card-foot muted small">
+              Letters stay in{" "}
+              <a href={href(["topics", topic])}>
+                <Text>{topic}</Text>
+              </a>{" "}
+              until retention deletes them, even after a redrive.
+            </p>
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}

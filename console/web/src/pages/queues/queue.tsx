@@ -1,0 +1,96 @@
+import type { VNode } from "preact";
+import { api, request } from "../../api/client";
+import { useResource } from "../../api/resource";
+import type { Queue } from "../../api/schema";
+import { Action } from "../../components/dialog";
+import { oneOf } from "../../components/form";
+import { Page, Stat, Stats, Tabs } from "../../components/layout";
+import { Loaded } from "../../components/states";
+import { count, unknown } from "../../format";
+import { href, navigate } from "../../router";
+import { lagTime } from "../groups/badges";
+import { Configs } from "./configs";
+import { DeadLetters } from "./letters";
+import { Overview, Problems } from "./overview";
+import { Redrive } from "./redrive";
+import { Reset } from "./reset";
+import { stateNames, states } from "./states";
+import { Unsettled } from "./unsettled";
+
+const tabs = { overview: "Overview", unsettled: "Unsettled", letters: "Dead letters", configs: "Configs" };
+
+export function QueuePage(props: { name: string; tab?: string; query: URLSearchParams }): VNode {
+  const { name, query } = props;
+  const tab = oneOf(tabs, props.tab, "overview");
+  const params = { path: { queue: name } };
+  const queue = useResource([name], (signal) => api.GET("/queues/{queue}", { params, signal }));
+  const q = queue.data;
+  return (
+    <Page
+      title={name}
+      parents={[{ label: "Queues", href: href(["queues"]) }]}
+      actions={
+        <>
+          {q?.actions.includes("redrive") && <Redrive queue={q} onDone={queue.reload} />}
+          {q?.actions.includes("reset") && <Reset queue={q} onDone={queue.reload} />}
+          {q?.actions.includes("delete") && (
+            <Action
+              label="Delete queue"
+              confirmName={name}
+              run={() => request((signal) => api.DELETE("/queues/{queue}", { params, signal }))}
+              onDone={() => navigate(href(["queues"]), "replace")}
+            >
+              <p>
+                This permanently deletes the queue, its progress and its configs. The records and dead letters stay in
+                their topics. Its Kafka consumers must be stopped first.
+              </p>
+            </Action>
+          )}
+        </>
+      }
+    >
+      <Loaded resource={queue}>
+        {(q) => (
+          <>
+            <div class="card">
+              <Counts queue={q} />
+              <Problems queue={q} />
+            </div>
+            <Tabs
+              label="Queue"
+              current={tabs[tab]}
+              tabs={Object.entries(tabs)
+                .filter(([id]) => id !== "configs" || q.configs.length > 0)
+                .map(([id, label]) => ({ label, href: href(["queues", name, id]) }))}
+            />
+            {tab === "overview" && <Overview queue={q} />}
+            {tab === "unsettled" && <Unsettled queue={q} query={query} />}
+            {tab === "letters" && <DeadLetters queue={q} cursor={query.get("cursor") ?? undefined} />}
+            {tab === "configs" && <Configs queue={q} onChange={queue.reload} />}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Counts({ queue: q }: { queue: Queue }): VNode {
+  const known = q.unavailable_partitions === 0 || q.partitions.some((p) => p.counts);
+  return (
+    <Stats>
+      {stateNames.map((state) => (
+        <Stat key={state} label={states[state].label} note={states[state].note}>
+          {known ? <a href={href(["queues", q.name, "unsettled"], { state })}>{count(q.counts[state])}</a> : unknown}
+        </Stat>
+      ))}
+      {q.dead_letter_topic && (
+        <Stat label="Dead letters" note="Stored, not redriven">
+          <a href={href(["queues", q.name, "letters"])}>{count(q.dead_letters)}</a>
+        </Stat>
+      )}
+      <Stat label="Longest wait" note="Of a ready record">
+        {known ? lagTime(q.oldest_due_age_ms / 1000) : unknown}
+      </Stat>
+    </Stats>
+  );
+}

@@ -1,0 +1,73 @@
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { api, request } from "../../api/client";
+import type { Queue, RedriveResult } from "../../api/schema";
+import { ActionForm, DialogButton, focusOnMount } from "../../components/dialog";
+import { Text } from "../../components/text";
+import { plural } from "../../format";
+
+export function Redrive({ queue, onDone }: { queue: Queue; onDone: () => void }): VNode {
+  return (
+    <DialogButton label="Redrive" disabled={queue.dead_letters === 0 ? "No dead letters are waiting" : undefined}>
+      {(close) => <Steps queue={queue} onClose={close} onDone={onDone} />}
+    </DialogButton>
+  );
+}
+
+function Progress({ total }: { total: RedriveResult }): VNode {
+  return (
+    <p role="status">
+      {plural(total.requeued, "record")} will be delivered again.{" "}
+      {total.deleted > 0 && `${plural(total.deleted, "original has", "originals have")} been deleted. `}
+      {total.skipped > 0 && `Skipped ${plural(total.skipped, "record")} that this queue did not write.`}
+    </p>
+  );
+}
+
+/** Steps keeps the cursor after a failure, so that a retry does not extend the redrive to newer letters. */
+function Steps({ queue, onClose, onDone }: { queue: Queue; onClose: () => void; onDone: () => void }): VNode {
+  const [total, setTotal] = useState<RedriveResult>();
+  const run = async (): Promise<void> => {
+    const params = { path: { queue: queue.name } };
+    let sum: RedriveResult = total ?? { requeued: 0, skipped: 0, deleted: 0 };
+    do {
+      const body = { cursor: sum.next_cursor };
+      const page = await request((signal) => api.POST("/queues/{queue}/redrive", { params, body, signal }));
+      sum = {
+        ...page,
+        requeued: sum.requeued + page.requeued,
+        skipped: sum.skipped + page.skipped,
+        deleted: sum.deleted + page.deleted,
+      };
+      setTotal(sum);
+    } while (sum.next_cursor);
+    onDone();
+  };
+  if (total && !total.next_cursor) {
+    return (
+      <div class="form">
+        <Progress total={total} />
+        <div class="actions">
+          <button class="primary" ref={focusOnMount} onClick={onClose}>
+            Done
+          </button>
+        </div>
+      </div>
+    );
+  }
+  const waiting =
+    queue.dead_letters === undefined ? "an unknown number of letters" : plural(queue.dead_letters, "letter");
+  return (
+    <ActionForm submitLabel={total ? "Continue" : "Redrive"} onSubmit={run} onCancel={onClose}>
+      <p>
+        The topic <Text>{queue.dead_letter_topic ?? ""}</Text> has <strong>{waiting}</strong> that this queue has not
+        redriven.
+      </p>
+      <p>
+        The queue delivers the originals of its own letters again, with new delivery counts and regardless of the order
+        of their keys. Other queues and groups are not affected.
+      </p>
+      {total && <Progress total={total} />}
+    </ActionForm>
+  );
+}

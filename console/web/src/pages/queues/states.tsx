@@ -1,0 +1,56 @@
+import type { VNode } from "preact";
+import type { Queue, QueueCounts } from "../../api/schema";
+import type { Column } from "../../components/table";
+import { Text, type Tone } from "../../components/text";
+import { count } from "../../format";
+import { LagTime } from "../groups/badges";
+import { recordHref } from "../records/selection";
+
+type State = keyof QueueCounts;
+
+export const states: Record<State, { label: string; note: string; tone: Tone }> = {
+  ready: { label: "Ready", note: "Waiting for a worker", tone: "neutral" },
+  locked: { label: "Locked", note: "Held by a worker", tone: "good" },
+  delayed: { label: "Delayed", note: "Not due yet", tone: "neutral" },
+  blocked: { label: "Blocked", note: "Behind the same key", tone: "warning" },
+  dead: { label: "Dead", note: "Letter not stored yet", tone: "bad" },
+};
+
+export const stateNames = Object.keys(states) as State[];
+
+/** countColumns are the columns that queues and their partitions share. */
+export const countColumns: Column<{ counts?: QueueCounts; oldest_due_age_ms?: number }>[] = [
+  ...stateNames.map((state) => ({
+    title: states[state].label,
+    kind: "number" as const,
+    secondary: state === "delayed" || state === "blocked",
+    cell: ({ counts }: { counts?: QueueCounts }) => (
+      <span class={state === "dead" && counts?.dead ? "notable" : undefined}>{count(counts?.[state])}</span>
+    ),
+  })),
+  {
+    title: "Longest wait",
+    kind: "number",
+    secondary: true,
+    cell: ({ oldest_due_age_ms: ms }) => <LagTime seconds={ms === undefined ? undefined : ms / 1000} />,
+  },
+];
+
+export function readsCommitted(queue: Queue): boolean {
+  return queue.configs.some((c) => c.name === "share.isolation.level" && c.value === "read_committed");
+}
+
+export interface Position {
+  topic: string;
+  partition: number;
+  offset: string;
+}
+
+/** RecordLink opens a record with the queue's isolation level, because a queue can deliver aborted records. */
+export function RecordLink({ queue, at }: { queue: Queue; at: Position }): VNode {
+  return (
+    <a class="name" href={recordHref(at.topic, at, readsCommitted(queue) ? {} : { isolation: "read_uncommitted" })}>
+      <Text>{at.topic}</Text> / {at.partition} / {at.offset}
+    </a>
+  );
+}
