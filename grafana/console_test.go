@@ -114,7 +114,7 @@ func consoleViews() (views []consoleView) {
 	for name, d := range consoleDashboards() {
 		filters := []map[string]string{nil}
 		if name == "overview" || name == "consumer" {
-			filters = append(filters, map[string]string{"topic": "orders"}, map[string]string{"group": "billing"})
+			filters = append(filters, map[string]string{"topic": "orders"}, map[string]string{"group": "billing"}, map[string]string{"group": "mailer"})
 		}
 		for _, filter := range filters {
 			v := consoleView{dashboard: d, filtered: filter != nil, path: name + "?range_ms=1200000", vars: selectAll(&d)}
@@ -122,6 +122,7 @@ func consoleViews() (views []consoleView) {
 			for variable, value := range filter {
 				v.vars[variable], v.path = value, v.path+"&"+variable+"="+value
 			}
+			v.vars["queue"] = v.vars["group"] // the console has one filter for both
 			views = append(views, v)
 		}
 	}

@@ -4,14 +4,7 @@ func consumer() Dashboard {
 	const c console = "consumer"
 	lagLabels := `{topic=~"$topic", consumer_group=~"$group", partition=~"$partition"}`
 	lagSteps := greenThen(threshold(1000, "orange"), threshold(10000, "red"))
-	return dashboard(string(c), "Consumers",
-		"Consumer throughput, lag, rebalances and errors.",
-		[]Variable{
-			topicVariable(), groupVariable(),
-			variable("partition", "Partitions with committed offsets. Applies to the lag panels.",
-				`label_values(streamhouse_consumer_lag{topic=~"$topic", consumer_group=~"$group"}, partition)`),
-			nodeVariable(),
-		},
+	panels := []Panel{
 		withHelp("Records read per second. For gRPC groups, these are the records served by the selected nodes. Kafka fetch requests do not name a group, so a Kafka group shows how fast its committed offsets advance on its coordinator. That rate follows the commit interval, and is 0 if the group never commits. The series without a group name shows all remaining reads.",
 			c.panel(graph, "throughput-by-topic-and-group", style{steps: activitySteps()},
 				query{throughputByGroup(), "{{topic}} / {{consumer_group}}"})),
@@ -29,5 +22,16 @@ func consumer() Dashboard {
 			query{rate("error_type", "streamhouse_consumer_errors_total"+topicGroupSelector), "{{error_type}}"})),
 		withWidth(gridWidth, c.panel(graph, "oldest-open-transaction", style{steps: greenThen(threshold(60, "orange"), threshold(900, "red"))},
 			query{`max by (topic) (streamhouse_transaction_oldest_open_seconds{topic=~"$topic"})`, "{{topic}}"})),
+	}
+	return dashboard(string(c), "Consumers",
+		"Consumer throughput, lag, rebalances and errors, and the records of queues.",
+		[]Variable{
+			topicVariable(), groupVariable(),
+			variable("partition", "Partitions with committed offsets. Applies to the lag panels.",
+				`label_values(streamhouse_consumer_lag{topic=~"$topic", consumer_group=~"$group"}, partition)`),
+			variable("queue", "Queues in the cluster. It is the only variable that applies to their panels.", `label_values(streamhouse_queue_records, queue)`),
+			nodeVariable(),
+		},
+		append(panels, queuePanels(c)...)...,
 	)
 }

@@ -53,6 +53,11 @@ var requiredPanels = map[string][]struct{ title, metrics string }{
 		{"Rebalances", "streamhouse_consumer_rebalances_total"},
 		{"Error rates", "streamhouse_consumer_errors_total"},
 		{"Oldest open transaction", "streamhouse_transaction_oldest_open_seconds"},
+		{"Queue lag", "streamhouse_queue_records"},
+		{"Queue records", "streamhouse_queue_records"},
+		{"Queue wait", "streamhouse_queue_oldest_due_age_seconds"},
+		{"Queue outcomes", "streamhouse_queue_outcomes_total"},
+		{"Dead letters", "streamhouse_queue_dead_letters_total streamhouse_queue_dropped_records_total"},
 	},
 	"streamhouse-storage": {
 		{"Segment writes", "streamhouse_segment_writes_total"},

@@ -208,7 +208,8 @@ func (l *liveTest) findValues(t *testing.T) {
 			require.NoError(t, err, v.Query)
 			require.NotEmpty(t, got, "%s: $%s", d.UID, v.Name)
 			for _, value := range got {
-				if value != mirroredTopic { // It has no producers or consumers, so their panels have no data for it.
+				// These topics have no consumers, and a queue has no committed offsets, so some panels have no data for them.
+				if value != mirroredTopic && value != deadLetterTopic && (v.Name != "group" || queueConfigs[string(value)] == nil) {
 					l.values[d.UID][v.Name] = append(l.values[d.UID][v.Name], string(value))
 				}
 			}
@@ -218,6 +219,7 @@ func (l *liveTest) findValues(t *testing.T) {
 	require.Equal(t, []string{"n1", "n2", "n3"}, overview["node"])
 	require.Equal(t, []string{"clicks", "orders"}, overview["topic"])
 	require.Equal(t, []string{"billing", "workers"}, overview["group"])
+	require.Equal(t, []string{"mailer", "resizer"}, l.values["streamhouse-consumer"]["queue"])
 	require.Equal(t, []string{"0", "1", "2"}, l.values["streamhouse-consumer"]["partition"])
 	require.Equal(t, []string{"0", "1", "2"}, l.values["streamhouse-storage"]["partition"])
 	require.Equal(t, []string{"0", "1", "2"}, l.values["streamhouse-internals"]["shard"])
@@ -393,7 +395,7 @@ var idleValues = map[string]map[string]float64{
 		"Throughput by topic": 0, "Bytes by topic": 0, "Latency percentiles": 0, "Batch sizes": 0, "Error rates": 0,
 		"Transactions": 0, "Commit latency": 0, "Open transactions": 0, "Delayed transactions": 0,
 	},
-	"streamhouse-consumer": {"Throughput by topic and group": 0, "Rebalances": 0, "Error rates": 0, "Oldest open transaction": 0},
+	"streamhouse-consumer": {"Throughput by topic and group": 0, "Rebalances": 0, "Error rates": 0, "Oldest open transaction": 0, "Queue outcomes": 0, "Dead letters": 0},
 	"streamhouse-storage":  {"Segment writes": 0, "Uploads": 0, "Upload success rate": 1, "PUT latency": 0, "Requests": 0, "Errors": 0, "Mirror throughput": 0},
 	"streamhouse-cache":    {"Hit rate": 1, "Hits and misses": 0},
 }
@@ -433,7 +435,7 @@ func (l *liveTest) testIdle(t *testing.T, lag float64) {
 			want       float64
 		}{
 			{"streamhouse-overview", "Consumer lag", lag},
-			{"streamhouse-overview", "Partition leaders per node", 7},
+			{"streamhouse-overview", "Partition leaders per node", 8},
 			{"streamhouse-consumer", "Lag by partition", lag},
 			{"streamhouse-internals", "Metadata leader", 1},
 			{"streamhouse-internals", "Shards without a leader", 0},

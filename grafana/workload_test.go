@@ -17,8 +17,8 @@ import (
 	"github.com/streamhouse/streamhouse/schema"
 )
 
-// workload generates activity for every panel. It produces records, consumes new ones in groups, reads old ones from
-// the object store, runs transactions, sends invalid requests, injects object store failures, and feeds a mirror.
+// workload generates activity for every panel. It produces records, consumes new ones in groups and queues, reads old
+// ones from the object store, runs transactions, sends invalid requests, injects object store failures, and feeds a mirror.
 type workload struct {
 	cluster   *harness.Cluster
 	consumers []*harness.Consumer
@@ -67,6 +67,7 @@ func startWorkload(t *testing.T, c *harness.Cluster, kafkaAddrs []string, p *har
 	t.Cleanup(w.txns.close)
 	t.Cleanup(w.running.Wait)
 	t.Cleanup(cancel)
+	w.repeat(ctx, 500*time.Millisecond, createQueues(t, c))
 	w.repeat(ctx, 50*time.Millisecond, w.write)
 	w.repeat(ctx, 100*time.Millisecond, w.txns.commitOrAbort)
 	w.repeat(ctx, 3*time.Second, w.txns.abandon)

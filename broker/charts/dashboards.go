@@ -63,6 +63,7 @@ const (
 	noUploads = "Nothing was uploaded in this period"
 	noErrors  = "No errors in this period"
 	noOffsets = "No group has committed offsets"
+	noQueues  = "No queue has reported its records in this period"
 	noLeader  = "No shard has reported its objects yet"
 )
 
@@ -159,6 +160,21 @@ var dashboards = map[string][]panel{
 		graph("Oldest open transaction", Seconds, "No transaction was open in this period",
 			"Age of the oldest record that awaits the outcome of its transaction. Consumers that read committed records stop there. streamhouse topic describe names the transaction.",
 			byName(oldestOpenTransaction)),
+		graph("Queue lag", Count, noQueues,
+			"Records that each queue has not yet settled, in any state. It is reported even while all workers are down.",
+			byName(queueLag)),
+		graph("Queue records", Count, noQueues,
+			"Unsettled records by state. ready records wait for a worker, locked ones for their outcome, delayed ones for their due time or a backoff, blocked ones for an earlier record with their key, and dead ones for their dead letter to be stored.",
+			byDetail(queueRecords)),
+		graph("Queue wait", Seconds, noQueues,
+			"How long the oldest ready record of each queue has been due. If it keeps growing, the workers are too few or are down.",
+			byName(queueWait)),
+		graph("Queue outcomes", PerSecond, "No delivery ended in this period",
+			"Deliveries that ended per second, by outcome. expired means that a worker crashed, or took longer than the lock duration without renewing the lock.",
+			byDetail(queueOutcomes)),
+		graph("Dead letters", PerMinute, noSamples,
+			"Records per minute that left a queue without being accepted. Those with a stored dead letter can be redriven. Dropped records failed in a queue without a dead-letter topic, or were deleted by retention or compaction.",
+			perMinute(total("stored", deadLetters)), perMinute(total("dropped", queueDropped))),
 	},
 	"storage": {
 		graph("Segment writes", PerSecond, noUploads,

@@ -36,6 +36,8 @@ type schema struct {
 	detailed bool
 	// selected means that only the topics selected by --metrics-topics have their own series.
 	selected bool
+	// queues means that the groups are queues. Unlike a consumer group, a queue is reported in parts by several nodes.
+	queues bool
 
 	width int // number of values in a series; set by addField
 }
@@ -147,6 +149,17 @@ var (
 	undeliveredMarkers  = metricField(&schema{kind: maxGauge}, "transaction_undelivered_seconds")
 	overdueTransactions = metricField(&schema{kind: maxGauge}, "transaction_overdue_seconds")
 	transactionLimits   = metricField(&schema{kind: maxGauge}, "transaction_limit_usage_ratio", "limit")
+)
+
+// The fields of queues.
+var (
+	queueLag = addField(&schema{kind: sumGauge, labels: byGroup, queues: true, maxSeries: 200, maxColumns: 20},
+		Field{id: "queue_lag", metric: "streamhouse_queue_records"})
+	queueRecords  = metricField(&schema{kind: sumGauge, labels: byGroup, queues: true, maxSeries: 1000, maxColumns: 50, detailed: true}, "queue_records", "state")
+	queueWait     = metricField(&schema{kind: maxGauge, labels: byGroup, queues: true, maxSeries: 200, maxColumns: 20}, "queue_oldest_due_age_seconds")
+	queueOutcomes = metricField(&schema{labels: byGroup, queues: true, maxSeries: 800, maxColumns: 50, detailed: true}, "queue_outcomes_total", "outcome")
+	deadLetters   = metricField(&schema{labels: byGroup, queues: true, maxSeries: 200, maxColumns: 20}, "queue_dead_letters_total")
+	queueDropped  = metricField(deadLetters.schema, "queue_dropped_records_total")
 )
 
 // A cluster has few mirrors, so their names can be details.

@@ -211,7 +211,7 @@ func (r *reader) rest(t *table, f *Field, by filter, named []*series) (rest map[
 		return t.allExcept(f, named), 0
 	}
 	rest = make(map[string]history)
-	var oldestFolded *series
+	oldestFolded := make(map[string]*series) // by detail
 	matches := 0
 	for _, s := range t.all {
 		if !by.matches(s.key) {
@@ -223,12 +223,12 @@ func (r *reader) rest(t *table, f *Field, by filter, named []*series) (rest map[
 		case slices.Contains(named, s):
 		case s.history != nil:
 			t.mergeField(rest, f, s.key.Detail, s.history)
-		case oldestFolded == nil || s.created < oldestFolded.created:
-			oldestFolded = s
+		case oldestFolded[s.key.Detail] == nil || s.created < oldestFolded[s.key.Detail].created:
+			oldestFolded[s.key.Detail] = s
 		}
 	}
-	if oldestFolded != nil {
-		t.mergeField(rest, f, oldestFolded.key.Detail, t.zeroHistory(oldestFolded, r.seq))
+	for detail, s := range oldestFolded {
+		t.mergeField(rest, f, detail, t.zeroHistory(s, r.seq))
 	}
 	// Keys without a series may match as well, unless the filter names exactly one series.
 	if matches == 0 || t.labels != byTopic && t.labels != byGroup || t.detailed {

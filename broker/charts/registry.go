@@ -120,7 +120,9 @@ func (f *Field) keyOf(m *dto.Metric) (key sampling.Key) {
 	if labels&byTopic != 0 {
 		key.Topic = label(m, "topic")
 	}
-	if labels&byGroup != 0 {
+	if f.schema.queues {
+		key.Group = label(m, "queue")
+	} else if labels&byGroup != 0 {
 		key.Group = label(m, "consumer_group")
 	}
 	if labels&byPartition != 0 {

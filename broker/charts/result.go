@@ -68,7 +68,7 @@ func (r *result) add(part *nodev1.SampleResult, detail string) {
 			case i < 0 || i >= r.field.width || len(c.GetValues()) != r.points:
 			case named == nil:
 				k.combineInto(r.restColumn(key.Detail, i), c.GetValues())
-			case k == counter:
+			case k == counter || r.field.schema.queues:
 				k.combineInto(named, c.GetValues())
 			default: // a named gauge belongs to one leader, so two nodes can only report the same thing twice
 				maxGauge.combineInto(named, c.GetValues())

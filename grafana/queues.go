@@ -1,0 +1,19 @@
+package grafana
+
+// queuePanels ignore the node variable, because each node reports only the partitions that it leads.
+func queuePanels(c console) []Panel {
+	const labels = `{queue=~"$queue"}`
+	return []Panel{
+		c.panel(graph, "queue-lag", style{steps: activitySteps()},
+			query{"sum by (queue) (streamhouse_queue_records" + labels + ")", "{{queue}}"}),
+		c.panel(graph, "queue-records", style{steps: activitySteps()},
+			query{"sum by (state) (streamhouse_queue_records" + labels + ")", "{{state}}"}),
+		c.panel(graph, "queue-wait", style{steps: greenThen(threshold(60, "orange"), threshold(300, "red"))},
+			query{"max by (queue) (streamhouse_queue_oldest_due_age_seconds" + labels + ")", "{{queue}}"}),
+		c.panel(graph, "queue-outcomes", style{steps: activitySteps()},
+			query{rate("outcome", "streamhouse_queue_outcomes_total"+labels), "{{outcome}}"}),
+		withWidth(gridWidth, c.panel(graph, "dead-letters", style{steps: greenThen(threshold(1, "orange"))},
+			query{perMinute("", "streamhouse_queue_dead_letters_total"+labels), "stored"},
+			query{perMinute("", "streamhouse_queue_dropped_records_total"+labels), "dropped"})),
+	}
+}
