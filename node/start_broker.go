@@ -112,6 +112,7 @@ func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router
 		return err
 	}
 	n.queues.Set(n.admin.QueueService())
+	st.push("queues", func() error { n.admin.QueueService().Wait(); return nil })
 	n.reg.MustRegister(n.admin.LagMonitor())
 	st.push("admin", serve(ctx, "admin", n.fatal, n.admin.Run).stop)
 	return nil

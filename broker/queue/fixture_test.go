@@ -88,6 +88,7 @@ func newFixture(t *testing.T, replicas bool) *fixture {
 	require.NoError(t, err)
 	f.Service = New(Config{NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, Broker: b})
 	f.ServeQueues(f.Service)
+	t.Cleanup(f.Wait)
 	return f
 }
 

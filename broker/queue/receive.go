@@ -181,7 +181,7 @@ func (r *receiver) lock(ctx context.Context, from *nodev1.SharePartitions, timeo
 	}
 	var locks []*nodev1.LockedRecords
 	err := r.s.tryLeader(ctx, from.GetShard(), timeout, func(ctx context.Context, t routing.Target) (err error) {
-		locks, err = t.LockRecords(ctx, req)
+		locks, err = r.s.lockAt(ctx, t, req)
 		return err
 	})
 	if isGone(err) { // The leader knows of a deletion that this node will see shortly.

@@ -179,11 +179,9 @@ func TestWaitingReceiveLeavesAFrozenLeader(t *testing.T) {
 	remotely(t, func(t *testing.T, f *fixture) {
 		f.Meta.CreateQueue(t, "q", nil, "jobs")
 		time.AfterFunc(time.Second, func() { f.Peers["n2"].Frozen.Store(true) })
-		time.AfterFunc(3*time.Second, func() {
-			f.setLeader(1, "n3/r")
-			f.storeMany(f.ids[1], 1)
-		})
-		got, err := f.tryReceive(1, 7*time.Second)
+		time.AfterFunc(3*time.Second, func() { f.setLeader(1, "n3/r") })
+		time.AfterFunc(6*time.Second, func() { f.storeMany(f.ids[1], 1) })
+		got, err := f.tryReceive(1, 6100*time.Millisecond)
 		require.NoError(t, err)
 		require.Len(t, got, 1)
 	})
@@ -196,6 +194,20 @@ func TestLastDeliveriesOfTwoShardsStayApart(t *testing.T) {
 			f.mustSettle(release, f.drain())
 		}
 		require.Equal(t, []int32{5}, countsOf(f.receive(10)))
+	})
+}
+
+func TestLateResponseIsRefunded(t *testing.T) {
+	remotely(t, func(t *testing.T, f *fixture) {
+		f.Meta.CreateQueue(t, "q", nil, "jobs")
+		f.storeMany(f.ids[1], 1)
+		arrive := make(chan struct{})
+		f.Peers["n2"].BeforeResponse = map[string]func(){"LockRecords": func() { <-arrive }}
+		time.AfterFunc(firstLockTimeout+time.Second, func() { close(arrive) })
+		require.Empty(t, f.receive(1))
+		require.EqualValues(t, 1, f.stats(f.ids[1]).Locked)
+		f.Wait()
+		require.Equal(t, []int32{1}, countsOf(f.receive(1)))
 	})
 }
 

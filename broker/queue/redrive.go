@@ -199,7 +199,7 @@ func (r *redrive) coverNext(ctx context.Context, end redriveEnd) error {
 	lockCtx, cancel := context.WithTimeout(ctx, 2*lockTimeout)
 	defer cancel()
 	err := r.s.router.OnLeader(lockCtx, routing.ReadOf(p, lockTimeout), func(ctx context.Context, t routing.Target) (err error) {
-		locks, err = t.LockRecords(ctx, &nodev1.LockRecordsRequest{
+		locks, err = r.s.lockAt(ctx, t, &nodev1.LockRecordsRequest{
 			From:   &nodev1.SharePartitions{Shard: t.Shard, Queue: r.helper, PartitionIds: []uint64{p.ID}, Generation: start.Generation},
 			Worker: "redrive", MaxRecords: int32(min(redriveLockLetters, redrivePageLetters-r.covered())), MaxBytes: defaultReceiveBytes,
 			ReadTimeoutMs: redrivePageTime.Milliseconds(),

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"log/slog"
+	"sync"
 
 	"golang.org/x/sync/singleflight"
 
@@ -35,6 +36,8 @@ type Service struct {
 	broker  *broker.Broker
 	reader  *fetch.Reader
 	stalls  stalls
+	// background has the goroutines of lockAt.
+	background sync.WaitGroup
 
 	subscribing singleflight.Group
 }
