@@ -91,6 +91,7 @@ func TestLockFailsWithTheAcknowledgementThatAllowedIt(t *testing.T) {
 		require.ErrorIs(t, err, errStaleStep)
 		require.ErrorIs(t, p.Wait(t.Context()), errDeposed)
 		require.ErrorIs(t, retry.Wait(t.Context()), errDeposed, "the record must not be reported as settled")
+		f.pass(reloadPause)
 		f.receive("")
 		f.settle(first, Accept)
 		f.receive("1")
@@ -307,5 +308,20 @@ func TestResponseOmitsPickedRecordsThatWereNotLocked(t *testing.T) {
 		f.produce(plain(2)...)
 		f.set(func() { f.beforeRead = f.trim }) // Retention deletes the first batch while the plan reads the second.
 		f.receive("2-3")
+	})
+}
+
+func TestFailedAdmissionIsNotRepeatedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, groupconfig.DelayEnable, "true")
+		f.produce(delayed(time.Hour))
+		f.set(func() { f.stepErr = errDeposed })
+		_, _ = f.try(f.request("", 1)) // It may or may not see the failure.
+		synctest.Wait()
+		_, err := f.try(f.request("", 1))
+		require.ErrorIs(t, err, errNotReady)
+		f.pass(reloadPause)
+		f.receive("")
+		require.Equal(t, Counts{Delayed: 1}, f.stats().Counts)
 	})
 }

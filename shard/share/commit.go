@@ -3,6 +3,7 @@ package share
 import (
 	"context"
 	"fmt"
+	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
@@ -59,7 +60,10 @@ func (q *queue) finish(d *draft, sequence uint64, c *commit) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d.inFlight--
-	if d.failed = d.failed || c.err != nil; d == q.draft && !d.failed {
+	if c.err != nil {
+		d.failed, d.failedAt = true, time.Now()
+	}
+	if d == q.draft && !d.failed {
 		q.startTimerLocked(sequence, 0)
 		q.startLettersLocked()
 	}

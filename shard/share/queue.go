@@ -13,6 +13,10 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 )
 
+// reloadPause is how long a share partition rejects requests after a step has failed. Raft rejects steps at once during a
+// leader transfer. A fetch that only admits records does not wait for its step, and would otherwise repeat it in a busy loop.
+const reloadPause = 20 * time.Millisecond
+
 // queue is the leader's state for one share partition.
 type queue struct {
 	term *term
@@ -56,9 +60,10 @@ type draft struct {
 	// last is the step that was queued last, or nil.
 	last *commit
 	// failed is set if a step has failed. The draft is then replaced, once the outcomes of all its steps are known.
-	failed bool
-	timers map[uint64]*lockTimer
-	head   head
+	failed   bool
+	failedAt time.Time
+	timers   map[uint64]*lockTimer
+	head     head
 }
 
 // do calls f under the queue's lock, with a current draft and conditions. It fails unless the leader holds its lease and
@@ -117,6 +122,8 @@ func (q *queue) refreshLocked() error {
 			return errNotReady // The view lacks a partition that was added to the topic.
 		}
 		return ErrNotSubscribed
+	case d != nil && d.failed && q.now.Sub(d.failedAt) < reloadPause:
+		return errNotReady
 	case d == nil || d.generation != q.saved.Generation || d.inFlight == 0 && (d.failed || d.sequence != sequence):
 		return q.loadLocked()
 	case d.failed:
