@@ -54,6 +54,9 @@ func (l *requestLog) logFailure(ctx context.Context, method string, req any, err
 	if why := reason.Of(err).Reason; why == reason.NotLeader || why == reason.Moved {
 		level = slog.LevelDebug // the forwarding node retries with the new leader or shard
 	}
+	if r, ok := req.(*nodev1.LockRecordsRequest); ok && r.GetReadTimeoutMs() == 0 && reason.Of(err).Reason == reason.ObjectStoreUnavailable {
+		level = slog.LevelDebug // the caller has asked not to wait for the object store
+	}
 	if !l.log.Enabled(ctx, level) {
 		return
 	}
