@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/integration/simulation/history"
 	"github.com/streamhouse/streamhouse/internal/buffers"
 )
 
@@ -61,19 +62,22 @@ func runInBubble(t *testing.T, dir, path string, run func(dir string, trace *Tra
 	var result *Result
 	synctest.Test(t, func(*testing.T) { result = run(dir, trace) })
 	stop()
-	for _, h := range result.Histories() {
-		for _, v := range h.Check() {
+	report := func(violations []history.Violation) {
+		for _, v := range violations {
 			trace.Event("checker", "%s", v)
 			t.Error(v)
 		}
+	}
+	for _, h := range result.Histories() {
+		report(h.Check())
 		all, undecided := h.CheckCounts()
 		trace.Event("checker", "%d of %d linearizability checks timed out", undecided, all)
 	}
 	if result.Mirror != nil {
-		for _, v := range result.Mirror.Check() {
-			trace.Event("checker", "%s", v)
-			t.Error(v)
-		}
+		report(result.Mirror.Check())
+	}
+	if result.Queues != nil {
+		report(result.Queues.Check())
 	}
 	require.NoError(t, errors.Join(trace.Flush(), file.Close()))
 	if result.Err != nil {

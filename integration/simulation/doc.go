@@ -26,6 +26,11 @@
 //
 //	make simulate FAMILY=mirror SEEDS=100
 //
+// Queue runs (QueuePlan) are the fifth family. Native and Kafka workers consume queues, and crash, stall and renew their
+// locks, while an operator resets the queues and redrives their dead letters.
+//
+//	make simulate FAMILY=queues SEEDS=100
+//
 // Scripts (script_test.go) use the same cluster and checks with a fixed sequence of faults.
 // docs/internals/adr/0015-simulation.md explains what a seed does and does not determine.
 package simulation

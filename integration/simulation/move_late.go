@@ -90,7 +90,8 @@ func (m *mover) setOutage(on bool) {
 	m.outage = on
 }
 
-// isDisturbable reports whether a request hands over or finishes a move, or commits mirrored segments.
+// isDisturbable reports whether a request hands over or finishes a move, commits mirrored segments, or saves the start
+// offsets of a queue.
 func isDisturbable(req any) bool {
 	switch req := req.(type) {
 	case *nodev1.HandOverRequest:
@@ -110,6 +111,8 @@ func lateEvent(req *nodev1.ProposeMetadataRequest) string {
 		return lateFinishes
 	case err == nil && slices.ContainsFunc(cmd.GetCommitSegments().GetSegments(), (*metav1.SegmentEntry).GetMirrored):
 		return lateSegments
+	case err == nil && cmd.GetSaveShareOffsets() != nil:
+		return lateSaves
 	default:
 		return ""
 	}

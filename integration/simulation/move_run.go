@@ -115,25 +115,32 @@ func (m *mover) run(ctx context.Context, script func(context.Context) error) (er
 	return errors.Join(script(ctx), m.peer.Close())
 }
 
-// startClients adds the mover's clients to a workload.
-func (m *mover) startClients(ctx context.Context, clients *clientGroup) {
+// startLateRequests adds only the client that delivers the stuck requests.
+func (m *mover) startLateRequests(ctx context.Context, clients *clientGroup) {
 	m.mu.Lock()
 	m.late = nil // after a recovery, their senders no longer exist, and the ids of moves may repeat
 	clear(m.counted)
 	m.mu.Unlock()
+	clients.run("late requests", func() error { m.deliverLateRequests(ctx); return nil })
+}
+
+// startClients adds the mover's clients to a workload.
+func (m *mover) startClients(ctx context.Context, clients *clientGroup) {
+	m.startLateRequests(ctx, clients)
 	stream := uint64(510 + 10*len(m.earlier))
 	clients.run("operator", func() error { m.operate(ctx, m.rand(stream)); return nil })
 	clients.run("shard counts", func() error { m.changeShardCounts(ctx, m.rand(stream+1)); return nil })
-	clients.run("late requests", func() error { m.deliverLateRequests(ctx); return nil })
 	for i := range m.c.Nodes {
 		clients.run(fmt.Sprint("epochs ", i), func() error { m.watchEpochs(ctx, i, m.rand(stream+2+uint64(i))); return nil })
 	}
 }
 
-func (m *mover) count(event string) {
+func (m *mover) count(event string) { m.add(event, 1) }
+
+func (m *mover) add(event string, n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.coverage[event]++
+	m.coverage[event] += n
 }
 
 // countClosedMoves counts the moves that have closed since the last call.

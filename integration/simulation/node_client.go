@@ -29,6 +29,7 @@ type nodeClient struct {
 	node    string
 	cluster streamhousev1.ClusterServiceClient
 	scaling streamhousev1.ScalingServiceClient
+	queues  streamhousev1.QueueServiceClient
 	conn    *grpc.ClientConn
 }
 
@@ -45,7 +46,7 @@ func newNodeClient(c *cluster.Cluster, n *cluster.Node, host int, interceptors .
 		return nil, err
 	}
 	return &nodeClient{
-		StreamHouseServiceClient: streamhousev1.NewStreamHouseServiceClient(conn), node: n.ID,
+		StreamHouseServiceClient: streamhousev1.NewStreamHouseServiceClient(conn), node: n.ID, queues: streamhousev1.NewQueueServiceClient(conn),
 		cluster: streamhousev1.NewClusterServiceClient(conn), scaling: streamhousev1.NewScalingServiceClient(conn), conn: conn,
 	}, nil
 }

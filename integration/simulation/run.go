@@ -30,7 +30,9 @@ type Result struct {
 	Earlier []*history.History
 	// Mirror is set only by RunMirror.
 	Mirror *history.Mirror
-	// Rewrites is not set by RunTransactions.
+	// Queues is set only by RunQueues.
+	Queues *history.Queues
+	// Rewrites is not set by RunTransactions and RunQueues.
 	Rewrites Rewrites
 	// Coverage is not set by Run.
 	Coverage Coverage
@@ -79,7 +81,7 @@ type sim struct {
 	minAcked int
 	// One in durableOneIn writes to the cleaned topics uses acks=durable.
 	durableOneIn int
-	// mover is set only in the runs of a MovePlan or a MirrorPlan.
+	// mover is set only in the runs of a MovePlan, a MirrorPlan or a QueuePlan.
 	mover *mover
 
 	// nodes is the size of the cluster. sourceOf is set if it is the source of a mirror.

@@ -180,6 +180,16 @@ func (c *Cluster) Metadata() (newest *fsm.View) {
 	return newest
 }
 
+// Views returns the metadata of the running nodes that have finished starting.
+func (c *Cluster) Views() (views []*fsm.View) {
+	for _, n := range c.Nodes {
+		if inc := n.running(); inc != nil && inc.node.Metadata() != nil {
+			views = append(views, inc.node.Metadata())
+		}
+	}
+	return views
+}
+
 // MissesCompaction reports whether a running node has not yet learned of a finished compaction pass over a partition.
 func (c *Cluster) MissesCompaction(nodeID, topic string, number int32) bool {
 	compactedEnd := func(v *fsm.View) int64 {

@@ -10,7 +10,8 @@
 //   - gaps that neither compaction nor retention explains, and old values of deleted keys (CleanedLog);
 //   - missing and leaked objects (Inventory), and uploaded records that a recovery loses (Recover);
 //   - transactions that are torn, read while undecided or aborted, committed by a fenced producer or left open, and
-//     inputs of a pipeline without exactly one output (Transaction).
+//     inputs of a pipeline without exactly one output (Transaction);
+//   - records that a queue skips, or delivers while they are locked, settled, blocked or not due (Queues).
 //
 // A test creates a History and records the start and the end of every operation. After the faults have ended, it reads
 // all data back (ReadBack) and calls Check:

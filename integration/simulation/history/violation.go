@@ -34,6 +34,10 @@ const (
 	EpochDecreased     Kind = "EPOCH DECREASED"     // the leader epoch of a partition decreased
 	WrongError         Kind = "WRONG ERROR"         // a client got an error that no fault explains
 	NotDurable         Kind = "NOT DURABLE"         // a write was acknowledged as durable before its upload
+	Redelivered        Kind = "REDELIVERED"         // a queue has delivered a settled record
+	TwoHolders         Kind = "TWO HOLDERS"         // a queue has delivered a locked record
+	WrongCount         Kind = "WRONG COUNT"         // a delivery count has not risen by one, or exceeds the limit
+	Early              Kind = "EARLY"               // a queue has delivered a record before it was due
 	Misuse             Kind = "MISUSE"              // the test violated the rules of History
 )
 

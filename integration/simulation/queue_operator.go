@@ -1,0 +1,223 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/integration/simulation/history"
+	"github.com/streamhouse/streamhouse/integration/simulation/kafka"
+)
+
+// watch describes a queue now and then, and counts the states that no worker can see.
+func (x *queueRun) watch(ctx context.Context, q *history.Queue, r *rand.Rand) {
+	for ; x.feeding(ctx); think(ctx, r, 400*time.Millisecond) {
+		attemptCtx, cancel := context.WithTimeout(ctx, operatorTimeout)
+		resp, _ := x.clients[r.IntN(nodes)].queues.DescribeQueue(attemptCtx, &streamhousev1.DescribeQueueRequest{Name: q.Name}) // any fault can explain an error
+		cancel()
+		for _, p := range resp.GetPartitions() {
+			x.mover.add(delayedRecords, int(p.GetCounts().GetDelayed()))
+			x.mover.add(blockedRecords, int(p.GetCounts().GetBlocked()))
+			if p.GetDeadLetterError() != "" {
+				x.mover.add(waitingLetters, int(p.GetCounts().GetDead()))
+			}
+		}
+	}
+}
+
+// resetPartitions tries once to reset each partition, while the workers hold its records.
+func (x *queueRun) resetPartitions(ctx context.Context, q *history.Queue, r *rand.Rand) {
+	for _, i := range r.Perm(len(jobPartitions)) {
+		if think(ctx, r, time.Second); !x.feeding(ctx) {
+			return
+		}
+		p, nc := jobPartitions[i], x.clients[r.IntN(nodes)]
+		if end, err := endOf(ctx, nc, p); err == nil {
+			_ = x.reset(ctx, nc, q, p, r.Int64N(end+1)) // the samples show the outcome
+		}
+	}
+}
+
+func (x *queueRun) reset(ctx context.Context, nc *nodeClient, q *history.Queue, p history.Partition, offset int64) error {
+	ctx, cancel := context.WithTimeout(ctx, nativeTimeout)
+	defer cancel()
+	q.Resetting(p, offset, x.sample(q))
+	_, err := nc.queues.ResetQueue(ctx, &streamhousev1.ResetQueueRequest{
+		Name: q.Name, Topic: p.Topic, Partitions: []int32{p.Number}, To: &streamhousev1.ResetQueueRequest_Offset{Offset: offset},
+	})
+	x.trace.Event("operator", "reset %s to offset %d of %s: %v", q.Name, offset, p, err)
+	if err == nil {
+		x.mover.count(resets)
+	}
+	return err
+}
+
+func endOf(ctx context.Context, nc *nodeClient, p history.Partition) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
+	defer cancel()
+	resp, err := nc.ListOffsets(ctx, &streamhousev1.ListOffsetsRequest{
+		Topic: p.Topic, Partitions: []int32{p.Number}, Position: &streamhousev1.ListOffsetsRequest_Latest{Latest: true},
+	})
+	if err != nil {
+		return 0, err
+	}
+	return resp.GetOffsets()[0].GetOffset(), nil
+}
+
+func (x *queueRun) redriveRepeatedly(ctx context.Context, q *history.Queue, r *rand.Rand) {
+	for think(ctx, r, time.Second); x.feeding(ctx); think(ctx, r, 500*time.Millisecond) {
+		nc := x.clients[r.IntN(nodes)]
+		x.trace.Event("operator", "a redrive of %s through %s has ended: %v", q.Name, nc.node, x.redrive(ctx, nc, q))
+	}
+}
+
+func (x *queueRun) redrive(ctx context.Context, nc *nodeClient, q *history.Queue) error {
+	ctx, cancel := context.WithTimeout(ctx, nativeTimeout)
+	defer cancel()
+	end, err := endOf(ctx, nc, history.Partition{Topic: lettersTopic})
+	if err != nil {
+		return err
+	}
+	q.Redriving()
+	for req := (&streamhousev1.RedriveQueueRequest{Name: q.Name}); ; {
+		resp, err := nc.queues.RedriveQueue(ctx, req)
+		if err != nil {
+			return err
+		}
+		x.trace.Event("operator", "redrive the letters of %s below offset %d: %v", q.Name, end, resp)
+		x.mover.add(requeuedRecords, int(resp.GetRequeued()))
+		if req.PageToken = resp.GetNextPageToken(); req.GetPageToken() == "" {
+			q.Redriven(end)
+			return nil
+		}
+	}
+}
+
+// refuseLetters makes the dead-letter topic unusable for a while. If it fails to undo that, awaitDrained does.
+func (x *queueRun) refuseLetters(ctx context.Context, r *rand.Rand) {
+	for _, allow := range []bool{false, true} {
+		think(ctx, r, time.Second)
+		_ = x.allowLetters(ctx, allow)
+	}
+}
+
+func (x *queueRun) allowLetters(ctx context.Context, allow bool) error {
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
+	defer cancel()
+	_, err := x.mover.runningClient().AlterTopic(ctx, &streamhousev1.AlterTopicRequest{
+		Name: lettersTopic, SetConfig: map[string]string{fsm.ConfigDeadLetters: strconv.FormatBool(allow)},
+	})
+	x.trace.Event("operator", "allow letters: %t: %v", allow, err)
+	return err
+}
+
+// awaitDrained waits until no transaction is open and no queue has lag. The feeders must have stopped.
+func (x *queueRun) awaitDrained(ctx context.Context) error {
+	c := kafka.NewClient(x.kafkaConfig("run", x.rand(799)))
+	defer c.Close(ctx)
+	for _, p := range jobPartitions {
+		err := retryHealed(ctx, "wait for the transactions", func(ctx context.Context) error {
+			addr, err := c.Leader(ctx, p)
+			if err != nil {
+				return err
+			}
+			stable, end, err := c.Ends(ctx, addr, p)
+			if stable < end {
+				return fmt.Errorf("%s is stable only below offset %d of %d", p, stable, end)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return retryHealed(ctx, "drain the queues", x.checkDrained)
+}
+
+func (x *queueRun) checkDrained(ctx context.Context) error {
+	if t, _ := x.c.Metadata().Topic(lettersTopic); t.Config[fsm.ConfigDeadLetters] != "true" {
+		return errors.Join(errors.New("letters are refused"), x.allowLetters(ctx, true))
+	}
+	for _, q := range x.queues {
+		for p, s := range x.sample(q) {
+			if s.Oldest != s.Newest {
+				return fmt.Errorf("a node has missed the reset of %s in %s", q.Name, p)
+			}
+		}
+		resp, err := x.mover.runningClient().queues.DescribeQueue(ctx, &streamhousev1.DescribeQueueRequest{Name: q.Name})
+		if err != nil {
+			return err
+		}
+		for _, p := range resp.GetPartitions() {
+			if p.GetUnavailable() || proto.Size(p.GetCounts()) > 0 {
+				return fmt.Errorf("queue %s has lag: %v", q.Name, p)
+			}
+		}
+	}
+	x.trace.Event("run", "the queues are drained")
+	return nil
+}
+
+// readBack records the remaining jobs and all letters.
+func (x *queueRun) readBack(ctx context.Context) error {
+	for _, p := range jobPartitions {
+		records, err := x.readRetained(ctx, p)
+		if err != nil {
+			return err
+		}
+		x.log.ReadBack(p, toHistoryRecords(records))
+	}
+	records, err := x.readRetained(ctx, history.Partition{Topic: lettersTopic})
+	if err != nil {
+		return err
+	}
+	letters := make(map[string][]history.Letter)
+	for _, r := range records {
+		queue, l, err := parseLetter(r)
+		if err != nil {
+			return fmt.Errorf("parse the letter %v: %w", r, err)
+		}
+		x.trace.Event("run", "a letter of %s: %v", queue, l)
+		letters[queue] = append(letters[queue], l)
+	}
+	x.mover.add(deadLetters, len(records))
+	for _, q := range x.queues {
+		q.Drained(x.sample(q), letters[q.Name])
+	}
+	return nil
+}
+
+func parseLetter(r *streamhousev1.ConsumedRecord) (queue string, _ history.Letter, _ error) {
+	const prefix = "__dlq.errors."
+	headers := make(map[string]string)
+	for _, h := range r.GetHeaders() {
+		headers[h.GetKey()] = string(h.GetValue())
+	}
+	l := history.Letter{Position: r.GetOffset(), Written: time.UnixMilli(r.GetTimestampMs())}
+	l.Partition.Topic, l.Value = headers[prefix+"topic"], string(r.GetValue())
+	_, err := fmt.Sscan(headers[prefix+"partition"]+" "+headers[prefix+"offset"], &l.Partition.Number, &l.Offset)
+	return headers[prefix+"group"], l, err
+}
+
+// readRetained returns the committed records of a partition from its log start offset on.
+func (x *queueRun) readRetained(ctx context.Context, p history.Partition) (records []*streamhousev1.ConsumedRecord, err error) {
+	next := int64(0)
+	err = retryHealed(ctx, "read back "+p.String(), func(ctx context.Context) error {
+		nc := x.mover.runningClient()
+		end, err := endOf(ctx, nc, p)
+		for err == nil && next < end {
+			var resp *streamhousev1.ConsumeResponse
+			resp, err = nc.Consume(ctx, &streamhousev1.ConsumeRequest{Topic: p.Topic, Partition: p.Number, Offset: next})
+			records, next = append(records, resp.GetRecords()...), max(next, resp.GetNextOffset(), logStartOf(err))
+		}
+		return err
+	})
+	return records, err
+}
