@@ -159,7 +159,7 @@ func (x *queueRun) startClients(ctx context.Context) (await func() error) {
 	}
 	for _, q := range x.queues {
 		feed(func(ctx context.Context, r *rand.Rand) { x.watch(ctx, q, r) })
-		if x.plan.Resets && len(x.earlier) == 0 { // a recovery can issue a generation again
+		if x.plan.Resets && len(x.earlier) == 0 {
 			feed(func(ctx context.Context, r *rand.Rand) { x.resetPartitions(ctx, q, r) })
 		}
 		if x.plan.Redrives && q.HasDeadLetters {

@@ -234,7 +234,7 @@ func (s *Settlement) OK() { s.h.update(func() { s.end, s.outcome = s.h.now(), su
 // LockLost records the response that the worker does not hold the record.
 func (s *Settlement) LockLost() { s.h.update(func() { s.end, s.outcome = s.h.now(), failed }) }
 
-// Resetting records that a partition is about to be reset. All its later generations must start at the same offset.
+// Resetting records that a partition is about to be reset. That may happen once, and only before any recovery.
 func (q *Queue) Resetting(p Partition, offset int64, s Sample) {
 	q.h.update(func() { q.resets[p] = &queueReset{q.h.now(), offset, s[p].Newest} })
 }

@@ -62,7 +62,7 @@ func (c *queueChecker) checkDelivery(d *Delivery) {
 	if generation != newest {
 		return
 	}
-	if r := c.resetOf(p, generation); d.Offset < r.offset && !c.mayBeRedriven(d) {
+	if r := c.resetOf(p, generation); d.by.epoch == 0 && d.Offset < r.offset && !c.mayBeRedriven(d) {
 		c.report(Redelivered, p, "the reset to offset %d was followed by %s", r.offset, d.describe())
 	}
 	c.checkRedelivery(d)
@@ -148,9 +148,11 @@ func (c *queueChecker) resetOf(p Partition, generation uint64) queueReset {
 // mayBeSettled reports whether a generation had a reason to settle a record by some time.
 func (c *queueChecker) mayBeSettled(p Partition, r Record, generation uint64, by time.Duration) bool {
 	reset := c.resetOf(p, generation)
+	// A recovery starts a new generation from a backup, which may or may not have the reset.
+	recovered := len(c.h.recoveries) > 0 && by >= c.h.recoveries[0]
 	accepted := slices.ContainsFunc(c.byValue[r.Value], func(d *Delivery) bool {
 		oldest, newest := d.generations()
-		return oldest <= generation && generation <= newest && slices.ContainsFunc(d.settlements, func(s *Settlement) bool {
+		return (recovered || oldest <= generation && generation <= newest) && slices.ContainsFunc(d.settlements, func(s *Settlement) bool {
 			return s.action == Accept && s.begin <= by && s.outcome != failed
 		})
 	})
@@ -161,7 +163,7 @@ func (c *queueChecker) mayBeSettled(p Partition, r Record, generation uint64, by
 		return c.mayHaveFailed(r.Value, by)
 	}
 	return slices.ContainsFunc(c.letters, func(l Letter) bool {
-		return l.Partition == p && l.Record == r && reset.at <= c.writtenAt(l) && c.writtenAt(l) <= by
+		return l.Partition == p && l.Record == r && (recovered || reset.at <= c.writtenAt(l)) && c.writtenAt(l) <= by
 	})
 }
 
