@@ -46,7 +46,7 @@ func (x *queueRun) resetPartitions(ctx context.Context, q *history.Queue, r *ran
 }
 
 func (x *queueRun) reset(ctx context.Context, nc *nodeClient, q *history.Queue, p history.Partition, offset int64) error {
-	ctx, cancel := context.WithTimeout(ctx, nativeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout) // a new coordinator first waits for its members
 	defer cancel()
 	q.Resetting(p, offset, x.sample(q))
 	_, err := nc.queues.ResetQueue(ctx, &streamhousev1.ResetQueueRequest{
