@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -163,8 +164,7 @@ func TestQueueKeepsUnsettledRecordsInASnapshot(t *testing.T) {
 		s.enqueue(ctx, "a", "a", "b")
 		s.take(ctx)
 		s.must(pause.For(ctx, 2*lockDuration))
-		filler := s.x.newJob(s.p, fmt.Sprintf("%20000s", "")) // larger than checkpoint-bytes
-		s.must(s.x.writeJobs(ctx, s.clients[s.third], filler))
+		s.enqueue(ctx, strings.Repeat("k", 20_000)) // larger than checkpoint-bytes
 		s.must(pause.For(ctx, 4*time.Second))
 		s.must(s.nemesis.crashAll(disk.LoseAll))
 	})
@@ -232,5 +232,17 @@ func TestQueueKeepsAKeyBlockedAfterARelease(t *testing.T) {
 		s.try(ctx, s.third, history.Release, s.take(ctx))
 		s.take(ctx)
 		s.poll(ctx, s.third)
+	})
+}
+
+// The large record makes the next read cover more batches than its request needs.
+func TestQueueAdmitsEveryBatch(t *testing.T) {
+	runQueueScript(t, time.Minute, func(ctx context.Context, s *queueScenario) {
+		s.enqueue(ctx, strings.Repeat("k", 1000))
+		s.take(ctx)
+		for _, key := range []string{"a", "b", "c"} {
+			s.enqueue(ctx, key)
+		}
+		s.take(ctx)
 	})
 }
