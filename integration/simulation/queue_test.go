@@ -14,7 +14,9 @@ var queueFamily = seedFamily{
 }
 
 // queueRegressionSeeds is like regressionSeeds, for queue runs.
-var queueRegressionSeeds = map[uint64]string{}
+var queueRegressionSeeds = map[uint64]string{
+	136: "a waiting fetch repeated a rejected admission without a pause, for as long as a leader transfer took",
+}
 
 var minQueueCoverage = coverageLimits{
 	{nativeDeliveries, 30},
