@@ -78,7 +78,7 @@ nightly-race: $(BIN)/versitygw
 
 nightly-kafka: $(BIN)/versitygw
 	@tools/kafkaclients.sh
-	@tools/kafkaclients.sh rapidjson-dev
+	@tools/kafkaclients.sh rapidjson-dev libzstd-dev
 	cd integration && $(NIGHTLY_TEST) ./kafka ./kafka/matrix ./schemas
 
 nightly-mirror: $(BIN)/versitygw $(RELEASED)

@@ -43,7 +43,6 @@ func deliveryExchange(name string, scenario func(*deliveryRun), configs ...strin
 		p.name += "-" + name
 		d := newDeliveryRun(t, p, configs...)
 		scenario(d)
-		t.Logf("%s at %s:\n%s", name, p.addr, strings.Join(d.lines, "\n"))
 		return d.lines
 	}}
 }
@@ -96,10 +95,10 @@ func shareSessionEnds(d *deliveryRun) {
 	require.NoError(d.t, first.conn.Close())
 	d.note("the old connection releases nothing", b.fetch(briefly))
 	d.note("the new session has the locks", second.acknowledge(acks(0, 0, ackAccept)))
-	d.note("close with ShareAcknowledge", second.acknowledgeIn(-1, acks(1, 1, ackAccept)), b.fetch(), second.fetch(inEpoch(2)))
+	d.note("close with ShareAcknowledge", second.acknowledgeIn(-1, acks(1, 1, ackAccept)), b.poll(), second.fetch(inEpoch(2)))
 	require.NoError(d.t, b.conn.Close())
-	d.note("disconnect", c.fetch(), second.fetch(briefly))
-	d.note("close with ShareFetch", c.fetch(inEpoch(-1), carrying(acks(2, 2, ackAccept))), second.fetch())
+	d.note("disconnect", c.poll(), second.fetch(briefly))
+	d.note("close with ShareFetch", c.fetch(inEpoch(-1), carrying(acks(2, 2, ackAccept))), second.poll())
 }
 
 func acquireModes(d *deliveryRun) {
@@ -178,7 +177,7 @@ func lockLimit(d *deliveryRun) {
 	d.store(50, 50, 50)
 	a := d.consumer("a")
 	d.note("at the limit", a.fetch(), a.fetch(briefly))
-	d.note("below the limit", a.fetch(carrying(acks(0, 49, ackAccept))))
+	d.note("below the limit", a.acknowledge(acks(0, 49, ackAccept)), a.poll())
 }
 
 func deadLetters(d *deliveryRun) {
@@ -245,11 +244,5 @@ func shareLeaderChange(d *deliveryRun) {
 		d.note("the old leader", codeName(p.ErrorCode), p.CurrentLeader.LeaderID == res.NodeEndpoints[0].NodeID)
 		return true
 	})
-	var got []string
-	b := d.consumer("b")
-	d.await("the records", func() bool {
-		got = b.fetch(briefly)
-		return strings.Contains(fmt.Sprint(got), "#")
-	})
-	d.note("the new leader", got)
+	d.note("the new leader", d.consumer("b").poll())
 }

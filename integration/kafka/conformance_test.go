@@ -160,7 +160,6 @@ func TestConformance(t *testing.T) {
 		exchanges []exchange
 	}{
 		{"basics", basicExchanges()},
-		{"share-fetch", shareFetchExchanges()},
 		{"produce", produceExchanges()},
 		{"fetch", fetchExchanges()},
 		{"groups", groupExchanges()},
@@ -168,6 +167,7 @@ func TestConformance(t *testing.T) {
 		{"share-groups", shareGroupExchanges()},
 		{"topics", topicExchanges()},
 		{"cluster", clusterExchanges()},
+		{"share-fetch", shareFetchExchanges()},
 		{"epochs", epochExchanges()},
 		{"logins", loginExchanges()},
 		{"quotas", quotaExchanges()},

@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -149,6 +150,15 @@ func (c *shareConsumer) fetch(options ...shareFetchOption) []string {
 		}
 	}
 	return out
+}
+
+// poll fetches until it has records. Apache Kafka does not always wake a waiting fetch when a session ends.
+func (c *shareConsumer) poll() (got []string) {
+	c.await("records", func() bool {
+		got = c.fetch(briefly)
+		return strings.Contains(fmt.Sprint(got), "#")
+	})
+	return got
 }
 
 func (c *shareConsumer) acknowledge(ranges ...ackRange) []string {

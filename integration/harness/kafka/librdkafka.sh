@@ -8,7 +8,7 @@
 #   librdkafka.sh BOOTSTRAP transactions the full variants of the tests that use transactions, which need the same
 #   librdkafka.sh BOOTSTRAP share        the tests of the share consumer
 #
-# Needs a C and a C++ compiler, make, npm and RapidJSON. The build takes minutes, and stays in the cache.
+# Needs a C and a C++ compiler, make, npm, RapidJSON and libzstd. The build takes minutes, and stays in the cache.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 version=1.11.1
@@ -29,8 +29,8 @@ skipped_admin_subtests=(
   do_test_DescribeConsumerGroups_with_authorized_ops   # it skips itself without a SASL login
 )
 
-# Without RapidJSON, test 0098 skips itself.
-if [ ! -e "$cache/.complete" ] || ! grep -q WITH_RAPIDJSON "$source/config.h"; then
+# Without RapidJSON, test 0098 skips itself. Without libzstd, test 0171 fails.
+if [ ! -e "$cache/.complete" ] || ! grep -q WITH_RAPIDJSON "$source/config.h" || ! grep -q WITH_ZSTD "$source/config.h"; then
   rm -rf "$cache"
   mkdir -p "$cache"
   (
@@ -40,6 +40,7 @@ if [ ! -e "$cache/.complete" ] || ! grep -q WITH_RAPIDJSON "$source/config.h"; t
     cd "$source"
     ./configure --disable-ssl --disable-gssapi --disable-curl --disable-syslog --disable-optimization --disable-debug-symbols
     grep -q WITH_RAPIDJSON config.h || { echo "RapidJSON is missing; install the package rapidjson-dev"; exit 1; }
+    grep -q WITH_ZSTD config.h || { echo "libzstd is missing; install the package libzstd-dev"; exit 1; }
     make -j"$(nproc)" libs
     make -j"$(nproc)" -C tests build
   ) >"$cache/build.log" 2>&1 || { tail -n 50 "$cache/build.log" >&2; exit 1; }
