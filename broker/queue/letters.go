@@ -95,7 +95,7 @@ type letterBatch struct {
 }
 
 // add adds a letter unless the batch is full. It copies the key and the value of original, which may be nil, if the topic
-// accepts their size. In a compacted topic, a letter without a key gets one that no other record's letter has.
+// accepts their size. In a compacted topic, each letter gets a key of its own instead, or letters would replace each other.
 func (b *letterBatch) add(l share.Letter, original *record.Record) bool {
 	message := messageExhausted
 	if l.Rejected {
@@ -115,7 +115,7 @@ func (b *letterBatch) add(l share.Letter, original *record.Record) bool {
 	}
 	if original != nil {
 		copied := r
-		if original.Key != nil {
+		if !b.needsKeys {
 			copied.Key = bytes.Clone(original.Key)
 		}
 		if original.Value != nil {

@@ -95,7 +95,7 @@ func TestLettersCopyWhatTheTopicAccepts(t *testing.T) {
 	})
 }
 
-func TestLettersOfRemovedRecordsSurviveInACompactedTopic(t *testing.T) {
+func TestLettersSurviveInACompactedTopic(t *testing.T) {
 	remotely(t, func(t *testing.T, f *fixture) {
 		id, dead := f.CreateCompactedTopic(t, "table"), f.createLetterTopic(1, configs{fsm.ConfigCleanupPolicy: "compact"})
 		f.Meta.CreateQueue(t, "q", withCopies, "table")
@@ -107,7 +107,7 @@ func TestLettersOfRemovedRecordsSurviveInACompactedTopic(t *testing.T) {
 			require.NotNil(t, l.Value)
 			got = append(got, string(l.Key)+"="+string(l.Value))
 		}
-		require.Equal(t, []string{"table/0/0/q=", "key=value", "table/0/2/q="}, got)
+		require.Equal(t, []string{"table/0/0/q=", "table/0/1/q=value", "table/0/2/q="}, got)
 	})
 }
 
