@@ -140,6 +140,7 @@ func TestCopiedStartOffsetsDoNotUndoProgress(t *testing.T) {
 	require.EqualValues(t, 20, report(20), "a reset at the source is copied")
 	p.mustApply(saveStart(p.queueStart(1).Generation, 60))
 	require.EqualValues(t, 60, report(40))
+	require.EqualValues(t, 35, report(35), "a redrive at the source is copied despite progress here")
 	require.EqualValues(t, 100, report(150), "the offsets above the copy may get other records")
 	p.mustApply(p.changeQueue(`restart {partition_id: 1 offset: 3}`))
 	require.EqualValues(t, 3, report(150), "an idle source does not undo a reset")
@@ -148,4 +149,13 @@ func TestCopiedStartOffsetsDoNotUndoProgress(t *testing.T) {
 	p.mustApply(changeOld(t, ordersTopic+`promote {deadline_ms: 7}`))
 	p.mustApply(p.changeQueue(`delete: true`))
 	require.Zero(t, report(50))
+}
+
+func TestPartitionWithoutACopiedOffsetStartsAtItsLogStart(t *testing.T) {
+	p := newMirroringCluster(t, "")
+	p.mustApply(setLevel(FeatureLevelQueues))
+	require.True(t, p.extend("a", true, 0, 100))
+	p.mustApply(followSource(70))
+	p.mustApply(NewCommand(&metav1.CopyShareOffsets{Mirror: "old", Group: "q", Offsets: []*metav1.ShareOffset{{PartitionId: 2}}}))
+	require.EqualValues(t, 70, p.queueStart(1).Offset)
 }

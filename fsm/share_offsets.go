@@ -54,7 +54,9 @@ func (v *View) NewShareCopies(c *metav1.CopyShareOffsets) (offsets []*metav1.Sha
 // has not settled, so a share group needs no takeover. It does repeat work, and therefore a share partition that has
 // advanced here since the last copy is not moved back.
 //
-// The first copy does move it back, because a consumer that joined here before that copy may have started at the end.
+// The first copy does move it back, because a consumer that joined here before that copy may have started at the end. So does
+// an offset that has fallen at the source, after a reset or a redrive. Progress here proves no worker, because a leader passes
+// markers and gaps by itself.
 func (m *mutation) copyShareOffsets(c *metav1.CopyShareOffsets) *Rejection {
 	offsets := m.NewShareCopies(c)
 	if len(offsets) == 0 {
@@ -67,7 +69,7 @@ func (m *mutation) copyShareOffsets(c *metav1.CopyShareOffsets) *Rejection {
 	}
 	g, r := m.editShareGroup(c.GetGroup())
 	if r == nil {
-		r = m.subscribe(g, offsets)
+		r = m.subscribe(g, append(m.logStartsOfNewTopics(g, offsets), offsets...))
 	}
 	if r != nil {
 		return r
@@ -75,7 +77,7 @@ func (m *mutation) copyShareOffsets(c *metav1.CopyShareOffsets) *Rejection {
 	for _, o := range offsets {
 		p, _ := m.Partition(o.GetPartitionId())
 		start, _ := g.Start(p)
-		advanced := start.Offset > m.MirroredEnd(p) || start.copied && start.Offset > start.sourceOffset
+		advanced := start.Offset > m.MirroredEnd(p) || start.copied && start.Offset > start.sourceOffset && o.GetOffset() > start.sourceOffset
 		if o.GetOffset() > start.Offset || o.GetOffset() < start.Offset && !advanced {
 			start.Generation, start.Offset = m.shareGeneration, o.GetOffset()
 		}
@@ -83,4 +85,21 @@ func (m *mutation) copyShareOffsets(c *metav1.CopyShareOffsets) *Rejection {
 		g.starts = g.starts.Set(p.ID, start)
 	}
 	return nil
+}
+
+// logStartsOfNewTopics returns where the partitions start for which the source has no offset. From offset 0, the queue would
+// report the records below the log start offset as lost.
+func (v *View) logStartsOfNewTopics(g *ShareGroup, offsets []*metav1.ShareOffset) (starts []*metav1.ShareOffset) {
+	seen := make(map[[16]byte]bool)
+	for _, o := range offsets {
+		named, _ := v.Partition(o.GetPartitionId())
+		if t, _ := v.TopicByUUID(named.TopicUUID); !g.HasTopic(t.UUID) && !seen[t.UUID] {
+			seen[t.UUID] = true
+			for _, id := range t.PartitionIDs {
+				p, _ := v.Partition(id)
+				starts = append(starts, &metav1.ShareOffset{PartitionId: id, Offset: p.LogStart})
+			}
+		}
+	}
+	return starts
 }
