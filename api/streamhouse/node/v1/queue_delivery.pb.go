@@ -29,7 +29,9 @@ type SharePartitions struct {
 	Queue        string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	PartitionIds []uint64               `protobuf:"varint,3,rep,packed,name=partition_ids,json=partitionIds,proto3" json:"partition_ids,omitempty"`
 	// The highest generation of the partitions in the caller's metadata. A leader with older metadata catches up first.
-	Generation    uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Neither locks nor waits for records whose deliveries would be isolated.
+	SkipIsolated  bool `protobuf:"varint,5,opt,name=skip_isolated,json=skipIsolated,proto3" json:"skip_isolated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -90,6 +92,13 @@ func (x *SharePartitions) GetGeneration() uint64 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *SharePartitions) GetSkipIsolated() bool {
+	if x != nil {
+		return x.SkipIsolated
+	}
+	return false
 }
 
 // LockRecordsRequest asks for records of the partitions, in the given order of preference.
@@ -856,14 +865,15 @@ var File_streamhouse_node_v1_queue_delivery_proto protoreflect.FileDescriptor
 
 const file_streamhouse_node_v1_queue_delivery_proto_rawDesc = "" +
 	"\n" +
-	"(streamhouse/node/v1/queue_delivery.proto\x12\x13streamhouse.node.v1\x1a\x1astreamhouse/v1/queue.proto\x1a\x1bstreamhouse/v1/record.proto\"\x82\x01\n" +
+	"(streamhouse/node/v1/queue_delivery.proto\x12\x13streamhouse.node.v1\x1a\x1astreamhouse/v1/queue.proto\x1a\x1bstreamhouse/v1/record.proto\"\xa7\x01\n" +
 	"\x0fSharePartitions\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12#\n" +
 	"\rpartition_ids\x18\x03 \x03(\x04R\fpartitionIds\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
-	"generation\"\xcc\x01\n" +
+	"generation\x12#\n" +
+	"\rskip_isolated\x18\x05 \x01(\bR\fskipIsolated\"\xcc\x01\n" +
 	"\x12LockRecordsRequest\x128\n" +
 	"\x04from\x18\x01 \x01(\v2$.streamhouse.node.v1.SharePartitionsR\x04from\x12\x1f\n" +
 	"\vmax_records\x18\x02 \x01(\x05R\n" +
