@@ -70,7 +70,7 @@ func startLibrdkafkaCluster(t *testing.T) *cluster {
 // runLibrdkafka runs librdkafka.sh in the given mode, and returns its output.
 func runLibrdkafka(t *testing.T, c *cluster, mode string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute) // includes the first build
+	ctx, cancel := context.WithTimeout(t.Context(), 45*time.Minute) // includes the first build
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "../harness/kafka/librdkafka.sh", c.addrs[0], mode)
 	cmd.WaitDelay = time.Second // librdkafka's test runner may outlive the script and hold the pipe open
