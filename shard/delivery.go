@@ -132,10 +132,12 @@ const (
 	// StageDelivered means that the markers of the decisions that the shard coordinates have reached all participants.
 	StageDelivered Stage = 1
 	// StageUploaded means that the markers in the shard's partitions, and in those that have left it, are in the object
-	// store. So are all other records, because they may be dead letters.
+	// store.
 	StageUploaded Stage = 2
-	// StageFlushed is like StageUploaded, but covers only the markers, and does not wait for the upload interval.
+	// StageFlushed is like StageUploaded, but does not wait for the upload interval.
 	StageFlushed Stage = 3
+	// StageAllUploaded is like StageUploaded, but covers all records. It requires the feature level of queues.
+	StageAllUploaded Stage = 4
 )
 
 // stagePollInterval is how often AwaitTransactions checks the uploaded ends.
@@ -153,7 +155,7 @@ func (s *Shard) AwaitTransactions(ctx context.Context, stage Stage, id string) e
 	var ends []uploadedEnd
 	s.fsm.mu.RLock()
 	for id, p := range s.fsm.state.partitions {
-		if (p.txns != nil || stage == StageUploaded) && p.uploaded < p.next {
+		if (p.txns != nil || stage == StageAllUploaded) && p.uploaded < p.next {
 			ends = append(ends, uploadedEnd{id, p.next})
 		} else if p.custody.leftAt > 0 {
 			ends = append(ends, uploadedEnd{id, p.custody.leftAt})

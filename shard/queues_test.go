@@ -83,6 +83,7 @@ func TestAwaitUploadsCoversPlainRecordsOfOtherShards(t *testing.T) {
 	c.storeDown.Store(true)
 	owner, other := c.owner()
 	owner.store(numbered(t, 0))
+	require.NoError(t, other.shard.awaitOutputs(t.Context()), "backups of offsets do not wait for plain records")
 	log := hostedLog[*share.Registry]{other.shard}
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()

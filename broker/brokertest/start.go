@@ -154,6 +154,10 @@ func (m *shardMetadata) Barrier(context.Context) error {
 }
 
 func (m *shardMetadata) Propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
+	// A redrive waits for its start offset to be saved. Only a recovery would use it, so the metadata stays unchanged.
+	if batch := cmd.GetBatch().GetCommands(); cmd.GetSaveShareOffsets() != nil || len(batch) > 0 && batch[0].GetSaveShareOffsets() != nil {
+		return &metav1.Result{}, nil
+	}
 	if cmd.GetFinishMove() != nil {
 		select {
 		case m.finishes <- cmd:

@@ -25,7 +25,7 @@ func (rd *Reader) ReadForQueue(ctx context.Context, ref locate.PartitionRef, req
 	}
 	f, err := rd.readStored(ctx, ref, q)
 	if next, lost := endOfGap(err); lost {
-		return share.ReadResult{Next: next}, nil
+		return share.ReadResult{Next: next, Lost: true}, nil
 	}
 	switch {
 	case err != nil:

@@ -190,12 +190,18 @@ func (r *receiver) lock(ctx context.Context, from *nodev1.SharePartitions, timeo
 	r.failures[from.GetShard()] = err
 	for _, l := range locks {
 		bytes := lockedBytes(l)
-		if r.records > 0 && r.bytes+bytes > r.maxBytes {
+		if r.records > 0 && (r.bytes+bytes > r.maxBytes || r.isLastDelivery(l)) {
 			r.s.refund(ctx, r.queue, l)
 			continue
 		}
 		r.locks, r.records, r.bytes = append(r.locks, l), r.records+len(l.GetRecords()), r.bytes+bytes
 	}
+}
+
+// isLastDelivery reports whether a lock has a record that must be alone in its response.
+func (r *receiver) isLastDelivery(l *nodev1.LockedRecords) bool {
+	count := int(slices.Max(l.GetDeliveryCounts()))
+	return count > 2 && count >= r.s.Config(r.queue).DeliveryLimit
 }
 
 // isGone reports whether a leader has responded that a share partition does not exist.

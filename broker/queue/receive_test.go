@@ -46,6 +46,28 @@ func TestReceiveReturnsWholeRecords(t *testing.T) {
 	})
 }
 
+func TestLastDeliveryIsAloneInItsResponse(t *testing.T) {
+	remotely(t, func(t *testing.T, f *fixture) {
+		ids := f.Meta.CreateTopic(t, "wide", 4, nil).PartitionIDs
+		f.Meta.CreateQueue(t, "q", map[string]string{"share.delivery.count.limit": "3"}, "wide")
+		f.storeMany(ids[0], 20)
+		for range 2 {
+			f.mustSettle(streamhousev1.SettleAction_SETTLE_ACTION_RELEASE, f.receive(100))
+		}
+		for left := 20; left > 0; {
+			for _, id := range ids[1:] {
+				f.storeMany(id, 1)
+			}
+			counts := countsOf(f.receive(100))
+			require.NotEmpty(t, counts)
+			if slices.Contains(counts, 3) {
+				require.Len(t, counts, 1)
+				left--
+			}
+		}
+	})
+}
+
 func TestBacklogStarvesNoPartition(t *testing.T) {
 	remotely(t, func(t *testing.T, f *fixture) {
 		for _, id := range f.Meta.CreateTopic(t, "wide", 4, nil).PartitionIDs {

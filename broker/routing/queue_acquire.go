@@ -58,7 +58,7 @@ func (p *claimPlan) add(ctx context.Context, claims []*Claim, timeout time.Durat
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for i, c := range claims {
-		p.remaining.Key = c.Key
+		p.remaining.Key, p.remaining.Accompanied = c.Key, p.bytes > 0
 		a, err := c.Leader.BeginAcquire(ctx, p.remaining)
 		if err != nil && ctx.Err() != nil {
 			c.Err = ErrSlowRead

@@ -52,12 +52,12 @@ func TestLocksAreSharedFairly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, groupconfig.MaxLocks, "100")
 		f.produce(plain(500)...)
-		f.leader.Attach(f.key, "b")
+		f.expect(f.request("b", 0), "")
 		req := f.request("a", 500)
 		req.WholeBatches = true
 		f.expect(req, "0-49")
-		f.receive("50-82")
-		f.expect(f.request("b", 500), "83-99")
+		f.receive("50-74")
+		f.expect(f.request("b", 500), "75-99")
 		f.expect(req, "")
 		require.NoError(t, f.acknowledge("a", ack(1, 49, Accept)))
 		f.expect(req, "100-148")
@@ -68,7 +68,7 @@ func TestAcknowledgementAndNextLockShareAnEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, groupconfig.Ordering, "key", groupconfig.MaxLocks, "100")
 		f.produce(keyed("aa" + strings.Repeat("-", 200))...)
-		first := f.receive("0 2-100")
+		first := f.expect(f.request("a", 500), "0 2-100")
 		synctest.Wait()
 		before := get(f.world, &f.entries)
 		p := f.beginSettle(first, Accept, 0)
@@ -126,6 +126,9 @@ func TestLateDeliveriesAreSmaller(t *testing.T) {
 		half := f.receive("0-19x4")
 		f.receive("20-39x4")
 		f.settle(half, Release, 0, 1)
+		req := f.request("", 10)
+		req.Accompanied = true
+		f.expect(req, "")
 		f.settle(f.receive("0x5"), Release)
 		f.receive("1x5")
 		f.receive("40-44")
@@ -148,6 +151,7 @@ func TestKeyKeepsItsOrderThroughRetries(t *testing.T) {
 		f.elect()
 		f.pass(time.Second)
 		f.settle(f.receive("0x2"), Reject)
+		synctest.Wait()
 		f.receive("2")
 	})
 }
@@ -226,7 +230,9 @@ func TestUnreadableRecordUsesNoDeliveryAndHoldsUpNoOthers(t *testing.T) {
 		require.ErrorIs(t, err, errOutage)
 		f.receive("1")
 		f.set(func() { f.unreadableBelow = 0 })
-		f.receive("0x2")
+		f.produce(plain(1)...)
+		f.pass(minRetryPause)
+		f.receive("0x2 2")
 	})
 }
 

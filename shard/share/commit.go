@@ -19,8 +19,7 @@ type commit struct {
 func (q *queue) submitLocked(st *metav1.ShareStep) (*commit, error) {
 	d := q.draft
 	if d.sequence == 0 {
-		// The conditions may be older than the barrier.
-		if !q.term.caughtUp.Load() || !q.isCurrent(d.generation) {
+		if !q.caughtUp {
 			return nil, errNotReady
 		}
 		st.StartOffset = d.next
@@ -44,11 +43,6 @@ func (q *queue) submitLocked(st *metav1.ShareStep) (*commit, error) {
 	_, err = d.apply(st)
 	d.reindex(st.GetTimeMs())
 	return c, err
-}
-
-func (q *queue) isCurrent(generation uint64) bool {
-	start, _ := q.term.cfg.Metadata.View().ShareStart(q.key.Group, q.key.PartitionID)
-	return start.Generation == generation
 }
 
 // finish handles the outcome of a step.
@@ -95,8 +89,9 @@ func (q *queue) unlockLocked(unlocks ...*metav1.ShareUnlock) (*commit, error) {
 		return nil, nil
 	}
 	c, err := q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Acknowledge{Acknowledge: &metav1.ShareAcknowledge{
-		Unlocks: unlocks, DeliveryLimit: int32(q.config.DeliveryLimit), DeadLetters: q.config.DeadLetterTopic != "",
-		BackoffMs: q.config.Backoff.Milliseconds(), BackoffMaxMs: q.config.BackoffMax.Milliseconds(),
+		Unlocks: unlocks, DeliveryLimit: int32(q.config.DeliveryLimit),
+		DeadLetters: q.config.DeadLetterTopic != "" || !q.caughtUp, // A stale view must not drop records.
+		BackoffMs:   q.config.Backoff.Milliseconds(), BackoffMaxMs: q.config.BackoffMax.Milliseconds(),
 	}}})
 	for _, u := range unlocks {
 		if t := q.draft.timers[u.GetLock()]; t != nil && q.draft.locks[u.GetLock()] == nil {

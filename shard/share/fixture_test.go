@@ -57,7 +57,7 @@ type world struct {
 	// The faults. A barrier ends staleView.
 	stalled                                             bool
 	leaseErr, stepErr, letterErr, uploadErr, barrierErr error
-	unreadableBelow                                     int64
+	unreadableBelow, lostBelow                          int64
 	staleView                                           *fsm.View
 	afterLetters                                        func()
 	beforeRead                                          func(offset int64)
@@ -187,6 +187,9 @@ func (w *world) ReadBatches(_ context.Context, req ReadRequest) (ReadResult, err
 	defer w.mu.Unlock()
 	if req.Offset < w.unreadableBelow {
 		return ReadResult{}, errOutage
+	}
+	if req.Offset < w.lostBelow {
+		return ReadResult{Next: w.lostBelow, Lost: true}, nil
 	}
 	res, size := ReadResult{Next: w.end, Aborted: record.NewAbortedSet(w.aborted)}, 0
 	i, _ := slices.BinarySearchFunc(w.batches, req.Offset, func(b record.Batch, offset int64) int { return cmp.Compare(b.NextOffset()-1, offset) })

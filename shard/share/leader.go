@@ -63,6 +63,7 @@ func Unavailable(err error) *Leader { return &Leader{unavailable: err} }
 func (l *Leader) Lead(ctx context.Context) (run func()) {
 	t := &term{
 		Leader: l, queues: make(map[Key]*queue), wake: make(chan struct{}, 1), letterTurns: make(chan struct{}, maxLetterWriters),
+		saveTurn: make(chan struct{}, 1),
 	}
 	var tasks sync.WaitGroup
 	t.spawn = func(task func(context.Context)) { tasks.Go(func() { task(ctx) }) }

@@ -88,7 +88,7 @@ func (q *queue) writeLetters(ctx context.Context) error {
 		if !errors.Is(ctx.Err(), context.Canceled) {
 			q.reportLetters(done, err)
 		}
-	} else if err := q.term.barrier(ctx); err != nil { // A stale view may lack the topic that an earlier leader knew.
+	} else if err := q.term.catchUp(ctx); err != nil { // A stale view may lack the topic that an earlier leader knew.
 		return err
 	}
 	return cmp.Or(err, q.doWith(d, func() error {

@@ -38,6 +38,8 @@ type ReadResult struct {
 	// Next is where the following read starts. The offsets from ReadRequest.Offset up to Next that Batches lacks have been
 	// removed for good. It may be 0 if there are batches.
 	Next int64
+	// Lost is set instead of Batches if a recovery could not restore those offsets.
+	Lost bool
 }
 
 // Letter identifies a record that has failed for good.

@@ -76,6 +76,9 @@ func (q *queue) peek(ctx context.Context, maxBytes int) (found bool, err error) 
 		if r.Offset < q.logStart { // The offsets that the read lacks must count as lost to retention.
 			return nil
 		}
+		if r.lost {
+			return q.discardLostLocked(r.Offset, r.end)
+		}
 		return q.admitLocked(a)
 	})
 }

@@ -16,8 +16,10 @@ const (
 	maxPlanBytes = 16 << 20
 	// planPatience is how long a plan that has records goes on to look for more.
 	planPatience = 100 * time.Millisecond
-	// retryPause is how long plans pass over the admitted records after one of them could not be read.
-	retryPause = 2 * time.Second
+	// Plans pass over the admitted records for a while after one of them could not be read. The pause starts short,
+	// because a read from a healthy bucket can also outlast an impatient fetch.
+	minRetryPause = 50 * time.Millisecond
+	maxRetryPause = 2 * time.Second
 )
 
 // readHints is what a plan leaves to the next one.
@@ -26,10 +28,21 @@ type readHints struct {
 	// Until skipUntil, plans start at skipTo. An old record in an unreachable bucket must not hold up the new ones.
 	skipTo    int64
 	skipUntil time.Time
+	// skipPause doubles while the reads at failedOffset keep failing.
+	skipPause    time.Duration
+	failedOffset int64
 	// sparse lists the records of the last sparse batch, which is identified by its base offset and its CRC.
 	sparse     offsetSet
 	sparseBase int64
 	sparseCRC  uint32
+}
+
+func (h *readHints) skipAfterFailure(offset, next int64, now time.Time) {
+	if offset != h.failedOffset {
+		h.failedOffset, h.skipPause = offset, 0
+	}
+	h.skipPause = min(max(2*h.skipPause, minRetryPause), maxRetryPause)
+	h.skipTo, h.skipUntil = next, now.Add(h.skipPause)
 }
 
 // plan chooses the records for one fetch, in the order of their offsets. It repeats these steps:
@@ -116,7 +129,7 @@ func (pl *plan) advance(ctx context.Context) (int, error) {
 				return nil
 			}
 			if r.Offset < q.draft.next && pl.records == 0 && !errors.Is(ctx.Err(), context.Canceled) {
-				q.reads.skipTo, q.reads.skipUntil = q.draft.next, q.now.Add(retryPause)
+				q.reads.skipAfterFailure(r.Offset, q.draft.next, q.now)
 			}
 			return err
 		})
@@ -199,6 +212,9 @@ func (pl *plan) discardMissingLocked(r *reading) error {
 	if err := pl.discardDeletedLocked(); err != nil {
 		return err
 	}
+	if r.lost {
+		return pl.queue.discardLostLocked(r.Offset, r.end)
+	}
 	var removed, invisible offsetSet
 	at := r.Offset
 	for _, b := range r.batches {
@@ -259,7 +275,7 @@ func (pl *plan) throttleLocked(pg *page, c chunk) {
 	if c.mask == 0 {
 		return
 	}
-	if first := pg.statusAt(c.first()); pl.records == 0 && suspect(first) {
+	if first := pg.statusAt(c.first()); pl.records == 0 && !pl.req.Accompanied && suspect(first) {
 		pl.throttled = true
 		if pl.lowerLimit(max(int(first.deliverySize)/2, 1)); final(first) {
 			pl.lowerLimit(1)

@@ -45,6 +45,8 @@ type conditions struct {
 	now    time.Time
 	view   *fsm.View
 	config groupconfig.Share
+	// caughtUp is term.caughtUp from before the view was taken.
+	caughtUp bool
 	// saved has the generation 0 unless the group consumes the partition.
 	saved fsm.ShareStart
 	// end is the end of the partition at the group's isolation level.
@@ -94,6 +96,7 @@ func (q *queue) refreshLocked() error {
 	if err != nil || q.closed {
 		return cmp.Or(err, errNotReady)
 	}
+	q.caughtUp = q.term.caughtUp.Load()
 	if view := cfg.Metadata.View(); view != q.view {
 		q.view, q.config = view, configOf(view, q.key.Group)
 		q.saved, _ = view.ShareStart(q.key.Group, q.key.PartitionID)
@@ -187,11 +190,7 @@ func (q *queue) catchUp(ctx context.Context) error {
 	if err := q.do(func() error { exists = q.draft.sequence != 0; return nil }); err != nil || exists {
 		return err
 	}
-	if err := q.term.barrier(ctx); err != nil {
-		return err
-	}
-	q.term.caughtUp.Store(true)
-	return nil
+	return q.term.catchUp(ctx)
 }
 
 // capacityLocked returns how many more records may become unsettled.
@@ -201,14 +200,17 @@ func (q *queue) capacityLocked() int {
 }
 
 // discardDeletedLocked settles the records that retention has deleted before they were delivered.
-func (q *queue) discardDeletedLocked() error {
+func (q *queue) discardDeletedLocked() error { return q.discardLostLocked(0, q.logStart) }
+
+// discardLostLocked settles the offsets in [from, to), and counts them as deleted. from must not be above the next offset.
+func (q *queue) discardLostLocked(from, to int64) error {
 	var deleted offsetSet
-	q.draft.collectWaiting(&deleted, 0, q.logStart, nil)
-	if len(deleted) == 0 && q.draft.next >= q.logStart {
+	q.draft.collectWaiting(&deleted, from, to, nil)
+	if len(deleted) == 0 && q.draft.next >= to {
 		return nil
 	}
 	_, err := q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Discard{Discard: &metav1.ShareDiscard{
-		Cause: causeRetention, Offsets: deleted.proto(), LogStartOffset: q.logStart,
+		Cause: causeRetention, Offsets: deleted.proto(), LogStartOffset: to,
 	}}})
 	return err
 }

@@ -16,6 +16,7 @@ type reading struct {
 	end            int64
 	batches        []batch
 	bytes, records int
+	lost           bool
 }
 
 // batch is a stored batch as a group sees it.
@@ -39,7 +40,7 @@ func (r *reading) run(ctx context.Context, node Node) error {
 	if err != nil {
 		return err
 	}
-	r.batches = make([]batch, 0, len(res.Batches))
+	r.batches, r.lost = make([]batch, 0, len(res.Batches)), res.Lost
 	for _, b := range res.Batches {
 		if res.Next = max(res.Next, b.NextOffset()); b.NextOffset() > r.Offset && b.BaseOffset() < r.end {
 			r.batches = append(r.batches, batch{Batch: b, visible: !b.Control() && (!r.Committed || !res.Aborted.Covers(b))})

@@ -31,6 +31,8 @@ func configOf(view *fsm.View, group string) groupconfig.Share {
 
 // Requeue makes settled and dead records available again, with the delivery count 0 and regardless of their keys. If they
 // do not all fit, it fails with QUEUE_FULL and changes nothing.
+//
+// It also saves the lowered start offset. A recovery could otherwise restore the progress of a redrive without its effect.
 func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64) (Requeued, error) {
 	q, err := l.queue(key)
 	if err == nil {
@@ -41,6 +43,7 @@ func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64) (Requeue
 	}
 	var counts Requeued
 	var c *commit
+	var lowered []progress
 	err = q.do(func() (err error) {
 		var stored []int64
 		for _, offset := range offsets {
@@ -55,11 +58,15 @@ func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64) (Requeue
 		}
 		if counts.Requeued = len(stored); len(stored) > 0 {
 			c, err = q.requeueLocked(stored)
+			lowered = []progress{{Key: q.key, generation: q.saved.Generation, start: q.saved.Offset}}
 		}
 		return err
 	})
 	if err = cmp.Or(err, l.await(ctx, c)); err != nil {
 		return Requeued{}, err
+	}
+	if err := q.term.save(ctx, lowered); err != nil {
+		return Requeued{}, reason.New(reason.OutcomeUnknown, "the records were requeued, but the queue's start offset was not saved: %s", err)
 	}
 	return counts, nil
 }

@@ -28,6 +28,9 @@ type AcquireRequest struct {
 	MaxRecords, MaxBytes int
 	// WholeBatches rounds MaxRecords up to the end of a batch.
 	WholeBatches bool
+	// Accompanied is set if the response already has other records. If the lowest ready record would be throttled, the
+	// fetch then gets none, so the caller must vary the order of its partitions.
+	Accompanied bool
 	// Generation is the share partition's generation in the caller's view, or 0. A leader with an older view catches up.
 	Generation uint64
 }

@@ -59,17 +59,26 @@ func (t *term) saveProgress(ctx context.Context, uploaded map[Key]uint64) (map[K
 	if err := t.cfg.Partitions.AwaitUploads(ctx); err != nil {
 		return uploaded, fmt.Errorf("wait for the upload of dead letters: %w", err)
 	}
-	t.cfg.Log.Read(func(r *Registry) {
-		for i, was := range afterUpload {
-			if p := r.partitions[was.Key]; p != nil { // A redrive may have lowered the offset meanwhile.
-				afterUpload[i].start = min(was.start, p.start())
-			}
-		}
-	})
 	return sequences, t.save(ctx, afterUpload)
 }
 
-func (t *term) save(ctx context.Context, changed []progress) error {
+// save saves each offset, or the current start offset if a redrive has lowered that meanwhile.
+func (t *term) save(ctx context.Context, offsets []progress) error {
+	select {
+	case t.saveTurn <- struct{}{}:
+		defer func() { <-t.saveTurn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	var changed []progress
+	t.cfg.Log.Read(func(r *Registry) {
+		for _, was := range offsets {
+			if p := r.partitions[was.Key]; p != nil { // Otherwise it was deleted, or another shard saves it now.
+				was.start = min(was.start, p.start())
+				changed = append(changed, was)
+			}
+		}
+	})
 	slices.SortFunc(changed, func(a, b progress) int { return compareKeys(a.Key, b.Key) })
 	var commands []*metav1.Command
 	for len(changed) > 0 {

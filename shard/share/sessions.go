@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -13,15 +12,8 @@ import (
 // sessionIdleTime is how long after the expiry of its locks a member that does not fetch keeps its fair share.
 const sessionIdleTime = time.Minute
 
-// Attach counts a Kafka member toward the fair share of a share partition's locks, as its fetches also do.
-func (l *Leader) Attach(key Key, member string) {
-	_ = l.with(key, func(q *queue) error { // The member's fetch reports the error.
-		q.sessions[strings.Clone(member)] = q.now
-		return nil
-	})
-}
-
-// Detach reverses Attach, and may release the member's records. The caller need not wait for the result.
+// Detach takes a Kafka member out of the fair share that its fetches have given it, and may release its records. The
+// caller need not wait for the result.
 func (l *Leader) Detach(key Key, member string, why Departure) *Pending {
 	defer l.Flush()
 	p := &Pending{leader: l}
@@ -61,10 +53,11 @@ func (q *queue) unlockSessionsLocked(outcome metav1.ShareOutcome, matches func(m
 }
 
 // fairShareLocked returns how many records one fetch may lock. All native workers together count as one session.
+// Their number is unknown, so each leaves half of the free locks to the others.
 func (q *queue) fairShareLocked(session bool) int {
-	consumers := len(q.sessions)
+	consumers, free := len(q.sessions), q.config.MaxLocks-q.draft.locked
 	if !session {
-		consumers++
+		consumers, free = consumers+1, (free+1)/2
 	}
-	return min(max(q.config.MaxLocks/max(consumers, 1), 1), q.config.MaxLocks-q.draft.locked)
+	return min(max(q.config.MaxLocks/max(consumers, 1), 1), free)
 }

@@ -30,7 +30,9 @@ type term struct {
 	spawn       func(task func(context.Context))
 	wake        chan struct{}
 	letterTurns chan struct{}
-	// caughtUp is set once the view has every deletion for which an earlier leader may have swept a share partition.
+	// saveTurn is held while start offsets are saved, so that an older offset does not overwrite a newer one.
+	saveTurn chan struct{}
+	// caughtUp is set once the view has every deletion and config that an earlier leader may have acted on.
 	caughtUp atomic.Bool
 	// peeksFail is set while reads for the statistics fail or are slow, so that requests do not wait for them.
 	peeksFail atomic.Bool
@@ -79,6 +81,14 @@ func (t *term) close() {
 	for _, key := range slices.SortedFunc(maps.Keys(queues), compareKeys) {
 		queues[key].close()
 	}
+}
+
+func (t *term) catchUp(ctx context.Context) error {
+	err := t.barrier(ctx)
+	if err == nil {
+		t.caughtUp.Store(true)
+	}
+	return err
 }
 
 func (t *term) leads(view *fsm.View, partitionID uint64) bool {

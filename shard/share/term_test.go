@@ -73,7 +73,6 @@ func TestSavedOffsetWaitsForTheUploadOfLetters(t *testing.T) {
 		f.pass(10 * time.Second)
 		require.Equal(t, int64(2), f.savedOffset())
 		f.requeue(1)
-		f.pass(10 * time.Second)
 		require.Equal(t, int64(1), f.savedOffset())
 
 		view, entries := f.View(), get(f.world, &f.entries)
@@ -168,5 +167,34 @@ func TestStaleViewDoesNotRecreateDeletedQueue(t *testing.T) {
 		_, err := f.try(f.request("", 1))
 		require.ErrorIs(t, err, ErrNotSubscribed)
 		require.False(t, f.hasState())
+	})
+}
+
+func TestStaleViewDropsNoDeadLetter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		old := f.View()
+		f.change(&metav1.ChangeShareGroup{SetConfig: map[string]string{groupconfig.DeadLetterTopic: "dead"}})
+		f.produce(plain(1)...)
+		got := f.receive("0")
+		f.resign()
+		f.set(func() { f.staleView = old })
+		f.elect()
+		f.settle(got, Reject)
+		synctest.Wait()
+		require.Len(t, get(f.world, &f.letters), 1)
+	})
+}
+
+func TestRecordsThatRecoveryLostAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.set(func() { f.end, f.lostBelow = 5, 5 })
+		f.produce(plain(1)...)
+		f.receive("5")
+		require.Equal(t, 5, f.metric("dropped_records_total retention"))
+		f.set(func() { f.end, f.lostBelow = 9, 9 })
+		f.pass(2 * time.Second)
+		require.Equal(t, 8, f.metric("dropped_records_total retention"))
 	})
 }
