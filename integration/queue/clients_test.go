@@ -16,6 +16,7 @@ import (
 var mixedActions = []string{"accept", "accept", "release", "accept", "reject"}
 
 func TestClients(t *testing.T) {
+	t.Parallel()
 	c := startCalmCluster(t)
 	t.Run("scenarios", func(t *testing.T) {
 		t.Parallel()
@@ -54,7 +55,7 @@ func (c *cluster) testLibrariesShareOneQueue() {
 	rejected := int64(len(jobs) / len(mixedActions))
 	require.Equal(t, &rejected, c.describe(queue).DeadLetters)
 	for metric, labels := range map[string]harness.Labels{
-		"streamhouse_queue_deliveries_total": {"queue": queue}, "streamhouse_consumer_records_total": {"consumer_group": queue, "topic": queue},
+		"streamhouse_queue_outcomes_total": {"queue": queue}, "streamhouse_consumer_records_total": {"consumer_group": queue, "topic": queue},
 	} {
 		require.InDelta(t, r.deliveries, c.MustSum(metric, labels), 0, metric)
 	}

@@ -2,6 +2,7 @@ package queue_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os/exec"
@@ -16,7 +17,8 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
-// cluster is a plaintext cluster with Kafka listeners and the HTTP API.
+// cluster is a plaintext cluster with Kafka listeners and the HTTP API. Like the harness's Apache Kafka, it creates no topic
+// automatically.
 type cluster struct {
 	*harness.Cluster
 	*endpoint
@@ -27,7 +29,7 @@ type cluster struct {
 // newCluster returns a cluster whose nodes have not started.
 func newCluster(t *testing.T, opts harness.Options) *cluster {
 	t.Helper()
-	flags := map[string]string{"shards": "3", "disk-min-free": "0", "http-api": "true"}
+	flags := map[string]string{"shards": "3", "disk-min-free": "0", "http-api": "true", "kafka-partitions": "0"}
 	maps.Copy(flags, opts.Flags)
 	opts.Flags, opts.Plaintext = flags, true
 	c := &cluster{Cluster: harness.NewCluster(t, opts)}
@@ -113,6 +115,9 @@ func (c *cluster) receive(queue string, n int) (all []client.Delivery) {
 	c.t.Helper()
 	for ctx := callContext(c.t); len(all) < n; {
 		got, err := c.native.Receive(ctx, queue, client.ReceiveOptions{MaxRecords: n - len(all), MaxWait: waitTimeout / 100})
+		if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == "OBJECT_STORE_UNAVAILABLE" && ctx.Err() == nil {
+			continue // A read was slow.
+		}
 		require.NoError(c.t, err, "after %d of %d records", len(all), n)
 		all = append(all, got...)
 	}

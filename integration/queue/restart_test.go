@@ -12,6 +12,7 @@ import (
 
 // Native workers get each job once while all nodes restart and partitions move. Locks from before all that remain valid.
 func TestRestartsAndMovesRepeatNoJob(t *testing.T) {
+	t.Parallel()
 	const queue, partitions, moves = "jobs", 3, 10
 	c := startCluster(t, harness.Options{Flags: map[string]string{"upload-interval": "1s", "checkpoint-bytes": "16KiB"}})
 	c.createQueue(queue, partitions, nil)

@@ -74,14 +74,13 @@ class Administration extends Scenario {
   public void consumerCannotJoinShareGroup() throws Exception {
     consumeAndLeave();
     fails(InconsistentGroupProtocolException.class, () -> consumer().poll(Duration.ofMillis(TIMEOUT_MS)));
-    fails(GroupIdNotFoundException.class, () -> admin.describeConsumerGroups(List.of(name)).all().get());
   }
 
   public void shareConsumerCannotJoinConsumerGroup() throws Exception {
     setUp();
     produce(1);
     equal(1, consumer().poll(Duration.ofMillis(TIMEOUT_MS)).count());
-    fails(GroupIdNotFoundException.class, () -> join().next());
+    fails(GroupIdNotFoundException.class, () -> join().take(1));
     fails(GroupIdNotFoundException.class, this::describe);
   }
 

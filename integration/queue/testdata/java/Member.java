@@ -1,4 +1,5 @@
 import static org.apache.kafka.clients.consumer.AcknowledgeType.ACCEPT;
+import static org.apache.kafka.clients.consumer.AcknowledgeType.RENEW;
 
 import java.time.Duration;
 import java.util.ArrayList;
@@ -15,7 +16,10 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** A share consumer with checks. They write deliveries as ranges of offsets with their delivery count, as in "0-4:1 7:2". */
 class Member extends KafkaShareConsumer<String, String> {
+  private static final long SHORT_POLL_MS = 500;
+
   private final boolean explicit;
+  private boolean renews;
   /** The result of the last call of next. */
   private List<ConsumerRecord<String, String>> held = List.of();
 
@@ -24,12 +28,19 @@ class Member extends KafkaShareConsumer<String, String> {
     explicit = "explicit".equals(config.get("share.acknowledgement.mode"));
   }
 
-  /** Returns the next poll that has records. */
+  /**
+   * Returns the next poll that has records. It polls only once if it can, because a poll that starts while a response is
+   * arriving makes the client fetch again in the background. Renewed records appear only when a poll ends.
+   */
   List<ConsumerRecord<String, String>> next() {
+    return next(renews ? SHORT_POLL_MS : Scenario.TIMEOUT_MS);
+  }
+
+  private List<ConsumerRecord<String, String>> next(long pollMs) {
     held = new ArrayList<>();
     for (long deadline = System.currentTimeMillis() + Scenario.TIMEOUT_MS; held.isEmpty(); ) {
       Scenario.check(System.currentTimeMillis() < deadline, "no record arrived");
-      poll(Duration.ofMillis(500)).forEach(held::add);
+      poll(Duration.ofMillis(pollMs)).forEach(held::add);
     }
     return held;
   }
@@ -51,7 +62,7 @@ class Member extends KafkaShareConsumer<String, String> {
   List<ConsumerRecord<String, String>> take(long count) {
     List<ConsumerRecord<String, String>> all = new ArrayList<>();
     while (all.size() < count) {
-      all.addAll(next());
+      all.addAll(next(SHORT_POLL_MS)); // A poll does not fetch again after a response that has only markers.
       if (explicit) {
         ack(ACCEPT);
       }
@@ -70,6 +81,7 @@ class Member extends KafkaShareConsumer<String, String> {
 
   /** Acknowledges the held records with the types in turn. A null skips a record. */
   Member ack(AcknowledgeType... types) {
+    renews |= Stream.of(types).anyMatch(RENEW::equals);
     for (int i = 0; i < held.size(); i++) {
       if (types[i % types.length] != null) {
         acknowledge(held.get(i), types[i % types.length]);

@@ -120,7 +120,7 @@ class Subscriptions extends Scenario {
   public void invalidTopicName() {
     var member = join();
     member.subscribe(List.of("not a name"));
-    fails(InvalidTopicException.class, member::next);
+    fails(InvalidTopicException.class, () -> member.take(1));
   }
 
   public void logStartPassesUnsettledRecords() throws Exception {

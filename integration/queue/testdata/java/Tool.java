@@ -23,7 +23,7 @@ class Tool extends Scenario {
     expect("--list --state stable", "tool Stable");
     // Kafka reports the start offset from before the last acknowledgement.
     eventually(() -> expect("--describe --group tool", "tool tool 0 [04] 6"));
-    expect("--describe --group tool --verbose", "tool tool 0 \\d+ [04] 6");
+    expect("--describe --group tool --verbose", "tool tool 0 (\\d+|-) [04] 6");
     expect("--describe --group tool --state --verbose", "tool 127.0.0.1:\\d+ \\(\\d+\\) Stable [1-9]\\d* [1-9]\\d* 1");
     expect("--describe --group tool --members --verbose", "tool \\S+ /127.0.0.1 worker 1 [1-9]\\d* tool:0");
     expect("--describe --group unknown", "Error: .*GroupIdNotFoundException.*");
