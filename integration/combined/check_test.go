@@ -68,12 +68,16 @@ func (c *checker) place(client string, w *write, offset int64) {
 	c.offsets[w], c.owners[at] = offset, w
 }
 
-// checkReads checks that a client got only intact records that may be committed, and got them in order.
+// checkReads checks that a client got only intact records that may be committed, and got them in order unless it uses a
+// queue.
 func (c *checker) checkReads(client *clientLog) {
 	next, got := make(map[history.Partition]int64), make(map[string]bool)
-	for _, r := range client.read {
+	for i, r := range client.read {
+		if reads, ok := client.accepted[r.id]; ok && i >= reads {
+			c.report(history.Duplicated, r.partition, "%s got %s at offset %d again after it had accepted it", client.name, r.id, r.offset)
+		}
 		// After a rewind, a replica may still have a record that compaction had hidden from the first read.
-		if r.offset < next[r.partition] && (!client.rereads || !got[r.id] && !isCompacted(r.partition.Topic)) {
+		if !client.queued && r.offset < next[r.partition] && (!client.rereads || !got[r.id] && !isCompacted(r.partition.Topic)) {
 			c.report(history.Reordered, r.partition, "%s got offset %d after %d", client.name, r.offset, next[r.partition]-1)
 		}
 		next[r.partition], got[r.id] = max(next[r.partition], r.offset+1), true

@@ -15,13 +15,16 @@
 //
 // # Clients
 //
-// A driver runs five clients of one library, which are named LIBRARY/ROLE. All drivers share the same topics.
+// A driver runs six clients of one library, which are named LIBRARY/ROLE. All drivers share the same topics.
 //
 //	writer      writes to "events", and writes values and tombstones to the compacted "table"
 //	newcomer    starts a producer every second, which writes a few batches to each partition of "events"
 //	transactor  writes to both topics in transactions, and aborts every fourth
 //	relay       copies "events" to "relayed" exactly once, and aborts every tenth transaction
 //	reader      reads "events" and "table" in a consumer group
+//	worker      accepts the records of "events" and "table" from a queue of its own
+//
+// The client native/worker does the same through the gRPC API.
 //
 // The clients keep their default settings, except that producers are idempotent, and that consumers have a rack and read
 // committed records from the start. A client that cannot continue reports its error and restarts, as an application
@@ -38,6 +41,7 @@
 //	ack CLIENT ID OFFSET                             the offset is negative if the library reports none
 //	fail CLIENT ID ERROR                             the record may or may not be stored
 //	read CLIENT ID TOPIC PARTITION KEY VALUE OFFSET
+//	accepted CLIENT ID                               the queue has confirmed that the record is settled
 //	begin CLIENT                                     the client's next records belong to a new transaction
 //	committing CLIENT                                before the commit is requested
 //	committed CLIENT

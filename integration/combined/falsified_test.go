@@ -11,7 +11,8 @@ import (
 )
 
 // validHistory has everything that the check must tolerate: a failed write that is stored and one that is not, an
-// acknowledgement without an offset, a commit with an unknown outcome, a compacted record, and a repeated read.
+// acknowledgement without an offset, a commit with an unknown outcome, a compacted record, a repeated read, and a
+// queue that delivers out of order.
 const validHistory = `send writer w#1 events 0 k a
 ack writer w#1 0
 send writer w#2 events 0 k b
@@ -57,6 +58,11 @@ read reader w#6 table 0 x - 1
 read reader t#2 table 1 y f 0
 read reader t#3 table 2 z g 0
 read reader t#4 table 1 u h 2
+read worker w#3 events 0 k c 2
+read worker w#1 events 0 k a 0
+read worker w#2 events 0 k b 1
+read worker w#3 events 0 k c 2
+accepted worker w#3
 read log w#1 events 0 k a 0
 read log w#2 events 0 k b 1
 read log w#3 events 0 k c 2
@@ -72,6 +78,7 @@ func parseHistory(t *testing.T, text string) *journal {
 	for _, name := range []string{"writer", "transactor", "relay", "reader"} {
 		j.addClient(name, roles[name])
 	}
+	j.addClient("worker", role{reads: []string{eventsTopic}, queued: true})
 	j.addClient("log", role{reads: []string{eventsTopic, tableTopic}})
 	addLines(t, j, text)
 	return j
@@ -114,6 +121,9 @@ func TestCheckDetectsFalsifiedHistories(t *testing.T) {
 		{"an aborted record is visible", `\z`, "read reader t#1 events 0 k e 3", history.AbortedRead},
 		{"an open transaction is visible", `\z`, "read log t#5 events 1 k i 0", history.AbortedRead},
 		{"half of a transaction is visible", `read \w+ t#3 .*\n`, "", history.Torn},
+		{"a queue skips a record", `read worker w#2 .*\n`, "", history.Lost},
+		{"a queue delivers an accepted record", `\z`, "read worker w#3 events 0 k c 2\naccepted worker w#3", history.Duplicated},
+		{"a queue delivers an aborted record", `\z`, "read worker t#1 events 0 k e 3", history.AbortedRead},
 		{"a relay skips an input", `send relay r#3 .*\n`, "", history.Skipped},
 		{"a relay repeats an input", `aborted relay`, "committed relay", history.Duplicated},
 		{"a relay copies an aborted input", `committing relay`, "send relay r#5 relayed 0 k t#1\n$0", history.AbortedRead},
@@ -134,7 +144,7 @@ func TestProgressDetectsStalledClients(t *testing.T) {
 		before = "send writer w#1 events 2 k a\nack writer w#1 0\nsend writer w#2 events 1 k b\nread log w#1 events 2 k a 0\n"
 		after  = "ack writer w#2 0\nsend writer w#3 events 0 k c\nack writer w#3 0\n" +
 			"begin transactor\nsend transactor t#1 events 0 k d\nack transactor t#1 1\ncommitted transactor\n" +
-			"read reader w#3 events 0 k c 0\nread reader w#1 events 2 k a 0\nread relay w#1 events 2 k a 0\n"
+			"read reader w#3 events 0 k c 0\nread reader w#1 events 2 k a 0\nread relay w#1 events 2 k a 0\nread worker w#1 events 2 k a 0\n"
 	)
 	progressWithout := func(line string) error {
 		j := parseHistory(t, before)

@@ -29,7 +29,7 @@ type franzClient struct {
 
 var franzRoles = map[string]func(*franzClient, context.Context) error{
 	"writer": (*franzClient).writer, "newcomer": (*franzClient).newcomer, "transactor": (*franzClient).transactor,
-	"relay": (*franzClient).relay, "reader": (*franzClient).reader,
+	"relay": (*franzClient).relay, "reader": (*franzClient).reader, "worker": (*franzClient).worker,
 }
 
 func (c *franzClient) run(ctx context.Context, role func(*franzClient, context.Context) error) {

@@ -1,6 +1,7 @@
 package combined_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -53,6 +54,8 @@ type role struct {
 	reads []string
 	// rereads is set if the client may get a record again, as the member of a group does after a rebalance.
 	rereads bool
+	// queued is set if the client reads from a queue: in any order, and repeatedly until it has accepted a record.
+	queued bool
 	// relays is the topic for each of whose committed records the client must commit one output.
 	relays string
 }
@@ -64,6 +67,8 @@ type clientLog struct {
 	sent         []*write
 	transactions []*transaction
 	read         []record
+	// accepted holds, by id, how many records the client had read when its accept was first confirmed.
+	accepted map[string]int
 	// positions holds the offset that follows the records that the client has read or relayed.
 	positions map[history.Partition]int64
 	done      bool
@@ -87,7 +92,7 @@ func newJournal() *journal {
 }
 
 func (j *journal) addClient(name string, r role) {
-	j.clients[name] = &clientLog{role: r, name: name, positions: make(map[history.Partition]int64)}
+	j.clients[name] = &clientLog{role: r, name: name, accepted: make(map[string]int), positions: make(map[history.Partition]int64)}
 }
 
 // add applies one line of a driver's journal.
@@ -120,6 +125,8 @@ func (j *journal) add(line string) (err error) {
 	case event == "read":
 		_, err = fmt.Sscan(rest, &r.id, &r.partition.Topic, &r.partition.Number, &r.key, &r.value, &r.offset)
 		c.read, c.positions[r.partition] = append(c.read, r), r.offset+1
+	case event == "accepted":
+		c.accepted[id] = cmp.Or(c.accepted[id], len(c.read))
 	case event == "begin":
 		c.transactions = append(c.transactions, &transaction{event})
 	case (event == "committing" || event == "committed" || event == "aborted") && txn != nil:

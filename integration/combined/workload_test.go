@@ -48,6 +48,7 @@ var (
 		"transactor": {writes: true},
 		"relay":      {relays: eventsTopic},
 		"reader":     {reads: []string{eventsTopic, tableTopic}, rereads: true},
+		"worker":     {reads: []string{eventsTopic, tableTopic}, queued: true},
 	}
 )
 
@@ -86,7 +87,10 @@ func startWorkload(t *testing.T, c *cluster, drivers []harness.Command) *workloa
 	for _, topic := range topics {
 		c.CreateTopic(topic, partitions, topicConfigs[topic])
 	}
+	w.createQueue("franz")
+	w.createQueue("native")
 	for _, d := range drivers {
+		w.createQueue(d.Name)
 		for name, r := range roles {
 			w.addClient(d.Name+"/"+name, r)
 		}
@@ -108,6 +112,8 @@ func startWorkload(t *testing.T, c *cluster, drivers []harness.Command) *workloa
 		client := w.newFranzClient("franz/"+name, r)
 		clients.Go(func() { client.run(ctx, franzRoles[name]) })
 	}
+	native, work := w.newFranzClient("native/worker", roles["worker"]), nativeWorker(c.Cluster)
+	clients.Go(func() { native.run(ctx, work) })
 	return w
 }
 
@@ -158,6 +164,11 @@ func (w *workload) awaitProgress() {
 	m := w.mark()
 	w.await(func(ctx context.Context) error {
 		for name, c := range w.clients {
+			if c.queued {
+				if err := w.updateQueuePositions(ctx, c); err != nil {
+					return err
+				}
+			}
 			if c.relays == "" {
 				continue
 			}

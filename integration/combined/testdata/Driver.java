@@ -12,6 +12,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
@@ -41,7 +42,8 @@ public class Driver {
     directory = Path.of(args[0]);
     journal = new PrintStream(new FileOutputStream(directory.resolve("java.journal").toFile(), true));
     Map<String, Role> roles = Map.of(
-        "writer", Driver::writer, "newcomer", Driver::newcomer, "transactor", Driver::transactor, "relay", Driver::relay, "reader", Driver::reader);
+        "writer", Driver::writer, "newcomer", Driver::newcomer, "transactor", Driver::transactor, "relay", Driver::relay, "reader", Driver::reader,
+        "worker", Driver::worker);
     roles.forEach((name, role) -> new Thread(() -> new Driver(name).run(role), name).start());
   }
 
@@ -209,10 +211,23 @@ public class Driver {
     try (var consumer = consumer("b", true)) {
       consumer.subscribe(List.of("events", "table"));
       while (true) {
-        for (var r : consumer.poll(Duration.ofSeconds(1))) {
-          report("read", recordId(r), r.topic(), r.partition(), r.key(), r.value() == null ? "-" : r.value(), r.offset());
-        }
+        consumer.poll(Duration.ofSeconds(1)).forEach(this::reportRead);
       }
     }
+  }
+
+  private void worker() throws Exception {
+    var config = config(Map.of("group.id", name.replace('/', '-')));
+    try (var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+      consumer.subscribe(List.of("events", "table"));
+      while (true) {
+        consumer.poll(Duration.ofSeconds(1)).forEach(this::reportRead);
+        Thread.sleep(INTERVAL_MS / PARTITIONS);
+      }
+    }
+  }
+
+  private void reportRead(ConsumerRecord<String, String> r) {
+    report("read", recordId(r), r.topic(), r.partition(), r.key(), r.value() == null ? "-" : r.value(), r.offset());
   }
 }

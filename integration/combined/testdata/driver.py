@@ -9,7 +9,7 @@ import threading
 import time
 from pathlib import Path
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
 
 PARTITIONS = 3
 INTERVAL = 0.25
@@ -37,6 +37,9 @@ class Client:
 
     def report(self, event, *fields):
         JOURNAL.write(" ".join(map(str, (event, self.name, *fields))).replace("\n", " ").encode() + b"\n")
+
+    def report_read(self, m):
+        self.report("read", record_id(m), m.topic(), m.partition(), m.key().decode(), "-" if m.value() is None else m.value().decode(), m.offset())
 
     def run(self, role):
         while True:
@@ -194,13 +197,25 @@ def reader(client):
         consumer.subscribe(["events", "table"])
         while True:
             if (m := client.poll(consumer, 1)) is not None:
-                client.report("read", record_id(m), m.topic(), m.partition(), m.key().decode(), "-" if m.value() is None else m.value().decode(), m.offset())
+                client.report_read(m)
     finally:
         consumer.close()
 
 
+def worker(client):
+    with ShareConsumer({**client.config(), "group.id": client.name.replace("/", "-")}) as consumer:
+        consumer.subscribe(["events", "table"])
+        while True:
+            for m in consumer.poll(1):
+                if m.error():
+                    client.report("error", m.error())
+                else:
+                    client.report_read(m)
+            time.sleep(INTERVAL / PARTITIONS)
+
+
 if __name__ == "__main__":
     faulthandler.register(signal.SIGQUIT)
-    for role in (writer, newcomer, transactor, relay, reader):
+    for role in (writer, newcomer, transactor, relay, reader, worker):
         threading.Thread(target=Client(role.__name__).run, args=[role]).start()
     threading.Event().wait()  # Python starts no threads after the main thread has ended.
