@@ -102,6 +102,8 @@ func (r *jobRunner) run(ctx context.Context, d client.Delivery) error {
 	}
 	switch err := cmd.Wait(); {
 	case err != nil && ctx.Err() != nil: // A command that handles SIGTERM can exit with 0 although it has not finished.
+		// Wait kills only the command itself. Its children must not continue once another worker can get the record.
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // The group may be empty.
 		return context.Cause(ctx)
 	case errors.Is(err, exec.ErrWaitDelay): // The command succeeded, but left a process behind that holds its output open.
 		return nil

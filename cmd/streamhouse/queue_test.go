@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -136,4 +138,22 @@ func TestQueueDescribeShowsProblemsAndEscapesNames(t *testing.T) {
 	}))
 	require.NotContains(t, out.String(), "\x1b")
 	golden(t, "queue-problems.txt", out.String())
+}
+
+func TestCanceledJobLeavesNoChildren(t *testing.T) {
+	fifo := filepath.Join(t.TempDir(), "fifo")
+	require.NoError(t, syscall.Mkfifo(fifo, 0o600))
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	const script = `(trap '' TERM; exec >"$0" 2>&1; sleep 30; echo survived) & wait`
+	r, done := &jobRunner{app: &app{stderr: io.Discard}, command: []string{"sh", "-c", script, fifo}, stop: cancel}, make(chan error, 1)
+	go func() { done <- r.run(ctx, client.Delivery{}) }()
+	child, err := os.Open(fifo) // Open returns once the child ignores SIGTERM.
+	require.NoError(t, err)
+	cancel(client.ErrLockLost)
+	require.ErrorIs(t, <-done, client.ErrLockLost)
+	out, err := io.ReadAll(child)
+	require.NoError(t, err)
+	require.NoError(t, child.Close())
+	require.Empty(t, string(out))
 }
