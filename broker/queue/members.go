@@ -139,8 +139,12 @@ type Listing struct {
 	Members int
 }
 
-// LocalQueues returns the queues that this node coordinates and that the caller may describe.
-func (s *Service) LocalQueues(ctx context.Context) (all []Listing, err error) {
+// LocalQueues returns the queues that this node coordinates and that the caller may describe. Unless the caller has
+// asked for queues explicitly, a node that knows of none does not wait for newer metadata.
+func (s *Service) LocalQueues(ctx context.Context, explicit bool) (all []Listing, err error) {
+	if !explicit && s.meta.View().NumShareGroups() == 0 {
+		return nil, nil
+	}
 	view, _ := s.locator.CurrentView(ctx)
 	for g := range view.ShareGroups("") {
 		number, _ := view.GroupShard(g.Name)

@@ -135,18 +135,18 @@ func (f *frameBuilder) partition(p *kmsg.FetchResponseTopicPartition, records fe
 	if f.version >= 11 {
 		f.int32(p.PreferredReadReplica)
 	}
-	f.records(records)
+	f.records(records, false)
 	if f.flexible() {
 		f.partitionTags(p)
 	}
 }
 
-func (f *frameBuilder) records(records fetchedRecords) {
+func (f *frameBuilder) records(records fetchedRecords, selective bool) {
 	bytes := sizeOf(records.parts)
 	f.length(bytes)
 	if bytes > 0 {
 		f.endFields()
-		f.spans = append(f.spans, span{size: bytes, parts: records.parts, source: new(records.source)})
+		f.spans = append(f.spans, span{size: bytes, parts: records.parts, source: new(records.source), selective: selective})
 	}
 }
 

@@ -27,11 +27,13 @@ type span struct {
 	// the batches.
 	offset   int64
 	checksum uint32
+	// selective is set if the log may have other batches between those of the span, as in a share fetch.
+	selective bool
 }
 
 // evictedSpans returns spans that describe the batches of s without holding their bytes. Each span covers at most limit
-// bytes, or a single larger batch. It has consecutive offsets, because a reread would also return the batches that a
-// share fetch has skipped.
+// bytes, or a single larger batch. A selective span is also split at each gap in its offsets, because a reread would
+// return the batches that were skipped.
 func (s *span) evictedSpans(limit int) []span {
 	var out []span
 	var next int64
@@ -42,7 +44,7 @@ func (s *span) evictedSpans(limit int) []span {
 		in.read(len(prefix), func(b []byte) { filled += copy(prefix[filled:], b) })
 		head := record.Batch(prefix[:])
 		size := head.SizeBytes()
-		if len(out) == 0 || out[len(out)-1].size+size > limit || head.BaseOffset() != next {
+		if len(out) == 0 || out[len(out)-1].size+size > limit || s.selective && head.BaseOffset() != next {
 			out = append(out, span{source: s.source, offset: head.BaseOffset()})
 		}
 		next = head.NextOffset()

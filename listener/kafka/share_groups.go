@@ -94,7 +94,7 @@ func shareStateName(members int) string {
 // listShareGroups adds the share groups to a response that has the consumer groups. Clients keep one entry for each name,
 // so a share group must not replace a consumer group.
 func (c *requestContext) listShareGroups(ctx context.Context, r *kmsg.ListGroupsRequest, res *kmsg.ListGroupsResponse) error {
-	queues, err := c.admin.QueueService().LocalQueues(ctx)
+	queues, err := c.admin.QueueService().LocalQueues(ctx, len(r.TypesFilter) > 0)
 	listed := make(map[string]bool, len(res.Groups))
 	for i := range res.Groups {
 		listed[res.Groups[i].Group] = true

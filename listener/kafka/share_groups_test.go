@@ -5,6 +5,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -167,4 +169,24 @@ func TestShareGroupDescriptionOmitsHiddenTopics(t *testing.T) {
 	require.Equal(t, []string{"t"}, m.SubscribedTopicNames)
 	require.Len(t, m.Assignment.TopicPartitions, 1)
 	require.Equal(t, codeTopicAuthorization, f.try().ErrorCode)
+}
+
+func TestListGroupsTakesBarrierOnlyForQueues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPipeFixture(t)
+		f.Meta.CreateTopic(t, "t", 1, nil)
+		conn := f.connect(t, false)
+		barriers := func(types ...string) int {
+			advance(t, time.Second)
+			before := f.Meta.Barriers
+			res := roundTrip(t, conn, &kmsg.ListGroupsRequest{Version: 5, TypesFilter: types}, kmsg.NewPtrListGroupsResponse())
+			require.Zero(t, res.ErrorCode)
+			return f.Meta.Barriers - before
+		}
+		require.Zero(t, barriers())
+		require.Zero(t, barriers("consumer"))
+		require.Positive(t, barriers("consumer", "Share"))
+		f.Meta.CreateQueue(t, "q", nil, "t")
+		require.Positive(t, barriers())
+	})
 }
