@@ -19,6 +19,20 @@ import (
 // unsettledTokenFormat holds the topic, the partition and the offset at which a page starts.
 const unsettledTokenFormat = "%s %d %d"
 
+func unsettledPosition(r *streamhousev1.UnsettledRecord) string {
+	return fmt.Sprintf(unsettledTokenFormat, r.GetTopic(), r.GetPartition(), r.GetOffset())
+}
+
+// parseUnsettledPosition accepts only the results of unsettledPosition, and the empty text of the first page.
+func parseUnsettledPosition(text string) (*streamhousev1.UnsettledRecord, error) {
+	r := &streamhousev1.UnsettledRecord{}
+	_, err := fmt.Sscanf(text, unsettledTokenFormat, &r.Topic, &r.Partition, &r.Offset)
+	if text != "" && (err != nil || r.GetPartition() < 0 || r.GetOffset() < 0 || unsettledPosition(r) != text) {
+		return nil, errQueuePageToken
+	}
+	return r, nil
+}
+
 // ListUnsettled returns a page of the records that a queue has read but not settled. It fails if a leader does not
 // respond, because a page with a hole would look complete.
 func (a *Queues) ListUnsettled(ctx context.Context, r *streamhousev1.ListUnsettledRequest) (*streamhousev1.ListUnsettledResponse, error) {
@@ -52,7 +66,7 @@ func (a *Queues) ListUnsettled(ctx context.Context, r *streamhousev1.ListUnsettl
 		if res.Records = append(res.Records, slices.Concat(found...)...); len(res.Records) > limit {
 			next := res.Records[limit]
 			res.Records = res.Records[:limit]
-			res.NextPageToken = queuePageToken(fmt.Sprintf(unsettledTokenFormat, next.GetTopic(), next.GetPartition(), next.GetOffset()))
+			res.NextPageToken = queuePageToken(unsettledPosition(next))
 			break
 		}
 	}
@@ -78,9 +92,9 @@ func (a *Queues) unsettledTopics(ctx context.Context, view *fsm.View, g *fsm.Sha
 
 // unsettledQueries returns a query for each selected partition, from the position in a page token on.
 func unsettledQueries(view *fsm.View, r *streamhousev1.ListUnsettledRequest, topics []*fsm.Topic, from string) (queries []routing.UnsettledQuery, err error) {
-	var start streamhousev1.UnsettledRecord
-	if _, err := fmt.Sscanf(from, unsettledTokenFormat, &start.Topic, &start.Partition, &start.Offset); from != "" && err != nil {
-		return nil, errQueuePageToken
+	start, err := parseUnsettledPosition(from)
+	if err != nil {
+		return nil, err
 	}
 	for _, t := range topics {
 		for p := range locate.PartitionsOf(view, t.PartitionIDs) {
