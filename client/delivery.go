@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -54,6 +55,9 @@ type Delivery struct {
 	Receipt string
 	// LockDuration is how long the lock lasts unless it is renewed.
 	LockDuration time.Duration
+	// Isolated reports that this is the record's last delivery, and at least its third. The record may be one that crashes
+	// its workers, so a process should hold only one such delivery at a time.
+	Isolated bool
 }
 
 // ReceiveOptions configures [Client.Receive]. A field's zero value selects its default.
@@ -66,6 +70,8 @@ type ReceiveOptions struct {
 	MaxWait time.Duration
 	// Worker is an optional name of at most 128 bytes, which operators see as the holder of the records.
 	Worker string
+	// SkipIsolated passes over the records whose deliveries would be isolated. Set it while you hold such a [Delivery].
+	SkipIsolated bool
 }
 
 // Receive locks records of a queue and returns them. It returns no records and no error if none became available in
@@ -85,7 +91,7 @@ func (c *Client) Receive(ctx context.Context, queue string, opts ReceiveOptions)
 	res, err := call(ctx, c, nonIdempotent, func(ctx context.Context, n *conn) (*streamhousev1.ReceiveResponse, error) {
 		res, err := n.api().Receive(ctx, &streamhousev1.ReceiveRequest{
 			Queue: queue, MaxRecords: int32(min(opts.MaxRecords, maxDeliveriesPerRequest)), MaxBytes: int32(min(opts.MaxBytes, maxMessageBytes/2)),
-			MaxWaitMs: min(wait, max(time.Until(deadline)/2, 0)).Milliseconds(), Worker: opts.Worker,
+			MaxWaitMs: min(wait, max(time.Until(deadline)/2, 0)).Milliseconds(), Worker: opts.Worker, SkipIsolated: opts.SkipIsolated,
 		})
 		if retryable(err, idempotent) { // Even if this call cannot retry, the next one should avoid the node.
 			c.rotateFrom(n)
@@ -114,7 +120,7 @@ func deliveryFrom(d *streamhousev1.Delivery) Delivery {
 		r.Headers = append(r.Headers, Header{Key: h.GetKey(), Value: h.GetValue()})
 	}
 	return Delivery{
-		Record: r, DeliveryCount: int(d.GetDeliveryCount()), Receipt: d.GetReceipt(),
+		Record: r, DeliveryCount: int(d.GetDeliveryCount()), Receipt: d.GetReceipt(), Isolated: d.GetIsolated(),
 		LockDuration: time.Duration(d.GetLockDurationMs()) * time.Millisecond,
 	}
 }
@@ -160,9 +166,16 @@ type SettleResult struct {
 	Err error
 	// LockDuration is how long the lock lasts after a renewal.
 	LockDuration time.Duration
-	// Retried reports that the settlement was sent more than once. An earlier attempt may then have succeeded, and be
-	// the cause of ErrAlreadySettled or, after a release or a rejection, of ErrLockLost.
-	Retried bool
+	// MaybeApplied reports that an attempt had an unknown outcome. It may have succeeded, and be the cause of
+	// ErrAlreadySettled or, for a release, of ErrLockLost.
+	MaybeApplied bool
+}
+
+func (r *SettleResult) noteAttempt(err error) {
+	if e, ok := errors.AsType[*Error](err); ok && e.NotSent {
+		return
+	}
+	r.MaybeApplied = r.MaybeApplied || err != nil && !notWritten(err)
 }
 
 // Settle accepts, releases, rejects or renews up to 10,000 deliveries, and returns a result for each, in order. It
@@ -171,29 +184,40 @@ func (c *Client) Settle(ctx context.Context, queue string, settlements ...Settle
 	if len(settlements) == 0 {
 		return nil, nil
 	}
+	results, err := c.settle(ctx, queue, settlements)
+	if err != nil {
+		return nil, err
+	}
+	return results, nil
+}
+
+// settle is like Settle, but also returns results with an error. Only their MaybeApplied is then set.
+func (c *Client) settle(ctx context.Context, queue string, settlements []Settlement) ([]SettleResult, error) {
 	results, pending := make([]SettleResult, len(settlements)), make([]int, len(settlements))
 	for i := range pending {
 		pending[i] = i
 	}
-	attempts, responded := 0, false
+	responded := false
 	_, err := call(ctx, c, idempotent, func(ctx context.Context, n *conn) (none struct{}, _ error) {
 		req := &streamhousev1.SettleRequest{Queue: queue}
 		for _, i := range pending {
 			req.Settlements = append(req.Settlements, settlements[i].proto())
 		}
-		attempts++
 		res, err := n.api().Settle(ctx, req)
-		if err != nil {
-			return none, err
+		if err == nil && len(res.GetResults()) != len(pending) {
+			err = &Error{Code: codes.Internal, Message: n.addr + " did not return one result for each settlement"}
 		}
-		if len(res.GetResults()) != len(pending) {
-			return none, &Error{Code: codes.Internal, Message: n.addr + " did not return one result for each settlement"}
+		if err != nil {
+			for _, i := range pending {
+				results[i].noteAttempt(err)
+			}
+			return none, err
 		}
 		responded = true
 		for i, r := range res.GetResults() {
-			results[pending[i]] = SettleResult{
-				Err: fromProto(r.GetError()), LockDuration: time.Duration(r.GetLockDurationMs()) * time.Millisecond, Retried: attempts > 1,
-			}
+			out := &results[pending[i]]
+			out.Err, out.LockDuration = fromProto(r.GetError()), time.Duration(r.GetLockDurationMs())*time.Millisecond
+			out.noteAttempt(out.Err)
 		}
 		pending = slices.DeleteFunc(pending, func(i int) bool { return !retryable(results[i].Err, idempotent) })
 		if len(pending) > 0 {
@@ -202,7 +226,7 @@ func (c *Client) Settle(ctx context.Context, queue string, settlements ...Settle
 		return none, nil
 	})
 	if !responded {
-		return nil, explainUnimplemented(err, queuesUnsupported)
+		return results, explainUnimplemented(err, queuesUnsupported)
 	}
 	return results, nil
 }

@@ -16,6 +16,8 @@ const (
 	// workerWait is the longest wait for records. It is short because a worker that stops lets its request finish: if it
 	// canceled the request, it could abandon records that the node has already locked.
 	workerWait = 2 * time.Second
+	// minSkippingWait is the shortest wait of a request that skips isolated deliveries.
+	minSkippingWait = 10 * time.Millisecond
 	// settleGrace is how long a stopping worker still tries to settle a record after its shutdown timeout.
 	settleGrace = 5 * time.Second
 )
@@ -67,6 +69,9 @@ func (e *retryAfterError) Error() string { return "retry after " + e.delay.Strin
 // survive leader changes and moves, and the worker retries each settlement until the cluster has responded to it. A
 // rolling restart therefore repeats no job. Delivery is still at least once: if a worker crashes or is cut off from the
 // cluster, its records return when their locks expire.
+//
+// A worker holds at most one isolated [Delivery] at a time, so that a record that crashes the process does not use up
+// the last deliveries of its neighbors. The other handlers continue meanwhile.
 type Worker struct {
 	c   *Client
 	cfg WorkerConfig
@@ -130,6 +135,8 @@ type workerRun struct {
 	// receiveLoop raises them, and freed signals that one has fallen.
 	handling, held atomic.Int64
 	freed          wakeup
+	// isolatedAt is when the worker received the isolated delivery that it holds, or nil.
+	isolatedAt atomic.Pointer[time.Time]
 	// abandoned is the last error of a settlement that was still failing when the worker stopped.
 	abandoned atomic.Pointer[error]
 }
@@ -150,9 +157,9 @@ func (r *workerRun) receiveLoop(ctx, work context.Context) error {
 			}
 			continue
 		}
-		sent := time.Now()
+		sent, opts := time.Now(), r.receiveOptions(free, wait)
 		attempt, cancel := context.WithTimeout(work, wait+maxAttemptTimeout)
-		deliveries, err := r.c.Receive(attempt, r.cfg.Queue, ReceiveOptions{MaxRecords: free, MaxWait: wait, Worker: r.cfg.Name})
+		deliveries, err := r.c.Receive(attempt, r.cfg.Queue, opts)
 		cancel()
 		if stopsWorker(err) {
 			return fmt.Errorf("receive from queue %q: %w", r.cfg.Queue, err)
@@ -168,18 +175,31 @@ func (r *workerRun) receiveLoop(ctx, work context.Context) error {
 		}
 		failures, received = 0, received+len(deliveries)
 		if len(deliveries) == 0 { // A node that is shutting down responds without waiting.
-			_ = pause.For(ctx, firstBackoff-time.Since(sent))
+			_ = pause.For(ctx, min(firstBackoff, opts.MaxWait)-time.Since(sent))
 		}
 		for _, d := range deliveries {
 			// The wait counts as part of a lock's age, so it must be a small part.
 			wait = min(workerWait, d.LockDuration/4)
 			r.handling.Add(1)
 			r.held.Add(1)
+			if d.Isolated {
+				r.isolatedAt.Store(new(time.Now()))
+			}
 			j := &job{run: r, delivery: d, lockedAt: sent, lockDuration: d.LockDuration}
 			r.jobs.Go(func() { j.process(work) })
 		}
 	}
 	return nil
+}
+
+// receiveOptions skips isolated deliveries while the worker holds one. The next one has to wait for the end of such a
+// request, which cannot be canceled safely, so the request waits only for a fraction of the time that the job has taken.
+func (r *workerRun) receiveOptions(free int, wait time.Duration) ReceiveOptions {
+	opts := ReceiveOptions{MaxRecords: free, MaxWait: wait, Worker: r.cfg.Name}
+	if at := r.isolatedAt.Load(); at != nil {
+		opts.SkipIsolated, opts.MaxWait = true, min(wait, max(time.Since(*at)/4, minSkippingWait))
+	}
+	return opts
 }
 
 // stopsWorker reports whether a worker cannot continue after Receive has failed with err.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -18,8 +19,8 @@ type WorkerConfig struct {
 	Queue string
 	// Concurrency is the most handlers that run at the same time. The default is 1.
 	Concurrency int
-	// Name is what operators see as the holder of the worker's records, at most 128 bytes. The default is
-	// Config.ClientID.
+	// Name is what operators see as the holder of the worker's records, at most 128 bytes without control characters.
+	// The default is Config.ClientID, reduced to fit these rules.
 	Name string
 	// ShutdownTimeout is how long handlers may continue after the context of [Worker.Run] has ended. Their contexts are
 	// then canceled. The default is 20 s.
@@ -37,8 +38,8 @@ type Outcome struct {
 	Action SettleAction
 	// HandlerErr is the error that the handler returned, or says why the handler did not run or return.
 	HandlerErr error
-	// Err is nil if the cluster has confirmed the action, or if a retry found the record in the state that the action
-	// leads to. Otherwise the record may be delivered again, or already was.
+	// Err is nil if the cluster has confirmed the action, or if an attempt had an unknown outcome and a retry found the
+	// record in the state that the action leads to. Otherwise the record may be delivered again, or already was.
 	Err error
 }
 
@@ -51,8 +52,8 @@ func (c WorkerConfig) Validate() error {
 		return configError("Queue", "%q must be valid UTF-8", c.Queue)
 	case c.Concurrency < 0:
 		return configError("Concurrency", "got %d; must not be negative", c.Concurrency)
-	case len(c.Name) > maxWorkerNameBytes || !utf8.ValidString(c.Name):
-		return configError("Name", "must be valid UTF-8 of at most %d bytes", maxWorkerNameBytes)
+	case len(c.Name) > maxWorkerNameBytes || !utf8.ValidString(c.Name) || strings.ContainsFunc(c.Name, unicode.IsControl):
+		return configError("Name", "must be valid UTF-8 of at most %d bytes, without control characters", maxWorkerNameBytes)
 	case c.ShutdownTimeout < 0:
 		return configError("ShutdownTimeout", "got %s; must not be negative", c.ShutdownTimeout)
 	case c.StopAfter < 0:
@@ -63,6 +64,7 @@ func (c WorkerConfig) Validate() error {
 
 func (c WorkerConfig) withDefaults(clientID string) WorkerConfig {
 	c.Concurrency = cmp.Or(c.Concurrency, 1)
+	clientID = strings.Join(strings.FieldsFunc(clientID, unicode.IsControl), " ")
 	c.Name = cmp.Or(c.Name, strings.ToValidUTF8(clientID[:min(len(clientID), maxWorkerNameBytes)], ""))
 	c.ShutdownTimeout = cmp.Or(c.ShutdownTimeout, defaultShutdownTimeout)
 	return c

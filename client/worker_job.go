@@ -54,6 +54,9 @@ func (j *job) process(ctx context.Context) {
 		s.Action = SettleAccept
 	}
 	err := j.settle(ctx, s)
+	if d.Isolated {
+		r.isolatedAt.Store(nil)
+	}
 	if err != nil {
 		j.log(r.c.cfg.Logger).Warn("failed to settle a record; it may be delivered again", "action", s.Action, "err", err)
 	} else if handlerErr != nil {
@@ -153,12 +156,13 @@ func (j *job) renew(ctx context.Context, deadline time.Time) error {
 // settle sends s until the cluster accepts or rejects it, or until ctx has ended and settleGrace has passed.
 func (j *job) settle(ctx context.Context, s Settlement) error {
 	start, detached := time.Now(), context.WithoutCancel(ctx)
-	for try := 0; ; try++ {
+	for try, maybeApplied := 0, false; ; try++ {
 		res := j.send(detached, s, try)
+		maybeApplied = maybeApplied || res.MaybeApplied
 		// These are the responses to a repetition of a settlement that has succeeded.
-		repeated := errors.Is(res.Err, ErrAlreadySettled) || s.Action != SettleAccept && errors.Is(res.Err, ErrLockLost)
+		repeated := errors.Is(res.Err, ErrAlreadySettled) || s.Action == SettleRelease && errors.Is(res.Err, ErrLockLost)
 		switch {
-		case repeated && (try > 0 || res.Retried):
+		case repeated && maybeApplied:
 			return nil
 		case !retryable(res.Err, idempotent):
 			return res.Err

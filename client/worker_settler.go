@@ -87,12 +87,11 @@ func (s *settler) send(ctx context.Context, batch []pendingSettlement) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	results, err := s.c.Settle(ctx, s.queue, settlements...)
+	results, err := s.c.settle(ctx, s.queue, settlements)
 	for i, p := range batch {
 		if err != nil {
-			p.result <- SettleResult{Err: err}
-		} else {
-			p.result <- results[i]
+			results[i].Err = err
 		}
+		p.result <- results[i]
 	}
 }

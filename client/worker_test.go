@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/client/clienttest"
 )
 
 func TestWorkerReceivesOnlyForFreeHandlers(t *testing.T) {
@@ -274,4 +276,75 @@ func TestDeliverAtIsNeverEarly(t *testing.T) {
 	require.Equal(t, "1000", string(client.DeliverAt(time.Unix(1, 0)).Value))
 	require.Equal(t, "1001", string(client.DeliverAt(time.Unix(1, 1)).Value))
 	require.Equal(t, "0", string(client.DeliverAt(time.Time{}).Value))
+}
+
+func TestWorkerNameHasNoControlCharacters(t *testing.T) {
+	require.ErrorContains(t, client.WorkerConfig{Queue: "q", Name: "a\n"}.Validate(), "Name: ")
+	testWorker(t, client.Config{ClientID: "a\u0085b\n"}, func(t *testing.T, f *workerFixture) {
+		var name atomic.Value
+		f.inject("Receive", func(r rpc) (any, error) {
+			name.Store(r.req.(*streamhousev1.ReceiveRequest).GetWorker())
+			return r.serve()
+		})
+		f.start(client.WorkerConfig{}, workFor(0))
+		require.Equal(t, "a b", name.Load())
+	})
+}
+
+func TestWorkerHoldsOneIsolatedDelivery(t *testing.T) {
+	for limit, locked := range map[int]int64{2: 8, 3: 1} {
+		testWorker(t, client.Config{}, func(t *testing.T, f *workerFixture) {
+			f.set("share.delivery.count.limit", strconv.Itoa(limit))
+			f.add(0, 4)
+			f.add(1, 4)
+			for range limit - 1 { // A worker crashes with all records.
+				_, err := f.Receive(t.Context(), "q", client.ReceiveOptions{MaxRecords: 64})
+				require.NoError(t, err)
+				f.cluster.AdvanceQueues(lockDuration)
+			}
+			f.add(0, 5)
+			f.start(client.WorkerConfig{Concurrency: 64}, workFor(20*time.Millisecond))
+			require.Equal(t, locked+5, f.counts().Locked)
+			require.Equal(t, accepted(13), f.after(8*30*time.Millisecond))
+		})
+	}
+}
+
+func TestWorkerConfirmsOnlyWhatItMayHaveSettled(t *testing.T) {
+	noLeader := clienttest.Error(codes.Unavailable, streamhousev1.ErrorReason_ERROR_REASON_NO_LEADER, "no leader", nil)
+	unknown := status.Error(codes.Unavailable, "connection reset")
+	// The lock expires after the first attempt, which settles the record if the limit is 1.
+	for name, c := range map[string]struct {
+		limit               string
+		result, first, want error
+	}{
+		"accept without effect":  {"1", nil, noLeader, client.ErrAlreadySettled},
+		"release without effect": {"5", client.RetryAfter(0), noLeader, client.ErrLockLost},
+		"unknown accept":         {"1", nil, unknown, nil},
+		"unknown release":        {"5", client.RetryAfter(0), unknown, nil},
+		"unknown reject":         {"5", client.Reject(nil), unknown, client.ErrLockLost},
+	} {
+		for _, outage := range []time.Duration{0, 12 * time.Second} {
+			t.Run(fmt.Sprint(name, " ", outage), func(t *testing.T) {
+				testWorker(t, client.Config{}, func(t *testing.T, f *workerFixture) {
+					f.set("share.delivery.count.limit", c.limit)
+					f.add(0, 1)
+					var failed atomic.Bool
+					start := time.Now()
+					f.inject("Settle", func(r rpc) (any, error) {
+						if !failed.Swap(true) {
+							f.cluster.AdvanceQueues(lockDuration)
+							return nil, c.first
+						}
+						if time.Since(start) < outage {
+							return nil, noLeader
+						}
+						return r.serve()
+					})
+					f.start(client.WorkerConfig{StopAfter: 1}, func(context.Context, client.Delivery) error { return c.result })
+					require.ErrorIs(t, f.after(time.Minute)[0].Err, c.want)
+				})
+			})
+		}
+	}
 }

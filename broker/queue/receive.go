@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard/share"
 )
 
 // Receive asks the leaders one after another, each for as many records as are still missing. If none has any, it waits at
@@ -45,7 +46,7 @@ func (s *Service) Receive(ctx context.Context, req *streamhousev1.ReceiveRequest
 		return nil, err
 	}
 	r := receiver{
-		s: s, queue: req.GetQueue(), worker: req.GetWorker(), failures: make(map[uint32]error),
+		s: s, queue: req.GetQueue(), worker: req.GetWorker(), skipIsolated: req.GetSkipIsolated(), failures: make(map[uint32]error),
 		maxRecords: min(max(int(req.GetMaxRecords()), 1), maxReceiveRecords),
 		maxBytes:   min(cmp.Or(int(req.GetMaxBytes()), defaultReceiveBytes), s.broker.NodeLimits().RequestBytes),
 		until:      time.Now().Add(time.Duration(min(req.GetMaxWaitMs(), maxReceiveWait.Milliseconds())) * time.Millisecond),
@@ -88,6 +89,7 @@ type receiver struct {
 	s                    *Service
 	queue, worker        string
 	maxRecords, maxBytes int
+	skipIsolated         bool
 	until                time.Time
 
 	view    *fsm.View
@@ -126,7 +128,7 @@ func (r *receiver) findSources(ctx context.Context) error {
 	for p := range locate.PartitionsOf(view, ids) {
 		from := byShard[p.Shard]
 		if from == nil {
-			from = &nodev1.SharePartitions{Shard: p.Shard, Queue: r.queue}
+			from = &nodev1.SharePartitions{Shard: p.Shard, Queue: r.queue, SkipIsolated: r.skipIsolated}
 			byShard[p.Shard], r.sources = from, append(r.sources, from)
 		}
 		start, _ := g.Start(p)
@@ -200,8 +202,7 @@ func (r *receiver) lock(ctx context.Context, from *nodev1.SharePartitions, timeo
 
 // isLastDelivery reports whether a lock has a record that must be alone in its response.
 func (r *receiver) isLastDelivery(l *nodev1.LockedRecords) bool {
-	count := int(slices.Max(l.GetDeliveryCounts()))
-	return count > 2 && count >= r.s.Config(r.queue).DeliveryLimit
+	return share.IsIsolated(int(slices.Max(l.GetDeliveryCounts())), r.s.Config(r.queue).DeliveryLimit)
 }
 
 // isGone reports whether a leader has responded that a share partition does not exist.
@@ -225,10 +226,11 @@ func (r *receiver) respond(ctx context.Context) (*streamhousev1.ReceiveResponse,
 		if err == nil {
 			err = r.s.auth.Authorize(ctx, access.Read, access.Topic(ref.Topic.Name))
 		}
+		isolated := r.records == 1 && r.isLastDelivery(l)
 		for i, rec := range l.GetRecords() {
 			res.Deliveries = append(res.Deliveries, &streamhousev1.Delivery{
 				Topic: ref.Topic.Name, Partition: ref.Partition.Number, Record: rec, DeliveryCount: l.GetDeliveryCounts()[i],
-				Receipt: receipts.receipt(l.GetLock(), rec.GetOffset()), LockDurationMs: l.GetLockDurationMs(),
+				Receipt: receipts.receipt(l.GetLock(), rec.GetOffset()), LockDurationMs: l.GetLockDurationMs(), Isolated: isolated,
 			})
 		}
 	}

@@ -327,3 +327,21 @@ func TestOnlyACurrentNodeReportsAMissingQueue(t *testing.T) {
 		require.Len(t, f.receive(1), 1)
 	})
 }
+
+func TestReceiveCanSkipIsolatedDeliveries(t *testing.T) {
+	everywhere(t, func(t *testing.T, f *fixture) {
+		f.Meta.CreateQueue(t, "q", configs{"share.delivery.count.limit": "3"}, "jobs")
+		f.storeMany(f.ids[0], 2)
+		f.mustSettle(release, f.drain())
+		f.mustSettle(release, f.drain())
+		require.True(t, f.receive(10)[0].GetIsolated())
+
+		time.AfterFunc(time.Second, func() { f.storeMany(f.ids[0], 1) })
+		res, err := f.Receive(f.ctx(), &streamhousev1.ReceiveRequest{Queue: "q", MaxRecords: 10, MaxWaitMs: 5000, SkipIsolated: true})
+		f.advance(time.Second)
+		require.NoError(t, err)
+		require.Equal(t, []int64{2}, offsetsOf(res.GetDeliveries()))
+		require.False(t, res.GetDeliveries()[0].GetIsolated())
+		require.Equal(t, []int32{3}, countsOf(f.drain()))
+	})
+}

@@ -39,6 +39,7 @@ func (s *service) LockRecords(ctx context.Context, req *nodev1.LockRecordsReques
 	}
 	BeginClaims(ctx, claims, share.AcquireRequest{
 		Holder: req.GetWorker(), MaxRecords: int(req.GetMaxRecords()), MaxBytes: int(req.GetMaxBytes()), Generation: req.GetFrom().GetGeneration(),
+		SkipIsolated: req.GetFrom().GetSkipIsolated(),
 	}, time.Duration(req.GetReadTimeoutMs())*time.Millisecond)
 	AwaitClaims(ctx, claims)
 	d := lockDecoder{maxBytes: int(req.GetMaxBytes())}
@@ -193,7 +194,11 @@ func (s *service) AwaitRecords(ctx context.Context, req *nodev1.AwaitRecordsRequ
 		wait = min(wait, unknownMoveWait)
 	}
 	ready := make(chan struct{}, 1)
-	defer leader.Watch(keys, ready)()
+	watch := leader.Watch
+	if req.GetFrom().GetSkipIsolated() {
+		watch = leader.WatchSkippingIsolated
+	}
+	defer watch(keys, ready)()
 	ctx, cancel := s.polls.WithTimeout(ctx, wait)
 	defer cancel()
 	select {

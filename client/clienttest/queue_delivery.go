@@ -50,21 +50,23 @@ func (c *Cluster) receiveLocked(r *streamhousev1.ReceiveRequest) ([]*streamhouse
 	}
 	var out []*streamhousev1.Delivery
 	now, partitions, lock := c.nowLocked(), q.partitions(), q.config.lockDuration()
+	isolatedFrom := max(q.config.number(configDeliveryLimit), 3)
 	for range partitions {
 		p := partitions[q.turn%len(partitions)]
 		q.turn++
 		q.admit(p)
 		for j, state := range p.states(now) {
-			if state != streamhousev1.UnsettledState_UNSETTLED_STATE_READY {
+			isolated := int64(j.deliveries)+1 >= isolatedFrom
+			if state != streamhousev1.UnsettledState_UNSETTLED_STATE_READY || isolated && (r.GetSkipIsolated() || len(out) > 0) {
 				continue
 			}
 			c.lastQueueID++
 			j.lock, j.holder, j.due, j.deliveries = c.lastQueueID, r.GetWorker(), now.Add(lock), j.deliveries+1
 			out = append(out, &streamhousev1.Delivery{
 				Topic: p.topic, Partition: p.partition, Record: j.ConsumedRecord, DeliveryCount: j.deliveries,
-				Receipt: fmt.Sprintf(receiptFormat, p.generation, j.lock, j.GetOffset()), LockDurationMs: lock.Milliseconds(),
+				Receipt: fmt.Sprintf(receiptFormat, p.generation, j.lock, j.GetOffset()), LockDurationMs: lock.Milliseconds(), Isolated: isolated,
 			})
-			if len(out) >= int(r.GetMaxRecords()) {
+			if isolated || len(out) >= int(r.GetMaxRecords()) {
 				return out, nil
 			}
 		}

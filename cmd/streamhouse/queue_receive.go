@@ -147,7 +147,7 @@ func (a *app) settleAll(ctx context.Context, cl *client.Client, queue string, de
 	results, err := cl.Settle(ctx, queue, settlements...)
 	settled := 0
 	for _, r := range results {
-		if r.Err == nil || r.Retried && errors.Is(r.Err, client.ErrAlreadySettled) {
+		if r.Err == nil || r.MaybeApplied && errors.Is(r.Err, client.ErrAlreadySettled) {
 			settled++
 		} else {
 			err = r.Err

@@ -91,3 +91,14 @@ func TestUnsentRecordsAreReleased(t *testing.T) {
 	require.EqualValues(t, 2, f.receive("", 1)[0].DeliveryCount)
 	awaitBytes(t, f.backend.Responses, 0)
 }
+
+func TestIsolatedDeliveryIsMarkedAndCanBeSkipped(t *testing.T) {
+	f := newQueueFixture(t, "a")
+	for range 4 {
+		d := f.receive("", 1)[0]
+		require.False(t, d.Isolated)
+		f.settle(Settlement{Receipt: d.Receipt, Action: "release"})
+	}
+	require.JSONEq(t, `{"deliveries":[]}`, f.do(http.MethodPost, "/queues/q/receive", `{"skip_isolated":true}`).body)
+	require.True(t, f.receive("", 1)[0].Isolated)
+}

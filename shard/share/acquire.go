@@ -42,7 +42,7 @@ func (l *Leader) BeginAcquire(ctx context.Context, req AcquireRequest) (*Acquisi
 			q.sessions[req.Holder] = q.now
 		}
 		a.acquired = Acquired{Generation: q.draft.generation, LockDuration: q.config.LockDuration}
-		worthwhile = req.MaxRecords > 0 && q.deliverableLocked()
+		worthwhile = req.MaxRecords > 0 && q.deliverableLocked(req.SkipIsolated)
 		return nil
 	})
 	if worthwhile {

@@ -79,7 +79,7 @@ func (pl *plan) startLocked() error {
 	if pl.wanted = min(pl.req.MaxRecords, pl.limit); !pl.req.WholeBatches {
 		pl.limit = pl.wanted
 	}
-	if h := &q.reads; q.now.Before(h.skipUntil) && (q.admissibleLocked() || q.draft.hasReady(h.skipTo, q.end)) {
+	if h := &q.reads; q.now.Before(h.skipUntil) && q.hasRecordsLocked(h.skipTo, pl.req.SkipIsolated) {
 		pl.cursor = min(h.skipTo, q.draft.next)
 	}
 	return nil
@@ -152,7 +152,7 @@ func (pl *plan) discardDeletedLocked() error {
 func (pl *plan) nextReadLocked() *reading {
 	q, missing := pl.queue, pl.wanted-pl.records
 	from, to := q.draft.next, int64(0)
-	for _, c := range q.draft.inState(Ready, pl.cursor, q.end) {
+	for _, c := range q.readyLocked(pl.cursor, q.end, pl.req.SkipIsolated) {
 		if missing == 0 || to > 0 && c.first()-to > 4*pageOffsets { // Distant records get a read of their own.
 			break
 		}
@@ -246,7 +246,7 @@ func (pl *plan) pickLocked(r *reading) {
 
 func (pl *plan) pickBatchLocked(b batch, end int64) {
 	included := len(pl.batches) > 0 && pl.batches[len(pl.batches)-1].NextOffset() > b.BaseOffset()
-	for pg, c := range pl.draft.inState(Ready, max(pl.cursor, b.BaseOffset()), end) {
+	for pg, c := range pl.queue.readyLocked(max(pl.cursor, b.BaseOffset()), end, pl.req.SkipIsolated) {
 		if b.present != nil {
 			c.mask &= b.present.mask(c.page)
 		}
@@ -271,7 +271,7 @@ func (pl *plan) pickBatchLocked(b batch, end int64) {
 func (pl *plan) throttleLocked(pg *page, c chunk) {
 	limit := pl.queue.config.DeliveryLimit
 	suspect := func(s status) bool { return int(s.deliveries) >= max(2, limit-limit/2) }
-	final := func(s status) bool { return suspect(s) && int(s.deliveries) >= limit-1 }
+	final := pl.queue.isolatesLocked
 	if c.mask == 0 {
 		return
 	}

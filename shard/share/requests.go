@@ -31,6 +31,8 @@ type AcquireRequest struct {
 	// Accompanied is set if the response already has other records. If the lowest ready record would be throttled, the
 	// fetch then gets none, so the caller must vary the order of its partitions.
 	Accompanied bool
+	// SkipIsolated passes over the records whose next delivery IsIsolated.
+	SkipIsolated bool
 	// Generation is the share partition's generation in the caller's view, or 0. A leader with an older view catches up.
 	Generation uint64
 }

@@ -17,10 +17,17 @@ const (
 	watcherLinger = 5 * time.Second
 )
 
+type watcher struct {
+	ready        chan<- struct{}
+	skipIsolated bool
+}
+
+func (w watcher) takesIsolated() bool { return !w.skipIsolated }
+
 // watchers are the fetches that wait for the records of a share partition.
 type watchers struct {
 	// waiting starts with the watcher that is woken next.
-	waiting    []chan<- struct{}
+	waiting    []watcher
 	quietUntil time.Time
 	lastLeft   time.Time
 	// served is set while serveWatchers runs.
@@ -28,16 +35,18 @@ type watchers struct {
 }
 
 func (w *watchers) signalAll() {
-	for _, ch := range w.waiting {
-		signal(ch)
+	for _, x := range w.waiting {
+		signal(x.ready)
 	}
 }
 
-// signalNext wakes the first watcher that another share partition has not just woken, and moves it to the end.
-func (w *watchers) signalNext() {
-	if i := slices.IndexFunc(w.waiting, signal); i >= 0 {
-		ch := w.waiting[i]
-		w.waiting = append(slices.Delete(w.waiting, i, i+1), ch)
+// signalNext wakes the first watcher that another share partition has not just woken, and moves it to the end. It
+// passes over those that would skip all ready records.
+func (w *watchers) signalNext(onlyIsolated bool) {
+	wake := func(x watcher) bool { return (!onlyIsolated || x.takesIsolated()) && signal(x.ready) }
+	if i := slices.IndexFunc(w.waiting, wake); i >= 0 {
+		woken := w.waiting[i]
+		w.waiting = append(slices.Delete(w.waiting, i, i+1), woken)
 	}
 }
 
@@ -45,43 +54,52 @@ func (w *watchers) signalNext() {
 // blocked or invisible.
 func (l *Leader) Ready(key Key) (ready bool, err error) {
 	err = l.with(key, func(q *queue) error {
-		ready = q.deliverableLocked()
+		ready = q.deliverableLocked(false)
 		return nil
 	})
 	return ready, err
 }
 
-func (q *queue) deliverableLocked() bool {
-	return q.draft.locked < q.config.MaxLocks && (q.admissibleLocked() || q.draft.hasReady(0, q.end))
+func (q *queue) deliverableLocked(skipIsolated bool) bool {
+	return q.draft.locked < q.config.MaxLocks && q.hasRecordsLocked(0, skipIsolated)
 }
 
 // Watch sends non-blocking signals to ready, which needs a buffer, while one of the share partitions is Ready. Watchers
 // are woken one at a time, in the order of their calls. All are woken when the leader stops serving a share partition,
 // and must then call Watch again.
 func (l *Leader) Watch(keys []Key, ready chan<- struct{}) (stop func()) {
+	return l.watch(keys, watcher{ready: ready})
+}
+
+// WatchSkippingIsolated is like Watch, for a fetch that sets AcquireRequest.SkipIsolated.
+func (l *Leader) WatchSkippingIsolated(keys []Key, ready chan<- struct{}) (stop func()) {
+	return l.watch(keys, watcher{ready: ready, skipIsolated: true})
+}
+
+func (l *Leader) watch(keys []Key, x watcher) (stop func()) {
 	queues := make([]*queue, 0, len(keys))
 	for _, key := range keys {
-		if q, err := l.queue(key); err == nil && q.watch(ready) {
+		if q, err := l.queue(key); err == nil && q.watch(x) {
 			queues = append(queues, q)
 		} else {
-			signal(ready)
+			signal(x.ready)
 		}
 	}
 	return sync.OnceFunc(func() {
 		for _, q := range queues {
-			q.unwatch(ready)
+			q.unwatch(x)
 		}
 	})
 }
 
-func (q *queue) watch(ready chan<- struct{}) bool {
+func (q *queue) watch(x watcher) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
 		return false
 	}
 	w := &q.watchers
-	if w.waiting = append(w.waiting, ready); !w.served {
+	if w.waiting = append(w.waiting, x); !w.served {
 		w.served = true
 		q.term.spawn(q.serveWatchers)
 	}
@@ -89,11 +107,11 @@ func (q *queue) watch(ready chan<- struct{}) bool {
 	return true
 }
 
-func (q *queue) unwatch(ready chan<- struct{}) {
+func (q *queue) unwatch(x watcher) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w := &q.watchers
-	if i := slices.Index(w.waiting, ready); i >= 0 {
+	if i := slices.Index(w.waiting, x); i >= 0 {
 		w.waiting, w.lastLeft = slices.Delete(w.waiting, i, i+1), time.Now()
 	}
 }
@@ -137,9 +155,9 @@ func (q *queue) wakeWatcher() (wait time.Duration, needed bool) {
 	case err != nil:
 		w.signalAll()
 	case len(q.turn) > 0: // The plan may take the records, and its end is a change.
-	case q.deliverableLocked():
+	case q.deliverableLocked(!slices.ContainsFunc(w.waiting, watcher.takesIsolated)):
 		if !q.now.Before(w.quietUntil) {
-			w.signalNext()
+			w.signalNext(!q.deliverableLocked(true))
 			w.quietUntil = q.now.Add(watcherGrace)
 		}
 		return w.quietUntil.Sub(q.now), true
