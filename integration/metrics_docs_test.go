@@ -48,6 +48,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	_, err := produce(callContext(t), c.Nodes[0], "orders", 0, "x", streamhousev1.Acks_ACKS_DURABLE)
 	require.NoError(t, err)
 	require.NoError(t, commit("billing", "orders", &streamhousev1.CommittedOffset{Offset: 1})(callContext(t), c.Nodes[1]))
+	_, err = streamhousev1.NewQueueServiceClient(c.Nodes[0].Conn).CreateQueue(callContext(t), &streamhousev1.CreateQueueRequest{Name: "mailer", Topics: []string{"orders"}})
+	require.NoError(t, err)
 	source := harness.StartMirrorSource(t)
 	source.CreateTopic("copied", 1, nil)
 	source.MirrorTo(c.Nodes[0], "old", "copied")

@@ -196,6 +196,7 @@ func TestMetricsAreExact(t *testing.T) {
 		{"drained node", w.checkDrain},
 		{"killed nodes", func(p *harness.Prometheus) { w.checkKills(p, start) }},
 		{"schema registry", w.checkSchemaRegistry},
+		{"queues", w.checkQueues},
 		{"JSON logs", func(*harness.Prometheus) { requireJSONLogs(w.t, c) }},
 	} {
 		ok := t.Run(step.name, func(t *testing.T) {
