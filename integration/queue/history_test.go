@@ -3,9 +3,11 @@
 package queue_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,7 +74,8 @@ func TestBacklogInDeadAndSlowBucket(t *testing.T) {
 	c.Proxy.SetSpeed(harness.StoreSpeed{FirstByte: firstByte})
 	before, start := c.Proxy.Downloads(), time.Now()
 	resume()
-	retry := c.receive("retried", 1)[0]
+	// Later records may overtake those whose read is slow.
+	retry := slices.MinFunc(c.receive("retried", jobs-1), func(a, b client.Delivery) int { return cmp.Compare(a.Offset, b.Offset) })
 	require.Equal(t, held[1].Record, retry.Record)
 	require.Equal(t, 2, retry.DeliveryCount)
 	for queue, w := range workers {
@@ -81,5 +84,5 @@ func TestBacklogInDeadAndSlowBucket(t *testing.T) {
 	read := c.Proxy.Downloads().Since(before)
 	require.Greater(t, read.Bytes, int64(jobs*jobBytes))
 	t.Logf("an outage of %v used up no delivery; with %v per GET, %d jobs then came once in %v, with %d GETs of %d MiB",
-		outage, firstByte, len(workers)*jobs, time.Since(start).Round(time.Second), read.Gets, read.Bytes>>20)
+		outage, firstByte, len(limits)*jobs-1, time.Since(start).Round(time.Second), read.Gets, read.Bytes>>20)
 }

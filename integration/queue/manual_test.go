@@ -25,6 +25,7 @@ func manualPage(t *testing.T) string {
 
 // The commands of the manual print what it shows, and the job's delays grow as it says.
 func TestManualExample(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, harness.Options{Nodes: 1})
 	var start time.Time
 	var attempts []string
