@@ -18,7 +18,9 @@ func (w *workload) checkQueues(p *harness.Prometheus) {
 	t, n := w.t, w.c.Others(w.c.ShardLeader(0))[0]
 	queues := streamhousev1.NewQueueServiceClient(n.Conn)
 	w.c.CreateTopic("jobs", 1, nil)
-	createLetters := func() { w.c.CreateTopic("letters", 1, map[string]string{"errors.deadletterqueue.group.enable": "true"}) }
+	createLetters := func() {
+		w.c.CreateTopic("letters", 1, map[string]string{"errors.deadletterqueue.group.enable": "true"})
+	}
 	createLetters()
 	for name, config := range map[string]map[string]string{
 		"mailer": {groupconfig.LockDurationMs: "600000", groupconfig.Ordering: "key", groupconfig.DelayEnable: "true", groupconfig.DeadLetterTopic: "letters"},
