@@ -67,6 +67,9 @@ func NewQueuePlan(seed uint64) QueuePlan {
 		if f.Kind.losesReplica() && losesReplica || r.IntN(8) == 0 {
 			f.Kind = MoveLeader
 		}
+		if f.Kind == PowerCut && p.TruncateLogs && at > time.Second {
+			f.Kind = PowerCutAll // otherwise, a node that has restored a snapshot rarely becomes the leader
+		}
 		losesReplica = losesReplica || f.Kind.losesReplica()
 		p.Faults = append(p.Faults, f)
 		at += between(400*time.Millisecond, 2500*time.Millisecond)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"time"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -65,6 +66,9 @@ func (x *queueRun) writeRepeatedly(ctx context.Context, r *rand.Rand) {
 		for _, j := range jobs {
 			if r.IntN(5) == 0 {
 				j.Due = time.UnixMilli(time.Now().UnixMilli() - 200 + r.Int64N(1500))
+			}
+			if j.Key == "k0" { // large records cause snapshots, and make a leader misjudge the size of its next read
+				j.Key = strings.Repeat(j.Key, 500)
 			}
 			if r.IntN(5) == 0 && j.Partition.Topic != compactedTopic.name {
 				j.Key = ""
