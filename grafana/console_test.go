@@ -183,7 +183,10 @@ func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, v *consol
 				delete(got, legend)
 			}
 		}
-		for legend := range got {
+		for legend, values := range got {
+			if v.filtered && sum(values) == 0 {
+				continue // the console has a total even if the filter selects nothing
+			}
 			problems = append(problems, fmt.Errorf("%s: %s: Prometheus has no series %s", path, p.Title, legend))
 		}
 	}
