@@ -45,7 +45,7 @@ export function DeadLetters({ queue, cursor }: { queue: Queue; cursor?: string }
   );
 }
 
-/** Like the other lists of records, Letters does not poll. It only reloads when the first letter is waiting. */
+/** Like the other lists of records, Letters does not poll. It reloads when letters start or stop waiting. */
 function Letters({ queue, topic, cursor }: { queue: Queue; topic: string; cursor?: string }): VNode {
   const path = { topic };
   const query = { limit: 50, max_value_bytes: 1024, decode: true };

@@ -39,7 +39,7 @@ const columns: Column<QueueSummary>[] = [
   { title: "Topics", secondary: true, cell: (q) => <TopicNames topics={q.topics} /> },
   ...countColumns,
   {
-    title: "Dead letters",
+    title: "Dead-letter topic",
     secondary: true,
     cell: (q) =>
       q.dead_letter_topic ? (

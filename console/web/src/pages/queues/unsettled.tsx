@@ -16,7 +16,6 @@ function holderOf(queue: Queue, { state, holder }: UnsettledRecord): string {
   return client ? `${client} (${holder ?? ""})` : (holder ?? "an unnamed worker");
 }
 
-/** A producer chooses the due time, so it may be beyond the dates that the Time component can show. */
 function dueOf({ state, due_ms: ms }: UnsettledRecord): string {
   return ms === undefined ? "" : `${state === "locked" ? "Lock expires" : "Due"} at ${recent(ms)}`;
 }
