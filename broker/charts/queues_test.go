@@ -13,7 +13,7 @@ func TestQueueRecordsAreSummedOverTheNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		for _, n := range c.nodes() {
-			records := promauto.With(n.cfg.Registry).NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_queue_records"}, []string{"queue", "state"})
+			records := promauto.With(n.cfg.Registry).NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_queue_records", Help: "Records."}, []string{"queue", "state"})
 			records.WithLabelValues("mailer", "ready").Set(10)
 			records.WithLabelValues("mailer", "locked").Set(1)
 			records.WithLabelValues("mailer", "blocked").Set(0)

@@ -105,8 +105,9 @@ func TestEachWaitingWorkerGetsOneRecordPromptly(t *testing.T) {
 		for range 8 {
 			wg.Go(func() {
 				got, err := f.tryReceive(1, time.Minute)
-				assert.NoError(t, err)
-				assert.Equal(t, []int32{1}, countsOf(got))
+				if assert.NoError(t, err) {
+					assert.Equal(t, []int32{1}, countsOf(got))
+				}
 			})
 		}
 		f.advance(5 * time.Second)

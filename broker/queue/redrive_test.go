@@ -33,7 +33,9 @@ func (f *fixture) redriveFrom(token string) (n redriven) {
 	f.t.Helper()
 	for range 100 {
 		res, err := f.redrivePage(token)
-		assert.NoError(f.t, err)
+		if !assert.NoError(f.t, err) {
+			break
+		}
 		n = redriven{n.requeued + res.GetRequeued(), n.skipped + res.GetSkipped(), n.deleted + res.GetDeleted()}
 		if token = res.GetNextPageToken(); token == "" {
 			break

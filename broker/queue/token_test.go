@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -44,7 +45,7 @@ func FuzzTokens(f *testing.F) {
 	f.Add([]byte{kindRedrive, 7, 9})
 	q, topic := tokensOf("q"), &fsm.Topic{PartitionIDs: []uint64{2, 3}}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		sealed := binary.BigEndian.AppendUint32(body[:len(body):len(body)], crc32.Update(q.seed, castagnoli, body))
+		sealed := binary.BigEndian.AppendUint32(slices.Clip(body), crc32.Update(q.seed, castagnoli, body))
 		for _, text := range []string{string(body), base64.RawURLEncoding.EncodeToString(sealed)} {
 			st, _ := q.parseReceipt(text)
 			require.GreaterOrEqual(t, st.GetOffset(), int64(0))

@@ -9,14 +9,16 @@ const (
 )
 
 const (
-minHeartbeatInterval = 100 * time.Millisecond
-// heartbeatsPerSession is roughly how many heartbeats can be lost before a session expires.
-heartbeatsPerSession = 6
-maxDefaultHeartbeat = 3 * time.Second
+	minHeartbeatInterval = 100 * time.Millisecond
+	// heartbeatsPerSession is roughly how many heartbeats can be lost before a session expires.
+	heartbeatsPerSession = 6
+	maxDefaultHeartbeat  = 3 * time.Second
 )
 
 // DefaultHeartbeat returns the heartbeat interval of a consumer group's member, unless the group configures one.
-func DefaultHeartbeat(session time.Duration) time.Duration { return min(session/heartbeatsPerSession, maxDefaultHeartbeat) }
+func DefaultHeartbeat(session time.Duration) time.Duration {
+	return min(session/heartbeatsPerSession, maxDefaultHeartbeat)
+}
 
 // Consumer holds the timeouts of the KIP-848 members of a group, which cannot choose them themselves.
 type Consumer struct {

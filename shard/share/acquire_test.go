@@ -59,7 +59,7 @@ func TestLocksAreSharedFairly(t *testing.T) {
 		f.receive("50-74")
 		f.expect(f.request("b", 500), "75-99")
 		f.expect(req, "")
-		require.NoError(t, f.acknowledge("a", ack(1, 49, Accept)))
+		require.NoError(t, f.acknowledge(ack(1, 49, Accept)))
 		f.expect(req, "100-148")
 	})
 }

@@ -434,8 +434,8 @@ func ack(first, last int64, actions ...Action) Acknowledgement {
 	return Acknowledgement{first, last, actions}
 }
 
-func (f *fixture) acknowledge(member string, acks ...Acknowledgement) error {
-	return f.leader.BeginAcknowledge(f.key, member, acks).Wait(f.tb.Context())
+func (f *fixture) acknowledge(acks ...Acknowledgement) error {
+	return f.leader.BeginAcknowledge(f.key, "a", acks).Wait(f.tb.Context())
 }
 
 func (f *fixture) requeue(offsets ...int64) Requeued {

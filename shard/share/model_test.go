@@ -280,7 +280,10 @@ func TestConcurrentWorkersKeepTheOrderOfKeys(t *testing.T) {
 				defer mu.Unlock()
 				offsets := offsetsOf(got)
 				for _, b := range got.Batches {
-					for r := range b.All() {
+					for r, err := range b.All() {
+						if !assert.NoError(t, err) {
+							break
+						}
 						if key := string(r.Key); len(offsets) > 0 && offsets[0] == r.Offset {
 							dueMs, _ := dueTime(r.Headers)
 							assert.LessOrEqual(t, dueMs, time.Now().UnixMilli())

@@ -86,13 +86,6 @@ func (s *offsetSet) add(c chunk) {
 	}
 }
 
-func (s offsetSet) size() (n int) {
-	for _, c := range s {
-		n += c.size()
-	}
-	return n
-}
-
 // mask returns the set's offsets in a page.
 func (s offsetSet) mask(page int64) uint64 {
 	if i, ok := slices.BinarySearchFunc(s, page, func(c chunk, page int64) int { return cmp.Compare(c.page, page) }); ok {
