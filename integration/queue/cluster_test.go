@@ -140,8 +140,8 @@ func (c *cluster) settle(queue string, action client.SettleAction, deliveries ..
 	return err
 }
 
-// cli runs a command against the cluster, and returns its standard output.
-func (c *cluster) cli(args ...string) string {
+// cli runs a command against the cluster, and requires it to succeed.
+func (c *cluster) cli(args ...string) {
 	c.t.Helper()
 	cmd := exec.CommandContext(callContext(c.t), harness.Binary(c.t), args...)
 	var stderr strings.Builder
@@ -149,5 +149,4 @@ func (c *cluster) cli(args ...string) string {
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	require.NoError(c.t, err, "%v: %s%s", args, out, &stderr)
-	return string(out)
 }

@@ -96,7 +96,7 @@ func (e *endpoint) keepProducing(topic string, actions ...string) (stop func()) 
 	go func() {
 		var err error
 		for err == nil && pause.For(ctx, 100*time.Millisecond) == nil {
-			err = e.tryProduce(e.t.Context(), topic, 12, actions)
+			err = e.tryProduce(e.t.Context(), topic, 12, actions) //nolint:contextcheck // a canceled write would have an unknown outcome
 		}
 		done <- err
 	}()
