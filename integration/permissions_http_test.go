@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -154,6 +155,15 @@ func createTransactionalID(t *testing.T, n *harness.Node, id string) {
 	require.NoError(t, err)
 }
 
+// storeRouteLetter rejects a record of the probes' queue, and waits for its dead letter.
+func storeRouteLetter(t *testing.T, n *harness.Node, receipt string) {
+	t.Helper()
+	sendRoute(t, n, harness.ClientTLS(), "POST /queues/"+probeResource+`/settle {"settlements":[{"receipt":"`+receipt+`","action":"reject"}]}`)
+	require.Eventually(t, func() bool {
+		return strings.Contains(sendRoute(t, n, harness.ClientTLS(), "GET /queues/"+probeResource), `"dead_letters":1`)
+	}, syncTimeout, 20*time.Millisecond)
+}
+
 // createRouteQueue replaces any consumer group of that name with a queue, whose dead letters go to a topic that is named
 // after its first topic. It locks the queue's records, and returns a receipt.
 func createRouteQueue(t *testing.T, n *harness.Node, name string, topics ...string) string {
@@ -241,7 +251,11 @@ func newRouteProbe(n *harness.Node, admin *client.Admin, source *harness.MirrorS
 			parameters = append(parameters, "{secret}", secret, "{id}", strings.Split(secret, "_")[1])
 		}
 		if strings.Contains(route, "/queues") {
-			parameters = append(parameters, "{queue}", probeResource, "{receipt}", createRouteQueue(t, n, probeResource, probeResource))
+			receipt := createRouteQueue(t, n, probeResource, probeResource)
+			if strings.HasSuffix(route, "/redrive") { // A redrive checks the topics that its letters name.
+				storeRouteLetter(t, n, receipt)
+			}
+			parameters = append(parameters, "{queue}", probeResource, "{receipt}", receipt)
 			defer sendRoute(t, n, harness.ClientTLS(), "DELETE /topics/"+probeResource+"-dead")
 			defer sendRoute(t, n, harness.ClientTLS(), "DELETE /queues/"+probeResource)
 		}

@@ -630,7 +630,7 @@ groups:
           severity: warning
         annotations:
           summary: "Queue {{ $labels.queue }} cannot store its dead letters"
-          description: "Writes to the dead-letter topic have failed for 5 minutes."
+          description: "Writes to the dead-letter topic of queue {{ $labels.queue }} have failed for 5 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueDeadLettersStuck.md
       - alert: QueueFull
         expr: sum by (job, queue) (streamhouse_queue_full_partitions) > 0
