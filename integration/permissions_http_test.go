@@ -274,6 +274,8 @@ func newRouteProbe(n *harness.Node, admin *client.Admin, source *harness.MirrorS
 		}
 		want := `^20\d `
 		switch {
+		case strings.HasSuffix(route, "/settle") && strings.Contains(response, "permission on topic"): // Each receipt has its own result.
+			want = `^200 .*"PERMISSION_DENIED"`
 		case deniedText.MatchString(response):
 			want = `^403 .*"PERMISSION_DENIED"`
 		case unauthenticatedText.MatchString(response):
