@@ -1,3 +1,4 @@
+//nolint:thelper // The functions that get a fixture are tests, whose failures must report their own lines.
 package queue
 
 import (

@@ -1,3 +1,4 @@
+//nolint:thelper // The functions that get a fixture are tests, whose failures must report their own lines.
 package queue
 
 import (
@@ -33,7 +34,8 @@ func (f *fixture) redriveFrom(token string) (n redriven) {
 	f.t.Helper()
 	for range 100 {
 		res, err := f.redrivePage(token)
-		if !assert.NoError(f.t, err) {
+		if err != nil {
+			f.t.Error(err)
 			break
 		}
 		n = redriven{n.requeued + res.GetRequeued(), n.skipped + res.GetSkipped(), n.deleted + res.GetDeleted()}

@@ -281,7 +281,8 @@ func TestConcurrentWorkersKeepTheOrderOfKeys(t *testing.T) {
 				offsets := offsetsOf(got)
 				for _, b := range got.Batches {
 					for r, err := range b.All() {
-						if !assert.NoError(t, err) {
+						if err != nil {
+							t.Error(err)
 							break
 						}
 						if key := string(r.Key); len(offsets) > 0 && offsets[0] == r.Offset {
