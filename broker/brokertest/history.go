@@ -27,7 +27,7 @@ type History struct {
 // Read implements fetch.History.
 func (h *History) Read(ctx context.Context, req prefetch.Request) ([]byte, error) {
 	s, offset, maxBytes := req.Segment, req.Offset, req.MaxBytes
-	if h.Hangs {
+	if h.hangs() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -41,6 +41,18 @@ func (h *History) Read(ctx context.Context, req prefetch.Request) ([]byte, error
 	return buffers.LeaseOf(ctx).Join([][]byte{data}), nil
 }
 
+// Set calls f, which may use the fields while reads are running.
+func (h *History) Set(f func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f()
+}
+
+func (h *History) hangs() (hangs bool) {
+	h.Set(func() { hangs = h.Hangs })
+	return hangs
+}
+
 // Fail sets the error of an object while reads may be running.
 func (h *History) Fail(object string, err error) {
 	h.mu.Lock()
@@ -50,7 +62,7 @@ func (h *History) Fail(object string, err error) {
 
 // Prepare implements fetch.History. All reads are ready unless the store hangs.
 func (h *History) Prepare(_ context.Context, reqs []prefetch.Request, _ int) []bool {
-	return slices.Repeat([]bool{!h.Hangs}, len(reqs))
+	return slices.Repeat([]bool{!h.hangs()}, len(reqs))
 }
 
 // SkipOlder implements fetch.History, with an index entry for each batch.

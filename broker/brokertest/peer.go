@@ -110,6 +110,13 @@ func (p *Peer) Count(method string) int {
 	return n
 }
 
+// SetDown sets Down while requests may be running.
+func (p *Peer) SetDown(down bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.Down = down
+}
+
 // Invoke implements grpc.ClientConnInterface. If the node is up, it marks the RPC as sent and calls the service.
 func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...grpc.CallOption) error {
 	name := path.Base(method)

@@ -79,12 +79,14 @@ func TestDeadStoreUsesUpNoDelivery(t *testing.T) {
 		f.Meta.CreateQueue(t, "q", nil, "old")
 		f.storeMany(id, 1)
 		f.Upload(t, id, 1)
-		f.History.Hangs = true
+		f.History.Set(func() { f.History.Hangs = true })
 		brokertest.RequireReason(t, reason.ObjectStoreUnavailable, errorOf(f.tryReceive(1, time.Minute)))
-		f.History.Hangs, f.History.Errs["one"] = false, reason.New(reason.ObjectStoreUnavailable, "503")
+		f.History.Set(func() {
+			f.History.Hangs, f.History.Errs["one"] = false, reason.New(reason.ObjectStoreUnavailable, "503")
+		})
 		brokertest.RequireReason(t, reason.ObjectStoreUnavailable, errorOf(f.tryReceive(1, time.Second)))
-		require.Less(t, f.History.Reads, 30)
-		clear(f.History.Errs)
+		f.History.Set(func() { require.Less(t, f.History.Reads, 30) })
+		f.History.Set(func() { clear(f.History.Errs) })
 		require.Equal(t, []int32{1}, countsOf(f.receive(1)))
 	})
 }

@@ -159,9 +159,9 @@ func TestWaitEndsEarly(t *testing.T) {
 func TestFailedShardDoesNotHoldUpTheOthers(t *testing.T) {
 	for name, setFault := range map[string]func(*fixture, bool){
 		"frozen":        func(f *fixture, on bool) { f.Peers["n2"].Frozen.Store(on) },
-		"down":          func(f *fixture, on bool) { f.Peers["n2"].Down = on },
+		"down":          func(f *fixture, on bool) { f.Peers["n2"].SetDown(on) },
 		"without lease": func(f *fixture, on bool) { f.Shards[1].Set(func() { f.Shards[1].LeaseExpired = on }) },
-		"dead store":    func(f *fixture, on bool) { f.History.Hangs = on },
+		"dead store":    func(f *fixture, on bool) { f.History.Set(func() { f.History.Hangs = on }) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			remotely(t, func(t *testing.T, f *fixture) {

@@ -142,7 +142,7 @@ func TestDeadStoreDoesNotHoldUpAFetch(t *testing.T) {
 		f.Meta.CreateQueue(t, "q", nil, "jobs")
 		f.storeMany(f.ids[1], 1)
 		f.Upload(t, f.ids[1], 1)
-		f.History.Hangs = true
+		f.History.Set(func() { f.History.Hangs = true })
 		f.storeMany(f.ids[0], 1)
 		se, started := f.NewSession(member), time.Now()
 		require.Equal(t, firstDelivery(0, 0), f.fetchJobs(f.ctx(), se, upTo(5))[0].Acquired)

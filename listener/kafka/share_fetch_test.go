@@ -150,11 +150,11 @@ func TestShareFetchWithoutTheObjectStore(t *testing.T) {
 		require.Equal(t, "0-0#1", a.acquire())
 		f.store("b")
 		f.Upload(t, f.topic.PartitionIDs[0], 2)
-		f.History.Errs["one"] = errors.New("connection refused")
+		f.History.Set(func() { f.History.Errs["one"] = errors.New("connection refused") })
 		p := a.fetch(acking(0, 0, share.Accept)).Topics[0].Partitions[0]
 		require.Equal(t, codeStorageError, p.ErrorCode)
 		require.Zero(t, p.AcknowledgeErrorCode)
-		clear(f.History.Errs)
+		f.History.Set(func() { clear(f.History.Errs) })
 		require.Equal(t, "1-1#1", a.acquire())
 	})
 }
