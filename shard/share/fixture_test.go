@@ -61,6 +61,7 @@ type world struct {
 	staleView                                           *fsm.View
 	afterLetters                                        func()
 	beforeRead                                          func(offset int64)
+	proposeErr                                          error
 
 	entries, reads, readBytes int
 	letters                   []Letter
@@ -172,6 +173,9 @@ func (w *world) Barrier(context.Context) error {
 func (w *world) Propose(_ context.Context, cmd *metav1.Command) (*metav1.Result, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.proposeErr != nil {
+		return nil, w.proposeErr
+	}
 	res, err := w.meta.Apply(w.meta.View().Index()+1, cmd)
 	if r := res.GetRejection(); r != nil {
 		return nil, errors.New(r.GetMessage())

@@ -32,20 +32,26 @@ func configOf(view *fsm.View, group string) groupconfig.Share {
 // Requeue makes settled and dead records available again, with the delivery count 0 and regardless of their keys. If they
 // do not all fit, it fails with QUEUE_FULL and changes nothing.
 //
-// It also saves the lowered start offset. A recovery could otherwise restore the progress of a redrive without its effect.
+// It first saves the lowered start offset. A recovery could otherwise restore the progress of a redrive without its effect.
+// In the other order, the retry after a failed save would revive records that workers have accepted meanwhile.
 func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64) (Requeued, error) {
 	q, err := l.queue(key)
 	if err == nil {
 		err = q.catchUp(ctx)
 	}
+	if err == nil {
+		err = q.term.beginSave(ctx)
+	}
 	if err != nil {
 		return Requeued{}, err
 	}
+	defer q.term.endSave()
 	var counts Requeued
-	var c *commit
-	var lowered []progress
-	err = q.do(func() (err error) {
-		var stored []int64
+	var stored []int64
+	var d *draft
+	var lowered progress
+	err = q.do(func() error {
+		d, lowered = q.draft, progress{Key: q.key, generation: q.saved.Generation, start: min(q.saved.Offset, q.draft.start())}
 		for _, offset := range offsets {
 			switch {
 			case offset < 0 || offset >= q.highWatermark:
@@ -53,20 +59,24 @@ func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64) (Requeue
 			case offset < q.logStart:
 				counts.Deleted++
 			default:
-				stored = append(stored, offset)
+				stored, lowered.start = append(stored, offset), min(lowered.start, offset)
 			}
 		}
-		if counts.Requeued = len(stored); len(stored) > 0 {
-			c, err = q.requeueLocked(stored)
-			lowered = []progress{{Key: q.key, generation: q.saved.Generation, start: q.saved.Offset}}
-		}
+		return nil
+	})
+	if counts.Requeued = len(stored); err != nil || len(stored) == 0 {
+		return counts, err
+	}
+	if err := q.term.proposeOffsets(ctx, []progress{lowered}); err != nil {
+		return Requeued{}, reason.New(reason.ReplicaNotReady, "failed to save the queue's start offset before the redrive: %s", err)
+	}
+	var c *commit
+	err = q.doWith(d, func() (err error) {
+		c, err = q.requeueLocked(stored)
 		return err
 	})
 	if err = cmp.Or(err, l.await(ctx, c)); err != nil {
 		return Requeued{}, err
-	}
-	if err := q.term.save(ctx, lowered); err != nil {
-		return Requeued{}, reason.New(reason.OutcomeUnknown, "the records were requeued, but the queue's start offset was not saved: %s", err)
 	}
 	return counts, nil
 }

@@ -64,12 +64,10 @@ func (t *term) saveProgress(ctx context.Context, uploaded map[Key]uint64) (map[K
 
 // save saves each offset, or the current start offset if a redrive has lowered that meanwhile.
 func (t *term) save(ctx context.Context, offsets []progress) error {
-	select {
-	case t.saveTurn <- struct{}{}:
-		defer func() { <-t.saveTurn }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := t.beginSave(ctx); err != nil {
+		return err
 	}
+	defer t.endSave()
 	var changed []progress
 	t.cfg.Log.Read(func(r *Registry) {
 		for _, was := range offsets {
@@ -79,6 +77,22 @@ func (t *term) save(ctx context.Context, offsets []progress) error {
 			}
 		}
 	})
+	return t.proposeOffsets(ctx, changed)
+}
+
+// beginSave waits for the turn to save, so that an older offset cannot overwrite one that a redrive has lowered.
+func (t *term) beginSave(ctx context.Context) error {
+	select {
+	case t.saveTurn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t *term) endSave() { <-t.saveTurn }
+
+func (t *term) proposeOffsets(ctx context.Context, changed []progress) error {
 	slices.SortFunc(changed, func(a, b progress) int { return compareKeys(a.Key, b.Key) })
 	var commands []*metav1.Command
 	for len(changed) > 0 {

@@ -55,6 +55,22 @@ func TestRedriveOvertakesTheDiscard(t *testing.T) {
 	})
 }
 
+func TestFailedSaveRequeuesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.produce(plain(1)...)
+		f.settle(f.receive("0"), Accept)
+		f.pass(10 * time.Second)
+		f.set(func() { f.proposeErr = errNotReady })
+		_, err := f.leader.Requeue(t.Context(), f.key, []int64{0})
+		require.Error(t, err)
+		f.receive("")
+		f.set(func() { f.proposeErr = nil })
+		f.requeue(0)
+		f.receive("0")
+	})
+}
+
 func TestSavedOffsetWaitsForTheUploadOfLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, groupconfig.DeadLetterTopic, "dead")
