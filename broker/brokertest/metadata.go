@@ -255,3 +255,10 @@ func (m *Metadata) SimulateRestart() {
 
 // CaughtUp implements auth.Metadata.
 func (m *Metadata) CaughtUp() bool { return true }
+
+// SetDown sets Down while requests may be running.
+func (m *Metadata) SetDown(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.Down = err
+}

@@ -323,9 +323,9 @@ func TestOnlyACurrentNodeReportsAMissingQueue(t *testing.T) {
 		f.Meta.Lag = true
 		f.Meta.CreateQueue(t, "q", nil, "jobs")
 		f.storeMany(f.ids[0], 1)
-		f.Meta.Down = brokertest.ErrUnreachable
+		f.Meta.SetDown(brokertest.ErrUnreachable)
 		brokertest.RequireReason(t, reason.NoLeader, errorOf(f.tryReceive(1, 0)))
-		f.Meta.Down = nil
+		f.Meta.SetDown(nil)
 		require.Len(t, f.receive(1), 1)
 	})
 }

@@ -99,9 +99,9 @@ func TestResetAndDeletionEndTheLocks(t *testing.T) {
 		f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{Group: "q", Id: 2, Restart: []*metav1.ShareOffset{{PartitionId: f.ids[0]}}}))
 		again := f.receive(1)
 		require.Equal(t, []reason.Reason{reason.LockLost}, f.trySettle(accept, held[:1]))
-		f.Meta.Down = brokertest.ErrUnreachable
+		f.Meta.SetDown(brokertest.ErrUnreachable)
 		require.Equal(t, []reason.Reason{reason.NoLeader}, f.trySettle(accept, again))
-		f.Meta.Down = nil
+		f.Meta.SetDown(nil)
 		f.mustSettle(accept, again)
 		f.Meta.DeleteTopic(t, "jobs")
 		require.Equal(t, []reason.Reason{reason.LockLost}, f.trySettle(accept, held[1:]))

@@ -103,9 +103,9 @@ func TestShareAssignmentFollowsTopics(t *testing.T) {
 	require.Equal(t, []int64{0, 0, 0}, f.starts())
 
 	f.Meta.CreateTopic(t, "later", 1, nil)
-	f.Meta.Down = context.DeadlineExceeded
+	f.Meta.SetDown(context.DeadlineExceeded)
 	require.Nil(t, f.send(), "a member keeps working while the metadata is unavailable")
-	f.Meta.Down = nil
+	f.Meta.SetDown(nil)
 	require.Equal(t, map[string]int{"t": 3, "later": 1}, f.send())
 	f.Meta.DeleteTopic(t, "t")
 	require.Equal(t, map[string]int{"later": 1}, f.send())
@@ -124,9 +124,10 @@ func TestShareGroupNeverConsumesItsDeadLetters(t *testing.T) {
 
 func TestRejectedShareHeartbeatCreatesNoGroup(t *testing.T) {
 	f := newMemberFixture(t)
-	f.Meta.Down = context.DeadlineExceeded
+	f.Meta.SetDown(context.DeadlineExceeded)
 	require.Equal(t, codeCoordinatorLoading, f.try("t").ErrorCode)
-	f.Meta.Down, f.epoch = nil, 7
+	f.Meta.SetDown(nil)
+	f.epoch = 7
 	require.Equal(t, codeUnknownMember, f.try().ErrorCode)
 	require.Equal(t, codeInvalidRequest, f.try(make([]string, 10_001)...).ErrorCode)
 	f.Shards[0].Set(func() { f.Shards[0].LeaderID = "n2/r" })

@@ -37,11 +37,10 @@ class Locks extends Scenario {
   }
 
   public void renewalOutlastsTheLockOfItsBatch() throws Exception {
-    setUp("share.record.lock.duration.ms=10000");
+    setUp("share.record.lock.duration.ms=20000");
     produce(2);
     var member = join(EXPLICIT).expect("0-1:1");
     configure("share.record.lock.duration.ms=600000");
-    Thread.sleep(1000);
     member.ack(RENEW, null).commit();
     var other = join();
     other.drain("1:2");
