@@ -57,7 +57,7 @@ func (a *Groups) tryGroupConfigChange(ctx context.Context, group string, change 
 	if g, ok := view.ShareGroup(group); ok {
 		topics = view.ShareTopics(g)
 	}
-	if err := groupconfig.Check(config, topics); err != nil {
+	if err := groupconfig.Check(view.GroupConfig(group), config, topics); err != nil {
 		return err
 	}
 	if validateOnly {

@@ -141,7 +141,7 @@ func (a *Queues) completeQueueChange(ctx context.Context, view *fsm.View, c *met
 	if err != nil {
 		return err
 	}
-	if err := groupconfig.Check(config, slices.Concat(kept, added)); err != nil {
+	if err := groupconfig.Check(view.GroupConfig(c.GetGroup()), config, slices.Concat(kept, added)); err != nil {
 		return err
 	}
 	if topic := c.GetSetConfig()[groupconfig.DeadLetterTopic]; topic != "" {

@@ -135,7 +135,7 @@ func (a *Queues) AlterShareOffsets(ctx context.Context, name string, topics []Sh
 // addRestarts adds the valid offsets of a topic to a command, and sets the errors of the others.
 func (a *Queues) addRestarts(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup, t *fsm.Topic, offsets []ShareOffset) error {
 	config := view.GroupConfig(c.GetGroup())
-	if err := groupconfig.Check(config, []*fsm.Topic{t}); err != nil {
+	if err := groupconfig.Check(config, config, []*fsm.Topic{t}); err != nil {
 		return err
 	}
 	starts, err := a.queues.StartOffsets(ctx, config, t)

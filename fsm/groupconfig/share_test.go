@@ -32,8 +32,14 @@ func TestInvalidValuesAreRejectedAndCountAsTheDefault(t *testing.T) {
 
 func TestQueueMustNotConsumeItsDeadLetters(t *testing.T) {
 	config := map[string]string{DeadLetterTopic: "dead"}
-	require.NoError(t, Check(config, []*fsm.Topic{{Name: "jobs"}}))
-	require.ErrorContains(t, Check(config, []*fsm.Topic{{Name: "jobs"}, {Name: "dead"}}), "own dead letters")
+	require.NoError(t, Check(nil, config, []*fsm.Topic{{Name: "jobs"}}))
+	require.ErrorContains(t, Check(nil, config, []*fsm.Topic{{Name: "jobs"}, {Name: "dead"}}), "own dead letters")
+}
+
+func TestStoredTimeoutsDoNotBlockOtherChanges(t *testing.T) {
+	stored := map[string]string{ShareHeartbeatIntervalMs: "60000"}
+	require.ErrorContains(t, Check(nil, stored, nil), "must be less than")
+	require.NoError(t, Check(stored, map[string]string{ShareHeartbeatIntervalMs: "60000", ConsumerSessionTimeoutMs: "9000"}, nil))
 }
 
 func TestRandomDurationsAreParsed(t *testing.T) {

@@ -156,9 +156,13 @@ func ParseChange(change fsm.GroupConfigChange) (fsm.GroupConfigChange, error) {
 }
 
 // Check returns an error if the configs of a group contradict each other, or the topics that it consumes as a queue.
-func Check(config map[string]string, topics []*fsm.Topic) error {
+// Earlier releases did not compare the timeouts of share groups, so timeouts that are as before are not checked.
+func Check(before, config map[string]string, topics []*fsm.Topic) error {
 	v := values(config)
 	for _, names := range [][2]string{{ConsumerHeartbeatIntervalMs, ConsumerSessionTimeoutMs}, {ShareHeartbeatIntervalMs, ShareSessionTimeoutMs}} {
+		if config[names[0]] == before[names[0]] && config[names[1]] == before[names[1]] {
+			continue
+		}
 		// A default heartbeat interval adapts to the session timeout.
 		if heartbeat, session := v.integer(names[0]), v.integer(names[1]); config[names[0]] != "" && heartbeat >= session {
 			return reason.Invalid("config", "invalid %s %d: must be less than %s, which is %d", names[0], heartbeat, names[1], session)
