@@ -100,10 +100,12 @@ RACE_NIGHTLY := $(RACE_NIGHTLY)|TestLargeClusterConvergesAndRests|TestConversion
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestRandomMirrorChanges|TestMoveProperties|TestNewIDsEvictAbandonedOnes|TestUnusableTimestamps
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestOnlyForgottenProducersResume|TestKeyedWritesDoNotEvictProducers|TestLargeSchemasCanBeCompared
 RACE_NIGHTLY := $(RACE_NIGHTLY)|TestCompatibleReaderAcceptsTheWritersValues|TestPolicyKeepsItsLimitsWithMixedRetention
-# These packages take long with the detector, and have little concurrency of their own. CI also runs them only without it.
+# These packages take long with the detector, and have little concurrency of their own. CI uses it only for the commands
+# of queues, which run jobs in parallel.
 RACE_NIGHTLY_PACKAGES := cmd/streamhouse|fsm|schema/avro|schema/jsonschema|schema/protobuf|storage/segment
 test-race:
 	$(TEST) -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $$($(GO) list ./... | grep -vE '/($(SEQUENTIAL)$(RACE_NIGHTLY_PACKAGES:%=|%))$$')
+	$(if $(RACE_NIGHTLY_PACKAGES),$(TEST) -race -run 'Queue|Job' ./cmd/streamhouse)
 
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
 	@[ $(SEED) != 0 ] || echo "simulating from FIRST=$(FIRST)"
