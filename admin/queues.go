@@ -90,7 +90,7 @@ func (a *Queues) withLatestView(ctx context.Context, change func(*fsm.View) erro
 }
 
 // requireNoMembers fails if a queue has Kafka members. After a change of coordinator, it waits until they have had time to
-// arrive. A member that joins after the check does no harm, because the new generation voids its locks.
+// arrive. A member that joins after the check does no harm, because the new generation invalidates its locks.
 func (a *Queues) requireNoMembers(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline)
 	defer cancel()

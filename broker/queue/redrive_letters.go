@@ -31,7 +31,7 @@ type originals struct {
 // cover requeues the originals of the locked letters below end. It accepts and counts the letters that it has dealt with,
 // even if it fails for others.
 func (r *redrive) cover(ctx context.Context, lock *nodev1.LockedRecords, end int64) error {
-	// A view from before the letters were written could lack their partitions, and they would be skipped for good.
+	// A view from before the letters were written could lack their partitions, and they would be skipped permanently.
 	if err := r.s.meta.Barrier(ctx); err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func (s *Service) subscribeMember(ctx context.Context, name string, topics []str
 func (s *Service) addTopics(ctx context.Context, name string, topics []string) error {
 	ctx, cancel := context.WithTimeout(ctx, subscribeTimeout)
 	defer cancel()
-	// A stale share.auto.offset.reset would skip records for good.
+	// A stale share.auto.offset.reset would skip records permanently.
 	if err := s.meta.Barrier(ctx); err != nil {
 		return err
 	}

@@ -36,13 +36,13 @@ type ReadResult struct {
 	// Aborted covers the batches that were below the last stable offset when the read began.
 	Aborted record.AbortedSet
 	// Next is where the following read starts. The offsets from ReadRequest.Offset up to Next that Batches lacks have been
-	// removed for good. It may be 0 if there are batches.
+	// removed permanently. It may be 0 if there are batches.
 	Next int64
 	// Lost is set instead of Batches if a recovery could not restore those offsets.
 	Lost bool
 }
 
-// Letter identifies a record that has failed for good.
+// Letter identifies a record that has failed permanently.
 type Letter struct {
 	Offset     int64
 	Deliveries int

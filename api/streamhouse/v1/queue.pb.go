@@ -680,7 +680,7 @@ type QueueSummary struct {
 	OldestDueAgeMs int64 `protobuf:"varint,4,opt,name=oldest_due_age_ms,json=oldestDueAgeMs,proto3" json:"oldest_due_age_ms,omitempty"`
 	// The partitions that the counts omit, because their leaders did not respond.
 	UnavailablePartitions int32 `protobuf:"varint,5,opt,name=unavailable_partitions,json=unavailablePartitions,proto3" json:"unavailable_partitions,omitempty"`
-	// Empty if records that fail for good are dropped.
+	// Empty if records that fail permanently are dropped.
 	DeadLetterTopic string `protobuf:"bytes,6,opt,name=dead_letter_topic,json=deadLetterTopic,proto3" json:"dead_letter_topic,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

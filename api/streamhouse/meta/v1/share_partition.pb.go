@@ -887,7 +887,7 @@ type ShareAcknowledge struct {
 	DeliveryLimit int32                  `protobuf:"varint,2,opt,name=delivery_limit,json=deliveryLimit,proto3" json:"delivery_limit,omitempty"`
 	BackoffMs     int64                  `protobuf:"varint,3,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`
 	BackoffMaxMs  int64                  `protobuf:"varint,4,opt,name=backoff_max_ms,json=backoffMaxMs,proto3" json:"backoff_max_ms,omitempty"`
-	// If it is not set, a record that fails for good is settled at once.
+	// If it is not set, a record that fails permanently is settled at once.
 	DeadLetters   bool `protobuf:"varint,5,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
