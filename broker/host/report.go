@@ -67,9 +67,11 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	if r.Merges != nil {
 		out.Merges = r.Merges()
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeCheckTimeout)
+	// A timeout counts as a failure of the store, so an earlier deadline of the caller only cancels the check.
+	checkCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeCheckTimeout)
 	defer cancel()
-	if err := r.CheckStore(ctx); err != nil {
+	defer context.AfterFunc(ctx, cancel)()
+	if err := r.CheckStore(checkCtx); err != nil {
 		out.ObjectStoreError = err.Error()
 	}
 	return out

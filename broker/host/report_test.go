@@ -36,3 +36,16 @@ func TestFullDiskIsRecordedOnce(t *testing.T) {
 		require.Equal(t, "Node n1 accepts writes again after 20s.", got[1].Message)
 	})
 }
+
+func TestDeadlineOfTheCallerOnlyCancelsTheStoreCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := Reporter{CheckWritable: func() error { return nil }, CheckStore: func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}}
+		impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		require.Equal(t, context.Canceled.Error(), r.Report(impatient).ObjectStoreError)
+		require.Equal(t, context.DeadlineExceeded.Error(), r.Report(t.Context()).ObjectStoreError)
+	})
+}
