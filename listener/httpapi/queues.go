@@ -150,9 +150,6 @@ func asCursorError(err error) error {
 }
 
 func (s *Server) createQueue(ctx context.Context, in *createQueueInput) (*noContent, error) {
-	if in.Body.Name == "/" { // http.ServeMux takes the segment %2F for a trailing slash
-		return nil, reason.Invalid("name", "must not be a single slash, because no path could address the queue")
-	}
 	return withoutContent(s.admin.CreateQueue(ctx, &streamhousev1.CreateQueueRequest{Name: in.Body.Name, Topics: in.Body.Topics, Config: in.Body.Configs}))
 }
 
