@@ -47,8 +47,8 @@ var queueConfigs = map[string]struct {
 	configIsolation:                    {fallback: "read_uncommitted", other: "read_committed"},
 	"share.assignor":                   {fallback: "simple", other: "all"},
 	"share.partition.max.record.locks": {fallback: "2000", min: 100, max: 100_000},
-	"share.session.timeout.ms":         {fallback: "45000", min: 1, max: math.MaxInt32},
-	"share.heartbeat.interval.ms":      {fallback: "5000", min: 1, max: math.MaxInt32},
+	"share.session.timeout.ms":         {fallback: "45000", min: 1000, max: 1_800_000},
+	"share.heartbeat.interval.ms":      {fallback: "5000", min: 100, max: 1_800_000},
 }
 
 // queueConfig holds the configs that a queue sets.
