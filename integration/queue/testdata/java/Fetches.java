@@ -81,6 +81,10 @@ class Fetches extends Scenario {
     var first = join(EXPLICIT).expect("0-99:1");
     produce(10);
     var second = join();
+    eventually(() -> { // Silence proves nothing before the member has its partition.
+      second.expectSilence(200);
+      equal(2L, describe().members().stream().filter(m -> !m.assignment().topicPartitions().isEmpty()).count());
+    });
     second.expectSilence(3000);
     first.ack(ACCEPT).commit();
     second.drain("100-109:1");
