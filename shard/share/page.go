@@ -43,8 +43,8 @@ type page struct {
 	// unsettled is the union of the spans. keyed are the records that are ordered by key, and blocked are those of them
 	// that wait for a lower offset.
 	unsettled, keyed, blocked uint64
-	// hashes has the key hash for each bit of keyed.
-	hashes []uint64
+	// links has an element for each bit of keyed.
+	links []keyLink
 
 	// summary and stale belong to the partition's index.
 	summary summary

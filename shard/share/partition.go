@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"iter"
 	"math/bits"
-	"slices"
 
 	"github.com/google/btree"
 
@@ -21,8 +20,8 @@ type partition struct {
 	// order has the numbers of the pages.
 	order *btree.BTreeG[int64]
 	locks map[uint64]*lock
-	// keys has an element for the hash of each key with an unsettled record. It lists the blocked offsets in order.
-	keys              map[uint64][]int64
+	// keys has the highest unsettled offset for the hash of each key.
+	keys              map[uint64]int64
 	unsettled, locked int
 	// index is nil except in a leader's draft.
 	index *index
@@ -43,7 +42,7 @@ func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
 func newPartition(generation uint64, start int64) *partition {
 	return &partition{
 		generation: generation, next: start, pages: make(map[int64]*page), order: newTree(cmp.Less[int64]),
-		locks: make(map[uint64]*lock), keys: make(map[uint64][]int64),
+		locks: make(map[uint64]*lock), keys: make(map[uint64]int64),
 	}
 }
 
@@ -123,17 +122,8 @@ func (p *partition) insertRecords(in *metav1.ShareRecords) {
 	}
 	hashes := in.GetKeyHashes()
 	for c := range chunksIn(in.GetKeyed()) {
-		pg := p.pages[c.page]
-		pg.keyed |= c.mask
-		pg.hashes = append(pg.hashes, hashes[:c.size()]...)
-		for offset := range c.offsets {
-			blocked, busy := p.keys[hashes[0]]
-			if busy {
-				blocked = append(blocked, offset)
-				pg.blocked |= chunkOf(offset).mask
-			}
-			p.keys[hashes[0]], hashes = blocked, hashes[1:]
-		}
+		p.addKeys(c, hashes[:c.size()])
+		hashes = hashes[c.size():]
 	}
 }
 
@@ -168,38 +158,3 @@ func (p *partition) change(c chunk, next func(s status, records int) status) {
 }
 
 func (p *partition) settle(c chunk) { p.change(c, func(status, int) status { return status{} }) }
-
-// forgetKeys takes settled records out of the order of their keys.
-func (p *partition) forgetKeys(pg *page, gone uint64) {
-	if pg.keyed&gone == 0 {
-		return
-	}
-	kept, rest := pg.hashes[:0], pg.keyed
-	for _, hash := range pg.hashes {
-		if bit := rest & -rest; gone&bit != 0 {
-			p.forgetKey(pg, bit, hash)
-		} else {
-			kept = append(kept, hash)
-		}
-		rest &= rest - 1
-	}
-	pg.hashes, pg.keyed, pg.blocked = shrink(kept), pg.keyed&^gone, pg.blocked&^gone
-}
-
-func (p *partition) forgetKey(pg *page, bit, hash uint64) {
-	blocked := p.keys[hash]
-	switch {
-	case len(blocked) == 0:
-		delete(p.keys, hash)
-		return
-	case pg.blocked&bit == 0:
-		successor := chunkOf(blocked[0])
-		at := p.pages[successor.page]
-		at.blocked &^= successor.mask
-		p.index.invalidate(at)
-	default: // Retention and compaction remove the oldest records of a key, so few elements are copied.
-		i, _ := slices.BinarySearch(blocked, chunk{pg.number, bit}.first())
-		copy(blocked[1:], blocked[:i])
-	}
-	p.keys[hash] = blocked[1:]
-}

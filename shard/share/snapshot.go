@@ -47,7 +47,9 @@ func (p *partition) proto(key Key) *metav1.ShardSharePartition {
 			})
 		}
 		keyed.add(chunk{pg.number, pg.keyed})
-		records.KeyHashes = append(records.KeyHashes, pg.hashes...)
+		for _, l := range pg.links {
+			records.KeyHashes = append(records.KeyHashes, l.hash)
+		}
 	}
 	records.Keyed = keyed.proto()
 	out := &metav1.ShardSharePartition{
