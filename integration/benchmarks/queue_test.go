@@ -22,6 +22,7 @@ const (
 	queuePartitions = 3
 	queueConsumers  = 6
 	queueBacklog    = 300_000
+	singleRecords   = 3000
 	delayedRecords  = 100_000
 	// assignmentTime is how long the consumers of a new group need for their final assignments: two heartbeat intervals.
 	assignmentTime = 10 * time.Second
@@ -42,6 +43,7 @@ func BenchmarkQueue(b *testing.B) {
 		open := func(config ...string) *queueLoad { return java.open(b, ours, queueConsumers, "", config...) }
 		ordered, delayed := open("share.ordering=key"), open("share.delay.enable=true")
 		delayed.run(b, "delay", delayedRecords)
+		ordered.warmUp(b, "drain", queueBacklog, *warmUpLimit/8) // Scattered records take other paths in the clients.
 		r := measureQueues(b, "drain", queueBacklog, assignmentTime, open(), ordered, open("share.delay.enable=true"), delayed)
 		res, err := streamhousev1.NewQueueServiceClient(ours.cluster.Nodes[0].Conn).DescribeQueue(b.Context(), &streamhousev1.DescribeQueueRequest{Name: delayed.name})
 		require.NoError(b, err)
@@ -55,7 +57,8 @@ func BenchmarkQueue(b *testing.B) {
 	}
 }
 
-// compareQueues starts with the workload that has the most requests, which warms up the JVMs for the others.
+// compareQueues warms up the JVMs with the workload that has the most requests. It measures that workload last, because
+// its result depends most on the JIT compilers.
 func compareQueues(b *testing.B, java *queueClients, ours, theirs *system) {
 	b.Helper()
 	compare := func(b *testing.B, command string, n, consumers int, settings string, warmUp time.Duration) (our, their [2]float64) {
@@ -63,10 +66,11 @@ func compareQueues(b *testing.B, java *queueClients, ours, theirs *system) {
 		r := measureQueues(b, command, n, warmUp, java.open(b, theirs, consumers, settings), java.open(b, ours, consumers, settings))
 		return r[1], r[0]
 	}
-	b.Run("single", func(b *testing.B) {
-		our, their := compare(b, "drain", 3000, queueConsumers, "max.poll.records=1 share.acquire.mode=record_limit", *warmUpLimit*3/4)
-		addQuotient("One record per poll with `commitSync`, vs. Apache Kafka", "records/s", atLeast(2), our[0], their[0])
-		addQuotient("`commitSync` in that workload, p50, vs. Apache Kafka", "ms", atMost(1), our[1], their[1])
+	const single = "max.poll.records=1 share.acquire.mode=record_limit"
+	b.Run("warm-up", func(b *testing.B) {
+		for l := java.open(b, theirs, queueConsumers, single); b.Loop(); {
+			l.warmUp(b, "drain", singleRecords, *warmUpLimit)
+		}
 	})
 	b.Run("backlog", func(b *testing.B) {
 		our, their := compare(b, "drain", queueBacklog, queueConsumers, "", *warmUpLimit/4)
@@ -79,6 +83,11 @@ func compareQueues(b *testing.B, java *queueClients, ours, theirs *system) {
 	b.Run("linger=0", func(b *testing.B) {
 		our, their := compare(b, "trickle", 200, 1, "linger.ms=0", 0)
 		addQuotient("Produce to delivery with `linger.ms=0`, p50, vs. Apache Kafka", "ms", nil, our[0], their[0])
+	})
+	b.Run("single", func(b *testing.B) {
+		our, their := compare(b, "drain", singleRecords, queueConsumers, single, *warmUpLimit/4)
+		addQuotient("One record per poll with `commitSync`, vs. Apache Kafka", "records/s", atLeast(2), our[0], their[0])
+		addQuotient("`commitSync` in that workload, p50, vs. Apache Kafka", "ms", atMost(1), our[1], their[1])
 	})
 }
 
@@ -94,11 +103,7 @@ func measureQueues(b *testing.B, command string, n int, warmUp time.Duration, lo
 		}
 		sides[i]()
 	}
-	var warm []float64
-	for start := time.Now(); time.Since(start) < max(warmUp, assignmentTime); {
-		warm = append(warm, sides[0]().results[0])
-	}
-	b.Logf("warm-up of %s: %.4g", loads[0].system.name, warm)
+	loads[0].warmUp(b, command, n, warmUp)
 	medians := make([][2]float64, len(loads))
 	for i, rounds := range interleave(b, 7, sides...) {
 		var first, second []float64
@@ -174,4 +179,13 @@ func (l *queueLoad) run(b *testing.B, command string, args ...any) (results [2]f
 		}
 		b.Log(l.out.Text())
 	}
+}
+
+func (l *queueLoad) warmUp(b *testing.B, command string, n int, d time.Duration) {
+	b.Helper()
+	var results []float64
+	for start := time.Now(); time.Since(start) < max(d, assignmentTime); {
+		results = append(results, l.run(b, command, n)[0])
+	}
+	b.Logf("warm-up of %s: %.4g", l.system.name, results)
 }
