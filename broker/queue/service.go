@@ -38,6 +38,8 @@ type Service struct {
 	stalls  stalls
 	// background has the goroutines of lockAt.
 	background sync.WaitGroup
+	// aheadSlots is lookahead.slots.
+	aheadSlots chan struct{}
 
 	subscribing singleflight.Group
 }
@@ -50,6 +52,6 @@ func New(cfg Config) *Service {
 	b := cfg.Broker
 	return &Service{
 		cfg: cfg, log: cfg.Logger.With("logger", "broker"), meta: cfg.Metadata, router: cfg.Router,
-		broker: b, auth: b.Auth(), locator: b.Locator(), reader: b.Reader(),
+		broker: b, auth: b.Auth(), locator: b.Locator(), reader: b.Reader(), aheadSlots: make(chan struct{}, maxSessionsAhead),
 	}
 }

@@ -16,6 +16,7 @@ type Member struct{ Group, ID string }
 type Session struct {
 	s      *Service
 	member Member
+	ahead  lookahead
 
 	mu sync.Mutex
 	// leaders has the partitions in which the member may hold locks, by their ids.
@@ -26,7 +27,7 @@ type Session struct {
 
 // NewSession returns a session, which the caller must close.
 func (s *Service) NewSession(m Member) *Session {
-	return &Session{s: s, member: m, leaders: make(map[uint64]*share.Leader)}
+	return &Session{s: s, member: m, ahead: lookahead{slots: s.aheadSlots}, leaders: make(map[uint64]*share.Leader)}
 }
 
 func (se *Session) key(partitionID uint64) share.Key {
@@ -35,6 +36,7 @@ func (se *Session) key(partitionID uint64) share.Key {
 
 // Forget gives up the member's share of a partition's locks. The member keeps the records that it holds.
 func (se *Session) Forget(topicID [16]byte, partition int32) {
+	se.ahead.reset()
 	t, ok := se.s.meta.View().TopicByUUID(topicID)
 	if !ok || partition < 0 || int(partition) >= len(t.PartitionIDs) {
 		return
@@ -51,6 +53,7 @@ func (se *Session) Forget(topicID [16]byte, partition int32) {
 // Close releases the member's records, and waits for that until ctx is done. lost means that the member has not asked for
 // it, and may still be working. Close is idempotent, and a concurrent Fetch releases what it locks afterward.
 func (se *Session) Close(ctx context.Context, lost bool) {
+	se.ahead.reset() // A release would count the delivery of records that were never sent.
 	se.mu.Lock()
 	if !se.closed {
 		se.closed, se.why = true, share.Closed

@@ -83,8 +83,11 @@ func (se *Session) Fetch(ctx context.Context, parts []PartitionFetch, limits Lim
 	if len(f.wanted) > 0 {
 		f.wanted = rotated(f.wanted, rand.IntN(len(f.wanted)))
 		f.poll(ctx)
+	} else {
+		acknowledged := se.ahead.plan(ctx)
+		f.awaitAcks(ctx)
+		acknowledged()
 	}
-	f.awaitAcks(ctx)
 	f.addHints(ctx)
 }
 
@@ -167,9 +170,13 @@ func (f *sessionFetch) acquire(ctx context.Context) (done bool) {
 	for i, p := range f.wanted {
 		p.claim.Err, claims[i] = nil, &p.claim
 	}
-	planned := routing.BeginClaims(ctx, claims, share.AcquireRequest{
+	req := share.AcquireRequest{
 		Holder: f.member.ID, Session: true, MaxRecords: f.limits.MaxRecords, MaxBytes: maxBytes, WholeBatches: !f.limits.Exact,
-	}, readTimeout)
+	}
+	planned, ok := f.ahead.take(claims, req)
+	if !ok {
+		planned = routing.BeginClaims(ctx, claims, req, readTimeout)
+	}
 	fits := inflight.Resize(ctx, planned)
 	f.flushAcks()
 	routing.AwaitClaims(ctx, claims)

@@ -32,7 +32,7 @@ type Claim struct {
 
 // BeginClaims plans locks in the order of claims until the limits of req are reached, and returns the size of their
 // batches. It waits for a slow read only if it has found nothing else, and then for at most readTimeout. The caller must
-// call AwaitClaims.
+// call AwaitClaims, or refund the claims.
 func BeginClaims(ctx context.Context, claims []*Claim, req share.AcquireRequest, readTimeout time.Duration) (bytes int) {
 	p := claimPlan{remaining: req}
 	var slow []*Claim
@@ -94,12 +94,20 @@ func AwaitClaims(ctx context.Context, claims []*Claim) {
 	}
 }
 
+// Planned reports whether BeginClaims has found records for a claim that has not been awaited.
+func (c *Claim) Planned() bool { return c.pending != nil && c.pending.Records > 0 }
+
+// Resume calls share.Acquisition.Resume for a planned claim.
+func (c *Claim) Resume() bool { return c.pending.Resume() }
+
 // Refund unlocks the records of a claim that will not be sent.
 func (c *Claim) Refund() {
-	if c.Records > 0 {
+	if c.Planned() {
+		c.pending.Refund()
+	} else if c.Records > 0 {
 		c.Leader.Refund(c.Key, c.LockID)
 	}
-	c.Acquired = share.Acquired{}
+	c.Acquired, c.pending = share.Acquired{}, nil
 }
 
 // QueueLeader returns the queues of a replica if it is the leader and serves the partition.

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -157,6 +158,7 @@ func (c *requestContext) fillShareResponse(ctx context.Context, turn *shareTurn,
 		out := kmsg.ShareFetchResponseTopicPartition{Partition: p.Partition, ErrorCode: shareFetchCode(p.Err)}
 		out.AcknowledgeErrorCode, out.AcknowledgeErrorMessage = c.acknowledgeResult(ctx, p.AckErr)
 		out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = leaders.leader(c, p.LeaderHint)
+		out.AcquiredRecords = slices.Grow(out.AcquiredRecords, len(p.Acquired))
 		for _, a := range p.Acquired {
 			out.AcquiredRecords = append(out.AcquiredRecords, kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{
 				FirstOffset: a.First, LastOffset: a.Last, DeliveryCount: int16(a.Deliveries), //nolint:gosec // the delivery limit is lower

@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -23,6 +25,9 @@ func TestShareSessionEpochs(t *testing.T) {
 		require.Equal(t, codeInvalidShareSessionEpoch, a.accept(0).ErrorCode)
 		require.Equal(t, codeShareSessionNotFound, a.fetch(atEpoch(1)).ErrorCode)
 		require.Equal(t, "0-2#1", a.acquire(atEpoch(0)))
+		reg := prometheus.NewRegistry()
+		registerShareSessionGauge(reg, f.shareSessions)
+		require.InDelta(t, 1, testutil.ToFloat64(reg), 0)
 		require.Equal(t, codeInvalidShareSessionEpoch, a.fetch(atEpoch(2)).ErrorCode)
 		require.Empty(t, a.fetch(atEpoch(1)).Topics)
 		require.Zero(t, a.accept(0).Topics[0].Partitions[0].ErrorCode)
@@ -32,7 +37,7 @@ func TestShareSessionEpochs(t *testing.T) {
 		require.Empty(t, a.acquire(atEpoch(1)))
 
 		require.Empty(t, a.acquire(atEpoch(closingEpoch), acking(1, 1, share.Accept)))
-		require.Zero(t, f.shareSessions.count())
+		require.Zero(t, testutil.ToFloat64(reg))
 		require.Equal(t, "2-2#2", f.client("b").acquire())
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// Acquisition is a lock that may not be committed yet. The caller must call Wait unless Records is 0.
+// Acquisition is a lock that may not be committed yet. The caller must call Wait or Refund unless Records is 0.
 type Acquisition struct {
 	// Records is the number of records that are being locked, and Bytes is the size of their batches.
 	Records, Bytes int
@@ -100,12 +100,30 @@ func (a *Acquisition) Wait(ctx context.Context) (Acquired, error) {
 		return a.acquired, nil
 	}
 	if err := a.leader.await(ctx, a.commit); err != nil {
-		a.leader.Refund(a.key, a.acquired.LockID)
+		a.Refund()
 		return Acquired{}, err
 	}
 	a.acquired.Ranges, a.acquired.Records = a.commit.result.locked, int(a.commit.result.events[eventDelivered])
 	return a.acquired, nil
 }
+
+// Resume reports whether records that were locked ahead of a request may still be sent. If so, it restarts their lock,
+// so that the holder has the full duration.
+func (a *Acquisition) Resume() bool {
+	return a.leader.with(a.key, func(q *queue) error {
+		l := q.draft.locks[a.acquired.LockID]
+		if l == nil || l.held < a.Records || l.offsets[0].first() < q.logStart {
+			return ErrLockLost
+		}
+		if t, deadline := q.draft.timers[a.acquired.LockID], q.now.Add(q.config.LockDuration); t != nil && deadline.After(t.deadline) {
+			t.deadline = deadline
+		}
+		return nil
+	}) == nil
+}
+
+// Refund calls Leader.Refund for all records of the lock.
+func (a *Acquisition) Refund() { a.leader.Refund(a.key, a.acquired.LockID) }
 
 // Refund makes records available that never reached their holder, and takes back their delivery. Without offsets, it
 // refunds all that the lock holds. It does not wait, and if it fails, the lock expires.
