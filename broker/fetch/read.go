@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -175,7 +176,7 @@ func (rd *Reader) readLocal(ctx context.Context, local routing.Replica, p *fsm.P
 	if err := inflight.Reserve(ctx, q.maxBytes); err != nil {
 		return ReadResult{}, err
 	}
-	data, err := local.Read(buffers.WithLease(ctx, inflight.Lease(ctx)), p.ID, q.offset, q.maxBytes)
+	data, err := local.Read(buffers.WithLease(ctx, cmp.Or(q.lease, inflight.Lease(ctx))), p.ID, q.offset, q.maxBytes)
 	if errors.Is(err, shard.ErrBelowLocalLogStart) {
 		if !local.Holds(p.ID) { // the records may be in the log of another shard instead of the object store
 			return ReadResult{}, shard.ErrMoved

@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/inflight"
@@ -19,7 +20,7 @@ func (rd *Reader) ReadForQueue(ctx context.Context, ref locate.PartitionRef, req
 	if !req.Sequential {
 		ctx = withPrefetchEnd(ctx, req.Offset+1)
 	}
-	q := readQuery{offset: req.Offset, maxBytes: min(max(req.MaxBytes, 1), rd.cfg.MaxRequestBytes), isolation: ReadUncommitted}
+	q := readQuery{offset: req.Offset, maxBytes: min(max(req.MaxBytes, 1), rd.cfg.MaxRequestBytes), isolation: ReadUncommitted, lease: req.Buffers}
 	if req.Committed {
 		q.isolation = ReadCommitted
 	}
@@ -44,6 +45,24 @@ func (rd *Reader) ReadForQueue(ctx context.Context, ref locate.PartitionRef, req
 		res.Aborted, err = rd.abortedSet(ctx, &f, stored)
 	}
 	return res, err
+}
+
+// RereadAcquired is like Reread, for batches that share.Trim has returned for the given ranges.
+func (rd *Reader) RereadAcquired(ctx context.Context, from ReadSource, offset int64, n int, acquired []share.Range) (all record.SharedBatches, err error) {
+	ctx = inflight.WithoutResponse(ctx) // Only the trimmed batches are kept.
+	for rest := share.RangesFrom(acquired, offset); len(rest) > 0 && all.Bytes < n; rest = share.RangesFrom(rest, offset) {
+		stored, err := rd.Reread(ctx, from, max(offset, rest[0].First), 1)
+		if err != nil || stored.Bytes == 0 {
+			return all, err
+		}
+		b, _, err := record.ParseVerified(bytes.Join(stored.Parts, nil))
+		if err != nil {
+			return all, err
+		}
+		trimmed := share.Trim(b, rest)
+		all.Parts, all.Bytes, offset = append(all.Parts, trimmed), all.Bytes+len(trimmed), b.NextOffset()
+	}
+	return all, nil
 }
 
 // CountDelivered counts the records that a consumer of a queue receives, for the metrics and the balancer.

@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -41,6 +42,8 @@ type readQuery struct {
 	maxBytes  int
 	wait      time.Duration
 	isolation Isolation
+	// lease replaces that of the response for a read from the local replica, unless it is nil.
+	lease *buffers.Lease
 }
 
 // readVisible is like readStored, but returns no markers, and with ReadCommitted no aborted batches. The result may be

@@ -145,7 +145,7 @@ func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse
 		fillPartition(req, partition, r)
 		if r.Bytes() > 0 {
 			bytes += r.Bytes()
-			res.setRecords(topic, partition, fetchedRecords{r.Source(), r.Records.Parts})
+			res.setRecords(topic, partition, fetchedRecords{source: r.Source(), parts: r.Records.Parts})
 		}
 		if r.Redirect != "" {
 			if nodes == nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/broker/fetch"
 	"github.com/streamhouse/streamhouse/broker/inflight"
+	"github.com/streamhouse/streamhouse/shard/share"
 )
 
 // fetchResponse is a Fetch response whose records are written without copying. It has its own encoder, because kmsg
@@ -24,6 +25,8 @@ type fetchResponse struct {
 type fetchedRecords struct {
 	source fetch.ReadSource
 	parts  [][]byte
+	// acquired is set in a share fetch, whose batches are trimmed to these ranges.
+	acquired []share.Range
 }
 
 // setRecords attaches records to a partition of the response.
@@ -135,18 +138,18 @@ func (f *frameBuilder) partition(p *kmsg.FetchResponseTopicPartition, records fe
 	if f.version >= 11 {
 		f.int32(p.PreferredReadReplica)
 	}
-	f.records(records, false)
+	f.records(records)
 	if f.flexible() {
 		f.partitionTags(p)
 	}
 }
 
-func (f *frameBuilder) records(records fetchedRecords, selective bool) {
+func (f *frameBuilder) records(records fetchedRecords) {
 	bytes := sizeOf(records.parts)
 	f.length(bytes)
 	if bytes > 0 {
 		f.endFields()
-		f.spans = append(f.spans, span{size: bytes, parts: records.parts, source: new(records.source), selective: selective})
+		f.spans = append(f.spans, span{size: bytes, parts: records.parts, source: new(records.source), acquired: records.acquired})
 	}
 }
 

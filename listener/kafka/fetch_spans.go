@@ -1,17 +1,19 @@
 package kafka
 
 import (
+	"context"
 	"hash/crc32"
 
 	"github.com/streamhouse/streamhouse/broker/fetch"
+	"github.com/streamhouse/streamhouse/shard/share"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 const (
 	// rereadBytes limits how much of an evicted response is reread at a time. A larger batch is still read whole.
 	rereadBytes = 512 << 10
-	// batchPrefixBytes is the size of a record batch's fields from the base offset to the last offset delta.
-	batchPrefixBytes = 27
+	// batchPrefixBytes is the size of a record batch's base offset and length.
+	batchPrefixBytes = 12
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -27,16 +29,14 @@ type span struct {
 	// the batches.
 	offset   int64
 	checksum uint32
-	// selective is set if the log may have other batches between those of the span, as in a share fetch.
-	selective bool
+	// acquired is fetchedRecords.acquired.
+	acquired []share.Range
 }
 
 // evictedSpans returns spans that describe the batches of s without holding their bytes. Each span covers at most limit
-// bytes, or a single larger batch. A selective span is also split at each gap in its offsets, because a reread would
-// return the batches that were skipped.
+// bytes, or a single larger batch.
 func (s *span) evictedSpans(limit int) []span {
 	var out []span
-	var next int64
 	in := partsReader{rest: s.parts}
 	for left := s.size; left > 0; {
 		var prefix [batchPrefixBytes]byte
@@ -44,10 +44,9 @@ func (s *span) evictedSpans(limit int) []span {
 		in.read(len(prefix), func(b []byte) { filled += copy(prefix[filled:], b) })
 		head := record.Batch(prefix[:])
 		size := head.SizeBytes()
-		if len(out) == 0 || out[len(out)-1].size+size > limit || s.selective && head.BaseOffset() != next {
-			out = append(out, span{source: s.source, offset: head.BaseOffset()})
+		if len(out) == 0 || out[len(out)-1].size+size > limit {
+			out = append(out, span{source: s.source, offset: head.BaseOffset(), acquired: s.acquired})
 		}
-		next = head.NextOffset()
 		last := &out[len(out)-1]
 		last.checksum = crc32.Update(last.checksum, castagnoli, prefix[:])
 		in.read(size-len(prefix), func(b []byte) { last.checksum = crc32.Update(last.checksum, castagnoli, b) })
@@ -55,6 +54,14 @@ func (s *span) evictedSpans(limit int) []span {
 		left -= size
 	}
 	return out
+}
+
+// reread reads the batches of an evicted span.
+func (s *span) reread(ctx context.Context, rd *fetch.Reader) (record.SharedBatches, error) {
+	if s.acquired != nil {
+		return rd.RereadAcquired(ctx, *s.source, s.offset, s.size, s.acquired)
+	}
+	return rd.Reread(ctx, *s.source, s.offset, s.size)
 }
 
 // matches reports whether parts are the bytes that were evicted from s.

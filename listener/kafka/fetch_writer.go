@@ -253,7 +253,7 @@ func (w *fetchWriter) reread(ctx context.Context, s *span) ([][]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline)
 	defer cancel()
-	found, err := server.broker.Reader().Reread(ctx, *s.source, s.offset, s.size)
+	found, err := s.reread(ctx, server.broker.Reader())
 	if err != nil {
 		return nil, err
 	}

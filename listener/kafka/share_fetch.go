@@ -42,6 +42,7 @@ const (
 //   - Closing a session also releases the records of the partitions that it has forgotten.
 //   - A client that is over its quota locks no records. Kafka locks them and omits them from the response.
 //   - An unknown acquire mode is rejected.
+//   - Large uncompressed batches omit the records that were not acquired.
 func (c *requestContext) shareFetch(ctx context.Context, r *kmsg.ShareFetchRequest) (kmsg.Response, error) {
 	res := &shareFetchResponse{ShareFetchResponse: kmsg.NewPtrShareFetchResponse(), records: make(map[sharePartitionKey]fetchedRecords)}
 	ctx, res.memory = c.responses.WithPooledResponse(ctx)
@@ -166,7 +167,7 @@ func (c *requestContext) fillShareResponse(ctx context.Context, turn *shareTurn,
 		}
 		if p.Records.Bytes > 0 {
 			bytes += p.Records.Bytes
-			res.records[sharePartitionKey{p.TopicID, p.Partition}] = fetchedRecords{p.Source(), p.Records.Parts}
+			res.records[sharePartitionKey{p.TopicID, p.Partition}] = fetchedRecords{p.Source(), p.Records.Parts, p.Acquired}
 		}
 		if n := len(res.Topics); n == 0 || res.Topics[n-1].TopicID != p.TopicID {
 			res.Topics = append(res.Topics, kmsg.ShareFetchResponseTopic{TopicID: p.TopicID})

@@ -54,7 +54,7 @@ func (f *frameBuilder) sharePartition(p *kmsg.ShareFetchResponseTopicPartition, 
 	f.int32(p.CurrentLeader.LeaderID)
 	f.int32(p.CurrentLeader.LeaderEpoch)
 	f.tags()
-	f.records(records, true)
+	f.records(records)
 	f.length(len(p.AcquiredRecords))
 	for _, a := range p.AcquiredRecords {
 		f.int64(a.FirstOffset)

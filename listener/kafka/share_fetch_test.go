@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 func TestShareFetchFollowsFeatureLevel(t *testing.T) {
@@ -205,6 +206,33 @@ func TestUnreadShareResponseIsEvicted(t *testing.T) {
 		all := f.storedBytes(t, f.topic.PartitionIDs[0])
 		batches := slices.Collect(slices.Chunk(all, len(all)/5))
 		require.True(t, bytes.Equal(slices.Concat(batches[0], batches[2], batches[4]), res.Topics[0].Partitions[0].Records))
+		require.Positive(t, testutil.ToFloat64(f.fetchMetrics.rereadBytes))
+	})
+}
+
+func TestTrimmedShareResponseSurvivesEviction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newShareFixture(t, nil)
+		value := func(offset int64) string { return strings.Repeat(string(rune('a'+offset)), 30_000) }
+		for i := int64(0); i < 12; i += 3 {
+			f.store(value(i), value(i+1), value(i+2))
+		}
+		a := f.client("a")
+		require.Equal(t, "0-11#1", a.acquire())
+		require.Empty(t, a.acquire(withoutRecords, acking(0, 0, share.Release), acking(2, 3, share.Release), acking(10, 10, share.Release)))
+		a.send()
+		advance(t, 2*maxHoldTime)
+		batches, err := record.Split(a.receive().Topics[0].Partitions[0].Records)
+		require.NoError(t, err)
+		var offsets []int64
+		for _, b := range batches {
+			for r, err := range b.All() {
+				require.NoError(t, err)
+				require.Equal(t, value(r.Offset), string(r.Value))
+				offsets = append(offsets, r.Offset)
+			}
+		}
+		require.Equal(t, []int64{0, 2, 3, 10}, offsets)
 		require.Positive(t, testutil.ToFloat64(f.fetchMetrics.rereadBytes))
 	})
 }

@@ -67,10 +67,11 @@ func (q *queue) acquire(ctx context.Context, req *AcquireRequest, a *Acquisition
 		return ctx.Err()
 	}
 	pl := &plan{queue: q, req: req}
+	defer pl.buffers.Truncate(0)
 	if err := pl.run(ctx); err != nil || pl.records == 0 {
 		return err
 	}
-	return q.doWith(pl.draft, func() (err error) {
+	err := q.doWith(pl.draft, func() (err error) {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -79,10 +80,19 @@ func (q *queue) acquire(ctx context.Context, req *AcquireRequest, a *Acquisition
 			Offsets: pl.picked.proto(), MaxLocks: int32(q.config.MaxLocks),
 			Holder: &metav1.ShareHolder{Name: req.Holder, Session: req.Session, DurationMs: q.config.LockDuration.Milliseconds()},
 		}}})
-		a.Records, a.Bytes, a.Throttled = q.draft.locked-before, pl.bytes, pl.throttled
-		a.acquired = Acquired{Generation: q.draft.generation, LockID: q.draft.sequence, LockDuration: q.config.LockDuration, Batches: pl.batches}
+		a.Records, a.Throttled = q.draft.locked-before, pl.throttled
+		a.acquired = Acquired{Generation: q.draft.generation, LockID: q.draft.sequence, LockDuration: q.config.LockDuration}
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	for _, b := range pl.batches {
+		if b = Trim(b, a.commit.drafted.locked); b != nil {
+			a.acquired.Batches, a.Bytes = append(a.acquired.Batches, b), a.Bytes+len(b)
+		}
+	}
+	return nil
 }
 
 // endTurn lets the next fetch plan, and has the next watcher woken if records remain.

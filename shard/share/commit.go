@@ -10,9 +10,11 @@ import (
 
 // commit is the outcome of a queued step.
 type commit struct {
-	done   chan struct{} // closed when the other fields are set
-	result *result
-	err    error
+	// drafted is what the step has done to the draft.
+	drafted *result
+	done    chan struct{} // closed when result and err are set
+	result  *result
+	err     error
 }
 
 // submitLocked queues a step of which only the operation is set, and applies it to the draft. The caller must flush.
@@ -40,7 +42,7 @@ func (q *queue) submitLocked(st *metav1.ShareStep) (*commit, error) {
 	}
 	d.inFlight++
 	d.last = c
-	_, err = d.apply(st)
+	c.drafted, err = d.apply(st)
 	d.reindex(st.GetTimeMs())
 	return c, err
 }

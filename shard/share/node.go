@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -28,6 +29,8 @@ type ReadRequest struct {
 	Committed bool
 	// Sequential is set if the following batches will be read next, so that prefetching them pays off.
 	Sequential bool
+	// Buffers may receive the batches, unless it is nil.
+	Buffers *buffers.Lease
 }
 
 // ReadResult has consecutive batches as they are stored, including markers and aborted batches.

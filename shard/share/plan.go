@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -67,6 +68,8 @@ type plan struct {
 	picked         offsetSet
 	batches        []record.Batch
 	records, bytes int
+	// buffers has the memory of the batches.
+	buffers buffers.Lease
 }
 
 func (pl *plan) complete() bool { return pl.records >= pl.wanted }
@@ -123,6 +126,8 @@ func (pl *plan) advance(ctx context.Context) (int, error) {
 		pl.lowerLimit(pl.records)
 		return 0, err
 	}
+	r.Buffers = &pl.buffers
+	defer pl.freeUnused(pl.buffers.Len(), len(pl.batches))
 	if err := r.run(ctx, q.term.cfg.Node); err != nil {
 		return 0, q.doWith(pl.draft, func() error {
 			if r.Offset < q.logStart { // Retention has overtaken the read.
@@ -138,6 +143,13 @@ func (pl *plan) advance(ctx context.Context) (int, error) {
 		q.reads.recordBytes = r.bytes/r.records + 1
 	}
 	return r.bytes, pl.use(r)
+}
+
+// freeUnused frees the buffers of the last read unless it has added a batch. The arguments are the counts from before it.
+func (pl *plan) freeUnused(held, batches int) {
+	if len(pl.batches) == batches {
+		pl.buffers.Truncate(held)
+	}
 }
 
 // discardDeletedLocked applies retention early if the plan would otherwise read below the log start offset.

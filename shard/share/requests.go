@@ -44,7 +44,7 @@ type Acquired struct {
 	// Ranges are sorted, and have a record at every offset. Records is their total length.
 	Ranges  []Range
 	Records int
-	// Batches are sorted. They have the locked records, and possibly others.
+	// Batches are sorted, and are the results of Trim. They have the locked records, and possibly others.
 	Batches []record.Batch
 }
 

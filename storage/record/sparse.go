@@ -2,6 +2,7 @@ package record
 
 import (
 	"encoding/binary"
+	"iter"
 	"math"
 )
 
@@ -36,6 +37,32 @@ func (b Batch) Filter(keep func(Record) bool) (Batch, error) {
 	default:
 		return kept.appendBatch(nil, b, b.BaseOffset(), b.Compression())
 	}
+}
+
+// Slice returns a copy of a dense, uncompressed batch with only the records in some ranges of offsets. The ranges include
+// both ends, and must be sorted, disjoint and within the batch. There must be at least one. Unlike Filter, Slice reads
+// only the lengths of the records, so it keeps the maximum timestamp of b.
+func (b Batch) Slice(ranges iter.Seq2[int64, int64]) (Batch, error) {
+	out := buffers.Get().(*[]byte)
+	defer buffers.Put(out)
+	kept, c, offset := newSelection(*out), cursor{buf: b, pos: HeaderBytes}, b.BaseOffset()
+	positionOf := func(target int64) int {
+		for ; offset < target && c.failure == ""; offset++ {
+			c.bytes(false)
+		}
+		return c.pos
+	}
+	for first, last := range ranges {
+		from, to := positionOf(first), positionOf(last+1)
+		if c.failure != "" {
+			return nil, corrupt(c.pos, "%s", c.failure)
+		}
+		kept.data, kept.lastOffset = append(kept.data, b[from:to]...), last
+		kept.records += int32(last - first + 1)
+	}
+	retain(out, kept.data)
+	kept.maxTimestampMs = b.MaxTimestamp()
+	return kept.appendBatch(make([]byte, 0, HeaderBytes+len(kept.data)), b, b.BaseOffset(), None)
 }
 
 // minCompressedRunBytes is the size from which AppendDense compresses a run of records. Most runs have a record or two,

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -211,5 +212,35 @@ func FuzzFilter(f *testing.F) {
 		} else if b.Compression() == None {
 			_, _ = b.Filter(func(r Record) bool { return keep(r.Offset) }) // must not panic
 		}
+	})
+}
+
+// Slice returns the records that Filter would, and rejects a truncated batch.
+func FuzzSlice(f *testing.F) {
+	for seed := range uint64(200) {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, seed uint64) {
+		rnd := rand.New(rand.NewPCG(seed, 5))
+		b := randomBatch(t, rnd)
+		for b.Compression() != None {
+			b = randomBatch(t, rnd)
+		}
+		kept := make(map[int64]bool)
+		got, err := b.Slice(func(yield func(first, last int64) bool) {
+			for at := b.BaseOffset() + rnd.Int64N(int64(b.NumRecords())); at < b.NextOffset(); at += rnd.Int64N(9) {
+				last := min(at+rnd.Int64N(4), b.NextOffset()-1)
+				for require.True(t, yield(at, last)); at <= last; at++ {
+					kept[at] = true
+				}
+			}
+		})
+		require.NoError(t, err)
+		want := requireFiltered(t, b, func(offset int64) bool { return kept[offset] })
+		want.setMaxTimestamp(b.MaxTimestamp())
+		require.Equal(t, want, got)
+
+		_, err = b[:HeaderBytes+rnd.IntN(len(b)-HeaderBytes)].Slice(maps.All(map[int64]int64{b.BaseOffset(): b.NextOffset() - 1}))
+		require.ErrorAs(t, err, new(*CorruptError))
 	})
 }
