@@ -14,7 +14,7 @@ import (
 
 // ReadForQueue reads as share.Node describes, on any node. It checks no permission and reserves no memory, because a
 // queue delivers only some of the records that it reads. For the same reason, the batches are not in the pooled buffers
-// of a response, which would keep all of them until the response is sent.
+// of a response, which would keep all of them until the response is sent. They may be in req.Buffers.
 func (rd *Reader) ReadForQueue(ctx context.Context, ref locate.PartitionRef, req share.ReadRequest) (share.ReadResult, error) {
 	ctx = inflight.WithoutResponse(ctx)
 	if !req.Sequential {
@@ -51,16 +51,20 @@ func (rd *Reader) ReadForQueue(ctx context.Context, ref locate.PartitionRef, req
 func (rd *Reader) RereadAcquired(ctx context.Context, from ReadSource, offset int64, n int, acquired []share.Range) (all record.SharedBatches, err error) {
 	ctx = inflight.WithoutResponse(ctx) // Only the trimmed batches are kept.
 	for rest := share.RangesFrom(acquired, offset); len(rest) > 0 && all.Bytes < n; rest = share.RangesFrom(rest, offset) {
-		stored, err := rd.Reread(ctx, from, max(offset, rest[0].First), 1)
+		stored, err := rd.Reread(ctx, from, max(offset, rest[0].First), n-all.Bytes)
 		if err != nil || stored.Bytes == 0 {
 			return all, err
 		}
-		b, _, err := record.ParseVerified(bytes.Join(stored.Parts, nil))
+		batches, err := record.SplitVerified(bytes.Join(stored.Parts, nil))
 		if err != nil {
 			return all, err
 		}
-		trimmed := share.Trim(b, rest)
-		all.Parts, all.Bytes, offset = append(all.Parts, trimmed), all.Bytes+len(trimmed), b.NextOffset()
+		for _, b := range batches {
+			if offset = b.NextOffset(); all.Bytes < n {
+				trimmed := share.Trim(b, rest)
+				all.Parts, all.Bytes = append(all.Parts, trimmed), all.Bytes+len(trimmed)
+			}
+		}
 	}
 	return all, nil
 }

@@ -86,7 +86,7 @@ type lockDecoder struct {
 	full            bool
 }
 
-// add decodes the records of a claim. The leader has planned by the size of whole, compressed batches, so add refunds the
+// add decodes the records of a claim. The leader has planned by the size of possibly compressed batches, so add refunds the
 // records that do not fit. It releases those that it cannot decode, which makes them dead letters in the end.
 func (d *lockDecoder) add(ctx context.Context, c *Claim) (err error) {
 	out := &nodev1.LockedRecords{

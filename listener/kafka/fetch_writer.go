@@ -248,7 +248,11 @@ func (w *fetchWriter) load(ctx context.Context) (more bool, err error) {
 func (w *fetchWriter) reread(ctx context.Context, s *span) ([][]byte, error) {
 	server := w.conn.server
 	ctx, w.memory = server.responses.WithPooledResponse(ctx)
-	if err := inflight.Reserve(ctx, s.size); err != nil {
+	need := s.size
+	if s.acquired != nil { // The stored batches can be much larger than the trimmed ones.
+		need = max(need, rereadBytes)
+	}
+	if err := inflight.Reserve(ctx, need); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, routing.DefaultDeadline)

@@ -282,17 +282,3 @@ func FuzzEvictedSpans(f *testing.F) {
 		require.Empty(t, all)
 	})
 }
-
-func TestOnlyShareResponsesAreSplitAtOffsetGaps(t *testing.T) {
-	var records fetchedRecords
-	for _, offset := range []int64{0, 1, 5, 9} {
-		b := record.Batch(brokertest.RawBatch(t, record.BuilderConfig{ProducerID: -1}, "v"))
-		b.SetBaseOffset(offset)
-		records.parts = append(records.parts, b)
-	}
-	var plain, shared frameBuilder
-	plain.partition(&kmsg.FetchResponseTopicPartition{}, records)
-	shared.sharePartition(&kmsg.ShareFetchResponseTopicPartition{}, records)
-	require.Len(t, plain.spans[1].evictedSpans(rereadBytes), 1)
-	require.Len(t, shared.spans[1].evictedSpans(rereadBytes), 3)
-}

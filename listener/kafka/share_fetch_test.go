@@ -222,7 +222,7 @@ func TestTrimmedShareResponseSurvivesEviction(t *testing.T) {
 		require.Empty(t, a.acquire(withoutRecords, acking(0, 0, share.Release), acking(2, 3, share.Release), acking(10, 10, share.Release)))
 		a.send()
 		advance(t, 2*maxHoldTime)
-		batches, err := record.Split(a.receive().Topics[0].Partitions[0].Records)
+		batches, err := record.SplitStored(a.receive().Topics[0].Partitions[0].Records)
 		require.NoError(t, err)
 		var offsets []int64
 		for _, b := range batches {

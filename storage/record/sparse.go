@@ -43,6 +43,9 @@ func (b Batch) Filter(keep func(Record) bool) (Batch, error) {
 // both ends, and must be sorted, disjoint and within the batch. There must be at least one. Unlike Filter, Slice reads
 // only the lengths of the records, so it keeps the maximum timestamp of b.
 func (b Batch) Slice(ranges iter.Seq2[int64, int64]) (Batch, error) {
+	if _, _, err := Parse(b); err != nil { // The new CRC must not hide a corruption.
+		return nil, err
+	}
 	out := buffers.Get().(*[]byte)
 	defer buffers.Put(out)
 	kept, c, offset := newSelection(*out), cursor{buf: b, pos: HeaderBytes}, b.BaseOffset()

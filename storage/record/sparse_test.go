@@ -215,7 +215,7 @@ func FuzzFilter(f *testing.F) {
 	})
 }
 
-// Slice returns the records that Filter would, and rejects a truncated batch.
+// Slice returns the records that Filter would, and rejects a corrupt or truncated batch.
 func FuzzSlice(f *testing.F) {
 	for seed := range uint64(200) {
 		f.Add(seed)
@@ -240,7 +240,11 @@ func FuzzSlice(f *testing.F) {
 		want.setMaxTimestamp(b.MaxTimestamp())
 		require.Equal(t, want, got)
 
-		_, err = b[:HeaderBytes+rnd.IntN(len(b)-HeaderBytes)].Slice(maps.All(map[int64]int64{b.BaseOffset(): b.NextOffset() - 1}))
-		require.ErrorAs(t, err, new(*CorruptError))
+		at := HeaderBytes + rnd.IntN(len(b)-HeaderBytes)
+		b[at]++
+		for _, bad := range []Batch{b, reseal(bytes.Clone(b[:at]))} {
+			_, err = bad.Slice(maps.All(map[int64]int64{b.BaseOffset(): b.NextOffset() - 1}))
+			require.ErrorAs(t, err, new(*CorruptError))
+		}
 	})
 }
