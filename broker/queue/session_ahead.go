@@ -84,7 +84,9 @@ func (a *lookahead) claimLocked(ctx context.Context, e *expectedFetch) {
 	for _, c := range rotated(a.partitions, rand.IntN(len(a.partitions))) {
 		e.claims = append(e.claims, &c)
 	}
-	e.bytes = routing.BeginClaims(ctx, e.claims, a.request, 0)
+	req := a.request
+	req.Ahead = true
+	e.bytes = routing.BeginClaims(ctx, e.claims, req, 0)
 	e.claims = slices.DeleteFunc(e.claims, func(c *routing.Claim) bool { return !c.Planned() })
 	for _, c := range e.claims {
 		c.Leader.Flush()

@@ -83,11 +83,11 @@ func (se *Session) Fetch(ctx context.Context, parts []PartitionFetch, limits Lim
 	if len(f.wanted) > 0 {
 		f.wanted = rotated(f.wanted, rand.IntN(len(f.wanted)))
 		f.poll(ctx)
-	} else {
+	} else if f.mayLockAhead(ctx) {
 		acknowledged := se.ahead.plan(ctx)
-		f.awaitAcks(ctx)
-		acknowledged()
+		defer acknowledged()
 	}
+	f.awaitAcks(ctx)
 	f.addHints(ctx)
 }
 
@@ -143,6 +143,11 @@ func (f *sessionFetch) poll(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// mayLockAhead reports whether a request that asks for no records may be followed by a successful fetch.
+func (f *sessionFetch) mayLockAhead(ctx context.Context) bool {
+	return len(f.parts) > 0 && !f.failed() && f.s.auth.MaxResponseBytes(ctx, access.ConsumeBytes) > 0
 }
 
 func (f *sessionFetch) failed() bool {

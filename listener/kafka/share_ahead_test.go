@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
+	"github.com/streamhouse/streamhouse/shard/share"
 )
 
 // exactly makes a fetch ask for n records, without waiting.
@@ -62,7 +63,7 @@ func TestRecordsLockedAheadAreRefunded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newShareFixture(t, map[string]string{groupconfig.Ordering: "key"})
+				f := newShareFixture(t, nil)
 				f.store(make([]string, 200)...)
 				b := f.client("b")
 				for first := int64(0); first < 140; first += 7 { // more sessions than may lock ahead at once
@@ -84,5 +85,29 @@ func TestFetchWithOtherLimitsReplacesTheRecordsLockedAhead(t *testing.T) {
 		a := f.client("a")
 		a.commitEach(0, 0)
 		require.Equal(t, "5-7#1", a.acquire(exactly(3)))
+	})
+}
+
+func TestNothingIsLockedAheadIfAFailedRefundWouldDoHarm(t *testing.T) {
+	for _, config := range []map[string]string{{groupconfig.Ordering: "key"}, {groupconfig.DeliveryLimit: "1"}} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newShareFixture(t, config)
+			f.store(make([]string, 7)...)
+			f.client("a").commitEach(0, 0)
+			require.Equal(t, "5-5#1", f.client("b").acquire(exactly(1)), config)
+		})
+	}
+}
+
+func TestReleasedRecordIsNotLockedAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newShareFixture(t, nil)
+		f.store(make([]string, 9)...)
+		a := f.client("a")
+		a.commitEach(0, 0)
+		require.Equal(t, "5-5#1", a.acquire(exactly(1)))
+		require.Empty(t, a.acquire(withoutRecords, acking(5, 5, share.Release)))
+		require.Equal(t, codeInvalidRecordState, a.accept(5).Topics[0].Partitions[0].ErrorCode)
+		require.Equal(t, "5-5#2", a.acquire(exactly(1)))
 	})
 }

@@ -43,6 +43,9 @@ func (l *Leader) BeginAcquire(ctx context.Context, req AcquireRequest) (*Acquisi
 		}
 		a.acquired = Acquired{Generation: q.draft.generation, LockDuration: q.config.LockDuration}
 		worthwhile = req.MaxRecords > 0 && q.deliverableLocked(req.SkipIsolated)
+		if req.Ahead && (q.orderedLocked() || q.config.DeliveryLimit == 1) {
+			worthwhile = false
+		}
 		return nil
 	})
 	if worthwhile {

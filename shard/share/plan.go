@@ -265,6 +265,9 @@ func (pl *plan) pickBatchLocked(b batch, end int64) {
 		if !included && pl.records > 0 && pl.bytes+len(b.Batch) > pl.req.MaxBytes {
 			pl.lowerLimit(pl.records)
 		}
+		if pl.req.Ahead {
+			pl.stopBefore(pg, c, func(s status) bool { return s.deliveries > 0 })
+		}
 		pl.throttleLocked(pg, c)
 		c = c.lowest(pl.limit - pl.records)
 		pl.picked.add(c)
@@ -294,7 +297,12 @@ func (pl *plan) throttleLocked(pg *page, c chunk) {
 			return
 		}
 	}
-	if apart := c.mask & pg.where(func(s status) bool { return final(s) || suspect(s) != pl.throttled }); apart != 0 {
+	pl.stopBefore(pg, c, func(s status) bool { return final(s) || suspect(s) != pl.throttled })
+}
+
+// stopBefore ends the plan before the first of some records that matches.
+func (pl *plan) stopBefore(pg *page, c chunk, matches func(status) bool) {
+	if apart := c.mask & pg.where(matches); apart != 0 {
 		pl.lowerLimit(pl.records + c.within(0, chunk{c.page, apart}.first()).size())
 	}
 }

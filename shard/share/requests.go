@@ -33,6 +33,9 @@ type AcquireRequest struct {
 	Accompanied bool
 	// SkipIsolated passes over the records whose next delivery IsIsolated.
 	SkipIsolated bool
+	// Ahead is set if no consumer has asked for the records yet. If their refund fails, their lock expires and counts as a
+	// delivery. Such a request therefore locks only first deliveries that are not also the last, and that block no key.
+	Ahead bool
 	// Generation is the share partition's generation in the caller's view, or 0. A leader with an older view catches up.
 	Generation uint64
 }
