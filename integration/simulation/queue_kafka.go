@@ -67,16 +67,18 @@ func (w *worker) runSession(ctx context.Context, s *kafka.ShareSession) (err err
 		return w.received(op, kafkaDeliveries, resp.Deliveries)
 	}
 	acknowledge := func(settled []task) { send(kafka.ShareRequest{}, settled) }
-	// A steady worker repeats one small fetch and acknowledges separately, so that its node locks ahead.
-	steady := w.r.IntN(2) == 0
 	for err == nil && !w.x.stopping(ctx) {
 		req := kafka.ShareRequest{Exact: w.r.IntN(2) == 0}
 		req.MaxRecords, req.Wait = w.randomLimits()
-		if steady {
+		if w.x.plan.Steady {
 			req.Exact, req.MaxRecords = true, 1
 		}
 		tasks = send(req, tasks)
 		switch {
+		case w.x.plan.Steady && len(tasks) > 0 && fetchErr == nil && w.r.IntN(10) > 0:
+			acknowledge(tasks)
+			tasks = nil
+			think(ctx, w.r, 27*time.Millisecond) // Some fetches are too late for the records that were locked ahead.
 		case !w.process(ctx, tasks, acknowledge):
 			return err
 		case err != nil:
@@ -84,7 +86,7 @@ func (w *worker) runSession(ctx context.Context, s *kafka.ShareSession) (err err
 			w.q.Closing(session)
 			send(kafka.ShareRequest{Close: true}, tasks[:w.r.IntN(len(tasks)+1)])
 			return errors.Join(err, fetchErr)
-		case len(tasks) > 0 && (steady || w.r.IntN(2) == 0):
+		case len(tasks) > 0 && w.r.IntN(2) == 0:
 			acknowledge(tasks)
 			tasks = nil
 		}

@@ -15,6 +15,9 @@ import (
 
 // runNative receives records through random nodes, and processes each response concurrently with the next requests.
 func (w *worker) runNative(ctx context.Context) {
+	for w.x.plan.Steady && w.x.feeding(ctx) {
+		think(ctx, w.r, 100*time.Millisecond)
+	}
 	var handlers sync.WaitGroup
 	defer handlers.Wait()
 	for ; !w.x.stopping(ctx); think(ctx, w.r, 80*time.Millisecond) {

@@ -22,6 +22,9 @@ type QueuePlan struct {
 	RefuseLetters bool
 	// Burst adds a batch with more records than a share partition may lock.
 	Burst bool
+	// Steady keeps a backlog, which only Kafka members consume until the writers stop. They repeat one small fetch and
+	// acknowledge separately, so their nodes lock ahead.
+	Steady bool
 	// TruncateLogs and UploadInterval are as in a TransactionPlan, and Disturbed is as in a MovePlan.
 	TruncateLogs   bool
 	UploadInterval time.Duration
@@ -74,13 +77,14 @@ func NewQueuePlan(seed uint64) QueuePlan {
 		p.Faults = append(p.Faults, f)
 		at += between(400*time.Millisecond, 2500*time.Millisecond)
 	}
+	p.Steady = !p.Queues[0].Ordered && r.IntN(3) == 0
 	return p
 }
 
 // String returns a description of the plan, with one line per fault.
 func (p QueuePlan) String() string {
-	return fmt.Sprintf("%s\n\tqueues: %+v\n\tmoves: %t, resets: %t, redrives: %t, refused letters: %t, burst: %t, truncated logs: %t, upload interval: %s",
-		p.Plan, p.Queues, p.Moves, p.Resets, p.Redrives, p.RefuseLetters, p.Burst, p.TruncateLogs, p.UploadInterval)
+	return fmt.Sprintf("%s\n\tqueues: %+v\n\tmoves: %t, resets: %t, redrives: %t, refused letters: %t, burst: %t, steady: %t, truncated logs: %t, upload interval: %s",
+		p.Plan, p.Queues, p.Moves, p.Resets, p.Redrives, p.RefuseLetters, p.Burst, p.Steady, p.TruncateLogs, p.UploadInterval)
 }
 
 // queueConfig returns the group configs that put rules into effect.

@@ -60,7 +60,7 @@ func (x *queueRun) writeJobs(ctx context.Context, nc *nodeClient, jobs ...*histo
 func (x *queueRun) writeRepeatedly(ctx context.Context, r *rand.Rand) {
 	for round := 0; x.feeding(ctx); round++ {
 		jobs := x.randomJobs(r)
-		for x.plan.Burst && round == 5 && len(jobs) < maxLocks+20 {
+		for (x.plan.Burst || x.plan.Steady) && round == 5 && len(jobs) < maxLocks+20 {
 			jobs = append(jobs, x.newJob(jobs[0].Partition, fmt.Sprintf("k%030d", len(jobs)))) // large enough to be trimmed
 		}
 		for _, j := range jobs {
