@@ -162,7 +162,7 @@ bench-mirror: $(BIN)/versitygw ## Compare a mirror from Apache Kafka with Mirror
 
 bench-queue: $(BIN)/versitygw ## Compare queues with the share groups of Apache Kafka, and update the performance page
 	@tools/kafkaclients.sh java mvn
-	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkQueue$$' -benchtime 1x -timeout 30m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
+	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkQueue$$' -benchtime 1x -timeout 40m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-release: $(BIN)/versitygw $(RELEASED) ## Compare the performance of this version with the latest release
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkRelease$$' -benchtime 1x -timeout 60m -v ./benchmarks

@@ -9,7 +9,7 @@ CI_STAGES   := test:20m verify:15m lint:30m $(LONG_STAGES)
 NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
 	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
 	nightly-mirror:2h nightly-queue:1h applications:2h bench-smoke:30m bench:1h bench-compare:2h bench-merge:1h bench-mirror:30m \
-	bench-queue:30m bench-release:1h bench-scaling:1h browser:20m
+	bench-queue:45m bench-release:1h bench-scaling:1h browser:20m
 
 # Restricts make nightly to the named stages, as in STAGES="chart mutants".
 STAGES ?=
