@@ -1,11 +1,15 @@
 """The matrix driver for kafka-python."""
 
 import itertools
+import os
 import time
 
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 
 import cli
+
+# The Kafka release that the client assumes. With None, it asks the broker.
+API_VERSION: tuple[int, ...] | None = tuple(int(n) for n in os.environ.get("PINNED_RELEASE", "").split(".")[:3] if n) or None
 
 
 def send(producer: KafkaProducer, topic: str, series: str, i: int) -> None:
@@ -16,7 +20,7 @@ def send(producer: KafkaProducer, topic: str, series: str, i: int) -> None:
 
 
 def produce(args: cli.Args, codec: str) -> None:
-    producer = KafkaProducer(bootstrap_servers=args.bootstrap, compression_type=None if codec == "none" else codec)
+    producer = KafkaProducer(bootstrap_servers=args.bootstrap, api_version=API_VERSION, compression_type=None if codec == "none" else codec)
     for i in range(args.count):
         send(producer, args.topic, codec, i)
     producer.flush()
@@ -35,7 +39,9 @@ def idempotent(args: cli.Args) -> None:
 
 
 def consume(args: cli.Args, group: str, **settings: str) -> None:
-    consumer = KafkaConsumer(args.topic, bootstrap_servers=args.bootstrap, group_id=group, auto_offset_reset="earliest", **settings)
+    consumer = KafkaConsumer(
+        args.topic, bootstrap_servers=args.bootstrap, api_version=API_VERSION, group_id=group, auto_offset_reset="earliest", **settings
+    )
     for message in itertools.islice(consumer, args.count):
         cli.consumed(message.partition, message.offset, message.key, message.value)
     consumer.commit()

@@ -28,6 +28,11 @@ func main() {
 // batches nor consumer groups.
 func newConfig(minVersion sarama.KafkaVersion) *sarama.Config {
 	cfg := sarama.NewConfig()
+	if pinned := os.Getenv("PINNED_RELEASE"); pinned != "" {
+		var err error
+		cfg.Version, err = sarama.ParseKafkaVersion(pinned)
+		cli.Check(err)
+	}
 	if !cfg.Version.IsAtLeast(minVersion) {
 		cfg.Version = minVersion
 	}
