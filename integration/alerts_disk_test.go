@@ -55,8 +55,8 @@ func coldReads(t *testing.T, env *alertEnv) func() {
 		require.NoError(t, err)
 	}
 	// Wait for the log to be truncated before the disk stalls, because records in the log are not read through the
-	// cache.
-	waitSum(t, env.c, "streamhouse_shard_log_bytes", nil, func(sum float64) bool { return sum < 1<<20 })
+	// cache. The last record may stay there until another one is appended.
+	waitSum(t, env.c, "streamhouse_shard_log_bytes", nil, func(sum float64) bool { return sum < 2<<20 })
 	next := int64(0)
 	return repeatInBackground(t, 50*time.Millisecond, func(ctx context.Context) {
 		_, _ = env.c.Nodes[0].Consume(ctx, &streamhousev1.ConsumeRequest{Topic: "history", Offset: next % objects, MaxRecords: 1})
