@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ type conn struct {
 	pending  chan *pendingRequest // in request order
 	id       identity
 	producer producerConn
+	// unwritten counts the requests that were sent to pending, and whose responses have not been written.
+	unwritten atomic.Int32
 	// clientID is the client id of the latest request. Only the reader uses it.
 	clientID string
 	cancel   context.CancelFunc // cancels the requests in flight
@@ -65,6 +68,9 @@ type conn struct {
 // errUnackedProduceFailed closes the connection of a producer with acks=0. Such a producer reads no responses, so
 // closing the connection is the only way to signal a failure.
 var errUnackedProduceFailed = errors.New("a produce request with acks=0 failed")
+
+// errRespond marks the failure of a response that the reader has written itself.
+var errRespond = errors.New("failed to respond")
 
 func newConn(s *Server, c net.Conn, listener string, cancel context.CancelFunc) *conn {
 	out := &conn{
@@ -159,8 +165,8 @@ func (c *conn) serve(ctx context.Context) {
 	switch frameErr := new(badFrameError); {
 	case errors.As(err, &frameErr), errors.As(writeErr, &frameErr):
 		c.server.log.Warn("closed a connection after a protocol error", "from", c.RemoteAddr().String(), "client_id", c.clientID, "error", frameErr)
-	case writeErr != nil:
-		c.server.log.Debug("closed a connection", "from", c.RemoteAddr().String(), "error", writeErr)
+	case writeErr != nil, errors.Is(err, errRespond):
+		c.server.log.Debug("closed a connection", "from", c.RemoteAddr().String(), "error", cmp.Or(writeErr, err))
 	}
 }
 
@@ -211,7 +217,14 @@ func (c *conn) readNext(ctx context.Context) error {
 	p.throttle = c.server.auth.Delay(ctx)
 	p.start(ctx, c.lastDone)
 	c.lastDone = p.done
-	c.pending <- p // cannot block forever: the writer drains the channel until it is closed
+	if p.key != kmsg.Produce && p.throttle == 0 && c.unwritten.Load() == 0 {
+		// The reader would only wait for the idle writer, and waking that costs more than most responses.
+		if err := c.writeResponse(ctx, p); err != nil {
+			return fmt.Errorf("%w: %w", errRespond, err)
+		}
+		return nil
+	}
+	c.enqueue(p)
 	err = c.server.auth.Wait(ctx, p.throttle)
 	if p.key != kmsg.Produce {
 		<-p.done
@@ -219,23 +232,33 @@ func (c *conn) readNext(ctx context.Context) error {
 	return err
 }
 
+// enqueue passes a request to the writer.
+func (c *conn) enqueue(p *pendingRequest) {
+	c.unwritten.Add(1)
+	c.pending <- p // cannot block forever: the writer drains the channel until it is closed
+}
+
 // write writes the responses in request order.
 func (c *conn) write(ctx context.Context) error {
 	for p := range c.pending {
-		p.await(ctx)
-		err := p.err
-		switch {
-		case p.spans != nil:
-			err = c.sendFetch(ctx, p)
-		case p.frame != nil:
-			err = c.send(net.Buffers{p.frame})
-		}
-		p.finish()
-		if err != nil {
+		if err := c.writeResponse(ctx, p); err != nil {
 			return err
 		}
+		c.unwritten.Add(-1)
 	}
 	return nil
+}
+
+func (c *conn) writeResponse(ctx context.Context, p *pendingRequest) error {
+	p.await(ctx)
+	defer p.finish()
+	switch {
+	case p.spans != nil:
+		return c.sendFetch(ctx, p)
+	case p.frame != nil:
+		return c.send(net.Buffers{p.frame})
+	}
+	return p.err
 }
 
 func (c *conn) send(frame net.Buffers) error { return c.sendWithin(frame, writeTimeout) }

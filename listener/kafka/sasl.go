@@ -59,7 +59,7 @@ func (c *conn) readRawSASL(ctx context.Context, size int) error {
 		return err
 	}
 	frame := [][]byte{binary.BigEndian.AppendUint32(nil, uint32(len(out))), out}
-	c.pending <- &pendingRequest{request: request{release: func() {}}, respond: func(context.Context) (kmsg.Response, error) { return nil, c.send(frame) }}
+	c.enqueue(&pendingRequest{request: request{release: func() {}}, respond: func(context.Context) (kmsg.Response, error) { return nil, c.send(frame) }})
 	return nil
 }
 
