@@ -171,6 +171,7 @@ func (s *state) decodeSteps(body []byte) (steps []step, batches []entryBatch, er
 			b.Transaction = new(txn.RefFromProto(t.GetTransaction()))
 		}
 	}
+	steps = make([]step, 0, len(in.GetSteps()))
 	next := 0
 	for i, encoded := range in.GetSteps() {
 		st, err := s.decodeStep(encoded)

@@ -29,6 +29,7 @@ func (f *replicaFSM) applyStepsLocked(l *raft.Log, body []byte) (res applyResult
 	}
 	f.appliedBytes.Add(int64(len(body)))
 	a := stepsApplier{replicaFSM: f, entry: l, batches: batches, results: make([]AppendResult, 0, len(batches))}
+	res.steps = make([]stepResult, 0, len(steps))
 	for i := range steps {
 		st := &steps[i]
 		a.appendUntil(st.position)

@@ -85,6 +85,9 @@ func (a *admission) scanBatch(b batch, end int64) {
 	if ms := b.MaxTimestamp(); ms > 0 {
 		plain.dueMs = min(ms, a.nowMs)
 	}
+	if a.ordered && a.hashes == nil {
+		a.hashes = make([]uint64, 0, min(a.wanted+int(b.NumRecords()), a.capacity, 1<<10))
+	}
 	if a.ordered && a.wanted > 0 || a.delays || b.Sparse() {
 		if b.visit(func(r record.Record) {
 			if r.Offset >= a.to && r.Offset < end && !a.stopped {

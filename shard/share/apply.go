@@ -54,19 +54,20 @@ func (p *partition) apply(st *metav1.ShareStep) (*result, error) {
 }
 
 func (p *partition) acquire(op *metav1.ShareAcquire, nowMs int64, res *result) {
-	granted, size := make(offsetSet, 0, len(op.GetOffsets().GetPages())), 0
+	granted, size, runs := make(offsetSet, 0, len(op.GetOffsets().GetPages())), 0, 0
 	for c := range chunksIn(op.GetOffsets()) {
 		if c = p.filter(c, func(s status) bool { return s.due(nowMs) }); c.mask != 0 {
 			c.mask &^= p.pages[c.page].blocked
 			c = c.lowest(int(op.GetMaxLocks()) - p.locked - size)
 			granted.add(c)
-			size += c.size()
+			size, runs = size+c.size(), runs+c.runs()
 		}
 	}
 	if size == 0 {
 		return
 	}
 	p.locks[p.sequence] = &lock{holder: op.GetHolder(), offsets: make(offsetSet, 0, len(granted))}
+	res.locked = make([]Range, 0, runs)
 	for _, c := range granted {
 		p.change(c, func(s status, _ int) status {
 			return status{state: locked, lock: p.sequence, deliveries: s.deliveries + 1, deliverySize: int32(size)}

@@ -23,6 +23,9 @@ func chunkOf(offset int64) chunk { return chunk{offset / pageOffsets, 1 << (offs
 
 func (c chunk) size() int { return bits.OnesCount64(c.mask) }
 
+// runs returns the number of ranges of consecutive offsets.
+func (c chunk) runs() int { return bits.OnesCount64(c.mask &^ (c.mask << 1)) }
+
 // first returns the lowest offset of a chunk that is not empty.
 func (c chunk) first() int64 { return c.page*pageOffsets + int64(bits.TrailingZeros64(c.mask)) }
 

@@ -29,6 +29,11 @@ func (c *cursor) varlong() int64 {
 		c.pos++
 		return int64(v>>1) ^ -int64(v&1)
 	}
+	if c.pos+1 < len(c.buf) && c.buf[c.pos+1] < 0x80 { // Most lengths and offset deltas have two bytes.
+		v := int64(c.buf[c.pos]&0x7f) | int64(c.buf[c.pos+1])<<7
+		c.pos += 2
+		return v>>1 ^ -(v & 1)
+	}
 	v, n := binary.Varint(c.buf[c.pos:])
 	if n <= 0 {
 		c.fail("varint is truncated or too long")
