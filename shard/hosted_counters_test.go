@@ -17,8 +17,8 @@ import (
 
 // countersRegistration is all that the shard knows about counters. TestMain adds it.
 var countersRegistration = registration{
-	func(slots.Source) hosted.Machine { return counters{} },
-	func(s *Shard) hosted.Leader { return &countersLeader{log: hostedLog[counters]{s}} },
+	newMachine: func(slots.Source) hosted.Machine { return counters{} },
+	newLeader:  func(s *Shard) hosted.Leader { return &countersLeader{log: hostedLog[counters]{s}} },
 }
 
 // counters is a hosted state machine that is keyed by partition. It counts the steps for each partition.

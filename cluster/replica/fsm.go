@@ -33,7 +33,11 @@ func (f *watchedFSM) Apply(l *raft.Log) any {
 	}
 	res := f.FSM.Apply(l)
 	f.replica.applied.Store(l.Index)
-	f.replica.transport.AnnounceCommit(l.Index, l.Term)
+	if f.replica.cfg.isLeaderOnly(l.Data) {
+		f.replica.transport.AnnounceCommitLate(l.Index, l.Term)
+	} else {
+		f.replica.transport.AnnounceCommit(l.Index, l.Term)
+	}
 	return res
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // pipeline sends entries to one follower, with a window of requests in flight. Raft sends from a single
-// goroutine, and sendNotices from another.
+// goroutine, and sendNotices and sendDeferred from others.
 type pipeline struct {
 	owner    *RaftTransport
 	follower raft.ServerID
@@ -23,6 +23,7 @@ type pipeline struct {
 	lastAskedAt time.Time     // guarded by sendMu; when Raft last passed a request
 	announced   chan struct{} // capacity 1; wakes sendNotices
 	mustRepeat  atomic.Bool   // see repeatCommitIndex
+	deferral    deferral
 
 	window    window
 	freed     chan struct{} // capacity 1; wakes send when a request has completed
@@ -55,17 +56,24 @@ func (r *RaftTransport) openPipeline(follower raft.ServerID, conn *appendConn) *
 // with its own response. If those entries were dropped instead, Raft would not resend them until the next proposal or
 // the commit timeout.
 //
-// A redundant request is not sent and gets no response, because only the follower can confirm this leader.
+// A redundant request is not sent and gets no response, because only the follower can confirm this leader. A deferred
+// request gets none either, because the response to a later one covers its entries.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.sendMu.Lock()
 	defer p.sendMu.Unlock()
 	part := *args
 	part.LeaderCommitIndex = p.owner.cfg.Log.OnDisk(args.LeaderCommitIndex)
-	if p.isRedundant(&part) {
+	deferred := p.deferOrExtend(&part)
+	if redundant := p.isRedundant(&part); redundant || deferred {
 		c := p.newCall(args, resp)
 		close(c.done)
 		return c, nil
 	}
+	return p.sendInParts(part, resp)
+}
+
+// sendInParts returns the future of the last part. The caller must hold sendMu.
+func (p *pipeline) sendInParts(part raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	for {
 		first, rest := splitEntries(part.Entries)
 		sent := part
@@ -127,6 +135,9 @@ func (p *pipeline) receive() {
 		if c.err = err; err != nil {
 			c.resp.Success = false // Raft ignores the future's error.
 			_ = p.conn.Close()     // Unblock a pending write.
+		}
+		if c.resp.Success {
+			p.rank(c.args.Entries)
 		}
 		p.window.add(c.args, -1)
 		select {
