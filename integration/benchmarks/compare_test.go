@@ -1,7 +1,9 @@
 package benchmarks
 
 import (
+	"flag"
 	"fmt"
+	"math"
 	"os"
 	"strings"
 	"testing"
@@ -13,8 +15,10 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
+var roundTime = flag.Duration("round-time", 2*time.Second, "how long a workload of a comparison runs in one round")
+
 // roundDuration returns how long a workload runs in one round.
-func roundDuration() time.Duration { return fullOrShort(2*time.Second, 100*time.Millisecond) }
+func roundDuration() time.Duration { return fullOrShort(*roundTime, 100*time.Millisecond) }
 
 // BenchmarkCompare compares StreamHouse with other systems and with the limits of the machine. It reports missed
 // targets, but fails only if a workload returns an error. With -update-docs, it writes the results to
@@ -127,7 +131,23 @@ func (d *comparison) runNRounds(b *testing.B, rounds int, label, unit string, wa
 	for b.Loop() {
 		alternate(fullOrShort(rounds, 1), run(&ourResults, profiled(b, d.clusters[0], ours)), run(&theirResults, theirs))
 	}
+	logPairedRatio(b, ourResults, theirResults)
 	addRatio(b, d.baselineName+": "+label, unit, want, ourResults, theirResults)
+}
+
+// logPairedRatio logs the geometric mean of the ratios of adjacent rounds, in which the drift of the machine cancels out.
+func logPairedRatio(b *testing.B, ours, theirs []float64) {
+	b.Helper()
+	n, sum, squares := float64(len(ours)), 0.0, 0.0
+	if n < 20 { // The interval assumes a normal distribution.
+		return
+	}
+	for i := range ours {
+		x := math.Log(ours[i] / theirs[i])
+		sum, squares = sum+x, squares+x*x
+	}
+	mean, margin := sum/n, 2*math.Sqrt((squares-sum*sum/n)/(n-1)/n)
+	b.Logf("paired ratio of %.0f rounds: %.3f, with a 95%% confidence interval of %.3f to %.3f", n, math.Exp(mean), math.Exp(mean-margin), math.Exp(mean+margin))
 }
 
 // addRatio reports the ratio of our median to theirs.

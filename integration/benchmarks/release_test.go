@@ -1,6 +1,8 @@
 package benchmarks
 
 import (
+	"cmp"
+	"flag"
 	"path/filepath"
 	"testing"
 	"time"
@@ -11,6 +13,8 @@ import (
 
 // baselineRelease is the commit of the release that BenchmarkRelease uses as its baseline.
 const baselineRelease = "25736e3d"
+
+var baselineBinary = flag.String("baseline", "", "path of a binary that BenchmarkRelease uses instead of the latest release")
 
 // BenchmarkRelease runs the workloads of the Apache Kafka comparison against this version and the latest release, in
 // alternating rounds. The variation from day to day is larger than most regressions, so only a ratio within one run can
@@ -26,13 +30,14 @@ func BenchmarkRelease(b *testing.B) {
 		c, addrs := startWithBinary(b, binary, extraFlags)
 		return side{c, addrs, c.Client(client.Config{})}
 	}
+	baseline := cmp.Or(*baselineBinary, harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse")))
 	// pair starts both clusters and returns one comparison for each protocol.
 	pair := func(b *testing.B, extraFlags map[string]string) (ours, theirs side, byKafka, byGRPC comparison) {
 		b.Helper()
-		ours, theirs = start(b, "", extraFlags), start(b, harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse")), extraFlags)
+		ours, theirs = start(b, "", extraFlags), start(b, baseline, extraFlags)
 		both := []*harness.Cluster{ours.cluster, theirs.cluster}
-		return ours, theirs, comparison{both, "latest release, Kafka client", kafkaWriters(ours.kafka, noLinger), kafkaWriters(theirs.kafka, noLinger)},
-			comparison{both, "latest release, Go client", goClientWriters(ours.grpc), goClientWriters(theirs.grpc)}
+		return ours, theirs, comparison{both, "baseline, Kafka client", kafkaWriters(ours.kafka, noLinger), kafkaWriters(theirs.kafka, noLinger)},
+			comparison{both, "baseline, Go client", goClientWriters(ours.grpc), goClientWriters(theirs.grpc)}
 	}
 
 	b.Run("consume", func(b *testing.B) {
