@@ -12,6 +12,10 @@ import (
 // Member identifies a Kafka share consumer.
 type Member struct{ Group, ID string }
 
+func (m Member) key(partitionID uint64) share.Key {
+	return share.Key{Group: m.Group, PartitionID: partitionID}
+}
+
 // Session serves a Kafka share consumer from the partitions that this node leads. It is safe for concurrent use.
 type Session struct {
 	s      *Service
@@ -27,11 +31,7 @@ type Session struct {
 
 // NewSession returns a session, which the caller must close.
 func (s *Service) NewSession(m Member) *Session {
-	return &Session{s: s, member: m, ahead: lookahead{slots: s.aheadSlots}, leaders: make(map[uint64]*share.Leader)}
-}
-
-func (se *Session) key(partitionID uint64) share.Key {
-	return share.Key{Group: se.member.Group, PartitionID: partitionID}
+	return &Session{s: s, member: m, ahead: lookahead{slots: s.aheadSlots, member: m}, leaders: make(map[uint64]*share.Leader)}
 }
 
 // Forget gives up the member's share of a partition's locks. The member keeps the records that it holds.
@@ -46,7 +46,7 @@ func (se *Session) Forget(topicID [16]byte, partition int32) {
 	leader := se.leaders[id]
 	se.mu.Unlock()
 	if leader != nil {
-		leader.Detach(se.key(id), se.member.ID, share.Forgotten)
+		leader.Detach(se.member.key(id), se.member.ID, share.Forgotten)
 	}
 }
 
@@ -67,7 +67,7 @@ func (se *Session) Close(ctx context.Context, lost bool) {
 	ids := slices.Sorted(maps.Keys(leaders))
 	pending := make([]*share.Pending, len(ids))
 	for i, id := range ids {
-		pending[i] = leaders[id].Detach(se.key(id), se.member.ID, why)
+		pending[i] = leaders[id].Detach(se.member.key(id), se.member.ID, why)
 	}
 	for _, id := range ids {
 		leaders[id].Flush()

@@ -30,15 +30,23 @@ const (
 // request is different or late, the records are refunded, and the session must show the pattern again.
 type lookahead struct {
 	// slots is shared by the sessions of a node. It has an element for each expectedFetch with claims.
-	slots chan struct{}
+	slots  chan struct{}
+	member Member
 
 	mu sync.Mutex
 	// request and partitions describe the last fetch.
 	request    share.AcquireRequest
-	partitions []routing.Claim
+	partitions []ledPartition
 	streak     int
+	// acknowledgedAt is when the last request that only acknowledged had its outcome.
+	acknowledgedAt time.Time
 	// next is set between an acknowledgement and the following request.
 	next *expectedFetch
+}
+
+type ledPartition struct {
+	leader *share.Leader
+	id     uint64
 }
 
 // expectedFetch is a fetch that has not arrived yet. Each of its claims has records.
@@ -48,9 +56,10 @@ type expectedFetch struct {
 	timer  *time.Timer
 }
 
-// plan is called for a request that only acknowledges, before its steps are flushed. The caller must call
-// acknowledged once they have an outcome.
-func (a *lookahead) plan(ctx context.Context) (acknowledged func()) {
+// plan is called for a request that only acknowledges, before its steps are flushed. It returns the leaders at which it has
+// queued locks, and whether the member is so busy that it should share commits. The caller must flush those leaders, and
+// call acknowledged once its steps have an outcome.
+func (a *lookahead) plan(ctx context.Context) (leaders []*share.Leader, busy bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.next != nil {
@@ -58,15 +67,24 @@ func (a *lookahead) plan(ctx context.Context) (acknowledged func()) {
 		a.partitions = nil
 	}
 	if len(a.partitions) == 0 {
-		return func() {}
+		return nil, false
 	}
-	e := &expectedFetch{}
-	if a.next = e; a.streak >= aheadStreak {
-		a.claimLocked(ctx, e)
+	if a.next = new(expectedFetch); a.streak >= aheadStreak {
+		a.claimLocked(ctx, a.next)
 	}
-	return func() {
-		a.mu.Lock()
-		defer a.mu.Unlock()
+	for _, c := range a.next.claims {
+		leaders = append(leaders, c.Leader)
+	}
+	// No shard can expect a member back that fetches from several.
+	return leaders, len(leaders) > 0 && time.Since(a.acknowledgedAt) < share.MaxCommitDelay &&
+		!slices.ContainsFunc(a.partitions, func(p ledPartition) bool { return p.leader != leaders[0] })
+}
+
+func (a *lookahead) acknowledged() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.acknowledgedAt = time.Now()
+	if e := a.next; e != nil && e.timer == nil {
 		e.timer = time.AfterFunc(aheadTimeout, func() { a.expire(e) })
 	}
 }
@@ -81,16 +99,13 @@ func (a *lookahead) claimLocked(ctx context.Context, e *expectedFetch) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(aheadPlanTimeout, cancel).Stop()
-	for _, c := range rotated(a.partitions, rand.IntN(len(a.partitions))) {
-		e.claims = append(e.claims, &c)
+	for _, p := range rotated(a.partitions, rand.IntN(len(a.partitions))) {
+		e.claims = append(e.claims, &routing.Claim{Leader: p.leader, Key: a.member.key(p.id)})
 	}
 	req := a.request
 	req.Ahead = true
 	e.bytes = routing.BeginClaims(ctx, e.claims, req, 0)
 	e.claims = slices.DeleteFunc(e.claims, func(c *routing.Claim) bool { return !c.Planned() })
-	for _, c := range e.claims {
-		c.Leader.Flush()
-	}
 	if len(e.claims) == 0 {
 		<-a.slots
 	}
@@ -103,9 +118,9 @@ func (a *lookahead) take(claims []*routing.Claim, req share.AcquireRequest) (byt
 	if req != a.request {
 		a.resetLocked()
 	}
-	a.request, a.partitions = req, a.partitions[:0]
+	a.request, a.partitions = req, make([]ledPartition, 0, len(claims))
 	for _, c := range claims {
-		a.partitions = append(a.partitions, routing.Claim{Leader: c.Leader, Key: c.Key})
+		a.partitions = append(a.partitions, ledPartition{c.Leader, c.Key.PartitionID})
 	}
 	e := a.next
 	if e == nil {

@@ -58,6 +58,8 @@ type Limits struct {
 	// Without Exact, an acquired range ends with the first batch that gives it BatchSize records, if that is positive.
 	BatchSize int
 	Wait      time.Duration
+	// Last is set for a request that closes its session.
+	Last bool
 }
 
 // Fetch applies acknowledgements and then acquires records, with one commit in each shard. If there are no records, it
@@ -84,8 +86,8 @@ func (se *Session) Fetch(ctx context.Context, parts []PartitionFetch, limits Lim
 		f.wanted = rotated(f.wanted, rand.IntN(len(f.wanted)))
 		f.poll(ctx)
 	} else if f.mayLockAhead(ctx) {
-		acknowledged := se.ahead.plan(ctx)
-		defer acknowledged()
+		f.lockAhead(ctx)
+		defer se.ahead.acknowledged()
 	}
 	f.awaitAcks(ctx)
 	f.addHints(ctx)
@@ -127,7 +129,7 @@ func (f *sessionFetch) resolve(ctx context.Context, topics *locate.TopicFinder, 
 	if err != nil {
 		return err
 	}
-	p.claim.Key = f.key(id)
+	p.claim.Key = f.member.key(id)
 	p.claim.Leader, err = routing.QueueLeader(local, id)
 	return err
 }
@@ -147,7 +149,21 @@ func (f *sessionFetch) poll(ctx context.Context) {
 
 // mayLockAhead reports whether a request that asks for no records may be followed by a successful fetch.
 func (f *sessionFetch) mayLockAhead(ctx context.Context) bool {
-	return len(f.parts) > 0 && !f.failed() && f.s.auth.MaxResponseBytes(ctx, access.ConsumeBytes) > 0
+	return len(f.parts) > 0 && !f.limits.Last && !f.failed() && f.s.auth.MaxResponseBytes(ctx, access.ConsumeBytes) > 0
+}
+
+// lockAhead proposes the locks for the next fetch together with the acknowledgements.
+func (f *sessionFetch) lockAhead(ctx context.Context) {
+	leaders, busy := f.ahead.plan(ctx)
+	for i := range f.parts { // A shared commit must not delay the acknowledgements for another shard.
+		busy = busy && f.parts[i].acks != nil && f.parts[i].claim.Leader == leaders[0]
+	}
+	if busy && f.parts[0].acks.ShareCommit(ctx, f.member.ID) {
+		return
+	}
+	for _, l := range leaders {
+		l.Flush()
+	}
 }
 
 func (f *sessionFetch) failed() bool {
@@ -292,7 +308,7 @@ func (f *sessionFetch) awaitRecords(ctx context.Context, metadataChanged <-chan 
 func (f *sessionFetch) flushAcks() {
 	for i := range f.parts {
 		if p := &f.parts[i]; p.acks != nil {
-			p.claim.Leader.Flush()
+			p.acks.Flush()
 		}
 	}
 }

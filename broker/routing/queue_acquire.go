@@ -83,7 +83,7 @@ func (p *claimPlan) add(ctx context.Context, claims []*Claim, timeout time.Durat
 func AwaitClaims(ctx context.Context, claims []*Claim) {
 	for _, c := range claims {
 		if c.pending != nil {
-			c.Leader.Flush()
+			c.pending.Flush()
 		}
 	}
 	for _, c := range claims {

@@ -64,6 +64,11 @@ func ShareOf(config map[string]string) Share {
 	}
 }
 
+// LockDurationOf returns Share.LockDuration, which each response to a consumer needs, without interpreting the other configs.
+func LockDurationOf(config map[string]string) time.Duration {
+	return values(config).duration(LockDurationMs)
+}
+
 // AffectsQueues reports whether a config has an effect on share groups.
 func AffectsQueues(name string) bool {
 	_, known := definitions[name]

@@ -27,7 +27,7 @@ func (c *requestContext) shareAcknowledge(ctx context.Context, r *kmsg.ShareAckn
 		return res, nil
 	}
 	c.runShare(ctx, turn, req, queue.Limits{})
-	lockDuration := c.queues.Config(req.member.Group).LockDuration
+	lockDuration := c.lockDuration(req)
 	c.shareSessions.end(ctx, turn, lockDuration)
 	res.AcquisitionLockTimeoutMillis = int32(lockDuration.Milliseconds()) //nolint:gosec // at most an hour
 	var leaders leaderHints

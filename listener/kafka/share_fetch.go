@@ -138,7 +138,7 @@ func (c *requestContext) fetchInSession(ctx context.Context, turn *shareTurn, re
 	}
 	started := time.Now()
 	c.runShare(ctx, turn, req, limits)
-	res.AcquisitionLockTimeoutMillis = int32(c.queues.Config(req.member.Group).LockDuration.Milliseconds()) //nolint:gosec // at most an hour
+	res.AcquisitionLockTimeoutMillis = int32(c.lockDuration(req).Milliseconds()) //nolint:gosec // at most an hour
 	if news := c.fillShareResponse(ctx, turn, req, res); !news && len(res.Topics) > 0 {
 		_ = pause.For(ctx, min(limits.Wait, shareErrorDelay)-time.Since(started)) // A cancellation only shortens the delay.
 	}

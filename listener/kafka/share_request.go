@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,6 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/queue"
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/share"
 )
@@ -117,6 +119,7 @@ func (c *requestContext) runShare(ctx context.Context, turn *shareTurn, r *share
 	slices.SortFunc(r.partitions, func(a, b queue.PartitionFetch) int {
 		return cmp.Or(bytes.Compare(a.TopicID[:], b.TopicID[:]), cmp.Compare(a.Partition, b.Partition))
 	})
+	limits.Last = turn.closes
 	turn.locks.Fetch(ctx, r.partitions, limits)
 	label := "" // A client can name any group, but the metrics have labels only for those that exist.
 	if _, exists := c.broker.View().ShareGroup(r.member.Group); exists {
@@ -131,6 +134,10 @@ func (c *requestContext) runShare(ctx context.Context, turn *shareTurn, r *share
 			c.broker.CountConsumeError(p.Topic, label, err)
 		}
 	}
+}
+
+func (c *requestContext) lockDuration(r *shareRequest) time.Duration {
+	return groupconfig.LockDurationOf(c.broker.View().GroupConfig(r.member.Group))
 }
 
 // acknowledgeResult returns the error code and the message for a partition's acknowledgements. Only the codes that

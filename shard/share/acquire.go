@@ -63,31 +63,9 @@ func (q *queue) acquire(ctx context.Context, req *AcquireRequest, a *Acquisition
 	if err := q.catchUp(ctx); err != nil {
 		return err
 	}
-	select {
-	case q.turn <- struct{}{}:
-		defer q.endTurn()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 	pl := &plan{queue: q, req: req}
 	defer pl.buffers.Truncate(0)
-	if err := pl.run(ctx); err != nil || pl.records == 0 {
-		return err
-	}
-	err := q.doWith(pl.draft, func() (err error) {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		before := q.draft.locked
-		a.commit, err = q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Acquire{Acquire: &metav1.ShareAcquire{
-			Offsets: pl.picked.proto(), MaxLocks: int32(q.config.MaxLocks),
-			Holder: &metav1.ShareHolder{Name: req.Holder, Session: req.Session, DurationMs: q.config.LockDuration.Milliseconds()},
-		}}})
-		a.Records, a.Throttled = q.draft.locked-before, pl.throttled
-		a.acquired = Acquired{Generation: q.draft.generation, LockID: q.draft.sequence, LockDuration: q.config.LockDuration}
-		return err
-	})
-	if err != nil {
+	if err := q.planAndLock(ctx, pl, a); err != nil || a.commit == nil {
 		return err
 	}
 	for _, b := range pl.batches {
@@ -98,6 +76,32 @@ func (q *queue) acquire(ctx context.Context, req *AcquireRequest, a *Acquisition
 	return nil
 }
 
+// planAndLock is the part of an acquisition that needs the turn.
+func (q *queue) planAndLock(ctx context.Context, pl *plan, a *Acquisition) error {
+	select {
+	case q.turn <- struct{}{}:
+		defer q.endTurn()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if err := pl.run(ctx); err != nil || pl.records == 0 {
+		return err
+	}
+	return q.doWith(pl.draft, func() (err error) {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		before := q.draft.locked
+		a.commit, err = q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Acquire{Acquire: &metav1.ShareAcquire{
+			Offsets: pl.picked.proto(), MaxLocks: int32(q.config.MaxLocks),
+			Holder: &metav1.ShareHolder{Name: pl.req.Holder, Session: pl.req.Session, DurationMs: q.config.LockDuration.Milliseconds()},
+		}}})
+		a.Records, a.Throttled = q.draft.locked-before, pl.throttled
+		a.acquired = Acquired{Generation: q.draft.generation, LockID: q.draft.sequence, LockDuration: q.config.LockDuration}
+		return err
+	})
+}
+
 // endTurn lets the next fetch plan, and has the next watcher woken if records remain.
 func (q *queue) endTurn() {
 	<-q.turn
@@ -106,6 +110,9 @@ func (q *queue) endTurn() {
 	q.watchers.quietUntil = time.Time{}
 	q.notifyLocked()
 }
+
+// Flush proposes the lock without waiting for it.
+func (a *Acquisition) Flush() { a.leader.flushFor(a.commit) }
 
 // Wait returns the records once their lock is committed. If it fails, it tries to refund them.
 func (a *Acquisition) Wait(ctx context.Context) (Acquired, error) {

@@ -71,11 +71,29 @@ func (l *Leader) await(ctx context.Context, c *commit) error {
 	if c == nil {
 		return nil
 	}
+	l.flushFor(c)
+	return c.wait(ctx)
+}
+
+// flushFor flushes unless c is nil or finished. A needless flush would separate the steps that a cohort is collecting.
+func (l *Leader) flushFor(c *commit) {
+	if c != nil && !c.finished() {
+		l.Flush()
+	}
+}
+
+func (c *commit) finished() bool {
 	select {
 	case <-c.done:
-		return c.err
+		return true
 	default:
-		l.Flush()
+		return false
+	}
+}
+
+func (c *commit) wait(ctx context.Context) error {
+	if c.finished() { // A known outcome takes precedence over a canceled context.
+		return c.err
 	}
 	select {
 	case <-c.done:
