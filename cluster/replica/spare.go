@@ -6,9 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// mayDefer implements transport.RaftConfig.MayDefer. The target of a transfer needs every entry to win its election.
+// mayDefer implements transport.RaftConfig.MayDefer. The target of a transfer needs every entry to win its election, and
+// a slow write may be about to cause a transfer; see stepDownStalled.
 func (r *Replica) mayDefer(data []byte) bool {
-	return r.cfg.isLeaderOnly(data) && r.transfersInFlight.Load() == 0
+	return r.cfg.isLeaderOnly(data) && r.transfersInFlight.Load() == 0 && r.store.CurrentWriteDuration() < r.cfg.Timeouts.Lease
 }
 
 // isQuorum implements transport.RaftConfig.IsQuorum.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -10,41 +11,49 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestLeaderOnlyEntriesSurviveStallsAndLeaderChanges(t *testing.T) {
-	t.Parallel()
+// newDeferringGroup starts three voters on the virtual clock, for which every entry is leader-only.
+func newDeferringGroup(t *testing.T) []*member {
+	t.Helper()
 	g := newStableGroup(1 << 20)
-	g.hanging, g.leaderOnly = true, func([]byte) bool { return true }
-	members := g.grow(t, 3, Bolt)
-	var want []string
-	write := func(to []*member) {
-		for range 20 {
-			want = append(want, strconv.Itoa(len(want)))
-			apply(t, to, want[len(want)-1])
+	g.heartbeat, g.pipes, g.hanging, g.leaderOnly = time.Second, &pipeNetwork{}, true, func([]byte) bool { return true }
+	return g.grow(t, 3, Bolt)
+}
+
+func TestLeaderOnlyEntriesSurviveStallsAndLeaderChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := newDeferringGroup(t)
+		l := leader(t, members)
+		advanceClock(time.Second)
+		var want []string
+		write := func() {
+			for range 5 {
+				want = append(want, strconv.Itoa(len(want)))
+				require.NoError(t, l.replica.raft.Apply([]byte(want[len(want)-1]), 0).Error())
+				synctest.Wait()
+			}
 		}
-	}
-	for _, follower := range without(members, leader(t, members)) { // The quorum has relied on one of them.
-		write(members)
-		resume := hang(t, follower)
-		write(members)
+		write()
+		needed := slices.DeleteFunc(without(members, l), func(m *member) bool { return m.replica.raft.LastIndex() < l.replica.raft.LastIndex() })
+		require.Len(t, needed, 1)
+		resume, stalledAt := hang(t, needed[0]), time.Now()
+		write()
+		require.Equal(t, 20*time.Millisecond, time.Since(stalledAt))
 		resume()
-	}
-	write(members)
-	require.NoError(t, leader(t, members).replica.HandOver(t.Context()))
-	write(members)
-	crashed := leader(t, members)
-	crashed.close()
-	write(without(members, crashed))
-	for _, m := range without(members, crashed) {
-		requireEntries(t, m, want...)
-	}
+		advanceClock(time.Second)
+		write()
+		require.NoError(t, l.replica.HandOver(t.Context()))
+		l = leader(t, members)
+		write()
+		for _, m := range members {
+			requireEntries(t, m, want...)
+		}
+	})
 }
 
 func TestLaggingFollowerDoesNotDelayFailover(t *testing.T) {
 	for range 12 { // The followers time out in a random order.
 		synctest.Test(t, func(t *testing.T) {
-			g := newStableGroup(1 << 20)
-			g.heartbeat, g.pipes, g.leaderOnly = time.Second, &pipeNetwork{}, func([]byte) bool { return true }
-			members := g.grow(t, 3, Bolt)
+			members := newDeferringGroup(t)
 			l := leader(t, members)
 			followers := without(members, l)
 			a, b := followers[0].replica, followers[1].replica

@@ -186,6 +186,9 @@ func (p *pipeline) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	_ = p.conn.Close() // It may already be closed.
 	p.done.Wait()
+	p.sendMu.Lock()
+	p.deferral.request.Entries = nil // Raft sends them again through its next pipeline.
+	p.sendMu.Unlock()
 	p.owner.mu.Lock()
 	defer p.owner.mu.Unlock()
 	p.owner.pipelines = slices.DeleteFunc(p.owner.pipelines, func(other *pipeline) bool { return other == p })

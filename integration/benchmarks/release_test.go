@@ -1,7 +1,6 @@
 package benchmarks
 
 import (
-	"cmp"
 	"flag"
 	"path/filepath"
 	"testing"
@@ -30,7 +29,10 @@ func BenchmarkRelease(b *testing.B) {
 		c, addrs := startWithBinary(b, binary, extraFlags)
 		return side{c, addrs, c.Client(client.Config{})}
 	}
-	baseline := cmp.Or(*baselineBinary, harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse")))
+	baseline := *baselineBinary
+	if baseline == "" {
+		baseline = harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse"))
+	}
 	// pair starts both clusters and returns one comparison for each protocol.
 	pair := func(b *testing.B, extraFlags map[string]string) (ours, theirs side, byKafka, byGRPC comparison) {
 		b.Helper()
