@@ -75,7 +75,7 @@ func (a *lookahead) plan(ctx context.Context) (leaders []*share.Leader, busy boo
 	for _, c := range a.next.claims {
 		leaders = append(leaders, c.Leader)
 	}
-	// No shard can expect a member back that fetches from several.
+	// A member that fetches from several shards does not return to the same one each time.
 	return leaders, len(leaders) > 0 && time.Since(a.acknowledgedAt) < share.MaxCommitDelay &&
 		!slices.ContainsFunc(a.partitions, func(p ledPartition) bool { return p.leader != leaders[0] })
 }

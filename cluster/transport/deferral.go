@@ -22,7 +22,8 @@ const (
 // deferral collects entries for a follower that the quorum does not need, so that they share a request and an fsync. To
 // Raft, this looks like a slow link. See "Spare followers" in cluster/replica/DESIGN.md.
 type deferral struct {
-	// acknowledged is the index of the last deferrable entry that the follower has acknowledged. It is guarded by RaftTransport.mu.
+	// acknowledged is the index of the last deferrable entry that the follower has acknowledged. It is guarded by
+	// RaftTransport.mu.
 	acknowledged uint64
 	// spare is set if a quorum had acknowledged that entry before.
 	spare atomic.Bool
@@ -64,10 +65,15 @@ func (p *pipeline) rank(entries []*raft.Log) {
 func (p *pipeline) deferOrExtend(a *raft.AppendEntriesRequest) (deferred bool) {
 	d, added := &p.deferral, a.Entries
 	before := d.request
-	if len(before.Entries) > 0 { // Each request of a pipeline continues the previous one.
+	d.request.Entries = nil
+	if len(before.Entries) > 0 {
+		// A deposed leader may have replaced the deferred entries in its log. Joining the requests would hide that from
+		// the follower's consistency check.
+		if end := summarize(&before); end.PrevLogEntry != a.PrevLogEntry || end.PrevLogTerm != a.PrevLogTerm {
+			return false
+		}
 		a.PrevLogEntry, a.PrevLogTerm, a.Entries = before.PrevLogEntry, before.PrevLogTerm, slices.Concat(before.Entries, added)
 	}
-	d.request.Entries = nil
 	if len(added) == 0 || slices.ContainsFunc(added, p.owner.isUrgent) {
 		return false
 	}

@@ -80,6 +80,17 @@ func TestOtherRequestsEndADeferral(t *testing.T) {
 	}
 }
 
+func TestReplacedEntriesAreNotJoinedWithTheirSuccessors(t *testing.T) {
+	withSpareFollower(t, func(f *spareFixture) {
+		f.submit(span{10, 1, 10})
+		const next = pipelineTerm + 1
+		a := &raft.AppendEntriesRequest{Term: pipelineTerm, PrevLogEntry: 11, PrevLogTerm: next, Entries: []*raft.Log{{Index: 12, Term: next}}}
+		_, err := f.AppendEntries(a, new(raft.AppendEntriesResponse))
+		require.NoError(f.t, err)
+		require.Equal(f.t, a, <-f.requests)
+	})
+}
+
 func TestIdleLeaderSendsDeferredEntries(t *testing.T) {
 	withSpareFollower(t, func(f *spareFixture) {
 		for prev := uint64(10); prev < 13; prev++ {
