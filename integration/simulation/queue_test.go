@@ -16,6 +16,7 @@ var queueFamily = seedFamily{
 // queueRegressionSeeds is like regressionSeeds, for queue runs.
 var queueRegressionSeeds = map[uint64]string{
 	136: "a waiting fetch repeated a rejected admission without a pause, for as long as a leader transfer took",
+	407: "a redrive lowered the saved offset right after a reset, and the partition moved before its first step",
 }
 
 var minQueueCoverage = coverageLimits{

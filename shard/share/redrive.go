@@ -67,6 +67,9 @@ func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64) (Requeue
 	if counts.Requeued = len(stored); err != nil || len(stored) == 0 {
 		return counts, err
 	}
+	if err := q.establish(ctx, d); err != nil {
+		return Requeued{}, err
+	}
 	if err := q.term.proposeOffsets(ctx, []progress{lowered}); err != nil {
 		return Requeued{}, reason.New(reason.ReplicaNotReady, "failed to save the queue's start offset before the redrive: %s", err)
 	}
@@ -79,6 +82,19 @@ func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64) (Requeue
 		return Requeued{}, err
 	}
 	return counts, nil
+}
+
+// establish waits until the replicas have the generation of a draft. Until then, the saved offset is where the generation
+// starts, so lowering it would make another leader deliver every record in between.
+func (q *queue) establish(ctx context.Context, d *draft) error {
+	var last *commit
+	err := q.doWith(d, func() (err error) {
+		if last = d.last; d.sequence == 0 {
+			last, err = q.submitLocked(&metav1.ShareStep{Operation: &metav1.ShareStep_Requeue{Requeue: &metav1.ShareOffsetSet{}}})
+		}
+		return err
+	})
+	return cmp.Or(err, q.term.await(ctx, last))
 }
 
 func (q *queue) requeueLocked(offsets []int64) (*commit, error) {
