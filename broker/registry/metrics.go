@@ -31,7 +31,7 @@ func newMetrics(reg prometheus.Registerer, r *Registry) *metrics {
 		func() int { return int(r.local().StoredBytes()) })
 	gauge("streamhouse_schema_unsaved_changes", "Number of changes to the schema registry that are not in the object store yet. The limit is 10,000.",
 		func() int { return r.local().NumUnsaved() })
-	gauge("streamhouse_schema_cache_bytes", "Estimated size in bytes of the parsed schemas that this node has cached.", r.cache.size)
+	gauge("streamhouse_schema_cache_bytes", "Estimated size in bytes of the parsed schemas that this node has cached.", r.cache.Bytes)
 	m := &metrics{registrations: f.NewCounterVec(prometheus.CounterOpts{
 		Name: "streamhouse_schema_registrations_total",
 		Help: "Total number of requests to register a schema that this node served, by result: created, existing, incompatible, invalid or failed.",

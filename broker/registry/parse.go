@@ -41,18 +41,19 @@ func (r *Registry) Parsed(ctx context.Context, s *Schema) (schema.Schema, error)
 
 // parsedIn parses a schema with its references as they are in state, unless the result is cached.
 func (r *Registry) parsedIn(ctx context.Context, state *schemas.State, s *Schema) (parsed schema.Schema, err error) {
-	if parsed, ok := r.cache.get(s); ok {
+	if parsed, ok := r.cache.Get(s); ok {
 		return parsed, nil
 	}
 	err = r.loading.do(ctx, func() error {
 		var ok bool
-		if parsed, ok = r.cache.get(s); ok { // Another request has parsed it while this one waited.
+		if parsed, ok = r.cache.Get(s); ok { // Another request has parsed it while this one waited.
 			return nil
 		}
 		if parsed, err = parseStored(state, s); err != nil {
 			return err
 		}
-		r.cache.add(s, parsed, cacheLimit(state))
+		// Even a schema that exceeds the limit is cached, because it would otherwise be parsed for every request.
+		r.cache.Add(s, parsed, parsed.MemorySize(), cacheLimit(state))
 		return nil
 	})
 	return parsed, err

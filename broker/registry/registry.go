@@ -11,6 +11,8 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/lru"
+	"github.com/streamhouse/streamhouse/schema"
 )
 
 const (
@@ -68,8 +70,10 @@ type Registry struct {
 	meta    Metadata
 	auth    *auth.Authorizer
 	metrics *metrics
-	cache   parsedCache
 	turns   subjectTurns
+	// cache holds parsed schemas. An entry never becomes stale, because a stored schema is immutable, and the versions that
+	// it refers to cannot be removed while it exists.
+	cache *lru.Cache[*Schema, schema.Schema]
 
 	awaitMirror func(ctx context.Context) error
 	// checking limits the work on the schemas of requests. loading limits the parsing of stored schemas for records, so
@@ -82,7 +86,7 @@ type Registry struct {
 // New returns a Registry. It starts no goroutines.
 func New(cfg Config) *Registry {
 	r := &Registry{
-		meta: cfg.Metadata, auth: cfg.Auth, turns: newSubjectTurns(), awaitMirror: cfg.AwaitMirror,
+		meta: cfg.Metadata, auth: cfg.Auth, turns: newSubjectTurns(), cache: lru.New[*Schema, schema.Schema](), awaitMirror: cfg.AwaitMirror,
 		checking: make(semaphore, concurrentParses), loading: make(semaphore, concurrentParses),
 	}
 	r.metrics = newMetrics(cfg.Registerer, r)

@@ -105,7 +105,7 @@ func (v *Validator) switchTo(p *part, id schema.Identifier) {
 }
 
 func (v *Validator) parse(id schema.Identifier, stored *Schema) (schema.Schema, *failure) {
-	if parsed, ok := v.r.cache.get(stored); ok {
+	if parsed, ok := v.r.cache.Get(stored); ok {
 		return parsed, nil
 	}
 	ctx, cancel := v.waitContext()

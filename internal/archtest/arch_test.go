@@ -31,6 +31,7 @@ var areas = []area{
 	{"internal/archtest", 0},
 	{"internal/reason", 0},
 	{"internal/tracing", 0},
+	{"internal/lru", 0},
 	{"internal/pause", 0},
 	{"internal/persistent", 0},
 	{"internal/units", 0},

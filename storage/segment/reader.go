@@ -8,6 +8,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/buffers"
+	"github.com/streamhouse/streamhouse/internal/lru"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -21,13 +22,14 @@ type RangeReader interface {
 
 // Reader reads segments. It is safe for concurrent use.
 type Reader struct {
-	ranges  RangeReader
-	indexes *indexCache
+	ranges          RangeReader
+	indexes         *lru.Cache[indexKey, *index]
+	indexCacheBytes int
 }
 
 // NewReader returns a reader that caches up to indexCacheBytes of indexes.
 func NewReader(rr RangeReader, indexCacheBytes int64) *Reader {
-	return &Reader{ranges: rr, indexes: newIndexCache(indexCacheBytes)}
+	return &Reader{ranges: rr, indexes: lru.New[indexKey, *index](), indexCacheBytes: int(indexCacheBytes)}
 }
 
 // Read returns complete batches of a segment, starting with the first batch that has a record at or after offset. It
@@ -227,17 +229,8 @@ func (r *Reader) index(ctx context.Context, ref *metav1.SegmentRef) (*index, err
 	if err != nil {
 		return nil, err
 	}
-	r.indexes.put(indexKeyOf(ref), x)
+	r.cacheIndex(ref, x)
 	return x, nil
-}
-
-func (r *Reader) cachedIndex(ref *metav1.SegmentRef) (*index, bool) {
-	x, ok := r.indexes.get(indexKeyOf(ref))
-	return x, ok && x.matches(ref.GetEntry())
-}
-
-func indexKeyOf(ref *metav1.SegmentRef) indexKey {
-	return indexKey{object: ref.GetObject(), position: ref.GetEntry().GetIndexPosition()}
 }
 
 func readIndex(ctx context.Context, rr RangeReader, ref *metav1.SegmentRef) (*index, error) {

@@ -195,11 +195,16 @@ func TestIndexCacheIsBounded(t *testing.T) {
 		for i := range s.object.Segments {
 			_, err := r.Read(t.Context(), s.ref(i), 0, 100)
 			require.NoError(t, err)
-			require.LessOrEqual(t, r.indexes.sizeBytes, int64(capacity))
-			require.Len(t, r.indexes.byKey, r.indexes.order.Len())
+			require.LessOrEqual(t, r.indexes.Bytes(), capacity)
 		}
 	}
-	require.Greater(t, r.indexes.order.Len(), 5)
+	var cached int
+	for i := range s.object.Segments {
+		if _, ok := r.cachedIndex(s.ref(i)); ok {
+			cached++
+		}
+	}
+	require.Greater(t, cached, 5)
 	s.takeReads()
 	_, err := r.Read(t.Context(), s.ref(49), 0, 100)
 	require.NoError(t, err)

@@ -1,7 +1,6 @@
 package serde
 
 import (
-	"container/list"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
+	"github.com/streamhouse/streamhouse/internal/lru"
 	"github.com/streamhouse/streamhouse/schema"
 )
 
@@ -28,9 +28,8 @@ type Decoder struct {
 	registry Registry
 	timeout  time.Duration
 
-	entries         map[cacheKey]*list.Element
-	order           list.List // of *entry, the most recently used first
-	bytes, maxBytes int
+	entries  *lru.Cache[cacheKey, *entry]
+	maxBytes int
 }
 
 // cacheKey includes the subject, because it selects the context in which an ID counts.
@@ -50,7 +49,7 @@ type entry struct {
 
 // NewDecoder returns a decoder that waits for at most timeout for each schema.
 func NewDecoder(registry Registry, timeout time.Duration) *Decoder {
-	return &Decoder{registry: registry, timeout: timeout, entries: make(map[cacheKey]*list.Element), maxBytes: maxCachedBytes}
+	return &Decoder{registry: registry, timeout: timeout, entries: lru.New[cacheKey, *entry](), maxBytes: maxCachedBytes}
 }
 
 // Key implements lines.Decoder.
@@ -107,28 +106,15 @@ func (e *entry) decode(payload []byte) lines.Decoded {
 }
 
 func (d *Decoder) lookup(ctx context.Context, key cacheKey) (*entry, error) {
-	if element, ok := d.entries[key]; ok {
-		if e := element.Value.(*entry); e.err == nil || time.Since(e.fetched) < failureLifetime {
-			d.order.MoveToFront(element)
-			return e, nil
-		}
-		d.evict(element)
+	if e, ok := d.entries.Get(key); ok && (e.err == nil || time.Since(e.fetched) < failureLifetime) {
+		return e, nil
 	}
+	d.entries.Remove(key)
 	e, err := d.fetch(ctx, key)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		d.entries.Add(key, e, e.bytes, d.maxBytes)
 	}
-	d.entries[key] = d.order.PushFront(e)
-	for d.bytes += e.bytes; d.bytes > d.maxBytes && d.order.Len() > 1; {
-		d.evict(d.order.Back())
-	}
-	return e, nil
-}
-
-func (d *Decoder) evict(element *list.Element) {
-	e := d.order.Remove(element).(*entry)
-	delete(d.entries, e.key)
-	d.bytes -= e.bytes
+	return e, err
 }
 
 // fetch returns an error if the registry is unavailable. If the cause is the schema, the entry holds the error.

@@ -86,7 +86,7 @@ func TestDecoderCachesWithinItsLimit(t *testing.T) {
 		require.Equal(t, []int32{1, 9}, fetched(1, 9, 1, 9))
 		require.NoError(t, pause.For(t.Context(), failureLifetime))
 		require.Equal(t, []int32{9}, fetched(1, 9))
-		d.maxBytes = d.bytes
+		d.maxBytes = d.entries.Bytes()
 		require.Equal(t, []int32{10, 9}, fetched(1, 10, 1, 9))
 	})
 }
