@@ -11,13 +11,7 @@ import (
 // Events queries another node for its recent events. It fails if the node does not respond within QueryTimeout, or runs
 // a release that records no events.
 func (r *Router) Events(ctx context.Context, nodeID string) ([]events.Event, error) {
-	client, err := r.cfg.Peers.Client(nodeID)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
-	defer cancel()
-	res, err := client.GetEvents(ctx, &nodev1.GetEventsRequest{})
+	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetEventsRequest{}, nodev1.NodeServiceClient.GetEvents)
 	if err != nil {
 		return nil, err
 	}

@@ -19,24 +19,12 @@ type Mirrors interface {
 
 // MirrorStatus asks another node for the status of a mirror, which may list many partitions.
 func (r *Router) MirrorStatus(ctx context.Context, nodeID string, req *nodev1.GetMirrorStatusRequest) (*nodev1.GetMirrorStatusResponse, error) {
-	client, err := r.cfg.Peers.Client(nodeID)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, 3*QueryTimeout)
-	defer cancel()
-	return client.GetMirrorStatus(ctx, req)
+	return query(ctx, r, nodeID, 3*QueryTimeout, req, nodev1.NodeServiceClient.GetMirrorStatus)
 }
 
 // MirrorErrors asks another node what keeps it from copying for a mirror. It waits at most QueryTimeout.
 func (r *Router) MirrorErrors(ctx context.Context, nodeID string, req *nodev1.GetMirrorErrorsRequest) (*nodev1.GetMirrorErrorsResponse, error) {
-	client, err := r.cfg.Peers.Client(nodeID)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
-	defer cancel()
-	return client.GetMirrorErrors(ctx, req)
+	return query(ctx, r, nodeID, QueryTimeout, req, nodev1.NodeServiceClient.GetMirrorErrors)
 }
 
 // CopyMirrorSchemas asks the metadata leader to import the source's registry now.

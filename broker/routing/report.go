@@ -127,13 +127,7 @@ func groupFromProto(g *nodev1.Group) transport.Group {
 // Report queries another node for its report. It returns nil if the node does not respond or its release does not
 // support reports.
 func (r *Router) Report(ctx context.Context, nodeID string) *NodeReport {
-	client, err := r.cfg.Peers.Client(nodeID)
-	if err != nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
-	defer cancel()
-	res, err := client.GetNodeReport(ctx, &nodev1.GetNodeReportRequest{})
+	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetNodeReportRequest{}, nodev1.NodeServiceClient.GetNodeReport)
 	if err != nil || res.GetReport() == nil {
 		return nil
 	}

@@ -19,13 +19,9 @@ const fallbackConcurrency = 16
 // ShardStatuses queries another node for the status of its replicas of the given shards, in one request. The result
 // omits the shards of which the node has no replica. It is nil if the node does not respond within QueryTimeout.
 func (r *Router) ShardStatuses(ctx context.Context, nodeID string, shards []uint32) map[uint32]*replica.Status {
-	client, err := r.cfg.Peers.Client(nodeID)
-	if err != nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, QueryTimeout) // It also covers the fallback.
 	defer cancel()
-	res, err := client.GetReplicas(ctx, &nodev1.GetReplicasRequest{Shards: shards})
+	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetReplicasRequest{Shards: shards}, nodev1.NodeServiceClient.GetReplicas)
 	if status.Code(err) == codes.Unimplemented {
 		return r.statusOfEach(ctx, nodeID, shards)
 	}
@@ -73,14 +69,11 @@ func (s *service) GetReplicas(_ context.Context, req *nodev1.GetReplicasRequest)
 
 // Status queries another node for the status of its replica of a Raft group. It returns nil if the query fails.
 func (r *Router) Status(ctx context.Context, nodeID string, g transport.Group) *replica.Status {
-	client, err := r.cfg.Peers.Client(nodeID)
+	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetReplicaRequest{Group: groupToProto(g)}, nodev1.NodeServiceClient.GetReplica)
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
-	defer cancel()
-	status, _ := replica.QueryStatus(ctx, client, groupToProto(g))
-	return status
+	return replica.StatusFromProto(res)
 }
 
 // GetReplica implements nodev1.NodeServiceServer.

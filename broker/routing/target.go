@@ -2,6 +2,7 @@ package routing
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
@@ -53,6 +54,19 @@ func send[Req, Res any](ctx context.Context, t Target, req Req,
 	return call(ctx, req, func(ctx context.Context, req Req, opts ...grpc.CallOption) (Res, error) {
 		return method(t.client, ctx, req, opts...)
 	})
+}
+
+// query makes an RPC to the node with the given ID, and waits for at most timeout. It does not convert the error.
+func query[Req, Res any](ctx context.Context, r *Router, nodeID string, timeout time.Duration, req Req,
+	method func(nodev1.NodeServiceClient, context.Context, Req, ...grpc.CallOption) (Res, error),
+) (res Res, err error) {
+	client, err := r.cfg.Peers.Client(nodeID)
+	if err != nil {
+		return res, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return method(client, ctx, req)
 }
 
 // call makes an RPC to another node and converts any error to a *reason.Error. An RPC that never got a connection is
