@@ -45,7 +45,7 @@ func (c *Controller) Resume(ctx context.Context, r *streamhousev1.ResumeMirrorRe
 		return nil, reason.New(reason.WrongMirrorState, "mirror %s is paused as a whole; resume it without selecting topics", sel.mirror.Name)
 	}
 	stopped := sel.unpromoted().where(func(t *fsm.Topic) bool { return !sel.view.Copying(t) })
-	var n notices
+	var n source.Notices
 	var changes []*metav1.ChangeMirror
 	if r.GetSkip() {
 		if changes, err = c.planSkips(ctx, stopped.where(hasLoss), &n); err != nil {
@@ -55,7 +55,7 @@ func (c *Controller) Resume(ctx context.Context, r *streamhousev1.ResumeMirrorRe
 	lossless := stopped.where(func(t *fsm.Topic) bool { return !hasLoss(t) })
 	if !r.GetSkip() {
 		for _, t := range stopped.where(hasLoss).topics {
-			n.addf(noticeTopic, t.Name, "remains stopped until it is reset, or resumed with --skip to accept the loss: %s", t.Mirror.GetMessage())
+			n.Addf(noticeTopic, t.Name, "remains stopped until it is reset, or resumed with --skip to accept the loss: %s", t.Mirror.GetMessage())
 		}
 		stopped = lossless
 	}
@@ -68,7 +68,7 @@ func (c *Controller) Resume(ctx context.Context, r *streamhousev1.ResumeMirrorRe
 	if err := c.apply(ctx, r.GetDryRun(), changes...); err != nil {
 		return nil, err
 	}
-	return &streamhousev1.ResumeMirrorResponse{Topics: c.describeAffected(ctx, stopped, false), Notices: n.sorted()}, nil
+	return &streamhousev1.ResumeMirrorResponse{Topics: c.describeAffected(ctx, stopped, false), Notices: sortedNotices(n)}, nil
 }
 
 // hasLoss reports whether a topic can continue only without records that the source has removed.
@@ -83,7 +83,7 @@ func resumeChange(m *fsm.Mirror, resume *metav1.ChangeMirror_Resume, topics ...*
 }
 
 // planSkips returns the changes that continue at the source's log start offsets, and adds notices that say what is lost.
-func (c *Controller) planSkips(ctx context.Context, sel selection, n *notices) (changes []*metav1.ChangeMirror, err error) {
+func (c *Controller) planSkips(ctx context.Context, sel selection, n *source.Notices) (changes []*metav1.ChangeMirror, err error) {
 	if len(sel.topics) == 0 {
 		return nil, nil
 	}
@@ -98,11 +98,11 @@ func (c *Controller) planSkips(ctx context.Context, sel selection, n *notices) (
 				return nil, start.Err
 			} else if start.Offset > copied[i] {
 				skipTo[tp.Partition] = start.Offset
-				n.addf(noticeTopic, t.Name, "partition %d skips the offsets %d to %d, which the source has deleted", i, copied[i], start.Offset-1)
+				n.Addf(noticeTopic, t.Name, "partition %d skips the offsets %d to %d, which the source has deleted", i, copied[i], start.Offset-1)
 			}
 		}
 		if _, compacted := t.CompactionConfig(); compacted {
-			n.addf(noticeTopic, t.Name, "keys that were deleted at the source may keep their values here")
+			n.Addf(noticeTopic, t.Name, "keys that were deleted at the source may keep their values here")
 		}
 		changes = append(changes, resumeChange(sel.mirror, &metav1.ChangeMirror_Resume{Skip: true, SkipTo: skipTo}, t))
 	}
@@ -149,7 +149,7 @@ func (c *Controller) planReset(ctx context.Context, sel selection) (changes []*m
 	}
 	for _, t := range sel.topics {
 		theirs := listing.Topics[t.Name]
-		config, err := translateConfigs(t.Name, configs[t.Name], new(notices))
+		config, err := translateConfigs(t.Name, configs[t.Name], new(source.Notices))
 		if err := cmp.Or(theirs.Err, err); err != nil {
 			return nil, source.Errorf("nothing was reset, because topic %s cannot be copied again: %w", t.Name, err)
 		}

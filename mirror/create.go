@@ -36,7 +36,7 @@ func (c *Controller) Create(ctx context.Context, r *streamhousev1.CreateMirrorRe
 	if err != nil {
 		return nil, err
 	}
-	var n notices
+	var n source.Notices
 	if err := c.checkSecret(ctx, m, &n); err != nil {
 		return nil, err
 	}
@@ -58,11 +58,10 @@ func (c *Controller) Create(ctx context.Context, r *streamhousev1.CreateMirrorRe
 			return nil, err
 		}
 		if err := c.executePlan(ctx, m, plan); err != nil {
-			n.addf(noticeTopic, "", "failed to create some topics; the mirror retries: %v", err)
+			n.Addf(noticeTopic, "", "failed to create some topics; the mirror retries: %v", err)
 		}
 	}
-	n = slices.Concat(n, res.GetNotices(), plan.report(m).notices)
-	res.Notices = n.sorted()
+	res.Notices = sortedNotices(slices.Concat(n, res.GetNotices(), plan.report(m).notices))
 	return res, nil
 }
 
@@ -90,7 +89,7 @@ func createChange(m *fsm.Mirror) *metav1.ChangeMirror {
 }
 
 // checkSecret fails if a node cannot use the mirror's secret, because any node may come to lead a mirrored partition.
-func (c *Controller) checkSecret(ctx context.Context, m *fsm.Mirror, n *notices) error {
+func (c *Controller) checkSecret(ctx context.Context, m *fsm.Mirror, n *source.Notices) error {
 	if m.Spec.GetSecret() == "" {
 		return nil
 	}
@@ -98,7 +97,7 @@ func (c *Controller) checkSecret(ctx context.Context, m *fsm.Mirror, n *notices)
 	var lacking []string
 	for _, node := range slices.Sorted(maps.Keys(byNode)) {
 		if res := byNode[node]; res == nil {
-			n.addf(noticeNode, node, "did not respond; make sure that it has secret %s", m.Spec.GetSecret())
+			n.Addf(noticeNode, node, "did not respond; make sure that it has secret %s", m.Spec.GetSecret())
 		} else if res.GetSecret() != "" {
 			lacking = append(lacking, node)
 		}
@@ -158,7 +157,7 @@ func (c *Controller) previewMirror(ctx context.Context, client *source.Client, m
 	res := &streamhousev1.CreateMirrorResponse{Mirror: (&observations{seenMs: time.Now().UnixMilli()}).summarize(view, m)}
 	var (
 		wg                sync.WaitGroup
-		n                 notices
+		n                 source.Notices
 		consumers         groups.Status
 		rules             acls.Result
 		schemas           schemaimport.Result
@@ -173,7 +172,7 @@ func (c *Controller) previewMirror(ctx context.Context, client *source.Client, m
 			schemas, schemaErr = schemaimport.NewMirror(c.cfg.Sources.Dialer(), c.cfg.Registry, m).Plan(ctx)
 			if schemaErr != nil && ctx.Err() != nil { // A large registry is no reason to reject the mirror.
 				message := fmt.Sprintf("the registry could not be read within %s; the mirror's status will show any conflicts", previewTimeout)
-				schemas.Notices, schemaErr = notices{{Kind: noticeSchema, Message: message}}, nil
+				schemas.Notices, schemaErr = source.Notices{{Kind: noticeSchema, Message: message}}, nil
 			}
 		})
 	}

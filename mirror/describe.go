@@ -7,6 +7,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
 // The states that a mirror and a topic have in common.
@@ -134,10 +135,10 @@ func (o *observations) describe(sel selection, req *nodev1.GetMirrorStatusReques
 	}
 	res.Topics = o.describeTopics(sel, req.GetRequest().GetIncludePartitions())
 	res.Acls, res.Schemas = int32(max(len(sel.mirror.ACLs), o.reports[partACLs].count)), int32(o.reports[partSchemas].count)
-	var n notices
+	var n source.Notices
 	for _, p := range parts {
 		if n = append(n, o.reports[p].notices...); o.isFailing(sel.mirror, p) {
-			n.addf(noticeFailure, "", "failed to copy the %s: %v", p.noun, o.reports[p].err)
+			n.Addf(noticeFailure, "", "failed to copy the %s: %v", p.noun, o.reports[p].err)
 		}
 	}
 	res.Notices = n

@@ -24,7 +24,7 @@ type topicPlan struct {
 	// changes and failed are keyed by the name of a topic.
 	changes map[string]*metav1.ChangeMirror
 	failed  map[string]error
-	notices notices
+	notices source.Notices
 }
 
 // planTopics compares a view with a listing of the source's topics. It ignores the topics that are not listed.
@@ -40,7 +40,7 @@ func planTopics(ctx context.Context, client *source.Client, view *fsm.View, m *f
 		switch t, exists := view.Topic(name); {
 		case belongsTo(t, m) && (!view.Copying(t) || orphanCause(t, theirs) != ""):
 		case !belongsTo(t, m) && slices.Contains(m.DeletedTopics, name):
-			plan.notices.addf(noticeTopic, name, "not copied, because its copy was deleted here")
+			plan.notices.Addf(noticeTopic, name, "not copied, because its copy was deleted here")
 		case exists && !belongsTo(t, m):
 			plan.failed[name] = reason.New(reason.TopicExists, "a topic with this name already exists here")
 		case theirs.Err != nil:
@@ -86,7 +86,7 @@ func (p *topicPlan) addTopic(view *fsm.View, m *fsm.Mirror, theirs source.Topic,
 		p.changes[t.Name] = change
 	}
 	if c, compacted := (&fsm.Topic{Config: config}).CompactionConfig(); compacted && c.DeleteRetentionMs < minStaleMs(m) {
-		p.notices.addf(noticeConfig, theirs.Name, "%s is only %d, so the source may remove a tombstone before it is copied; raise it to at least %d there",
+		p.notices.Addf(noticeConfig, theirs.Name, "%s is only %d, so the source may remove a tombstone before it is copied; raise it to at least %d there",
 			fsm.ConfigDeleteRetention, c.DeleteRetentionMs, minStaleMs(m))
 	}
 	return err
@@ -146,10 +146,10 @@ func (c *Controller) syncTopics(ctx context.Context, client *source.Client, m *f
 func (p *topicPlan) report(m *fsm.Mirror) report {
 	r := report{notices: slices.Clone(p.notices)}
 	for _, pattern := range unusedPatterns(m.Spec.GetTopics(), p.selected) {
-		r.notices.addf(noticeTopic, "", "no topic that the mirror can see at the source matches %s", explainPattern(pattern))
+		r.notices.Addf(noticeTopic, "", "no topic that the mirror can see at the source matches %s", explainPattern(pattern))
 	}
 	for name, err := range p.failed {
-		r.notices.addf(noticeTopic, name, "cannot copy the topic or its configs: %v", err)
+		r.notices.Addf(noticeTopic, name, "cannot copy the topic or its configs: %v", err)
 	}
 	if len(p.failed) > 0 {
 		r.err = fmt.Errorf("%d of %d topics have errors", len(p.failed), len(p.selected))

@@ -1,8 +1,8 @@
 package mirror
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -28,27 +28,12 @@ const (
 	maxListed = 10
 )
 
-type notices []*streamhousev1.MirrorNotice
-
-func (n *notices) addf(kind, name, format string, args ...any) {
-	*n = append(*n, &streamhousev1.MirrorNotice{Kind: kind, Name: source.Printable(name), Message: source.Printable(fmt.Sprintf(format, args...))})
-}
-
-// sorted returns the notices in order of their kinds and names, and counts those above maxNoticesPerKind instead of
-// listing them.
-func (n *notices) sorted() (out notices) {
-	byKind := make(map[string]notices)
-	for _, notice := range *n {
-		byKind[notice.GetKind()] = append(byKind[notice.GetKind()], notice)
-	}
-	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
-		list := byKind[kind]
-		slices.SortStableFunc(list, func(a, b *streamhousev1.MirrorNotice) int { return strings.Compare(a.GetName(), b.GetName()) })
-		if out = append(out, list[:min(len(list), maxNoticesPerKind)]...); len(list) > maxNoticesPerKind {
-			out.addf(kind, "", "%d more notices of this kind are not listed", len(list)-maxNoticesPerKind)
-		}
-	}
-	return out
+// sortedNotices returns the notices of a response in order of their kinds and names.
+func sortedNotices(n source.Notices) source.Notices {
+	slices.SortStableFunc(n, func(a, b *streamhousev1.MirrorNotice) int {
+		return cmp.Or(strings.Compare(a.GetKind(), b.GetKind()), strings.Compare(a.GetName(), b.GetName()))
+	})
+	return n.Limited(maxNoticesPerKind)
 }
 
 func errorText(err error) string {

@@ -28,7 +28,7 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 	if err != nil {
 		return nil, err
 	}
-	var n notices
+	var n source.Notices
 	if !r.GetForce() && !r.GetDryRun() {
 		c.discoverNow(ctx, r.GetName(), &n)
 	}
@@ -48,9 +48,9 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 		switch {
 		case len(sel.mirror.Spec.GetGroups()) == 0:
 		case !release:
-			n.addf(noticeGroup, "", "other topics remain, so the takeover of a consumer group still needs the source; force all topics if it is lost")
+			n.Addf(noticeGroup, "", "other topics remain, so the takeover of a consumer group still needs the source; force all topics if it is lost")
 		default:
-			n.addf(noticeGroup, "", "all consumer groups are taken over with the offsets that were last copied, so they may repeat records")
+			n.Addf(noticeGroup, "", "all consumer groups are taken over with the offsets that were last copied, so they may repeat records")
 		}
 	case len(pending.topics) == 0: // This finishes a mirror whose last topics a recovery has promoted.
 		change.Change = &metav1.ChangeMirror_Promote_{Promote: &metav1.ChangeMirror_Promote{}}
@@ -63,11 +63,11 @@ func (c *Controller) Promote(ctx context.Context, r *streamhousev1.PromoteMirror
 	if change.GetBeginPromotion() != nil {
 		c.previewPromotion(ctx, pending, &n)
 	}
-	return &streamhousev1.PromoteMirrorResponse{Topics: c.describeAffected(ctx, sel, true), Notices: n.sorted()}, nil
+	return &streamhousev1.PromoteMirrorResponse{Topics: c.describeAffected(ctx, sel, true), Notices: sortedNotices(n)}, nil
 }
 
 // discoverNow adds the source's newest topics, which would never be copied if the promotion finished the mirror.
-func (c *Controller) discoverNow(ctx context.Context, name string, n *notices) {
+func (c *Controller) discoverNow(ctx context.Context, name string, n *source.Notices) {
 	m, ok := c.meta.View().Mirror(name)
 	if !ok || !isActive(m) {
 		return
@@ -76,11 +76,11 @@ func (c *Controller) discoverNow(ctx context.Context, name string, n *notices) {
 	defer cancel()
 	plan, err := c.addNewTopics(ctx, m)
 	if err != nil {
-		n.addf(noticeTopic, "", "failed to look for new topics: %v", err)
+		n.Addf(noticeTopic, "", "failed to look for new topics: %v", err)
 		return
 	}
 	for topic, err := range plan.failed {
-		n.addf(noticeTopic, topic, "remains at the source, because it cannot be copied: %v", err)
+		n.Addf(noticeTopic, topic, "remains at the source, because it cannot be copied: %v", err)
 	}
 }
 
@@ -105,16 +105,16 @@ func (sel selection) coversAllUnpromoted() bool {
 }
 
 // previewPromotion adds a notice for everything that delays a promotion or remains at the source.
-func (c *Controller) previewPromotion(ctx context.Context, pending selection, n *notices) {
+func (c *Controller) previewPromotion(ctx context.Context, pending selection, n *source.Notices) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	ends, err := c.sourceOffsets(ctx, pending, source.HighWatermark)
 	if err != nil {
-		n.addf(noticeTopic, "", "a promotion that is not forced waits for the source: %v", err)
+		n.Addf(noticeTopic, "", "a promotion that is not forced waits for the source: %v", err)
 		return
 	}
 	for topic, differences := range c.differences(ctx, pending, ends) {
-		n.addf(noticeTopic, topic, "the promotion waits, because %s", listOf(differences, "; "))
+		n.Addf(noticeTopic, topic, "the promotion waits, because %s", listOf(differences, "; "))
 	}
 	client, err := c.cfg.Sources.Get(pending.mirror)
 	if err != nil {
@@ -122,15 +122,15 @@ func (c *Controller) previewPromotion(ctx context.Context, pending selection, n 
 	}
 	for _, g := range c.listGroups(ctx, client, pending.mirror, n).Groups {
 		if g.GetSourceMembers() > 0 {
-			n.addf(noticeGroup, g.GetName(), "still has members at the source (%d), which will not see the records that are written here", g.GetSourceMembers())
+			n.Addf(noticeGroup, g.GetName(), "still has members at the source (%d), which will not see the records that are written here", g.GetSourceMembers())
 		}
 	}
 }
 
-func (c *Controller) listGroups(ctx context.Context, client *source.Client, m *fsm.Mirror, n *notices) groups.Status {
+func (c *Controller) listGroups(ctx context.Context, client *source.Client, m *fsm.Mirror, n *source.Notices) groups.Status {
 	status, err := groups.List(ctx, c.meta.View(), c.cfg.Router, client, m)
 	if *n = append(*n, status.Notices...); err != nil {
-		n.addf(noticeGroup, "", "failed to list the consumer groups: %v", err)
+		n.Addf(noticeGroup, "", "failed to list the consumer groups: %v", err)
 	}
 	return status
 }

@@ -64,7 +64,7 @@ func (c *Controller) status(ctx context.Context, sel selection, req *nodev1.GetM
 	} else {
 		const outdated = "the metadata leader is unavailable, so the progress is unknown and the states may be out of date"
 		res = new(observations).describe(sel, req)
-		res.Mirror.Error, res.Notices = outdated, notices{{Kind: noticeMetadata, Message: outdated}}
+		res.Mirror.Error, res.Notices = outdated, source.Notices{{Kind: noticeMetadata, Message: outdated}}
 	}
 	if !isActive(sel.mirror) {
 		return res
@@ -110,8 +110,7 @@ func (c *Controller) localStatus(sel selection, req *nodev1.GetMirrorStatusReque
 	defer s.mu.Unlock()
 	res := s.describe(sel, req)
 	if !req.GetSummary() {
-		n := notices(slices.Concat(res.GetNotices(), status.Notices))
-		res.Groups, res.Notices = status.Groups, n.sorted()
+		res.Groups, res.Notices = status.Groups, sortedNotices(slices.Concat(res.GetNotices(), status.Notices))
 	}
 	return proto.CloneOf(res) // The groups and notices are shared, and callers edit the response.
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/mirror/acls"
 	"github.com/streamhouse/streamhouse/mirror/groups"
 	"github.com/streamhouse/streamhouse/mirror/schemaimport"
+	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
 const (
@@ -38,7 +39,7 @@ var (
 // report is the outcome of a part's last round.
 type report struct {
 	count   int
-	notices notices
+	notices source.Notices
 	err     error
 }
 

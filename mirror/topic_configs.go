@@ -17,7 +17,7 @@ var retentionConfigs = []string{fsm.ConfigCleanupPolicy, fsm.ConfigRetentionMs}
 
 // translateConfigs returns the configs that make a topic behave here as it does at the source. It omits the source's
 // defaults if they equal ours or have no effect here, and adds a notice for each other config that it cannot copy.
-func translateConfigs(topic string, theirs source.Config, n *notices) (map[string]string, error) {
+func translateConfigs(topic string, theirs source.Config, n *source.Notices) (map[string]string, error) {
 	if theirs.Err != nil {
 		return nil, theirs.Err
 	}
@@ -33,13 +33,13 @@ func translateConfigs(topic string, theirs source.Config, n *notices) (map[strin
 		case slices.Contains(retentionConfigs, key):
 			return nil, source.Errorf("copy the configs of topic %s: %w", topic, err)
 		default:
-			n.addf(noticeConfig, topic, "not copied: %v", err)
+			n.Addf(noticeConfig, topic, "not copied: %v", err)
 		}
 	}
 	for _, key := range retentionConfigs {
 		if _, reported := theirs.Values[key]; !reported {
 			ours[fsm.ConfigRetentionMs] = strconv.Itoa(fsm.Unlimited)
-			n.addf(noticeConfig, topic, "the source does not report %s, so %s is unlimited here", key, fsm.ConfigRetentionMs)
+			n.Addf(noticeConfig, topic, "the source does not report %s, so %s is unlimited here", key, fsm.ConfigRetentionMs)
 			break
 		}
 	}
@@ -53,12 +53,12 @@ func isNeedlessDefault(key, value string) bool {
 
 // keepRetention removes the changes from config that would make a topic's records expire sooner. Lowering the retention is
 // a common way to empty a Kafka topic, and the copy must survive that if the mirror was created with --keep.
-func keepRetention(t *fsm.Topic, config map[string]string, n *notices) {
+func keepRetention(t *fsm.Topic, config map[string]string, n *source.Notices) {
 	have, want := t.EffectiveConfig(), (&fsm.Topic{Config: config}).EffectiveConfig()
 	keep := func(key string, ours, theirs int64) {
 		if theirs != fsm.Unlimited && (ours == fsm.Unlimited || theirs < ours) {
 			config[key] = strconv.FormatInt(ours, 10)
-			n.addf(noticeConfig, t.Name, "%s remains %d because of --keep, although it is %d at the source", key, ours, theirs)
+			n.Addf(noticeConfig, t.Name, "%s remains %d because of --keep, although it is %d at the source", key, ours, theirs)
 		}
 	}
 	keep(fsm.ConfigRetentionMs, have.RetentionMs, want.RetentionMs)

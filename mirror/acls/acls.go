@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
@@ -42,7 +41,7 @@ type Metadata interface {
 type Result struct {
 	// ACLs counts the source's ACLs that this cluster has, or would have after a dry run.
 	ACLs    int
-	Notices []*streamhousev1.MirrorNotice
+	Notices source.Notices
 }
 
 // Plan returns what Sync would copy. The mirror does not need to exist. If the source has no authorizer, or its ACLs
@@ -50,14 +49,15 @@ type Result struct {
 func Plan(ctx context.Context, c *source.Client, view *fsm.View, m *fsm.Mirror) (Result, error) {
 	listed, err := list(ctx, c)
 	if errors.Is(err, errNoAuthorizer) {
-		return Result{Notices: []*streamhousev1.MirrorNotice{{Kind: kindACL, Message: err.Error()}}}, nil
+		return Result{Notices: source.Notices{{Kind: kindACL, Message: err.Error()}}}, nil
 	}
 	if err != nil {
 		return Result{}, err
 	}
 	p := newPlan(view, m, listed)
 	if p.blocked != nil {
-		return Result{Notices: append(p.notices, &streamhousev1.MirrorNotice{Kind: kindACL, Message: p.blocked.Error()})}, nil //nolint:nilerr // The notice reports it.
+		p.notices.Addf(kindACL, "", "%v", p.blocked)
+		return Result{Notices: p.notices}, nil //nolint:nilerr // The notice reports it.
 	}
 	return Result{ACLs: len(p.wanted), Notices: p.notices}, nil
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/auth/kafkaacl"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -41,14 +40,13 @@ type plan struct {
 	changes []change
 	// blocked is the reason why nothing is granted, or nil.
 	blocked error
-	notices []*streamhousev1.MirrorNotice
-	noted   map[string]int // by kind
+	notices source.Notices
 }
 
 func newPlan(view *fsm.View, m *fsm.Mirror, listed []kmsg.CreateACLsRequestCreation) *plan {
-	p, state := &plan{noted: make(map[string]int)}, view.Access()
+	p, state := &plan{}, view.Access()
 	if state.Mode() != access.Enforce {
-		p.notef(kindACL, "", "this cluster does not enforce ACLs yet; see streamhouse cluster security")
+		p.notices.Addf(kindACL, "", "this cluster does not enforce ACLs yet; see streamhouse cluster security")
 	}
 	// Each broker lists the ACLs in its own order, but the notices should stay the same.
 	slices.SortFunc(listed, func(a, b kmsg.CreateACLsRequestCreation) int {
@@ -60,38 +58,28 @@ func newPlan(view *fsm.View, m *fsm.Mirror, listed []kmsg.CreateACLsRequestCreat
 	}
 	p.compare(state, m)
 	p.noteUsers(state)
-	for _, kind := range []string{kindACL, kindUser} {
-		if n := p.noted[kind]; n > maxNotices {
-			p.notices = append(p.notices, &streamhousev1.MirrorNotice{Kind: kind, Message: fmt.Sprintf("only %d of %d notices are listed", maxNotices, n)})
-		}
-	}
+	p.notices = p.notices.Limited(maxNotices)
 	return p
-}
-
-func (p *plan) notef(kind, name, format string, args ...any) {
-	if p.noted[kind]++; p.noted[kind] <= maxNotices {
-		p.notices = append(p.notices, &streamhousev1.MirrorNotice{Kind: kind, Name: name, Message: source.Printable(fmt.Sprintf(format, args...))})
-	}
 }
 
 // consider decides whether one of the source's ACLs is copied.
 func (p *plan) consider(view *fsm.View, m *fsm.Mirror, k *kmsg.CreateACLsRequestCreation) {
 	switch a, err := kafkaacl.Parse(k); {
 	case k.ResourceType == kmsg.ACLResourceTypeDelegationToken, k.ResourceType == kmsg.ACLResourceTypeUser:
-		p.notef(kindACL, "", "%s is not copied, because this cluster has no such resources", describe(k))
+		p.notices.Addf(kindACL, "", "%s is not copied, because this cluster has no such resources", describe(k))
 	case k.ResourceType == kmsg.ACLResourceTypeCluster && !m.Spec.GetClusterAcls():
-		p.notef(kindACL, "", "%s is not copied without --cluster-acls", describe(k))
+		p.notices.Addf(kindACL, "", "%s is not copied without --cluster-acls", describe(k))
 	case err != nil:
-		p.notef(kindACL, "", "%s cannot be stored: %v", describe(k), err)
+		p.notices.Addf(kindACL, "", "%s cannot be stored: %v", describe(k), err)
 		if k.PermissionType != kmsg.ACLPermissionTypeAllow && p.blocked == nil {
 			p.blocked = source.Errorf("no ACL is copied until the source no longer has %s, which cannot be stored", describe(k))
 		}
 	case stopsProducers(view, m, a):
-		p.notef(kindACL, "", "%s is not copied, because it would stop all producers here after the promotion", describe(k))
+		p.notices.Addf(kindACL, "", "%s is not copied, because it would stop all producers here after the promotion", describe(k))
 	default:
 		p.wanted = append(p.wanted, a)
 		if a.Deny && a.Type == access.Topics && a.Operation == access.Write {
-			p.notef(kindACL, "", "%s also applies here after the promotion; to stop producers only at the source, deny User:* instead", describe(k))
+			p.notices.Addf(kindACL, "", "%s also applies here after the promotion; to stop producers only at the source, deny User:* instead", describe(k))
 		}
 	}
 }
@@ -158,7 +146,7 @@ func (p *plan) noteUsers(state *access.State) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		if u, _ := state.User(name); len(u.Scram)+len(u.Tokens) == 0 {
-			p.notef(kindUser, name, "the user has no password or token here, and needs one unless it logs in with a certificate or an identity provider")
+			p.notices.Addf(kindUser, name, "the user has no password or token here, and needs one unless it logs in with a certificate or an identity provider")
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -14,9 +13,6 @@ import (
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/shard/group"
 )
-
-// maxNotices limits the notices of a Status.
-const maxNotices = 1000
 
 // The states of a streamhousev1.MirrorGroup.
 const (
@@ -29,7 +25,7 @@ const (
 type Status struct {
 	// Groups is sorted by name.
 	Groups  []*streamhousev1.MirrorGroup
-	Notices []*streamhousev1.MirrorNotice
+	Notices source.Notices
 	// Waiting is the number of groups in StateWaiting.
 	Waiting int
 	// Err says why offsets are not being copied. It also has a notice.
@@ -39,20 +35,11 @@ type Status struct {
 	Conflict error
 }
 
-func (s *Status) notify(name, message string) {
-	if len(s.Notices) == maxNotices {
-		name, message = "", fmt.Sprintf("only the first %d notices about groups are listed", maxNotices)
-	}
-	if len(s.Notices) <= maxNotices {
-		s.Notices = append(s.Notices, &streamhousev1.MirrorNotice{
-			Kind: "group", Name: strings.ToValidUTF8(fmt.Sprintf("%.1024s", name), "\uFFFD"), Message: strings.ToValidUTF8(message, "\uFFFD"),
-		})
-	}
-}
+func (s *Status) notify(name, message string) { s.Notices.Addf("group", name, "%s", message) }
 
 func (s *Status) fail(err error) {
-	notice := &streamhousev1.MirrorNotice{Kind: "failure", Message: source.Printable("failed to copy offsets: " + err.Error())}
-	s.Err, s.Notices = err, slices.Insert(s.Notices, 0, notice)
+	s.Err = err
+	s.Notices.Addf("failure", "", "failed to copy offsets: %v", err)
 }
 
 // List describes the groups of a mirror without changing them. The mirror need not exist yet.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
@@ -15,6 +14,7 @@ import (
 
 const (
 	mirrorRequestTimeout = 15 * time.Second
+	noticeKind           = "schema"
 	maxNotices           = 100
 )
 
@@ -36,7 +36,7 @@ type Result struct {
 	// Versions counts the source's versions that this cluster has, or would have after a dry run.
 	Versions int
 	// Notices lists the conflicts, and the versions that only this cluster has.
-	Notices []*streamhousev1.MirrorNotice
+	Notices source.Notices
 }
 
 // NewMirror returns the import of a mirror that has a registry. It holds no connections between its calls.
@@ -81,10 +81,14 @@ func (m *Mirror) run(ctx context.Context, kind round) (Result, error) {
 		m.copied += report.Imported
 	}
 	result, conflicts := Result{Versions: m.copied}, len(report.Conflicts)
-	for _, c := range report.Conflicts[:min(conflicts, maxNotices)] {
-		result.Notices = append(result.Notices, c.notice())
+	for _, c := range report.Conflicts {
+		if c.Version != 0 {
+			c.Reason = fmt.Sprintf("version %d stops the import: %s", c.Version, c.Reason)
+		}
+		result.Notices.Addf(noticeKind, c.Subject, "%s", c.Reason)
 	}
-	result.Notices = append(result.Notices, leftovers[:min(len(leftovers), maxNotices-len(result.Notices))]...)
+	result.Notices = append(result.Notices, leftovers...)
+	result.Notices = result.Notices.Limited(maxNotices)
 	switch {
 	case kind == dryRound && conflicts == 0:
 		result.Versions += report.Imported
@@ -95,19 +99,7 @@ func (m *Mirror) run(ctx context.Context, kind round) (Result, error) {
 	return result, err
 }
 
-func (c Conflict) notice() *streamhousev1.MirrorNotice {
-	message := c.Reason
-	if c.Version != 0 {
-		message = fmt.Sprintf("version %d stops the import: %s", c.Version, c.Reason)
-	}
-	return newNotice(c.Subject, message)
-}
-
-func newNotice(subject, message string) *streamhousev1.MirrorNotice {
-	return &streamhousev1.MirrorNotice{Kind: "schema", Name: source.Printable(subject), Message: source.Printable(message)}
-}
-
-func (m *Mirror) importOnce(ctx context.Context, options Options) (report *Report, leftovers []*streamhousev1.MirrorNotice, err error) {
+func (m *Mirror) importOnce(ctx context.Context, options Options) (report *Report, leftovers source.Notices, err error) {
 	access, err := m.dialer.Registry(m.mirror.Spec)
 	if err != nil {
 		return nil, nil, err
@@ -130,18 +122,17 @@ func (m *Mirror) importOnce(ctx context.Context, options Options) (report *Repor
 	return report, findLeftovers(target.state, scopes), err
 }
 
-// findLeftovers describes up to maxNotices live versions that the source lacks, usually after a permanent delete there. A
-// mirror does not delete them, because a source that has lost its schemas looks the same.
-func findLeftovers(ours *schemas.State, scopes []*scope) (notices []*streamhousev1.MirrorNotice) {
+// findLeftovers describes the live versions that the source lacks, usually after a permanent delete there. A mirror
+// does not delete them, because a source that has lost its schemas looks the same.
+func findLeftovers(ours *schemas.State, scopes []*scope) (notices source.Notices) {
 	theirs := make(map[schemas.Subject]*scope, len(scopes))
 	for _, s := range scopes {
 		theirs[s.to] = s
 	}
 	for subject := range ours.Subjects(schemas.Subject{}) {
 		for v := range ours.NewestFirst(subject, false) {
-			if len(notices) < maxNotices && theirs[subject].find(v.Number) == nil {
-				notices = append(notices, newNotice(subject.String(),
-					fmt.Sprintf("version %d does not exist at the source; to delete it here, pause the mirror first", v.Number)))
+			if theirs[subject].find(v.Number) == nil {
+				notices.Addf(noticeKind, subject.String(), "version %d does not exist at the source; to delete it here, pause the mirror first", v.Number)
 			}
 		}
 	}

@@ -219,3 +219,18 @@ func TestFailingRegistryNeitherRedirectsNorRevealsTheToken(t *testing.T) {
 		}
 	})
 }
+
+func TestNoticesAboveTheLimitAreCounted(t *testing.T) {
+	run(t, func(f *fixture) {
+		t, original := f.t, len(f.versions)
+		for i := range 103 {
+			f.versions = append(f.versions, sourceVersion{Subject: fmt.Sprint("s", i), Version: 1, ID: 2, Schema: `"int"`})
+		}
+		f.mustSync()
+		f.atSource(func() { f.versions = f.versions[:original] })
+		result, err := f.mirror.Sync(t.Context())
+		require.NoError(t, err)
+		require.Len(t, result.Notices, 101)
+		require.Equal(t, "only 100 of 103 notices are listed", result.Notices[100].GetMessage())
+	})
+}

@@ -1,0 +1,32 @@
+package source
+
+import (
+	"fmt"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+)
+
+// Notices collects what a mirror reports to the operator.
+type Notices []*streamhousev1.MirrorNotice
+
+// Addf adds a notice. The name and the arguments may come from a source, so it makes them printable.
+func (n *Notices) Addf(kind, name, format string, args ...any) {
+	*n = append(*n, &streamhousev1.MirrorNotice{Kind: kind, Name: Printable(name), Message: Printable(fmt.Sprintf(format, args...))})
+}
+
+// Limited returns the first limit notices of each kind. One more notice counts those of a kind that has more.
+func (n *Notices) Limited(limit int) (out Notices) {
+	total, seen := make(map[string]int), make(map[string]int)
+	for _, notice := range *n {
+		total[notice.GetKind()]++
+	}
+	for _, notice := range *n {
+		kind := notice.GetKind()
+		if seen[kind]++; seen[kind] <= limit {
+			out = append(out, notice)
+		} else if seen[kind] == limit+1 {
+			out.Addf(kind, "", "only %d of %d notices are listed", limit, total[kind])
+		}
+	}
+	return out
+}
