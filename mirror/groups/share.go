@@ -3,11 +3,9 @@ package groups
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -26,25 +24,10 @@ func fetchShareGroups(ctx context.Context, client *source.Client, groups map[str
 		for _, name := range names {
 			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name})
 		}
-		var failure error
-		for _, part := range client.RequestSharded(ctx, req) {
-			res, ok := part.Resp.(*kmsg.DescribeShareGroupOffsetsResponse)
-			if !ok || part.Err != nil {
-				failure = part.Err
-				continue
-			}
-			for i := range res.Groups {
-				if g := groups[res.Groups[i].GroupID]; g != nil {
-					g.offsets, g.err = startOffsetsOf(&res.Groups[i])
-				}
-			}
-		}
+		requestOffsets(ctx, client, req, groups, names, startOffsetsOf)
 		configs, err := client.GroupConfigs(ctx, names...)
 		for _, name := range names {
 			g := groups[name]
-			if g.offsets == nil {
-				g.err = cmp.Or(g.err, failure, source.Errorf("the source did not report the group's start offsets"))
-			}
 			if g.err = cmp.Or(g.err, err, configs[name].Err); g.err == nil {
 				g.config, g.err = shareConfigOf(configs[name])
 			}
@@ -55,23 +38,20 @@ func fetchShareGroups(ctx context.Context, client *source.Client, groups map[str
 	}
 }
 
-func startOffsetsOf(res *kmsg.DescribeShareGroupOffsetsResponseGroup) (map[source.TopicPartition]group.Offset, error) {
-	const what = "describe the group's start offsets"
-	if err := source.CodeError(res.ErrorCode, what); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, err
-	}
-	offsets := make(map[source.TopicPartition]group.Offset)
-	for _, t := range res.Topics {
-		for _, p := range t.Partitions {
-			if err := source.CodeError(p.ErrorCode, what); err != nil {
-				return nil, err
-			}
-			if p.StartOffset >= 0 {
-				offsets[source.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = group.Offset{Offset: p.StartOffset}
+// startOffsetsOf returns the start offsets of share groups as if they were committed offsets.
+func startOffsetsOf(res *kmsg.DescribeShareGroupOffsetsResponse) (groups []kmsg.OffsetFetchResponseGroup) {
+	for _, g := range res.Groups {
+		topics := make([]kmsg.OffsetFetchResponseGroupTopic, len(g.Topics))
+		for i, t := range g.Topics {
+			topics[i].Topic = t.Topic
+			for _, p := range t.Partitions {
+				topics[i].Partitions = append(topics[i].Partitions,
+					kmsg.OffsetFetchResponseGroupTopicPartition{Partition: p.Partition, Offset: p.StartOffset, ErrorCode: p.ErrorCode})
 			}
 		}
+		groups = append(groups, kmsg.OffsetFetchResponseGroup{Group: g.GroupID, Topics: topics, ErrorCode: g.ErrorCode})
 	}
-	return offsets, nil
+	return groups
 }
 
 // shareConfigOf returns the effective configs that differ from the defaults here, because the source's brokers may have

@@ -156,23 +156,30 @@ func fetchOffsets(ctx context.Context, client *source.Client, groups map[string]
 		for _, name := range names {
 			req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: name, MemberEpoch: -1})
 		}
-		var failure error
-		for _, part := range client.RequestSharded(ctx, req) { // It sends a request for each group to older sources.
-			res, ok := part.Resp.(*kmsg.OffsetFetchResponse)
-			if !ok || part.Err != nil {
-				failure = part.Err
-				continue
-			}
-			for i := range res.Groups {
-				if g := groups[res.Groups[i].Group]; g != nil {
-					g.offsets, g.err = offsetsOf(&res.Groups[i])
-				}
+		requestOffsets(ctx, client, req, groups, names, func(res *kmsg.OffsetFetchResponse) []kmsg.OffsetFetchResponseGroup { return res.Groups })
+	}
+}
+
+// requestOffsets sends a request for the offsets of the named groups, and sets the offsets or the error of each.
+func requestOffsets[Res kmsg.Response](ctx context.Context, client *source.Client, req kmsg.Request,
+	groups map[string]*sourceGroup, names []string, groupsOf func(Res) []kmsg.OffsetFetchResponseGroup,
+) {
+	var failure error
+	for _, part := range client.RequestSharded(ctx, req) { // It sends a request for each group to older sources.
+		res, ok := part.Resp.(Res)
+		if !ok || part.Err != nil {
+			failure = part.Err
+			continue
+		}
+		for _, fetched := range groupsOf(res) {
+			if g := groups[fetched.Group]; g != nil {
+				g.offsets, g.err = offsetsOf(&fetched)
 			}
 		}
-		for _, name := range names {
-			if g := groups[name]; g.offsets == nil {
-				g.err = cmp.Or(g.err, failure, source.Errorf("the source did not report the group's offsets"))
-			}
+	}
+	for _, name := range names {
+		if g := groups[name]; g.offsets == nil {
+			g.err = cmp.Or(g.err, failure, source.Errorf("the source did not report the group's offsets"))
 		}
 	}
 }
