@@ -50,31 +50,6 @@ func TestLeaderOnlyEntriesSurviveStallsAndLeaderChanges(t *testing.T) {
 	})
 }
 
-func TestLaggingFollowerDoesNotDelayFailover(t *testing.T) {
-	for range 12 { // The followers time out in a random order.
-		synctest.Test(t, func(t *testing.T) {
-			members := newDeferringGroup(t)
-			l := leader(t, members)
-			followers := without(members, l)
-			a, b := followers[0].replica, followers[1].replica
-			advanceClock(time.Second)
-			for range 3 {
-				require.NoError(t, l.replica.raft.Apply([]byte("a"), 0).Error())
-				synctest.Wait()
-			}
-			require.NotEqual(t, a.raft.LastIndex(), b.raft.LastIndex())
-			l.close()
-			require.Eventually(t, func() bool {
-				leaderOfA, _ := a.Leader()
-				leaderOfB, _ := b.Leader()
-				return leaderOfA != l.id && leaderOfB != l.id
-			}, waitFor, time.Millisecond)
-			advanceClock(2 * preVotePollInterval)
-			require.True(t, a.IsLeader() || b.IsLeader())
-		})
-	}
-}
-
 func TestOnlyVotersFormAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, followers := newIdleGroup(t)

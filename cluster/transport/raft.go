@@ -61,8 +61,6 @@ type RaftConfig struct {
 	MayDefer func(data []byte) bool
 	// IsQuorum reports whether this replica forms a quorum with some followers. It must not block, and MayDefer requires it.
 	IsQuorum func(followers []raft.ServerID) bool
-	// BeforePreVote is called before Raft gets a request for a pre-vote, and can delay it. It may be nil.
-	BeforePreVote func(*raft.RequestPreVoteRequest)
 	// OnDisconnect is called when another replica has closed a connection that it had used. It may be nil and must not
 	// block.
 	OnDisconnect func()
