@@ -4,11 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -20,43 +16,15 @@ import (
 var registrations = []registration{
 	{newMachine: newGroupRegistry, newLeader: newGroupCoordinator},
 	{newMachine: newTransactionRegistry, newLeader: newTransactionCoordinator},
-	{newMachine: newShareRegistry, newLeader: newShareLeader, leaderOnlyStep: stepField("share")},
+	{newMachine: newShareRegistry, newLeader: newShareLeader},
 }
 
-// registration describes a hosted state machine.
+// registration has the constructors of a hosted state machine.
 type registration struct {
 	// newMachine is called for every new state, which includes each snapshot that is read.
 	newMachine func(slots.Source) hosted.Machine
 	// newLeader is called once, before the replica is opened.
 	newLeader func(*Shard) hosted.Leader
-	// leaderOnlyStep is the machine's field of metav1.ShardStep if no request on a follower depends on those steps, or 0.
-	leaderOnlyStep protowire.Number
-}
-
-func stepField(name protoreflect.Name) protowire.Number {
-	return new(metav1.ShardStep).ProtoReflect().Descriptor().Fields().ByName(name).Number()
-}
-
-// isLeaderOnly implements replica.Config.LeaderOnly. It runs several times for each entry, so it reads only the first tag
-// of each step. In an entry without batches, the step of a hosted.Stepper has no other field.
-func isLeaderOnly(entry []byte) bool {
-	kind, _, body, err := entryHeader(entry)
-	if err != nil || kind != kindSteps {
-		return false
-	}
-	steps, batches, err := splitSteps(body)
-	if err != nil || len(batches) > 0 {
-		return false
-	}
-	for len(steps) > 0 {
-		step, n := protowire.ConsumeBytes(steps[1:]) // The tag has one byte.
-		field, _, _ := protowire.ConsumeTag(step)
-		if field == 0 || !slices.ContainsFunc(registrations, func(r registration) bool { return r.leaderOnlyStep == field }) {
-			return false
-		}
-		steps = steps[1+n:]
-	}
-	return true
 }
 
 // find returns the machine or the leader of type T, which must be registered.

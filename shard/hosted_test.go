@@ -266,28 +266,3 @@ func TestStepOfUnknownMachineIsFatal(t *testing.T) {
 	m.apply(stepsEntry(t, &step{encoded: incrementStep(7)}))
 	require.ErrorIs(t, m.fatal, errEntryVersion)
 }
-
-func TestOnlyEntriesOfQueueStepsAreLeaderOnly(t *testing.T) {
-	queue := &metav1.ShardStep{Share: &metav1.ShareStep{Group: "q"}}
-	encode := func(batches []AppendBatch, steps ...*metav1.ShardStep) []byte {
-		entry, err := encodeEntry(1, steps, batches)
-		require.NoError(t, err)
-		return entry
-	}
-	records := []AppendBatch{{PartitionID: 1, Data: []byte("batch")}}
-	require.False(t, isLeaderOnly(encode(records)))
-	require.False(t, isLeaderOnly(encode(records, queue)))
-	for _, other := range []*metav1.ShardStep{{}, {Command: &metav1.TransactionCommand{}}, {PendingCommit: &metav1.GroupPendingCommit{}}} {
-		require.False(t, isLeaderOnly(encode(nil, queue, other)), other)
-	}
-	entry := encode(nil, queue, queue)
-	require.True(t, isLeaderOnly(entry))
-	for i := range entry {
-		require.False(t, isLeaderOnly(entry[:i]))
-		for b := range 256 {
-			corrupt := bytes.Clone(entry)
-			corrupt[i] = byte(b)
-			require.NotPanics(t, func() { isLeaderOnly(corrupt) })
-		}
-	}
-}

@@ -86,7 +86,6 @@ func Open(cfg Config) (*Shard, error) {
 	cfg.Replica.FSM = s.fsm
 	cfg.Replica.SegmentBytes = segmentBytes(cfg.Replica.RetainBytes, cfg.CheckpointBytes)
 	cfg.Replica.RecordTime, cfg.Replica.MaxAge = recordTime, cfg.LogRetainAge
-	cfg.Replica.LeaderOnly = isLeaderOnly
 	rep, err := replica.Open(cfg.Replica)
 	if err != nil {
 		return nil, err

@@ -80,9 +80,6 @@ type Config struct {
 	// RecordTime and MaxAge let the log track the age of its records. See raftlog.Config. Both are optional.
 	RecordTime func(data []byte) (unixMs int64, ok bool)
 	MaxAge     time.Duration
-	// LeaderOnly reports whether no request on a follower depends on a command. Followers may get and apply such a
-	// command late; see DESIGN.md. It may be nil.
-	LeaderOnly func(data []byte) bool
 	// Writes monitors the writes to the log. May be nil.
 	Writes *raftlog.WriteMonitor
 	// Disk writes the log. It defaults to the operating system's file system.
@@ -92,8 +89,6 @@ type Config struct {
 	// Logger may be nil.
 	Logger *slog.Logger
 }
-
-func (c *Config) isLeaderOnly(data []byte) bool { return c.LeaderOnly != nil && c.LeaderOnly(data) }
 
 // Validate returns an error that names the first missing or invalid field.
 func (c *Config) Validate() error {

@@ -33,11 +33,7 @@ func (f *watchedFSM) Apply(l *raft.Log) any {
 	}
 	res := f.FSM.Apply(l)
 	f.replica.applied.Store(l.Index)
-	if f.replica.cfg.isLeaderOnly(l.Data) {
-		f.replica.transport.AnnounceCommitLate(l.Index, l.Term)
-	} else {
-		f.replica.transport.AnnounceCommit(l.Index, l.Term)
-	}
+	f.replica.transport.AnnounceCommit(l.Index, l.Term)
 	return res
 }
 

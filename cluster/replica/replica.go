@@ -80,7 +80,6 @@ func Open(cfg Config) (*Replica, error) {
 	}
 	tr, err := cfg.Transport.Raft(transport.RaftConfig{
 		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, Logger: newHCLog(log),
-		MayDefer: r.mayDefer, IsQuorum: r.isQuorum,
 		OnDisconnect: r.connectionLost, OnTimeoutNow: r.askedToLead, RepeatInterval: cfg.Timeouts.repeatInterval(),
 	})
 	if err != nil {

@@ -135,8 +135,7 @@ type group struct {
 	// commit, if set, is the commit timeout of all members.
 	commit time.Duration
 	// hanging gives each member a hangingDisk.
-	hanging    bool
-	leaderOnly func([]byte) bool
+	hanging bool
 }
 
 // newStableGroup returns an empty group whose timeouts are long enough to keep its leader on a busy machine.
@@ -175,7 +174,7 @@ func (m *member) start() error {
 		Dir: m.dir, Group: transport.Shard(1), ID: m.id, Addr: tr.Addr().String(), Store: m.store, FSM: m.fsm,
 		Transport: tr, Timeouts: Timeouts{m.group.heartbeat, m.group.heartbeat, m.group.heartbeat, cmp.Or(m.group.commit, 50*time.Millisecond)},
 		Fatal: func(err error) { m.t.Errorf("fatal: %v", err) }, RetainBytes: m.group.retainBytes, Disk: m.disk,
-		Reopen: func(error) { m.reopenRequested.Store(true) }, LeaderOnly: m.group.leaderOnly,
+		Reopen: func(error) { m.reopenRequested.Store(true) },
 	})
 	return err
 }

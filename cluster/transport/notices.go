@@ -22,28 +22,6 @@ func (r *RaftTransport) AnnounceCommit(index, term uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.announcedIndex, r.announcedTerm = index, term
-	r.wakeNoticesLocked()
-}
-
-// AnnounceCommitLate is like AnnounceCommit, but gives another entry more time to carry the commit index.
-func (r *RaftTransport) AnnounceCommitLate(index, term uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.announcedIndex, r.announcedTerm = index, term
-	switch {
-	case len(r.pipelines) == 0:
-	case r.lateNotice != nil:
-		r.lateNotice.Reset(deferralTimeout)
-	default:
-		r.lateNotice = time.AfterFunc(deferralTimeout, func() {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.wakeNoticesLocked()
-		})
-	}
-}
-
-func (r *RaftTransport) wakeNoticesLocked() {
 	for _, p := range r.pipelines {
 		select {
 		case p.announced <- struct{}{}:

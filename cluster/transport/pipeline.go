@@ -12,7 +12,7 @@ import (
 )
 
 // pipeline sends entries to one follower, with a window of requests in flight. Raft sends from a single
-// goroutine, and sendNotices and sendDeferred from others.
+// goroutine, and sendNotices from another.
 type pipeline struct {
 	owner    *RaftTransport
 	follower raft.ServerID
@@ -23,7 +23,6 @@ type pipeline struct {
 	lastAskedAt time.Time     // guarded by sendMu; when Raft last passed a request
 	announced   chan struct{} // capacity 1; wakes sendNotices
 	mustRepeat  atomic.Bool   // see repeatCommitIndex
-	deferral    deferral
 
 	window    window
 	freed     chan struct{} // capacity 1; wakes send when a request has completed
@@ -56,24 +55,17 @@ func (r *RaftTransport) openPipeline(follower raft.ServerID, conn *appendConn) *
 // with its own response. If those entries were dropped instead, Raft would not resend them until the next proposal or
 // the commit timeout.
 //
-// A redundant request is not sent and gets no response, because only the follower can confirm this leader. A deferred
-// request gets none either, because the response to a later one covers its entries.
+// A redundant request is not sent and gets no response, because only the follower can confirm this leader.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.sendMu.Lock()
 	defer p.sendMu.Unlock()
 	part := *args
 	part.LeaderCommitIndex = p.owner.cfg.Log.OnDisk(args.LeaderCommitIndex)
-	deferred := p.deferOrExtend(&part)
-	if redundant := p.isRedundant(&part); redundant || deferred {
+	if p.isRedundant(&part) {
 		c := p.newCall(args, resp)
 		close(c.done)
 		return c, nil
 	}
-	return p.sendInParts(part, resp)
-}
-
-// sendInParts returns the future of the last part. The caller must hold sendMu.
-func (p *pipeline) sendInParts(part raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	for {
 		first, rest := splitEntries(part.Entries)
 		sent := part
@@ -136,9 +128,6 @@ func (p *pipeline) receive() {
 			c.resp.Success = false // Raft ignores the future's error.
 			_ = p.conn.Close()     // Unblock a pending write.
 		}
-		if c.resp.Success {
-			p.rank(c.args.Entries)
-		}
 		p.window.add(c.args, -1)
 		select {
 		case p.freed <- struct{}{}:
@@ -186,9 +175,6 @@ func (p *pipeline) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	_ = p.conn.Close() // It may already be closed.
 	p.done.Wait()
-	p.sendMu.Lock()
-	p.deferral.request.Entries = nil // Raft sends them again through its next pipeline.
-	p.sendMu.Unlock()
 	p.owner.mu.Lock()
 	defer p.owner.mu.Unlock()
 	p.owner.pipelines = slices.DeleteFunc(p.owner.pipelines, func(other *pipeline) bool { return other == p })

@@ -57,10 +57,6 @@ type RaftConfig struct {
 	Log Log
 	// RepeatInterval is how long a pipeline drops the requests that only repeat its last one.
 	RepeatInterval time.Duration
-	// MayDefer reports whether a command may be sent late to the followers that its quorum does not need. It may be nil.
-	MayDefer func(data []byte) bool
-	// IsQuorum reports whether this replica forms a quorum with some followers. It must not block, and MayDefer requires it.
-	IsQuorum func(followers []raft.ServerID) bool
 	// OnDisconnect is called when another replica has closed a connection that it had used. It may be nil and must not
 	// block.
 	OnDisconnect func()
@@ -129,8 +125,7 @@ type RaftTransport struct {
 	idle      map[raft.ServerID]*appendConn      // guarded by mu; see takeConn
 	pipelines []*pipeline                        // guarded by mu
 
-	announcedIndex, announcedTerm uint64      // guarded by mu; see AnnounceCommit
-	lateNotice                    *time.Timer // guarded by mu; see AnnounceCommitLate
+	announcedIndex, announcedTerm uint64 // guarded by mu; see AnnounceCommit
 }
 
 var (
