@@ -2,15 +2,11 @@ package transport
 
 import (
 	"bufio"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
-
-	"github.com/streamhouse/streamhouse/internal/buffers"
 )
 
 const (
@@ -151,7 +147,7 @@ func (d *decoder) entryValue(l *raft.Log) error {
 	case "Type":
 		return d.values.Decode(&l.Type)
 	case "Data":
-		return d.data(&l.Data)
+		return d.values.Decode(&l.Data)
 	case "Extensions":
 		return d.values.Decode(&l.Extensions)
 	case "AppendedAt":
@@ -166,25 +162,4 @@ func (d *decoder) entryValue(l *raft.Log) error {
 	default:
 		return d.values.Decode(new(codec.Raw))
 	}
-}
-
-// data decodes an entry's data. It reads a large value itself, because the library would zero the buffer first.
-func (d *decoder) data(dst *[]byte) error {
-	const headerBytes = 5
-	header, err := d.in.Peek(1)
-	if err == nil && header[0] == packBytes32 {
-		header, err = d.in.Peek(headerBytes)
-	}
-	if err != nil {
-		return err
-	}
-	if len(header) == headerBytes {
-		if n := binary.BigEndian.Uint32(header[1:]); n >= copyBelow && n <= maxInitialAlloc {
-			_, _ = d.in.Discard(headerBytes) // These bytes are buffered.
-			*dst = buffers.New(int(n))
-			_, err = io.ReadFull(d.in, *dst)
-			return err
-		}
-	}
-	return d.values.Decode(dst)
 }
