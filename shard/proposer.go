@@ -17,7 +17,6 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
-	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
@@ -26,9 +25,9 @@ const (
 	// MaxEntryBytes limits the size of an entry that combines several requests, because a large entry delays the small
 	// ones after it. An entry with a single request may be larger.
 	MaxEntryBytes = 256 << 10
-	// minEntryWindow is how many entries may be waiting to commit, unless the replication window is larger. At the
-	// limit, requests accumulate for the next entry.
-	minEntryWindow = 16
+	// maxInflightEntries limits the entries that are waiting to commit. At the limit, requests accumulate for the next
+	// entry.
+	maxInflightEntries = 16
 	// enqueueTimeout limits the wait for a slot in Raft's apply queue.
 	enqueueTimeout = 10 * time.Second
 )
@@ -65,7 +64,7 @@ func (r *request) finish(results []AppendResult, err error) {
 //  1. begin adds the request to the queue and wakes run.
 //  2. run calls take, which removes up to MaxEntryBytes of requests from the head of the queue and copies their batches
 //     into one entry.
-//  3. run passes the entry to Raft and sends its future to the inflight channel. When too many are waiting
+//  3. run passes the entry to Raft and sends its future to the inflight channel. When maxInflightEntries are waiting
 //     there, run blocks and the queue grows, which makes the next entry larger.
 //  4. A second goroutine waits for the futures in order, and complete gives each request its share of the results.
 //  5. wait returns the results to the caller.
@@ -77,9 +76,7 @@ func (r *request) finish(results []AppendResult, err error) {
 // There is no linger timer. An idle proposer proposes a request immediately, and entries grow only under load.
 type proposer struct {
 	apply func(data []byte, timeout time.Duration) raft.ApplyFuture
-	// window returns the number of Raft requests that may be in flight to a follower.
-	window func() int
-	nowMs  func() int64
+	nowMs func() int64
 	// metrics counts every stored batch, even if its caller has stopped waiting.
 	metrics *Metrics
 	tracer  tracing.Tracer
@@ -93,8 +90,8 @@ type proposer struct {
 	holding atomic.Bool
 }
 
-func newProposer(apply func([]byte, time.Duration) raft.ApplyFuture, window func() int, nowMs func() int64, m *Metrics, t tracing.Tracer) *proposer {
-	return &proposer{apply: apply, window: window, nowMs: nowMs, metrics: m, tracer: t, wake: make(chan struct{}, 1), holds: make(map[uint64]*hold)}
+func newProposer(apply func([]byte, time.Duration) raft.ApplyFuture, nowMs func() int64, m *Metrics, t tracing.Tracer) *proposer {
+	return &proposer{apply: apply, nowMs: nowMs, metrics: m, tracer: t, wake: make(chan struct{}, 1), holds: make(map[uint64]*hold)}
 }
 
 // begin queues the batches. Batches are stored in the order of the begin calls.
@@ -213,11 +210,10 @@ type inflightEntry struct {
 // run proposes entries until ctx is done. It then fails the queued requests with ErrClosed, and returns when all
 // proposed entries have completed.
 func (p *proposer) run(ctx context.Context) {
-	inflight, taken := make(chan inflightEntry, transport.MaxWindow+1), make(chan struct{}, 1)
+	inflight := make(chan inflightEntry, maxInflightEntries)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for e := range inflight {
-			signal(taken)
 			p.traceCommit(e)
 			e.complete()
 		}
@@ -240,9 +236,6 @@ func (p *proposer) run(ctx context.Context) {
 			}
 			p.markProposed(reqs)
 			inflight <- inflightEntry{p.apply(data, enqueueTimeout), reqs}
-			for len(inflight) > minEntryWindow && len(inflight) > p.window() {
-				<-taken
-			}
 		}
 	}
 }

@@ -20,27 +20,25 @@ func (f stalledFuture) Error() error { <-f; return raft.ErrLeadershipLost }
 func (stalledFuture) Index() uint64  { return 0 }
 func (stalledFuture) Response() any  { return nil }
 
-func TestProposerFillsTheReplicationWindow(t *testing.T) {
-	for window, limit := range map[int]int{8: minEntryWindow, 24: 24, 64: 64} {
-		synctest.Test(t, func(t *testing.T) {
-			future, proposed := make(stalledFuture), make(chan struct{}, 100)
-			apply := func([]byte, time.Duration) raft.ApplyFuture {
-				proposed <- struct{}{}
-				return future
-			}
-			p := newProposer(apply, func() int { return window }, nil, nil, tracing.Tracer{})
-			for range cap(proposed) {
-				require.NoError(t, p.enqueue(&request{entry: []byte{1}, span: noop.Span{}, done: make(chan struct{})}, nil))
-			}
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			go p.run(ctx)
-			synctest.Wait()
-			stalled := len(proposed)
-			close(future)
-			synctest.Wait()
-			require.Equal(t, limit+2, stalled, "each of the proposer's goroutines holds one more entry")
-			require.Len(t, proposed, cap(proposed))
-		})
-	}
+func TestProposerLimitsEntriesInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		future, proposed := make(stalledFuture), make(chan struct{}, 100)
+		apply := func([]byte, time.Duration) raft.ApplyFuture {
+			proposed <- struct{}{}
+			return future
+		}
+		p := newProposer(apply, nil, nil, tracing.Tracer{})
+		for range cap(proposed) {
+			require.NoError(t, p.enqueue(&request{entry: []byte{1}, span: noop.Span{}, done: make(chan struct{})}, nil))
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go p.run(ctx)
+		synctest.Wait()
+		stalled := len(proposed)
+		close(future)
+		synctest.Wait()
+		require.Equal(t, maxInflightEntries+2, stalled, "each of the proposer's goroutines holds one more entry")
+		require.Len(t, proposed, cap(proposed))
+	})
 }

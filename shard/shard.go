@@ -92,7 +92,7 @@ func Open(cfg Config) (*Shard, error) {
 	}
 	s.replica = rep
 	s.checkpointBytes.Store(cfg.CheckpointBytes)
-	s.proposer = newProposer(rep.Raft().Apply, rep.Window, s.nowMs, cfg.Metrics, s.tracer)
+	s.proposer = newProposer(rep.Raft().Apply, s.nowMs, cfg.Metrics, s.tracer)
 	cfg.Budget.register(cfg.Shard, rep.LogBytes)
 	return s, nil
 }

@@ -184,9 +184,6 @@ func (r *Replica) Bootstrap() error {
 // Raft returns the Raft instance.
 func (r *Replica) Raft() *raft.Raft { return r.raft }
 
-// Window returns the number of requests that this leader may have in flight to its nearest follower.
-func (r *Replica) Window() int { return r.transport.Window() }
-
 // ID returns the replica's id.
 func (r *Replica) ID() string { return r.cfg.ID }
 

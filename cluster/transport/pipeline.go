@@ -11,7 +11,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/iomutex"
 )
 
-// pipeline sends entries to one follower, with a window of requests in flight. Raft sends from a single
+// pipeline sends entries to one follower, with up to maxInflight requests in flight. Raft sends from a single
 // goroutine, and sendNotices from another.
 type pipeline struct {
 	owner    *RaftTransport
@@ -24,8 +24,6 @@ type pipeline struct {
 	announced   chan struct{} // capacity 1; wakes sendNotices
 	mustRepeat  atomic.Bool   // see repeatCommitIndex
 
-	window    window
-	freed     chan struct{} // capacity 1; wakes send when a request has completed
 	sent      chan *appendCall
 	completed chan *appendCall
 	responses chan raft.AppendFuture
@@ -40,7 +38,7 @@ func (r *RaftTransport) openPipeline(follower raft.ServerID, conn *appendConn) *
 	p := &pipeline{
 		owner: r, follower: follower, conn: conn, sendMu: iomutex.New(), announced: make(chan struct{}, 1),
 		completed: make(chan *appendCall), responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
-		sent: make(chan *appendCall, MaxWindow), freed: make(chan struct{}, 1),
+		sent: make(chan *appendCall, maxInflight-2), // The sender and the receiver each hold one more request.
 	}
 	r.mu.Lock()
 	r.pipelines = append(r.pipelines, p)
@@ -94,20 +92,12 @@ func (p *pipeline) send(c *appendCall) error {
 		return err
 	}
 	p.lastSentAt = c.start
-	p.window.add(c.args, 1)
 	select {
 	case p.sent <- c:
+		return nil
 	case <-p.closed:
 		return raft.ErrPipelineShutdown
 	}
-	for p.window.full() {
-		select {
-		case <-p.freed:
-		case <-p.closed:
-			return raft.ErrPipelineShutdown
-		}
-	}
-	return nil
 }
 
 // receive reads the responses. It stops reading after an error, because a late response would be matched to the wrong
@@ -127,11 +117,6 @@ func (p *pipeline) receive() {
 		if c.err = err; err != nil {
 			c.resp.Success = false // Raft ignores the future's error.
 			_ = p.conn.Close()     // Unblock a pending write.
-		}
-		p.window.add(c.args, -1)
-		select {
-		case p.freed <- struct{}{}:
-		default:
 		}
 		close(c.done)
 		if c.isNotice && c.resp.Success { // Raft needs to know only that the pipeline has failed.

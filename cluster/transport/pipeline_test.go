@@ -5,7 +5,9 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
@@ -22,7 +24,7 @@ func TestPipelineDoesNotBlockWithoutConsumer(t *testing.T) {
 	startResponder(t, b, Shard(1), "n2/B")
 	p, err := leader.AppendEntriesPipeline("n2/B", ServerAddress("n2/B", b.Addr().String()))
 	require.NoError(t, err)
-	const requests = 2 * MaxWindow
+	const requests = 10 * maxInflight
 	sent := make(chan error, 1)
 	go func() {
 		for i := range uint64(requests) {
@@ -46,6 +48,34 @@ func TestPipelineDoesNotBlockWithoutConsumer(t *testing.T) {
 	}
 	require.NoError(t, p.Close())
 	require.NoError(t, p.Close())
+}
+
+func TestPipelineLimitsRequestsInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		r := &RaftTransport{cfg: RaftConfig{Log: syncedLog{}}}
+		p := r.openPipeline("n2/B", newAppendConn(newConnListener(nil, nil).own(client)))
+		defer func() { require.NoError(t, p.Close()) }()
+		go func() { _, _ = io.Copy(io.Discard, server) }()
+		var started atomic.Int64
+		go func() {
+			for err := error(nil); err == nil; {
+				started.Add(1)
+				_, err = p.AppendEntries(&raft.AppendEntriesRequest{Entries: []*raft.Log{{}}}, new(raft.AppendEntriesResponse))
+			}
+		}()
+		synctest.Wait()
+		require.EqualValues(t, maxInflight, started.Load())
+
+		var response []byte
+		enc := codec.NewEncoderBytes(&response, msgpack())
+		enc.MustEncode("")
+		enc.MustEncode(raft.AppendEntriesResponse{Success: true})
+		_, err := server.Write(response)
+		require.NoError(t, err)
+		synctest.Wait()
+		require.EqualValues(t, maxInflight+1, started.Load(), "a response frees one slot")
+	})
 }
 
 // After a response with an error, that request and all later ones fail.

@@ -22,6 +22,9 @@ const (
 	maxAppendBytes = 8 << 20
 	// maxPooled is how many idle connections are kept for a peer.
 	maxPooled = 3
+	// maxInflight is how many AppendEntries requests may be in flight to one follower. The entries that wait for a slot
+	// share the next request and its fsync.
+	maxInflight = 8
 	// rpcTimeout limits the duration of one Raft RPC. For InstallSnapshot, the timeout grows with the size of the
 	// snapshot.
 	rpcTimeout = 10 * time.Second
@@ -164,9 +167,6 @@ func (r *RaftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 		}
 		if err == nil {
 			r.recordResponse(id, followerResponse{sentAt: sent, lastLog: resp.LastLog, newerTerm: resp.Term > args.Term})
-			if isHeartbeat(raft.RPC{Command: args}) {
-				r.observeRoundTrip(id, time.Since(sent))
-			}
 			if resp.Success {
 				r.recordProgress(id, args.Term, sent, committed, resp.LastLog)
 			}

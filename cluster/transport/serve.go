@@ -27,6 +27,9 @@ const (
 	readBufferBytes = 64 << 10
 	// maxInitialAlloc limits how much memory the decoder allocates for a value before its bytes have arrived.
 	maxInitialAlloc = 16 << 20
+	// maxPendingResponses is how many responses on a connection may wait for the disk while further requests are read. It
+	// exceeds maxInflight because a leader of release cf2cc1a4 has this many requests in flight on a slow link.
+	maxPendingResponses = 64
 	// requestIdleTimeout is the idle timeout for reading the rest of a request.
 	requestIdleTimeout = 5 * time.Second
 )
@@ -75,7 +78,7 @@ type handledRPC struct {
 func (r *RaftTransport) serve(conn net.Conn) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel() // The peer no longer reads responses.
-	handled, done := make(chan handledRPC, MaxWindow), make(chan error, 1)
+	handled, done := make(chan handledRPC, maxPendingResponses), make(chan error, 1)
 	go func() { // serve waits for this goroutine through done.
 		err := r.writeResponses(ctx, conn, handled)
 		_ = conn.Close() // Unblock the reader.
