@@ -24,14 +24,3 @@ func TestEveryFlippedBitIsDetected(t *testing.T) {
 		require.Equal(t, want, got, "bit %d", bit)
 	}
 }
-
-func TestEntryIsHashedOnce(t *testing.T) {
-	var cache crcCache
-	first := cache.dataCRC(&raft.Log{Index: 1, Term: 1, Data: []byte("a")})
-	require.Equal(t, first, cache.dataCRC(&raft.Log{Index: 1, Term: 1}))
-	for _, other := range []*raft.Log{
-		{Index: 1, Term: 2, Data: []byte("b")}, {Index: 1 + uint64(len(cache)), Term: 2, Data: []byte("c")},
-	} {
-		require.Equal(t, crcOf(other.Data), cache.dataCRC(other))
-	}
-}

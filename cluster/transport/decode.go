@@ -50,7 +50,7 @@ func decodeAppend(in *bufio.Reader, values *codec.Decoder) (*raft.AppendEntriesR
 		return nil, errMalformedAppend
 	}
 	if sum != nil {
-		if computed := checksum(a, nil); uint64(computed) != *sum {
+		if computed := checksum(a); uint64(computed) != *sum {
 			return nil, fmt.Errorf("%w with %d entries after index %d: received %08x, computed %08x",
 				errChecksum, len(a.Entries), a.PrevLogEntry, *sum, computed)
 		}

@@ -35,13 +35,12 @@ type encoder struct {
 	buf     []byte // everything except large entry data
 	flushed int    // buf[:flushed] is already in parts
 	parts   net.Buffers
-	crcs    *crcCache // may be nil
 }
 
 // encode returns the encoded request. The result refers to the entries' data, and is valid until the next call.
 func (e *encoder) encode(a *raft.AppendEntriesRequest) net.Buffers {
 	e.buf, e.flushed, e.parts = append(e.buf[:0], rpcAppendEntries, packMap+10), 0, e.parts[:0]
-	e.number("Checksum", uint64(checksum(a, e.crcs))) // It comes first, so that a corrupt length cannot hide it.
+	e.number("Checksum", uint64(checksum(a))) // It comes first, so that a corrupt length cannot hide it.
 	e.number("ProtocolVersion", uint64(a.ProtocolVersion))
 	e.bytes("ID", a.ID)
 	e.bytes("Addr", a.Addr)

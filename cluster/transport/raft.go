@@ -109,7 +109,6 @@ type RaftTransport struct {
 	stream    *stream
 	cfg       RaftConfig
 	localAddr raft.ServerAddress
-	crcs      crcCache
 
 	requests         chan raft.RPC
 	appendMu         iomutex.Mutex  // held while a request is checked against the log and handled by Raft
@@ -200,7 +199,6 @@ func (r *RaftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Serv
 	if err != nil {
 		return nil, err
 	}
-	conn.enc.crcs = &r.crcs // Only pipelines use the cache, so the retry after a mismatch hashes the entry again.
 	return r.openPipeline(id, conn), nil
 }
 
