@@ -28,17 +28,13 @@ var devAddrs = []string{
 	"127.0.0.1:9092", "127.0.0.1:9094", "127.0.0.1:9096",
 }
 
-// sharedBuildCache is the make variable with which a clone in any directory shares Go's build cache with CI. Without it,
-// every run would compile all packages again.
-const sharedBuildCache = "GOFLAGS=-trimpath"
-
 // In a fresh clone, `make dev` starts a cluster. Log files that are produced through the first node can be read back
 // byte for byte through every node, and are still intact after a restart. The commands in the README and the tutorial
 // print what those pages show.
 func TestMakeDevAndTutorial(t *testing.T) {
 	logs := samplelogs.Write(t)
 	clone := freshClone(t)
-	build := exec.CommandContext(t.Context(), "make", "build", sharedBuildCache)
+	build := exec.CommandContext(t.Context(), "make", "build")
 	build.Dir = clone
 	require.NoError(t, build.Run())
 	bin := filepath.Join(clone, "bin", "streamhouse")
@@ -133,7 +129,7 @@ func startDev(t *testing.T, dir string) *harness.Process {
 	require.NoError(t, err)
 	logPath := filepath.Join(logDir, "dev.log")
 	p := harness.Start(t, harness.Command{
-		Name: "make dev", Path: "make", Args: []string{"dev", sharedBuildCache}, Dir: dir, LogPath: logPath,
+		Name: "make dev", Path: "make", Args: []string{"dev"}, Dir: dir, LogPath: logPath,
 	})
 	harness.Eventually(t, 3*time.Minute, "the cluster is ready", func(context.Context) error {
 		if !p.Running() {

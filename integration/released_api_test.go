@@ -28,7 +28,7 @@ func publicAPI(t *testing.T, root string) map[string]*types.Package {
 		patterns = append(patterns, "./"+p)
 	}
 	loaded, err := packages.Load(&packages.Config{
-		Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedExportFile, Dir: root, Env: append(os.Environ(), "GOFLAGS=-mod=mod -trimpath"),
+		Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedExportFile, Dir: root, Env: append(os.Environ(), "GOFLAGS=-mod=mod -trimpath -tags=grpcnotrace"),
 	}, patterns...)
 	require.NoError(t, err)
 	api := make(map[string]*types.Package)

@@ -5,7 +5,5 @@ here=$(cd "$(dirname "$0")" && pwd)
 version=$(sed -n 's/^AZURITE_VERSION *:= *v//p' "$here/versions.mk")
 "$here/kafkaclients.sh" node npm
 mkdir -p "$1/azurite"
-# A module boundary keeps any Go code in the dependencies out of ./... in the repository.
-echo 'module azurite' >"$1/azurite/go.mod"
 npm install --prefix "$1/azurite" --no-save --no-audit --no-fund --ignore-scripts --loglevel error "azurite@$version" >/dev/null
 ln -sf azurite/node_modules/.bin/azurite-blob "$1/azurite-blob"

@@ -19,9 +19,9 @@ console-lint: $(WEB_MODULES)
 chromium:
 	@$(if $(CHROMIUM),,tools/kafkaclients.sh chromium-headless-shell)
 
-browser: chromium $(WEB_MODULES) $(BIN)/versitygw $(BIN)/prometheus ## Test the web console in Chromium against a real cluster
+browser: chromium $(WEB_MODULES) $(SERVERS) $(BIN)/prometheus ## Test the web console in Chromium against a real cluster
 	@tools/kafkaclients.sh curl kcat nginx
-	cd integration && $(TEST) -v -count=1 -timeout $(TEST_TIMEOUT) ./console -args -- $(BROWSER_ARGS)
+	cd integration && $(SERVER_TEST) -v -timeout $(TEST_TIMEOUT) ./console -args -- $(BROWSER_ARGS)
 
 screenshot: build chromium $(WEB_MODULES) ## Run the demo for a few minutes, and write docs/images/console.png
 	cd $(WEB) && npx tsx screenshot.ts $(BIN)/streamhouse $(CURDIR)/docs/images/console.png $(SCREENSHOT_SECONDS)

@@ -1,7 +1,4 @@
-# Targets that build the release files described in docs/operating/install.md. Include this file after the definition of
-# the tool macro.
-NFPM_VERSION := v2.48.0
-
+# Targets that build the release files described in docs/operating/install.md.
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 .PHONY: release packages
@@ -12,5 +9,3 @@ release: $(BIN)/nfpm $(BIN)/helm ## Build the archives, deb and rpm packages, He
 
 packages: $(BIN)/nfpm $(BIN)/helm ## Build this machine's release twice, and check its files, systemd unit and container binary
 	tools/packages.sh
-
-$(eval $(call tool,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm,$(NFPM_VERSION)))

@@ -1,52 +1,62 @@
-# The stages of CI and of the nightly run, as TARGET:BUDGET. A budget ends a stage that hangs. It allows for empty caches on
-# two cores, and is not a speed target.
+# The stages of CI and of the nightly run, as TARGET:BUDGET[:EXPECTED]. A budget ends a stage that hangs. It allows for empty
+# caches on two cores, and is not a speed target. The expected time is that of two cores with warm caches, and is printed
+# beside the measured one.
 #
 # Stages never overlap. A compiler or the race detector beside a real cluster starves its nodes, and the test then fails
 # without a bug. The stages that need the CPU come first, because they report the most common mistakes soonest.
-LONG_STAGES := test-race:30m simulate-briefly:15m integration:45m kafka:40m combined:15m dashboards:15m browser-briefly:20m
-CI_STAGES   := test:20m verify:15m lint:30m $(LONG_STAGES)
+LONG_STAGES := test-race:30m:3m simulate-briefly:15m:2m integration:45m:7m kafka:40m:4m combined:15m:90s dashboards-and-browser:25m:5m
+CI_STAGES   := test:20m:3m verify:15m:1m lint:30m:90s $(LONG_STAGES)
 
 NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
 	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
 	nightly-mirror:2h nightly-queue:1h applications:2h bench-smoke:30m bench:1h bench-compare:2h bench-merge:1h bench-mirror:30m \
 	bench-queue:45m bench-release:1h bench-scaling:1h browser:20m
 
-# Restricts make nightly to the named stages, as in STAGES="chart mutants".
+# Restricts make ci or make nightly to the named stages, as in STAGES="chart mutants".
 STAGES ?=
-nightly-stage = $(or $(filter $(1):%,$(NIGHTLY_STAGES)),$(error "$(1)" is not a stage; the stages and their budgets are $(NIGHTLY_STAGES)))
+# $(call selected,LIST) is the part of a list of stages that STAGES names, or all of it.
+selected = $(if $(STAGES),$(foreach s,$(STAGES),$(or $(filter $(s):%,$(1)),$(error "$(s)" is not one of the stages $(1)))),$(1))
 
 # Runs the long versions of the tests.
-NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(TEST) -v -tags "$(BUILD_TAG) nightly $$tag" -p 1 -count=1 -timeout 115m
+NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(SERVER_TEST) -v -tags "$(BUILD_TAG) nightly $$tag" -p 1 -timeout 115m
 
-.PHONY: ci test-long simulate-briefly browser-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
+.PHONY: ci test-long simulate-briefly dashboards-and-browser browser-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
 
-# Go's build cache depends on the directory unless paths are trimmed, so each fresh clone would compile every package again.
-# Test results must not come from that cache.
-ci: ## Run what CI runs: test, verify, lint and test-long
-	@GOFLAGS="$$GOFLAGS -trimpath -count=1" tools/stages.sh $(CI_STAGES)
+# No test result may come from Go's cache.
+ci: ## Run what CI runs: test, verify, lint and test-long; STAGES selects some
+	@GOFLAGS="$$GOFLAGS -count=1" tools/stages.sh $(call selected,$(CI_STAGES))
 
 test-long: ## Run the race detector, simulated clusters, and the tests with real servers, Kafka clients and a browser
 	@tools/stages.sh $(LONG_STAGES)
 
+# Both commands use the patched runtime, because with another one they would compile every package twice. Only
+# TestSimulation knows the flag that follows the overlay.
 simulate-briefly:
-	cd integration && $(TEST) -skip '^TestSimulation$$' ./simulation/...
+	cd integration/simulation && $(TEST) $$($(GO) run ./seeded $(BIN)/seeded | sed 's/ -seeded$$//') -skip '^TestSimulation$$' ./...
 	@$(MAKE) simulate BUDGET=60s
+
+# Both mostly wait for scrapes and pages. Their tools are installed first, so that the two neither compete for them nor
+# compile while the other's cluster runs.
+dashboards-and-browser: $(SERVERS) $(BIN)/prometheus chromium
+	cd grafana && $(GO) list -deps -test -export ./... >/dev/null
+	cd integration && $(GO) list -deps -test -export ./console >/dev/null
+	@$(MAKE) -j2 --keep-going dashboards browser-briefly
 
 browser-briefly:
 	@$(MAKE) browser BROWSER_ARGS="--grep-invert 'the views of the (cluster|topics)|kill nodes'"
 
 nightly: ## Run the slow tests and the benchmarks, and print a table of the stages; STAGES selects some
-	@PUBLISH= tools/stages.sh $(if $(STAGES),$(foreach s,$(STAGES),$(call nightly-stage,$(s))),$(NIGHTLY_STAGES))
+	@PUBLISH= tools/stages.sh $(call selected,$(NIGHTLY_STAGES))
 
 nightly-stores: $(STORES) $(BIN)/weed $(BIN)/minio
-	cd integration && $(TEST) -tags "$(BUILD_TAG) nightly" -p 1 -count=1 -timeout 25m ./stores ./mainjob
+	cd integration && $(SERVER_TEST) -tags "$(BUILD_TAG) nightly" -p 1 -timeout 25m ./stores ./mainjob
 
 nightly-openapi:
 	STREAMHOUSE_NIGHTLY=1 $(MAKE) openapi
 
 nightly-unit:
 	$(TEST) -tags "$(BUILD_TAG) nightly" -timeout 30m ./cluster/balancer
-	$(MAKE) test-race RACE_NIGHTLY= RACE_NIGHTLY_PACKAGES=
+	$(MAKE) test-race RACE_NIGHTLY= RACE_PACKAGES=./...
 
 # In Go 1.26, the timers of a synctest bubble share one context of the race detector, which can crash if two threads fire
 # timers at once. The detector finds races on one thread too.
@@ -61,7 +71,7 @@ nightly-fuzz:
 nightly-combined:
 	STREAMHOUSE_NIGHTLY=1 $(MAKE) combined
 
-nightly-integration: $(MONITORING) $(BIN)/versitygw $(RELEASED)
+nightly-integration: $(MONITORING) $(SERVERS) $(RELEASED)
 	@tools/kafkaclients.sh kcat curl jq
 	cd integration && $(NIGHTLY_TEST) -skip '$(FAULT_TESTS)' . ./harness/...
 
@@ -70,21 +80,21 @@ nightly-integration: $(MONITORING) $(BIN)/versitygw $(RELEASED)
 RACE_SCENARIOS := TestNemesis|TestFaults|TestMoves|TestShardsAreAddedAndRetired|TestGroupUnderFailures|TestNativeTransactions
 RACE_SCENARIOS := $(RACE_SCENARIOS)|TestSchemaWritersRaceUnderKills|TestConditionalWritersRaceUnderKills|TestBucketShrinksToLiveRecords
 RACE_SCENARIOS := $(RACE_SCENARIOS)|TestCertificateRotationUnderLoad|TestRevocationClosesStreams|TestHTTPManual|TestClients|TestCombinedFaults
-nightly-race: $(BIN)/versitygw
+nightly-race: $(SERVERS)
 	@tools/kafkaclients.sh
 	@tools/kafkaclients.sh curl jq
-	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_RACE=1 $(TEST) -race -v -tags "$(BUILD_TAG) $$tag" -p 1 -parallel 1 -count=1 -timeout 50m \
+	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_RACE=1 $(SERVER_TEST) -race -v -tags "$(BUILD_TAG) $$tag" -p 1 -parallel 1 -timeout 50m \
 	-run '^($(RACE_SCENARIOS))$$' . ./kafka ./combined
 
-nightly-kafka: $(BIN)/versitygw
+nightly-kafka: $(SERVERS)
 	@tools/kafkaclients.sh
 	@tools/kafkaclients.sh rapidjson-dev libzstd-dev
 	cd integration && $(NIGHTLY_TEST) ./kafka ./kafka/matrix ./schemas
 
-nightly-mirror: $(BIN)/versitygw $(RELEASED)
+nightly-mirror: $(SERVERS) $(RELEASED)
 	@tools/kafkaclients.sh java mvn python3 kcat curl jq
 	cd integration && $(NIGHTLY_TEST) -parallel 1 ./mirror
 
-nightly-queue: $(BIN)/versitygw $(RELEASED)
+nightly-queue: $(SERVERS) $(RELEASED)
 	@tools/kafkaclients.sh java mvn python3 curl jq
 	cd integration && $(NIGHTLY_TEST) ./queue

@@ -1,13 +1,15 @@
-# The versions of the tools that the Makefile installs into bin/. The tools are not listed in a go.mod, because in a
+# The versions of the tools that tools/tools.mk installs. The tools are not listed in a go.mod, because in a
 # shared module they would raise the versions of each other's dependencies. golangci-lint is supported only with the
 # dependencies that its authors chose.
 GOLANGCI_LINT_VERSION      := v2.15.0
 BUF_VERSION                := v1.75.0
 PROTOC_GEN_GO_VERSION      := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
-VERSITYGW_VERSION          := v1.8.0
 ALERTMANAGER_VERSION       := v0.31.1
 HELM_VERSION               := v4.2.0
+NFPM_VERSION               := v2.48.0
+ACTIONLINT_VERSION         := v1.7.12
+GOVULNCHECK_VERSION        := v1.10.0
 # The emulators of Google Cloud Storage and Azure Blob Storage, and two more S3 servers from conda-forge.
 FAKE_GCS_SERVER_VERSION    := v1.56.1
 AZURITE_VERSION            := v3.37.0

@@ -101,6 +101,13 @@ func buildServer() (string, error) {
 		return "", err
 	}
 	path := filepath.Join(build.dir, "streamhouse")
+	// Go skips the link, which takes ten seconds, if its output is up to date, so start from what `make build` has built.
+	// Building in bin/ instead would let a mutant or a concurrent build replace the binary of a running test.
+	if built, err := os.ReadFile(filepath.Join(root, "bin", "streamhouse")); err == nil {
+		if err := os.WriteFile(path, built, 0o700); err != nil {
+			return "", err
+		}
+	}
 	args := []string{"build", "-o", path}
 	if os.Getenv(EnvRace) == "1" {
 		args = append(args, "-race")

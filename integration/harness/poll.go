@@ -12,16 +12,24 @@ import (
 	"time"
 )
 
-// pollInterval is the time between two checks of a condition.
-const pollInterval = 50 * time.Millisecond
+// The time between two checks of a condition is a tenth of the time waited so far, within these limits. Most checks are
+// requests to real servers, so a long wait must leave them the CPU, and a measured wait is still accurate to a tenth.
+const (
+	minPollInterval = 50 * time.Millisecond
+	maxPollInterval = 250 * time.Millisecond
+)
 
 // Poll calls f until it returns nil or ctx is done. If ctx ends the polling, Poll returns the last error that f
 // returned before ctx was done. If ctx was done before the first call returned, Poll returns that call's error.
 func Poll(ctx context.Context, f func(ctx context.Context) error) error {
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
+	return poll(ctx, maxPollInterval, f)
+}
+
+func poll(ctx context.Context, maxInterval time.Duration, f func(ctx context.Context) error) error {
+	start := time.Now()
 	var lastErr error
 	for {
+		next := time.After(min(max(time.Since(start)/10, minPollInterval), maxInterval))
 		err := f(ctx)
 		if err == nil {
 			return nil
@@ -32,7 +40,7 @@ func Poll(ctx context.Context, f func(ctx context.Context) error) error {
 		select {
 		case <-ctx.Done():
 			return lastErr
-		case <-ticker.C:
+		case <-next:
 		}
 	}
 }
@@ -71,13 +79,14 @@ func mostFrequent(errorCounts map[string]int) string {
 	return text.String()
 }
 
-// Always polls f for the given duration and fails the test on the first error.
+// Always polls f for the given duration and fails the test on the first error. It does not back off, because it could
+// then miss a brief violation.
 func Always(tb testing.TB, duration time.Duration, what string, f func(ctx context.Context) error) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), duration)
 	defer cancel()
 	var failure error
-	_ = Poll(ctx, func(ctx context.Context) error {
+	_ = poll(ctx, minPollInterval, func(ctx context.Context) error {
 		// The end of the duration must not cancel a check in progress.
 		failure = f(context.WithoutCancel(ctx))
 		if failure == nil {

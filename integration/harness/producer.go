@@ -203,7 +203,7 @@ func (p *Producer) send(ctx context.Context, partition int32, first int64, previ
 		if !IsRetryable(err) {
 			return fmt.Errorf("produce to partition %d, starting at record %d: %s", partition, first, Describe(err))
 		}
-		wait(ctx, nil, pollInterval)
+		wait(ctx, nil, minPollInterval)
 	}
 }
 

@@ -93,8 +93,14 @@ func repositoryFiles(t *testing.T, pathspecs ...string) map[string]string {
 	list.Dir = root
 	out, err := list.Output()
 	require.NoError(t, err)
-	files := make(map[string]string)
+	files, inspected := make(map[string]string), make(map[string]bool)
 	for name := range strings.SplitSeq(strings.TrimRight(string(out), "\x00"), "\x00") {
+		// Go's test cache sees the files that a test inspects, but not those that git or go list does. A new file changes
+		// its directory, so inspecting the directories makes the package run again.
+		for dir := filepath.Dir(name); !inspected[dir]; dir = filepath.Dir(dir) {
+			inspected[dir] = true
+			_, _ = os.Stat(filepath.Join(root, dir))
+		}
 		info, err := os.Lstat(filepath.Join(root, name))
 		if errors.Is(err, os.ErrNotExist) {
 			continue // deleted from the work tree, but still in the index

@@ -5,8 +5,6 @@ here=$(cd "$(dirname "$0")" && pwd)
 version() { sed -n "s/^$1_VERSION *:= *v//p" "$here/../versions.mk"; }
 mkdir -p "$1"
 dir=$(cd "$1" && pwd)
-# A dependency of eslint ships Go code. A module boundary keeps it out of ./... in the repository.
-echo 'module linters' >"$dir/go.mod"
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 
@@ -24,6 +22,7 @@ install "$tmp/venv/bin/ruff" "$dir/"
 command -v npm >/dev/null || apt_install npm
 npm install --prefix "$dir" --no-save --no-audit --no-fund --ignore-scripts --loglevel error \
   "eslint@$(version ESLINT)" "@eslint/js@$(version ESLINT_JS)" "globals@$(version ESLINT_GLOBALS)" >/dev/null
+ln -sf node_modules/.bin/eslint "$dir/eslint"
 
 if command -v micromamba >/dev/null &&
   micromamba create --quiet --yes --prefix "$dir/conda" --channel conda-forge "shellcheck==$(version SHELLCHECK)" >/dev/null; then

@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# Installs a tool once per user and version, and links its programs into a directory.
+#
+#   tools/cached.sh BIN KEY COMMAND...
+#
+# COMMAND installs the programs into the directory that $DIR names. KEY names that directory in the user's cache, and must
+# change with the version.
+set -euo pipefail
+bin=$1
+export DIR=${XDG_CACHE_HOME:-$HOME/.cache}/streamhouse/tools/$2
+shift 2
+
+# Virtual environments and conda's prefixes cannot be renamed into place. A marker that is written last makes an
+# interrupted installation start again.
+if [ ! -e "$DIR/.installed" ]; then
+  echo "installing ${DIR##*/}" >&2
+  rm -rf "$DIR"
+  mkdir -p "$DIR"
+  "$@"
+  touch "$DIR/.installed"
+fi
+mkdir -p "$bin"
+for program in "$DIR"/*; do
+  link=$bin/${program##*/}
+  if [ -f "$program" ] && [ -x "$program" ] && [ ! "$link" -ef "$program" ]; then ln -sf "$program" "$link"; fi
+done
