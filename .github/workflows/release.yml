@@ -1,0 +1,31 @@
+# Builds the release files for a tag, and keeps them as an artifact of the run, for a maintainer to publish. This workflow
+# has not run on GitHub yet; `make lint` checks it with actionlint.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  release:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # The version comes from the tag.
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false # A release must not depend on what another run has cached.
+      - run: make release
+      - uses: actions/upload-artifact@v4
+        with:
+          name: streamhouse-${{ github.ref_name }}
+          path: dist/
+          if-no-files-found: error
