@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -157,27 +158,35 @@ func TestConformance(t *testing.T) {
 	theirs.versions = ours.versions
 	for _, suite := range []struct {
 		name      string
-		exchanges []exchange
+		exchanges func() []exchange
 	}{
-		{"basics", basicExchanges()},
-		{"produce", produceExchanges()},
-		{"fetch", fetchExchanges()},
-		{"groups", groupExchanges()},
-		{"transactions", transactionExchanges()},
-		{"share-groups", shareGroupExchanges()},
-		{"topics", topicExchanges()},
-		{"cluster", clusterExchanges()},
-		{"share-fetch", shareFetchExchanges()},
-		{"epochs", epochExchanges()},
-		{"logins", loginExchanges()},
-		{"quotas", quotaExchanges()},
+		{"basics", basicExchanges},
+		{"produce", produceExchanges},
+		{"fetch", fetchExchanges},
+		{"groups", groupExchanges},
+		{"transactions", transactionExchanges},
+		{"share-groups", shareGroupExchanges},
+		{"topics", topicExchanges},
+		{"cluster", clusterExchanges},
+		{"share-fetch", shareFetchExchanges},
+		{"epochs", epochExchanges},
+		{"logins", loginExchanges},
+		{"quotas", quotaExchanges},
 	} {
 		t.Run(suite.name, func(t *testing.T) {
-			require.NotEmpty(t, suite.exchanges)
+			exchanges := suite.exchanges()
+			require.NotEmpty(t, exchanges)
 			ours.name = fmt.Sprintf("conformance-%d", time.Now().UnixNano())
 			theirs.name = ours.name
-			want, got := theirs.responses(t, suite.exchanges), ours.responses(t, suite.exchanges)
-			for i, x := range suite.exchanges {
+			// Both sides mostly wait, so they run concurrently. Each has its own exchanges, because some keep state.
+			var want, got []string
+			var kafkaSide sync.WaitGroup
+			kafkaSide.Go(func() { t.Run("kafka", func(t *testing.T) { want = theirs.responses(t, suite.exchanges()) }) })
+			t.Run("streamhouse", func(t *testing.T) { got = ours.responses(t, exchanges) })
+			kafkaSide.Wait()
+			require.Len(t, want, len(exchanges))
+			require.Len(t, got, len(exchanges))
+			for i, x := range exchanges {
 				assert.Equal(t, want[i], got[i], x.name)
 			}
 		})
