@@ -23,7 +23,7 @@ SERVER_TEST := $(TEST) -count=1
 # Runs a step and prints its duration.
 TIMED := $(CURDIR)/tools/timed.sh
 # The releases that this version stays compatible with (docs/reference/compatibility.md), and their binaries.
-RELEASES := ea003af 2072b31 25736e3d
+RELEASES := ea003af 2072b31 25736e3d cf2cc1a4
 RELEASED := $(RELEASES:%=$(BIN)/released/%/streamhouse)
 # Separate Go modules, which keep test dependencies out of the product's go.mod.
 SUBMODULES := integration grafana
