@@ -12,6 +12,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/doctest"
+	"github.com/streamhouse/streamhouse/node/config"
 )
 
 // The command sections of docs/reference/cli.md are generated from --help. To update them, run go test
@@ -37,12 +38,25 @@ const flagTableHeader = "\n| Flag | Default | Description |\n| --- | --- | --- |
 func connectionFlags() *pflag.FlagSet { return new(connection).withFlags(new(cobra.Command)).Flags() }
 
 func documentAll(b *bytes.Buffer, all []*cobra.Command) {
-	b.WriteString("\n## Connection flags\n\nEvery command that connects to a cluster accepts these flags.\n" + flagTableHeader)
+	var offline, withoutOutput []string
+	for _, cmd := range all {
+		name := "`" + strings.TrimPrefix(cmd.CommandPath(), "streamhouse ") + "`"
+		switch {
+		case cmd.HasAvailableSubCommands():
+		case cmd.Flags().Lookup("addr") == nil:
+			offline = append(offline, name)
+		case cmd.Flags().Lookup("output") == nil:
+			withoutOutput = append(withoutOutput, name)
+		}
+	}
+	fmt.Fprintf(b, "\n## Connection flags\n\nAll commands accept these flags, except for %s. The flag `--output` is missing from %s.\n%s",
+		strings.Join(offline, ", "), strings.Join(withoutOutput, ", "), flagTableHeader)
 	connectionFlags().VisitAll(func(f *pflag.Flag) { documentFlag(b, f) })
 	b.WriteString("\n## Commands\n\n| Command | Description |\n| --- | --- |\n")
 	for _, cmd := range all {
-		path := cmd.CommandPath()
-		fmt.Fprintf(b, "| [`%s`](#%s) | %s |\n", path, strings.ReplaceAll(path, " ", "-"), cmd.Short)
+		if !cmd.Parent().HasParent() {
+			fmt.Fprintf(b, "| [`%s`](#%s) | %s |\n", cmd.CommandPath(), pageName(cmd), cmd.Short)
+		}
 	}
 	for _, cmd := range all {
 		cmd.InitDefaultHelpFlag()
@@ -65,25 +79,22 @@ func document(b *bytes.Buffer, cmd *cobra.Command) {
 		return
 	}
 	connects, shared := cmd.Flags().Lookup("addr") != nil, connectionFlags()
+	isServer := cmd.CommandPath() == "streamhouse server"
 	var rows bytes.Buffer
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		s := shared.Lookup(f.Name)
 		isShared := connects && s != nil && s.Usage == f.Usage && s.DefValue == f.DefValue
-		if !f.Hidden && f.Name != "help" && !isShared {
+		isSetting := isServer && slices.ContainsFunc(config.Settings(), func(c config.Setting) bool { return c.Name == f.Name })
+		if !f.Hidden && f.Name != "help" && !isShared && !isSetting {
 			documentFlag(&rows, f)
 		}
 	})
 	if rows.Len() > 0 {
 		b.WriteString(flagTableHeader + rows.String())
 	}
-	if !connects {
-		return
+	if isServer {
+		b.WriteString("\nEvery [setting](configuration.md#settings) is a flag too.\n")
 	}
-	b.WriteString("\nThis command accepts the [connection flags](#connection-flags)")
-	if cmd.Flags().Lookup("output") == nil {
-		b.WriteString(", except `--output`")
-	}
-	b.WriteString(".\n")
 }
 
 func documentFlag(b *bytes.Buffer, f *pflag.Flag) {
