@@ -35,8 +35,6 @@ type Input struct {
 	// Version is the number that a registration must result in. With Latest, the schema must become the latest version,
 	// even if an earlier one has it. Zero accepts any version.
 	Version int32
-	// PropagateTags asks for the inline tags of the latest version to be copied, which is rejected if there are any.
-	PropagateTags bool
 
 	// mirrored means that a mirror copies the schema, so there is no caller to authorize.
 	mirrored bool
@@ -77,6 +75,8 @@ type candidate struct {
 	// text is what the registry would store, and canonical is its canonical form. They differ only for an import.
 	text, canonical               string
 	canonicalHash, normalizedHash []byte
+	// outdated is the latest version if the candidate would only bring its metadata and rules up to date.
+	outdated *Version
 }
 
 func (in *Input) isEmpty() bool { return strings.TrimSpace(in.Text) == "" }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -58,12 +59,17 @@ func (c SubjectConfig) or(other SubjectConfig) SubjectConfig {
 	}
 }
 
-// NullFields returns the names of the fields that are null in the JSON object of a config update, which removes them.
+// NullFields returns the names of the config's fields that are null in the JSON object of an update, which removes them.
+// The REST API calls the level "compatibility".
 func NullFields(object []byte) (names []string) {
 	var fields map[string]*json.RawMessage
 	_ = json.Unmarshal(object, &fields) // The caller reports malformed JSON when it decodes the update.
-	for name, value := range fields {
-		if value == nil {
+	if value, ok := fields["compatibility"]; ok && value == nil {
+		fields["compatibilityLevel"] = nil
+	}
+	for field := range reflect.TypeFor[SubjectConfig]().Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		if value, ok := fields[name]; ok && value == nil {
 			names = append(names, name)
 		}
 	}

@@ -27,6 +27,9 @@ type RuleSet struct {
 	EnableAt string `json:"enableAt,omitempty"`
 }
 
+// rulePlaces lists the values of EnableAt.
+var rulePlaces = []string{"ALL", "CLIENT", "GATEWAY", "SERVER", "NONE"}
+
 // Rule is a JSON object with a name.
 type Rule map[string]any
 
@@ -41,8 +44,8 @@ func (s *RuleSet) validate() error {
 	if s == nil {
 		return nil
 	}
-	if places := []string{"ALL", "CLIENT", "GATEWAY", "SERVER", "NONE"}; s.EnableAt != "" && !slices.Contains(places, s.EnableAt) {
-		return CodeInvalidRuleSet.Errorf("invalid enableAt %.64q: must be one of %s", s.EnableAt, places)
+	if s.EnableAt != "" && !slices.Contains(rulePlaces, s.EnableAt) {
+		return CodeInvalidRuleSet.Errorf("invalid enableAt %.64q: must be one of %s", s.EnableAt, rulePlaces)
 	}
 	dataModes := []string{"WRITE", "READ", "WRITEREAD"}
 	return cmp.Or(

@@ -34,16 +34,14 @@ type matcher func(Version) match
 func newMatcher(state *schemas.State, subject Subject, in *Input, onlyMerged bool) matcher {
 	sent, merged := newContractKey(in.Metadata, in.RuleSet), newContractKey(contractOf(state, subject, in))
 	return func(v Version) match {
-		has := newContractKey(decodeJSON[SchemaMetadata](v.Schema.GetMetadata()), decodeJSON[RuleSet](v.Schema.GetRuleSet()))
-		sameMetadata, sameRules := has.metadata == merged.metadata, has.rules == merged.rules
-		switch {
-		case sent.version != "" && sent.version != cmp.Or(has.version, strconv.Itoa(int(v.Number))):
+		switch has := contractKeyOf(v); {
+		case !sent.allowsNumber(has, v):
 			return noMatch
 		case !onlyMerged && has.metadata == sent.metadata && has.rules == sent.rules:
 			return matchesSent
-		case sameMetadata && sameRules:
+		case has.metadata == merged.metadata && has.rules == merged.rules:
 			return matchesMerged
-		case !onlyMerged && (sameMetadata || in.Metadata == nil) && (sameRules || in.RuleSet == nil):
+		case !onlyMerged && has.fitsGiven(merged, in):
 			return matchesGiven
 		default:
 			return noMatch
@@ -57,6 +55,20 @@ type contractKey struct {
 	metadata, rules string
 	// version is the value of versionProperty, which is not part of metadata.
 	version string
+}
+
+func contractKeyOf(v Version) contractKey {
+	return newContractKey(decodeJSON[SchemaMetadata](v.Schema.GetMetadata()), decodeJSON[RuleSet](v.Schema.GetRuleSet()))
+}
+
+// allowsNumber reports whether the versionProperty of a request, if it has one, names a version with the key has.
+func (k contractKey) allowsNumber(has contractKey, v Version) bool {
+	return k.version == "" || k.version == cmp.Or(has.version, strconv.Itoa(int(v.Number)))
+}
+
+// fitsGiven reports whether k differs from merged only in what a request omits.
+func (k contractKey) fitsGiven(merged contractKey, in *Input) bool {
+	return (in.Metadata == nil || k.metadata == merged.metadata) && (in.RuleSet == nil || k.rules == merged.rules)
 }
 
 func newContractKey(metadata *SchemaMetadata, rules *RuleSet) (key contractKey) {

@@ -2,7 +2,6 @@ package registry
 
 import (
 	"cmp"
-	"regexp"
 	"strconv"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -45,10 +44,31 @@ func contractOf(state *schemas.State, subject Subject, in *Input) (*SchemaMetada
 	return mergeMetadata(config.DefaultMetadata, metadata, config.OverrideMetadata), mergeRuleSets(config.DefaultRuleSet, rules, config.OverrideRuleSet)
 }
 
-// registrationMatcher selects the versions that a registration may return instead of adding one. A version that lacks
-// the defaults or the overrides of the config is not among them.
+// registrationMatcher selects the versions that are up to date for a registration. A version that lacks the defaults or
+// the overrides of the config is not among them.
 func registrationMatcher(state *schemas.State, subject Subject, in *Input) matcher {
-	rate := newMatcher(state, subject, in, in.isEmpty() || effectiveConfig(state, subject).hasContract())
+	return withNumber(state, subject, in, newMatcher(state, subject, in, in.isEmpty() || effectiveConfig(state, subject).hasContract()))
+}
+
+// outdatedMatcher selects the versions that a registration may have returned earlier: those from before the config had
+// its defaults and overrides, and those of a release that did not store enableAt. It is nil if there can be none.
+func outdatedMatcher(state *schemas.State, subject Subject, in *Input) matcher {
+	if in.isEmpty() || !effectiveConfig(state, subject).hasContract() && mergeRuleSets(in.RuleSet).EnableAt == "" {
+		return nil
+	}
+	metadata, rules := contractOf(state, subject, in)
+	rules.EnableAt = ""
+	sent, merged := newContractKey(in.Metadata, nil), newContractKey(metadata, rules)
+	return withNumber(state, subject, in, func(v Version) match {
+		if has := contractKeyOf(v); sent.allowsNumber(has, v) && has.fitsGiven(merged, in) {
+			return matchesGiven
+		}
+		return noMatch
+	})
+}
+
+// withNumber restricts a matcher to the version that a registration names, if it names one.
+func withNumber(state *schemas.State, subject Subject, in *Input, rate matcher) matcher {
 	number := in.Version
 	if number == Latest {
 		latest, _ := state.Latest(subject, false)
@@ -76,21 +96,4 @@ func (c *candidate) nextVersion(state *schemas.State, subject Subject) (*metav1.
 		metadata.Properties[versionProperty] = strconv.Itoa(int(next))
 	}
 	return c.stored(metadata, rules)
-}
-
-// inlineTags finds a tag in the text of a schema. Protobuf has tags in options such as (confluent.field_meta).
-var inlineTags = regexp.MustCompile(`"confluent:tags"|confluent\.\w+_meta\)[^;]*\btags\b`)
-
-// checkPropagation returns an error if a new version asks for the inline tags of the latest one. Rules select the fields
-// to encrypt by their tags, so the request must not succeed without them.
-func checkPropagation(state *schemas.State, subject Subject, in *Input) error {
-	latest, ok := state.Latest(subject, false)
-	if !ok || !in.PropagateTags {
-		return nil
-	}
-	text, err := Text(state.SchemaOf(latest))
-	if err == nil && inlineTags.MatchString(text) {
-		return CodeInvalidSchema.Errorf("the field propagateSchemaTags is not supported, and version %d has tags; write them into the new schema instead", latest.Number)
-	}
-	return err
 }

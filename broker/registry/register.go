@@ -3,6 +3,7 @@ package registry
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -54,7 +55,7 @@ func (r *Registry) findRegistered(ctx context.Context, state *schemas.State, sub
 	if mode == Import {
 		return nil, nil, CodeNotPermitted.Errorf("subject %q is in mode %s, so the request must have a schema ID", subject, mode)
 	}
-	rate, inherits := registrationMatcher(state, subject, in), in.isEmpty()
+	rate, rateOutdated, inherits := registrationMatcher(state, subject, in), outdatedMatcher(state, subject, in), in.isEmpty()
 	in, err := completeInput(state, subject, *in)
 	if err != nil {
 		return nil, nil, err
@@ -69,7 +70,18 @@ func (r *Registry) findRegistered(ctx context.Context, state *schemas.State, sub
 	if existing != nil || err != nil {
 		return existing, nil, err
 	}
-	return nil, c, cmp.Or(checkWritable(state, subject), checkPropagation(state, subject, in))
+	if rateOutdated != nil {
+		if c.outdated, err = r.find(ctx, state, subject, c, false, rateOutdated); err != nil {
+			return nil, nil, err
+		}
+	}
+	// Only the latest version is brought up to date. Otherwise, a producer that restarts with an earlier schema would
+	// fail the compatibility check, or make its schema the latest.
+	readOnly := checkWritable(state, subject)
+	if latest, _ := state.Latest(subject, false); c.outdated != nil && (c.outdated.Number != latest.Number || readOnly != nil) {
+		return c.outdated, nil, nil
+	}
+	return nil, c, readOnly
 }
 
 // findImported looks for a schema that only a lenient parser accepts, because its producers must keep working after it
@@ -89,9 +101,9 @@ func (r *Registry) findImported(ctx context.Context, state *schemas.State, subje
 
 func (r *Registry) addVersion(ctx context.Context, subject Subject, in *Input) (v Version, created bool, err error) {
 	var existing *Version
+	var c *candidate
 	var stored *metav1.StoredSchema
 	result, err := r.change(ctx, subject, func(state *schemas.State) (_ *metav1.ChangeSchemas, err error) {
-		var c *candidate
 		if existing, c, err = r.findRegistered(ctx, state, subject, in); existing != nil || err != nil {
 			return nil, err
 		}
@@ -110,6 +122,10 @@ func (r *Registry) addVersion(ctx context.Context, subject Subject, in *Input) (
 	})
 	if existing != nil && err == nil {
 		return *existing, false, nil
+	}
+	// A producer keeps its version if the registry rejects the new one. After a transient failure, it retries instead.
+	if code, _ := CodeOf(err); c != nil && c.outdated != nil && slices.Contains([]Code{CodeIncompatible, CodeInvalidSchema, CodeNotPermitted, CodeTooLarge}, code) {
+		return *c.outdated, false, nil
 	}
 	if err = r.auth.AuditChange(ctx, err, "register a schema in subject %q with ID %d", subject, result.GetSchemaId()); err != nil {
 		return v, false, err

@@ -33,19 +33,35 @@ var registryDecodeOptions = jsontext.AllowDuplicateNames(true)
 
 // schemaBody is a schema in a request.
 type schemaBody struct {
-	Schema     string                          `json:"schema"`
-	SchemaType string                          `json:"schemaType"`
-	References limited[[]schemaReference]      `json:"references"`
-	Metadata   exact[*registry.SchemaMetadata] `json:"metadata"`
-	RuleSet    exact[*registry.RuleSet]        `json:"ruleSet"`
+	Schema     string                            `json:"schema"`
+	SchemaType string                            `json:"schemaType"`
+	References limited[[]schemaReference]        `json:"references"`
+	Metadata   limited[*registry.SchemaMetadata] `json:"metadata"`
+	RuleSet    limited[*ruleSetBody]             `json:"ruleSet"`
 	// Clients send 0 or -1 for an ID that they do not choose.
 	ID      int32  `json:"id"`
 	Version int32  `json:"version"`
 	GUID    string `json:"guid"`
 
-	TagsToAdd     limited[[]jsontext.Value] `json:"schemaTagsToAdd"`
-	TagsToRemove  limited[[]jsontext.Value] `json:"schemaTagsToRemove"`
-	PropagateTags bool                      `json:"propagateSchemaTags"`
+	TagsToAdd    tolerant[[]struct{}] `json:"schemaTagsToAdd"`
+	TagsToRemove tolerant[[]struct{}] `json:"schemaTagsToRemove"`
+}
+
+// ruleSetBody is a rule set in a request.
+type ruleSetBody struct {
+	registry.RuleSet
+
+	Place tolerant[string] `json:"enableAt"`
+}
+
+// ruleSet returns nil if b is nil.
+func (b *ruleSetBody) ruleSet() *registry.RuleSet {
+	if b == nil {
+		return nil
+	}
+	b.EnableAt = b.Place.value
+	b.DropUnsupported()
+	return &b.RuleSet
 }
 
 // schemaReference is a registry.Reference in a request or a response.
@@ -60,18 +76,6 @@ type limited[T any] struct{ value T }
 
 // UnmarshalJSONFrom implements json.UnmarshalerFrom.
 func (l *limited[T]) UnmarshalJSONFrom(d *jsontext.Decoder) error {
-	return decodeLimited(d, &l.value, false)
-}
-
-// exact is a limited value that the registry stores. It must have no unknown field, because that field would be lost.
-type exact[T any] struct{ value T }
-
-// UnmarshalJSONFrom implements json.UnmarshalerFrom.
-func (e *exact[T]) UnmarshalJSONFrom(d *jsontext.Decoder) error {
-	return decodeLimited(d, &e.value, true)
-}
-
-func decodeLimited(d *jsontext.Decoder, value any, rejectUnknown bool) error {
 	text, err := d.ReadValue()
 	if err != nil {
 		return err
@@ -80,23 +84,33 @@ func decodeLimited(d *jsontext.Decoder, value any, rejectUnknown bool) error {
 	if len(text) > maxRegistryFieldBytes {
 		return registry.CodeTooLarge.Errorf("%s has %d bytes; the limit is %d", what, len(text), maxRegistryFieldBytes)
 	}
-	if err := json.Unmarshal(text, value, registryDecodeOptions, json.RejectUnknownMembers(rejectUnknown)); err != nil {
+	if err := json.Unmarshal(text, &l.value, registryDecodeOptions); err != nil {
 		return errMalformedBody(string(d.StackPointer()), err)
 	}
 	return nil
 }
 
-// decodeBody decodes the body into v, whatever its Content-Type. Outside an exact value, it ignores unknown fields,
-// which newer clients send.
+// tolerant is a value that counts as absent if it has the wrong type. It is for the fields that an earlier release did not
+// know, and therefore accepted with any value.
+type tolerant[T any] struct{ value T }
+
+// UnmarshalJSONFrom implements json.UnmarshalerFrom.
+func (t *tolerant[T]) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	text, err := d.ReadValue()
+	var value T
+	if err == nil && json.Unmarshal(text, &value, registryDecodeOptions) == nil {
+		t.value = value
+	}
+	return err
+}
+
+// decodeBody decodes the body into v, whatever its Content-Type. It ignores unknown fields, which newer clients send.
 func (q *registryRequest) decodeBody(v any) error {
 	body := bytes.TrimSpace(fromUTF16(q.x.body))
 	if len(body) == 0 {
 		return withStatus(http.StatusUnprocessableEntity, reason.Invalid("body", "is empty; send a JSON object"))
 	}
 	err := json.Unmarshal(body, v, registryDecodeOptions)
-	if e, ok := errors.AsType[statusError](err); ok {
-		return e
-	}
 	if e, ok := errors.AsType[*reason.Error](err); ok {
 		return e
 	}
@@ -109,10 +123,7 @@ func (q *registryRequest) decodeBody(v any) error {
 // errMalformedBody describes an error in the JSON value at a JSON pointer, without the names of Go types.
 func errMalformedBody(pointer string, err error) error {
 	if e, ok := errors.AsType[*json.SemanticError](err); ok {
-		if pointer += string(e.JSONPointer); errors.Is(err, json.ErrUnknownName) {
-			return withStatus(http.StatusUnprocessableEntity, reason.Invalid("body", "the field at %.200q is not supported", pointer))
-		}
-		switch pointer {
+		switch pointer += string(e.JSONPointer); pointer {
 		case "":
 			return reason.Invalid("body", "must be a JSON object")
 		case "/schema":
@@ -150,12 +161,13 @@ func (q *registryRequest) schemaInput() (in registry.Input, body schemaBody, err
 	if err := q.decodeBody(&body); err != nil {
 		return in, body, err
 	}
-	if len(body.TagsToAdd.value)+len(body.TagsToRemove.value) > 0 {
+	// With a schema, the request must succeed as it did in an earlier release. Without one, it asks only for the tags.
+	if body.Schema == "" && len(body.TagsToAdd.value)+len(body.TagsToRemove.value) > 0 {
 		return in, body, registry.CodeInvalidSchema.Errorf("the fields schemaTagsToAdd and schemaTagsToRemove are not supported; write the tags into the schema instead")
 	}
 	in = registry.Input{
-		Type: schema.Type(body.SchemaType), Text: body.Schema, Metadata: body.Metadata.value, RuleSet: body.RuleSet.value,
-		Normalize: q.flag("normalize"), Version: body.Version, PropagateTags: body.PropagateTags,
+		Type: schema.Type(body.SchemaType), Text: body.Schema, Metadata: body.Metadata.value, RuleSet: body.RuleSet.value.ruleSet(),
+		Normalize: q.flag("normalize"), Version: body.Version,
 	}
 	for _, ref := range body.References.value {
 		in.References = append(in.References, registry.Reference(ref))

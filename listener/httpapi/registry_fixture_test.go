@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // registryFixture calls the routes of the schema registry without a connection.
@@ -24,11 +25,16 @@ type registryFixture struct {
 
 func newRegistryFixture(t *testing.T) *registryFixture {
 	t.Helper()
+	return newRegistryFixtureAt(t, fsm.FeatureLevel)
+}
+
+func newRegistryFixtureAt(t *testing.T, featureLevel uint32) *registryFixture {
+	t.Helper()
 	f := &registryFixture{base: "https://localhost"}
 	f.fixture = newUnstartedFixture(t, Config{}, func(cfg *backendConfig) {
 		cfg.Registry = registry.New(registry.Config{Metadata: cfg.Metadata.(registry.Metadata), Auth: cfg.Auth})
 	})
-	f.Meta.FinishUpgrade(t)
+	f.Meta.SetFeatureLevel(t, featureLevel)
 	f.server.Start(f.backend)
 	return f
 }

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"fmt"
-	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -78,7 +77,7 @@ func TestRegistrationWithoutSchemaTakesTheLatest(t *testing.T) {
 	f.succeed("POST /subjects/part/versions " + schemaJSON("JSON", `{"type":"string"}`))
 	first := f.schemaOf(post + schemaJSON("JSON", `{"$ref":"part.json"}`, schemaReference{"part.json", "part", 1}))
 	f.fail(post+`{"type":"string"}`, registry.CodeInvalidSchema, "empty")
-	f.fail(post+`{"ruleSet":{"enableAt":"HOME"}}`, registry.CodeInvalidRuleSet, "HOME")
+	f.fail(post+`{"metadata":{"sensitive":["pin"]},"schemaTagsToAdd":[{"tags":["A"]}]}`, registry.CodeInvalidSchema, "schemaTagsToAdd")
 	f.expectVersion(2, post+`{"metadata":{"sensitive":["pin"]}}`)
 	v := f.expectVersion(3, post+rules)
 	assert.Equal(t, []any{first.Schema, first.SchemaType, first.References}, []any{v.Schema, v.SchemaType, v.References})
@@ -119,19 +118,4 @@ func TestRegistrationHonorsItsVersion(t *testing.T) {
 	f.expectVersion(1, `POST /subjects/s {"schema":"\"int\"","metadata":{"properties":{"confluent:version":"1"}}}`)
 	f.succeed("DELETE /subjects/s/versions/2")
 	f.expect("GET /subjects/s/versions?deletedAsNegative=true", "[1,-2,3,4]")
-}
-
-func TestRegistryRejectsWhatItWouldDrop(t *testing.T) {
-	const post = `POST /subjects/s/versions {"schema":"\"long\"",`
-	f := newRegistryFixture(t)
-	f.register("s", `{"type":"int","confluent:tags":["SECRET"]}`)
-	f.fail(`PUT /config/s {"compatibility":"FULL","normalized":true}`, http.StatusUnprocessableEntity, "/normalized")
-	f.fail(`PUT /config/s {"defaultMetadata":{"team":"a"}}`, http.StatusUnprocessableEntity, "/defaultMetadata/team")
-	f.fail(`PUT /config/s {"compatibilityPolicy":"LOGICAL"}`, registry.CodeInvalidConfig, "LOGICAL")
-	f.fail("GET /config/s", registry.CodeNoConfig, "no config")
-	f.fail(post+`"ruleSet":{"rules":[]}}`, http.StatusUnprocessableEntity, "/ruleSet/rules")
-	f.fail(post+`"schemaTagsToAdd":[{"tags":["A"]}]}`, registry.CodeInvalidSchema, "schemaTagsToAdd")
-	f.fail(post+`"propagateSchemaTags":true}`, registry.CodeInvalidSchema, "version 1 has tags")
-	f.expectVersion(2, post+`"schemaTagsToRemove":[],"propagateSchemaTags":false}`)
-	f.expectVersion(3, `POST /subjects/s/versions {"schema":"\"double\"","propagateSchemaTags":true}`)
 }

@@ -2,18 +2,38 @@ package httpapi
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
 )
 
-// configUpdate is the body of a request that changes a config, and of its response. Unlike a config that is read, it
-// calls the level "compatibility".
+// configUpdate is the response to a request that changes a config, and has the fields that took effect. Unlike a config
+// that is read, it calls the level "compatibility".
 type configUpdate struct {
 	registry.SubjectConfig
 
 	Level *registry.Level `json:"compatibility,omitzero"`
+}
+
+// configBody is the body of that request. Its own fields hide those of the config that have the same names in JSON.
+type configBody struct {
+	configUpdate
+
+	Policy        tolerant[registry.Policy] `json:"compatibilityPolicy"`
+	ChecksSchemas tolerant[*bool]           `json:"validateNewSchemas"`
+	ChecksRules   tolerant[*bool]           `json:"validateRules"`
+	DekAlias      tolerant[*string]         `json:"aliasForDeks"`
+	DefaultRules  *ruleSetBody              `json:"defaultRuleSet"`
+	OverrideRules *ruleSetBody              `json:"overrideRuleSet"`
+}
+
+func (b *configBody) update() configUpdate {
+	u := b.configUpdate
+	u.CompatibilityPolicy, u.AliasForDeks = b.Policy.value, b.DekAlias.value
+	u.ValidateNewSchemas, u.ValidateRules = b.ChecksSchemas.value, b.ChecksRules.value
+	u.DefaultRuleSet, u.OverrideRuleSet = b.DefaultRules.ruleSet(), b.OverrideRules.ruleSet()
+	u.DropUnsupported()
+	return u
 }
 
 // modeBody is a mode in a request or a response.
@@ -29,15 +49,16 @@ func (q *registryRequest) getConfig(ctx context.Context) (any, error) {
 }
 
 func (q *registryRequest) setConfig(ctx context.Context) (any, error) {
-	var body exact[configUpdate]
+	var body limited[configBody]
 	if err := q.decodeBody(&body); err != nil {
 		return nil, err
 	}
-	update, unset := body.value.SubjectConfig, registry.NullFields(fromUTF16(q.x.body))
-	if slices.Contains(unset, "compatibility") {
-		unset = append(unset, "compatibilityLevel")
+	accepted := body.value.update()
+	if err := q.registry.DropAboveFeatureLevel(ctx, &accepted.SubjectConfig); err != nil {
+		return nil, err
 	}
-	if level := body.value.Level; level != nil {
+	update, unset := accepted.SubjectConfig, registry.NullFields(fromUTF16(q.x.body))
+	if level := accepted.Level; level != nil {
 		if *level == "" {
 			return nil, registry.CodeInvalidConfig.Errorf("the compatibility level is empty; it must be one of %s", registry.Levels)
 		}
@@ -46,7 +67,7 @@ func (q *registryRequest) setConfig(ctx context.Context) (any, error) {
 	}
 	if sets := update != (registry.SubjectConfig{}); sets || len(unset) > 0 {
 		if err := q.registry.UpdateConfig(ctx, q.subject(), update, unset...); sets || err != nil {
-			return body.value, err
+			return accepted, err
 		}
 	}
 	// The request has set nothing, and clients expect a level in the response.

@@ -160,6 +160,7 @@ func (r *reader) readSettings(ctx context.Context, s *scope) error {
 			return err
 		}
 	}
+	config.DropUnsupported()
 	if config.Alias != nil && *config.Alias == "" {
 		config.Alias = nil
 	}

@@ -1,0 +1,44 @@
+package registry
+
+import (
+	"context"
+	"slices"
+	"strings"
+)
+
+// The first release with a registry ignored the fields below in the REST API and in imports, whatever their values. So
+// that its requests keep working, those callers drop a value that cannot take effect. The gRPC API has always rejected it.
+
+// DropUnsupported removes an unknown EnableAt. s may be nil.
+func (s *RuleSet) DropUnsupported() {
+	if s != nil && !slices.Contains(rulePlaces, s.EnableAt) {
+		s.EnableAt = ""
+	}
+}
+
+// DropUnsupported removes an unknown policy, and an unknown EnableAt from the rule sets.
+func (c *SubjectConfig) DropUnsupported() {
+	if p := Policy(strings.ToUpper(string(c.CompatibilityPolicy))); p != Strict && p != Lenient {
+		c.CompatibilityPolicy = ""
+	}
+	c.DefaultRuleSet.DropUnsupported()
+	c.OverrideRuleSet.DropUnsupported()
+}
+
+// DropAboveFeatureLevel removes the fields that the cluster cannot store until its upgrade is finished.
+func (r *Registry) DropAboveFeatureLevel(ctx context.Context, c *SubjectConfig) error {
+	if c.checkFeatureLevel(r.meta.View()) == nil {
+		return nil
+	}
+	// This node may not know yet that the upgrade is finished.
+	if _, err := r.current(ctx); err != nil || c.checkFeatureLevel(r.meta.View()) == nil {
+		return err
+	}
+	c.CompatibilityPolicy, c.ValidateNewSchemas, c.ValidateRules, c.AliasForDeks = "", nil, nil, nil
+	for _, rules := range []*RuleSet{c.DefaultRuleSet, c.OverrideRuleSet} {
+		if rules != nil {
+			rules.EnableAt = ""
+		}
+	}
+	return nil
+}
