@@ -81,6 +81,16 @@ func TestSchemaCommands(t *testing.T) {
 	require.Equal(t, run(source, "consume orders -o json"), run(target, "consume orders -o json"))
 	require.Equal(t, decoded, run(target, "consume orders --decode"))
 
+	// The prefixed decimal is also a valid bare one. The first reading is right, and stderr names the other.
+	run(target, "schema register prices-value "+file(`{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`))
+	run(target, "produce prices --create 1 --value-subject prices-value --avro-bytes prefixed --file "+file("12.34\n"))
+	run(target, "produce prices --value-subject prices-value --file "+file("5.12\n"))
+	prices, stderr, code := runCLI(callContext(t), t, target.Nodes[0], "consume", "prices", "--decode")
+	require.Zero(t, code, stderr)
+	require.Equal(t, "12.34\n5.12\n", prices)
+	require.Regexp(t, `offset 0 is ambiguous: .*2633\.78.*--avro-bytes.*\n.* 1 ambiguous record;`, stderr)
+	require.Equal(t, "2633.78\n5.12\n", run(target, "consume prices --decode --avro-bytes bare"))
+
 	// A Kafka client that deletes all ACLs neither sees nor deletes those on subjects.
 	run(target, "acl add --user alice --operation read --subject shop/* --topic orders")
 	all := kmsg.DeleteACLsRequestFilter{

@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
 	"github.com/streamhouse/streamhouse/schema"
+	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
 const (
@@ -30,6 +31,8 @@ type Decoded struct {
 	// JSON is nil if Problem says why the data could not be decoded.
 	JSON    []byte
 	Problem string
+	// Ambiguity gives both readings if the data is valid in both encodings of Avro's bytes.
+	Ambiguity string
 }
 
 // Decoder decodes the keys or values of a topic for one caller. It is safe for concurrent use.
@@ -39,6 +42,7 @@ type Decoded struct {
 type Decoder struct {
 	registry   *Registry
 	key, value Subject
+	avroBytes  avro.BytesEncoding
 
 	mu       sync.Mutex
 	resolved map[schemaUse]resolution // guarded by mu
@@ -61,10 +65,10 @@ type resolution struct {
 
 // NewDecoder returns a Decoder for a topic whose subjects are in the given context. SchemaByID describes when other
 // contexts are searched too.
-func (r *Registry) NewDecoder(schemaContext, topic string) *Decoder {
+func (r *Registry) NewDecoder(schemaContext, topic string, avroBytes avro.BytesEncoding) *Decoder {
 	return &Decoder{
 		registry: r, key: Subject{Context: schemaContext, Name: topic + "-key"}, value: Subject{Context: schemaContext, Name: topic + "-value"},
-		resolved: make(map[schemaUse]resolution),
+		avroBytes: avroBytes, resolved: make(map[schemaUse]resolution),
 	}
 }
 
@@ -107,7 +111,7 @@ func (d *Decoder) decode(ctx context.Context, hint Subject, data, header []byte)
 	}
 	parsed, err := d.registry.Parsed(ctx, found.schema)
 	if err == nil {
-		out.JSON, err = parsed.Decode(payload, MaxDecodedBytes)
+		out.JSON, out.Ambiguity, err = d.avroBytes.Decode(parsed, payload, MaxDecodedBytes)
 	}
 	switch {
 	case errors.Is(err, schema.ErrOutputTooLarge):

@@ -42,7 +42,7 @@ func TestImportedGUIDIsDecodedInTheTopicsContext(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for context, field := range fields {
-		decoded := r.NewDecoder(context, "carts").Value(t.Context(), []byte{2}, append([]byte{1}, guid[:]...))
+		decoded := r.NewDecoder(context, "carts", "").Value(t.Context(), []byte{2}, append([]byte{1}, guid[:]...))
 		require.JSONEq(t, `{"order":{"`+field+`":1}}`, string(decoded.JSON), decoded.Problem)
 	}
 }

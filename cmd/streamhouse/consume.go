@@ -11,6 +11,7 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/serde"
+	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
 type consumeFlags struct {
@@ -20,6 +21,7 @@ type consumeFlags struct {
 	partition                   int32
 	limit                       int64
 	follow, uncommitted, decode bool
+	avroBytes                   avro.BytesEncoding
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -37,6 +39,7 @@ open transaction.
 
 With --decode, it prints keys and values as JSON, using the schemas that their IDs name. A
 record that cannot be decoded is printed as bytes with the reason, and reading continues.
+A record that is valid in both encodings of --avro-bytes is reported on stderr.
 
 With --group, the command joins the consumer group. Several instances share the partitions,
 and each resumes from the group's committed offsets. With --group and --partition, it reads
@@ -70,6 +73,7 @@ first uncommitted record. To read a limited number of records, use --max instead
 	fl.BoolVar(&f.follow, "follow", false, "keep waiting for new records until interrupted")
 	fl.BoolVar(&f.uncommitted, "uncommitted", false, "also print the records of open and aborted transactions")
 	fl.BoolVar(&f.decode, "decode", false, "decode keys and values with the schema registry, and print them as JSON")
+	avroBytesFlag(fl, &f.avroBytes, "detect it")
 	return cmd
 }
 
@@ -92,6 +96,8 @@ func (f *consumeFlags) job(cmd *cobra.Command, topic string) (*consume.Job, erro
 	switch {
 	case f.until != "" && f.follow:
 		return nil, usagef("--until and --follow are mutually exclusive")
+	case f.avroBytes != avro.Unselected && !f.decode:
+		return nil, usagef("--avro-bytes requires --decode")
 	case f.limit < 0 || (f.limit == 0 && cmd.Flags().Changed("max")):
 		return nil, usagef("--max %d: must be 1 or more", f.limit)
 	}
@@ -112,10 +118,13 @@ func (a *app) consume(ctx context.Context, c *consumeFlags, j *consume.Job) erro
 	defer func() { _ = cl.Close() }() // all requests have completed
 	var decoder lines.Decoder
 	if c.decode {
-		decoder = serde.NewDecoder(client.NewAdmin(cl), c.timeout)
+		decoder = serde.NewDecoder(client.NewAdmin(cl), c.timeout, c.avroBytes)
 	}
 	sink := lines.NewSink(a.stdout, c.format, j.Limit, j.Group != "", decoder)
+	ambiguous := lines.Ambiguities{Logf: a.logf}
+	sink.OnAmbiguity(ambiguous.Add)
 	err = consume.Run(ctx, cl, j, sink, a.logf)
+	ambiguous.Summarize()
 	if n := sink.Undecoded(); n > 0 {
 		a.logf("%s could not be decoded; the output has the bytes and the reason", output.Count(n, "record"))
 	}

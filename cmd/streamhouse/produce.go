@@ -111,6 +111,7 @@ offset. With --idempotency-key, repeating a command that succeeded succeeds agai
 	durationFlag(fl, &f.delay, "delay", 0, "how long queues with delays hold each record back")
 	schemaChoiceFlags(fl, "key", &f.keySchema)
 	schemaChoiceFlags(fl, "value", &f.valueSchema)
+	avroBytesFlag(fl, &f.valueSchema.AvroBytes, "bare")
 	f.file = "-"
 	fl.Var(onceFlag(&f.file), "file", "file to read; - is stdin")
 	cmd.MarkFlagsMutuallyExclusive("key", "key-separator")

@@ -42,7 +42,8 @@ type oldRegistry struct {
 // newOldRegistry returns a registry in which a subject sorts before the one that it refers to.
 func newOldRegistry() *oldRegistry {
 	o := &oldRegistry{settings: map[string]string{
-		"/config": `{"compatibilityLevel":"FULL","unknown":1}`, "/config/orders": `{"compatibilityLevel":"NONE"}`, "/mode/orders": `{"mode":"READONLY"}`,
+		"/config": `{"compatibilityLevel":"FULL","unknown":1}`, "/config/orders": `{"compatibilityLevel":"NONE","compatibilityPolicy":"LOGICAL"}`,
+		"/mode/orders": `{"mode":"READONLY"}`,
 	}}
 	o.add(sourceVersion{Subject: "invoices", Version: 1, ID: 21, Schema: invoice, References: []schemaReferenceJSON{{"Money", "shop/money", 3}}})
 	o.add(sourceVersion{Subject: "orders", Version: 1, ID: 1, Schema: orderV1, deleted: true})

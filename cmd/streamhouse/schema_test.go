@@ -173,6 +173,19 @@ func TestSchemaDeleteAndMode(t *testing.T) {
 	s.fails(exitFailed, "get --id 1", "schema 1 not found")
 }
 
+func TestAvroBytesRequiresASchemaAndAnEncoding(t *testing.T) {
+	s := newShell(t, "t")
+	for line, message := range map[string]string{
+		"consume t --avro-bytes bare":          "requires --decode",
+		"produce t --avro-bytes bare":          "requires --key-subject or --value-subject",
+		"consume t --decode --avro-bytes avro": "must be bare or prefixed",
+	} {
+		r := s.run("", strings.Fields(line)...)
+		require.Equal(t, exitUsage, r.code, line)
+		require.Contains(t, r.stderr, message, line)
+	}
+}
+
 func TestSchemaCommandsExplainAnOlderCluster(t *testing.T) {
 	s := newShell(t, "t")
 	s.ok("\x00\x00\x00\x00\x01\x02\n", "produce", "t")

@@ -9,6 +9,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/schema"
+	"github.com/streamhouse/streamhouse/schema/avro"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
@@ -20,6 +21,7 @@ type EncodingParams struct {
 	ValueSubject string `query:"value_subject" doc:"Treats each value that is not null as JSON, encodes it with a schema of this subject, and prefixes it with the schema's ID. The caller must be allowed to read the subject."`
 	ValueVersion int32  `query:"value_version" minimum:"1" doc:"The version of value_subject. The default is the latest."`
 	ValueMessage string `query:"value_message" doc:"The Protobuf message of the values. The default is the first one."`
+	AvroBytes    string `query:"avro_bytes" enum:"bare,prefixed" doc:"Whether a length precedes a key or a value whose whole Avro schema is bytes or a decimal. The default is bare, with a sign byte before a decimal value that would be ambiguous."`
 }
 
 // encoding describes how the keys or the values of a write are encoded.
@@ -27,15 +29,17 @@ type encoding struct {
 	part, subject string
 	version       int32
 	message       string
+	avroBytes     avro.BytesEncoding
 	of            func(*record.Record) *[]byte
 }
 
 // encodeRecords replaces the keys and values for which the request names a subject. Even if it fails, the caller must
 // release the returned number of bytes from the request limiter.
 func (s *Server) encodeRecords(ctx context.Context, p EncodingParams, records []record.Record) (reserved int, err error) {
+	avroBytes := avro.BytesEncoding(p.AvroBytes)
 	for _, e := range []encoding{
-		{"key", p.KeySubject, p.KeyVersion, p.KeyMessage, func(r *record.Record) *[]byte { return &r.Key }},
-		{"value", p.ValueSubject, p.ValueVersion, p.ValueMessage, func(r *record.Record) *[]byte { return &r.Value }},
+		{"key", p.KeySubject, p.KeyVersion, p.KeyMessage, avroBytes.ForKeys(), func(r *record.Record) *[]byte { return &r.Key }},
+		{"value", p.ValueSubject, p.ValueVersion, p.ValueMessage, avroBytes, func(r *record.Record) *[]byte { return &r.Value }},
 	} {
 		if e.subject == "" && e.version == 0 && e.message == "" {
 			continue
@@ -85,7 +89,7 @@ func (s *Server) newEncoder(ctx context.Context, e encoding) (func([]byte) ([]by
 		if len(text) > registry.MaxDecodedBytes {
 			return nil, fmt.Errorf("the JSON has %d bytes; the limit is %d", len(text), registry.MaxDecodedBytes)
 		}
-		payload, err := parsed.Encode(text, e.message)
+		payload, err := e.avroBytes.Encode(parsed, text, e.message)
 		return schema.Frame(v.ID, payload), err
 	}, nil
 }

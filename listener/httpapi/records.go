@@ -10,6 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/listener/httpapi/browse"
+	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
 // Record is a stored record.
@@ -37,6 +38,8 @@ type DecodedField struct {
 	Version  int32  `json:"version,omitzero" example:"1" doc:"The version of that subject."`
 	JSON     string `json:"json,omitzero" example:"{\"id\":9007199254740993}" doc:"The content as JSON text. It is a string so that a client's parser cannot round 64-bit integers, and so that max_value_bytes can truncate it."`
 	Error    string `json:"error,omitzero" doc:"Why the data could not be decoded. Binary data can also look like a schema ID by accident."`
+
+	Ambiguity string `json:"ambiguity,omitzero" doc:"Both readings, if the data is valid in both encodings that avro_bytes can select. json may then be wrong."`
 }
 
 // Header is a name and a value that are attached to a record.
@@ -66,12 +69,15 @@ type SourceParams struct {
 // DecodeParams say how keys and values are decoded.
 type DecodeParams struct {
 	Decode      bool   `query:"decode" doc:"Adds key_decoded and value_decoded to the records that name a schema of the registry."`
+	AvroBytes   string `query:"avro_bytes" enum:"bare,prefixed" doc:"Whether a length precedes a key or a value whose whole Avro schema is bytes or a decimal. By default, both encodings are read, and data that is valid in both gets the field ambiguity."`
 	KeyFormat   string `query:"key_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Like value_format, but for the keys."`
 	ValueFormat string `query:"value_format" enum:"int,uint,float,latin1,utf16be,utf16le" doc:"Decodes each value into value_decoded as a big-endian number or as text, instead of with a schema. Filters also match the result."`
 }
 
 func (p DecodeParams) decoding() browse.Source {
-	return browse.Source{Decode: p.Decode, KeyFormat: browse.Format(p.KeyFormat), ValueFormat: browse.Format(p.ValueFormat)}
+	return browse.Source{
+		Decode: p.Decode, AvroBytes: avro.BytesEncoding(p.AvroBytes), KeyFormat: browse.Format(p.KeyFormat), ValueFormat: browse.Format(p.ValueFormat),
+	}
 }
 
 func (p SourceParams) source(partition Optional[int32]) browse.Source {
@@ -200,7 +206,9 @@ func decodedFieldOf(d *registry.Decoded) *DecodedField {
 	if d == nil {
 		return nil
 	}
-	return &DecodedField{SchemaID: d.ID, Type: string(d.Type), Subject: d.Subject, Version: d.Version, JSON: string(d.JSON), Error: d.Problem}
+	return &DecodedField{
+		SchemaID: d.ID, Type: string(d.Type), Subject: d.Subject, Version: d.Version, JSON: string(d.JSON), Error: d.Problem, Ambiguity: d.Ambiguity,
+	}
 }
 
 // textOrBinary returns b as text if it is valid UTF-8, and as bytes otherwise. For nil it returns neither.

@@ -157,6 +157,30 @@ func TestRecordsAreEncodedOnRequest(t *testing.T) {
 	f.do(http.MethodPost, recordsPath+"?value_subject=payments", body).requireError(http.StatusForbidden, "PERMISSION_DENIED")
 }
 
+func TestAvroBytesSelectsTheEncodingOfADecimal(t *testing.T) {
+	f := newSubjectsFixture(t)
+	id := f.addVersion("price", NewSchema{Schema: `{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`}).SchemaID
+	for _, query := range []string{"&avro_bytes=prefixed", ""} {
+		call[WrittenRecords](f, http.MethodPost, recordsPath+"?key_subject=price&value_subject=price"+query, `{"records":[{"partition":0,"key":"5.12","value":"5.12"}]}`)
+	}
+	read := func(query string) []Record {
+		return call[RecordPage](f, http.MethodGet, recordsPath+"?decode=true"+query, "").Records
+	}
+	price := func(json, ambiguity string) *DecodedField {
+		return &DecodedField{SchemaID: id, Type: "AVRO", Subject: "price", Version: 1, JSON: json, Ambiguity: ambiguity}
+	}
+	records := read("")
+	require.Equal(t, price("5.12", "read as 5.12 in the encoding prefixed, but it is 2626.56 in the encoding bare"), records[0].ValueDecoded)
+	require.Equal(t, records[0].ValueDecoded, records[0].KeyDecoded)
+	require.Equal(t, price("5.12", ""), records[1].ValueDecoded)
+	require.Equal(t, price("5.12", ""), read("&avro_bytes=bare")[1].KeyDecoded)
+
+	records = read("&avro_bytes=prefixed")
+	require.Equal(t, price("5.12", ""), records[0].ValueDecoded)
+	require.Contains(t, records[1].ValueDecoded.Error, "not in the encoding prefixed")
+	f.do(http.MethodGet, recordsPath+"?decode=true&avro_bytes=other", "").requireError(http.StatusBadRequest, "INVALID_FIELD")
+}
+
 func TestFormatsApplyToPagesAndFilters(t *testing.T) {
 	f := newSubjectsFixture(t)
 	f.writeBinary(map[string]any{"key": "odd"}, map[string]any{"key_base64": []byte{0, 0, 1, 1}, "value_base64": []byte("{\"to\":\"K\xf6ln\"}")})

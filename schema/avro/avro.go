@@ -84,8 +84,8 @@ func (s *parsed) Normalized() string { return printSchema(s.root, s.imported, tr
 // imported or written out.
 func (s *parsed) Identity(bool) string { return printSchema(s.root, nil, true) }
 
-// isRaw reports whether a payload is the value itself. Confluent's serializers omit the length if the whole schema has
-// the type bytes.
+// isRaw reports whether the whole schema has the type bytes. Decode and Encode then use the encoding Bare, and every
+// payload is valid. The records of users go through a BytesEncoding, because they may have the other encoding.
 func (s *parsed) isRaw() bool { return s.root.kind == kindBytes }
 
 func (s *parsed) Render(format string) (string, bool) {

@@ -15,6 +15,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
 const (
@@ -62,6 +63,8 @@ type Source struct {
 	Isolation fetch.Isolation
 	// Decode adds the JSON of the keys and values that name a schema, and makes a filter match that JSON too.
 	Decode bool
+	// AvroBytes selects how Decode reads a payload whose whole schema has the type bytes.
+	AvroBytes avro.BytesEncoding
 	// KeyFormat and ValueFormat, unless they are empty, decode every key or value. They take precedence over a schema.
 	KeyFormat, ValueFormat Format
 }
@@ -93,7 +96,7 @@ func (b *Browser) open(ctx context.Context, src Source) (*scope, error) {
 	}
 	s := &scope{Source: src, browser: b, reader: reader}
 	if src.Decode {
-		s.schemas = b.broker.Registry().NewDecoder(reader.Topic().SchemaContext(), src.Topic)
+		s.schemas = b.broker.Registry().NewDecoder(reader.Topic().SchemaContext(), src.Topic, src.AvroBytes)
 	}
 	return s, err
 }

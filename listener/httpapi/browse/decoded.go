@@ -61,5 +61,5 @@ func decodedCost(d *registry.Decoded) int {
 	if d == nil {
 		return 0
 	}
-	return recordOverheadBytes + len(d.Subject) + len(d.JSON) + len(d.Problem)
+	return recordOverheadBytes + len(d.Subject) + len(d.JSON) + len(d.Problem) + len(d.Ambiguity)
 }

@@ -20,7 +20,7 @@ type Decoder struct {
 	bytes   int
 }
 
-// NewDecoder returns a Decoder that uses the fields Decode, KeyFormat and ValueFormat of src.
+// NewDecoder returns a Decoder that uses the fields Decode, AvroBytes, KeyFormat and ValueFormat of src.
 func (b *Browser) NewDecoder(src Source) *Decoder {
 	return &Decoder{browser: b, src: src, scopes: make(map[string]*scope)}
 }
@@ -52,7 +52,7 @@ func (d *Decoder) scopeOf(ctx context.Context, topic string) (*scope, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.schemas = d.browser.broker.Registry().NewDecoder(t.SchemaContext(), topic)
+		s.schemas = d.browser.broker.Registry().NewDecoder(t.SchemaContext(), topic, s.AvroBytes)
 	}
 	d.scopes[topic] = s
 	return s, nil

@@ -10,7 +10,10 @@ import (
 
 // decodedFields are the fields that decodedJSON adds to recordJSON.
 var (
-	decodedFields    = []string{"key_schema_id", "key_schema_guid", "key_error", "value_schema_id", "value_schema_guid", "value_error"}
+	decodedFields = []string{
+		"key_schema_id", "key_schema_guid", "key_error", "key_ambiguity",
+		"value_schema_id", "value_schema_guid", "value_error", "value_ambiguity",
+	}
 	allDecodedFields = slices.Concat(recordFields, decodedFields)
 )
 

@@ -93,6 +93,13 @@ func (s *Sink) Undecoded() int64 {
 	return s.decoding.failures
 }
 
+// OnAmbiguity makes Add call report for each record whose decoded key or value has an Ambiguity.
+func (s *Sink) OnAmbiguity(report func(r *client.Record, key, value Decoded)) {
+	if s.decoding != nil {
+		s.decoding.onAmbiguity = report
+	}
+}
+
 // Add encodes a record. It fails only if a schema cannot be fetched, and then adds nothing.
 func (s *Sink) Add(ctx context.Context, r *client.Record) error {
 	if s.decoding != nil {

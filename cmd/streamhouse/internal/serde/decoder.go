@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
 	"github.com/streamhouse/streamhouse/internal/lru"
 	"github.com/streamhouse/streamhouse/schema"
+	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
 const (
@@ -25,8 +26,9 @@ const (
 
 // Decoder implements lines.Decoder. It keeps the most recently used schemas, and is not safe for concurrent use.
 type Decoder struct {
-	registry Registry
-	timeout  time.Duration
+	registry  Registry
+	timeout   time.Duration
+	avroBytes avro.BytesEncoding
 
 	entries  *lru.Cache[cacheKey, *entry]
 	maxBytes int
@@ -48,8 +50,8 @@ type entry struct {
 }
 
 // NewDecoder returns a decoder that waits for at most timeout for each schema.
-func NewDecoder(registry Registry, timeout time.Duration) *Decoder {
-	return &Decoder{registry: registry, timeout: timeout, entries: lru.New[cacheKey, *entry](), maxBytes: maxCachedBytes}
+func NewDecoder(registry Registry, timeout time.Duration, avroBytes avro.BytesEncoding) *Decoder {
+	return &Decoder{registry: registry, timeout: timeout, avroBytes: avroBytes, entries: lru.New[cacheKey, *entry](), maxBytes: maxCachedBytes}
 }
 
 // Key implements lines.Decoder.
@@ -86,23 +88,23 @@ func (d *Decoder) decode(ctx context.Context, subject string, data, header []byt
 		if e, err = d.lookup(ctx, cacheKey{id, subject}); err != nil {
 			return out, fmt.Errorf("fetch schema %s: %w", id, err)
 		}
-		out = e.decode(payload)
+		out = e.decode(payload, d.avroBytes)
 	}
 	return out, nil
 }
 
-func (e *entry) decode(payload []byte) lines.Decoded {
+func (e *entry) decode(payload []byte, avroBytes avro.BytesEncoding) lines.Decoded {
 	if e.err != nil {
 		return lines.Decoded{Err: e.err}
 	}
-	text, err := e.parsed.Decode(payload, lines.MaxBytes)
+	text, ambiguity, err := avroBytes.Decode(e.parsed, payload, lines.MaxBytes)
 	if err == nil && !json.Valid(text) { // encoding/json could not write it
 		err = errors.New("the value is nested too deeply")
 	}
 	if err != nil {
 		return lines.Decoded{Err: fmt.Errorf("schema %s: %w", e.key.id, err)}
 	}
-	return lines.Decoded{JSON: text, Schema: e.key.id}
+	return lines.Decoded{JSON: text, Schema: e.key.id, Ambiguity: ambiguity}
 }
 
 func (d *Decoder) lookup(ctx context.Context, key cacheKey) (*entry, error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/lines"
 	"github.com/streamhouse/streamhouse/schema"
+	"github.com/streamhouse/streamhouse/schema/avro"
 	"github.com/streamhouse/streamhouse/schema/languages"
 )
 
@@ -37,6 +38,8 @@ type Choice struct {
 	Version int32
 	// Message names a Protobuf message. The default is the first one.
 	Message string
+	// AvroBytes applies if the whole schema has the type bytes.
+	AvroBytes avro.BytesEncoding
 }
 
 // NewEncoder fetches a schema, and returns a function that encodes JSON with it and prefixes the result with its ID. The
@@ -58,7 +61,7 @@ func NewEncoder(ctx context.Context, registry Registry, c Choice) (encode lines.
 	}
 	id := s.Identity.ID
 	return func(value []byte) ([]byte, error) {
-		payload, err := parsed.Encode(value, c.Message)
+		payload, err := c.AvroBytes.Encode(parsed, value, c.Message)
 		if err != nil {
 			return nil, err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/schema"
+	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
 // fakeRegistry has one schema under all IDs below 9, and under all GUIDs and subjects.
@@ -38,7 +39,7 @@ func record(id int32) *client.Record {
 func show(t *testing.T, format output.Format, r *client.Record) string {
 	t.Helper()
 	var out strings.Builder
-	sink := lines.NewSink(output.Pipe{W: &out}, format, 0, false, NewDecoder(&fakeRegistry{}, time.Minute))
+	sink := lines.NewSink(output.Pipe{W: &out}, format, 0, false, NewDecoder(&fakeRegistry{}, time.Minute, avro.Unselected))
 	require.NoError(t, sink.Add(t.Context(), r))
 	require.NoError(t, sink.Write(time.Minute))
 	return strings.TrimSuffix(out.String(), "\n")
@@ -68,7 +69,7 @@ func TestDecodedOutput(t *testing.T) {
 func TestDecoderCachesWithinItsLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := &fakeRegistry{err: &client.Error{Reason: client.ErrNoLeader}}
-		d := NewDecoder(registry, time.Minute)
+		d := NewDecoder(registry, time.Minute, avro.Unselected)
 		_, err := d.Value(t.Context(), record(1))
 		require.ErrorIs(t, err, client.ErrNoLeader)
 		require.Equal(t, []client.SchemaQuery{{Subject: "t-value", ID: 1, Dependencies: true}}, registry.queries)
