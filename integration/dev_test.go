@@ -39,7 +39,7 @@ func TestMakeDevAndTutorial(t *testing.T) {
 	require.NoError(t, build.Run())
 	bin := filepath.Join(clone, "bin", "streamhouse")
 	requireNoUnusedMethods(t, bin)
-	run(t, nil, filepath.Join(clone, "tools", "kafkaclients.sh"), "kcat")
+	run(t, nil, filepath.Join(clone, "tools", "kafkaclients.sh"), "kcat", "curl")
 	// Check the ports as late as possible, because an outgoing connection can use one as its source port at any time.
 	harness.RequireFree(t, devAddrs...)
 	session := &manualSession{clone: clone, dev: startDev(t, clone)}

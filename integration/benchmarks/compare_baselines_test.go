@@ -166,18 +166,20 @@ func diskThroughput(b *testing.B, dir string, writers int, duration time.Duratio
 	return float64(written.Load()) / float64(writers) / time.Since(start).Seconds() / 1e6
 }
 
+const idleLabel = "idle CPU usage of the busiest node, 1000 partitions"
+
 func measureIdle(b *testing.B) {
 	_, cpu := idleCluster(b)
-	addResult(result{label: "idle CPU usage of the busiest node, 1000 partitions", value: cpu, unit: "% of a core", target: atMost(3)})
+	addResult(result{label: idleLabel, value: cpu, unit: "% of a core", target: atMost(3)})
 }
 
-const medianFailoverLabel = "failover after kill -9 of a leader at 3000 records/s, median of 30"
+const goFailoverLabel = "Go client: failover after kill -9 of a leader at 3000 records/s, median of 30"
 
 func measureFailover(b *testing.B) {
 	c, _ := newComparedCluster(b, nil)
 	seconds := measureFailovers(b, c, fullOrShort(30, 1))
-	addResult(result{label: medianFailoverLabel, value: median(seconds), unit: "s", target: atMost(1)})
-	addResult(result{label: "failover after kill -9 of a leader at 3000 records/s, maximum of 30", value: percentile(seconds, 100), unit: "s", target: atMost(2)})
+	addResult(result{label: goFailoverLabel, value: median(seconds), unit: "s", target: atMost(1)})
+	addResult(result{label: "Go client: failover after kill -9 of a leader at 3000 records/s, maximum of 30", value: percentile(seconds, 100), unit: "s", target: atMost(2)})
 }
 
 // measureFailovers repeatedly kills the node that leads the most partitions, under a steady load. For each kill, it

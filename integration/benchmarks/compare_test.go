@@ -21,8 +21,8 @@ var roundTime = flag.Duration("round-time", 2*time.Second, "how long a workload 
 func roundDuration() time.Duration { return fullOrShort(*roundTime, 100*time.Millisecond) }
 
 // BenchmarkCompare compares StreamHouse with other systems and with the limits of the machine. It reports missed
-// targets, but fails only if a workload returns an error. With -update-docs, it writes the results to
-// docs/concepts/performance.md, where the Sustained, Deployed and Transactions parts have tables of their own.
+// targets, but fails only if a workload returns an error. With -update-docs, it publishes the results in the manual,
+// where the Sustained, Deployed and Transactions parts have tables of their own.
 func BenchmarkCompare(b *testing.B) {
 	if addrs := os.Getenv(envProbe); addrs != "" {
 		serveProbe(b, strings.Split(addrs, ","))
@@ -57,8 +57,8 @@ func BenchmarkCompare(b *testing.B) {
 	b.Run("Transactions/release", compareWithoutTransactions)
 	if pages != nil && !b.Failed() {
 		natsServer := "NATS server " + strings.TrimPrefix(commandOutput(b, harness.ToolPath(b, "nats-server"), "--version"), "nats-server: v")
-		pages.publish(b, section{performancePage, "deployed", "make bench-compare PART=Deployed"}, report.results[firstDeployed:firstTransactions], apacheKafka)
-		pages.publish(b, section{performancePage, "transactions", "make bench-compare PART=Transactions"}, report.results[firstTransactions:], apacheKafka)
+		pages.publish(b, section{resultsPage, "deployed", "make bench-compare PART=Deployed"}, report.results[firstDeployed:firstTransactions], apacheKafka)
+		pages.publish(b, section{resultsPage, "transactions", "make bench-compare PART=Transactions"}, report.results[firstTransactions:], apacheKafka)
 		pages.publish(b, comparisonSection, report.results[first:firstDeployed], natsServer, apacheKafka)
 	}
 }

@@ -5,9 +5,10 @@
 //	make bench-smoke    runs each benchmark once with a tiny workload, to check that it still works
 //	make bench-release  compares this version with the latest release
 //	make bench-compare  compares StreamHouse with JetStream and Apache Kafka, and measures it with the delays of a
-//	                    deployment in a cloud, for docs/concepts/performance.md
+//	                    deployment in a cloud, for docs/reference/benchmark-results.md
 //	make bench-scaling  measures partition moves, the balancer and a growing cluster, for the same page
 //	make bench-mirror   compares a mirror from Apache Kafka with MirrorMaker 2, for the same page
+//	make bench-queue    compares queues with the share groups of Apache Kafka, for the same page
 //
 // Three benchmarks measure the overhead of metrics, logging and tracing. Each tolerates the noise of a shared machine:
 //

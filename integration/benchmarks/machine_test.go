@@ -22,8 +22,19 @@ func describeMachine(b *testing.B) string {
 	require.NoError(b, unix.Uname(&name))
 	dir := b.TempDir()
 	return fmt.Sprintf("%s: %d cores of %s, Linux %s, %s; an fsync of 4 KiB takes %s ms.",
-		time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), cpuModel(b), unix.ByteSliceToString(name.Release[:]),
+		time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), cpuModel(b), kernelVersion(unix.ByteSliceToString(name.Release[:])),
 		commandOutput(b, "findmnt", "--noheadings", "--output", "FSTYPE", "--target", dir), formatValue(fsyncMs(b, dir)))
+}
+
+// kernelVersion returns a kernel's release without the suffix that identifies its build.
+func kernelVersion(release string) string {
+	return release[:len(release)-len(strings.TrimLeft(release, "0123456789."))]
+}
+
+func TestKernelVersionHasNoBuildSuffix(t *testing.T) {
+	for _, release := range []string{"6.8.0", "6.8.0-45-generic", "6.8.0+", "6.8.0_custom.1"} {
+		require.Equal(t, "6.8.0", kernelVersion(release))
+	}
 }
 
 // commandOutput runs a command and returns its output as a single line.

@@ -28,7 +28,7 @@ const (
 	copyTimeout = 3 * time.Minute
 )
 
-var mirrorSection = section{performancePage, "mirror", "make bench-mirror"}
+var mirrorSection = section{resultsPage, "mirror", "make bench-mirror"}
 
 // migration is an Apache Kafka broker, and a cluster with the distant store that copies from it.
 type migration struct {

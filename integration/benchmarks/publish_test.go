@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -13,9 +16,12 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
-const performancePage = "docs/concepts/performance.md"
+const (
+	performancePage = "docs/concepts/performance.md"
+	resultsPage     = "docs/reference/benchmark-results.md"
+)
 
-var updateDocs = flag.Bool("update-docs", false, "publish the results of BenchmarkCompare, BenchmarkMirror, BenchmarkQueue and BenchmarkScaling in "+performancePage+" and README.md")
+var updateDocs = flag.Bool("update-docs", false, "publish the results of BenchmarkCompare, BenchmarkMirror, BenchmarkQueue and BenchmarkScaling in the manual and the README")
 
 // section is a generated part of a Markdown page.
 type section struct{ page, name, command string }
@@ -23,8 +29,26 @@ type section struct{ page, name, command string }
 var (
 	sustainedSection  = section{performancePage, "sustained", "make bench-compare PART=Sustained"}
 	comparisonSection = section{performancePage, "comparison", "make bench-compare"}
+	pauseSection      = section{performancePage, "scaling-pause", "make bench-scaling PART=Pause"}
 	headlineSection   = section{"README.md", "headlines", "make bench-compare"}
 )
+
+// Labels that the benchmarks assemble from parts.
+const (
+	downloadLabel        = "direct downloads of the same objects: consume from the object store"
+	kafkaFailoverLabel   = "Kafka client: " + pauseFailoverLabel
+	syncedKafkaLabel     = "Apache Kafka, flush.messages=1: produce, 5000 records of 1 KiB in flight"
+	syncedJetStreamLabel = "JetStream, sync_interval: always: produce, 5000 records of 1 KiB in flight"
+)
+
+// mainRows has the labels of the rows that the performance page shows, by the name of their section. All other rows go
+// to the section with the same name on the results page.
+var mainRows = map[string][]string{
+	sustainedSection.name:  {s3Label, diskLabel, againstKafka + singleWritesLabel, readBackLabel, memoryLabel},
+	comparisonSection.name: {syncedKafkaLabel, syncedJetStreamLabel, downloadLabel, idleLabel, goFailoverLabel},
+	pauseSection.name:      {kafkaFailoverLabel},
+	queueSection.name:      {"Draining a backlog with six consumers, vs. Apache Kafka"},
+}
 
 // read returns the text between the section's markers, and the rest of the page on either side.
 func (s section) read(tb testing.TB, root string) (before, text, after string) {
@@ -74,7 +98,7 @@ func modifiedFiles(tb testing.TB, root string) string {
 	return commandOutput(tb, "git", "-C", root, "status", "--porcelain", "--untracked-files=all", "--", ":!*.md")
 }
 
-// publish replaces a section with a table of results, unless there are none. others names the other measured servers.
+// publish replaces the tables of a section, unless there are no results. others names the other measured servers.
 // Targets are left out, because they guide development and do not describe the product.
 func (p *publisher) publish(b *testing.B, s section, results []result, others ...string) {
 	b.Helper()
@@ -82,11 +106,25 @@ func (p *publisher) publish(b *testing.B, s section, results []result, others ..
 		return
 	}
 	servers := append([]string{"StreamHouse at commit " + p.commit}, others...)
-	text := fmt.Sprintf("%s\n%s.\n\n%s", describeMachine(b), strings.Join(servers, ", "), resultTable(results))
-	s.write(b, p.root, text)
-	if s == sustainedSection || s == comparisonSection {
-		headlineSection.write(b, p.root, headlines(b, p.root))
+	s.writeTables(b, p.root, fmt.Sprintf("%s\n%s.", describeMachine(b), strings.Join(servers, ", ")), results)
+	headlineSection.write(b, p.root, headlines(b, p.root))
+}
+
+// writeTables divides the results of one run between the sections with this name on the performance page and on the
+// results page. Each table follows origin, which describes the run.
+func (s section) writeTables(tb testing.TB, root, origin string, results []result) {
+	tb.Helper()
+	var main []result
+	rest := slices.Clone(results)
+	for _, label := range mainRows[s.name] {
+		i := slices.IndexFunc(rest, func(r result) bool { return r.label == label })
+		require.GreaterOrEqual(tb, i, 0, "the results lack the row %q", label)
+		main, rest = append(main, rest[i]), slices.Delete(rest, i, i+1)
 	}
+	if len(main) > 0 {
+		section{performancePage, s.name, s.command}.write(tb, root, origin+"\n\n"+resultTable(main))
+	}
+	section{resultsPage, s.name, s.command}.write(tb, root, origin+"\n\n"+resultTable(rest))
 }
 
 func resultTable(results []result) string {
@@ -98,69 +136,121 @@ func resultTable(results []result) string {
 	return table.String()
 }
 
-// The labels of the rows of comparisonSection that the README quotes.
-const (
-	syncedKafkaLabel     = "Apache Kafka, flush.messages=1: produce, 5000 records of 1 KiB in flight"
-	syncedJetStreamLabel = "JetStream, sync_interval: always: produce, 5000 records of 1 KiB in flight"
-)
-
 // headlines returns the README's figures, which it takes from the performance page. The wording must hold whichever
 // system is faster.
 func headlines(tb testing.TB, root string) string {
 	tb.Helper()
-	_, sustained, _ := sustainedSection.read(tb, root)
-	_, bursts, _ := comparisonSection.read(tb, root)
-	resultOf := func(table, label string) string {
+	resultOf := func(s section, label string) string {
+		_, table, _ := s.read(tb, root)
 		_, row, ok := strings.Cut(table, "| "+label+" |")
 		require.True(tb, ok, "the table has no row %q", label)
 		return strings.TrimSpace(strings.Split(row, "|")[1])
 	}
-	var text strings.Builder
-	date, _, _ := strings.Cut(sustained, ":")
-	fmt.Fprintf(&text, "| Measured on %s | StreamHouse with fsync, relative to Apache Kafka's defaults without it |\n| --- | --- |\n", date)
-	for _, row := range []struct{ title, label string }{
-		{"Sustained write throughput, records of 1 KiB", sustainedLabel},
-		{"Sustained write throughput, records of 16 KiB", largeRecordsLabel},
-		{"Read throughput for recent records", readBackLabel},
-		{"Resident memory under sustained writes", memoryLabel},
-	} {
-		fmt.Fprintf(&text, "| %s | %s× |\n", row.title, resultOf(sustained, row.label))
-	}
-	fmt.Fprintf(&text, "\nWhen the other system also waits for an fsync, StreamHouse writes bursts at %s× the rate of Apache Kafka and %s× that\n"+
-		"of NATS JetStream. When a leader is killed, the median failover time is %s.\n",
-		resultOf(bursts, syncedKafkaLabel), resultOf(bursts, syncedJetStreamLabel), resultOf(bursts, medianFailoverLabel))
-	return text.String()
+	return fmt.Sprintf(`| Workload | Result |
+| --- | --- |
+| Sustained writes with fsync and uploads to an S3 server, vs. Apache Kafka's defaults with neither | %s× the throughput |
+| Bursts of writes, vs. Apache Kafka and NATS JetStream when they also fsync | %s× and %s× the throughput |
+| Reading recent records, vs. Apache Kafka | %s× the throughput |
+| Sustained writes, vs. Apache Kafka | %s× the resident memory |
+| Median failover after a leader is killed | %s for the Go client, %s for a Kafka client |
+`,
+		resultOf(sustainedSection, s3Label),
+		resultOf(comparisonSection, syncedKafkaLabel), resultOf(comparisonSection, syncedJetStreamLabel),
+		resultOf(sustainedSection, readBackLabel),
+		resultOf(sustainedSection, memoryLabel),
+		resultOf(comparisonSection, goFailoverLabel), resultOf(pauseSection, kafkaFailoverLabel))
 }
 
-func TestHeadlinesMatchThePerformancePage(t *testing.T) {
+// readTable is the inverse of writing one table.
+func (s section) readTable(t *testing.T, root string) (origin string, results []result) {
+	t.Helper()
+	_, text, _ := s.read(t, root)
+	origin, table, _ := strings.Cut(text, "\n\n")
+	for _, row := range strings.Split(strings.TrimSpace(table), "\n")[2:] {
+		cells := strings.Split(strings.TrimSuffix(strings.TrimPrefix(row, "| "), " |"), " | ")
+		require.Len(t, cells, 3, row)
+		number, unit, _ := strings.Cut(cells[2], " ")
+		value, err := strconv.ParseFloat(number, 64)
+		require.NoError(t, err, row)
+		results = append(results, result{label: cells[0], medians: cells[1], value: value, unit: unit})
+	}
+	return origin, results
+}
+
+// Publishing the published results again changes no page, so every row is on the right page and appears once.
+func TestPublishedPagesAreWhatTheGeneratorWrites(t *testing.T) {
 	root, err := harness.Root()
 	require.NoError(t, err)
-	_, published, _ := headlineSection.read(t, root)
-	require.Equal(t, headlines(t, root), published)
+	scratch, published := t.TempDir(), make(map[string]string)
+	for _, page := range []string{performancePage, resultsPage, headlineSection.page} {
+		text, err := os.ReadFile(filepath.Join(root, page))
+		require.NoError(t, err)
+		published[page] = string(text)
+		writePage(t, scratch, page, string(text))
+	}
+	markers := regexp.MustCompile(`<!-- begin (\S+): generated by (.+) -->`).FindAllStringSubmatch(published[resultsPage], -1)
+	require.Greater(t, len(markers), len(mainRows))
+	for _, marker := range markers {
+		s := section{resultsPage, marker[1], marker[2]}
+		origin, results := s.readTable(t, root)
+		if mainRows[s.name] != nil {
+			s.page = performancePage
+			_, main := s.readTable(t, root)
+			results = append(results, main...)
+		}
+		s.writeTables(t, scratch, origin, results)
+	}
+	headlineSection.write(t, scratch, headlines(t, scratch))
+	for page, want := range published {
+		got, err := os.ReadFile(filepath.Join(scratch, page))
+		require.NoError(t, err)
+		require.Equal(t, want, string(got), page)
+	}
 }
 
-func TestHeadlinesLeadWithTheSustainedResults(t *testing.T) {
-	var page strings.Builder
-	for s, results := range map[section][]result{
-		sustainedSection:  {{label: sustainedLabel, value: 1}, {label: largeRecordsLabel, value: 2}, {label: readBackLabel, value: 3}, {label: memoryLabel, value: 4}},
-		comparisonSection: {{label: syncedKafkaLabel, value: 5}, {label: syncedJetStreamLabel, value: 6}, {label: medianFailoverLabel, value: 7, unit: "s"}},
-	} {
-		fmt.Fprintf(&page, "<!-- begin %s: generated by %s -->\n2030-01-02: a machine\n%s<!-- end %[1]s -->\n", s.name, s.command, resultTable(results))
+func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
+	runs := map[section][]result{
+		sustainedSection: {
+			{label: "other", value: 9}, {label: memoryLabel, value: 5}, {label: readBackLabel, value: 4}, {label: s3Label, value: 1},
+			{label: diskLabel}, {label: againstKafka + singleWritesLabel},
+		},
+		comparisonSection: {
+			{label: "other", value: 9}, {label: syncedJetStreamLabel, value: 3}, {label: syncedKafkaLabel, value: 2},
+			{label: goFailoverLabel, value: 6, unit: "s"}, {label: idleLabel}, {label: downloadLabel},
+		},
+		pauseSection: {{label: kafkaFailoverLabel, value: 7, unit: "s"}, {label: "other", value: 9}},
+	}
+	var markers strings.Builder
+	for s := range runs {
+		fmt.Fprintf(&markers, "<!-- begin %s: generated by %s -->\n<!-- end %[1]s -->\n", s.name, s.command)
 	}
 	root := t.TempDir()
-	path := filepath.Join(root, performancePage)
+	writePage(t, root, performancePage, markers.String())
+	writePage(t, root, resultsPage, markers.String())
+	for s, results := range runs {
+		s.writeTables(t, root, "a machine", results)
+		origin, main := s.readTable(t, root)
+		require.Equal(t, "a machine", origin)
+		_, rest := section{resultsPage, s.name, s.command}.readTable(t, root)
+		require.Equal(t, []result{{label: "other", value: 9}}, rest)
+		require.ElementsMatch(t, results, slices.Concat(main, rest))
+	}
+	require.Regexp(t, `(?s)S3 server.* 1×.*Kafka and NATS.* 2× and 3×.*Reading.* 4×.* 5× the resident.* 6 s for the Go client, 7 s for a Kafka`, headlines(t, root))
+}
+
+func writePage(t *testing.T, root, page, text string) {
+	t.Helper()
+	path := filepath.Join(root, page)
 	require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
-	require.NoError(t, os.WriteFile(path, []byte(page.String()), 0o600))
-	require.Regexp(t, `(?s)2030-01-02 .* 1 KiB . 1×.*16 KiB . 2×.*records . 3×.*writes . 4×.*5×.*Kafka and 6×.* is 7 s`, headlines(t, root))
+	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 func TestMissedTargetIsPublishedAsAPlainResult(t *testing.T) {
 	const before, after = "Before\n<!-- begin a: generated by b -->\n", "<!-- end a -->\nAfter\n"
 	root := t.TempDir()
-	path := filepath.Join(root, "page.md")
-	require.NoError(t, os.WriteFile(path, []byte(before+"old\n"+after), 0o600))
+	writePage(t, root, "page.md", before+"old\n"+after)
 	section{"page.md", "a", "b"}.write(t, root, resultTable([]result{{label: "slow", value: 1.234, unit: "s", target: atMost(1)}}))
-	page, err := os.ReadFile(path)
+	page, err := os.ReadFile(filepath.Join(root, "page.md"))
 	require.NoError(t, err)
 	require.Equal(t, before+"| Workload | Medians | Result |\n| --- | --- | --- |\n| slow |  | 1.23 s |\n"+after, string(page))
 }

@@ -16,8 +16,7 @@ import (
 )
 
 // BenchmarkScaling measures partition moves, the balancer and the growth of a cluster. It reports missed targets, but
-// fails only if a workload returns an error. With -update-docs, each part writes its own table to
-// docs/concepts/performance.md.
+// fails only if a workload returns an error. With -update-docs, each part publishes its own table.
 func BenchmarkScaling(b *testing.B) {
 	pages := newPublisher(b)
 	for _, part := range []struct {
@@ -32,7 +31,7 @@ func BenchmarkScaling(b *testing.B) {
 	} {
 		first := len(report.results)
 		if ok := b.Run(part.name, part.measure); ok && pages != nil {
-			s := section{performancePage, "scaling-" + strings.ToLower(part.name), "make bench-scaling PART=" + part.name}
+			s := section{resultsPage, "scaling-" + strings.ToLower(part.name), "make bench-scaling PART=" + part.name}
 			pages.publish(b, s, report.results[first:])
 		}
 	}
@@ -102,7 +101,8 @@ func startForMoves(b *testing.B, objectDir string, extraFlags map[string]string,
 	return c, addrs
 }
 
-// measureIdleShards compares the CPU usage of two idle clusters that differ in their number of shards.
+// measureIdleShards compares the CPU usage of two idle clusters that differ in their number of shards. It reports only
+// the ratio, because the Sustained part of BenchmarkCompare publishes the usage itself.
 func measureIdleShards(b *testing.B) {
 	b.Helper()
 	start := func(shards string) *harness.Cluster {
@@ -115,10 +115,9 @@ func measureIdleShards(b *testing.B) {
 	few.WaitInSync(time.Minute)
 	for b.Loop() {
 		sleep(b.Context(), fullOrShort(5*time.Second, 0)) // Let the work of the bootstrap finish.
-		manyBefore, fewBefore, began := cpuSeconds(b, many), cpuSeconds(b, few), time.Now()
+		manyBefore, fewBefore := cpuSeconds(b, many), cpuSeconds(b, few)
 		sleep(b.Context(), fullOrShort(15*time.Second, 500*time.Millisecond))
-		percent := 100 / time.Since(began).Seconds()
-		addQuotient("CPU usage of three idle nodes, 12 shards vs. 6", "% of a core", atMost(2.1),
-			percent*(cpuSeconds(b, many)-manyBefore), percent*(cpuSeconds(b, few)-fewBefore))
+		ratio := (cpuSeconds(b, many) - manyBefore) / (cpuSeconds(b, few) - fewBefore)
+		addResult(result{label: "CPU usage of three idle nodes, 12 shards vs. 6", value: ratio, target: atMost(2.1)})
 	}
 }

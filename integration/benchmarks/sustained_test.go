@@ -15,13 +15,14 @@ import (
 
 var sustainedGB = flag.Float64("sustained-gb", 6, "gigabytes that a sustained row writes to each system")
 
-// The labels of the rows that the README quotes.
 const (
 	againstKafka      = "Apache Kafka, defaults: "
-	sustainedLabel    = againstKafka + "sustained produce, 5000 records of 1 KiB in flight"
-	largeRecordsLabel = againstKafka + "sustained produce, 500 records of 16 KiB in flight"
+	s3Workload        = "sustained produce with uploads to an S3 server over HTTPS"
+	s3Label           = againstKafka + s3Workload
 	memoryLabel       = againstKafka + "resident memory of the nodes under sustained produce"
 	readBackLabel     = againstKafka + "read back more than the nodes keep in memory"
+	diskLabel         = "four plain file writers with fsync: produce, 5000 records of 1 KiB in flight"
+	singleWritesLabel = "produce, one record of 1 KiB in flight"
 )
 
 // measureSustained is the Sustained part of BenchmarkCompare.
@@ -30,10 +31,9 @@ func measureSustained(b *testing.B) {
 		theirs := startApacheKafka(b, setup{}).warm(b)
 		b.Run("file", func(b *testing.B) { compareWorkloads(b, startStreamHouse(b, setup{}).warm(b), theirs) })
 		b.Run("s3", func(b *testing.B) {
-			const label = "sustained produce with uploads to an S3 server over HTTPS"
-			ours, _ := compareWrites(b, againstKafka+label, nil, standardWorkload(), startStreamHouse(b, setup{s3: true}).warm(b), theirs)
-			addResult(result{label: label + ": CPU time of the nodes", value: median(ours.of(nodeCPU)), unit: "s/GB"})
-			addResult(result{label: label + ": CPU time of the S3 server", value: median(ours.of(storeCPU)), unit: "s/GB"})
+			ours, _ := compareWrites(b, s3Label, nil, standardWorkload(), startStreamHouse(b, setup{s3: true}).warm(b), theirs)
+			addResult(result{label: s3Workload + ": CPU time of the nodes", value: median(ours.of(nodeCPU)), unit: "s/GB"})
+			addResult(result{label: s3Workload + ": CPU time of the S3 server", value: median(ours.of(storeCPU)), unit: "s/GB"})
 		})
 		b.Run("zones", func(b *testing.B) { compareBehindRelays(b, startStreamHouse(b, setup{relays: true}).warm(b), theirs) })
 	})
@@ -51,7 +51,7 @@ func measureSustained(b *testing.B) {
 func compareWorkloads(b *testing.B, ours, theirs *system) {
 	b.Helper()
 	b.Run("in-flight=5000", func(b *testing.B) {
-		our, their := compareWrites(b, sustainedLabel, atLeast(1.3), standardWorkload(), ours, theirs)
+		our, their := compareWrites(b, againstKafka+"sustained produce, 5000 records of 1 KiB in flight", atLeast(1.3), standardWorkload(), ours, theirs)
 		addCosts(b, "sustained produce", our, their)
 		addRatio(b, memoryLabel, "MB", atMost(0.4), our.of(nodeMemory), their.of(nodeMemory))
 	})
@@ -61,7 +61,7 @@ func compareWorkloads(b *testing.B, ours, theirs *system) {
 		load        workload
 		mustReach   float64
 	}{
-		{"record=16KiB", largeRecordsLabel, workload{1, 500, 16 << 10, roundBytes()}, 1.2},
+		{"record=16KiB", againstKafka + "sustained produce, 500 records of 16 KiB in flight", workload{1, 500, 16 << 10, roundBytes()}, 1.2},
 		{"in-flight=500", againstKafka + "produce, 500 records of 1 KiB in flight", workload{1, 500, 1 << 10, roundBytes() / 3}, 1.9},
 		{"producers=100", againstKafka + "produce, 100 producers with 50 records of 1 KiB in flight each", workload{100, 50, 1 << 10, roundBytes() / 3}, 1.5},
 	} {
@@ -96,7 +96,7 @@ func compareWithDisk(b *testing.B, ours *system) {
 	disk := func() float64 { return diskThroughput(b, dir, copies, 2*roundDuration()) }
 	disk() // Allocate the files.
 	rates := interleave(b, sustainedRounds, func() float64 { return ours.writeRound(b, load)[mbPerSecond] }, disk)
-	addRatio(b, "four plain file writers with fsync: produce, 5000 records of 1 KiB in flight", "MB/s", nil, rates[0], rates[1])
+	addRatio(b, diskLabel, "MB/s", nil, rates[0], rates[1])
 }
 
 func addCosts(b *testing.B, work string, ours, theirs samples) {
@@ -124,7 +124,7 @@ func compareSingleWrites(b *testing.B, baseline string, want *target, ours, thei
 	our, removeOurs := side(ours)
 	their, removeTheirs := side(theirs)
 	rates := interleave(b, 20, our, their)
-	addRatio(b, baseline+"produce, one record of 1 KiB in flight", "records/s", want, rates[0], rates[1])
+	addRatio(b, baseline+singleWritesLabel, "records/s", want, rates[0], rates[1])
 	removeOurs()
 	removeTheirs()
 }
