@@ -39,7 +39,6 @@ func newThreeNodes(t *testing.T, change func(*Config)) []*node {
 		n.start()
 	}
 	require.NoError(t, nodes[0].shard.Replica().Bootstrap())
-	nodes[0].campaign()
 	nodes[0].waitLeader()
 	for _, n := range nodes[1:] {
 		for _, step := range []nodev1.MembershipChange{
@@ -53,15 +52,6 @@ func newThreeNodes(t *testing.T, change func(*Config)) []*node {
 		}
 	}
 	return nodes
-}
-
-// campaign makes a replica that has never heard from a leader start an election immediately. Raft checks for a missing
-// leader whenever its heartbeat timeout is reduced.
-func (n *node) campaign() {
-	r := n.shard.Replica().Raft()
-	cfg := r.ReloadableConfig()
-	cfg.HeartbeatTimeout -= time.Nanosecond
-	require.NoError(n.t, r.ReloadConfig(cfg))
 }
 
 // leaderOf waits for a leader that is ready to serve, and returns it.

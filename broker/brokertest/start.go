@@ -43,7 +43,7 @@ func (c *Cluster) start(t *testing.T, number uint32, view *fsm.View) {
 		Shard: number, ClusterID: "c1", NodeID: "n1", Metadata: s.meta, Uploads: stalledBucket{object.NewMemory()}, Leaders: leaders{c},
 		Replica: replica.Config{
 			Dir: dir, Group: transport.Shard(number), ID: "n1/r", Addr: "n1:7000", Transport: tr,
-			Timeouts: replica.Timeouts{Heartbeat: 2 * never, Election: 2 * never, Lease: never, Commit: never},
+			Timeouts: replica.Timeouts{Heartbeat: never, Election: never, Lease: never, Commit: never},
 			Fatal:    func(err error) { t.Errorf("shard %d failed: %v", number, err) },
 		},
 		Budget: shard.NewBudget(dir, 1<<40, 0), Metrics: shard.NewMetrics(nil), Queues: &c.queues,
@@ -62,9 +62,6 @@ func (c *Cluster) start(t *testing.T, number uint32, view *fsm.View) {
 	t.Cleanup(s.stop)
 
 	require.NoError(t, opened.Replica().Bootstrap())
-	timeouts := opened.Replica().Raft().ReloadableConfig()
-	timeouts.HeartbeatTimeout = never // a lower timeout makes Raft start the election immediately
-	require.NoError(t, opened.Replica().Raft().ReloadConfig(timeouts))
 	receive(t, s.meta.ready, "the election")
 	s.meta.pin(nil)
 }

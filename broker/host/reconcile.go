@@ -136,7 +136,7 @@ func (h *Host) create(view *fsm.View, sh *fsm.Shard, r *metav1.Replica, dir stri
 	if err != nil {
 		return fmt.Errorf("open replica %s: %w", r.GetReplicaId(), err)
 	}
-	return errors.Join(opened.Replica().Bootstrap(), opened.Close())
+	return errors.Join(opened.Replica().BootstrapWithoutElection(), opened.Close())
 }
 
 func (h *Host) recordState(ctx context.Context, number uint32, replicaID string, state metav1.ReplicaState) error {

@@ -45,17 +45,23 @@ func (t alignedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddr
 }
 
 // requestHeartbeats makes Raft pass its next heartbeats to the transport now, so that its random timers do not fire.
-// Raft does that whenever the heartbeat timeout shrinks. Unlike VerifyLeader, this never waits for Raft's main loop.
+// Unlike VerifyLeader, this never waits for Raft's main loop.
 func (r *Replica) requestHeartbeats() {
+	if err := r.fireHeartbeatTimers(); err != nil {
+		r.log.Warn("failed to request heartbeats; waiting for Raft's timer", "error", err)
+	}
+}
+
+// fireHeartbeatTimers makes a leader send its heartbeats now, and a follower check its last contact with a leader. Raft
+// does both whenever the heartbeat timeout shrinks. The timeouts are unchanged afterward.
+func (r *Replica) fireHeartbeatTimers() error {
 	r.reloadMu.Lock()
 	defer r.reloadMu.Unlock()
 	current := r.raft.ReloadableConfig()
 	longer := current
 	longer.HeartbeatTimeout += time.Nanosecond
 	longer.ElectionTimeout += time.Nanosecond
-	if err := errors.Join(r.raft.ReloadConfig(longer), r.raft.ReloadConfig(current)); err != nil {
-		r.log.Warn("failed to request heartbeats; waiting for Raft's timer", "error", err)
-	}
+	return errors.Join(r.raft.ReloadConfig(longer), r.raft.ReloadConfig(current))
 }
 
 // heartbeatGate holds heartbeats until they are due, unless a caller is waiting for their responses.

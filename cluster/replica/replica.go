@@ -98,6 +98,7 @@ func Open(cfg Config) (*Replica, error) {
 	tr.Serve(r.raft)
 	r.startupIndex = r.raft.LastIndex()
 	close(r.opened)
+	r.campaignIfSoleVoter()
 	r.watchers.Go(r.watch)
 	r.watchers.Go(r.runFastFailover)
 	return r, nil
@@ -170,8 +171,17 @@ func (r *Replica) measureWrite(took time.Duration) {
 	metrics.AddSample(key, float32(took.Seconds()*1e3))
 }
 
-// Bootstrap makes this replica the only voter of a new group.
+// Bootstrap makes this replica the only voter of a new group, and starts its election.
 func (r *Replica) Bootstrap() error {
+	if err := r.BootstrapWithoutElection(); err != nil {
+		return err
+	}
+	r.campaignIfSoleVoter()
+	return nil
+}
+
+// BootstrapWithoutElection is Bootstrap for a caller that closes the replica next. The election starts at the next Open.
+func (r *Replica) BootstrapWithoutElection() error {
 	err := r.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter, ID: raft.ServerID(r.cfg.ID), Address: transport.ServerAddress(r.cfg.ID, r.cfg.Addr),
 	}}}).Error()
