@@ -2,6 +2,7 @@ package shard
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -10,15 +11,18 @@ import (
 // The leader reports a backlog age while records are pending, and 0 once they are uploaded.
 func TestBacklogAge(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, uploadOnDemand)
-	for _, durable := range []bool{true, false} { // the durable write completes the new leader's initial upload
-		n.write(1, 1, "a", durable)
-	}
-	first := n.shard.BacklogAge()
-	require.Positive(t, first)
-	require.Eventually(t, func() bool { return n.shard.BacklogAge() > first+2*uploadTick }, 10*time.Second, uploadTick/5, "the age must grow")
-	n.write(1, 1, "b", true)
-	require.Zero(t, n.shard.BacklogAge())
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		for _, durable := range []bool{true, false} { // the durable write completes the new leader's initial upload
+			n.write(1, 1, "a", durable)
+		}
+		<-time.After(time.Millisecond)
+		first := n.shard.BacklogAge()
+		require.Positive(t, first)
+		require.Eventually(t, func() bool { return n.shard.BacklogAge() > first+2*uploadTick }, 10*time.Second, uploadTick/5, "the age must grow")
+		n.write(1, 1, "b", true)
+		require.Zero(t, n.shard.BacklogAge())
+	})
 }
 
 // The backlog age grows while the leader cannot upload because the metadata group is unavailable. The age does not
@@ -27,23 +31,26 @@ func TestBacklogAgeSurvivesLeaderChange(t *testing.T) {
 	t.Parallel()
 	for name, checkpoint := range map[string]bool{"log": false, "snapshot": true} {
 		t.Run(name, func(t *testing.T) {
-			n := newNode(t, 1, nil)
-			n.metadata.unavailable.Store(true)
-			n.restart() // the new leader cannot upload
-			n.write(1, 1, "a", false)
-			if checkpoint {
-				n.checkpoint()
-			}
-			const age = 2 * time.Second
-			require.Eventually(t, func() bool { return n.shard.BacklogAge() > age }, 20*time.Second, uploadTick/5)
-			n.shutDown()
-			require.Zero(t, n.shard.BacklogAge(), "a replica that is not the leader reports no age")
-			n.start()
-			n.waitLeader()
-			require.Greater(t, n.shard.BacklogAge(), age)
-			n.metadata.unavailable.Store(false)
-			n.waitUploaded()
-			require.Zero(t, n.shard.BacklogAge())
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				n := newNode(t, 1, nil)
+				n.metadata.unavailable.Store(true)
+				n.restart() // the new leader cannot upload
+				n.write(1, 1, "a", false)
+				if checkpoint {
+					n.checkpoint()
+				}
+				const age = 2 * time.Second
+				require.Eventually(t, func() bool { return n.shard.BacklogAge() > age }, 20*time.Second, uploadTick/5)
+				n.shutDown()
+				require.Zero(t, n.shard.BacklogAge(), "a replica that is not the leader reports no age")
+				n.start()
+				n.waitLeader()
+				require.Greater(t, n.shard.BacklogAge(), age)
+				n.metadata.unavailable.Store(false)
+				n.waitUploaded()
+				require.Zero(t, n.shard.BacklogAge())
+			})
 		})
 	}
 }

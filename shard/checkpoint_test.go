@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -69,34 +70,36 @@ func TestSnapshotWaitsForUploads(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := newNode(t, 1, func(c *Config) {
-				uploadOnDemand(c)
-				c.TailBytes, c.Budget = 0, NewBudget(t.TempDir(), tt.maxLogBytes, 0)
-			})
-			var want values
-			write := func(durable bool) {
-				n.write(1, 1, "a", durable)
-				want = append(want, "a0")
-			}
-			write(true) // completes the new leader's initial upload
-			write(false)
+			synctest.Test(t, func(t *testing.T) {
+				n := newNode(t, 1, func(c *Config) {
+					uploadOnDemand(c)
+					c.TailBytes, c.Budget = 0, NewBudget(t.TempDir(), tt.maxLogBytes, 0)
+				})
+				var want values
+				write := func(durable bool) {
+					n.write(1, 1, "a", durable)
+					want = append(want, "a0")
+				}
+				write(true) // completes the new leader's initial upload
+				write(false)
 
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
-			done := n.beginCheckpoint(ctx, tt.maxGrowth)
-			write(false)
-			require.Empty(t, done, "the checkpoint must wait for the upload")
-			tt.end(n, stop, write)
-			if err := <-done; ctx.Err() == nil {
-				require.NoError(t, err)
-				require.Equal(t, tt.pinned, len(n.newestSnapshot().pinned) > 0)
-			} else {
-				require.ErrorContains(t, err, context.Canceled.Error())
-			}
-			n.requireLog(1, 0, want)
-			n.restart()
-			n.requireLog(1, 0, want)
-			n.waitUploaded()
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				done := n.beginCheckpoint(ctx, tt.maxGrowth)
+				write(false)
+				require.Empty(t, done, "the checkpoint must wait for the upload")
+				tt.end(n, stop, write)
+				if err := <-done; ctx.Err() == nil {
+					require.NoError(t, err)
+					require.Equal(t, tt.pinned, len(n.newestSnapshot().pinned) > 0)
+				} else {
+					require.ErrorContains(t, err, context.Canceled.Error())
+				}
+				n.requireLog(1, 0, want)
+				n.restart()
+				n.requireLog(1, 0, want)
+				n.waitUploaded()
+			})
 		})
 	}
 }
@@ -105,15 +108,17 @@ func TestSnapshotWaitsForUploads(t *testing.T) {
 // grows.
 func TestSnapshotLimitsPinnedBytes(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, uploadOnDemand)
-	value := strings.Repeat("a", 1<<20)
-	for range 2 * maxPinnedBytes >> 20 {
-		n.write(1, 1, value, false)
-	}
-	done := n.beginCheckpoint(t.Context(), 0)
-	n.write(1, 1, "b", true)
-	require.NoError(t, <-done)
-	require.LessOrEqual(t, n.newestSnapshot().pinned[1].bytes(), int64(maxPinnedBytes))
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		value := strings.Repeat("a", 1<<20)
+		for range 2 * maxPinnedBytes >> 20 {
+			n.write(1, 1, value, false)
+		}
+		done := n.beginCheckpoint(t.Context(), 0)
+		n.write(1, 1, "b", true)
+		require.NoError(t, <-done)
+		require.LessOrEqual(t, n.newestSnapshot().pinned[1].bytes(), int64(maxPinnedBytes))
+	})
 }
 
 // A snapshot omits batches that were uploaded or dropped after it was taken. Replaying the entries that follow the

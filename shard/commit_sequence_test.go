@@ -2,6 +2,7 @@ package shard
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
@@ -108,32 +109,34 @@ func TestGoldenSnapshotWithCommitSequence(t *testing.T) {
 // Until every node supports commit sequence numbers, commits are logged without them.
 func TestCommitSequenceRequiresFeatureLevel(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, nil)
-	n.run(heartbeat("g", "a", 0, 1))
-	upgraded := n.metadata.state
-	n.metadata.set(func(m *metadata) { m.state = fsm.New() })
-	for _, cmd := range []*metav1.Command{
-		{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "C1", ClusterName: "c", Shards: 1}}},
-		{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevelCommitSequence - 1}}},
-	} {
-		n.metadata.do(t, cmd)
-	}
-	commit := func(sequence, offset int64) error {
-		return n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a", Epoch: 1, Sequence: sequence}, []group.Offset{{PartitionID: 1, Offset: offset}})
-	}
-	storedSequence := func() int64 {
-		states, err := n.shard.groups.Groups(t.Context(), []string{"g"})
-		require.NoError(t, err)
-		return states[0].Members[0].CommitSequence
-	}
-	require.NoError(t, commit(5, 1))
-	require.Zero(t, storedSequence())
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		n.run(heartbeat("g", "a", 0, 1))
+		upgraded := n.metadata.state
+		n.metadata.set(func(m *metadata) { m.state = fsm.New() })
+		for _, cmd := range []*metav1.Command{
+			{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "C1", ClusterName: "c", Shards: 1}}},
+			{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevelCommitSequence - 1}}},
+		} {
+			n.metadata.do(t, cmd)
+		}
+		commit := func(sequence, offset int64) error {
+			return n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{MemberID: "a", Epoch: 1, Sequence: sequence}, []group.Offset{{PartitionID: 1, Offset: offset}})
+		}
+		storedSequence := func() int64 {
+			states, err := n.shard.groups.Groups(t.Context(), []string{"g"})
+			require.NoError(t, err)
+			return states[0].Members[0].CommitSequence
+		}
+		require.NoError(t, commit(5, 1))
+		require.Zero(t, storedSequence())
 
-	n.metadata.set(func(m *metadata) { m.state = upgraded })
-	require.NoError(t, commit(5, 1))
-	require.Equal(t, int64(5), storedSequence())
-	require.ErrorIs(t, commit(4, 0), group.ErrStaleCommit)
-	n.restart()
-	require.Equal(t, int64(5), storedSequence(), "the sequence must be restored from the log")
-	require.ErrorIs(t, commit(4, 0), group.ErrStaleCommit)
+		n.metadata.set(func(m *metadata) { m.state = upgraded })
+		require.NoError(t, commit(5, 1))
+		require.Equal(t, int64(5), storedSequence())
+		require.ErrorIs(t, commit(4, 0), group.ErrStaleCommit)
+		n.restart()
+		require.Equal(t, int64(5), storedSequence(), "the sequence must be restored from the log")
+		require.ErrorIs(t, commit(4, 0), group.ErrStaleCommit)
+	})
 }

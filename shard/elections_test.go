@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,8 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// newThreeNodes starts a shard with three replicas. Its leader keeps the lease even if the machine stalls for several
-// seconds. A test that needs an election must configure shorter timeouts.
+// newThreeNodes starts a shard with three replicas. A test that needs an election must configure shorter timeouts.
 func newThreeNodes(t *testing.T, change func(*Config)) []*node {
 	t.Helper()
 	m, bucket := newMetadata(t, 1, 1), object.NewMemory()
@@ -169,7 +169,8 @@ func (s *workload) requireStored(n int) {
 }
 
 // Leadership changes at arbitrary points of every operation without causing a panic. Records that were acknowledged to
-// an idempotent producer are stored in order and exactly once. See nil-at-election in docs/internals/traps.md.
+// an idempotent producer are stored in order and exactly once. See nil-at-election in docs/internals/traps.md. The test
+// uses the real clock, because its callers never pause and would keep the virtual clock from advancing.
 func TestOperationsDuringLeaderChanges(t *testing.T) {
 	t.Parallel()
 	// The test changes leaders by transfer, but an election follows if a transfer fails.
@@ -202,76 +203,77 @@ func TestOperationsDuringLeaderChanges(t *testing.T) {
 // store. See healthy-loss in docs/internals/traps.md.
 func TestAcknowledgedRecordsAreReadable(t *testing.T) {
 	t.Parallel()
-	const writers, recordsPerWriter = 4, 250
-	nodes := newThreeNodes(t, func(c *Config) { c.Replica.Timeouts = replicaTimeouts(time.Second) })
-	stored := make(map[int64]string) // by offset
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for w := range writers {
-		wg.Go(func() {
-			for i := range recordsPerWriter {
-				value := fmt.Sprintf("%d/%d/", w, i)
-				b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 1, id: int64(w), seq: int32(i), value: value})}
-				results, err := leaderOf(nodes).shard.Append(t.Context(), []AppendBatch{b}, i%50 == 0)
-				for err != nil && t.Context().Err() == nil { // a busy machine occasionally causes an election
-					results, err = leaderOf(nodes).shard.Append(t.Context(), []AppendBatch{b}, false)
+	synctest.Test(t, func(t *testing.T) {
+		const writers, recordsPerWriter = 4, 250
+		nodes := newThreeNodes(t, func(c *Config) { c.Replica.Timeouts = replicaTimeouts(time.Second) })
+		stored := make(map[int64]string) // by offset
+		var mu sync.Mutex
+		var wg sync.WaitGroup
+		for w := range writers {
+			wg.Go(func() {
+				for i := range recordsPerWriter {
+					value := fmt.Sprintf("%d/%d/", w, i)
+					b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 1, id: int64(w), seq: int32(i), value: value})}
+					results, err := leaderOf(nodes).shard.Append(t.Context(), []AppendBatch{b}, i%50 == 0)
+					if err != nil || results[0].Reason != reason.None {
+						t.Errorf("%s: %+v, %v", value, results, err)
+						return
+					}
+					mu.Lock()
+					stored[results[0].BaseOffset] = value + "0"
+					mu.Unlock()
 				}
-				if err != nil || results[0].Reason != reason.None {
-					t.Errorf("%s: %+v, %v", value, results, err)
-					return
-				}
-				mu.Lock()
-				stored[results[0].BaseOffset] = value + "0"
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
-	want := make(values, len(stored))
-	for offset, value := range stored {
-		require.Less(t, offset, int64(len(want)), "an offset is missing")
-		want[offset] = value
-	}
-	require.Len(t, want, writers*recordsPerWriter)
-	leaderOf(nodes).waitUploaded()
-	for _, truncate := range []bool{false, true} {
-		for _, n := range nodes {
-			if truncate {
-				n.checkpoint()
-				n.shutDown()
-				n.start() // restart with empty caches
-			}
-			require.Eventually(t, func() bool { return n.shard.HighWatermark(1) == int64(len(want)) }, 20*time.Second, 10*time.Millisecond)
-			n.requireLog(1, 0, want)
+			})
 		}
-	}
+		wg.Wait()
+		want := make(values, len(stored))
+		for offset, value := range stored {
+			require.Less(t, offset, int64(len(want)), "an offset is missing")
+			want[offset] = value
+		}
+		require.Len(t, want, writers*recordsPerWriter)
+		leaderOf(nodes).waitUploaded()
+		for _, truncate := range []bool{false, true} {
+			for _, n := range nodes {
+				if truncate {
+					n.checkpoint()
+					n.shutDown()
+					n.start() // restart with empty caches
+				}
+				require.Eventually(t, func() bool { return n.shard.HighWatermark(1) == int64(len(want)) }, 20*time.Second, 10*time.Millisecond)
+				n.requireLog(1, 0, want)
+			}
+		}
+	})
 }
 
 // A leader that was paused while the other replicas elected a new one has stale state until Raft makes it step down. It
 // must not serve requests from that state.
 func TestStaleLeaderRejectsRequests(t *testing.T) {
 	t.Parallel()
-	nodes := newThreeNodes(t, func(c *Config) { c.Replica.Timeouts = replicaTimeouts(time.Second) })
-	old := leaderOf(nodes)
-	resume := make(chan struct{})
-	defer close(resume)
-	old.shard.Replica().Raft().RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if _, ok := o.Data.(raft.LeaderObservation); ok {
-			<-resume // block Raft just before it steps down
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newThreeNodes(t, func(c *Config) { c.Replica.Timeouts = replicaTimeouts(time.Second) })
+		old := leaderOf(nodes)
+		resume := make(chan struct{})
+		defer close(resume)
+		old.shard.Replica().Raft().RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+			if _, ok := o.Data.(raft.LeaderObservation); ok {
+				<-resume // block Raft just before it steps down
+			}
+			return false
+		}))
+		for _, n := range nodes {
+			if n != old {
+				n.shutDown()
+			}
 		}
-		return false
-	}))
-	for _, n := range nodes {
-		if n != old {
-			n.shutDown()
-		}
-	}
-	require.Eventually(t, func() bool {
-		_, err := old.shard.LeaderHighWatermark(1)
-		_, notLeader := errors.AsType[*NotLeaderError](err)
-		return notLeader
-	}, 20*time.Second, time.Millisecond)
-	require.True(t, old.shard.Replica().IsLeader(), "Raft must not have stepped down yet")
-	_, err := old.shard.groups.Offsets(t.Context(), "g", nil)
-	require.Error(t, err)
+		require.Eventually(t, func() bool {
+			_, err := old.shard.LeaderHighWatermark(1)
+			_, notLeader := errors.AsType[*NotLeaderError](err)
+			return notLeader
+		}, 20*time.Second, time.Millisecond)
+		require.True(t, old.shard.Replica().IsLeader(), "Raft must not have stepped down yet")
+		_, err := old.shard.groups.Offsets(t.Context(), "g", nil)
+		require.Error(t, err)
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -69,98 +70,108 @@ func (n *node) writeAged(value string, age time.Duration) {
 // The records of a quiet shard leave all replicas, and then nothing remains to be done.
 func TestQuietShardExpiresRecords(t *testing.T) {
 	t.Parallel()
-	nodes := newThreeNodes(t, retainFor(2*time.Second))
-	leaderOf(nodes).write(1, 1, secret, false)
-	for _, n := range nodes {
-		n.waitErased()
-		require.Eventually(t, func() bool {
-			return n.shard.OldestRecordAge() == 0 && !n.shard.expiryNeedsCheckpoint()
-		}, 20*time.Second, 10*time.Millisecond)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newThreeNodes(t, retainFor(2*time.Second))
+		leaderOf(nodes).write(1, 1, secret, false)
+		for _, n := range nodes {
+			n.waitErased()
+			require.Eventually(t, func() bool {
+				return n.shard.OldestRecordAge() == 0 && !n.shard.expiryNeedsCheckpoint()
+			}, 20*time.Second, 10*time.Millisecond)
+		}
+	})
 }
 
 // A follower that misses a few entries after all earlier records have expired catches up from the log, even if the
 // leader has taken another snapshot.
 func TestExpiryKeepsFollowersLastEntry(t *testing.T) {
 	t.Parallel()
-	nodes := newThreeNodes(t, retainFor(0)) // with this age, a call of expire removes all records
-	leader := leaderOf(nodes)
-	follower := nodes[(slices.Index(nodes, leader)+1)%len(nodes)]
-	leader.write(1, 1, secret, true)
-	require.NoError(t, follower.shard.waitUploaded(t.Context(), 1, 1))
-	follower.shutDown()
-	leader.checkpoint()
-	require.NoError(t, leader.shard.expire(t.Context()))
-	require.Empty(t, leader.filesWith(secret))
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newThreeNodes(t, retainFor(0)) // with this age, a call of expire removes all records
+		leader := leaderOf(nodes)
+		follower := nodes[(slices.Index(nodes, leader)+1)%len(nodes)]
+		leader.write(1, 1, secret, true)
+		require.NoError(t, follower.shard.waitUploaded(t.Context(), 1, 1))
+		follower.shutDown()
+		leader.checkpoint()
+		require.NoError(t, leader.shard.expire(t.Context()))
+		require.Empty(t, leader.filesWith(secret))
 
-	leader.write(1, 1, "new", true)
-	leader.checkpoint()
-	follower.start()
-	require.NoError(t, follower.shard.WaitBounds(t.Context(), 1, func(b Bounds) bool { return b.HighWatermark >= 2 }))
-	follower.requireLog(1, 0, values{secret + "0", "new0"})
-	require.Empty(t, follower.snapshotNames())
+		leader.write(1, 1, "new", true)
+		leader.checkpoint()
+		follower.start()
+		require.NoError(t, follower.shard.WaitBounds(t.Context(), 1, func(b Bounds) bool { return b.HighWatermark >= 2 }))
+		follower.requireLog(1, 0, values{secret + "0", "new0"})
+		require.Empty(t, follower.snapshotNames())
+	})
 }
 
 // A replica that starts with expired records removes them, and keeps the newer records of the same WAL segment.
 func TestRecordsExpireAfterRestart(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, retainFor(0))
-	n.writeAged(secret, 2*time.Hour)
-	n.write(1, 1, "recent", true)
-	require.Equal(t, 2*time.Hour, n.shard.OldestRecordAge().Truncate(time.Hour))
-	require.False(t, n.shard.expiryNeedsCheckpoint(), "records must not expire without a limit")
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, retainFor(0))
+		n.writeAged(secret, 2*time.Hour)
+		n.write(1, 1, "recent", true)
+		require.Equal(t, 2*time.Hour, n.shard.OldestRecordAge().Truncate(time.Hour))
+		require.False(t, n.shard.expiryNeedsCheckpoint(), "records must not expire without a limit")
 
-	n.configure = retainFor(time.Minute)
-	n.restart()
-	n.waitErased()
-	require.Eventually(t, func() bool { return n.shard.OldestRecordAge() < time.Hour }, 20*time.Second, 10*time.Millisecond)
-	require.NotEmpty(t, n.filesWith("recent"))
-	n.restart()
-	n.requireLog(1, 0, values{secret + "0", "recent0"})
+		n.configure = retainFor(time.Minute)
+		n.restart()
+		n.waitErased()
+		require.Eventually(t, func() bool { return n.shard.OldestRecordAge() < time.Hour }, 20*time.Second, 10*time.Millisecond)
+		require.NotEmpty(t, n.filesWith("recent"))
+		n.restart()
+		n.requireLog(1, 0, values{secret + "0", "recent0"})
+	})
 }
 
 // While the object store is down, uploaded records still expire. The others move to the snapshot and count as overdue,
 // and the snapshot is replaced once they are uploaded.
 func TestExpiryKeepsPendingRecords(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, retainFor(0))
-	n.write(1, 1, secret, true)
-	n.shutDown()
-	var down atomic.Bool
-	down.Store(true)
-	n.bucket.Before = func(_ context.Context, op, _ string) error {
-		if op == "PUT" && down.Load() {
-			return errors.New("down")
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, retainFor(0))
+		n.write(1, 1, secret, true)
+		n.shutDown()
+		var down atomic.Bool
+		down.Store(true)
+		n.bucket.Before = func(_ context.Context, op, _ string) error {
+			if op == "PUT" && down.Load() {
+				return errors.New("down")
+			}
+			return nil
 		}
-		return nil
-	}
-	n.restart()
-	n.write(1, 1, "pending", false)
-	n.configure = retainFor(time.Second)
-	n.restart()
-	n.waitErased()
-	require.Eventually(t, func() bool { return n.shard.replica.OldestRecordAge() == 0 }, 20*time.Second, 10*time.Millisecond)
-	require.Greater(t, n.shard.OldestRecordAge(), time.Second)
-	n.restart()
-	want := values{secret + "0", "pending0"}
-	n.requireLog(1, 0, want)
+		n.restart()
+		n.write(1, 1, "pending", false)
+		n.configure = retainFor(time.Second)
+		n.restart()
+		n.waitErased()
+		require.Eventually(t, func() bool { return n.shard.replica.OldestRecordAge() == 0 }, 20*time.Second, 10*time.Millisecond)
+		require.Greater(t, n.shard.OldestRecordAge(), time.Second)
+		n.restart()
+		want := values{secret + "0", "pending0"}
+		n.requireLog(1, 0, want)
 
-	down.Store(false)
-	require.Eventually(t, func() bool { return len(n.filesWith("pending0")) == 0 }, 30*time.Second, 200*time.Millisecond)
-	require.Zero(t, n.shard.OldestRecordAge())
-	n.requireLog(1, 0, want)
+		down.Store(false)
+		require.Eventually(t, func() bool { return len(n.filesWith("pending0")) == 0 }, 30*time.Second, 200*time.Millisecond)
+		require.Zero(t, n.shard.OldestRecordAge())
+		n.requireLog(1, 0, want)
+	})
 }
 
 // A long upload interval does not keep records on the node beyond their age limit.
 func TestRetainAgeLimitsUploadInterval(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, func(c *Config) {
-		uploadOnDemand(c)
-		retainFor(time.Second)(c)
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, func(c *Config) {
+			uploadOnDemand(c)
+			retainFor(time.Second)(c)
+		})
+		n.write(1, 1, secret, true) // completes the new leader's initial upload
+		n.write(1, 1, secret, false)
+		n.waitErased()
 	})
-	n.write(1, 1, secret, true) // completes the new leader's initial upload
-	n.write(1, 1, secret, false)
-	n.waitErased()
 }
 
 // A replica whose records all arrive expired soon acts only once per step. One that catches up is hardly delayed.
@@ -187,17 +198,19 @@ func TestExpiryPacer(t *testing.T) {
 // Expiry writes no snapshot while the disk is full, because a failed write would stop the node.
 func TestExpiryWaitsForDiskSpace(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, retainFor(0))
-	n.write(1, 1, secret, true)
-	n.configure = func(c *Config) {
-		retainFor(time.Second)(c)
-		c.Budget = NewBudget(t.TempDir(), 1<<40, 1<<60)
-	}
-	n.restart()
-	require.Never(t, func() bool { return len(n.snapshotNames()) > 0 }, 3*checkpointTick, 100*time.Millisecond)
-	require.True(t, n.shard.expiryNeedsCheckpoint())
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, retainFor(0))
+		n.write(1, 1, secret, true)
+		n.configure = func(c *Config) {
+			retainFor(time.Second)(c)
+			c.Budget = NewBudget(t.TempDir(), 1<<40, 1<<60)
+		}
+		n.restart()
+		require.Never(t, func() bool { return len(n.snapshotNames()) > 0 }, 3*checkpointTick, 100*time.Millisecond)
+		require.True(t, n.shard.expiryNeedsCheckpoint())
 
-	n.configure = retainFor(time.Second)
-	n.restart()
-	n.waitErased()
+		n.configure = retainFor(time.Second)
+		n.restart()
+		n.waitErased()
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -34,107 +35,115 @@ func largeValue(name string) string { return name + strings.Repeat(".", minExten
 
 func TestExtentsReturnWhatAScanReturns(t *testing.T) {
 	t.Parallel()
-	const partitions = 3
-	n, rnd := newDiskNode(t, partitions, func(*Config) {}), rand.New(rand.NewPCG(1, 2))
-	for i := range 20 {
-		var batches []AppendBatch
-		for j := range 1 + rnd.IntN(5) {
-			value := fmt.Sprintf("%d/%d", i, j)
-			if rnd.IntN(5) > 0 {
-				value = largeValue(value)
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 3
+		n, rnd := newDiskNode(t, partitions, func(*Config) {}), rand.New(rand.NewPCG(1, 2))
+		for i := range 20 {
+			var batches []AppendBatch
+			for j := range 1 + rnd.IntN(5) {
+				value := fmt.Sprintf("%d/%d", i, j)
+				if rnd.IntN(5) > 0 {
+					value = largeValue(value)
+				}
+				batches = append(batches, AppendBatch{PartitionID: 1 + rnd.Uint64N(partitions), Topic: "t", Data: plainBatch(t, 1+rnd.IntN(3), value)})
 			}
-			batches = append(batches, AppendBatch{PartitionID: 1 + rnd.Uint64N(partitions), Topic: "t", Data: plainBatch(t, 1+rnd.IntN(3), value)})
-		}
-		_, err := n.shard.Append(t.Context(), batches, false)
-		require.NoError(t, err)
-	}
-	served := 0
-	for id := uint64(1); id <= partitions; id++ {
-		for offset := range n.shard.HighWatermark(id) {
-			maxBytes := 1 + rnd.IntN(10*minExtentBytes)
-			got := n.shard.readExtents(nil, id, offset, maxBytes)
-			if got == nil {
-				continue
-			}
-			served++
-			scanned, err := n.shard.readOnce(t.Context(), id, offset, maxBytes)
+			_, err := n.shard.Append(t.Context(), batches, false)
 			require.NoError(t, err)
-			want := encodeBatches(nil, scanned)
-			require.True(t, bytes.HasPrefix(want, got), "partition %d, offset %d, limit %d", id, offset, maxBytes)
-			require.GreaterOrEqual(t, len(got), min(len(want), maxBytes/2))
 		}
-	}
-	require.Greater(t, served, 30)
+		served := 0
+		for id := uint64(1); id <= partitions; id++ {
+			for offset := range n.shard.HighWatermark(id) {
+				maxBytes := 1 + rnd.IntN(10*minExtentBytes)
+				got := n.shard.readExtents(nil, id, offset, maxBytes)
+				if got == nil {
+					continue
+				}
+				served++
+				scanned, err := n.shard.readOnce(t.Context(), id, offset, maxBytes)
+				require.NoError(t, err)
+				want := encodeBatches(nil, scanned)
+				require.True(t, bytes.HasPrefix(want, got), "partition %d, offset %d, limit %d", id, offset, maxBytes)
+				require.GreaterOrEqual(t, len(got), min(len(want), maxBytes/2))
+			}
+		}
+		require.Greater(t, served, 30)
 
-	n.checkpoint()
-	require.Empty(t, n.shard.fsm.local.extents, "a checkpoint must drop the extents of truncated entries")
+		n.checkpoint()
+		require.Empty(t, n.shard.fsm.local.extents, "a checkpoint must drop the extents of truncated entries")
+	})
 }
 
 func TestReadFillsOneLeasedBuffer(t *testing.T) {
 	t.Parallel()
-	n := newDiskNode(t, 1, func(*Config) {})
-	values := []string{"scanned", largeValue("extent"), "in memory"}
-	for _, value := range values {
-		n.write(1, 1, value, false)
-	}
-	var lease buffers.Lease
-	for i, value := range values {
-		data, err := n.shard.Read(buffers.WithLease(t.Context(), &lease), 1, int64(i), 1)
-		require.NoError(t, err)
-		require.Contains(t, string(data), value)
-		require.Equal(t, i+1, lease.Len())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newDiskNode(t, 1, func(*Config) {})
+		values := []string{"scanned", largeValue("extent"), "in memory"}
+		for _, value := range values {
+			n.write(1, 1, value, false)
+		}
+		var lease buffers.Lease
+		for i, value := range values {
+			data, err := n.shard.Read(buffers.WithLease(t.Context(), &lease), 1, int64(i), 1)
+			require.NoError(t, err)
+			require.Contains(t, string(data), value)
+			require.Equal(t, i+1, lease.Len())
+		}
+	})
 }
 
 // The CRC of a batch does not cover the first bytes of its header, so the test also corrupts those.
 func TestCorruptExtentIsNotServed(t *testing.T) {
 	t.Parallel()
-	var fatal atomic.Bool
-	n := newDiskNode(t, 1, func(c *Config) { c.Replica.Fatal = func(error) { fatal.Store(true) } })
-	batch := plainBatch(t, 1, largeValue("first"))
-	_, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: 1, Topic: "t", Data: batch}}, false)
-	require.NoError(t, err)
-	n.write(1, 1, "second", false)
-
-	files, err := filepath.Glob(filepath.Join(n.dir, "*.wal"))
-	require.NoError(t, err)
-	require.Len(t, files, 1)
-	content, err := os.ReadFile(files[0])
-	require.NoError(t, err)
-	start := bytes.Index(content, batch)
-	require.Positive(t, start)
-	f, err := os.OpenFile(files[0], os.O_WRONLY, 0)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, f.Close()) }()
-	flip := func(at int) {
-		content[start+at] ^= 1
-		_, err := f.WriteAt(content[start+at:][:1], int64(start+at))
+	synctest.Test(t, func(t *testing.T) {
+		var fatal atomic.Bool
+		n := newDiskNode(t, 1, func(c *Config) { c.Replica.Fatal = func(error) { fatal.Store(true) } })
+		batch := plainBatch(t, 1, largeValue("first"))
+		_, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: 1, Topic: "t", Data: batch}}, false)
 		require.NoError(t, err)
-	}
-	for at := range record.HeaderBytes + 10 {
-		require.NotNil(t, n.shard.readExtents(nil, 1, 0, 1))
-		flip(at)
-		require.Nil(t, n.shard.readExtents(nil, 1, 0, 1), "byte %d", at)
-		flip(at)
-	}
+		n.write(1, 1, "second", false)
 
-	flip(len(batch) - 1)
-	_, err = n.shard.Read(t.Context(), 1, 0, 1)
-	var corrupt *raftlog.CorruptError
-	require.ErrorAs(t, err, &corrupt)
-	require.True(t, fatal.Load(), "the replica must report the corruption")
+		files, err := filepath.Glob(filepath.Join(n.dir, "*.wal"))
+		require.NoError(t, err)
+		require.Len(t, files, 1)
+		content, err := os.ReadFile(files[0])
+		require.NoError(t, err)
+		start := bytes.Index(content, batch)
+		require.Positive(t, start)
+		f, err := os.OpenFile(files[0], os.O_WRONLY, 0)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, f.Close()) }()
+		flip := func(at int) {
+			content[start+at] ^= 1
+			_, err := f.WriteAt(content[start+at:][:1], int64(start+at))
+			require.NoError(t, err)
+		}
+		for at := range record.HeaderBytes + 10 {
+			require.NotNil(t, n.shard.readExtents(nil, 1, 0, 1))
+			flip(at)
+			require.Nil(t, n.shard.readExtents(nil, 1, 0, 1), "byte %d", at)
+			flip(at)
+		}
+
+		flip(len(batch) - 1)
+		_, err = n.shard.Read(t.Context(), 1, 0, 1)
+		var corrupt *raftlog.CorruptError
+		require.ErrorAs(t, err, &corrupt)
+		require.True(t, fatal.Load(), "the replica must report the corruption")
+	})
 }
 
 func TestExtentsDoNotServeCompactedOffsets(t *testing.T) {
 	t.Parallel()
-	n := newDiskNode(t, 1, func(*Config) {})
-	n.write(1, 1, largeValue("a"), true)
-	n.waitUploaded()
-	n.write(1, 1, "b", false)
-	require.NotNil(t, n.shard.readExtents(nil, 1, 0, 1))
-	n.noteCompaction(1, 1)
-	_, err := n.shard.Read(t.Context(), 1, 0, 1)
-	require.ErrorIs(t, err, ErrBelowLocalLogStart)
+	synctest.Test(t, func(t *testing.T) {
+		n := newDiskNode(t, 1, func(*Config) {})
+		n.write(1, 1, largeValue("a"), true)
+		n.waitUploaded()
+		n.write(1, 1, "b", false)
+		require.NotNil(t, n.shard.readExtents(nil, 1, 0, 1))
+		n.noteCompaction(1, 1)
+		_, err := n.shard.Read(t.Context(), 1, 0, 1)
+		require.ErrorIs(t, err, ErrBelowLocalLogStart)
+	})
 }
 
 func TestSmallBatchesGetExtentsBetweenLargeOnes(t *testing.T) {

@@ -2,6 +2,7 @@ package shard
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -14,30 +15,33 @@ import (
 // loses its leader epoch. A recovery also preserves whether a group had members, because the lag of such a group
 // includes the partitions without a commit.
 func TestRecoveryKeepsKafkaOffsets(t *testing.T) {
-	m, bucket := newMetadata(t, 2, 2), object.NewMemory()
-	m.uploadUpTo(t, 50)
-	n := newBackedUpNode(t, m, bucket)
-	for name, offset := range map[string]int64{"members": 30, "ahead": 80} {
-		offsets := []group.Offset{{PartitionID: remotePartition, Offset: offset, LeaderEpoch: 6, ExpiresMs: 1 << 50}}
-		require.NoError(t, n.shard.groups.CommitKafka(t.Context(), name, classic.MemberRef{Generation: -1}, offsets))
-	}
-	n.run(heartbeat("members", "a", 0, 1))
-	_, err := n.shard.backUpGroups(t.Context(), "", 0)
-	require.NoError(t, err)
-
-	for range 2 {
-		n.shutDown()
-		m.recoverFromBucket(t, bucket)
-		n = newBackedUpNode(t, m, bucket)
-		require.True(t, n.shard.groups.HadMembers("members"))
-		require.False(t, n.shard.groups.HadMembers("ahead"))
-		for name, want := range map[string]group.Offset{
-			"members": {PartitionID: remotePartition, Offset: 30, Kafka: true, LeaderEpoch: 6, ExpiresMs: 1 << 50},
-			"ahead":   {PartitionID: remotePartition, Offset: 50, Kafka: true, LeaderEpoch: -1, ExpiresMs: 1 << 50},
-		} {
-			offsets, err := n.shard.groups.Offsets(t.Context(), name, nil)
-			require.NoError(t, err)
-			require.Equal(t, []group.Offset{want}, offsets)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, bucket := newMetadata(t, 2, 2), object.NewMemory()
+		m.uploadUpTo(t, 50)
+		n := newBackedUpNode(t, m, bucket)
+		for name, offset := range map[string]int64{"members": 30, "ahead": 80} {
+			offsets := []group.Offset{{PartitionID: remotePartition, Offset: offset, LeaderEpoch: 6, ExpiresMs: 1 << 50}}
+			require.NoError(t, n.shard.groups.CommitKafka(t.Context(), name, classic.MemberRef{Generation: -1}, offsets))
 		}
-	}
+		n.run(heartbeat("members", "a", 0, 1))
+		_, err := n.shard.backUpGroups(t.Context(), "", 0)
+		require.NoError(t, err)
+
+		for range 2 {
+			n.shutDown()
+			m.recoverFromBucket(t, bucket)
+			n = newBackedUpNode(t, m, bucket)
+			require.True(t, n.shard.groups.HadMembers("members"))
+			require.False(t, n.shard.groups.HadMembers("ahead"))
+			for name, want := range map[string]group.Offset{
+				"members": {PartitionID: remotePartition, Offset: 30, Kafka: true, LeaderEpoch: 6, ExpiresMs: 1 << 50},
+				"ahead":   {PartitionID: remotePartition, Offset: 50, Kafka: true, LeaderEpoch: -1, ExpiresMs: 1 << 50},
+			} {
+				offsets, err := n.shard.groups.Offsets(t.Context(), name, nil)
+				require.NoError(t, err)
+				require.Equal(t, []group.Offset{want}, offsets)
+			}
+		}
+	})
 }

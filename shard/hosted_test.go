@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -227,36 +228,38 @@ func (m *testFSM) handOver(mv *fsm.Move) *metav1.ShardMove {
 
 func TestHostedLeaderFollowsItsPartition(t *testing.T) {
 	t.Parallel()
-	c := newTwoShards(t, neverUpload)
-	from, to := c.owner()
-	source, destination := find[*countersLeader](from.shard.hosted), find[*countersLeader](to.shard.hosted)
-	increment := func(l *countersLeader, want int) {
-		t.Helper()
-		count, err := l.log.ProposeStep(t.Context(), incrementStep(moving))
-		require.NoError(t, err)
-		require.Equal(t, want, count)
-		l.log.Read(func(m counters) { require.Equal(t, counters{moving: want}, m) })
-	}
-	increment(source, 1)
+	synctest.Test(t, func(t *testing.T) {
+		c := newTwoShards(t, neverUpload)
+		from, to := c.owner()
+		source, destination := find[*countersLeader](from.shard.hosted), find[*countersLeader](to.shard.hosted)
+		increment := func(l *countersLeader, want int) {
+			t.Helper()
+			count, err := l.log.ProposeStep(t.Context(), incrementStep(moving))
+			require.NoError(t, err)
+			require.Equal(t, want, count)
+			l.log.Read(func(m counters) { require.Equal(t, counters{moving: want}, m) })
+		}
+		increment(source, 1)
 
-	id, resume := c.startFencedMove()
-	_, err := source.log.ProposeStep(t.Context(), incrementStep(moving))
-	require.Equal(t, reason.Moved, reason.Of(err).Reason)
-	c.metadata.do(t, fsm.CancelMoveCommand(id, "by the test", 1))
-	c.awaitSettled()
-	resume()
-	increment(source, 2)
+		id, resume := c.startFencedMove()
+		_, err := source.log.ProposeStep(t.Context(), incrementStep(moving))
+		require.Equal(t, reason.Moved, reason.Of(err).Reason)
+		c.metadata.do(t, fsm.CancelMoveCommand(id, "by the test", 1))
+		c.awaitSettled()
+		resume()
+		increment(source, 2)
 
-	c.startMove()
-	c.awaitSettled()
-	increment(destination, 3)
-	from.shutDown()
-	to.checkpoint()
-	c.restart(to)
-	to.waitLeader()
-	increment(find[*countersLeader](to.shard.hosted), 4)
-	require.Equal(t, []string{"lead", "here", "elsewhere", "stop"}, source.calls)
-	require.Equal(t, []string{"lead", "elsewhere", "here", "stop"}, destination.calls)
+		c.startMove()
+		c.awaitSettled()
+		increment(destination, 3)
+		from.shutDown()
+		to.checkpoint()
+		c.restart(to)
+		to.waitLeader()
+		increment(find[*countersLeader](to.shard.hosted), 4)
+		require.Equal(t, []string{"lead", "here", "elsewhere", "stop"}, source.calls)
+		require.Equal(t, []string{"lead", "elsewhere", "here", "stop"}, destination.calls)
+	})
 }
 
 // A release that does not have a machine must stop at its steps, because skipping them would make the replicas diverge.

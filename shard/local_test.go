@@ -2,6 +2,7 @@ package shard
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -70,16 +71,19 @@ func TestIndexPointIsFirstBatchOfEntry(t *testing.T) {
 }
 
 func TestSetMemoryEvictsImmediately(t *testing.T) {
-	n := newNode(t, 1, nil)
-	n.write(1, 1, "old", false)
-	n.write(1, 1, "new", false)
-	require.Positive(t, n.shard.AppliedBytes())
-	_, inMemory := n.shard.ReadShared(1, 0, 1000)
-	require.True(t, inMemory)
-	n.shard.SetMemory(0, 0)
-	_, inMemory = n.shard.ReadShared(1, 0, 1000)
-	require.False(t, inMemory)
-	require.Contains(t, string(n.read(1, 0)), "old")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		n.write(1, 1, "old", false)
+		n.write(1, 1, "new", false)
+		require.Positive(t, n.shard.AppliedBytes())
+		_, inMemory := n.shard.ReadShared(1, 0, 1000)
+		require.True(t, inMemory)
+		n.shard.SetMemory(0, 0)
+		_, inMemory = n.shard.ReadShared(1, 0, 1000)
+		require.False(t, inMemory)
+		require.Contains(t, string(n.read(1, 0)), "old")
+	})
 }
 
 // A replica without a leader attempts a checkpoint at every tick, which must not copy the index.

@@ -3,6 +3,7 @@ package shard
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -50,15 +51,17 @@ func TestLateWriteLeavesNoSeries(t *testing.T) {
 
 func TestDeletedTopicsArePurgedTogether(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, nil)
-	n.metadata.do(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
-	batch := new(metav1.Batch)
-	for i := range byte(30) {
-		name, id := fmt.Sprint("brief-", i), [16]byte{0: 1, 1: i}
-		batch.Commands = append(batch.Commands, fsm.NewCommand(&metav1.CreateTopic{Name: name, Uuid: id[:], Partitions: 1, TimeMs: 1}), fsm.NewCommand(&metav1.DeleteTopic{Name: name, Uuid: id[:], TimeMs: 1}))
-	}
-	before := n.metadata.View().Index()
-	n.metadata.do(t, &metav1.Command{Command: &metav1.Command_Batch{Batch: batch}})
-	require.Eventually(t, func() bool { return len(n.metadata.View().DeletedTopics()) == 0 }, time.Minute, 10*time.Millisecond)
-	require.Equal(t, before+2, n.metadata.View().Index(), "expected one command for the batch and one for the purge")
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		n.metadata.do(t, &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+		batch := new(metav1.Batch)
+		for i := range byte(30) {
+			name, id := fmt.Sprint("brief-", i), [16]byte{0: 1, 1: i}
+			batch.Commands = append(batch.Commands, fsm.NewCommand(&metav1.CreateTopic{Name: name, Uuid: id[:], Partitions: 1, TimeMs: 1}), fsm.NewCommand(&metav1.DeleteTopic{Name: name, Uuid: id[:], TimeMs: 1}))
+		}
+		before := n.metadata.View().Index()
+		n.metadata.do(t, &metav1.Command{Command: &metav1.Command_Batch{Batch: batch}})
+		require.Eventually(t, func() bool { return len(n.metadata.View().DeletedTopics()) == 0 }, time.Minute, 10*time.Millisecond)
+		require.Equal(t, before+2, n.metadata.View().Index(), "expected one command for the batch and one for the purge")
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -76,61 +77,65 @@ func (n *node) requireSlotsMoved(ref txn.Ref) {
 
 func TestSlotsMoveWithTheirGroupsAndTransactions(t *testing.T) {
 	t.Parallel()
-	c := newTwoShards(t, neverUpload)
-	from, to := c.nodes[0], c.nodes[1]
-	from.commitOffset("g", 3)
-	from.commitOffset("slow", 1) // in a slot that stays
-	from.run(heartbeat("g", "a", 0, 1))
-	ref := from.initTransactions()
-	_, err := from.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{
-		Op: txn.OpEnlist, Ref: ref, Participants: txn.NewParticipants(nil, []string{"g"}),
-	}})
-	require.NoError(t, err)
-	require.NoError(t, from.shard.CommitPending(t.Context(), pendingOffset(ref, 8)))
+	synctest.Test(t, func(t *testing.T) {
+		c := newTwoShards(t, neverUpload)
+		from, to := c.nodes[0], c.nodes[1]
+		from.commitOffset("g", 3)
+		from.commitOffset("slow", 1) // in a slot that stays
+		from.run(heartbeat("g", "a", 0, 1))
+		ref := from.initTransactions()
+		_, err := from.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{
+			Op: txn.OpEnlist, Ref: ref, Participants: txn.NewParticipants(nil, []string{"g"}),
+		}})
+		require.NoError(t, err)
+		require.NoError(t, from.shard.CommitPending(t.Context(), pendingOffset(ref, 8)))
 
-	resume, id := c.stall(), c.startSlotMove()
-	c.await(func() bool { return from.shard.slotTable()[fsm.SlotOf("g")].Phase == leaving })
-	from.requireSlotsMoved(ref)
-	c.metadata.do(t, fsm.CancelMoveCommand(id, "by the test", 1))
-	c.awaitSettled()
-	resume()
-	from.requireOffset(3)
+		resume, id := c.stall(), c.startSlotMove()
+		c.await(func() bool { return from.shard.slotTable()[fsm.SlotOf("g")].Phase == leaving })
+		from.requireSlotsMoved(ref)
+		c.metadata.do(t, fsm.CancelMoveCommand(id, "by the test", 1))
+		c.awaitSettled()
+		resume()
+		from.requireOffset(3)
 
-	c.moveSlots()
-	for _, n := range c.nodes {
-		n.checkpoint()
-		c.restart(n)
-		n.waitLeader()
-	}
-	from.requireSlotsMoved(ref)
-	require.Equal(t, map[string]uint64{"slow": 0}, from.shard.Rebalances())
-	require.Equal(t, TransactionLoad{}, from.shard.TransactionLoad())
-	require.Empty(t, from.shard.OpenParts(nil))
-	page, err := from.shard.Transactions(t.Context(), TransactionQuery{ID: "id"})
-	require.NoError(t, err)
-	require.Empty(t, page.States)
+		c.moveSlots()
+		for _, n := range c.nodes {
+			n.checkpoint()
+			c.restart(n)
+			n.waitLeader()
+		}
+		from.requireSlotsMoved(ref)
+		require.Equal(t, map[string]uint64{"slow": 0}, from.shard.Rebalances())
+		require.Equal(t, TransactionLoad{}, from.shard.TransactionLoad())
+		require.Empty(t, from.shard.OpenParts(nil))
+		page, err := from.shard.Transactions(t.Context(), TransactionQuery{ID: "id"})
+		require.NoError(t, err)
+		require.Empty(t, page.States)
 
-	to.requireOffset(3)
-	require.Equal(t, group.Result{Epoch: 1, Assigned: []uint64{moving}}, to.run(heartbeat("g", "a", 1, 2, moving)))
-	c.moveSlots()
-	_, err = from.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{Op: txn.OpEnd, Ref: ref, Commit: true}})
-	require.NoError(t, err)
-	from.requireOffset(8)
+		to.requireOffset(3)
+		require.Equal(t, group.Result{Epoch: 1, Assigned: []uint64{moving}}, to.run(heartbeat("g", "a", 1, 2, moving)))
+		c.moveSlots()
+		_, err = from.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{Op: txn.OpEnd, Ref: ref, Commit: true}})
+		require.NoError(t, err)
+		from.requireOffset(8)
+	})
 }
 
 func TestInlineWriteToAMovedPartitionDoesNotAbort(t *testing.T) {
 	t.Parallel()
-	c := newTwoShards(t, neverUpload)
-	c.moveSlots()
-	n := c.nodes[1]
-	ref := n.initTransactions()
-	c.move()
-	command := txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{moving}, nil)}
-	_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: command, Writes: []AppendBatch{partBatch(t, moving, ref, 0, "v")}})
-	require.Error(t, err)
-	require.Equal(t, reason.Moved, reason.Of(err).Reason)
-	_, err = n.shard.RunTransaction(t.Context(), TransactionRequest{Command: command})
-	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newTwoShards(t, neverUpload)
+		c.moveSlots()
+		n := c.nodes[1]
+		ref := n.initTransactions()
+		c.move()
+		command := txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{moving}, nil)}
+		_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: command, Writes: []AppendBatch{partBatch(t, moving, ref, 0, "v")}})
+		require.Error(t, err)
+		require.Equal(t, reason.Moved, reason.Of(err).Reason)
+		_, err = n.shard.RunTransaction(t.Context(), TransactionRequest{Command: command})
+		require.NoError(t, err)
+	})
 }
 
 // failingBackups rejects the saves of shard 1 while it is down.
@@ -166,39 +171,41 @@ func requireRecovered(t *testing.T, backups *object.Memory, want int64) {
 
 func TestSourceKeepsItsBackupsUntilTheDestinationHasSavedTheSlot(t *testing.T) {
 	t.Parallel()
-	bucket := object.NewMemory()
-	backups := &failingBackups{GroupBackups: &recovery.GroupBackups{Bucket: bucket, Grace: -1 << 60}}
-	backups.down.Store(true)
-	c := newTwoShards(t, func(cfg *Config) { neverUpload(cfg); cfg.Groups = backups })
-	from, to := c.nodes[0], c.nodes[1]
-	backUp := func(n *node) {
-		saved, err := n.shard.backUpGroups(t.Context(), "", 0)
-		require.NoError(t, err)
-		require.NoError(t, n.shard.pruneGroupBackups(t.Context(), &saved))
-	}
-	requireSource := func(mayRetire bool, kept int) {
-		t.Helper()
-		saved, err := from.shard.slotsSaved(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, mayRetire, saved)
-		require.NoError(t, object.Walk(t.Context(), bucket, "C1/groups/0/", func(object.Attributes) error { kept--; return nil }))
-		require.Zero(t, kept)
-	}
-	from.commitOffset("g", 3)
-	backUp(from)
-	c.moveSlots()
-	to.commitOffset("g", 7)
-	for range 4 {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := object.NewMemory()
+		backups := &failingBackups{GroupBackups: &recovery.GroupBackups{Bucket: bucket, Grace: -1 << 60}}
+		backups.down.Store(true)
+		c := newTwoShards(t, func(cfg *Config) { neverUpload(cfg); cfg.Groups = backups })
+		from, to := c.nodes[0], c.nodes[1]
+		backUp := func(n *node) {
+			saved, err := n.shard.backUpGroups(t.Context(), "", 0)
+			require.NoError(t, err)
+			require.NoError(t, n.shard.pruneGroupBackups(t.Context(), &saved))
+		}
+		requireSource := func(mayRetire bool, kept int) {
+			t.Helper()
+			saved, err := from.shard.slotsSaved(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, mayRetire, saved)
+			require.NoError(t, object.Walk(t.Context(), bucket, "C1/groups/0/", func(object.Attributes) error { kept--; return nil }))
+			require.Zero(t, kept)
+		}
+		from.commitOffset("g", 3)
 		backUp(from)
-	}
-	requireSource(false, 5)
-	requireRecovered(t, bucket, 3)
+		c.moveSlots()
+		to.commitOffset("g", 7)
+		for range 4 {
+			backUp(from)
+		}
+		requireSource(false, 5)
+		requireRecovered(t, bucket, 3)
 
-	backups.down.Store(false)
-	backUp(to)
-	backUp(from)
-	requireSource(true, 3)
-	requireRecovered(t, bucket, 7)
+		backups.down.Store(false)
+		backUp(to)
+		backUp(from)
+		requireSource(true, 3)
+		requireRecovered(t, bucket, 7)
+	})
 }
 
 // movingLeaders moves the slots after shard 1 has reported its deliveries, and before shard 0 does.
@@ -224,14 +231,16 @@ func (l *movingLeaders) AwaitTransactions(ctx context.Context, number uint32, st
 
 func TestAwaitOutputsAsksAgainForASlotThatMoved(t *testing.T) {
 	t.Parallel()
-	leaders := &movingLeaders{reported: make(chan struct{})}
-	c := newTwoShards(t, func(cfg *Config) {
-		if neverUpload(cfg); cfg.Shard == 0 {
-			leaders.Leaders, cfg.Leaders = cfg.Leaders, leaders
-		}
+	synctest.Test(t, func(t *testing.T) {
+		leaders := &movingLeaders{reported: make(chan struct{})}
+		c := newTwoShards(t, func(cfg *Config) {
+			if neverUpload(cfg); cfg.Shard == 0 {
+				leaders.Leaders, cfg.Leaders = cfg.Leaders, leaders
+			}
+		})
+		c.move() // the view then has an older move, so only the moved slots are asked for again
+		leaders.move = c.moveSlots
+		require.NoError(t, c.nodes[0].shard.awaitOutputs(t.Context()))
+		require.EqualValues(t, 2, leaders.reports.Load())
 	})
-	c.move() // the view then has an older move, so only the moved slots are asked for again
-	leaders.move = c.moveSlots
-	require.NoError(t, c.nodes[0].shard.awaitOutputs(t.Context()))
-	require.EqualValues(t, 2, leaders.reports.Load())
 }

@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -31,63 +32,67 @@ func (r *queueReader) ReadBatches(ctx context.Context, req share.ReadRequest) (r
 
 func TestQueueLocksFollowTheirPartition(t *testing.T) {
 	t.Parallel()
-	reader, key := &queueReader{}, share.Key{Group: "q", PartitionID: moving}
-	c := newTwoShards(t, func(cfg *Config) { neverUpload(cfg); cfg.Queues = reader })
-	reader.shards = c
-	c.metadata.do(t, fsm.NewCommand(&metav1.ChangeShareGroup{
-		Group: key.Group, Id: 1, Subscribe: []*metav1.ShareOffset{{PartitionId: moving}}, SetConfig: map[string]string{groupconfig.LockDurationMs: "3600000"},
-	}))
-	acquire := func(n *node, session bool, want int64) share.Acquired {
-		t.Helper()
-		a, err := n.shard.Queues().BeginAcquire(t.Context(), share.AcquireRequest{Key: key, Holder: "a", Session: session, MaxRecords: 1})
-		require.NoError(t, err)
-		got, err := a.Wait(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, []share.Range{{First: want, Last: want, Deliveries: 1}}, got.Ranges)
-		return got
-	}
-	from, to := c.owner()
-	from.store(numbered(t, 0))
-	from.store(numbered(t, 1))
-	native := acquire(from, false, 0)
-	acquire(from, true, 1)
-	settle := func(n *node, action share.Action) error {
-		p := n.shard.Queues().BeginSettle(key, []share.Settlement{{Generation: native.Generation, LockID: native.LockID, Action: action}})
-		if err := p.Wait(t.Context()); err != nil {
-			return err
+	synctest.Test(t, func(t *testing.T) {
+		reader, key := &queueReader{}, share.Key{Group: "q", PartitionID: moving}
+		c := newTwoShards(t, func(cfg *Config) { neverUpload(cfg); cfg.Queues = reader })
+		reader.shards = c
+		c.metadata.do(t, fsm.NewCommand(&metav1.ChangeShareGroup{
+			Group: key.Group, Id: 1, Subscribe: []*metav1.ShareOffset{{PartitionId: moving}}, SetConfig: map[string]string{groupconfig.LockDurationMs: "3600000"},
+		}))
+		acquire := func(n *node, session bool, want int64) share.Acquired {
+			t.Helper()
+			a, err := n.shard.Queues().BeginAcquire(t.Context(), share.AcquireRequest{Key: key, Holder: "a", Session: session, MaxRecords: 1})
+			require.NoError(t, err)
+			got, err := a.Wait(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, []share.Range{{First: want, Last: want, Deliveries: 1}}, got.Ranges)
+			return got
 		}
-		return p.Results[0]
-	}
-	require.ErrorIs(t, settle(to, share.Renew), ErrMoved)
+		from, to := c.owner()
+		from.store(numbered(t, 0))
+		from.store(numbered(t, 1))
+		native := acquire(from, false, 0)
+		acquire(from, true, 1)
+		settle := func(n *node, action share.Action) error {
+			p := n.shard.Queues().BeginSettle(key, []share.Settlement{{Generation: native.Generation, LockID: native.LockID, Action: action}})
+			if err := p.Wait(t.Context()); err != nil {
+				return err
+			}
+			return p.Results[0]
+		}
+		require.ErrorIs(t, settle(to, share.Renew), ErrMoved)
 
-	ready := make(chan struct{}, 1)
-	defer from.shard.Queues().Watch([]share.Key{key}, ready)()
-	_, resume := c.startFencedMove()
-	c.await(func() bool { return len(ready) > 0 })
-	require.ErrorIs(t, settle(from, share.Renew), ErrMoved)
-	resume()
-	c.awaitSettled()
-	require.NoError(t, settle(to, share.Renew))
-	acquire(to, true, 1)
+		ready := make(chan struct{}, 1)
+		defer from.shard.Queues().Watch([]share.Key{key}, ready)()
+		_, resume := c.startFencedMove()
+		c.await(func() bool { return len(ready) > 0 })
+		require.ErrorIs(t, settle(from, share.Renew), ErrMoved)
+		resume()
+		c.awaitSettled()
+		require.NoError(t, settle(to, share.Renew))
+		acquire(to, true, 1)
 
-	c.restart(to)
-	to.waitLeader()
-	require.NoError(t, settle(to, share.Accept))
-	c.move()
-	require.ErrorIs(t, settle(from, share.Accept), share.ErrAlreadySettled)
+		c.restart(to)
+		to.waitLeader()
+		require.NoError(t, settle(to, share.Accept))
+		c.move()
+		require.ErrorIs(t, settle(from, share.Accept), share.ErrAlreadySettled)
+	})
 }
 
 func TestAwaitUploadsCoversPlainRecordsOfOtherShards(t *testing.T) {
 	t.Parallel()
-	c := newTwoShards(t, func(*Config) {})
-	c.storeDown.Store(true)
-	owner, other := c.owner()
-	owner.store(numbered(t, 0))
-	require.NoError(t, other.shard.awaitOutputs(t.Context()), "backups of offsets do not wait for plain records")
-	log := hostedLog[*share.Registry]{other.shard}
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	require.ErrorIs(t, log.AwaitUploads(ctx), context.DeadlineExceeded)
-	c.storeDown.Store(false)
-	require.NoError(t, log.AwaitUploads(t.Context()))
+	synctest.Test(t, func(t *testing.T) {
+		c := newTwoShards(t, func(*Config) {})
+		c.storeDown.Store(true)
+		owner, other := c.owner()
+		owner.store(numbered(t, 0))
+		require.NoError(t, other.shard.awaitOutputs(t.Context()), "backups of offsets do not wait for plain records")
+		log := hostedLog[*share.Registry]{other.shard}
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		require.ErrorIs(t, log.AwaitUploads(ctx), context.DeadlineExceeded)
+		c.storeDown.Store(false)
+		require.NoError(t, log.AwaitUploads(t.Context()))
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -100,23 +101,26 @@ func TestOffsetsFromEarlierRecoveryEpoch(t *testing.T) {
 		}, 7},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, bucket := newMetadata(t, 2, 2), object.NewMemory()
-			m.uploadUpTo(t, 50)
-			n := newBackedUpNode(t, m, bucket)
-			require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: remotePartition, Offset: 100}}))
-			require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "slow", group.Committer{}, []group.Offset{{PartitionID: remotePartition, Offset: 3}}))
-			_, err := n.shard.backUpGroups(t.Context(), "", 0)
-			require.NoError(t, err)
-			n.shutDown()
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				m, bucket := newMetadata(t, 2, 2), object.NewMemory()
+				m.uploadUpTo(t, 50)
+				n := newBackedUpNode(t, m, bucket)
+				require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: remotePartition, Offset: 100}}))
+				require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "slow", group.Committer{}, []group.Offset{{PartitionID: remotePartition, Offset: 3}}))
+				_, err := n.shard.backUpGroups(t.Context(), "", 0)
+				require.NoError(t, err)
+				n.shutDown()
 
-			tc.history(t, m, bucket)
-			n = newBackedUpNode(t, m, bucket)
-			offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
-			require.NoError(t, err)
-			require.Equal(t, []group.Offset{{PartitionID: remotePartition, Offset: tc.want}}, offsets)
-			offsets, err = n.shard.groups.Offsets(t.Context(), "slow", nil)
-			require.NoError(t, err)
-			require.Equal(t, []group.Offset{{PartitionID: remotePartition, Offset: 3}}, offsets)
+				tc.history(t, m, bucket)
+				n = newBackedUpNode(t, m, bucket)
+				offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
+				require.NoError(t, err)
+				require.Equal(t, []group.Offset{{PartitionID: remotePartition, Offset: tc.want}}, offsets)
+				offsets, err = n.shard.groups.Offsets(t.Context(), "slow", nil)
+				require.NoError(t, err)
+				require.Equal(t, []group.Offset{{PartitionID: remotePartition, Offset: 3}}, offsets)
+			})
 		})
 	}
 }

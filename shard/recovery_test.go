@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -115,167 +116,179 @@ func (n *node) mustAppend(partition uint64, records int) int64 {
 // restore is not repeated after a restart.
 func TestShardResumesAfterRecovery(t *testing.T) {
 	t.Parallel()
-	groups := &fakeGroupBackups{}
-	n := newNode(t, 3, func(c *Config) { c.Groups = groups })
-	require.Zero(t, n.mustAppend(1, 5))
-	require.Zero(t, n.mustAppend(2, 7))
-	n.waitUploaded()
-	require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{
-		{PartitionID: 1, Offset: 3, Metadata: "m"}, {PartitionID: 2, Offset: 100}, {PartitionID: 99, Offset: 1},
-	}))
-	require.Eventually(t, func() bool { return groups.data.Load() != nil }, 20*time.Second, 5*time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		groups := &fakeGroupBackups{}
+		n := newNode(t, 3, func(c *Config) { c.Groups = groups })
+		require.Zero(t, n.mustAppend(1, 5))
+		require.Zero(t, n.mustAppend(2, 7))
+		n.waitUploaded()
+		require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{
+			{PartitionID: 1, Offset: 3, Metadata: "m"}, {PartitionID: 2, Offset: 100}, {PartitionID: 99, Offset: 1},
+		}))
+		require.Eventually(t, func() bool { return groups.data.Load() != nil }, 20*time.Second, 5*time.Millisecond)
 
-	n.recoverCluster("01R")
-	groups.loadFailures.Store(2)
-	n.wipe()
-	require.Equal(t, int64(5), n.mustAppend(1, 2), "no offset may be assigned twice")
-	require.Equal(t, int64(7), n.mustAppend(2, 1))
-	require.Zero(t, n.mustAppend(3, 1))
-	require.Equal(t, int32(3), groups.loads.Load(), "the load is retried until it succeeds")
-	offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
-	require.NoError(t, err)
-	require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 3, Metadata: "m"}, {PartitionID: 2, Offset: 7}}, offsets,
-		"offsets beyond the end are clamped, and offsets of deleted partitions are dropped")
-	require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 6}}))
+		n.recoverCluster("01R")
+		groups.loadFailures.Store(2)
+		n.wipe()
+		require.Equal(t, int64(5), n.mustAppend(1, 2), "no offset may be assigned twice")
+		require.Equal(t, int64(7), n.mustAppend(2, 1))
+		require.Zero(t, n.mustAppend(3, 1))
+		require.Equal(t, int32(3), groups.loads.Load(), "the load is retried until it succeeds")
+		offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
+		require.NoError(t, err)
+		require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 3, Metadata: "m"}, {PartitionID: 2, Offset: 7}}, offsets,
+			"offsets beyond the end are clamped, and offsets of deleted partitions are dropped")
+		require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 6}}))
 
-	n.checkpoint()
-	n.restart()
-	n.waitLeader()
-	require.Equal(t, int64(7), n.mustAppend(1, 1))
-	require.Equal(t, int32(3), groups.loads.Load(), "the restore must run only once")
-	offsets, err = n.shard.groups.Offsets(t.Context(), "g", nil)
-	require.NoError(t, err)
-	require.Equal(t, int64(6), offsets[0].Offset)
+		n.checkpoint()
+		n.restart()
+		n.waitLeader()
+		require.Equal(t, int64(7), n.mustAppend(1, 1))
+		require.Equal(t, int32(3), groups.loads.Load(), "the restore must run only once")
+		offsets, err = n.shard.groups.Offsets(t.Context(), "g", nil)
+		require.NoError(t, err)
+		require.Equal(t, int64(6), offsets[0].Offset)
+	})
 }
 
 // Producers from before a recovery are rejected. Their records are restored but their state is not, so a resent first
 // batch would be stored twice.
 func TestProducersFromBeforeRecoveryAreRejected(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
-	require.Zero(t, n.mustAppend(1, 1))
-	batch := func(id int64) AppendBatch {
-		return AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 2, id: id, value: fmt.Sprint("of ", id, "/")})}
-	}
-	appendDurable := func(batches ...AppendBatch) []AppendResult {
-		t.Helper()
-		res, err := n.shard.Append(t.Context(), batches, true)
-		require.NoError(t, err)
-		return res
-	}
-	require.Equal(t, []AppendResult{{BaseOffset: 1}}, appendDurable(batch(0)))
-	n.recoverCluster("01S")
-	n.wipe()
-	require.Equal(t, int64(3), n.mustAppend(1, 1))
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
+		require.Zero(t, n.mustAppend(1, 1))
+		batch := func(id int64) AppendBatch {
+			return AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 2, id: id, value: fmt.Sprint("of ", id, "/")})}
+		}
+		appendDurable := func(batches ...AppendBatch) []AppendResult {
+			t.Helper()
+			res, err := n.shard.Append(t.Context(), batches, true)
+			require.NoError(t, err)
+			return res
+		}
+		require.Equal(t, []AppendResult{{BaseOffset: 1}}, appendDurable(batch(0)))
+		n.recoverCluster("01S")
+		n.wipe()
+		require.Equal(t, int64(3), n.mustAppend(1, 1))
 
-	unknown := AppendResult{Reason: reason.UnknownProducer}
-	require.Equal(t, []AppendResult{unknown}, appendDurable(batch(0)))
-	first := n.metadata.View().FirstProducerID()
-	require.Equal(t, []AppendResult{unknown, {BaseOffset: 4}, unknown}, appendDurable(batch(first-1), batch(first), batch(0)))
-	require.Equal(t, []AppendResult{{BaseOffset: 4, Duplicate: true}}, appendDurable(batch(first)))
-	require.Equal(t, int64(6), n.shard.HighWatermark(1))
+		unknown := AppendResult{Reason: reason.UnknownProducer}
+		require.Equal(t, []AppendResult{unknown}, appendDurable(batch(0)))
+		first := n.metadata.View().FirstProducerID()
+		require.Equal(t, []AppendResult{unknown, {BaseOffset: 4}, unknown}, appendDurable(batch(first-1), batch(first), batch(0)))
+		require.Equal(t, []AppendResult{{BaseOffset: 4, Duplicate: true}}, appendDurable(batch(first)))
+		require.Equal(t, int64(6), n.shard.HighWatermark(1))
+	})
 }
 
 // An object records the id of the latest recovery, or an empty id if there was none.
 func TestObjectFooterHasRecoveryID(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
-	n.mustAppend(1, 5)
-	n.waitUploaded()
-	n.recoverCluster("01R")
-	n.wipe()
-	n.mustAppend(1, 1)
-	n.waitUploaded()
-	p, ok := n.metadata.View().Partition(1)
-	require.True(t, ok)
-	require.Len(t, p.Segments, 2)
-	for i, want := range []string{"", "01R"} {
-		name := p.Segments[i].Object
-		attrs, err := n.bucket.Head(t.Context(), name)
-		require.NoError(t, err)
-		footer, err := segment.ReadFooter(t.Context(), object.RangeReader{Getter: n.bucket}, name, attrs.SizeBytes)
-		require.NoError(t, err)
-		require.NotNil(t, footer.RecoveryId)
-		require.Equal(t, want, footer.GetRecoveryId())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
+		n.mustAppend(1, 5)
+		n.waitUploaded()
+		n.recoverCluster("01R")
+		n.wipe()
+		n.mustAppend(1, 1)
+		n.waitUploaded()
+		p, ok := n.metadata.View().Partition(1)
+		require.True(t, ok)
+		require.Len(t, p.Segments, 2)
+		for i, want := range []string{"", "01R"} {
+			name := p.Segments[i].Object
+			attrs, err := n.bucket.Head(t.Context(), name)
+			require.NoError(t, err)
+			footer, err := segment.ReadFooter(t.Context(), object.RangeReader{Getter: n.bucket}, name, attrs.SizeBytes)
+			require.NoError(t, err)
+			require.NotNil(t, footer.RecoveryId)
+			require.Equal(t, want, footer.GetRecoveryId())
+		}
+	})
 }
 
 // An offset that was committed during an object store outage ends up in the newest backup, even after a restart from a
 // snapshot.
 func TestOffsetBackupCatchesUpAfterOutage(t *testing.T) {
 	t.Parallel()
-	groups := &fakeGroupBackups{}
-	n := newNode(t, 1, func(c *Config) { c.Groups = groups })
-	n.mustAppend(1, 5)
-	commit := func(offset int64) {
-		require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: offset}}))
-	}
-	isBackedUp := func(offset int64) bool {
-		data := groups.data.Load()
-		if data == nil {
-			return false
+	synctest.Test(t, func(t *testing.T) {
+		groups := &fakeGroupBackups{}
+		n := newNode(t, 1, func(c *Config) { c.Groups = groups })
+		n.mustAppend(1, 5)
+		commit := func(offset int64) {
+			require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: offset}}))
 		}
-		decoded, err := readSnapshot(bytes.NewReader(*data), n.shard.cfg.Shard)
-		require.NoError(t, err)
-		return slices.Equal(decoded.state.groups.Offsets("g", nil), []group.Offset{{PartitionID: 1, Offset: offset}})
-	}
-	commit(2)
-	require.Eventually(t, func() bool { return isBackedUp(2) }, 20*time.Second, 5*time.Millisecond)
-	groups.unavailable.Store(true)
-	commit(4)
-	n.checkpoint()
-	n.shutDown()
-	groups.unavailable.Store(false)
-	n.start()
-	n.waitLeader()
-	require.Eventually(t, func() bool { return isBackedUp(4) }, 20*time.Second, 5*time.Millisecond)
+		isBackedUp := func(offset int64) bool {
+			data := groups.data.Load()
+			if data == nil {
+				return false
+			}
+			decoded, err := readSnapshot(bytes.NewReader(*data), n.shard.cfg.Shard)
+			require.NoError(t, err)
+			return slices.Equal(decoded.state.groups.Offsets("g", nil), []group.Offset{{PartitionID: 1, Offset: offset}})
+		}
+		commit(2)
+		require.Eventually(t, func() bool { return isBackedUp(2) }, 20*time.Second, 5*time.Millisecond)
+		groups.unavailable.Store(true)
+		commit(4)
+		n.checkpoint()
+		n.shutDown()
+		groups.unavailable.Store(false)
+		n.start()
+		n.waitLeader()
+		require.Eventually(t, func() bool { return isBackedUp(4) }, 20*time.Second, 5*time.Millisecond)
+	})
 }
 
 // After a recovery, the restored offsets are backed up before any record or commit is accepted. A later recovery
 // therefore never uses the offsets of the previous recovery epoch, which could make a group skip new records.
 func TestRestoredGroupsAreBackedUpFirst(t *testing.T) {
 	t.Parallel()
-	groups := &fakeGroupBackups{}
-	n := newNode(t, 1, func(c *Config) { c.Groups = groups })
-	n.mustAppend(1, 5)
-	n.waitUploaded()
-	require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 9}})) // records 5 to 8 will be lost
-	require.Eventually(t, func() bool { return groups.data.Load() != nil }, 20*time.Second, 5*time.Millisecond)
-	n.recoverCluster("01T")
-	groups.unavailable.Store(true)
-	n.wipe()
-	before := groups.failedSaves.Load()
-	require.Eventually(t, func() bool { return groups.failedSaves.Load() > before+1 }, 20*time.Second, 5*time.Millisecond, "the backup must be retried")
-	require.EqualValues(t, 1, groups.loads.Load(), "nothing is logged twice")
-	_, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "v")}}, false)
-	require.ErrorIs(t, err, ErrNotReady)
-	require.ErrorIs(t, n.commit("g", group.Committer{}, 1), ErrNotReady)
-	_, err = n.shard.LeaderHighWatermark(1)
-	require.ErrorIs(t, err, ErrNotReady)
-	groups.unavailable.Store(false)
-	require.Equal(t, int64(5), n.mustAppend(1, 3))
-	groups.mu.Lock()
-	defer groups.mu.Unlock()
-	decoded, err := readSnapshot(bytes.NewReader(groups.byRecovery["01T"]), n.shard.cfg.Shard)
-	require.NoError(t, err)
-	require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 5}}, decoded.state.groups.Offsets("g", nil))
+	synctest.Test(t, func(t *testing.T) {
+		groups := &fakeGroupBackups{}
+		n := newNode(t, 1, func(c *Config) { c.Groups = groups })
+		n.mustAppend(1, 5)
+		n.waitUploaded()
+		require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 9}})) // records 5 to 8 will be lost
+		require.Eventually(t, func() bool { return groups.data.Load() != nil }, 20*time.Second, 5*time.Millisecond)
+		n.recoverCluster("01T")
+		groups.unavailable.Store(true)
+		n.wipe()
+		before := groups.failedSaves.Load()
+		require.Eventually(t, func() bool { return groups.failedSaves.Load() > before+1 }, 20*time.Second, 5*time.Millisecond, "the backup must be retried")
+		require.EqualValues(t, 1, groups.loads.Load(), "nothing is logged twice")
+		_, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "v")}}, false)
+		require.ErrorIs(t, err, ErrNotReady)
+		require.ErrorIs(t, n.commit("g", group.Committer{}, 1), ErrNotReady)
+		_, err = n.shard.LeaderHighWatermark(1)
+		require.ErrorIs(t, err, ErrNotReady)
+		groups.unavailable.Store(false)
+		require.Equal(t, int64(5), n.mustAppend(1, 3))
+		groups.mu.Lock()
+		defer groups.mu.Unlock()
+		decoded, err := readSnapshot(bytes.NewReader(groups.byRecovery["01T"]), n.shard.cfg.Shard)
+		require.NoError(t, err)
+		require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 5}}, decoded.state.groups.Offsets("g", nil))
+	})
 }
 
 // A shard that is added to a recovered cluster has no offsets to restore, so it does not wait for the object store.
 func TestShardAddedAfterRecoveryStartsDuringOutage(t *testing.T) {
 	t.Parallel()
-	first := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
-	first.recoverCluster("01U")
-	first.metadata.do(t, &metav1.Command{Command: &metav1.Command_AddShard{AddShard: &metav1.AddShard{Shard: 1}}})
-	groups := &fakeGroupBackups{}
-	groups.unavailable.Store(true)
-	added := newIdleNode(t, "n2", first.metadata, first.bucket, func(c *Config) {
-		c.Shard, c.Replica.Group, c.Groups = 1, transport.Shard(1), groups
+	synctest.Test(t, func(t *testing.T) {
+		first := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
+		first.recoverCluster("01U")
+		first.metadata.do(t, &metav1.Command{Command: &metav1.Command_AddShard{AddShard: &metav1.AddShard{Shard: 1}}})
+		groups := &fakeGroupBackups{}
+		groups.unavailable.Store(true)
+		added := newIdleNode(t, "n2", first.metadata, first.bucket, func(c *Config) {
+			c.Shard, c.Replica.Group, c.Groups = 1, transport.Shard(1), groups
+		})
+		added.start()
+		require.NoError(t, added.shard.Replica().Bootstrap())
+		require.Eventually(t, func() bool { return added.shard.checkLeader() == nil }, 20*time.Second, 5*time.Millisecond)
+		require.Zero(t, groups.loads.Load())
 	})
-	added.start()
-	require.NoError(t, added.shard.Replica().Bootstrap())
-	require.Eventually(t, func() bool { return added.shard.checkLeader() == nil }, 20*time.Second, 5*time.Millisecond)
-	require.Zero(t, groups.loads.Load())
 }
 
 func TestSeedIsAppliedOnce(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -82,145 +83,160 @@ func (n *node) uploadAndLoseObject() string {
 // is unreferenced. A second, late repair changes nothing.
 func TestRepairObject(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 2, uploadOnDemand)
-	name := n.uploadAndLoseObject()
-	listed := n.listedIn(name)
-	segments, err := n.shard.RepairObject(t.Context(), name, listed)
-	require.NoError(t, err)
-	require.Equal(t, 2, segments)
-	replacement := n.listedObject()
-	require.Equal(t, []string{replacement}, n.objects())
-	require.NotEqual(t, name, replacement)
-	require.Len(t, n.listedIn(replacement), 2)
-	n.requireUploaded(1, values{"a0", "a1", "a2"})
-	n.requireUploaded(2, values{"b0", "b1"})
-	require.NoError(t, n.metadata.View().Check())
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2, uploadOnDemand)
+		name := n.uploadAndLoseObject()
+		listed := n.listedIn(name)
+		segments, err := n.shard.RepairObject(t.Context(), name, listed)
+		require.NoError(t, err)
+		require.Equal(t, 2, segments)
+		replacement := n.listedObject()
+		require.Equal(t, []string{replacement}, n.objects())
+		require.NotEqual(t, name, replacement)
+		require.Len(t, n.listedIn(replacement), 2)
+		n.requireUploaded(1, values{"a0", "a1", "a2"})
+		n.requireUploaded(2, values{"b0", "b1"})
+		require.NoError(t, n.metadata.View().Check())
 
-	segments, err = n.shard.RepairObject(t.Context(), name, listed)
-	require.NoError(t, err)
-	require.Zero(t, segments)
-	require.Len(t, n.listedIn(replacement), 2)
-	objects := n.objects()
-	require.Len(t, objects, 2)
-	second := objects[slices.IndexFunc(objects, func(name string) bool { return name != replacement })]
-	unused := make(map[string]bool)
-	for name := range n.metadata.View().UnusedObjects() {
-		unused[name] = true
-	}
-	require.Equal(t, map[string]bool{name: true, second: true}, unused, "both objects are left to the janitor")
-	n.write(1, 1, "c", true)
-	n.requireLog(1, 0, values{"a0", "a1", "a2", "c0"})
+		segments, err = n.shard.RepairObject(t.Context(), name, listed)
+		require.NoError(t, err)
+		require.Zero(t, segments)
+		require.Len(t, n.listedIn(replacement), 2)
+		objects := n.objects()
+		require.Len(t, objects, 2)
+		second := objects[slices.IndexFunc(objects, func(name string) bool { return name != replacement })]
+		unused := make(map[string]bool)
+		for name := range n.metadata.View().UnusedObjects() {
+			unused[name] = true
+		}
+		require.Equal(t, map[string]bool{name: true, second: true}, unused, "both objects are left to the janitor")
+		n.write(1, 1, "c", true)
+		n.requireLog(1, 0, values{"a0", "a1", "a2", "c0"})
+	})
 }
 
 // If the response to ReplaceSegments is lost, the retry does not list the segments twice.
 func TestRepairWithLostResponse(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 2, uploadOnDemand)
-	name := n.uploadAndLoseObject()
-	lostResponses := 0
-	n.metadata.set(func(m *metadata) {
-		m.after = func(cmd *metav1.Command) error {
-			if cmd.GetReplaceSegments() == nil || lostResponses > 0 {
-				return nil
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2, uploadOnDemand)
+		name := n.uploadAndLoseObject()
+		lostResponses := 0
+		n.metadata.set(func(m *metadata) {
+			m.after = func(cmd *metav1.Command) error {
+				if cmd.GetReplaceSegments() == nil || lostResponses > 0 {
+					return nil
+				}
+				lostResponses++
+				return context.DeadlineExceeded
 			}
-			lostResponses++
-			return context.DeadlineExceeded
-		}
+		})
+		segments, err := n.shard.RepairObject(t.Context(), name, n.listedIn(name))
+		require.NoError(t, err)
+		require.Equal(t, 1, lostResponses)
+		require.Equal(t, 2, segments)
+		require.Len(t, n.listedIn(n.listedObject()), 2)
+		require.Len(t, n.objects(), 1)
 	})
-	segments, err := n.shard.RepairObject(t.Context(), name, n.listedIn(name))
-	require.NoError(t, err)
-	require.Equal(t, 1, lostResponses)
-	require.Equal(t, 2, segments)
-	require.Len(t, n.listedIn(n.listedObject()), 2)
-	require.Len(t, n.objects(), 1)
 }
 
 // A repair does not bring back records that retention or a topic deletion removed in the meantime.
 func TestRepairSkipsDeletedRecords(t *testing.T) {
-	n := newNode(t, 2, uploadOnDemand)
-	name := n.uploadAndLoseObject()
-	n.metadata.set(func(m *metadata) {
-		m.before = func(cmd *metav1.Command) error {
-			if cmd.GetReplaceSegments() == nil {
-				return nil
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2, uploadOnDemand)
+		name := n.uploadAndLoseObject()
+		n.metadata.set(func(m *metadata) {
+			m.before = func(cmd *metav1.Command) error {
+				if cmd.GetReplaceSegments() == nil {
+					return nil
+				}
+				m.index++
+				_, err := m.state.Apply(m.index, &metav1.Command{Command: &metav1.Command_TrimPartition{
+					TrimPartition: &metav1.TrimPartition{PartitionId: 1, LogStartOffset: 3},
+				}})
+				return err
 			}
-			m.index++
-			_, err := m.state.Apply(m.index, &metav1.Command{Command: &metav1.Command_TrimPartition{
-				TrimPartition: &metav1.TrimPartition{PartitionId: 1, LogStartOffset: 3},
-			}})
-			return err
+		})
+		segments, err := n.shard.RepairObject(t.Context(), name, n.listedIn(name))
+		require.NoError(t, err)
+		require.Equal(t, 1, segments)
+		replacement := n.listedObject()
+		require.Len(t, n.listedIn(replacement), 1)
+		n.requireUploaded(2, values{"b0", "b1"})
+		listed := n.listedIn(replacement)
+		n.metadata.set(func(m *metadata) { m.before = nil })
+		n.metadata.deleteTopic(t)
+		segments, err = n.shard.RepairObject(t.Context(), replacement, listed)
+		if err != nil {
+			require.ErrorIs(t, err, ErrBelowLocalLogStart, "the shard has dropped the partition")
 		}
+		require.Zero(t, segments)
+		require.Len(t, n.objects(), 1, "no object must be uploaded")
 	})
-	segments, err := n.shard.RepairObject(t.Context(), name, n.listedIn(name))
-	require.NoError(t, err)
-	require.Equal(t, 1, segments)
-	replacement := n.listedObject()
-	require.Len(t, n.listedIn(replacement), 1)
-	n.requireUploaded(2, values{"b0", "b1"})
-	listed := n.listedIn(replacement)
-	n.metadata.set(func(m *metadata) { m.before = nil })
-	n.metadata.deleteTopic(t)
-	segments, err = n.shard.RepairObject(t.Context(), replacement, listed)
-	if err != nil {
-		require.ErrorIs(t, err, ErrBelowLocalLogStart, "the shard has dropped the partition")
-	}
-	require.Zero(t, segments)
-	require.Len(t, n.objects(), 1, "no object must be uploaded")
 }
 
 // A repair never replaces a segment with different records, and skips segments that are only partly in the log.
 func TestRepairRequiresIdenticalRecords(t *testing.T) {
-	n := newNode(t, 2, uploadOnDemand)
-	name := n.uploadAndLoseObject()
-	for what, change := range map[string]func(e *metav1.SegmentEntry){
-		"bytes":  func(e *metav1.SegmentEntry) { e.SizeBytes++ },
-		"time":   func(e *metav1.SegmentEntry) { e.MaxTimestampMs-- },
-		"offset": func(e *metav1.SegmentEntry) { e.BaseOffset++ },
-	} {
-		listed := n.listedIn(name)
-		change(listed[0])
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2, uploadOnDemand)
+		name := n.uploadAndLoseObject()
+		for what, change := range map[string]func(e *metav1.SegmentEntry){
+			"bytes":  func(e *metav1.SegmentEntry) { e.SizeBytes++ },
+			"time":   func(e *metav1.SegmentEntry) { e.MaxTimestampMs-- },
+			"offset": func(e *metav1.SegmentEntry) { e.BaseOffset++ },
+		} {
+			listed := n.listedIn(name)
+			change(listed[0])
+			_, err := n.shard.RepairObject(t.Context(), name, listed)
+			require.ErrorIs(t, err, ErrRecordMismatch, what)
+			require.ErrorContains(t, err, "the log has offsets 0 to 3", what)
+		}
+		listed := n.listedIn(name)[:1]
+		listed[0].EndOffset = 4 // beyond what the replica has applied
 		_, err := n.shard.RepairObject(t.Context(), name, listed)
-		require.ErrorIs(t, err, ErrRecordMismatch, what)
-		require.ErrorContains(t, err, "the log has offsets 0 to 3", what)
-	}
-	listed := n.listedIn(name)[:1]
-	listed[0].EndOffset = 4 // beyond what the replica has applied
-	_, err := n.shard.RepairObject(t.Context(), name, listed)
-	require.ErrorIs(t, err, ErrBelowLocalLogStart)
-	require.Empty(t, n.objects())
+		require.ErrorIs(t, err, ErrBelowLocalLogStart)
+		require.Empty(t, n.objects())
+	})
 }
 
 // A replica repairs only the segments that remain in its truncated log.
 func TestRepairFromTruncatedLog(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 2, func(c *Config) {
-		uploadOnDemand(c)
-		c.TailBytes = 0
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2, func(c *Config) {
+			uploadOnDemand(c)
+			c.TailBytes = 0
+		})
+		name := n.uploadAndLoseObject()
+		listed := n.listedIn(name)
+		n.checkpoint()
+		_, err := n.shard.RepairObject(t.Context(), name, listed)
+		require.ErrorIs(t, err, ErrBelowLocalLogStart)
+		require.Empty(t, n.objects())
+		n.write(2, 2, "c", true)
+		n.waitUploaded()
+		intact := n.objects()[0]
+		require.NoError(t, n.bucket.Delete(t.Context(), intact))
+		listed = append(n.listedIn(intact), listed[0]) // pretend that both segments were in the same object
+		segments, err := n.shard.RepairObject(t.Context(), intact, listed)
+		require.NoError(t, err)
+		require.Equal(t, 1, segments)
+		require.Empty(t, n.listedIn(intact))
 	})
-	name := n.uploadAndLoseObject()
-	listed := n.listedIn(name)
-	n.checkpoint()
-	_, err := n.shard.RepairObject(t.Context(), name, listed)
-	require.ErrorIs(t, err, ErrBelowLocalLogStart)
-	require.Empty(t, n.objects())
-	n.write(2, 2, "c", true)
-	n.waitUploaded()
-	intact := n.objects()[0]
-	require.NoError(t, n.bucket.Delete(t.Context(), intact))
-	listed = append(n.listedIn(intact), listed[0]) // pretend that both segments were in the same object
-	segments, err := n.shard.RepairObject(t.Context(), intact, listed)
-	require.NoError(t, err)
-	require.Equal(t, 1, segments)
-	require.Empty(t, n.listedIn(intact))
 }
 
 // A repair fails below the required feature level, because an older node would exit on the unknown command.
 func TestRepairRequiresFeatureLevel(t *testing.T) {
-	n := newNode(t, 2, uploadOnDemand)
-	name := n.uploadAndLoseObject()
-	listed := n.listedIn(name)
-	n.metadata.set(func(m *metadata) { m.state = fsm.New() })
-	_, err := n.shard.RepairObject(t.Context(), name, listed)
-	require.ErrorContains(t, err, "upgrade all nodes")
-	require.Empty(t, n.objects())
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2, uploadOnDemand)
+		name := n.uploadAndLoseObject()
+		listed := n.listedIn(name)
+		n.metadata.set(func(m *metadata) { m.state = fsm.New() })
+		_, err := n.shard.RepairObject(t.Context(), name, listed)
+		require.ErrorContains(t, err, "upgrade all nodes")
+		require.Empty(t, n.objects())
+	})
 }

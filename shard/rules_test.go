@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -79,77 +80,85 @@ func TestNewKafkaProducerStartsAtAnySequence(t *testing.T) {
 // Entries use NativeRules until every node supports the Kafka rules, because an older replica could not read them.
 func TestKafkaRulesRequireFeatureLevel(t *testing.T) {
 	t.Parallel()
-	level := func(n uint32) *metav1.Command {
-		return &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: n}}}
-	}
-	m := &metadata{state: fsm.New()}
-	m.do(t, &metav1.Command{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "C1", ClusterName: "c", Shards: 1}}})
-	m.do(t, level(fsm.FeatureLevelKafkaRules-1))
-	n := newIdleNode(t, "n1", m, object.NewMemory(), uploadOnDemand)
-	n.start()
-	require.NoError(t, n.shard.Replica().Bootstrap())
-	n.waitLeader()
+	synctest.Test(t, func(t *testing.T) {
+		level := func(n uint32) *metav1.Command {
+			return &metav1.Command{Command: &metav1.Command_SetFeatureLevel{SetFeatureLevel: &metav1.SetFeatureLevel{Level: n}}}
+		}
+		m := &metadata{state: fsm.New()}
+		m.do(t, &metav1.Command{Command: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{ClusterId: "C1", ClusterName: "c", Shards: 1}}})
+		m.do(t, level(fsm.FeatureLevelKafkaRules-1))
+		n := newIdleNode(t, "n1", m, object.NewMemory(), uploadOnDemand)
+		n.start()
+		require.NoError(t, n.shard.Replica().Bootstrap())
+		n.waitLeader()
 
-	require.Equal(t, reason.UnknownProducer, n.appendWith(KafkaRules, batchConfig{n: 1, id: 8, seq: 6}).Reason)
-	require.Equal(t, AppendResult{}, n.appendWith(KafkaRules, batchConfig{n: 2, id: 9}))
-	require.Equal(t, AppendResult{Duplicate: true}, n.appendWith(KafkaRules, batchConfig{n: 2, id: 9}), "NativeRules must not store the timestamp")
-	require.Equal(t, reason.OutOfOrderSequence, n.appendWith(KafkaRules, batchConfig{n: 3, id: 9}).Reason)
-	m.do(t, level(fsm.FeatureLevelKafkaRules))
-	require.Equal(t, AppendResult{BaseOffset: 2}, n.appendWith(KafkaRules, batchConfig{n: 1, id: 8, seq: 7}))
-	n.restart()
-	n.requireLog(1, 0, values{"0", "1", "0"})
+		require.Equal(t, reason.UnknownProducer, n.appendWith(KafkaRules, batchConfig{n: 1, id: 8, seq: 6}).Reason)
+		require.Equal(t, AppendResult{}, n.appendWith(KafkaRules, batchConfig{n: 2, id: 9}))
+		require.Equal(t, AppendResult{Duplicate: true}, n.appendWith(KafkaRules, batchConfig{n: 2, id: 9}), "NativeRules must not store the timestamp")
+		require.Equal(t, reason.OutOfOrderSequence, n.appendWith(KafkaRules, batchConfig{n: 3, id: 9}).Reason)
+		m.do(t, level(fsm.FeatureLevelKafkaRules))
+		require.Equal(t, AppendResult{BaseOffset: 2}, n.appendWith(KafkaRules, batchConfig{n: 1, id: 8, seq: 7}))
+		n.restart()
+		n.requireLog(1, 0, values{"0", "1", "0"})
+	})
 }
 
 func TestKafkaProducerContinuesAfterRecovery(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
-	require.Equal(t, AppendResult{}, n.appendWith(KafkaRules, batchConfig{n: 3, id: 4}))
-	n.waitUploaded()
-	n.recoverCluster("01K")
-	n.wipe()
-	n.waitLeader()
-	require.Equal(t, reason.UnknownProducer, n.appendWith(NativeRules, batchConfig{n: 1, id: 4}).Reason)
-	require.Equal(t, AppendResult{BaseOffset: 3}, n.appendWith(KafkaRules, batchConfig{n: 2, id: 4, seq: 11}))
-	require.Equal(t, AppendResult{BaseOffset: 5}, n.appendWith(KafkaPipelinedRules, batchConfig{n: 6, id: 4, seq: 13}))
-	require.Equal(t, map[uint64][]ProducerInfo{1: {{ID: 4, LastSequence: 18, LastTimestampMs: 1005}}, 2: nil}, n.shard.Producers([]uint64{1, 2}))
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, func(c *Config) { c.Groups = &fakeGroupBackups{} })
+		require.Equal(t, AppendResult{}, n.appendWith(KafkaRules, batchConfig{n: 3, id: 4}))
+		n.waitUploaded()
+		n.recoverCluster("01K")
+		n.wipe()
+		n.waitLeader()
+		require.Equal(t, reason.UnknownProducer, n.appendWith(NativeRules, batchConfig{n: 1, id: 4}).Reason)
+		require.Equal(t, AppendResult{BaseOffset: 3}, n.appendWith(KafkaRules, batchConfig{n: 2, id: 4, seq: 11}))
+		require.Equal(t, AppendResult{BaseOffset: 5}, n.appendWith(KafkaPipelinedRules, batchConfig{n: 6, id: 4, seq: 13}))
+		require.Equal(t, map[uint64][]ProducerInfo{1: {{ID: 4, LastSequence: 18, LastTimestampMs: 1005}}, 2: nil}, n.shard.Producers([]uint64{1, 2}))
+	})
 }
 
 // The sweep may drop a partition up to a second after its topic was deleted. A write in between must not be
 // acknowledged.
 func TestLeaderRejectsDeletedPartitions(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, nil)
-	n.metadata.deleteTopic(t)
-	require.Equal(t, reason.PartitionNotFound, n.appendWith(NativeRules, batchConfig{n: 1, id: -1}).Reason)
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		n.metadata.deleteTopic(t)
+		require.Equal(t, reason.PartitionNotFound, n.appendWith(NativeRules, batchConfig{n: 1, id: -1}).Reason)
+	})
 }
 
 // After a flush, the log start offset can be moved into the middle of a batch, and uploads still continue.
 func TestLogStartInsideBatch(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, uploadOnDemand)
-	trim := func(start int64) {
-		n.metadata.do(t, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: &metav1.TrimPartition{PartitionId: 1, LogStartOffset: start}}})
-	}
-	n.write(1, 2, "a", true)
-	n.write(1, 4, "b", false)
-	n.write(1, 9, "c", false)
-	trim(6)
-	offset, _, found, err := n.shard.FindTime(t.Context(), 1, 0)
-	require.NoError(t, err)
-	require.True(t, found)
-	require.EqualValues(t, 6, offset, "deleted records that were never uploaded are skipped")
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		trim := func(start int64) {
+			n.metadata.do(t, &metav1.Command{Command: &metav1.Command_TrimPartition{TrimPartition: &metav1.TrimPartition{PartitionId: 1, LogStartOffset: start}}})
+		}
+		n.write(1, 2, "a", true)
+		n.write(1, 4, "b", false)
+		n.write(1, 9, "c", false)
+		trim(6)
+		offset, _, found, err := n.shard.FindTime(t.Context(), 1, 0)
+		require.NoError(t, err)
+		require.True(t, found)
+		require.EqualValues(t, 6, offset, "deleted records that were never uploaded are skipped")
 
-	require.NoError(t, n.shard.Flush(t.Context(), 1, 10))
-	trim(10)
-	n.write(1, 1, "d", false)
-	n.restart()
-	n.waitUploaded()
-	view := n.metadata.View()
-	require.NoError(t, view.Check())
-	p, _ := view.Partition(1)
-	require.Equal(t, []int64{10, 16}, []int64{p.LogStart, p.UploadedEnd})
+		require.NoError(t, n.shard.Flush(t.Context(), 1, 10))
+		trim(10)
+		n.write(1, 1, "d", false)
+		n.restart()
+		n.waitUploaded()
+		view := n.metadata.View()
+		require.NoError(t, view.Check())
+		p, _ := view.Partition(1)
+		require.Equal(t, []int64{10, 16}, []int64{p.LogStart, p.UploadedEnd})
 
-	n.recoverCluster("01F")
-	p, _ = n.metadata.View().Partition(1)
-	require.Equal(t, []int64{10, 16}, []int64{p.LogStart, p.UploadedEnd})
+		n.recoverCluster("01F")
+		p, _ = n.metadata.View().Partition(1)
+		require.Equal(t, []int64{10, 16}, []int64{p.LogStart, p.UploadedEnd})
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +25,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pipenet"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group"
 	"github.com/streamhouse/streamhouse/storage/cache"
@@ -102,6 +104,9 @@ func (m *metadata) Propose(_ context.Context, cmd *metav1.Command) (*metav1.Resu
 	return res, err
 }
 
+// network connects the nodes of all tests without sockets, so that they can run on the virtual clock.
+var network pipenet.Network
+
 // node runs a replica of shard 0 with its dependencies. Most tests use a single replica.
 type node struct {
 	t         *testing.T
@@ -171,7 +176,7 @@ func newIdleNode(t *testing.T, id string, m *metadata, bucket *object.Memory, ch
 	n := &node{t: t, id: id, metadata: m, bucket: bucket, dir: filepath.Join(t.TempDir(), "replica"), configure: change}
 	n.blocks = cache.New(object.NewStreamer(n.bucket, object.RetryConfig{Tries: 1}), cache.Config{})
 	n.segments = segment.NewReader(n.blocks, 1<<20)
-	tr, err := transport.Listen(t.Context(), transport.Config{Addr: "127.0.0.1:0", Resolver: n})
+	tr, err := transport.Listen(t.Context(), transport.Config{Listen: network.Listen, Dial: network.Dial, Resolver: n})
 	require.NoError(t, err)
 	tr.SetClusterID("C1")
 	n.tr = tr
@@ -306,202 +311,219 @@ type writer struct {
 // sequence gaps. It interleaves the writes with checkpoints, uploads, restarts and reads from random offsets.
 func TestReadsMatchRandomWrites(t *testing.T) {
 	t.Parallel()
-	const partitions = 3
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
-	n := newNode(t, partitions, nil)
-	writers := []*writer{
-		{id: 1, next: map[uint64]int32{}, sent: map[uint64][]AppendBatch{}},
-		{id: 2, next: map[uint64]int32{}, sent: map[uint64][]AppendBatch{}},
-	}
-	logs := map[uint64]values{}
-	appendSome := func() {
-		var batches []AppendBatch
-		var expect []func(AppendResult)
-		for range 1 + rnd.IntN(12) {
-			w, p := writers[rnd.IntN(2)], uint64(1+rnd.IntN(partitions))
-			switch roll := rnd.IntN(10); {
-			case roll < 2 && len(w.sent[p]) > 0: // a response was lost
-				batches = append(batches, w.sent[p][len(w.sent[p])-1])
-				expect = append(expect, func(r AppendResult) { require.True(t, r.Duplicate) })
-			case roll < 3 && len(w.sent[p]) > 0:
-				seq := w.next[p] + 7
-				batches = append(batches, AppendBatch{PartitionID: p, Topic: "t", Data: buildBatch(t, batchConfig{n: 1, id: w.id, seq: seq})})
-				expect = append(expect, func(r AppendResult) {
-					require.Equal(t, reason.OutOfOrderSequence, r.Reason)
-				})
-			default:
-				records := 1 + rnd.IntN(5)
-				// Large values create index points, which must not fall in the middle of an entry.
-				value := fmt.Sprintf("%d/%d/%d/", w.id, p, w.next[p]) + strings.Repeat("x", rnd.IntN(2)*20<<10)
-				b := AppendBatch{PartitionID: p, Topic: "t", Data: buildBatch(t, batchConfig{n: records, id: w.id, seq: w.next[p], value: value})}
-				w.next[p] += int32(records)
-				w.sent[p] = append(w.sent[p], b)
-				batches = append(batches, b)
-				base := int64(len(logs[p]))
-				for i := range records {
-					logs[p] = append(logs[p], fmt.Sprint(value, i))
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 3
+		seed := rand.Uint64()
+		t.Logf("seed %d", seed)
+		rnd := rand.New(rand.NewPCG(seed, 0))
+		n := newNode(t, partitions, nil)
+		writers := []*writer{
+			{id: 1, next: map[uint64]int32{}, sent: map[uint64][]AppendBatch{}},
+			{id: 2, next: map[uint64]int32{}, sent: map[uint64][]AppendBatch{}},
+		}
+		logs := map[uint64]values{}
+		appendSome := func() {
+			var batches []AppendBatch
+			var expect []func(AppendResult)
+			for range 1 + rnd.IntN(12) {
+				w, p := writers[rnd.IntN(2)], uint64(1+rnd.IntN(partitions))
+				switch roll := rnd.IntN(10); {
+				case roll < 2 && len(w.sent[p]) > 0: // a response was lost
+					batches = append(batches, w.sent[p][len(w.sent[p])-1])
+					expect = append(expect, func(r AppendResult) { require.True(t, r.Duplicate) })
+				case roll < 3 && len(w.sent[p]) > 0:
+					seq := w.next[p] + 7
+					batches = append(batches, AppendBatch{PartitionID: p, Topic: "t", Data: buildBatch(t, batchConfig{n: 1, id: w.id, seq: seq})})
+					expect = append(expect, func(r AppendResult) {
+						require.Equal(t, reason.OutOfOrderSequence, r.Reason)
+					})
+				default:
+					records := 1 + rnd.IntN(5)
+					// Large values create index points, which must not fall in the middle of an entry.
+					value := fmt.Sprintf("%d/%d/%d/", w.id, p, w.next[p]) + strings.Repeat("x", rnd.IntN(2)*20<<10)
+					b := AppendBatch{PartitionID: p, Topic: "t", Data: buildBatch(t, batchConfig{n: records, id: w.id, seq: w.next[p], value: value})}
+					w.next[p] += int32(records)
+					w.sent[p] = append(w.sent[p], b)
+					batches = append(batches, b)
+					base := int64(len(logs[p]))
+					for i := range records {
+						logs[p] = append(logs[p], fmt.Sprint(value, i))
+					}
+					expect = append(expect, func(r AppendResult) { require.Equal(t, AppendResult{BaseOffset: base}, r) })
 				}
-				expect = append(expect, func(r AppendResult) { require.Equal(t, AppendResult{BaseOffset: base}, r) })
+			}
+			results, err := n.shard.Append(t.Context(), batches, false)
+			require.NoError(t, err)
+			for i, check := range expect {
+				check(results[i])
 			}
 		}
-		results, err := n.shard.Append(t.Context(), batches, false)
-		require.NoError(t, err)
-		for i, check := range expect {
-			check(results[i])
+		readSome := func() {
+			p := uint64(1 + rnd.IntN(partitions))
+			if end := len(logs[p]); end > 0 {
+				n.requireLog(p, int64(rnd.IntN(end)), logs[p])
+			}
 		}
-	}
-	readSome := func() {
-		p := uint64(1 + rnd.IntN(partitions))
-		if end := len(logs[p]); end > 0 {
-			n.requireLog(p, int64(rnd.IntN(end)), logs[p])
+		for range 300 {
+			switch roll := rnd.IntN(40); {
+			case roll == 0:
+				n.restart()
+			case roll < 3:
+				n.checkpoint()
+			case roll == 3:
+				n.waitUploaded()
+			case roll < 15:
+				readSome()
+			default:
+				appendSome()
+			}
 		}
-	}
-	for range 300 {
-		switch roll := rnd.IntN(40); {
-		case roll == 0:
-			n.restart()
-		case roll < 3:
-			n.checkpoint()
-		case roll == 3:
-			n.waitUploaded()
-		case roll < 15:
-			readSome()
-		default:
-			appendSome()
+		for p := range uint64(partitions) {
+			n.requireLog(p+1, 0, logs[p+1])
 		}
-	}
-	for p := range uint64(partitions) {
-		n.requireLog(p+1, 0, logs[p+1])
-	}
-	n.waitUploaded()
-	n.checkpoint()
-	n.restart()
-	for p := range uint64(partitions) {
-		n.requireLog(p+1, 0, logs[p+1])
-		part, _ := n.metadata.View().Partition(p + 1)
-		require.EqualValues(t, len(logs[p+1]), part.UploadedEnd)
-	}
+		n.waitUploaded()
+		n.checkpoint()
+		n.restart()
+		for p := range uint64(partitions) {
+			n.requireLog(p+1, 0, logs[p+1])
+			part, _ := n.metadata.View().Partition(p + 1)
+			require.EqualValues(t, len(logs[p+1]), part.UploadedEnd)
+		}
+	})
 }
 
 // A new leader uploads the previous leader's records immediately, because a write with acks=durable may be waiting for
 // them.
 func TestNewLeaderUploadsInheritedRecords(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, uploadOnDemand)
-	for _, durable := range []bool{true, false} { // the durable write completes the new leader's initial upload
-		n.write(1, 1, "a", durable)
-	}
-	s := n.shard // the last poll may still run after Never returns
-	require.Never(t, func() bool { return s.PendingBytes() == 0 }, 4*uploadTick, uploadTick, "the backlog is too small and too new to be uploaded")
-	n.restart()
-	n.waitUploaded()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		for _, durable := range []bool{true, false} { // the durable write completes the new leader's initial upload
+			n.write(1, 1, "a", durable)
+		}
+		s := n.shard // the last poll may still run after Never returns
+		require.Never(t, func() bool { return s.PendingBytes() == 0 }, 4*uploadTick, uploadTick, "the backlog is too small and too new to be uploaded")
+		n.restart()
+		n.waitUploaded()
+	})
 }
 
 // The span of an upload links to the requests that wait for it.
 func TestUploadLinksToWaitingRequests(t *testing.T) {
 	t.Parallel()
-	spans := tracetest.NewSpanRecorder()
-	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
-	n := newNode(t, 1, func(c *Config) { c.TracerProvider = provider })
-	var want []string
-	for range 3 {
-		ctx, span := provider.Tracer("test").Start(t.Context(), "produce")
-		_, err := n.shard.Append(ctx, []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "a")}}, true)
-		require.NoError(t, err)
-		span.End()
-		want = append(want, span.SpanContext().TraceID().String())
-	}
-	links := func() (linked []string) {
-		for _, span := range spans.Ended() {
-			for _, l := range span.Links() {
-				linked = append(linked, l.SpanContext.TraceID().String())
-			}
+	synctest.Test(t, func(t *testing.T) {
+		spans := tracetest.NewSpanRecorder()
+		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
+		n := newNode(t, 1, func(c *Config) { c.TracerProvider = provider })
+		var want []string
+		for range 3 {
+			ctx, span := provider.Tracer("test").Start(t.Context(), "produce")
+			_, err := n.shard.Append(ctx, []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "a")}}, true)
+			require.NoError(t, err)
+			span.End()
+			want = append(want, span.SpanContext().TraceID().String())
 		}
-		return linked
-	}
-	require.Eventually(t, func() bool { return len(links()) >= len(want)-1 }, 10*time.Second, uploadTick/5)
-	for _, linked := range links() {
-		require.Contains(t, want, linked)
-	}
+		links := func() (linked []string) {
+			for _, span := range spans.Ended() {
+				for _, l := range span.Links() {
+					linked = append(linked, l.SpanContext.TraceID().String())
+				}
+			}
+			return linked
+		}
+		require.Eventually(t, func() bool { return len(links()) >= len(want)-1 }, 10*time.Second, uploadTick/5)
+		for _, linked := range links() {
+			require.Contains(t, want, linked)
+		}
+	})
 }
 
 // An append with acks=durable returns only after its batch is uploaded, whether the batch is new, a duplicate, or a
 // duplicate whose offset is no longer known.
 func TestDurableAppend(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, uploadOnDemand)
-	write := func(seq int32, durable bool) AppendResult {
-		t.Helper()
-		b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 1, id: 1, seq: seq})}
-		results, err := n.shard.Append(t.Context(), []AppendBatch{b}, durable)
-		require.NoError(t, err)
-		return results[0]
-	}
-	requireUploaded := func() {
-		t.Helper()
-		require.Zero(t, n.shard.PendingBytes())
-		p, _ := n.metadata.View().Partition(1)
-		require.Equal(t, n.shard.HighWatermark(1), p.UploadedEnd)
-	}
-	write(0, true) // completes the new leader's initial upload
-	requireUploaded()
-	for seq := range int32(rememberedBatches + 1) {
-		require.Equal(t, reason.None, write(1+seq, false).Reason)
-	}
-	require.Positive(t, n.shard.PendingBytes())
-	require.Equal(t, reason.DuplicateSequence, write(1, true).Reason)
-	requireUploaded()
-	write(rememberedBatches+2, false)
-	require.Positive(t, n.shard.PendingBytes())
-	require.True(t, write(rememberedBatches+2, true).Duplicate)
-	requireUploaded()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		write := func(seq int32, durable bool) AppendResult {
+			t.Helper()
+			b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 1, id: 1, seq: seq})}
+			results, err := n.shard.Append(t.Context(), []AppendBatch{b}, durable)
+			require.NoError(t, err)
+			return results[0]
+		}
+		requireUploaded := func() {
+			t.Helper()
+			require.Zero(t, n.shard.PendingBytes())
+			p, _ := n.metadata.View().Partition(1)
+			require.Equal(t, n.shard.HighWatermark(1), p.UploadedEnd)
+		}
+		write(0, true) // completes the new leader's initial upload
+		requireUploaded()
+		for seq := range int32(rememberedBatches + 1) {
+			require.Equal(t, reason.None, write(1+seq, false).Reason)
+		}
+		require.Positive(t, n.shard.PendingBytes())
+		require.Equal(t, reason.DuplicateSequence, write(1, true).Reason)
+		requireUploaded()
+		write(rememberedBatches+2, false)
+		require.Positive(t, n.shard.PendingBytes())
+		require.True(t, write(rememberedBatches+2, true).Duplicate)
+		requireUploaded()
+	})
 }
 
 // Batches that are in flight concurrently are stored in the order in which their appends started.
 func TestConcurrentAppendsAreOrdered(t *testing.T) {
-	n := newNode(t, 1, nil)
-	want := values{}
-	var wg sync.WaitGroup
-	for i := range 200 {
-		value := fmt.Sprintf("%d/", i)
-		want = append(want, value+"0")
-		b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 1, id: 1, seq: int32(i), value: value})}
-		wait, err := n.shard.BeginAppend(t.Context(), []AppendBatch{b}, false)
-		require.NoError(t, err)
-		wg.Go(func() {
-			results, err := wait(t.Context())
-			if err != nil || results[0].BaseOffset != int64(i) {
-				t.Errorf("batch %d: %+v, %v", i, results, err)
-			}
-		})
-	}
-	wg.Wait()
-	n.requireLog(1, 0, want)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		want := values{}
+		var wg sync.WaitGroup
+		for i := range 200 {
+			value := fmt.Sprintf("%d/", i)
+			want = append(want, value+"0")
+			b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 1, id: 1, seq: int32(i), value: value})}
+			wait, err := n.shard.BeginAppend(t.Context(), []AppendBatch{b}, false)
+			require.NoError(t, err)
+			wg.Go(func() {
+				results, err := wait(t.Context())
+				if err != nil || results[0].BaseOffset != int64(i) {
+					t.Errorf("batch %d: %+v, %v", i, results, err)
+				}
+			})
+		}
+		wg.Wait()
+		n.requireLog(1, 0, want)
+	})
 }
 
 // If a caller cancels before its batch is proposed, nothing is written.
 func TestWithdrawnAppend(t *testing.T) {
-	n := newNode(t, 1, nil)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	_, err := n.shard.Append(ctx, []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "a")}}, false)
-	require.ErrorIs(t, err, context.Canceled)
-	maybeWritten := errors.Is(err, ErrUnknownOutcome)
-	n.write(1, 1, "b", false)
-	if !maybeWritten {
-		n.requireLog(1, 0, values{"b0"})
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, err := n.shard.Append(ctx, []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "a")}}, false)
+		require.ErrorIs(t, err, context.Canceled)
+		maybeWritten := errors.Is(err, ErrUnknownOutcome)
+		n.write(1, 1, "b", false)
+		if !maybeWritten {
+			n.requireLog(1, 0, values{"b0"})
+		}
+	})
 }
 
 func TestClosedShardRejectsRequests(t *testing.T) {
-	n := newNode(t, 1, nil)
-	s := n.shard
-	n.shutDown()
-	_, err := s.Append(t.Context(), []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "a")}}, false)
-	require.Error(t, err)
-	require.ErrorIs(t, s.WaitBounds(t.Context(), 1, func(b Bounds) bool { return b.HighWatermark >= 1 }), ErrClosed)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		s := n.shard
+		n.shutDown()
+		_, err := s.Append(t.Context(), []AppendBatch{{PartitionID: 1, Topic: "t", Data: plainBatch(t, 1, "a")}}, false)
+		require.Error(t, err)
+		require.ErrorIs(t, s.WaitBounds(t.Context(), 1, func(b Bounds) bool { return b.HighWatermark >= 1 }), ErrClosed)
+	})
 }
 
 // Committed records and consumer groups, with their offsets and members, survive a restart from the log or from a
@@ -510,32 +532,35 @@ func TestRestartKeepsRecordsAndGroups(t *testing.T) {
 	t.Parallel()
 	for name, checkpoint := range map[string]bool{"from the log": false, "from a snapshot": true} {
 		t.Run(name, func(t *testing.T) {
-			n := newNode(t, 2, uploadOnDemand)
-			n.write(1, 1, "u", true) // completes the new leader's initial upload
-			b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 2, id: 1, value: "v"})}
-			_, err := n.shard.Append(t.Context(), []AppendBatch{b}, false)
-			require.NoError(t, err)
-			require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 2, Metadata: "m"}}))
-			n.run(heartbeat("members", "a", 0, 1))
-			n.run(heartbeat("members", "b", 0, 1))
-			before, err := n.shard.groups.Groups(t.Context(), []string{"members", "nope"})
-			require.NoError(t, err)
-			require.Len(t, before, 1)
-			if checkpoint {
-				n.checkpoint()
-			}
-			n.restart()
-			n.requireLog(1, 0, values{"u0", "v0", "v1"})
-			after, err := n.shard.groups.Groups(t.Context(), []string{"members"})
-			require.NoError(t, err)
-			require.Equal(t, before, after)
-			require.Equal(t, []uint64{1}, n.run(heartbeat("members", "a", 1, 2, 1, 2)).Assigned)
-			offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
-			require.NoError(t, err)
-			require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 2, Metadata: "m"}}, offsets)
-			results, err := n.shard.Append(t.Context(), []AppendBatch{b}, false)
-			require.NoError(t, err)
-			require.Equal(t, []AppendResult{{BaseOffset: 1, Duplicate: true}}, results)
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				n := newNode(t, 2, uploadOnDemand)
+				n.write(1, 1, "u", true) // completes the new leader's initial upload
+				b := AppendBatch{PartitionID: 1, Topic: "t", Data: buildBatch(t, batchConfig{n: 2, id: 1, value: "v"})}
+				_, err := n.shard.Append(t.Context(), []AppendBatch{b}, false)
+				require.NoError(t, err)
+				require.NoError(t, n.shard.groups.CommitOffsets(t.Context(), "g", group.Committer{}, []group.Offset{{PartitionID: 1, Offset: 2, Metadata: "m"}}))
+				n.run(heartbeat("members", "a", 0, 1))
+				n.run(heartbeat("members", "b", 0, 1))
+				before, err := n.shard.groups.Groups(t.Context(), []string{"members", "nope"})
+				require.NoError(t, err)
+				require.Len(t, before, 1)
+				if checkpoint {
+					n.checkpoint()
+				}
+				n.restart()
+				n.requireLog(1, 0, values{"u0", "v0", "v1"})
+				after, err := n.shard.groups.Groups(t.Context(), []string{"members"})
+				require.NoError(t, err)
+				require.Equal(t, before, after)
+				require.Equal(t, []uint64{1}, n.run(heartbeat("members", "a", 1, 2, 1, 2)).Assigned)
+				offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
+				require.NoError(t, err)
+				require.Equal(t, []group.Offset{{PartitionID: 1, Offset: 2, Metadata: "m"}}, offsets)
+				results, err := n.shard.Append(t.Context(), []AppendBatch{b}, false)
+				require.NoError(t, err)
+				require.Equal(t, []AppendResult{{BaseOffset: 1, Duplicate: true}}, results)
+			})
 		})
 	}
 }
@@ -543,40 +568,44 @@ func TestRestartKeepsRecordsAndGroups(t *testing.T) {
 // Batches that were evicted from the tail are read from the log.
 func TestReadEvictedBatches(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, func(c *Config) { c.UploadInterval, c.UploadBytes, c.TailBytes = time.Hour, 1<<30, 0 })
-	var want values
-	for i := range 500 {
-		n.write(1, 1, fmt.Sprintf("%d/", i), false)
-		want = append(want, fmt.Sprintf("%d/0", i))
-	}
-	for _, from := range []int64{0, 1, 63, 64, 65, 400, 499} {
-		n.requireLog(1, from, want)
-	}
-	_, err := n.shard.Read(t.Context(), 1, 501, 100)
-	require.ErrorIs(t, err, ErrBehind)
-	data, err := n.shard.Read(t.Context(), 1, 500, 100)
-	require.NoError(t, err)
-	require.Empty(t, data)
-	require.Equal(t, []uint64{1}, slices.Collect(maps.Keys(n.shard.fsm.local.index)))
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, func(c *Config) { c.UploadInterval, c.UploadBytes, c.TailBytes = time.Hour, 1<<30, 0 })
+		var want values
+		for i := range 500 {
+			n.write(1, 1, fmt.Sprintf("%d/", i), false)
+			want = append(want, fmt.Sprintf("%d/0", i))
+		}
+		for _, from := range []int64{0, 1, 63, 64, 65, 400, 499} {
+			n.requireLog(1, from, want)
+		}
+		_, err := n.shard.Read(t.Context(), 1, 501, 100)
+		require.ErrorIs(t, err, ErrBehind)
+		data, err := n.shard.Read(t.Context(), 1, 500, 100)
+		require.NoError(t, err)
+		require.Empty(t, data)
+		require.Equal(t, []uint64{1}, slices.Collect(maps.Keys(n.shard.fsm.local.index)))
+	})
 }
 
 // A read stops scanning soon after the partition's last batch, regardless of how much other partitions have written
 // since.
 func TestReadIdlePartition(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 2, func(c *Config) { c.UploadInterval, c.UploadBytes, c.TailBytes = time.Hour, 1<<30, 0 })
-	for i := range 2 * pointEntries {
-		id := uint64(min(i, 1) + 1) // one batch for the first partition
-		n.write(id, 1, "x", false)
-	}
-	n.shard.fsm.mu.RLock()
-	from, found := n.shard.fsm.cursorLocked(1, 0, n.shard.replica.FirstIndex())
-	l := n.shard.fsm.local
-	n.shard.fsm.mu.RUnlock()
-	require.True(t, found)
-	batches, err := n.shard.readLog(t.Context(), logRange{local: l, to: math.MaxInt64}, 1, from, 0, 1<<20)
-	require.NoError(t, err, "a scan to the end of the log would fail")
-	require.Len(t, batches, 1)
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2, func(c *Config) { c.UploadInterval, c.UploadBytes, c.TailBytes = time.Hour, 1<<30, 0 })
+		for i := range 2 * pointEntries {
+			id := uint64(min(i, 1) + 1) // one batch for the first partition
+			n.write(id, 1, "x", false)
+		}
+		n.shard.fsm.mu.RLock()
+		from, found := n.shard.fsm.cursorLocked(1, 0, n.shard.replica.FirstIndex())
+		l := n.shard.fsm.local
+		n.shard.fsm.mu.RUnlock()
+		require.True(t, found)
+		batches, err := n.shard.readLog(t.Context(), logRange{local: l, to: math.MaxInt64}, 1, from, 0, 1<<20)
+		require.NoError(t, err, "a scan to the end of the log would fail")
+		require.Len(t, batches, 1)
+	})
 }
 
 // uploadOnDemand configures a shard to upload only for acks=durable, or when a new leader inherits pending records.

@@ -3,6 +3,7 @@ package shard
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -122,30 +123,32 @@ func TestInconsistentLogIndexIsRejected(t *testing.T) {
 // Uploaded records can be read from the local log until it is truncated, even after a restart.
 func TestLocalLogIsReadableAfterRestart(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, func(c *Config) { c.TailBytes, c.Replica.RetainBytes = 0, 1<<20 })
-	for _, name := range []string{"a", "b", "c"} {
-		n.write(1, 3, name, true)
-	}
-	n.waitUploaded()
-	n.checkpoint()
-	n.write(1, 1, "d", false)
-	want := values{"a0", "a1", "a2", "b0", "b1", "b2", "c0", "c1", "c2", "d0"}
-	requireInLog := func() {
-		t.Helper()
-		for offset := range int64(len(want)) {
-			data, err := n.shard.Read(t.Context(), 1, offset, 1)
-			require.NoError(t, err, "offset %d", offset)
-			require.NotEmpty(t, data)
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, func(c *Config) { c.TailBytes, c.Replica.RetainBytes = 0, 1<<20 })
+		for _, name := range []string{"a", "b", "c"} {
+			n.write(1, 3, name, true)
 		}
-		n.requireLog(1, 0, want)
-	}
-	requireInLog()
-	for range 2 { // the second restart uses an index that was itself restored
-		n.restart()
-		requireInLog()
 		n.waitUploaded()
 		n.checkpoint()
-	}
+		n.write(1, 1, "d", false)
+		want := values{"a0", "a1", "a2", "b0", "b1", "b2", "c0", "c1", "c2", "d0"}
+		requireInLog := func() {
+			t.Helper()
+			for offset := range int64(len(want)) {
+				data, err := n.shard.Read(t.Context(), 1, offset, 1)
+				require.NoError(t, err, "offset %d", offset)
+				require.NotEmpty(t, data)
+			}
+			n.requireLog(1, 0, want)
+		}
+		requireInLog()
+		for range 2 { // the second restart uses an index that was itself restored
+			n.restart()
+			requireInLog()
+			n.waitUploaded()
+			n.checkpoint()
+		}
+	})
 }
 
 // A restored index point is not used if its log entry has been truncated.

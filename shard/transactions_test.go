@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -42,77 +43,87 @@ func neverUpload(c *Config) { c.UploadInterval, c.UploadBytes = time.Hour, 1<<40
 
 // A read from the Raft log counts batches to compute their offsets, so it must skip the markers that closed no part.
 func TestLogReadSkipsUnusedMarkers(t *testing.T) {
-	n := newNode(t, 1, func(c *Config) { neverUpload(c); c.TailBytes = 0 })
-	id, ref := n.firstPartition(), n.initTransactions()
-	n.appendPart(ref, "first")
-	for range 2 {
-		require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(ref, false, id)))
-	}
-	for range 2 {
-		_, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: id, Data: plainBatch(t, 1, "plain")}}, false)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, func(c *Config) { neverUpload(c); c.TailBytes = 0 })
+		id, ref := n.firstPartition(), n.initTransactions()
+		n.appendPart(ref, "first")
+		for range 2 {
+			require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(ref, false, id)))
+		}
+		for range 2 {
+			_, err := n.shard.Append(t.Context(), []AppendBatch{{PartitionID: id, Data: plainBatch(t, 1, "plain")}}, false)
+			require.NoError(t, err)
+		}
+		batches, err := record.Split(n.read(id, 0))
 		require.NoError(t, err)
-	}
-	batches, err := record.Split(n.read(id, 0))
-	require.NoError(t, err)
-	var markers []bool
-	for _, b := range batches {
-		markers = append(markers, b.Control())
-	}
-	require.Equal(t, []bool{false, true, false, false}, markers)
-	require.Equal(t, []record.AbortedRange{{ProducerID: 5, First: 0, Last: 1}}, n.shard.Aborted(id, 0, 4).Ranges)
-	require.Empty(t, n.shard.Aborted(id, 2, 4).Ranges)
+		var markers []bool
+		for _, b := range batches {
+			markers = append(markers, b.Control())
+		}
+		require.Equal(t, []bool{false, true, false, false}, markers)
+		require.Equal(t, []record.AbortedRange{{ProducerID: 5, First: 0, Last: 1}}, n.shard.Aborted(id, 0, 4).Ranges)
+		require.Empty(t, n.shard.Aborted(id, 2, 4).Ranges)
+	})
 }
 
 func TestTransactionInOneShardIsOneEntry(t *testing.T) {
-	n := newNode(t, 1, neverUpload)
-	id, ref := n.firstPartition(), n.initTransactions()
-	before := n.shard.AppliedIndex()
-	request := TransactionRequest{
-		Command: txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{id}, nil)},
-		Writes:  []AppendBatch{partBatch(t, id, ref, 0, "v")},
-		Offsets: &group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: id, Offset: 9}}},
-	}
-	for attempt := range uint64(2) {
-		res, err := n.shard.RunTransaction(t.Context(), request)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, neverUpload)
+		id, ref := n.firstPartition(), n.initTransactions()
+		before := n.shard.AppliedIndex()
+		request := TransactionRequest{
+			Command: txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{id}, nil)},
+			Writes:  []AppendBatch{partBatch(t, id, ref, 0, "v")},
+			Offsets: &group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: id, Offset: 9}}},
+		}
+		for attempt := range uint64(2) {
+			res, err := n.shard.RunTransaction(t.Context(), request)
+			require.NoError(t, err)
+			require.Equal(t, ref.Producer.Epoch+1, res.Producer.Epoch)
+			require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2, DataEnd: 1}, n.shard.Bounds(id))
+			require.LessOrEqual(t, n.shard.AppliedIndex(), before+attempt+1)
+		}
+		offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
 		require.NoError(t, err)
-		require.Equal(t, ref.Producer.Epoch+1, res.Producer.Epoch)
-		require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2, DataEnd: 1}, n.shard.Bounds(id))
-		require.LessOrEqual(t, n.shard.AppliedIndex(), before+attempt+1)
-	}
-	offsets, err := n.shard.groups.Offsets(t.Context(), "g", nil)
-	require.NoError(t, err)
-	require.Equal(t, request.Offsets.Offsets, offsets)
-	active, err := n.shard.TransactionCoordinator().List(true)
-	require.NoError(t, err)
-	require.Empty(t, active)
+		require.Equal(t, request.Offsets.Offsets, offsets)
+		active, err := n.shard.TransactionCoordinator().List(true)
+		require.NoError(t, err)
+		require.Empty(t, active)
+	})
 }
 
 // The node of a native transaction may fail between its writes and the decision.
 func TestOrphanedPartsAreAborted(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, nil)
-	id, ref := n.firstPartition(), n.initTransactions()
-	n.appendPart(ref, "orphan")
-	require.NoError(t, n.shard.CommitPending(t.Context(), group.PendingCommit{
-		Transaction: ref, Commit: group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: id}}},
-	}))
-	require.Len(t, n.shard.OpenParts(nil), 2)
-	n.restart()
-	require.Eventually(t, func() bool { return len(n.shard.OpenParts(nil)) == 0 }, 40*time.Second, 10*time.Millisecond)
-	require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2}, n.shard.Bounds(id))
-	_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true}})
-	require.ErrorIs(t, err, txn.ErrTimedOut)
-	metrics := n.shard.cfg.Metrics.transactions
-	require.InDelta(t, 2, testutil.ToFloat64(metrics.orphans), 0)
-	require.InDelta(t, 1, testutil.ToFloat64(metrics.aborted[txn.CauseOrphan]), 0)
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		id, ref := n.firstPartition(), n.initTransactions()
+		n.appendPart(ref, "orphan")
+		require.NoError(t, n.shard.CommitPending(t.Context(), group.PendingCommit{
+			Transaction: ref, Commit: group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: id}}},
+		}))
+		require.Len(t, n.shard.OpenParts(nil), 2)
+		n.restart()
+		require.Eventually(t, func() bool { return len(n.shard.OpenParts(nil)) == 0 }, 40*time.Second, 10*time.Millisecond)
+		require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2}, n.shard.Bounds(id))
+		_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true}})
+		require.ErrorIs(t, err, txn.ErrTimedOut)
+		metrics := n.shard.cfg.Metrics.transactions
+		require.InDelta(t, 2, testutil.ToFloat64(metrics.orphans), 0)
+		require.InDelta(t, 1, testutil.ToFloat64(metrics.aborted[txn.CauseOrphan]), 0)
+	})
 }
 
 func TestWriteWaitsForThePreviousPart(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, nil)
-	n.appendPart(n.initTransactions(), "zombie")
-	n.appendPart(n.initTransactions(), "successor")
-	require.Equal(t, Bounds{HighWatermark: 3, LastStable: 2}, n.shard.Bounds(n.firstPartition()))
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, nil)
+		n.appendPart(n.initTransactions(), "zombie")
+		n.appendPart(n.initTransactions(), "successor")
+		require.Equal(t, Bounds{HighWatermark: 3, LastStable: 2}, n.shard.Bounds(n.firstPartition()))
+	})
 }
 
 // unreachableLeaders fails to write markers until it is told otherwise.
@@ -130,20 +141,23 @@ func (u *unreachableLeaders) WriteMarker(ctx context.Context, shard uint32, m tx
 }
 
 func TestRejectedMarkerIsNotDelivered(t *testing.T) {
-	leaders := &unreachableLeaders{}
-	n := newNode(t, 1, func(c *Config) { c.Leaders = leaders })
-	leaders.s = n.shard
-	id, ref := n.firstPartition(), n.initTransactions()
-	n.appendPart(ref, "v")
-	// Without a marker of its own, the entry leaves the delivery to the coordinator, as for another shard.
-	_, err := n.shard.proposeStep(t.Context(), &step{command: &txn.Command{
-		Op: txn.OpCommit, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{id}, nil),
-	}}, nil)
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { return leaders.attempts.Load() >= 3 }, 20*time.Second, 5*time.Millisecond)
-	leaders.reachable.Store(true)
-	require.NoError(t, n.shard.AwaitTransactions(t.Context(), StageDelivered, ""))
-	require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2, DataEnd: 1}, n.shard.Bounds(id))
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		leaders := &unreachableLeaders{}
+		n := newNode(t, 1, func(c *Config) { c.Leaders = leaders })
+		leaders.s = n.shard
+		id, ref := n.firstPartition(), n.initTransactions()
+		n.appendPart(ref, "v")
+		// Without a marker of its own, the entry leaves the delivery to the coordinator, as for another shard.
+		_, err := n.shard.proposeStep(t.Context(), &step{command: &txn.Command{
+			Op: txn.OpCommit, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{id}, nil),
+		}}, nil)
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return leaders.attempts.Load() >= 3 }, 20*time.Second, 5*time.Millisecond)
+		leaders.reachable.Store(true)
+		require.NoError(t, n.shard.AwaitTransactions(t.Context(), StageDelivered, ""))
+		require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2, DataEnd: 1}, n.shard.Bounds(id))
+	})
 }
 
 func TestPartitionsNewerThanTheViewAreNotSkipped(t *testing.T) {
@@ -157,20 +171,23 @@ func TestPartitionsNewerThanTheViewAreNotSkipped(t *testing.T) {
 }
 
 func TestFullLogDoesNotPreventAnEnd(t *testing.T) {
-	n := newNode(t, 1, neverUpload)
-	id, ref := n.firstPartition(), n.initTransactions()
-	cmd := txn.Command{Op: txn.OpEnlist, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{id}, nil)}
-	_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: cmd})
-	require.NoError(t, err)
-	n.appendPart(ref, "v")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, neverUpload)
+		id, ref := n.firstPartition(), n.initTransactions()
+		cmd := txn.Command{Op: txn.OpEnlist, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{id}, nil)}
+		_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: cmd})
+		require.NoError(t, err)
+		n.appendPart(ref, "v")
 
-	n.configure = func(c *Config) { neverUpload(c); c.Budget = NewBudget(t.TempDir(), 1, 0) }
-	n.restart()
-	require.Eventually(t, func() bool { return n.shard.cfg.Budget.Check() != nil }, 20*time.Second, 5*time.Millisecond)
-	cmd.Op = txn.OpEnd
-	_, err = n.shard.RunTransaction(t.Context(), TransactionRequest{Command: cmd})
-	require.NoError(t, err)
-	require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2, DataEnd: 1}, n.shard.Bounds(id))
+		n.configure = func(c *Config) { neverUpload(c); c.Budget = NewBudget(t.TempDir(), 1, 0) }
+		n.restart()
+		require.Eventually(t, func() bool { return n.shard.cfg.Budget.Check() != nil }, 20*time.Second, 5*time.Millisecond)
+		cmd.Op = txn.OpEnd
+		_, err = n.shard.RunTransaction(t.Context(), TransactionRequest{Command: cmd})
+		require.NoError(t, err)
+		require.Equal(t, Bounds{HighWatermark: 2, LastStable: 2, DataEnd: 1}, n.shard.Bounds(id))
+	})
 }
 
 // recordedBackups records the end of partition 1 in the manifest whenever a backup was saved.
@@ -187,23 +204,26 @@ func (r *recordedBackups) Save(context.Context, string, uint32, string, uint64, 
 }
 
 func TestOffsetBackupWaitsForTheOutputs(t *testing.T) {
-	backups := &recordedBackups{}
-	n := newNode(t, 1, func(c *Config) { neverUpload(c); c.Groups = backups })
-	backups.shard = n.shard
-	id, ref := n.firstPartition(), n.initTransactions()
-	_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{
-		Command: txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{id}, nil)},
-		Writes:  []AppendBatch{partBatch(t, id, ref, 0, "v")},
-		Offsets: &group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: id, Offset: 9}}},
-	})
-	require.NoError(t, err)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		backups := &recordedBackups{}
+		n := newNode(t, 1, func(c *Config) { neverUpload(c); c.Groups = backups })
+		backups.shard = n.shard
+		id, ref := n.firstPartition(), n.initTransactions()
+		_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{
+			Command: txn.Command{Op: txn.OpCommit, Ref: ref, Commit: true, Participants: txn.NewParticipants([]uint64{id}, nil)},
+			Writes:  []AppendBatch{partBatch(t, id, ref, 0, "v")},
+			Offsets: &group.Commit{Group: "g", Offsets: []group.Offset{{PartitionID: id, Offset: 9}}},
+		})
+		require.NoError(t, err)
 
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	_, err = n.shard.backUpGroups(ctx, "", 0)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.NoError(t, n.shard.AwaitTransactions(t.Context(), StageFlushed, ""))
-	_, err = n.shard.backUpGroups(t.Context(), "", 0)
-	require.NoError(t, err)
-	require.Equal(t, []int64{2}, backups.ends, "the record and its marker")
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err = n.shard.backUpGroups(ctx, "", 0)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NoError(t, n.shard.AwaitTransactions(t.Context(), StageFlushed, ""))
+		_, err = n.shard.backUpGroups(t.Context(), "", 0)
+		require.NoError(t, err)
+		require.Equal(t, []int64{2}, backups.ends, "the record and its marker")
+	})
 }

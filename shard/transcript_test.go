@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"bufio"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -27,6 +28,7 @@ func TestRandomLogsKeepTheirResults(t *testing.T) {
 			t: t, rng: rand.New(rand.NewPCG(seed, 0)), digest: sha256.New(),
 			shards: [2]*testFSM{newTestFSM(t), newTestFSM(t)}, partitionShard: make(map[uint64]int),
 		}
+		tr.snapshots = bufio.NewWriterSize(tr.digest, 1<<20)
 		for id := range uint64(12) {
 			tr.move(id + 1)
 		}
@@ -42,6 +44,8 @@ type transcript struct {
 	digest hash.Hash
 	shards [2]*testFSM
 	timeMs int64
+	// snapshots writes to digest. Each snapshot reuses this buffer instead of allocating a megabyte.
+	snapshots *bufio.Writer
 	// dropped is the highest id of a deleted partition.
 	dropped        uint64
 	partitionShard map[uint64]int
@@ -64,7 +68,7 @@ func (tr *transcript) apply(m *testFSM, entry []byte) {
 	for _, o := range res.steps {
 		tr.note(o.Result, fmt.Sprintf("%#v", o.Decision), o.Evicted, fmt.Sprint(o.Rejection))
 	}
-	require.NoError(tr.t, newSnapshot(1, m.index, m.fsm.state).write(tr.digest))
+	require.NoError(tr.t, newSnapshot(1, m.index, m.fsm.state).write(tr.snapshots))
 }
 
 // move moves a partition, a slot or both, with other entries between its steps. It cancels some moves.

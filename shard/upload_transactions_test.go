@@ -3,6 +3,7 @@ package shard
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -49,20 +50,22 @@ func (n *node) requireUploadedAborts(p *fsm.Partition, complete bool, want ...re
 
 func TestUploadPassesAnOpenTransaction(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, uploadOnDemand)
-	n.write(1, 2, "plain", false)
-	require.False(t, n.flushManifest().HasTransactions())
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		n.write(1, 2, "plain", false)
+		require.False(t, n.flushManifest().HasTransactions())
 
-	ref := n.openTransaction("a", 5)
-	n.write(1, 1, "plain", true)
-	p := n.flushManifest()
-	require.Equal(t, []int64{4, 2, 4}, []int64{p.UploadedEnd, p.StableEnd(), p.DataEnd()})
-	n.requireUploadedAborts(p, false)
+		ref := n.openTransaction("a", 5)
+		n.write(1, 1, "plain", true)
+		p := n.flushManifest()
+		require.Equal(t, []int64{4, 2, 4}, []int64{p.UploadedEnd, p.StableEnd(), p.DataEnd()})
+		n.requireUploadedAborts(p, false)
 
-	require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(ref, false, 1)))
-	p = n.flushManifest()
-	require.Equal(t, []int64{5, 5, 4}, []int64{p.UploadedEnd, p.StableEnd(), p.DataEnd()})
-	n.requireUploadedAborts(p, true, record.AbortedRange{ProducerID: 5, First: 2, Last: 4})
+		require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(ref, false, 1)))
+		p = n.flushManifest()
+		require.Equal(t, []int64{5, 5, 4}, []int64{p.UploadedEnd, p.StableEnd(), p.DataEnd()})
+		n.requireUploadedAborts(p, true, record.AbortedRange{ProducerID: 5, First: 2, Last: 4})
+	})
 }
 
 // The size limit can end a segment before the marker of a transaction that is already aborted. The segment counts as
@@ -90,95 +93,103 @@ func TestSegmentListsRangesThatEndLater(t *testing.T) {
 
 func TestRepairCopiesTransactions(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, uploadOnDemand)
-	require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(n.openTransaction("a", 5), false, 1)))
-	name := n.flushManifest().Segments[0].Object
-	segments, err := n.shard.RepairObject(t.Context(), name, n.listedIn(name))
-	require.NoError(t, err)
-	require.Equal(t, 1, segments)
-	require.NoError(t, n.bucket.Delete(t.Context(), name))
-	p := n.flushManifest()
-	n.requireUploadedAborts(p, true, record.AbortedRange{ProducerID: 5, First: 0, Last: 1})
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(n.openTransaction("a", 5), false, 1)))
+		name := n.flushManifest().Segments[0].Object
+		segments, err := n.shard.RepairObject(t.Context(), name, n.listedIn(name))
+		require.NoError(t, err)
+		require.Equal(t, 1, segments)
+		require.NoError(t, n.bucket.Delete(t.Context(), name))
+		p := n.flushManifest()
+		n.requireUploadedAborts(p, true, record.AbortedRange{ProducerID: 5, First: 0, Last: 1})
 
-	name = p.Segments[0].Object
-	require.NoError(t, n.bucket.Delete(t.Context(), name))
-	_, err = n.shard.RepairObject(t.Context(), name, n.listedIn(name))
-	require.ErrorIs(t, err, ErrTransactionsUnreadable)
+		name = p.Segments[0].Object
+		require.NoError(t, n.bucket.Delete(t.Context(), name))
+		_, err = n.shard.RepairObject(t.Context(), name, n.listedIn(name))
+		require.ErrorIs(t, err, ErrTransactionsUnreadable)
+	})
 }
 
 // The first attempt stops after the markers, and the next leader must not write them again.
 func TestRecoveryAbortsOpenTransactions(t *testing.T) {
 	t.Parallel()
-	groups := &fakeGroupBackups{}
-	n := newNode(t, 1, func(c *Config) { uploadOnDemand(c); c.Groups = groups })
-	require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(n.openTransaction("committed", 5), true, 1)))
-	old := n.openTransaction("open", 6)
-	n.flushManifest()
+	synctest.Test(t, func(t *testing.T) {
+		groups := &fakeGroupBackups{}
+		n := newNode(t, 1, func(c *Config) { uploadOnDemand(c); c.Groups = groups })
+		require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(n.openTransaction("committed", 5), true, 1)))
+		old := n.openTransaction("open", 6)
+		n.flushManifest()
 
-	n.recoverCluster("01R")
-	groups.unavailable.Store(true)
-	n.wipe()
-	require.Eventually(t, func() bool { return groups.failedSaves.Load() > 0 && n.shard.HighWatermark(1) > 0 }, 20*time.Second, 5*time.Millisecond)
-	n.shutDown()
-	groups.unavailable.Store(false)
-	n.start()
-	n.waitLeader()
+		n.recoverCluster("01R")
+		groups.unavailable.Store(true)
+		n.wipe()
+		require.Eventually(t, func() bool { return groups.failedSaves.Load() > 0 && n.shard.HighWatermark(1) > 0 }, 20*time.Second, 5*time.Millisecond)
+		n.shutDown()
+		groups.unavailable.Store(false)
+		n.start()
+		n.waitLeader()
 
-	aborted := record.AbortedRange{ProducerID: 6, First: 2, Last: 3}
-	require.Equal(t, Aborted{
-		Bounds: Bounds{HighWatermark: 4, LastStable: 4, DataEnd: 1}, Ranges: []record.AbortedRange{aborted}, CompleteFrom: 3, Transactional: true,
-	}, n.shard.Aborted(1, 0, 4))
-	n.requireUploadedAborts(n.flushManifest(), true, aborted)
+		aborted := record.AbortedRange{ProducerID: 6, First: 2, Last: 3}
+		require.Equal(t, Aborted{
+			Bounds: Bounds{HighWatermark: 4, LastStable: 4, DataEnd: 1}, Ranges: []record.AbortedRange{aborted}, CompleteFrom: 3, Transactional: true,
+		}, n.shard.Aborted(1, 0, 4))
+		n.requireUploadedAborts(n.flushManifest(), true, aborted)
 
-	_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{Op: txn.OpEnd, Ref: old, Commit: true}})
-	require.Error(t, err, "the old producer must not commit")
-	require.NotErrorIs(t, err, ErrNotReady)
-	results, err := n.shard.Append(t.Context(), []AppendBatch{
-		{PartitionID: 1, Topic: "t", Rules: KafkaRules, Data: buildBatch(t, batchConfig{n: 1, id: 9, seq: 40})},
-	}, false)
-	require.NoError(t, err)
-	require.Equal(t, reason.None, results[0].Reason, "an idempotent producer continues")
+		_, err := n.shard.RunTransaction(t.Context(), TransactionRequest{Command: txn.Command{Op: txn.OpEnd, Ref: old, Commit: true}})
+		require.Error(t, err, "the old producer must not commit")
+		require.NotErrorIs(t, err, ErrNotReady)
+		results, err := n.shard.Append(t.Context(), []AppendBatch{
+			{PartitionID: 1, Topic: "t", Rules: KafkaRules, Data: buildBatch(t, batchConfig{n: 1, id: 9, seq: 40})},
+		}, false)
+		require.NoError(t, err)
+		require.Equal(t, reason.None, results[0].Reason, "an idempotent producer continues")
+	})
 }
 
 // Between the seed entry and the marker, the last stable offset hides the undecided records.
 func TestSeedKeepsUnfinishedPartsOpen(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, uploadOnDemand)
-	n.openTransaction("open", 6)
-	n.write(1, 1, "plain", false)
-	n.flushManifest()
-	seeds, err := n.shard.seedPartitions(t.Context(), n.metadata.View())
-	require.NoError(t, err)
-	s := newState()
-	s.applySeed(&metav1.ShardSeed{RecoveryId: "01R", Partitions: seeds})
-	require.Equal(t, Bounds{HighWatermark: 2, LastStable: 0, DataEnd: 2}, s.partitions[1].bounds())
-	require.Equal(t, 1, s.openParts)
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, uploadOnDemand)
+		n.openTransaction("open", 6)
+		n.write(1, 1, "plain", false)
+		n.flushManifest()
+		seeds, err := n.shard.seedPartitions(t.Context(), n.metadata.View())
+		require.NoError(t, err)
+		s := newState()
+		s.applySeed(&metav1.ShardSeed{RecoveryId: "01R", Partitions: seeds})
+		require.Equal(t, Bounds{HighWatermark: 2, LastStable: 0, DataEnd: 2}, s.partitions[1].bounds())
+		require.Equal(t, 1, s.openParts)
+	})
 }
 
 func TestObjectRestoredAfterRecoveryKeepsEveryOutcome(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, 1, func(c *Config) { uploadOnDemand(c); c.Groups = &fakeGroupBackups{} })
-	n.openTransaction("oldest", 4)
-	committed := n.openTransaction("committed", 5)
-	n.flushManifest()
-	require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(committed, true, 1)))
-	n.openTransaction("newest", 6)
-	name := n.flushManifest().Segments[1].Object
-	size, _ := n.metadata.View().ObjectBytes(name)
-	data, err := object.RangeReader{Getter: n.bucket}.ReadRange(t.Context(), name, 0, int64(size))
-	require.NoError(t, err)
-	require.NoError(t, n.bucket.Delete(t.Context(), name))
-	_, err = n.shard.seedPartitions(t.Context(), n.metadata.View())
-	require.ErrorIs(t, err, object.ErrNotFound, "neither markers nor the manifest would abort the open parts")
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1, func(c *Config) { uploadOnDemand(c); c.Groups = &fakeGroupBackups{} })
+		n.openTransaction("oldest", 4)
+		committed := n.openTransaction("committed", 5)
+		n.flushManifest()
+		require.NoError(t, n.shard.WriteMarker(t.Context(), *markerOf(committed, true, 1)))
+		n.openTransaction("newest", 6)
+		name := n.flushManifest().Segments[1].Object
+		size, _ := n.metadata.View().ObjectBytes(name)
+		data, err := object.RangeReader{Getter: n.bucket}.ReadRange(t.Context(), name, 0, int64(size))
+		require.NoError(t, err)
+		require.NoError(t, n.bucket.Delete(t.Context(), name))
+		_, err = n.shard.seedPartitions(t.Context(), n.metadata.View())
+		require.ErrorIs(t, err, object.ErrNotFound, "neither markers nor the manifest would abort the open parts")
 
-	n.recoverCluster("01R")
-	n.wipe()
-	n.waitLeader()
-	n.write(1, 1, "later", false)
-	p := n.flushManifest()
-	_, _, err = aborts.Collect(t.Context(), n.segments, p, 1, 2)
-	require.ErrorIs(t, err, object.ErrNotFound)
+		n.recoverCluster("01R")
+		n.wipe()
+		n.waitLeader()
+		n.write(1, 1, "later", false)
+		p := n.flushManifest()
+		_, _, err = aborts.Collect(t.Context(), n.segments, p, 1, 2)
+		require.ErrorIs(t, err, object.ErrNotFound)
 
-	require.NoError(t, n.bucket.Put(t.Context(), name, bytes.NewReader(data), int64(size)))
-	n.requireUploadedAborts(p, true, record.AbortedRange{ProducerID: 4, First: 0, Last: 4}, record.AbortedRange{ProducerID: 6, First: 3, Last: 4})
+		require.NoError(t, n.bucket.Put(t.Context(), name, bytes.NewReader(data), int64(size)))
+		n.requireUploadedAborts(p, true, record.AbortedRange{ProducerID: 4, First: 0, Last: 4}, record.AbortedRange{ProducerID: 6, First: 3, Last: 4})
+	})
 }

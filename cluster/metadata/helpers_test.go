@@ -23,6 +23,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pipenet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -31,13 +32,15 @@ const (
 	wait = 30 * time.Second
 	tick = 10 * time.Millisecond
 
+	raftTimeout = 2 * time.Second // heartbeat, election and leader lease timeout
+
 	testCluster = "01JTESTCLUSTER0000000000000"
 )
 
-// cluster is a metadata group of several nodes in one process, over loopback.
+// cluster is a metadata group of several nodes in one process. It opens no socket, so it can run on the virtual clock.
 type cluster struct {
 	t       *testing.T
-	timeout time.Duration // heartbeat, election and leader lease timeout
+	network pipenet.Network
 	mu      sync.Mutex
 	nodes   map[string]*testNode // guarded by mu; only the running nodes
 }
@@ -58,10 +61,7 @@ func (n *testNode) replicaID() string { return n.id + "/01JTESTREPLICA0000000000
 
 func newCluster(t *testing.T, size int, change func(*Config)) (*cluster, []*testNode) {
 	t.Helper()
-	c := &cluster{t: t, timeout: 2 * time.Second, nodes: make(map[string]*testNode)} // Long enough to keep the leader on a busy machine.
-	if size == 1 {
-		c.timeout = 300 * time.Millisecond // No other node can become the leader.
-	}
+	c := &cluster{t: t, nodes: make(map[string]*testNode)}
 	dir := t.TempDir() // Created before the cleanup is registered, so that it is removed after the nodes stop.
 	t.Cleanup(c.stopAll)
 	var nodes []*testNode
@@ -109,7 +109,7 @@ func (c *cluster) start(n *testNode) {
 	t := c.t
 	t.Helper()
 	tr, err := transport.Listen(t.Context(), transport.Config{
-		Addr: "127.0.0.1:0", Resolver: c, Logger: slog.New(slog.DiscardHandler),
+		Listen: c.network.Listen, Dial: c.network.Dial, Resolver: c, Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(t, err)
 	tr.SetClusterID(testCluster)
@@ -118,7 +118,7 @@ func (c *cluster) start(n *testNode) {
 		Replica: replica.Config{
 			Dir: n.dir, Group: transport.Metadata, ID: n.replicaID(), Addr: n.addr,
 			Store: replica.Bolt, Transport: tr, LogCacheBytes: 1 << 20,
-			Timeouts: replica.Timeouts{Heartbeat: c.timeout, Election: c.timeout, Lease: c.timeout, Commit: 50 * time.Millisecond},
+			Timeouts: replica.Timeouts{Heartbeat: raftTimeout, Election: raftTimeout, Lease: raftTimeout, Commit: 50 * time.Millisecond},
 		},
 		Peers: c,
 		Fatal: func(err error) { n.fatal.CompareAndSwap(nil, &err) },

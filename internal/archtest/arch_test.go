@@ -47,6 +47,7 @@ var areas = []area{
 	{"internal/protocodec", 1},
 	{"internal/certs", 2},
 	{"internal/iomutex", 0},
+	{"internal/pipenet", 0},
 	{"console", 0},          // static files; the application uses only the HTTP API
 	{"internal/cputime", 0}, // used by benchmarks
 	{"schema", 5},           // the schema languages, shared by the registry and the command line
