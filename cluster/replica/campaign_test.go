@@ -20,7 +20,6 @@ func restartedState(t *testing.T, m *member) raft.RaftState {
 func TestSoleVoterCampaignsImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newStableGroup(1 << 20)
-		g.pipes = &pipeNetwork{}
 		members := g.grow(t, 1, WAL)
 		m := members[0]
 		synctest.Wait()
@@ -40,7 +39,6 @@ func TestSoleVoterCampaignsImmediately(t *testing.T) {
 func TestBootstrapWithoutElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newStableGroup(1 << 20)
-		g.pipes = &pipeNetwork{}
 		m := newMember(t, g, "n1/A", WAL)
 		require.NoError(t, m.replica.BootstrapWithoutElection())
 		synctest.Wait()
@@ -52,7 +50,6 @@ func TestBootstrapWithoutElection(t *testing.T) {
 func TestOneOfTwoVotersWaitsForItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newStableGroup(1 << 20)
-		g.pipes = &pipeNetwork{}
 		members := g.grow(t, 2, WAL)
 		members[1].close()
 		require.Equal(t, raft.Follower, restartedState(t, members[0]))

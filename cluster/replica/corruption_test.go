@@ -28,7 +28,7 @@ func (c corruptingConn) Write(b []byte) (int, error) {
 func TestCorruptEntryIsSentAgain(t *testing.T) {
 	t.Parallel()
 	var left atomic.Int32
-	g := newStableGroup(1 << 20)
+	g := newTCPGroup(1 << 20)
 	g.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 		return corruptingConn{conn, &left}, err

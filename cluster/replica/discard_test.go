@@ -9,6 +9,7 @@ import (
 )
 
 func TestBeginDiscardSerializesCalls(t *testing.T) {
+	t.Parallel()
 	var r Replica
 	second := make(chan error, 1)
 	require.ErrorIs(t, r.BeginDiscard(func() error {

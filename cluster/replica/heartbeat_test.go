@@ -15,7 +15,7 @@ import (
 func newIdleGroup(t *testing.T) (l *member, followers []*member) {
 	t.Helper()
 	g := newStableGroup(1 << 20)
-	g.heartbeat, g.pipes = time.Second, &pipeNetwork{}
+	g.heartbeat = time.Second
 	members := g.grow(t, 3, WAL)
 	l = leader(t, members)
 	advanceClock(pause.Aligned(time.Second))

@@ -116,7 +116,7 @@ func (e proxyResolver) RaftAddr(nodeID string) (string, bool) {
 	l := w.listeners[ends]
 	if l == nil && !w.closed {
 		var err error
-		l, err = net.Listen("tcp", "127.0.0.1:0")
+		l, err = w.group.listen(w.t.Context(), "127.0.0.1:0")
 		require.NoError(w.t, err)
 		w.listeners[ends] = l
 		w.wg.Go(func() { w.serve(l, ends) })
@@ -134,7 +134,7 @@ func (w *proxyNetwork) serve(l net.Listener, ends [2]string) {
 			return
 		}
 		addr, _ := w.group.RaftAddr(ends[1])
-		to, err := net.Dial("tcp", addr)
+		to, err := w.group.dial(w.t.Context(), addr)
 		if err != nil {
 			_ = from.Close()
 			continue

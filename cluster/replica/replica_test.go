@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,6 +25,7 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/internal/pipenet"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
@@ -125,10 +127,9 @@ type group struct {
 	addrs map[string]string
 	// network, if set, proxies the connections between the members.
 	network *proxyNetwork
-	// dial, if set, opens the connections between the members.
-	dial func(ctx context.Context, addr string) (net.Conn, error)
-	// pipes, if set, replaces TCP.
-	pipes *pipeNetwork
+	// listen and dial connect the members.
+	listen func(ctx context.Context, addr string) (net.Listener, error)
+	dial   func(ctx context.Context, addr string) (net.Conn, error)
 	// retainBytes is the RetainBytes of all members, and heartbeat is their heartbeat, election and lease timeout.
 	retainBytes int64
 	heartbeat   time.Duration
@@ -138,9 +139,21 @@ type group struct {
 	hanging bool
 }
 
-// newStableGroup returns an empty group whose timeouts are long enough to keep its leader on a busy machine.
+// newStableGroup returns an empty group. Its members open no sockets, so they can run on the virtual clock. On the real
+// clock, its timeouts are long enough to keep its leader on a busy machine.
 func newStableGroup(retainBytes int64) *group {
-	return &group{addrs: make(map[string]string), retainBytes: retainBytes, heartbeat: 2 * time.Second}
+	var pipes pipenet.Network
+	return &group{addrs: make(map[string]string), listen: pipes.Listen, dial: pipes.Dial, retainBytes: retainBytes, heartbeat: 2 * time.Second}
+}
+
+// newTCPGroup is newStableGroup with sockets, which need the real clock.
+func newTCPGroup(retainBytes int64) *group {
+	g := newStableGroup(retainBytes)
+	g.listen = transport.ListenTCP
+	g.dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
+	return g
 }
 
 func (g *group) RaftAddr(nodeID string) (string, bool) {
@@ -154,11 +167,9 @@ func (g *group) RaftAddr(nodeID string) (string, bool) {
 func (m *member) start() error {
 	m.t.Helper()
 	m.metrics = prometheus.NewRegistry()
-	cfg := transport.Config{Addr: "127.0.0.1:0", Resolver: m.resolver(), Dial: m.group.dial, Registerer: m.metrics}
-	if pipes := m.group.pipes; pipes != nil {
-		cfg.Listen, cfg.Dial = pipes.listen, pipes.dial
-	}
-	tr, err := transport.Listen(m.t.Context(), cfg)
+	tr, err := transport.Listen(m.t.Context(), transport.Config{
+		Addr: "127.0.0.1:0", Resolver: m.resolver(), Listen: m.group.listen, Dial: m.group.dial, Registerer: m.metrics,
+	})
 	require.NoError(m.t, err)
 	tr.SetClusterID("c1")
 	ctx, cancel := context.WithCancel(context.Background())
@@ -194,12 +205,7 @@ func (m *member) close() {
 // newGroup bootstraps a group and grows it to n voters.
 func newGroup(t *testing.T, n int, store Store) []*member {
 	t.Helper()
-	g := newStableGroup(100)
-	g.heartbeat = time.Second
-	if n == 1 { // No other member can become the leader.
-		g.heartbeat = 300 * time.Millisecond
-	}
-	return g.grow(t, n, store)
+	return newStableGroup(100).grow(t, n, store)
 }
 
 // grow starts n members and makes them voters.
@@ -284,28 +290,31 @@ func TestGroupSurvivesRestarts(t *testing.T) {
 	t.Parallel()
 	for name, store := range map[string]Store{"wal": WAL, "bolt": Bolt} {
 		t.Run(name, func(t *testing.T) {
-			members := newStableGroup(100).grow(t, 3, store)
-			apply(t, members, "a", "b")
-			for _, m := range members {
-				requireEntries(t, m, "a", "b")
-			}
-			// The leader stops and the others continue. It restarts on another port and catches up.
-			dead := leader(t, members)
-			dead.close()
-			apply(t, members, "c")
-			require.NoError(t, dead.start())
-			requireEntries(t, dead, "a", "b", "c")
-			// Restart all members together.
-			for _, m := range members {
-				m.close()
-			}
-			for _, m := range members {
-				require.NoError(t, m.start())
-			}
-			apply(t, members, "d")
-			for _, m := range members {
-				requireEntries(t, m, "a", "b", "c", "d")
-			}
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				members := newStableGroup(100).grow(t, 3, store)
+				apply(t, members, "a", "b")
+				for _, m := range members {
+					requireEntries(t, m, "a", "b")
+				}
+				// The leader stops and the others continue. It restarts on another port and catches up.
+				dead := leader(t, members)
+				dead.close()
+				apply(t, members, "c")
+				require.NoError(t, dead.start())
+				requireEntries(t, dead, "a", "b", "c")
+				// Restart all members together.
+				for _, m := range members {
+					m.close()
+				}
+				for _, m := range members {
+					require.NoError(t, m.start())
+				}
+				apply(t, members, "d")
+				for _, m := range members {
+					requireEntries(t, m, "a", "b", "c", "d")
+				}
+			})
 		})
 	}
 }
@@ -314,25 +323,28 @@ func TestCheckpointAndSnapshotInstall(t *testing.T) {
 	t.Parallel()
 	for name, store := range map[string]Store{"wal": WAL, "bolt": Bolt} {
 		t.Run(name, func(t *testing.T) {
-			members := newGroup(t, 2, store)
-			var want []string
-			for i := range 50 {
-				want = append(want, fmt.Sprintf("entry number %d", i))
-			}
-			apply(t, members, want...)
-			l := leader(t, members)
-			require.NoError(t, l.replica.Checkpoint())
-			require.Greater(t, l.replica.FirstIndex(), uint64(40), "only RetainBytes of the log remain")
-			require.LessOrEqual(t, l.replica.LogBytes(), int64(100))
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				members := newGroup(t, 2, store)
+				var want []string
+				for i := range 50 {
+					want = append(want, fmt.Sprintf("entry number %d", i))
+				}
+				apply(t, members, want...)
+				l := leader(t, members)
+				require.NoError(t, l.replica.Checkpoint())
+				require.Greater(t, l.replica.FirstIndex(), uint64(40), "only RetainBytes of the log remain")
+				require.LessOrEqual(t, l.replica.LogBytes(), int64(100))
 
-			late := newMember(t, members[0].group, "n9/A", store)
-			members = append(members, late)
-			addVoter(t, members, late)
-			requireEntries(t, late, want...)
-			apply(t, members, "more")
-			late.close()
-			require.NoError(t, late.start())
-			requireEntries(t, late, append(want, "more")...)
+				late := newMember(t, members[0].group, "n9/A", store)
+				members = append(members, late)
+				addVoter(t, members, late)
+				requireEntries(t, late, want...)
+				apply(t, members, "more")
+				late.close()
+				require.NoError(t, late.start())
+				requireEntries(t, late, append(want, "more")...)
+			})
 		})
 	}
 }
@@ -340,47 +352,58 @@ func TestCheckpointAndSnapshotInstall(t *testing.T) {
 // RetainBytes applies to the log at the time of truncation. The log may have grown while the snapshot was written.
 func TestCheckpointWhileLogGrows(t *testing.T) {
 	t.Parallel()
-	members := newStableGroup(10_000).grow(t, 1, WAL)
-	apply(t, members, "a", "b")
-	m := members[0]
-	first := m.replica.FirstIndex()
-	m.fsm.onPersist = func() { apply(t, members, "c", "d", "e") }
-	require.NoError(t, m.replica.Checkpoint())
-	require.Equal(t, first, m.replica.FirstIndex())
+	synctest.Test(t, func(t *testing.T) {
+		members := newStableGroup(10_000).grow(t, 1, WAL)
+		apply(t, members, "a", "b")
+		m := members[0]
+		first := m.replica.FirstIndex()
+		m.fsm.onPersist = func() { apply(t, members, "c", "d", "e") }
+		require.NoError(t, m.replica.Checkpoint())
+		require.Equal(t, first, m.replica.FirstIndex())
+	})
 }
 
 // A replica reports InGroup only after it has been added.
 func TestInGroup(t *testing.T) {
-	members := newGroup(t, 1, WAL)
-	require.True(t, leader(t, members).replica.InGroup())
-	fresh := newMember(t, members[0].group, "n2/A", WAL)
-	require.False(t, fresh.replica.InGroup())
-	addVoter(t, append(members, fresh), fresh) // The new member may become the leader.
-	require.True(t, fresh.replica.InGroup())
-	require.Eventually(t, func() bool { return fresh.replica.Checkpoint() == nil }, waitFor, 10*time.Millisecond, "Checkpoint succeeds once the configuration is committed")
-	members[0].close()
-	fresh.close()
-	require.NoError(t, fresh.start())
-	require.True(t, fresh.replica.InGroup(), "a replica that is in the configuration is in the group, even without a leader")
-	_, hasLeader := fresh.replica.Leader()
-	require.False(t, hasLeader)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		members := newGroup(t, 1, WAL)
+		require.True(t, leader(t, members).replica.InGroup())
+		fresh := newMember(t, members[0].group, "n2/A", WAL)
+		require.False(t, fresh.replica.InGroup())
+		addVoter(t, append(members, fresh), fresh) // The new member may become the leader.
+		require.True(t, fresh.replica.InGroup())
+		require.Eventually(t, func() bool { return fresh.replica.Checkpoint() == nil }, waitFor, 10*time.Millisecond, "Checkpoint succeeds once the configuration is committed")
+		members[0].close()
+		fresh.close()
+		require.NoError(t, fresh.start())
+		require.True(t, fresh.replica.InGroup(), "a replica that is in the configuration is in the group, even without a leader")
+		_, hasLeader := fresh.replica.Leader()
+		require.False(t, hasLeader)
+	})
 }
 
 func TestStaleMembershipChangeIsRejected(t *testing.T) {
-	members := newGroup(t, 1, WAL)
-	l := leader(t, members)
-	require.Eventually(t, func() bool { return l.replica.Status().ConfigurationIndex > 0 }, waitFor, 10*time.Millisecond)
-	before := l.replica.Status().ConfigurationIndex
-	_, err := l.replica.ChangeMembership(t.Context(), addNonvoter, "n2/A", "127.0.0.1:1", before)
-	require.NoError(t, err)
-	_, err = l.replica.ChangeMembership(t.Context(), addNonvoter, "n3/B", "127.0.0.1:1", before)
-	require.ErrorIs(t, err, ErrStale)
-	require.ErrorIs(t, l.replica.HandOver(t.Context()), ErrNoSuccessor)
-	require.ErrorIs(t, l.replica.TransferTo(t.Context(), "n7/A"), ErrNoServer)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		members := newGroup(t, 1, WAL)
+		l := leader(t, members)
+		require.Eventually(t, func() bool { return l.replica.Status().ConfigurationIndex > 0 }, waitFor, 10*time.Millisecond)
+		before := l.replica.Status().ConfigurationIndex
+		_, err := l.replica.ChangeMembership(t.Context(), addNonvoter, "n2/A", "127.0.0.1:1", before)
+		require.NoError(t, err)
+		_, err = l.replica.ChangeMembership(t.Context(), addNonvoter, "n3/B", "127.0.0.1:1", before)
+		require.ErrorIs(t, err, ErrStale)
+		require.ErrorIs(t, l.replica.HandOver(t.Context()), ErrNoSuccessor)
+		require.ErrorIs(t, l.replica.TransferTo(t.Context(), "n7/A"), ErrNoServer)
+	})
 }
 
 func TestFastFailoverAfterLeaderCrash(t *testing.T) {
-	members := newGroup(t, 5, WAL)
+	t.Parallel()
+	g := newTCPGroup(100)
+	g.heartbeat = time.Second
+	members := g.grow(t, 5, WAL)
 	apply(t, members, "a")
 	for range 2 { // The second leader dies while the shortened timeouts are still in effect.
 		var l *member
@@ -403,34 +426,36 @@ func TestFastFailoverAfterLeaderCrash(t *testing.T) {
 // A replica that lost its files and returned under a new id does not vote on behalf of its old id.
 func TestWipedReplicaDoesNotVote(t *testing.T) {
 	t.Parallel()
-	members := newGroup(t, 3, WAL)
-	apply(t, members, "a")
-	l := leader(t, members)
-	var wiped, other *member
-	for _, m := range members {
-		switch {
-		case m == l:
-		case wiped == nil:
-			wiped = m
-		default:
-			other = m
+	synctest.Test(t, func(t *testing.T) {
+		members := newGroup(t, 3, WAL)
+		apply(t, members, "a")
+		l := leader(t, members)
+		var wiped, other *member
+		for _, m := range members {
+			switch {
+			case m == l:
+			case wiped == nil:
+				wiped = m
+			default:
+				other = m
+			}
 		}
-	}
-	wiped.close()
-	require.NoError(t, Discard(wiped.dir))
-	require.ErrorIs(t, wiped.start(), ErrMissing, "a replica must not start without its files")
-	wiped.close()
-	fresh := newMember(t, wiped.group, wiped.node()+"/B", WAL)
-	l.close()
-	require.Eventually(t, func() bool { return !other.replica.IsLeader() }, waitFor, 10*time.Millisecond, "the remaining voter must step down if it became the leader before l stopped")
-	a, b := other.replica, fresh.replica // Copy the pointers, because the last poll may outlast the test.
-	require.Never(t, func() bool { return a.IsLeader() || b.IsLeader() }, 4*time.Second, 50*time.Millisecond,
-		"one of three voters is not a quorum, even if another replica listens at a voter's address")
-	require.NoError(t, l.start())
-	members = []*member{l, other, fresh}
-	apply(t, members, "b")
-	addVoter(t, members, fresh)
-	requireEntries(t, fresh, "a", "b")
+		wiped.close()
+		require.NoError(t, Discard(wiped.dir))
+		require.ErrorIs(t, wiped.start(), ErrMissing, "a replica must not start without its files")
+		wiped.close()
+		fresh := newMember(t, wiped.group, wiped.node()+"/B", WAL)
+		l.close()
+		require.Eventually(t, func() bool { return !other.replica.IsLeader() }, waitFor, 10*time.Millisecond, "the remaining voter must step down if it became the leader before l stopped")
+		a, b := other.replica, fresh.replica // Copy the pointers, because the last poll may outlast the test.
+		require.Never(t, func() bool { return a.IsLeader() || b.IsLeader() }, 8*time.Second, 50*time.Millisecond,
+			"one of three voters is not a quorum, even if another replica listens at a voter's address")
+		require.NoError(t, l.start())
+		members = []*member{l, other, fresh}
+		apply(t, members, "b")
+		addVoter(t, members, fresh)
+		requireEntries(t, fresh, "a", "b")
+	})
 }
 
 // Open detects a modified, truncated or missing file.
@@ -462,25 +487,28 @@ func TestOpenDetectsCorruptFiles(t *testing.T) {
 	for name, inject := range faults {
 		for _, pattern := range []string{"*.wal", "durable", "snapshots/*/state.bin", "snapshots/*/meta.json"} {
 			t.Run(name+" "+strings.ReplaceAll(pattern, "/", "_"), func(t *testing.T) {
-				members := newGroup(t, 1, WAL)
-				for i := range 20 {
-					apply(t, members, fmt.Sprintf("entry number %d", i))
-				}
-				m := members[0]
-				if strings.HasPrefix(pattern, "snapshots") {
-					require.NoError(t, m.replica.Checkpoint())
-				}
-				m.close()
-				files, err := filepath.Glob(filepath.Join(m.dir, pattern))
-				require.NoError(t, err)
-				require.NotEmpty(t, files)
-				inject(t, files[0])
-				err = m.start()
-				if !errors.Is(err, raftlog.ErrCorrupt) && !errors.Is(err, ErrMissing) {
-					// A fault may be tolerated only in the file named "durable", because the log itself is then intact.
+				t.Parallel()
+				synctest.Test(t, func(t *testing.T) {
+					members := newGroup(t, 1, WAL)
+					for i := range 20 {
+						apply(t, members, fmt.Sprintf("entry number %d", i))
+					}
+					m := members[0]
+					if strings.HasPrefix(pattern, "snapshots") {
+						require.NoError(t, m.replica.Checkpoint())
+					}
+					m.close()
+					files, err := filepath.Glob(filepath.Join(m.dir, pattern))
 					require.NoError(t, err)
-					require.Contains(t, []string{"flip durable", "truncate durable"}, name+" "+pattern)
-				}
+					require.NotEmpty(t, files)
+					inject(t, files[0])
+					err = m.start()
+					if !errors.Is(err, raftlog.ErrCorrupt) && !errors.Is(err, ErrMissing) {
+						// A fault may be tolerated only in the file named "durable", because the log itself is then intact.
+						require.NoError(t, err)
+						require.Contains(t, []string{"flip durable", "truncate durable"}, name+" "+pattern)
+					}
+				})
 			})
 		}
 	}
@@ -489,94 +517,104 @@ func TestOpenDetectsCorruptFiles(t *testing.T) {
 // If the newest snapshot cannot be restored, the replica must not fall back to an older one, because the log entries
 // between the two snapshots have been truncated.
 func TestUnreadableSnapshotIsNotSkipped(t *testing.T) {
-	members := newGroup(t, 1, WAL)
-	m := members[0]
-	for _, e := range []string{"old", "new"} {
-		apply(t, members, e)
-		require.NoError(t, m.replica.Checkpoint())
-	}
-	newest := m.replica.snapshots.newestPath()
-	m.close()
-	m.unreadable = "new"
-	err := m.start()
-	require.ErrorIs(t, err, errUnreadable)
-	require.ErrorContains(t, err, newest)
-	m.close()
-	m.unreadable = ""
-	require.NoError(t, m.start())
-	requireEntries(t, m, "old", "new")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		members := newGroup(t, 1, WAL)
+		m := members[0]
+		for _, e := range []string{"old", "new"} {
+			apply(t, members, e)
+			require.NoError(t, m.replica.Checkpoint())
+		}
+		newest := m.replica.snapshots.newestPath()
+		m.close()
+		m.unreadable = "new"
+		err := m.start()
+		require.ErrorIs(t, err, errUnreadable)
+		require.ErrorContains(t, err, newest)
+		m.close()
+		m.unreadable = ""
+		require.NoError(t, m.start())
+		requireEntries(t, m, "old", "new")
+	})
 }
 
 // Closing the leader completes every operation in flight.
 func TestCloseCompletesOperationsInFlight(t *testing.T) {
-	members := newGroup(t, 1, WAL)
-	apply(t, members, "a")
-	var wg sync.WaitGroup
-	for range 8 {
-		wg.Go(func() {
-			for i := range 1000 {
-				err := members[0].replica.Await(context.Background(), func(rf *raft.Raft) raft.Future {
-					if i%2 == 0 {
-						return rf.VerifyLeader()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		members := newGroup(t, 1, WAL)
+		apply(t, members, "a")
+		var wg sync.WaitGroup
+		for range 8 {
+			wg.Go(func() {
+				for i := range 1000 {
+					err := members[0].replica.Await(context.Background(), func(rf *raft.Raft) raft.Future {
+						if i%2 == 0 {
+							return rf.VerifyLeader()
+						}
+						return rf.Apply([]byte("b"), time.Minute)
+					})
+					if err != nil {
+						assert.ErrorIs(t, err, ErrClosed)
+						return
 					}
-					return rf.Apply([]byte("b"), time.Minute)
-				})
-				if err != nil {
-					assert.ErrorIs(t, err, ErrClosed)
-					return
 				}
-			}
-		})
-	}
-	require.NoError(t, members[0].replica.Close())
-	wg.Wait()
+			})
+		}
+		require.NoError(t, members[0].replica.Close())
+		wg.Wait()
+	})
 }
 
 // The leader knows the lag of every other node, including a node that is down and one that stopped before this leader
 // was elected.
 func TestFollowerLag(t *testing.T) {
 	t.Parallel()
-	members := newStableGroup(100).grow(t, 3, WAL)
-	apply(t, members, "a")
-	requireLag := func(follower *member, lag uint64) {
-		t.Helper()
-		require.Eventually(t, func() bool { return leader(t, members).replica.FollowerLag()[follower.node()] == lag }, waitFor, 10*time.Millisecond,
-			"%s must lag by %d entries", follower.node(), lag)
-	}
-	l := leader(t, members)
-	followers := slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return m == l })
-	require.Len(t, l.replica.FollowerLag(), 2)
-	for _, f := range followers {
-		requireLag(f, 0)
-		require.Nil(t, f.replica.FollowerLag(), "only the leader reports lag")
-	}
-	followers[0].close()
-	apply(t, members, "b", "c", "d")
-	requireLag(followers[0], 3)
-	requireLag(followers[1], 0)
-	require.NoError(t, followers[0].start())
-	requireLag(followers[0], 0)
+	synctest.Test(t, func(t *testing.T) {
+		members := newStableGroup(100).grow(t, 3, WAL)
+		apply(t, members, "a")
+		requireLag := func(follower *member, lag uint64) {
+			t.Helper()
+			require.Eventually(t, func() bool { return leader(t, members).replica.FollowerLag()[follower.node()] == lag }, waitFor, 10*time.Millisecond,
+				"%s must lag by %d entries", follower.node(), lag)
+		}
+		l := leader(t, members)
+		followers := slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return m == l })
+		require.Len(t, l.replica.FollowerLag(), 2)
+		for _, f := range followers {
+			requireLag(f, 0)
+			require.Nil(t, f.replica.FollowerLag(), "only the leader reports lag")
+		}
+		followers[0].close()
+		apply(t, members, "b", "c", "d")
+		requireLag(followers[0], 3)
+		requireLag(followers[1], 0)
+		require.NoError(t, followers[0].start())
+		requireLag(followers[0], 0)
 
-	l.close()
-	require.NoError(t, l.start())
-	next := leader(t, members)
-	next.close()
-	last := leader(t, members)
-	require.Eventually(t, func() bool {
-		return last.replica.FollowerLag()[next.node()] == last.replica.Raft().LastIndex()-max(last.replica.FirstIndex(), 1)+1
-	}, waitFor, 10*time.Millisecond, "a node that never responded lacks the whole log")
+		l.close()
+		require.NoError(t, l.start())
+		next := leader(t, members)
+		next.close()
+		last := leader(t, members)
+		require.Eventually(t, func() bool {
+			return last.replica.FollowerLag()[next.node()] == last.replica.Raft().LastIndex()-max(last.replica.FirstIndex(), 1)+1
+		}, waitFor, 10*time.Millisecond, "a node that never responded lacks the whole log")
+	})
 }
 
 // After a restart, the applied index covers the snapshot even if there are no new writes.
 func TestAppliedIndexAfterRestart(t *testing.T) {
 	t.Parallel()
-	m := newStableGroup(1<<20).grow(t, 1, WAL)[0]
-	for range 5 {
-		apply(t, []*member{m}, "a")
-	}
-	before := m.replica.AppliedIndex()
-	require.NoError(t, m.replica.Checkpoint())
-	m.close()
-	require.NoError(t, m.start())
-	require.GreaterOrEqual(t, m.replica.AppliedIndex(), before)
+	synctest.Test(t, func(t *testing.T) {
+		m := newStableGroup(1<<20).grow(t, 1, WAL)[0]
+		for range 5 {
+			apply(t, []*member{m}, "a")
+		}
+		before := m.replica.AppliedIndex()
+		require.NoError(t, m.replica.Checkpoint())
+		m.close()
+		require.NoError(t, m.start())
+		require.GreaterOrEqual(t, m.replica.AppliedIndex(), before)
+	})
 }

@@ -13,7 +13,7 @@ import (
 // stored before it is durable, and each test in this file checks one of the rules that make this safe. See DESIGN.md.
 func newHangingGroup(t *testing.T, n int) (members []*member, l *member) {
 	t.Helper()
-	g := newStableGroup(1 << 20)
+	g := newTCPGroup(1 << 20)
 	g.hanging = true
 	members = g.grow(t, n, Bolt)
 	apply(t, members, "a")
