@@ -55,10 +55,11 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 				setProduceError(out, r, w, b.follows)
 				c.broker.CountProduceError(w.Topic, w.Err)
 			}
-			if out.ErrorCode != codeUnknownProducerID || w.Rules != shard.TrackedRules {
-				c.unresolved.gaps.noteOutcome(b.position, out.ErrorCode)
-			} else if c.unresolved.gaps.noteWaiting(b.position) {
+			if out.ErrorCode == codeUnknownProducerID && w.Rules == shard.TrackedRules {
+				c.gaps.noteWaiting(b.position)
 				setRetryInOrder(out)
+			} else {
+				c.gaps.noteOutcome(b.position, out.ErrorCode)
 			}
 			// A rejected batch that follows an unresolved batch stays unresolved. Otherwise the next batch could
 			// overtake the earlier, unresolved one.
@@ -139,7 +140,7 @@ func (c *requestContext) planProduce(ctx context.Context, r *kmsg.ProduceRequest
 			// must not create the producer's state, or the transaction could commit without its first records.
 			if follows || r.Version >= produceV2Version && record.Batch(p.Records).Transactional() {
 				w.Rules = shard.KafkaPipelinedRules
-			} else if position.tracked && view.FeatureLevel() >= fsm.FeatureLevelSafeguards && !c.unresolved.gaps.isAbandoned(position) {
+			} else if position.tracked && view.FeatureLevel() >= fsm.FeatureLevelSafeguards && !c.gaps.isAbandoned(position) {
 				w.Rules = shard.TrackedRules
 			}
 			writes, batches = append(writes, broker.PartitionWrite{Write: w}), append(batches, producedBatch{out, position, follows})

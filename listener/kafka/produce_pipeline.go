@@ -27,8 +27,6 @@ const maxUnresolved = 16 << 10
 //
 // The zero value is ready for use, and it is safe for concurrent use.
 type unresolvedBatches struct {
-	gaps sequenceGaps
-
 	mu   sync.Mutex
 	next map[sequenceKey]int32 // the sequence after the newest unresolved batch; guarded by mu
 }

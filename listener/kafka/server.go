@@ -75,6 +75,7 @@ type Server struct {
 	oversized    chan struct{} // a semaphore, held while a request above MaxRequestBytes is in flight
 	stallTimeout time.Duration
 	fetchMetrics fetchMetrics
+	gaps         sequenceGaps
 
 	queues        *queue.Service
 	shareSessions *shareSessions
