@@ -20,7 +20,7 @@ func (a *Groups) GroupConfigs(ctx context.Context, op access.Operation, group st
 		return nil, reason.Invalid("group", "the name is empty; there is no default resource for groups")
 	}
 	view, _ := a.locator.CurrentView(ctx)
-	return groupconfig.Effective(view.GroupConfig(group)), nil
+	return groupconfig.Describe(view.GroupConfig(group)), nil
 }
 
 // AlterGroupConfigs atomically changes the configs of a group. The group need not exist, and deleting the group does

@@ -161,6 +161,8 @@ func (a *Queues) checkDeadLetterTopic(ctx context.Context, view *fsm.View, name 
 		return err
 	}
 	switch t, exists := view.Topic(name); {
+	case exists && groupconfig.ShareOf(map[string]string{groupconfig.DeadLetterTopic: name}).DeadLetterTopic == "":
+		return reason.Invalid("config", "topic %s cannot store dead letters, because its name starts with two underscores", name)
 	case !exists:
 		return reason.Invalid("config", "dead-letter topic %s does not exist; create it with `streamhouse topic create %s --config %s=true`",
 			name, name, fsm.ConfigDeadLetters)

@@ -77,9 +77,9 @@ func (a *Queues) DescribeQueue(ctx context.Context, r *streamhousev1.DescribeQue
 	summary, keys := a.newSummary(ctx, view, g)
 	res := &streamhousev1.DescribeQueueResponse{Summary: summary}
 	if a.auth.Allows(ctx, access.DescribeConfigs, access.Group(g.Name)) {
-		for _, e := range groupconfig.Effective(view.GroupConfig(g.Name)) {
+		for _, e := range groupconfig.Describe(view.GroupConfig(g.Name)) {
 			if groupconfig.AffectsQueues(e.Name) {
-				res.Configs = append(res.Configs, &streamhousev1.QueueConfig{Name: e.Name, Value: e.Value, IsSet: e.IsSet})
+				res.Configs = append(res.Configs, &streamhousev1.QueueConfig{Name: e.Name, Value: e.Usable, IsSet: e.IsSet, Note: e.Note})
 			}
 		}
 	}

@@ -98,13 +98,15 @@ func toLatest() *streamhousev1.ResetQueueRequest {
 
 func TestCreateQueueAppliesDefaultsAndExplainsRejections(t *testing.T) {
 	withQueues(t, func(t *testing.T, f *queueFixture) {
+		f.Meta.CreateTopic(t, "__letters", 1, map[string]string{fsm.ConfigDeadLetters: "true"})
 		for want, err := range map[string]error{
 			"at least one topic":         f.create("q", nil),
 			`"none" does not exist`:      f.create("q", nil, "jobs", "none"),
 			"control characters":         f.create("q\n", nil, "jobs"),
 			"reserved":                   f.create("q.redrive", nil, "jobs"),
 			"unknown queue config":       f.create("q", map[string]string{groupconfig.ConsumerSessionTimeoutMs: "9000"}, "jobs"),
-			"must be less than":          f.create("q", map[string]string{groupconfig.ShareHeartbeatIntervalMs: "45000"}, "jobs"),
+			"must be an integer":         f.create("q", map[string]string{groupconfig.ShareHeartbeatIntervalMs: "0"}, "jobs"),
+			"two underscores":            f.create("q", lettersTo("__letters"), "jobs"),
 			"topic create none --config": f.create("q", lettersTo("none"), "jobs"),
 			"topic alter pad --config":   f.create("q", lettersTo("pad"), "jobs"),
 			"its own dead letters":       f.create("q", lettersTo("letters"), "letters"),
@@ -121,6 +123,20 @@ func TestCreateQueueAppliesDefaultsAndExplainsRejections(t *testing.T) {
 		f.Meta.MustApply(t, fsm.NewCommand(&metav1.AlterGroupConfig{Group: "q", SetConfig: map[string]string{groupconfig.AutoOffsetReset: "latest"}}))
 		require.NoError(t, f.create("q", nil, "jobs"))
 		require.Equal(t, []int64{3, 3}, f.starts(), "an existing config takes precedence over the default")
+	})
+}
+
+func TestDescribeQueueExplainsUnusableValues(t *testing.T) {
+	withQueues(t, func(t *testing.T, f *queueFixture) {
+		require.NoError(t, f.create("q", map[string]string{groupconfig.DeliveryLimit: "5000"}, "jobs"))
+		require.NoError(t, f.alter(&streamhousev1.AlterQueueRequest{SetConfig: map[string]string{groupconfig.LockDurationMs: "7200000"}}))
+		noted := make(map[string]string)
+		for _, c := range f.state(t.Context()).GetConfigs() {
+			if c.GetNote() != "" {
+				noted[c.GetName()] = c.GetValue()
+			}
+		}
+		require.Equal(t, map[string]string{groupconfig.DeliveryLimit: "1000", groupconfig.LockDurationMs: "3600000"}, noted)
 	})
 }
 

@@ -14,6 +14,8 @@ type TopicConfig struct {
 	// Value equals Default unless Explicit is set.
 	Value, Default string
 	Explicit       bool
+	// Note is the result of TopicConfigNote.
+	Note string
 }
 
 // TopicConfigs returns all configs of a topic, sorted by name. It returns nil if the caller may not describe them,
@@ -23,7 +25,7 @@ func (a *Topics) TopicConfigs(ctx context.Context, t *fsm.Topic) (configs []Topi
 		return nil
 	}
 	for _, key := range t.ConfigKeys() {
-		c := TopicConfig{Name: key, Default: a.DefaultTopicConfig(key)}
+		c := TopicConfig{Name: key, Default: a.DefaultTopicConfig(key), Note: a.TopicConfigNote(t, key)}
 		if implied, ok := t.ImpliedConfig(key); ok {
 			c.Default = implied
 		}
@@ -33,6 +35,12 @@ func (a *Topics) TopicConfigs(ctx context.Context, t *fsm.Topic) (configs []Topi
 		configs = append(configs, c)
 	}
 	return configs
+}
+
+// TopicConfigNote says which value applies instead of the one that a topic sets, and why. It returns "" if that value
+// applies.
+func (a *Topics) TopicConfigNote(t *fsm.Topic, key string) string {
+	return fsm.ConfigNote(t.Config, key, a.broker.NodeLimits().RecordBytes)
 }
 
 // DefaultTopicConfig returns the value of a config for topics that do not set it.

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/google/uuid"
@@ -43,6 +44,9 @@ type Topic struct {
 	CompactionHeld bool
 	// Mirror names the mirror that copies the topic, which is then read-only. It is empty once the topic is promoted.
 	Mirror string
+	// NodeRecordLimit is the node's --max-record-bytes if that overrides a higher max.message.bytes, and otherwise 0. Only
+	// [Admin.DescribeTopic] sets it.
+	NodeRecordLimit int
 }
 
 // Partition describes the placement and the size of a partition.
@@ -129,7 +133,11 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, partitions int32, 
 // DescribeTopic returns a topic and its partitions, or [ErrTopicNotFound].
 func (a *Admin) DescribeTopic(ctx context.Context, name string) (Topic, error) {
 	res, err := request(ctx, a.c, idempotent, api.GetTopic, &streamhousev1.GetTopicRequest{Name: name})
-	return topicFrom(res.GetTopic()), err
+	t := topicFrom(res.GetTopic())
+	if set, _ := strconv.ParseInt(t.Config["max.message.bytes"], 10, 64); set > res.GetMaxRecordBytes() {
+		t.NodeRecordLimit = int(res.GetMaxRecordBytes())
+	}
+	return t, err
 }
 
 // ListTopics returns all topics, sorted by name.

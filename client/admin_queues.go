@@ -69,6 +69,9 @@ type QueueConfig struct {
 	Name, Value string
 	// IsSet is false if the value is the default.
 	IsSet bool
+	// Note is empty unless the value that the queue sets cannot take effect. It then names that value, the one that applies
+	// instead, and the reason.
+	Note string
 }
 
 // QueuePartition is the state of a queue in one partition.
@@ -142,7 +145,7 @@ func (a *Admin) DescribeQueue(ctx context.Context, name string) (Queue, error) {
 	}
 	q := Queue{QueueSummary: queueSummaryFrom(res.GetSummary()), MembersUnavailable: res.GetMembersUnavailable(), DeadLetters: res.DeadLetters}
 	for _, c := range res.GetConfigs() {
-		q.Configs = append(q.Configs, QueueConfig{Name: c.GetName(), Value: c.GetValue(), IsSet: c.GetIsSet()})
+		q.Configs = append(q.Configs, QueueConfig{Name: c.GetName(), Value: c.GetValue(), IsSet: c.GetIsSet(), Note: c.GetNote()})
 	}
 	for _, p := range res.GetPartitions() {
 		q.Partitions = append(q.Partitions, QueuePartition{

@@ -48,20 +48,14 @@ func (t *Topic) CompactionConfig() (CompactionConfig, bool) {
 	if !t.compacts() {
 		return CompactionConfig{}, false
 	}
-	duration := func(key string, lowest int64) int64 {
-		ms, err := strconv.ParseInt(t.Config[key], 10, 64)
-		if err != nil || ms < lowest {
-			ms, _ = strconv.ParseInt(ConfigDefault(key), 10, 64)
-		}
+	duration := func(key string) int64 {
+		ms, _ := strconv.ParseInt(t.usableConfig(key), 10, 64)
 		return ms
 	}
-	ratio, err := strconv.ParseFloat(t.Config[ConfigMinDirtyRatio], 64)
-	if inRange := ratio >= 0 && ratio <= 1; err != nil || !inRange {
-		ratio, _ = strconv.ParseFloat(ConfigDefault(ConfigMinDirtyRatio), 64)
-	}
+	ratio, _ := strconv.ParseFloat(t.usableConfig(ConfigMinDirtyRatio), 64)
 	return CompactionConfig{
-		MinDirtyRatio: ratio, MinLagMs: duration(ConfigMinCompactionLag, 0), MaxLagMs: duration(ConfigMaxCompactionLag, 1),
-		DeleteRetentionMs: duration(ConfigDeleteRetention, 0), SegmentMs: duration(ConfigSegmentMs, 1),
+		MinDirtyRatio: ratio, MinLagMs: duration(ConfigMinCompactionLag), MaxLagMs: duration(ConfigMaxCompactionLag),
+		DeleteRetentionMs: duration(ConfigDeleteRetention), SegmentMs: duration(ConfigSegmentMs),
 	}, true
 }
 

@@ -49,6 +49,8 @@ const configTimestampDifference = "message.timestamp.difference.max.ms"
 // line and the table in the manual all follow from it; run `make generate` after a change.
 //
 // Only the proposer validates against this table. Apply must not use it, because another version may have other rows.
+//
+// A value that a release has accepted must stay accepted. If a config gains an effect, restrict it with usable.
 var topicConfigs = []TopicConfig{
 	{
 		Key: ConfigRetentionMs, Type: LongConfig, Default: strconv.Itoa(defaultRetentionMs),
@@ -71,26 +73,31 @@ var topicConfigs = []TopicConfig{
 		values:      oneOf("delete", "compact", "compact,delete", "delete,compact"), kafkaValues: parseCleanupPolicy,
 	},
 
-	// The configs of compaction have no range, because a release accepted every value of their types.
+	// The configs of compaction accept every value of their types, because a release did.
 	{
 		Key: ConfigMinDirtyRatio, Type: DoubleConfig, Default: "0.5", Synonym: "log.cleaner.min.cleanable.ratio",
 		Description: "The share of uncompacted bytes above which a partition is compacted.",
+		usable:      parseRatio,
 	},
 	{
 		Key: ConfigMinCompactionLag, Type: LongConfig, Default: "0", Synonym: "log.cleaner.min.compaction.lag.ms",
 		Description: "How long after its upload a record is safe from compaction.",
+		usable:      between(0, math.MaxInt64),
 	},
 	{
 		Key: ConfigMaxCompactionLag, Type: LongConfig, Default: "9223372036854775807", Synonym: "log.cleaner.max.compaction.lag.ms",
 		Description: "How long after its upload a record causes a compaction, regardless of the dirty ratio.",
+		usable:      between(1, math.MaxInt64),
 	},
 	{
 		Key: ConfigDeleteRetention, Type: LongConfig, Default: "86400000", Synonym: "log.cleaner.delete.retention.ms",
 		Description: "How long a tombstone is retained after compaction has removed the older values of its key.",
+		usable:      between(0, math.MaxInt64),
 	},
 	{
 		Key: ConfigSegmentMs, Type: LongConfig, Default: "604800000",
 		Description: "The longest time for which a few uncompacted records wait for more before they are compacted.",
+		usable:      between(1, math.MaxInt64),
 	},
 
 	{
@@ -111,7 +118,7 @@ var topicConfigs = []TopicConfig{
 	{
 		Key: ConfigDeadLetters, Type: BoolConfig, Default: "false",
 		Description: "Whether queues may write their dead letters to the topic.",
-		values:      parseBoolean,
+		values:      parseLenientBoolean, kafkaValues: parseBoolean,
 	},
 	{
 		Key: ConfigConditionalAppend, Type: BoolConfig, Default: "false", extension: true,

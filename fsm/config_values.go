@@ -85,6 +85,28 @@ func positiveOrUnlimited(value string) (stored, expected string) {
 	return value, ""
 }
 
+func parseRatio(value string) (stored, expected string) {
+	if ratio, err := strconv.ParseFloat(value, 64); err == nil && ratio >= 0 && ratio <= 1 {
+		return value, ""
+	}
+	return "", "a number from 0 to 1"
+}
+
+// parseLenientBoolean also accepts 1, t, 0 and f, as releases did before a config had an effect.
+func parseLenientBoolean(value string) (stored, expected string) {
+	stored, expected = parseBoolean(value)
+	if _, err := strconv.ParseBool(value); expected != "" && err == nil {
+		return value, ""
+	}
+	return stored, expected
+}
+
+// isTrue interprets a value that parseLenientBoolean has accepted.
+func isTrue(value string) bool {
+	value = strings.TrimSpace(value)
+	return value == "1" || strings.EqualFold(value, "t") || strings.EqualFold(value, "true")
+}
+
 func oneOf(choices ...string) configParser {
 	return func(value string) (stored, expected string) {
 		if !slices.Contains(choices, value) {

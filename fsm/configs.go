@@ -42,6 +42,8 @@ type TopicConfig struct {
 	values configParser
 	// kafkaValues is Kafka's syntax and range, if they are wider. Only Kafka clients may use them.
 	kafkaValues configParser
+	// usable limits the values that can take effect. Others are stored, but count as the default. It may be nil.
+	usable configParser
 	// extension marks a config that Apache Kafka does not have.
 	extension bool
 	// kafkaOnly marks a config that only Kafka clients may set. It is reported only for the topics that set it.
@@ -80,6 +82,39 @@ func ConfigDescription(key string) string {
 
 // ConfigHasEffect reports whether a topic config changes what this binary does.
 func ConfigHasEffect(key string) bool { return ConfigOf(key).Description != "" }
+
+// ConfigNote says which value applies instead of the one that a topic's config has for a key, and why. It returns "" if
+// that value applies, or if there is none. maxRecordBytes is the node's limit, or 0 if that is unknown.
+func ConfigNote(config map[string]string, key string, maxRecordBytes int) string {
+	stored, set := config[key]
+	switch c := ConfigOf(key); {
+	case set && c.usable != nil:
+		if _, expected := c.usable(stored); expected != "" {
+			return SubstitutionNote(stored, c.Default, "must be "+expected)
+		}
+	case set && key == ConfigMaxMessageBytes && maxRecordBytes > 0:
+		if n, _ := strconv.ParseInt(stored, 10, 64); n > int64(maxRecordBytes) {
+			return SubstitutionNote(stored, strconv.Itoa(maxRecordBytes), "must be at most the node's --max-record-bytes")
+		}
+	}
+	return ""
+}
+
+// SubstitutionNote tells a user that the stored value of a config breaks a rule, and which value applies instead.
+func SubstitutionNote(stored, applies, rule string) string {
+	return fmt.Sprintf("The value %s cannot take effect (%s), so %s applies.", quoteShort(stored), rule, cmp.Or(applies, "no value"))
+}
+
+// usableConfig returns the value of a config with a usable range, or the default if the topic sets none in that range.
+func (t *Topic) usableConfig(key string) string {
+	c := ConfigOf(key)
+	if stored, set := t.Config[key]; set {
+		if _, expected := c.usable(stored); expected == "" {
+			return stored
+		}
+	}
+	return c.Default
+}
 
 // IsExtensionConfig reports whether a topic config is one of this binary's that Apache Kafka does not have.
 func IsExtensionConfig(key string) bool { return ConfigOf(key).extension }
@@ -212,7 +247,7 @@ func (t *Topic) EffectiveConfig() EffectiveConfig {
 	set(ConfigTimestampBefore, 0, &c.TimestampBeforeMs)
 	set(ConfigTimestampAfter, 0, &c.TimestampAfterMs)
 	c.ConditionalAppend = t.Config[ConfigConditionalAppend] == "true"
-	c.DeadLetters = strings.EqualFold(strings.TrimSpace(t.Config[ConfigDeadLetters]), "true")
+	c.DeadLetters = isTrue(t.Config[ConfigDeadLetters])
 	c.AppendTime = t.Config[ConfigTimestampType] == logAppendTime
 	if policy, ok := t.Config[ConfigCleanupPolicy]; ok {
 		c.Compacted = t.hasCompactPolicy()

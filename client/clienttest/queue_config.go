@@ -1,11 +1,11 @@
 package clienttest
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -27,14 +27,15 @@ const (
 	configLetterCopy    = "errors.deadletterqueue.copy.record.enable"
 )
 
-// queueConfigs has the default of each config, and either its only other value or its range.
+// queueConfigs has the default of each config, and either its only other value or the range that can take effect. As in a
+// cluster, an integer is accepted if it has 32 bits and is at least floor.
 var queueConfigs = map[string]struct {
 	fallback, other string
-	min, max        int64
+	floor, min, max int64
 }{
-	configStart:         {fallback: "latest", other: "earliest"},
-	configLockMs:        {fallback: "30000", min: 1000, max: 3_600_000},
-	configDeliveryLimit: {fallback: "5", min: 1, max: 1000},
+	configStart:         {fallback: "latest"},
+	configLockMs:        {fallback: "30000", floor: 1000, min: 1000, max: 3_600_000},
+	configDeliveryLimit: {fallback: "5", floor: 1, min: 1, max: 1000},
 	configRenew:         {fallback: "true", other: "false"},
 	configBackoffMs:     {fallback: "0", max: math.MaxInt32},
 	configMaxBackoffMs:  {fallback: "900000", max: math.MaxInt32},
@@ -46,15 +47,36 @@ var queueConfigs = map[string]struct {
 	// These configs have no effect here.
 	configIsolation:                    {fallback: "read_uncommitted", other: "read_committed"},
 	"share.assignor":                   {fallback: "simple", other: "all"},
-	"share.partition.max.record.locks": {fallback: "2000", min: 100, max: 100_000},
-	"share.session.timeout.ms":         {fallback: "45000", min: 1000, max: 1_800_000},
-	"share.heartbeat.interval.ms":      {fallback: "5000", min: 100, max: 1_800_000},
+	"share.partition.max.record.locks": {fallback: "2000", floor: 100, min: 100, max: 100_000},
+	"share.session.timeout.ms":         {fallback: "45000", floor: 1, min: 1000, max: 1_800_000},
+	"share.heartbeat.interval.ms":      {fallback: "5000", floor: 1, min: 100, max: 1_800_000},
 }
 
 // queueConfig holds the configs that a queue sets.
 type queueConfig map[string]string
 
-func (c queueConfig) text(name string) string { return cmp.Or(c[name], queueConfigs[name].fallback) }
+// interpret returns the effective value of a config, and a note if the queue sets another one.
+func (c queueConfig) interpret(name string) (value, note string) {
+	d := queueConfigs[name]
+	stored, isSet := c[name]
+	var rule string
+	switch n, _ := strconv.ParseInt(stored, 10, 64); {
+	case !isSet:
+		return d.fallback, ""
+	case d.max > 0 && (n < d.min || n > d.max):
+		value, rule = strconv.FormatInt(min(max(n, d.min), d.max), 10), fmt.Sprintf("must be from %d to %d", d.min, d.max)
+	case name == configStart && stored != "earliest" && stored != "latest":
+		value, rule = d.fallback, "must be earliest, latest, or an ISO 8601 duration as in by_duration:PT1H"
+	default:
+		return stored, ""
+	}
+	return value, fmt.Sprintf("The value %q cannot take effect (%s), so %s applies.", stored, rule, value)
+}
+
+func (c queueConfig) text(name string) string {
+	value, _ := c.interpret(name)
+	return value
+}
 
 func (c queueConfig) number(name string) int64 {
 	n, _ := strconv.ParseInt(c.text(name), 10, 64) // The value has been validated.
@@ -74,13 +96,15 @@ func (c queueConfig) backoff(deliveries int32) time.Duration {
 func (c queueConfig) validate() error {
 	for name, value := range c {
 		d, known := queueConfigs[name]
-		switch n, err := strconv.ParseInt(value, 10, 64); {
+		switch n, err := strconv.ParseInt(value, 10, 32); {
 		case !known:
 			return invalidField("config", "unknown queue config %q", name)
+		case name == configStart && strings.HasPrefix(value, "by_duration:"):
+			return invalidField("config", "invalid %s %q: clienttest cannot start a queue by_duration", name, value)
 		case d.other != "" && !slices.Contains([]string{d.fallback, d.other}, value):
 			return invalidField("config", "invalid %s %q: must be %s or %s", name, value, d.fallback, d.other)
-		case d.max > 0 && (err != nil || n < d.min || n > d.max):
-			return invalidField("config", "invalid %s %q: must be an integer from %d to %d", name, value, d.min, d.max)
+		case d.max > 0 && (err != nil || n < d.floor):
+			return invalidField("config", "invalid %s %q: must be an integer from %d to %d", name, value, d.floor, math.MaxInt32)
 		}
 	}
 	return nil

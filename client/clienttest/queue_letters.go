@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 )
@@ -19,7 +20,7 @@ const (
 // letterProblemLocked says why a topic cannot store dead letters, or returns "".
 func (c *Cluster) letterProblemLocked(name string) string {
 	const enable = "errors.deadletterqueue.group.enable"
-	if t, ok := c.topics[name]; !ok || t.info.GetConfig()[enable] != "true" {
+	if t, ok := c.topics[name]; !ok || !slices.Contains([]string{"true", "t", "1"}, strings.ToLower(t.info.GetConfig()[enable])) {
 		return "dead-letter topic " + name + " must exist and have the config " + enable + "=true"
 	}
 	return ""

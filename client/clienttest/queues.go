@@ -174,7 +174,8 @@ func (n *Node) DescribeQueue(_ context.Context, r *streamhousev1.DescribeQueueRe
 		res.Summary = n.c.summaryLocked(q)
 		for _, name := range slices.Sorted(maps.Keys(queueConfigs)) {
 			_, isSet := q.config[name]
-			res.Configs = append(res.Configs, &streamhousev1.QueueConfig{Name: name, Value: q.config.text(name), IsSet: isSet})
+			value, note := q.config.interpret(name)
+			res.Configs = append(res.Configs, &streamhousev1.QueueConfig{Name: name, Value: value, IsSet: isSet, Note: note})
 		}
 		letters := q.config.text(configLetterTopic)
 		for _, p := range q.partitions() {

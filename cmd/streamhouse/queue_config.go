@@ -137,6 +137,7 @@ value of its record, unless you add --config errors.deadletterqueue.copy.record.
 		if err != nil {
 			return err
 		}
+		a.warnOfUnusable(config)
 		return a.printQueueChange(c.format, args[0], true, "created queue %s")
 	})
 	return c.withFlags(cmd)
@@ -183,9 +184,19 @@ queue or the command line already sets that config.`,
 		if err := admin.AlterQueue(ctx, args[0], change); err != nil {
 			return err
 		}
+		a.warnOfUnusable(change.Set)
 		return a.printQueueChange(c.format, args[0], true, "changed queue %s")
 	})
 	return c.withFlags(cmd)
+}
+
+// warnOfUnusable reports the values that were accepted, but cannot take effect whatever the queue's other configs are.
+func (a *app) warnOfUnusable(config map[string]string) {
+	for _, e := range groupconfig.Describe(config) {
+		if e.Note != "" && e.Usable != e.Value {
+			a.logf("warning: %s: %s", e.Name, e.Note)
+		}
+	}
 }
 
 func (a *app) printQueueChange(format output.Format, name string, changed bool, text string) error {

@@ -37,7 +37,8 @@ type (
 
 		DeadLetters        *int64               `json:"dead_letters"`
 		Config             map[string]string    `json:"config"`
-		Defaults           map[string]string    `json:"defaults"` // the configs that the queue does not set
+		Defaults           map[string]string    `json:"defaults"`               // the configs that the queue does not set
+		ConfigNotes        map[string]string    `json:"config_notes,omitempty"` // the configs whose values cannot take effect
 		Partitions         []queuePartitionJSON `json:"partitions"`
 		Members            []queueMemberJSON    `json:"members"`
 		MembersUnavailable bool                 `json:"members_unavailable,omitempty"`
@@ -148,13 +149,17 @@ func newQueueSummaryJSON(q client.QueueSummary) queueSummaryJSON {
 func newQueueJSON(q client.Queue) queueJSON {
 	j := queueJSON{
 		queueSummaryJSON: newQueueSummaryJSON(q.QueueSummary), DeadLetters: q.DeadLetters, MembersUnavailable: q.MembersUnavailable,
-		Config: map[string]string{}, Defaults: map[string]string{}, Partitions: []queuePartitionJSON{}, Members: []queueMemberJSON{},
+		Config: map[string]string{}, Defaults: map[string]string{}, ConfigNotes: map[string]string{},
+		Partitions: []queuePartitionJSON{}, Members: []queueMemberJSON{},
 	}
 	for _, c := range q.Configs {
 		if c.IsSet {
 			j.Config[c.Name] = c.Value
 		} else {
 			j.Defaults[c.Name] = c.Value
+		}
+		if c.Note != "" {
+			j.ConfigNotes[c.Name] = c.Note
 		}
 	}
 	for _, p := range q.Partitions {
@@ -199,6 +204,9 @@ func (a *app) writeQueue(q client.Queue) error {
 	for _, c := range q.Configs {
 		if c.IsSet {
 			configs.Add(c.Name, c.Value)
+		}
+		if c.Note != "" {
+			problems.Add(c.Name, a.style.Warn(c.Note))
 		}
 	}
 	letters := "drops the records that fail permanently"

@@ -89,6 +89,23 @@ func TestQueueCopiesRecordsToLettersUnlessToldOtherwise(t *testing.T) {
 	}
 }
 
+func TestQueueExplainsUnusableValues(t *testing.T) {
+	s := newShell(t, "t")
+	for line, note := range map[string]string{
+		"create r --topic t --lock 2h":                       "so 3600000 applies",
+		"create s --topic t --max-deliveries 5000":           "so 1000 applies",
+		"alter q --config share.auto.offset.reset=beginning": "so latest applies",
+	} {
+		s.ok("", "queue", "create", "q", "--topic", "t", "--if-missing")
+		args := strings.Fields("queue " + line)
+		r := s.run("", args...)
+		require.Equal(t, exitOK, r.code, r.stderr)
+		require.Contains(t, r.stderr, note)
+		require.Contains(t, s.ok("", "queue", "describe", args[2]), note)
+		require.Contains(t, s.ok("", "queue", "describe", args[2], "-o", "json"), note)
+	}
+}
+
 func TestQueueJobGetsItsRecord(t *testing.T) {
 	s := newShell(t, "t")
 	s.ok("k:one\n\x00:two\n", "produce", "t", "--key-separator", ":")

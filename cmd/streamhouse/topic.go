@@ -16,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // topicJSON and partitionJSON are the output of -o json. Their field names are stable.
@@ -30,6 +31,8 @@ type topicJSON struct {
 	CompactionHeld bool `json:"compaction_held,omitempty"`
 	// Mirror is omitted unless a mirror copies the topic.
 	Mirror string `json:"mirror,omitempty"`
+	// ConfigNotes explains the configs whose values cannot take effect. Only topic describe has it.
+	ConfigNotes map[string]string `json:"config_notes,omitempty"`
 }
 
 type partitionJSON struct {
@@ -248,6 +251,14 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends topicEnds, blocke
 	if !maps.Equal(ends.visible, ends.log) {
 		rows.AddColumn("VISIBLE END", func(row int) string { return offsetText(j.Details[row].HighWatermark) })
 	}
+	notes := a.newTable("CONFIG", "PROBLEM")
+	j.ConfigNotes = make(map[string]string)
+	for _, key := range slices.Sorted(maps.Keys(t.Config)) {
+		if note := fsm.ConfigNote(t.Config, key, t.NodeRecordLimit); note != "" {
+			j.ConfigNotes[key] = note
+			notes.Add(key, a.style.Warn(note))
+		}
+	}
 	if f != output.Table {
 		return output.Write(a.stdout, f, j, nil, []string{j.Name})
 	}
@@ -259,7 +270,7 @@ func (a *app) writeTopic(f output.Format, t client.Topic, ends topicEnds, blocke
 			return err
 		}
 	}
-	if err := a.appendTables(rows, a.blockersTable(j.Details)); err != nil {
+	if err := a.appendTables(rows, notes, a.blockersTable(j.Details)); err != nil {
 		return err
 	}
 	return a.writeCompaction(t, time.Now())

@@ -51,6 +51,14 @@ func TestTopicCreateIfMissing(t *testing.T) {
 	require.Contains(t, s.run("", "topic", "create", "t", "--if-missing").stderr, "topic t already exists and was not changed")
 }
 
+func TestDescribeExplainsUnusableValues(t *testing.T) {
+	s := newShell(t)
+	s.ok("", "topic", "create", "a", "--config", "min.cleanable.dirty.ratio=7")
+	for _, format := range []string{"table", "json"} {
+		require.Contains(t, s.ok("", "topic", "describe", "a", "-o", format), "so 0.5 applies")
+	}
+}
+
 func TestDescribeWithoutWatermarks(t *testing.T) {
 	s := newShell(t, "a")
 	s.node.Before = func(method string) error {

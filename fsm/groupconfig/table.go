@@ -3,7 +3,6 @@ package groupconfig
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -48,13 +47,18 @@ const (
 )
 
 // definition describes a group config.
+//
+// A value that a release has accepted must stay accepted, and one release stored the configs of share groups without using
+// them. A further restriction therefore belongs in lowest, highest or usable.
 type definition struct {
 	kind         Type
 	defaultValue string
-	// min and max limit an integer. A max of 0 means the largest 32-bit integer.
+	// min and max limit the integers that are accepted. A max of 0 means the largest 32-bit integer.
 	min, max int64
-	// check validates a string. It may be nil.
-	check func(string) error
+	// lowest and highest limit the integers that can take effect, if highest is set. Others count as the nearest of them.
+	lowest, highest int64
+	// check rejects an invalid string. If usable rejects a string, it is accepted but counts as the default. Both may be nil.
+	check, usable func(string) error
 	// extension is set if Apache Kafka lacks the config.
 	extension bool
 }
@@ -64,15 +68,15 @@ var definitions = map[string]definition{
 	ConsumerSessionTimeoutMs:    {defaultValue: "45000", min: MinSessionTimeout.Milliseconds(), max: MaxSessionTimeout.Milliseconds()},
 	ConsumerHeartbeatIntervalMs: {min: minHeartbeatInterval.Milliseconds(), max: MaxSessionTimeout.Milliseconds()},
 
-	AutoOffsetReset:          {kind: String, defaultValue: "latest", check: checkAutoOffsetReset},
+	AutoOffsetReset:          {kind: String, defaultValue: "latest", usable: checkAutoOffsetReset},
 	IsolationLevel:           {kind: String, defaultValue: "read_uncommitted", check: oneOf("read_committed", "read_uncommitted")},
-	LockDurationMs:           {defaultValue: "30000", min: minLockDuration.Milliseconds(), max: maxLockDuration.Milliseconds()},
-	DeliveryLimit:            {defaultValue: "5", min: 1, max: maxDeliveries},
-	MaxLocks:                 {defaultValue: "2000", min: 100, max: maxLocks},
+	LockDurationMs:           {defaultValue: "30000", min: minLockDuration.Milliseconds(), highest: maxLockDuration.Milliseconds()},
+	DeliveryLimit:            {defaultValue: "5", min: 1, highest: maxDeliveries},
+	MaxLocks:                 {defaultValue: "2000", min: 100, highest: maxLocks},
 	RenewEnable:              {kind: Bool, defaultValue: "true"},
-	ShareSessionTimeoutMs:    {defaultValue: "45000", min: MinSessionTimeout.Milliseconds(), max: MaxSessionTimeout.Milliseconds()},
-	ShareHeartbeatIntervalMs: {defaultValue: "5000", min: minHeartbeatInterval.Milliseconds(), max: MaxSessionTimeout.Milliseconds()},
-	DeadLetterTopic:          {kind: String, check: checkDeadLetterTopic},
+	ShareSessionTimeoutMs:    {defaultValue: "45000", min: 1, lowest: MinSessionTimeout.Milliseconds(), highest: MaxSessionTimeout.Milliseconds()},
+	ShareHeartbeatIntervalMs: {defaultValue: "5000", min: 1, lowest: minHeartbeatInterval.Milliseconds(), highest: MaxSessionTimeout.Milliseconds()},
+	DeadLetterTopic:          {kind: String, usable: checkDeadLetterTopic},
 	DeadLetterCopy:           {kind: Bool, defaultValue: "false"},
 
 	Assignor:     {kind: String, defaultValue: "simple", check: oneOf("simple", "all"), extension: true},
@@ -125,6 +129,24 @@ func (d *definition) parse(value string) (string, error) {
 	}
 }
 
+// interpret returns the value that takes effect for a stored one. If the two differ in meaning, why gives the reason.
+func (d *definition) interpret(stored string) (value string, why error) {
+	value, why = d.parse(stored) // A later release may have accepted more values.
+	if why == nil && d.usable != nil {
+		why = d.usable(value)
+	}
+	if why != nil {
+		return d.defaultValue, why
+	}
+	if d.highest > 0 {
+		lowest := max(d.min, d.lowest)
+		if n, _ := strconv.ParseInt(value, 10, 64); n < lowest || n > d.highest {
+			return strconv.FormatInt(min(max(n, lowest), d.highest), 10), fmt.Errorf("must be from %d to %d", lowest, d.highest)
+		}
+	}
+	return value, nil
+}
+
 // Parse validates the value of a config, and returns the form in which it is stored.
 func Parse(name, value string) (string, error) {
 	d, known := definitions[name]
@@ -156,17 +178,14 @@ func ParseChange(change fsm.GroupConfigChange) (fsm.GroupConfigChange, error) {
 }
 
 // Check returns an error if the configs of a group contradict each other, or the topics that it consumes as a queue.
-// Earlier releases did not compare the timeouts of share groups, so timeouts that are as before are not checked.
+// Concurrent changes in an earlier release can have stored contradictory timeouts, so only changed ones are checked.
 func Check(before, config map[string]string, topics []*fsm.Topic) error {
 	v := values(config)
-	for _, names := range [][2]string{{ConsumerHeartbeatIntervalMs, ConsumerSessionTimeoutMs}, {ShareHeartbeatIntervalMs, ShareSessionTimeoutMs}} {
-		if config[names[0]] == before[names[0]] && config[names[1]] == before[names[1]] {
-			continue
-		}
-		// A default heartbeat interval adapts to the session timeout.
-		if heartbeat, session := v.integer(names[0]), v.integer(names[1]); config[names[0]] != "" && heartbeat >= session {
-			return reason.Invalid("config", "invalid %s %d: must be less than %s, which is %d", names[0], heartbeat, names[1], session)
-		}
+	changed := func(name string) bool { return config[name] != before[name] }
+	heartbeat, session := v.integer(ConsumerHeartbeatIntervalMs), v.integer(ConsumerSessionTimeoutMs)
+	if heartbeat >= session && (changed(ConsumerHeartbeatIntervalMs) || changed(ConsumerSessionTimeoutMs)) {
+		return reason.Invalid("config", "invalid %s %d: must be less than %s, which is %d",
+			ConsumerHeartbeatIntervalMs, heartbeat, ConsumerSessionTimeoutMs, session)
 	}
 	if name := v.text(DeadLetterTopic); slices.ContainsFunc(topics, func(t *fsm.Topic) bool { return t.Name == name }) {
 		return reason.Invalid("config", "invalid %s %q: the queue would consume its own dead letters", DeadLetterTopic, name)
@@ -177,48 +196,18 @@ func Check(before, config map[string]string, topics []*fsm.Topic) error {
 // values are the configs that a group sets.
 type values map[string]string
 
-// text returns the effective value of a config. Earlier releases accepted more values for the configs of share groups,
-// and such a value counts as the default.
+// text returns the effective value of a config.
 func (v values) text(name string) string {
 	d := definitions[name]
-	if value, ok := v[name]; ok {
-		if value, err := d.parse(value); err == nil {
-			return value
-		}
+	stored, ok := v[name]
+	if !ok {
+		return d.defaultValue
 	}
-	return d.defaultValue
+	value, _ := d.interpret(stored)
+	return value
 }
 
 func (v values) integer(name string) int {
 	n, _ := strconv.Atoi(v.text(name)) // Only a config without a default fails, and counts as 0.
 	return n
-}
-
-// Entry is a config of a group with its effective value.
-type Entry struct {
-	Name, Value string
-	Type        Type
-	// Default is the value that applies if the group does not set one.
-	Default string
-	// IsSet reports whether the group sets the value.
-	IsSet bool
-	// Extension reports whether Apache Kafka lacks the config.
-	Extension bool
-}
-
-// Effective returns all configs of a group that sets the given ones, sorted by name.
-func Effective(set map[string]string) []Entry {
-	var all []Entry
-	for _, name := range slices.Sorted(maps.Keys(definitions)) {
-		d := definitions[name]
-		e := Entry{Name: name, Value: values(set).text(name), Type: d.kind, Default: d.defaultValue, Extension: d.extension}
-		if name == ConsumerHeartbeatIntervalMs {
-			e.Default = strconv.FormatInt(DefaultHeartbeat(ConsumerOf(set).Session).Milliseconds(), 10)
-		}
-		if _, e.IsSet = set[name]; !e.IsSet {
-			e.Value = e.Default
-		}
-		all = append(all, e)
-	}
-	return all
 }

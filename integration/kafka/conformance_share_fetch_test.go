@@ -185,9 +185,7 @@ func deadLetters(d *deliveryRun) {
 	created := d.peer.request(d.t, d.addr, createTopic("", 1, "errors.deadletterqueue.group.enable", "true")(topic))
 	require.Zero(d.t, created.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	leaderOf(d.t, d.leader(), topic)
-	const config = "errors.deadletterqueue.topic.name"
-	d.note("an internal topic", alterResource(kmsg.ConfigResourceTypeGroupConfig, "NAME", configOp{Name: config, Value: new("__letters")})(d.t, d.peer))
-	d.configure(config, topic)
+	d.configure("errors.deadletterqueue.topic.name", topic)
 	d.store(4)
 	a := d.consumer("a")
 	d.note("reject", a.fetch(), a.acknowledge(acks(0, 3, ackReject, ackGap, ackAccept, ackRelease)))

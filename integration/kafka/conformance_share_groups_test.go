@@ -27,20 +27,21 @@ func shareGroupExchanges() []exchange {
 	}, shareConfigExchanges()...)
 }
 
+// shareConfigExchanges omits the values that only Kafka rejects. TestUnusableShareConfigsAreStored has those.
 func shareConfigExchanges() (all []exchange) {
 	const group = kmsg.ConfigResourceTypeGroupConfig
 	var keys []string
 	var valid []configOp
 	for _, values := range [][]string{ // a key, a valid value, and invalid ones
-		{"share.auto.offset.reset", "by_duration:P1DT2H", "none", "EARLIEST", "by_duration", "by_duration:P", "by_duration:-PT1H", "by_duration:P1M"},
+		{"share.auto.offset.reset", "by_duration:P1DT2H"},
 		{"share.isolation.level", "read_committed", "READ_COMMITTED"},
-		{"share.record.lock.duration.ms", "20000", "999", "3600001"},
+		{"share.record.lock.duration.ms", "20000", "999", "2147483648"},
 		{"share.delivery.count.limit", "3", "0", "many"},
 		{"share.partition.max.record.locks", "100", "99"},
 		{"share.renew.acknowledge.enable", "FALSE", "no"},
-		{"share.session.timeout.ms", "50000", "1"},
-		{"share.heartbeat.interval.ms", "6000", "0", "45000"},
-		{"errors.deadletterqueue.topic.name", "dlq.missing", "__letters"},
+		{"share.session.timeout.ms", "50000", "0"},
+		{"share.heartbeat.interval.ms", "6000", "0"},
+		{"errors.deadletterqueue.topic.name", "dlq.missing"},
 		{"errors.deadletterqueue.copy.record.enable", "true", "1"},
 	} {
 		keys, valid = append(keys, values[0]), append(valid, configOp{Name: values[0], Value: &values[1]})

@@ -70,7 +70,7 @@ func TestQueuesWaitForTheFeatureLevel(t *testing.T) {
 	for _, config := range c.describe(queue).Configs {
 		configs[config.Name] = config.Value
 	}
-	require.Subset(t, configs, map[string]string{groupconfig.LockDurationMs: longLock, groupconfig.DeliveryLimit: "5"})
+	require.Subset(t, configs, map[string]string{groupconfig.LockDurationMs: longLock, groupconfig.DeliveryLimit: "1000"})
 	t.Logf("from %s: no queues at level %d with 1, 2 and 3 new nodes, and a rollback worked; at level %d, Java got all %d earlier jobs",
 		releaseWithoutQueues, level, fsm.FeatureLevelQueues, len(reportOf(w).counts))
 }

@@ -72,8 +72,9 @@ type QueueMember struct {
 // QueueConfig is one config of a queue.
 type QueueConfig struct {
 	Name     string `json:"name" example:"share.delivery.count.limit" doc:"The config's name."`
-	Value    string `json:"value" example:"5" doc:"The value that the queue sets, or else the default."`
+	Value    string `json:"value" example:"5" doc:"The value that the queue sets, or else the default. A value that is out of range is replaced with the one that applies."`
 	Explicit bool   `json:"explicit" doc:"Whether the queue sets the config."`
+	Note     string `json:"note,omitzero" doc:"Present if the value that the queue sets cannot take effect. It says which value applies instead, and why."`
 }
 
 // NewQueue describes a queue to create.
@@ -180,7 +181,7 @@ func (s *Server) getQueue(ctx context.Context, in *QueuePath) (*Queue, error) {
 		out.Members = append(out.Members, member)
 	}
 	for _, c := range q.GetConfigs() {
-		out.Configs = append(out.Configs, QueueConfig{Name: c.GetName(), Value: c.GetValue(), Explicit: c.GetIsSet()})
+		out.Configs = append(out.Configs, QueueConfig{Name: c.GetName(), Value: c.GetValue(), Explicit: c.GetIsSet(), Note: c.GetNote()})
 	}
 	out.Actions = s.queueActions(ctx, &out.QueueSummary)
 	return out, nil

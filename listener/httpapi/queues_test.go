@@ -59,12 +59,16 @@ func TestQueuesAreListedAndAltered(t *testing.T) {
 	}
 
 	call[noContent](f, http.MethodPatch, "/queues/q", f.marshal(QueueChange{
-		Set: map[string]string{groupconfig.DeliveryLimit: "9"}, Unset: []string{groupconfig.DeadLetterTopic},
+		Set: map[string]string{groupconfig.DeliveryLimit: "9", groupconfig.MaxLocks: "200000"}, Unset: []string{groupconfig.DeadLetterTopic},
 		AddTopics: []string{"letters"}, RemoveTopics: []string{"t"},
 	}))
 	q := f.queue()
 	require.Equal(t, []string{"letters"}, q.Topics)
-	require.Subset(t, q.Configs, []QueueConfig{{groupconfig.DeliveryLimit, "9", true}, {groupconfig.DeadLetterTopic, "", false}})
+	require.Subset(t, q.Configs, []QueueConfig{
+		{groupconfig.DeliveryLimit, "9", true, ""},
+		{groupconfig.DeadLetterTopic, "", false, ""},
+		{groupconfig.MaxLocks, "100000", true, `The value "200000" cannot take effect (must be from 100 to 100000), so 100000 applies.`},
+	})
 	require.Equal(t, []string{"reset", "alter_configs", "delete"}, q.Actions)
 }
 

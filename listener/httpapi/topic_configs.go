@@ -21,6 +21,7 @@ type TopicConfig struct {
 	Explicit    bool   `json:"explicit" doc:"Whether the topic sets the config."`
 	HasEffect   bool   `json:"has_effect" doc:"False for a config that is stored only for compatibility with Kafka."`
 	Description string `json:"description" doc:"What the config does."`
+	Note        string `json:"note,omitzero" doc:"Present if the value that the topic sets cannot take effect. It says which value applies instead, and why."`
 }
 
 // TopicConfigs lists the configs of a topic.
@@ -95,7 +96,7 @@ func (s *Server) describeTopicConfigs(ctx context.Context, t *fsm.Topic) *TopicC
 	out := new(TopicConfigs)
 	for _, c := range s.admin.TopicConfigs(ctx, t) {
 		out.Configs = append(out.Configs, TopicConfig{
-			Name: c.Name, Value: c.Value, Default: c.Default, Explicit: c.Explicit,
+			Name: c.Name, Value: c.Value, Default: c.Default, Explicit: c.Explicit, Note: c.Note,
 			HasEffect: fsm.ConfigHasEffect(c.Name), Description: fsm.ConfigDescription(c.Name),
 		})
 	}

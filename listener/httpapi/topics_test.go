@@ -54,7 +54,7 @@ func TestTopicConfigs(t *testing.T) {
 	f.Meta.FinishUpgrade(t)
 	f.Meta.CreateTopic(t, "t", 1, map[string]string{"segment.bytes": "5"})
 	changed := call[TopicConfigs](f, http.MethodPatch, "/topics/t/configs",
-		`{"set":{"retention.ms":"1d","retention.bytes":9007199254740993,"min.cleanable.dirty.ratio":0.25},"unset":["segment.bytes"]}`)
+		`{"set":{"retention.ms":"1d","retention.bytes":9007199254740993,"min.cleanable.dirty.ratio":0.25,"segment.ms":0},"unset":["segment.bytes"]}`)
 	require.Equal(t, changed, call[TopicConfigs](f, http.MethodGet, "/topics/t/configs", ""))
 	require.Len(t, changed.Configs, len(fsm.ConfigKeys()))
 	for _, want := range []TopicConfig{
@@ -63,6 +63,10 @@ func TestTopicConfigs(t *testing.T) {
 		{Name: "min.cleanable.dirty.ratio", Value: "0.25", Default: "0.5", Explicit: true, HasEffect: true},
 		{Name: "max.message.bytes", Value: "8388608", Default: "8388608", HasEffect: true},
 		{Name: "segment.bytes", Value: "1073741824", Default: "1073741824"},
+		{
+			Name: "segment.ms", Value: "0", Default: "604800000", Explicit: true, HasEffect: true,
+			Note: `The value "0" cannot take effect (must be an integer from 1 to 9223372036854775807), so 604800000 applies.`,
+		},
 	} {
 		want.Description = fsm.ConfigDescription(want.Name)
 		require.Contains(t, changed.Configs, want)

@@ -163,7 +163,7 @@ func (c *requestContext) behaviorConfigs() []configEntry {
 		staticConfig("compression.type", kmsg.ConfigTypeString, "producer"),
 		staticConfig("inter.broker.protocol.version", kmsg.ConfigTypeString, "4.0"),
 	}
-	for _, config := range groupconfig.Effective(nil) {
+	for _, config := range groupconfig.Describe(nil) {
 		switch config.Name {
 		case groupconfig.ConsumerSessionTimeoutMs, groupconfig.ConsumerHeartbeatIntervalMs, groupconfig.ShareSessionTimeoutMs,
 			groupconfig.ShareHeartbeatIntervalMs, groupconfig.LockDurationMs, groupconfig.DeliveryLimit, groupconfig.MaxLocks:

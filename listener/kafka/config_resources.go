@@ -23,6 +23,8 @@ type configEntry struct {
 	readOnly bool
 	// defaultValue is the default value of a config that has been overridden, and nil otherwise.
 	defaultValue *string
+	// note is set if another value applies. It is reported as the documentation.
+	note string
 }
 
 // configChange describes the changes to one resource in an AlterConfigs or IncrementalAlterConfigs request.
@@ -45,7 +47,9 @@ func newReplaceChange(r *kmsg.AlterConfigsRequestResource, validateOnly bool) *c
 }
 
 // describeResourceConfigs returns the part of a DescribeConfigs response for a resource that is not a topic.
-func (c *requestContext) describeResourceConfigs(ctx context.Context, requested *kmsg.DescribeConfigsRequestResource, synonyms bool) kmsg.DescribeConfigsResponseResource {
+func (c *requestContext) describeResourceConfigs(
+	ctx context.Context, r *kmsg.DescribeConfigsRequest, requested *kmsg.DescribeConfigsRequestResource,
+) kmsg.DescribeConfigsResponseResource {
 	var entries []configEntry
 	var err error
 	switch name := requested.ResourceName; requested.ResourceType {
@@ -67,17 +71,20 @@ func (c *requestContext) describeResourceConfigs(ctx context.Context, requested 
 	out.ErrorCode, out.ErrorMessage = c.clusterError(ctx, err)
 	for i := range entries {
 		if len(requested.ConfigNames) == 0 || slices.Contains(requested.ConfigNames, entries[i].name) {
-			out.Configs = append(out.Configs, entries[i].describe(synonyms))
+			out.Configs = append(out.Configs, entries[i].describe(r))
 		}
 	}
 	return out
 }
 
-func (e *configEntry) describe(synonyms bool) kmsg.DescribeConfigsResponseResourceConfig {
+func (e *configEntry) describe(r *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
 	out.Name, out.Value, out.ConfigType, out.Source, out.ReadOnly = e.name, e.value, e.kind, e.source, e.readOnly
 	out.IsDefault = e.source == kmsg.ConfigSourceDefaultConfig
-	if synonyms && e.value != nil && e.source != kmsg.ConfigSourceDynamicBrokerLoggerConfig {
+	if r.IncludeDocumentation && e.note != "" {
+		out.Documentation = &e.note
+	}
+	if r.IncludeSynonyms && e.value != nil && e.source != kmsg.ConfigSourceDynamicBrokerLoggerConfig {
 		out.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{{Name: e.name, Value: e.value, Source: e.source}}
 		if e.defaultValue != nil {
 			out.ConfigSynonyms = append(out.ConfigSynonyms,

@@ -99,6 +99,19 @@ func TestGroupConfigs(t *testing.T) {
 	require.Equal(t, codeRequestTimedOut, f.setResourceConfig(t, group, "g", groupconfig.ConsumerSessionTimeoutMs, ""))
 }
 
+func TestUnusableGroupConfigIsReportedAsStored(t *testing.T) {
+	const group = kmsg.ConfigResourceTypeGroupConfig
+	f := newFixture(t)
+	f.Meta.FinishUpgrade(t)
+	require.Zero(t, f.setResourceConfig(t, group, "g", groupconfig.LockDurationMs, "7200000"))
+	r := &kmsg.DescribeConfigsRequest{Version: 4, IncludeDocumentation: true, Resources: []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: group, ResourceName: "g", ConfigNames: []string{groupconfig.LockDurationMs}},
+	}}
+	config := roundTrip(t, f.dial(t), r, &kmsg.DescribeConfigsResponse{}).Resources[0].Configs[0]
+	require.Equal(t, "7200000", *config.Value)
+	require.Contains(t, *config.Documentation, "so 3600000 applies")
+}
+
 // A repeated resource is described once, with every config that any of its entries selects.
 func TestDescribeConfigsMergesRepeatedResources(t *testing.T) {
 	f := newAdminFixture(t)

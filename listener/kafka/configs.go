@@ -26,7 +26,7 @@ func (c *requestContext) describeConfigs(ctx context.Context, r *kmsg.DescribeCo
 	for i := range r.Resources {
 		requested := &r.Resources[i]
 		if requested.ResourceType != kmsg.ConfigResourceTypeTopic {
-			res.Resources = append(res.Resources, c.describeResourceConfigs(ctx, requested, r.IncludeSynonyms))
+			res.Resources = append(res.Resources, c.describeResourceConfigs(ctx, r, requested))
 			continue
 		}
 		res.Resources, topics = append(res.Resources, c.describeTopicConfigs(ctx, r, requested, topics[0])), topics[1:]

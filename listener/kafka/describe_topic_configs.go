@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -66,7 +67,7 @@ func (c *requestContext) describeTopicConfigs(
 			})
 		}
 		if r.IncludeDocumentation {
-			d.Documentation = new(fsm.ConfigDescription(key))
+			d.Documentation = new(strings.TrimSpace(fsm.ConfigDescription(key) + " " + c.admin.TopicConfigNote(found.Topic, key)))
 		}
 		out.Configs = append(out.Configs, d)
 	}

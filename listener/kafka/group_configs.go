@@ -20,7 +20,8 @@ var groupConfigTypes = map[groupconfig.Type]kmsg.ConfigType{
 	groupconfig.List:   kmsg.ConfigTypeList,
 }
 
-// describeGroupConfigs returns all configs of a group (KIP-848). The group does not have to exist.
+// describeGroupConfigs returns all configs of a group (KIP-848). The group does not have to exist. A value is
+// reported as it was stored, even if another one applies.
 func (c *requestContext) describeGroupConfigs(ctx context.Context, group string) ([]configEntry, error) {
 	configs, err := c.admin.GroupConfigs(ctx, access.DescribeConfigs, group)
 	// Tools copy what they find here to Apache Kafka, which would reject an extension.
@@ -28,7 +29,7 @@ func (c *requestContext) describeGroupConfigs(ctx context.Context, group string)
 	all := make([]configEntry, len(configs))
 	for i := range configs {
 		config := &configs[i]
-		all[i] = configEntry{name: config.Name, value: &config.Value, kind: groupConfigTypes[config.Type], source: kmsg.ConfigSourceDefaultConfig}
+		all[i] = configEntry{name: config.Name, value: &config.Value, kind: groupConfigTypes[config.Type], source: kmsg.ConfigSourceDefaultConfig, note: config.Note}
 		if config.IsSet {
 			all[i].source, all[i].defaultValue = kmsg.ConfigSourceGroupConfig, &config.Default
 		}
@@ -36,6 +37,7 @@ func (c *requestContext) describeGroupConfigs(ctx context.Context, group string)
 	return all, err
 }
 
+// alterGroupConfigs changes the configs of a group. Unlike Kafka, it accepts values that share groups cannot use.
 func (c *requestContext) alterGroupConfigs(ctx context.Context, change *configChange) error {
 	configs, err := c.admin.GroupConfigs(ctx, access.AlterConfigs, change.name)
 	if err != nil {

@@ -245,6 +245,7 @@ func TestDescribeTopicConfigs(t *testing.T) {
 		require.NotEmpty(t, *config.Documentation, config.Name)
 		if config.Name == "max.message.bytes" {
 			require.Equal(t, "300000000", *config.Value)
+			require.Contains(t, *config.Documentation, "so 8388608 applies")
 			require.Equal(t, "message.max.bytes", config.ConfigSynonyms[1].Name)
 		}
 	}

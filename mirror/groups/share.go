@@ -58,7 +58,7 @@ func startOffsetsOf(res *kmsg.DescribeShareGroupOffsetsResponse) (groups []kmsg.
 // defaults of their own.
 func shareConfigOf(c source.Config) (map[string]string, error) {
 	config := make(map[string]string)
-	for _, e := range groupconfig.Effective(nil) {
+	for _, e := range groupconfig.Describe(nil) {
 		if value, ok := c.Values[e.Name]; ok && value != e.Default && groupconfig.AffectsQueues(e.Name) {
 			var err error
 			if config[e.Name], err = groupconfig.Parse(e.Name, value); err != nil {

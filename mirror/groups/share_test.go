@@ -59,12 +59,13 @@ func TestShareGroupsGetTheirStartOffsetsAndConfigs(t *testing.T) {
 			return s.Offset
 		}
 		config := map[string]string{groupconfig.IsolationLevel: "read_committed", groupconfig.DeliveryLimit: "5", "share.unknown": "1"}
+		config[groupconfig.LockDurationMs] = "7200000" // The source may allow more than a queue can use.
 		f.setGroup("q", fakeGroup{groupType: typeShare, offsets: positions{"in": 5, "out": -1}, members: 3, config: config})
 		f.setGroup("local", fakeGroup{groupType: typeShare, offsets: positions{"in": 5}})
 		f.setGroup("denied", fakeGroup{groupType: typeShare, offsets: positions{"in": 5}, errorCode: kerr.GroupAuthorizationFailed.Code})
 		f.rounds(2)
 		require.EqualValues(t, 5, start())
-		require.Equal(t, map[string]string{groupconfig.IsolationLevel: "read_committed"}, f.Meta.View().GroupConfig("q"))
+		require.Equal(t, map[string]string{groupconfig.IsolationLevel: "read_committed", groupconfig.LockDurationMs: "7200000"}, f.Meta.View().GroupConfig("q"))
 		require.Equal(t, 1, f.Meta.View().NumShareGroups())
 		require.Empty(t, f.stored("q"))
 		status := format(f.copier.Status())

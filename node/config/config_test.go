@@ -326,6 +326,15 @@ func TestHomeDirectory(t *testing.T) {
 	require.ErrorContains(t, err, "current user's home directory")
 }
 
+func TestSpellingsOfTheFirstReleaseStayAccepted(t *testing.T) {
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.Mkdir("~logs", 0o700))
+	cfg, err := Load(Sources{Flags: map[string]string{"data-dir": "~logs", "max-record-bytes": "+1MiB"}})
+	require.NoError(t, err)
+	require.Equal(t, "~logs", cfg.DataDir)
+	require.Equal(t, 1<<20, cfg.MaxRecordBytes)
+}
+
 // Each setting is reported with its value and source.
 func TestEffectiveSettings(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "node.yaml")

@@ -193,6 +193,9 @@ func expandHome(dir string) (string, error) {
 	case !ok:
 		return dir, nil
 	case rest != "" && rest[0] != '/':
+		if _, err := os.Stat(dir); err == nil { // The first release took such a name literally, and created the directory.
+			return dir, nil
+		}
 		return "", fmt.Errorf("%q: ~ can only refer to the current user's home directory", dir)
 	}
 	home, err := os.UserHomeDir()

@@ -179,8 +179,8 @@ func price(p *float64) value {
 func size[T int | int64](p *T, lo, hi T) value {
 	format := func(n T) string { return units.FormatSize(int64(n)) }
 	return bounded(p, "size", lo, hi, format, func(s, limits string) (T, error) {
-		n, err := units.ParseSize(s)
-		if err == nil && n > int64(hi) { // checked before the conversion, because n may overflow T
+		n, err := units.ParseSize(strings.TrimPrefix(s, "+")) // The first release accepted the sign.
+		if err == nil && n > int64(hi) {                      // checked before the conversion, because n may overflow T
 			err = fmt.Errorf("%s is outside the allowed range of %s", s, limits)
 		}
 		return T(n), err

@@ -1024,7 +1024,10 @@ type QueueConfig struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Value string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	// False if the value is the default.
-	IsSet         bool `protobuf:"varint,3,opt,name=is_set,json=isSet,proto3" json:"is_set,omitempty"`
+	IsSet bool `protobuf:"varint,3,opt,name=is_set,json=isSet,proto3" json:"is_set,omitempty"`
+	// Empty unless the value that the queue sets cannot take effect. It then names that value, the one that applies instead,
+	// and the reason.
+	Note          string `protobuf:"bytes,4,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1078,6 +1081,13 @@ func (x *QueueConfig) GetIsSet() bool {
 		return x.IsSet
 	}
 	return false
+}
+
+func (x *QueueConfig) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
 }
 
 // CreateQueueRequest describes a new queue.
@@ -2338,11 +2348,12 @@ const file_streamhouse_v1_queue_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\x05R\n" +
-	"partitions\"N\n" +
+	"partitions\"b\n" +
 	"\vQueueConfig\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x15\n" +
-	"\x06is_set\x18\x03 \x01(\bR\x05isSet\"\xc3\x01\n" +
+	"\x06is_set\x18\x03 \x01(\bR\x05isSet\x12\x12\n" +
+	"\x04note\x18\x04 \x01(\tR\x04note\"\xc3\x01\n" +
 	"\x12CreateQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12F\n" +

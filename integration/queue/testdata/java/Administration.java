@@ -85,9 +85,8 @@ class Administration extends Scenario {
   }
 
   public void invalidConfigs() {
-    for (String config : List.of("share.auto.offset.reset=by_duration:2h", "share.auto.offset.reset=by_duration:-PT2H",
-        "share.isolation.level=all", "share.record.lock.duration.ms=10", "share.delivery.count.limit=0",
-        "share.partition.max.record.locks=1", "errors.deadletterqueue.topic.name=__letters")) {
+    for (String config : List.of("share.isolation.level=all", "share.record.lock.duration.ms=10", "share.delivery.count.limit=0",
+        "share.partition.max.record.locks=1")) {
       fails(InvalidConfigurationException.class, () -> configure(config));
     }
   }

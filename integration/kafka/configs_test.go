@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -51,4 +52,40 @@ func TestGroupConfigsApplyToExistingMembers(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// Apache Kafka rejects these values with INVALID_CONFIG. A release of StreamHouse has accepted them, so they stay accepted.
+func TestUnusableShareConfigsAreStored(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true})
+	addr := c.ListenKafka()[0]
+	c.Start()
+	c.WaitInSync(syncTimeout)
+	p := peer{addr: addr, name: "jobs", versions: versionsOf(t, addr)}
+	for key, values := range map[string][]string{
+		"share.auto.offset.reset":           {"none", "EARLIEST", "by_duration", "by_duration:P", "by_duration:-PT1H", "by_duration:P1M"},
+		"share.record.lock.duration.ms":     {"3600001"},
+		"share.session.timeout.ms":          {"1"},
+		"share.heartbeat.interval.ms":       {"45000"},
+		"errors.deadletterqueue.topic.name": {"__letters"},
+	} {
+		for _, value := range values {
+			require.Zero(t, alterResource(kmsg.ConfigResourceTypeGroupConfig, "NAME", configOp{Name: key, Value: &value})(t, p), "%s=%s", key, value)
+			res := describeResource(kmsg.ConfigResourceTypeGroupConfig, "NAME", key)(t, p).(*kmsg.DescribeConfigsResponse)
+			require.Equal(t, value, *res.Resources[0].Configs[0].Value)
+		}
+	}
+}
+
+func TestDescribeTopicNamesTheNodeLimitThatOverridesAConfig(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Plaintext: true, Flags: map[string]string{"max-record-bytes": "4096"}})
+	c.Start()
+	c.WaitInSync(syncTimeout)
+	for value, want := range map[string]int{"4096": 0, "4097": 4096} {
+		c.CreateTopic(value, 1, map[string]string{"max.message.bytes": value})
+		described, err := client.NewAdmin(c.Client(client.Config{})).DescribeTopic(t.Context(), value)
+		require.NoError(t, err)
+		require.Equal(t, want, described.NodeRecordLimit)
+	}
 }
