@@ -123,21 +123,21 @@ func TestRecordRoundTrip(t *testing.T) {
 }
 
 func TestConsumeThroughFaults(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, 2)
-	f.fill(t, 2, 60)
-	var calls atomic.Int32
-	f.before(onMethods(func() error {
-		switch calls.Add(1) % 5 {
-		case 1:
-			return clienttest.Error(codes.Unavailable, streamhousev1.ErrorReason_ERROR_REASON_NO_LEADER, "no leader", nil)
-		case 2:
-			return clienttest.Break()
-		default:
-			return nil
-		}
-	}, "Consume"))
-	poll(t, f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}}), 120)
+	testVirtual(t, 2, func(t *testing.T, f *fixture) {
+		f.fill(t, 2, 60)
+		var calls atomic.Int32
+		f.before(onMethods(func() error {
+			switch calls.Add(1) % 5 {
+			case 1:
+				return clienttest.Error(codes.Unavailable, streamhousev1.ErrorReason_ERROR_REASON_NO_LEADER, "no leader", nil)
+			case 2:
+				return clienttest.Break()
+			default:
+				return nil
+			}
+		}, "Consume"))
+		poll(t, f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}}), 120)
+	})
 }
 
 func TestSeekAndPause(t *testing.T) {

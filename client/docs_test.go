@@ -81,6 +81,7 @@ import (
 
 // All Go examples in the client's manual page compile.
 func TestManualExamplesCompile(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile("../docs/clients/go.md")
 	require.NoError(t, err)
 	sources := []string{manualPreamble}

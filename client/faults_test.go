@@ -30,26 +30,26 @@ func hang(t *testing.T, methods ...string) func(string) error {
 // A member keeps its session and its partitions when one node accepts requests but never responds.
 func TestHeartbeatsAvoidUnresponsiveNode(t *testing.T) {
 	const session = 6 * time.Second
-	t.Parallel()
-	f := newFixture(t, 1)
-	var unresponsive [2]atomic.Bool
-	for i, n := range f.nodes {
-		hangHook := hang(t, "GroupHeartbeat")
-		n.Before = func(method string) error {
-			if unresponsive[i].Load() {
-				return hangHook(method)
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		var unresponsive [2]atomic.Bool
+		for i, n := range f.nodes {
+			hangHook := hang(t, "GroupHeartbeat")
+			n.Before = func(method string) error {
+				if unresponsive[i].Load() {
+					return hangHook(method)
+				}
+				return nil
 			}
-			return nil
 		}
-	}
-	f.fill(t, 1, 5)
-	r, callbacks := f.member(t, client.ConsumerConfig{SessionTimeout: session})
-	poll(t, r, 5)
-	callbacks.take()
-	unresponsive[0].Store(true)
-	requireIdle(t, r, 2*session)
-	require.Empty(t, callbacks.take(), "no partition should be lost")
-	require.Len(t, r.Assignment(), 1)
+		f.fill(t, 1, 5)
+		r, callbacks := f.member(t, client.ConsumerConfig{SessionTimeout: session})
+		poll(t, r, 5)
+		callbacks.take()
+		unresponsive[0].Store(true)
+		requireIdle(t, r, 2*session)
+		require.Empty(t, callbacks.take(), "no partition should be lost")
+		require.Len(t, r.Assignment(), 1)
+	})
 }
 
 // After a call with a short deadline times out, the next call uses another node.
@@ -67,20 +67,20 @@ func TestShortCallsAvoidUnresponsiveNode(t *testing.T) {
 
 // The delivery timeout applies even when a node stops reading and gRPC flow control blocks the sender.
 func TestDeliveryTimeoutWithBlockedStream(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, 1)
-	f.before(hang(t, "write"))
-	p := f.producer(t, client.ProducerConfig{DeliveryTimeout: time.Second, BatchBytes: 100 << 10, Linger: -1})
-	var s resultRecorder
-	value := strings.Repeat("x", 90<<10)
-	for range 10 {
-		require.NoError(t, p.Produce(t.Context(), &client.Record{Topic: "t", Value: []byte(value)}, s.promise))
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	err := p.Flush(ctx)
-	require.ErrorIs(t, err, client.ErrDeliveryTimeout)
-	require.NotErrorIs(t, err, context.DeadlineExceeded)
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		f.before(hang(t, "write"))
+		p := f.producer(t, client.ProducerConfig{DeliveryTimeout: time.Second, BatchBytes: 100 << 10, Linger: -1})
+		var s resultRecorder
+		value := strings.Repeat("x", 90<<10)
+		for range 10 {
+			require.NoError(t, p.Produce(t.Context(), &client.Record{Topic: "t", Value: []byte(value)}, s.promise))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		err := p.Flush(ctx)
+		require.ErrorIs(t, err, client.ErrDeliveryTimeout)
+		require.NotErrorIs(t, err, context.DeadlineExceeded)
+	})
 }
 
 // Flush waits for running promises and reports failures.
@@ -136,12 +136,12 @@ func TestStaleHighWatermarkDoesNotResetOffset(t *testing.T) {
 
 // The Reset policy applies to an offset that stays above the high watermark.
 func TestOffsetAboveHighWatermarkIsReset(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, 1)
-	f.fill(t, 1, 3)
-	r := f.consumer(t, client.ConsumerConfig{Partitions: []client.TopicPartition{t0}})
-	require.NoError(t, r.Seek(t0, 7))
-	require.Equal(t, numbers(3), values(poll(t, r, 3)))
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		f.fill(t, 1, 3)
+		r := f.consumer(t, client.ConsumerConfig{Partitions: []client.TopicPartition{t0}})
+		require.NoError(t, r.Seek(t0, 7))
+		require.Equal(t, numbers(3), values(poll(t, r, 3)))
+	})
 }
 
 // recreateTopic deletes and recreates topic t, writes nine records, and returns them as polled by r.
@@ -199,25 +199,25 @@ func TestConsumeThroughTransientErrors(t *testing.T) {
 
 // A missing topic is reported once, does not block other topics, and is read once it exists.
 func TestMissingTopicIsReadLater(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, 1)
-	f.fill(t, 1, 3)
-	r := f.consumer(t, client.ConsumerConfig{Topics: []string{"later", "t"}})
-	reported := 0
-	var got []client.Record
-	for len(got) < 3 || reported == 0 {
-		records, err := r.Poll(t.Context())
-		if err != nil {
-			require.ErrorIs(t, err, client.ErrTopicNotFound)
-			reported++
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		f.fill(t, 1, 3)
+		r := f.consumer(t, client.ConsumerConfig{Topics: []string{"later", "t"}})
+		reported := 0
+		var got []client.Record
+		for len(got) < 3 || reported == 0 {
+			records, err := r.Poll(t.Context())
+			if err != nil {
+				require.ErrorIs(t, err, client.ErrTopicNotFound)
+				reported++
+			}
+			got = append(got, records...)
 		}
-		got = append(got, records...)
-	}
-	require.Equal(t, 1, reported)
-	f.createTopic(t, "later", 1)
-	p := f.producer(t, client.ProducerConfig{})
-	require.NoError(t, p.ProduceSync(t.Context(), &client.Record{Topic: "later", Value: []byte("x")}))
-	require.Equal(t, []string{"x"}, values(poll(t, r, 1)))
+		require.Equal(t, 1, reported)
+		f.createTopic(t, "later", 1)
+		p := f.producer(t, client.ProducerConfig{})
+		require.NoError(t, p.ProduceSync(t.Context(), &client.Record{Topic: "later", Value: []byte("x")}))
+		require.Equal(t, []string{"x"}, values(poll(t, r, 1)))
+	})
 }
 
 // Poll reports an invalid topic name.
@@ -300,25 +300,26 @@ func TestPausedPartitionsDoNotStarveOthers(t *testing.T) {
 
 // A revoked partition is not released while the commit of its offset is failing.
 func TestRevocationWaitsForCommit(t *testing.T) {
-	f := newFixture(t, 2)
-	f.fill(t, 2, 5)
-	var disconnected atomic.Bool
-	disconnected.Store(true)
-	f.before(onMethods(failWhile(&disconnected, clienttest.Break()), "CommitOffset"))
-	first, _ := f.member(t, client.ConsumerConfig{AutoCommitInterval: time.Hour})
-	poll(t, first, 10)
-	second, _ := f.member(t, client.ConsumerConfig{})
-	requireIdle(t, second, 300*time.Millisecond)
-	for range 10 {
-		pollUntil(t, first, func() bool { return true })
-	}
-	require.Len(t, first.Assignment(), 2)
-	disconnected.Store(false)
-	pollUntil(t, first, func() bool { return len(first.Assignment()) == 1 })
-	pollUntil(t, second, func() bool { return len(second.Assignment()) == 1 })
-	for p := range 2 {
-		require.EqualValues(t, 5, f.cluster.Offset("g", "t", p))
-	}
+	testVirtual(t, 2, func(t *testing.T, f *fixture) {
+		f.fill(t, 2, 5)
+		var disconnected atomic.Bool
+		disconnected.Store(true)
+		f.before(onMethods(failWhile(&disconnected, clienttest.Break()), "CommitOffset"))
+		first, _ := f.member(t, client.ConsumerConfig{AutoCommitInterval: time.Hour})
+		poll(t, first, 10)
+		second, _ := f.member(t, client.ConsumerConfig{})
+		requireIdle(t, second, 300*time.Millisecond)
+		for range 10 {
+			pollUntil(t, first, func() bool { return true })
+		}
+		require.Len(t, first.Assignment(), 2)
+		disconnected.Store(false)
+		pollUntil(t, first, func() bool { return len(first.Assignment()) == 1 })
+		pollUntil(t, second, func() bool { return len(second.Assignment()) == 1 })
+		for p := range 2 {
+			require.EqualValues(t, 5, f.cluster.Offset("g", "t", p))
+		}
+	})
 }
 
 // A consumer that is closed while it is joining does not remain in the group.

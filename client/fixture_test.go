@@ -2,15 +2,20 @@ package client_test
 
 import (
 	"context"
+	"net"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/client/clienttest"
 )
@@ -23,15 +28,55 @@ type fixture struct {
 
 	cluster *clienttest.Cluster
 	nodes   [2]*clienttest.Node
+	dial    dialFunc // nil on the real clock
 }
+
+type dialFunc = func(ctx context.Context, addr string) (net.Conn, error)
 
 func newFixture(t *testing.T, partitions int32) *fixture {
 	t.Helper()
-	f := &fixture{cluster: clienttest.New()}
-	f.nodes = [2]*clienttest.Node{f.cluster.Start(t), f.cluster.Start(t)}
-	f.Client = newClient(t, client.Config{Addrs: []string{f.nodes[0].Addr(), f.nodes[1].Addr()}})
-	f.createTopic(t, "t", partitions)
+	f := startNodes(t)
+	f.connect(t, partitions)
 	return f
+}
+
+// testVirtual runs a test on a virtual clock. Its nodes cannot be killed, and its own clients must use f.dial.
+func testVirtual(t *testing.T, partitions int32, test func(*testing.T, *fixture)) {
+	t.Helper()
+	f := startNodes(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.dial = serveInMemory(t, f.nodes[:], func(int) grpc.ServerOption { return grpc.EmptyServerOption{} })
+		f.connect(t, partitions)
+		test(t, f)
+	})
+}
+
+func startNodes(t *testing.T) *fixture {
+	t.Helper()
+	c := clienttest.New()
+	return &fixture{cluster: c, nodes: [2]*clienttest.Node{c.Start(t), c.Start(t)}}
+}
+
+// serveInMemory serves the nodes without sockets, because a goroutine that waits for a socket stops the virtual clock.
+func serveInMemory(t *testing.T, nodes []*clienttest.Node, option func(node int) grpc.ServerOption) dialFunc {
+	t.Helper()
+	listeners := make(map[string]*bufconn.Listener)
+	for i, n := range nodes {
+		l, server := bufconn.Listen(1<<20), grpc.NewServer(option(i), grpc.WaitForHandlers(true))
+		listeners[n.Addr()] = l
+		streamhousev1.RegisterStreamHouseServiceServer(server, n)
+		streamhousev1.RegisterClusterServiceServer(server, n)
+		streamhousev1.RegisterQueueServiceServer(server, n)
+		go func() { _ = server.Serve(l) }()
+		t.Cleanup(server.Stop)
+	}
+	return func(ctx context.Context, addr string) (net.Conn, error) { return listeners[addr].DialContext(ctx) }
+}
+
+func (f *fixture) connect(t *testing.T, partitions int32) {
+	t.Helper()
+	f.Client = newClient(t, client.Config{Addrs: []string{f.nodes[0].Addr(), f.nodes[1].Addr()}, Dial: f.dial})
+	f.createTopic(t, "t", partitions)
 }
 
 // before sets the Before hook on all nodes.
@@ -87,7 +132,7 @@ func newClient(t *testing.T, cfg client.Config) *client.Client {
 // uses it.
 func (f *fixture) createTopic(t *testing.T, name string, partitions int32) {
 	t.Helper()
-	c := newClient(t, client.Config{Addrs: []string{f.nodes[0].Addr()}})
+	c := newClient(t, client.Config{Addrs: []string{f.nodes[0].Addr()}, Dial: f.dial})
 	_, err := client.NewAdmin(c).CreateTopic(t.Context(), name, partitions, nil)
 	require.NoError(t, err)
 }

@@ -110,42 +110,42 @@ func TestCloseReportsLostPartitions(t *testing.T) {
 }
 
 func TestMaxPollIntervalLeavesGroup(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, 1)
-	f.fill(t, 1, 5)
-	r, callbacks := f.member(t, client.ConsumerConfig{MaxPollInterval: 3 * time.Second, ManualCommit: true})
-	poll(t, r, 5)
-	callbacks.take()
-	require.Eventually(t, func() bool { return len(f.cluster.Members("g")) == 0 }, 10*time.Second, time.Millisecond)
-	err := r.Commit(t.Context())
-	require.ErrorIs(t, err, client.ErrMaxPollInterval, "the next call to any method should report the expiry")
-	require.ErrorIs(t, err, client.ErrNotOwned)
-	require.ErrorIs(t, r.Seek(client.TopicPartition{Topic: "t"}, 0), client.ErrMaxPollInterval)
-	_, err = r.Poll(t.Context())
-	require.ErrorIs(t, err, client.ErrMaxPollInterval)
-	require.NoError(t, r.Commit(t.Context()), "the expiry should be reported only until Poll returns it")
-	require.Equal(t, []string{"lost t/0"}, callbacks.take())
-	poll(t, r, 5)
-	require.Equal(t, []string{"assigned t/0"}, callbacks.take(), "the member should rejoin")
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		f.fill(t, 1, 5)
+		r, callbacks := f.member(t, client.ConsumerConfig{MaxPollInterval: 3 * time.Second, ManualCommit: true})
+		poll(t, r, 5)
+		callbacks.take()
+		require.Eventually(t, func() bool { return len(f.cluster.Members("g")) == 0 }, 10*time.Second, time.Millisecond)
+		err := r.Commit(t.Context())
+		require.ErrorIs(t, err, client.ErrMaxPollInterval, "the next call to any method should report the expiry")
+		require.ErrorIs(t, err, client.ErrNotOwned)
+		require.ErrorIs(t, r.Seek(client.TopicPartition{Topic: "t"}, 0), client.ErrMaxPollInterval)
+		_, err = r.Poll(t.Context())
+		require.ErrorIs(t, err, client.ErrMaxPollInterval)
+		require.NoError(t, r.Commit(t.Context()), "the expiry should be reported only until Poll returns it")
+		require.Equal(t, []string{"lost t/0"}, callbacks.take())
+		poll(t, r, 5)
+		require.Equal(t, []string{"assigned t/0"}, callbacks.take(), "the member should rejoin")
+	})
 }
 
 // A member that cannot reach the coordinator must detect locally that its session has expired.
 func TestSessionExpiresWithoutResponses(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, 1)
-	var disconnected atomic.Bool
-	f.before(onMethods(failWhile(&disconnected, clienttest.Break()), "GroupHeartbeat", "CommitOffset"))
-	f.fill(t, 1, 20)
-	r, callbacks := f.member(t, client.ConsumerConfig{SessionTimeout: 3 * time.Second, MaxPollRecords: 5, ManualCommit: true})
-	records := pollOnce(t, r)
-	callbacks.take()
-	disconnected.Store(true)
-	require.Eventually(t, func() bool { return len(r.Assignment()) == 0 }, 10*time.Second, time.Millisecond)
-	requireIdle(t, r, 300*time.Millisecond) // the prefetched records are dropped
-	require.Equal(t, []string{"lost t/0"}, callbacks.take())
-	require.ErrorIs(t, r.CommitRecords(t.Context(), records...), client.ErrNotOwned)
-	disconnected.Store(false)
-	poll(t, r, 20)
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		var disconnected atomic.Bool
+		f.before(onMethods(failWhile(&disconnected, clienttest.Break()), "GroupHeartbeat", "CommitOffset"))
+		f.fill(t, 1, 20)
+		r, callbacks := f.member(t, client.ConsumerConfig{SessionTimeout: 3 * time.Second, MaxPollRecords: 5, ManualCommit: true})
+		records := pollOnce(t, r)
+		callbacks.take()
+		disconnected.Store(true)
+		require.Eventually(t, func() bool { return len(r.Assignment()) == 0 }, 10*time.Second, time.Millisecond)
+		requireIdle(t, r, 300*time.Millisecond) // the prefetched records are dropped
+		require.Equal(t, []string{"lost t/0"}, callbacks.take())
+		require.ErrorIs(t, r.CommitRecords(t.Context(), records...), client.ErrNotOwned)
+		disconnected.Store(false)
+		poll(t, r, 20)
+	})
 }
 
 func TestMemberChurn(t *testing.T) {
@@ -222,40 +222,40 @@ func TestMemberChurn(t *testing.T) {
 // The network delays the first attempt of a commit until after the retry and a later commit have both been
 // acknowledged. The delayed attempt must have no effect.
 func TestLateCommit(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, 1)
-	release, handled := make(chan struct{}), make(chan struct{}, 10)
-	var commits atomic.Int32
-	f.nodes[0].Before = onMethods(func() error {
-		if commits.Add(1) == 1 {
-			<-release
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		release, handled := make(chan struct{}), make(chan struct{}, 10)
+		var commits atomic.Int32
+		f.nodes[0].Before = onMethods(func() error {
+			if commits.Add(1) == 1 {
+				<-release
+			}
+			return nil
+		}, "CommitOffset")
+		f.nodes[0].Answering = func(method string) {
+			if method == "CommitOffset" {
+				handled <- struct{}{}
+			}
 		}
-		return nil
-	}, "CommitOffset")
-	f.nodes[0].Answering = func(method string) {
-		if method == "CommitOffset" {
-			handled <- struct{}{}
+		f.fill(t, 1, 10)
+		r := f.consumer(t, client.ConsumerConfig{Group: "g", Topics: []string{"t"}, ManualCommit: true})
+		poll(t, r, 10)
+		commit := func(offset int64) {
+			ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second) // the first attempt times out after half of this timeout
+			defer cancel()
+			require.NoError(t, r.CommitOffsets(ctx, map[client.TopicPartition]client.Committed{t0: {Offset: offset}}))
+			require.Equal(t, offset, f.cluster.Offset("g", "t", 0))
 		}
-	}
-	f.fill(t, 1, 10)
-	r := f.consumer(t, client.ConsumerConfig{Group: "g", Topics: []string{"t"}, ManualCommit: true})
-	poll(t, r, 10)
-	commit := func(offset int64) {
-		ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second) // the first attempt times out after half of this timeout
-		defer cancel()
-		require.NoError(t, r.CommitOffsets(ctx, map[client.TopicPartition]client.Committed{t0: {Offset: offset}}))
-		require.Equal(t, offset, f.cluster.Offset("g", "t", 0))
-	}
-	commit(3)
-	require.EqualValues(t, 1, commits.Load(), "the first attempt should be blocked and the retry should use the other node")
-	commit(7)
-	for len(handled) > 0 {
+		commit(3)
+		require.EqualValues(t, 1, commits.Load(), "the first attempt should be blocked and the retry should use the other node")
+		commit(7)
+		for len(handled) > 0 {
+			<-handled
+		}
+		close(release)
 		<-handled
-	}
-	close(release)
-	<-handled
-	require.EqualValues(t, 7, f.cluster.Offset("g", "t", 0))
-	commit(5)
+		require.EqualValues(t, 7, f.cluster.Offset("g", "t", 0))
+		commit(5)
+	})
 }
 
 // Each topic's commit has its own sequence number, even after the member rejoins.

@@ -125,45 +125,47 @@ func TestProduceSurvivesNodeFailure(t *testing.T) {
 }
 
 func TestProduceFollowsLeader(t *testing.T) {
-	f := newFixture(t, 1)
-	var first, second atomic.Int32
-	f.nodes[0].Before = onWrite(func() error { first.Add(1); return nil })
-	f.nodes[1].Before = onWrite(func() error { second.Add(1); return nil })
-	p := f.producer(t, smallBatches)
-	require.NoError(t, p.ProduceSync(t.Context(), &client.Record{Topic: "t"}))
-	require.Zero(t, second.Load(), "the write should go directly to the leader")
-	f.cluster.Lead("t", 0, 1)
-	c := newClient(t, client.Config{Addrs: []string{f.nodes[0].Addr()}})
-	other, err := client.NewProducer(c, smallBatches)
-	require.NoError(t, err)
-	require.NoError(t, other.ProduceSync(t.Context(), &client.Record{Topic: "t"}))
-	require.NoError(t, other.Close(t.Context()))
-	require.EqualValues(t, 1, second.Load(), "the write should go to the leader even though it is not in Addrs")
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		var first, second atomic.Int32
+		f.nodes[0].Before = onWrite(func() error { first.Add(1); return nil })
+		f.nodes[1].Before = onWrite(func() error { second.Add(1); return nil })
+		p := f.producer(t, smallBatches)
+		require.NoError(t, p.ProduceSync(t.Context(), &client.Record{Topic: "t"}))
+		require.Zero(t, second.Load(), "the write should go directly to the leader")
+		f.cluster.Lead("t", 0, 1)
+		c := newClient(t, client.Config{Addrs: []string{f.nodes[0].Addr()}, Dial: f.dial})
+		other, err := client.NewProducer(c, smallBatches)
+		require.NoError(t, err)
+		require.NoError(t, other.ProduceSync(t.Context(), &client.Record{Topic: "t"}))
+		require.NoError(t, other.Close(t.Context()))
+		require.EqualValues(t, 1, second.Load(), "the write should go to the leader even though it is not in Addrs")
 
-	require.Eventually(t, func() bool {
-		return p.ProduceSync(t.Context(), &client.Record{Topic: "t"}) == nil && second.Load() > 1
-	}, time.Minute, 10*time.Millisecond, "the producer should switch once the previous leader reports forwarding")
+		require.Eventually(t, func() bool {
+			return p.ProduceSync(t.Context(), &client.Record{Topic: "t"}) == nil && second.Load() > 1
+		}, time.Minute, 10*time.Millisecond, "the producer should switch once the previous leader reports forwarding")
+	})
 }
 
 // The former shard keeps its leader, so the producer reaches the new one only by giving the partition to another sender.
 func TestProduceFollowsMove(t *testing.T) {
-	f := newFixture(t, 1)
-	var second atomic.Int32
-	f.nodes[1].Before = onWrite(func() error { second.Add(1); return nil })
-	var s resultRecorder
-	p, n := f.producer(t, smallBatches), 0
-	require.Eventually(t, func() bool {
-		for range 20 {
-			assert.NoError(t, p.Produce(t.Context(), &client.Record{Topic: "t", Value: []byte(strconv.Itoa(n))}, s.promise))
-			if n++; n == 30 {
-				f.cluster.Move("t", 0, 7, 1)
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		var second atomic.Int32
+		f.nodes[1].Before = onWrite(func() error { second.Add(1); return nil })
+		var s resultRecorder
+		p, n := f.producer(t, smallBatches), 0
+		require.Eventually(t, func() bool {
+			for range 20 {
+				assert.NoError(t, p.Produce(t.Context(), &client.Record{Topic: "t", Value: []byte(strconv.Itoa(n))}, s.promise))
+				if n++; n == 30 {
+					f.cluster.Move("t", 0, 7, 1)
+				}
 			}
-		}
-		return second.Load() > 10
-	}, time.Minute, 10*time.Millisecond)
-	require.NoError(t, p.Flush(t.Context()))
-	require.Equal(t, numbers(n), f.cluster.Values("t", 0))
-	require.Equal(t, numbers(n), s.acked)
+			return second.Load() > 10
+		}, time.Minute, 10*time.Millisecond)
+		require.NoError(t, p.Flush(t.Context()))
+		require.Equal(t, numbers(n), f.cluster.Values("t", 0))
+		require.Equal(t, numbers(n), s.acked)
+	})
 }
 
 // Only the rejected batch fails. The node rejects later batches because of the gap in the sequence numbers, and the
@@ -302,17 +304,17 @@ func TestProduceRejectsInvalidRecords(t *testing.T) {
 
 // The producer refreshes a topic's size limit before it rejects a record, in case the limit was raised.
 func TestRaisedLimit(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, 1)
-	a := client.NewAdmin(f.Client)
-	_, err := a.CreateTopic(t.Context(), "narrow", 1, map[string]string{"max.message.bytes": "10"})
-	require.NoError(t, err)
-	p := f.producer(t, client.ProducerConfig{})
-	r := &client.Record{Topic: "narrow", Value: make([]byte, 20)}
-	require.ErrorIs(t, p.ProduceSync(t.Context(), r), client.ErrRecordTooLarge)
-	_, err = a.AlterTopic(t.Context(), "narrow", client.TopicChange{Set: map[string]string{"max.message.bytes": "100"}})
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { return p.ProduceSync(t.Context(), r) == nil }, 10*time.Second, 10*time.Millisecond)
+	testVirtual(t, 1, func(t *testing.T, f *fixture) {
+		a := client.NewAdmin(f.Client)
+		_, err := a.CreateTopic(t.Context(), "narrow", 1, map[string]string{"max.message.bytes": "10"})
+		require.NoError(t, err)
+		p := f.producer(t, client.ProducerConfig{})
+		r := &client.Record{Topic: "narrow", Value: make([]byte, 20)}
+		require.ErrorIs(t, p.ProduceSync(t.Context(), r), client.ErrRecordTooLarge)
+		_, err = a.AlterTopic(t.Context(), "narrow", client.TopicChange{Set: map[string]string{"max.message.bytes": "100"}})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return p.ProduceSync(t.Context(), r) == nil }, 10*time.Second, 10*time.Millisecond)
+	})
 }
 
 func TestProduceBlocksOnFullBuffer(t *testing.T) {

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"context"
-	"net"
 	"path"
 	"slices"
 	"sync"
@@ -13,9 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/test/bufconn"
 
-	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/client/clienttest"
 )
@@ -52,17 +49,8 @@ func testWorker(t *testing.T, cfg client.Config, test func(*testing.T, *workerFi
 	f := &workerFixture{cluster: clienttest.New()}
 	nodes := []*clienttest.Node{f.cluster.Start(t), f.cluster.Start(t)}
 	synctest.Test(t, func(t *testing.T) {
-		listeners := make(map[string]*bufconn.Listener)
-		for i, n := range nodes {
-			l, server := bufconn.Listen(1<<20), grpc.NewServer(grpc.UnaryInterceptor(f.interceptor(i)), grpc.WaitForHandlers(true))
-			listeners[n.Addr()] = l
-			streamhousev1.RegisterStreamHouseServiceServer(server, n)
-			streamhousev1.RegisterQueueServiceServer(server, n)
-			go func() { _ = server.Serve(l) }()
-			t.Cleanup(server.Stop)
-		}
 		cfg.Addrs = []string{nodes[0].Addr()}
-		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return listeners[addr].DialContext(ctx) }
+		cfg.Dial = serveInMemory(t, nodes, func(node int) grpc.ServerOption { return grpc.UnaryInterceptor(f.interceptor(node)) })
 		f.t, f.Client = t, newClient(t, cfg)
 		f.admin = client.NewAdmin(f.Client)
 		_, err := f.admin.CreateTopic(t.Context(), "t", 2, nil)
