@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"slices"
 	"strings"
 	"sync"
 
@@ -30,6 +32,8 @@ type app struct {
 	stderr io.Writer
 	// style determines whether stdout is colored.
 	style output.Style
+	// dial replaces TCP in tests that run on a virtual clock.
+	dial func(ctx context.Context, addr string) (net.Conn, error)
 	// started is set when a command starts to run. Any earlier error is a usage error.
 	started bool
 	// logFormat and nodeID are set once the server's settings are loaded. errorLogged is set if the server has already
@@ -42,12 +46,23 @@ type app struct {
 
 // run executes one command line and returns the exit code.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	a := &app{stdin: stdin, stdout: output.Pipe{W: stdout}, stderr: stderr, style: output.StyleFor(stdout)}
+	return newApp(stdin, stdout, stderr).execute(ctx, args)
+}
+
+func newApp(stdin io.Reader, stdout, stderr io.Writer) *app {
+	return &app{stdin: stdin, stdout: output.Pipe{W: stdout}, stderr: stderr, style: output.StyleFor(stdout)}
+}
+
+func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.rootCommand() //nolint:contextcheck // cobra passes the context to each command
+	if slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd) {
+		// This takes longer than many commands, so only the request of a shell pays for it.
+		a.registerCompletions(root) //nolint:contextcheck // cobra passes the context to each command
+	}
 	root.SetArgs(args)
-	root.SetIn(stdin)
+	root.SetIn(a.stdin)
 	root.SetOut(a.stdout)
-	root.SetErr(stderr)
+	root.SetErr(a.stderr)
 	err := root.ExecuteContext(ctx)
 	if err == nil || output.IsStdoutClosed(err) {
 		return exitOK
@@ -105,7 +120,6 @@ with SIGABRT, which shells report as 134.`,
 	root.SetHelpCommand(helpCommand(root))
 	addVersionFlag(root)
 	root.CompletionOptions.DisableDefaultCmd = true
-	a.registerCompletions(root)
 	return root
 }
 

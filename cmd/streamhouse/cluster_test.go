@@ -29,18 +29,19 @@ func TestWaitingDrainNoticesAnUndrain(t *testing.T) {
 }
 
 func TestWaitNamesWhatRemainsIfItsLastRequestTimesOut(t *testing.T) {
-	s := newParallelShell(t)
-	var requests atomic.Int32
-	s.node.Before = func(method string) error {
-		if method == "GetClusterStatus" && requests.Add(1) > 2 {
-			<-t.Context().Done()
+	testVirtual(t, func(t *testing.T, s *shell) {
+		var requests atomic.Int32
+		s.node.Before = func(method string) error {
+			if method == "GetClusterStatus" && requests.Add(1) > 2 {
+				<-t.Context().Done()
+			}
+			return nil
 		}
-		return nil
-	}
-	r := s.run("", "cluster", "drain", "n1", "--wait", "--timeout", "5s")
-	require.Equal(t, exitFailed, r.code)
-	require.Contains(t, r.stderr, "continues in the background: the node still has 1 replica")
-	require.Greater(t, requests.Load(), int32(2))
+		r := s.run("", "cluster", "drain", "n1", "--wait", "--timeout", "5s")
+		require.Equal(t, exitFailed, r.code)
+		require.Contains(t, r.stderr, "continues in the background: the node still has 1 replica")
+		require.Greater(t, requests.Load(), int32(2))
+	})
 }
 
 func TestInterruptedWaitIsNotATimeout(t *testing.T) {

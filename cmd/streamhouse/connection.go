@@ -62,7 +62,7 @@ func (c *connection) openWithTimeout(a *app, requestTimeout time.Duration) (*cli
 	if c.timeout <= 0 {
 		return nil, usagef("--timeout %s: must be greater than 0", c.timeout)
 	}
-	cfg := client.Config{Addrs: addrs, ClientID: clientID, RequestTimeout: requestTimeout, Logger: slog.New(noticeHandler{a.logf})}
+	cfg := client.Config{Addrs: addrs, ClientID: clientID, RequestTimeout: requestTimeout, Logger: slog.New(noticeHandler{a.logf}), Dial: a.dial}
 	if path, ok := socketPath(addrs[0]); ok { // dial this socket for every address, because other nodes would not authorize the client
 		cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", path)

@@ -118,63 +118,66 @@ func TestConsumeErrors(t *testing.T) {
 
 // Without a leader the end offset is unknown, but the records available on the node are still printed.
 func TestConsumeWithoutLeader(t *testing.T) {
-	s := newParallelShell(t)
-	s.ok("", "topic", "create", "t")
-	s.ok("a\nb\n", "produce", "t")
-	s.node.Before = func(method string) error {
-		if method == "ListEnds" {
-			return errNoLeader
+	testVirtual(t, func(t *testing.T, s *shell) {
+		s.ok("", "topic", "create", "t")
+		s.ok("a\nb\n", "produce", "t")
+		s.node.Before = func(method string) error {
+			if method == "ListEnds" {
+				return errNoLeader
+			}
+			return nil
 		}
-		return nil
-	}
-	r := s.run("", "consume", "t", "--timeout", "6s")
-	require.Equal(t, exitOK, r.code, r.stderr)
-	require.Equal(t, "a\nb\n", r.stdout)
-	require.Contains(t, r.stderr, "failed to get the end offsets; reading the records that are available: no leader (NO_LEADER)\n")
+		r := s.run("", "consume", "t", "--timeout", "6s")
+		require.Equal(t, exitOK, r.code, r.stderr)
+		require.Equal(t, "a\nb\n", r.stdout)
+		require.Contains(t, r.stderr, "failed to get the end offsets; reading the records that are available: no leader (NO_LEADER)\n")
+	})
 }
 
 // The command prints the records of a surviving node. It then fails and reports why it could not read the other
 // records.
 func TestConsumeFromSurvivingNode(t *testing.T) {
-	s := newParallelShell(t)
-	s.ok("", "topic", "create", "t", "--partitions", "3")
-	s.ok("a\nb\n", "produce", "t", "--partition", "0")
-	s.ok("c\n", "produce", "t", "--partition", "2")
-	var reads atomic.Int32
-	s.node.Before = func(method string) error {
-		if method == "ListEnds" || (method == "Consume" && reads.Add(1) > 1) {
-			return errNoLeader
+	testVirtual(t, func(t *testing.T, s *shell) {
+		s.ok("", "topic", "create", "t", "--partitions", "3")
+		s.ok("a\nb\n", "produce", "t", "--partition", "0")
+		s.ok("c\n", "produce", "t", "--partition", "2")
+		var reads atomic.Int32
+		s.node.Before = func(method string) error {
+			if method == "ListEnds" || (method == "Consume" && reads.Add(1) > 1) {
+				return errNoLeader
+			}
+			return nil
 		}
-		return nil
-	}
-	r := s.run("", "consume", "t", "--timeout", "6s")
-	require.Equal(t, exitFailed, r.code)
-	require.Equal(t, "a\nb\n", r.stdout)
-	require.Contains(t, r.stderr, "failed to get the end offsets; reading the records that are available: no leader (NO_LEADER)\n")
-	require.Contains(t, r.stderr, "streamhouse: failed to read 2 partitions, starting with partition 1: no leader (NO_LEADER)\n")
+		r := s.run("", "consume", "t", "--timeout", "6s")
+		require.Equal(t, exitFailed, r.code)
+		require.Equal(t, "a\nb\n", r.stdout)
+		require.Contains(t, r.stderr, "failed to get the end offsets; reading the records that are available: no leader (NO_LEADER)\n")
+		require.Contains(t, r.stderr, "streamhouse: failed to read 2 partitions, starting with partition 1: no leader (NO_LEADER)\n")
+	})
 }
 
 // An unreadable partition does not prevent the others from being read.
 func TestConsumeSkipsUnreadablePartition(t *testing.T) {
-	s := newParallelShell(t)
-	s.ok("", "topic", "create", "t", "--partitions", "3")
-	s.ok("a\n", "produce", "t", "--partition", "0")
-	s.ok("c\n", "produce", "t", "--partition", "2")
-	var first atomic.Pointer[time.Time] // time of the first read
-	s.node.Before = func(method string) error {
-		now := time.Now()
-		if method == "Consume" {
-			first.CompareAndSwap(nil, &now)
+	testVirtual(t, func(t *testing.T, s *shell) {
+		s.ok("", "topic", "create", "t", "--partitions", "3")
+		s.ok("a\n", "produce", "t", "--partition", "0")
+		s.ok("c\n", "produce", "t", "--partition", "2")
+		var first atomic.Pointer[time.Time] // time of the first read
+		s.node.Before = func(method string) error {
+			now := time.Now()
+			if method == "Consume" {
+				first.CompareAndSwap(nil, &now)
+			}
+			if method == "ListEnds" || method == "Consume" && now.Sub(*first.Load()) < consume.MinIdleTimeout+2*time.Second {
+				return errNoLeader
+			}
+			return nil
 		}
-		if method == "ListEnds" || method == "Consume" && now.Sub(*first.Load()) < consume.MinIdleTimeout+2*time.Second {
-			return errNoLeader
-		}
-		return nil
-	}
-	r := s.run("", "consume", "t", "--timeout", "6s")
-	require.Equal(t, exitFailed, r.code)
-	require.Equal(t, "c\n", r.stdout)
-	require.Regexp(t, `streamhouse: (partition 0|failed to read 2 partitions, starting with partition 0): no leader \(NO_LEADER\)\n`, r.stderr)
+		r := s.run("", "consume", "t", "--timeout", "6s")
+		require.Equal(t, exitFailed, r.code)
+		require.Equal(t, "c\n", r.stdout)
+		require.Regexp(t, `streamhouse: (partition 0|failed to read 2 partitions, starting with partition 0): no leader \(NO_LEADER\)\n`, r.stderr)
+	})
 }
 
 // The command times out if the leader is lost after reading has started.

@@ -26,7 +26,7 @@ func (s *shell) background(args ...string) (out *lockedBuffer, stop func() resul
 	out = new(lockedBuffer)
 	var stderr lockedBuffer
 	done := make(chan int, 1)
-	go func() { done <- run(ctx, args, strings.NewReader(""), out, &stderr) }()
+	go func() { done <- s.execute(ctx, args, strings.NewReader(""), out, &stderr) }()
 	return out, func() result {
 		cancel()
 		code := <-done
@@ -89,18 +89,20 @@ func TestConsumeMemberStopsAtEndOffsets(t *testing.T) {
 }
 
 func TestConsumeMemberWithoutPartitions(t *testing.T) {
-	s := newShell(t, "t")
-	s.ok("a\n", "produce", "t")
-	out, stop := s.background("consume", "t", "--group", "g", "--follow")
-	s.eventually("the record is consumed", func() bool { return out.String() == "a\n" })
-	r := s.run("", "consume", "t", "--group", "g", "--timeout", "3s")
-	if r.code == exitOK {
-		require.Empty(t, r.stdout, "member order is random, so this member may have taken over the partition")
-	} else {
-		require.Equal(t, exitFailed, r.code)
-		require.Contains(t, r.stderr, "other members own all partitions of t; stop some of them, or use --follow to stand by")
-	}
-	require.Equal(t, exitOK, stop().code)
+	testVirtual(t, func(t *testing.T, s *shell) {
+		s.ok("", "topic", "create", "t")
+		s.ok("a\n", "produce", "t")
+		out, stop := s.background("consume", "t", "--group", "g", "--follow")
+		s.eventually("the record is consumed", func() bool { return out.String() == "a\n" })
+		r := s.run("", "consume", "t", "--group", "g", "--timeout", "3s")
+		if r.code == exitOK {
+			require.Empty(t, r.stdout, "member order is random, so this member may have taken over the partition")
+		} else {
+			require.Equal(t, exitFailed, r.code)
+			require.Contains(t, r.stderr, "other members own all partitions of t; stop some of them, or use --follow to stand by")
+		}
+		require.Equal(t, exitOK, stop().code)
+	})
 }
 
 // An expired member rejoins and resumes from the committed offset.

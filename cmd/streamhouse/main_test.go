@@ -4,17 +4,23 @@ import (
 	"bytes"
 	"context"
 	"flag"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/client/clienttest"
 )
@@ -48,7 +54,8 @@ type shell struct {
 	t       *testing.T
 	cluster *clienttest.Cluster
 	node    *clienttest.Node
-	flags   []string // appended to every command line
+	flags   []string                                        // appended to every command line
+	dial    func(context.Context, string) (net.Conn, error) // nil on the real clock
 }
 
 // newShell returns a shell for a new cluster that has the given single-partition topics.
@@ -74,9 +81,34 @@ func newParallelShell(t *testing.T) *shell {
 	return s
 }
 
+// testVirtual runs a test on a virtual clock. It serves the node without a socket, because a goroutine that waits for a
+// socket stops that clock.
+func testVirtual(t *testing.T, test func(*testing.T, *shell)) {
+	t.Helper()
+	s := newShell(t)
+	synctest.Test(t, func(t *testing.T) {
+		l, server := bufconn.Listen(1<<20), grpc.NewServer(grpc.WaitForHandlers(true))
+		streamhousev1.RegisterStreamHouseServiceServer(server, s.node)
+		streamhousev1.RegisterClusterServiceServer(server, s.node)
+		go func() { _ = server.Serve(l) }()
+		t.Cleanup(server.Stop)
+		s.t, s.dial = t, func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }
+		test(t, s)
+	})
+}
+
+// execute is like the function run, but uses the shell's flags and connections.
+func (s *shell) execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	a := newApp(stdin, stdout, stderr)
+	a.dial = s.dial
+	return a.execute(ctx, append(args, s.flags...))
+}
+
 func (s *shell) run(stdin string, args ...string) result {
 	s.t.Helper()
-	return runWith(s.t.Context(), stdin, append(args, s.flags...)...)
+	var out, stderr bytes.Buffer
+	code := s.execute(s.t.Context(), args, strings.NewReader(stdin), &out, &stderr)
+	return result{code, out.String(), stderr.String()}
 }
 
 // ok runs a command line that must succeed and returns its stdout.

@@ -197,7 +197,8 @@ func TestProduceIsRejected(t *testing.T) {
 
 // Without a leader the command fails after the timeout, even if input keeps arriving.
 func TestProduceTimesOut(t *testing.T) {
-	s := newShell(t, "t")
+	s := newParallelShell(t)
+	s.ok("", "topic", "create", "t")
 	s.rejectWrites(0, codes.Unavailable, streamhousev1.ErrorReason_ERROR_REASON_NO_LEADER, "no leader")
 	in, keyboard := io.Pipe()
 	go func() {
@@ -211,7 +212,7 @@ func TestProduceTimesOut(t *testing.T) {
 	}()
 	start := time.Now()
 	var stderr lockedBuffer
-	require.Equal(t, exitFailed, run(t.Context(), []string{"produce", "t", "--timeout", "2s"}, in, io.Discard, &stderr))
+	require.Equal(t, exitFailed, s.execute(t.Context(), []string{"produce", "t", "--timeout", "2s"}, in, io.Discard, &stderr))
 	require.NoError(t, in.Close())
 	require.Less(t, time.Since(start), 20*time.Second)
 	require.Contains(t, stderr.String(), "delivery timed out after 2s")
