@@ -30,10 +30,12 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/node/config"
+	"github.com/streamhouse/streamhouse/storage/object/s3test"
 )
 
 // A memberlist probe can keep running for a while after its node has stopped.
 func TestMain(m *testing.M) {
+	s3test.SetProcessCredentials()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
@@ -407,6 +409,7 @@ func TestWipedAndCorruptNodesRecover(t *testing.T) {
 
 // A node with the only copy of the metadata fails to start if that copy is corrupt, instead of discarding it.
 func TestCorruptOnlyMetadataReplicaFailsStartup(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	cfg := testConfig(t, "n1", dir, nil)
 	n := startNode(t, cfg)
@@ -420,6 +423,7 @@ func TestCorruptOnlyMetadataReplicaFailsStartup(t *testing.T) {
 }
 
 func TestRestartRejectsDifferentObjectStore(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	cfg := testConfig(t, "n1", dir, nil)
 	n := startNode(t, cfg)

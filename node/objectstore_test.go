@@ -17,6 +17,7 @@ import (
 // If the object store is unreachable on the first start, the node exits with an error that names the setting. It does
 // not fall back to other storage.
 func TestUnreachableObjectStoreFailsFirstStart(t *testing.T) {
+	t.Parallel()
 	s3test.SetCredentials(t)
 	store := "s3://bucket/prefix?region=eu-west-1&path_style=true&endpoint=http://" + freeAddr(t)
 	dir := t.TempDir()
@@ -56,6 +57,7 @@ func TestNodeStaysReadyDuringObjectStoreOutage(t *testing.T) {
 
 // A member that starts during an outage writes nothing until it knows that the bucket is its own.
 func TestMemberDoesNotWriteToUnverifiedBucket(t *testing.T) {
+	t.Parallel()
 	srv, dir := s3test.Start(t), t.TempDir()
 	cfg := testConfig(t, "n1", dir, map[string]string{"object-store": srv.URL("right"), "upload-interval": "100ms"})
 	n := startNode(t, cfg)

@@ -277,8 +277,10 @@ func (g *group) round() (diverged float64) {
 // A replica that differs from the other two is discarded, even if it is the leader. It cannot be opened again, and its
 // replacement matches the others.
 func TestMinorityIsRebuilt(t *testing.T) {
+	t.Parallel()
 	for name, isLeader := range map[string]bool{"a follower": false, "the leader": true} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			g := newGroup(t)
 			g.apply("one", "two", "three")
 			require.Zero(t, g.round())
@@ -323,6 +325,7 @@ func TestMinorityIsRebuilt(t *testing.T) {
 // A replica is discarded only if the remaining replicas form a quorum and none of them is down, lagging or being
 // discarded.
 func TestOnlyOneReplicaIsDiscarded(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t)
 	g.apply("one")
 	a, b, c := g.nodes[0], g.nodes[1], g.nodes[2]

@@ -11,9 +11,13 @@ import (
 
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/object/objecttest"
+	"github.com/streamhouse/streamhouse/storage/object/s3test"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	s3test.SetProcessCredentials()
+	goleak.VerifyTestMain(m)
+}
 
 func newDirectory(t *testing.T) (bucket object.Bucket, root string) {
 	t.Helper()
@@ -24,6 +28,7 @@ func newDirectory(t *testing.T) (bucket object.Bucket, root string) {
 }
 
 func TestBuckets(t *testing.T) {
+	t.Parallel()
 	directory := func(t *testing.T) object.Bucket {
 		t.Helper()
 		b, _ := newDirectory(t)

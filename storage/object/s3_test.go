@@ -93,6 +93,7 @@ func startS3(t *testing.T, idleTimeout time.Duration, responses ...http.HandlerF
 // Unlike a small test server, real object stores throttle, fail, and respond late or never. See only-minio-tested in
 // docs/internals/traps.md.
 func TestS3PutFaults(t *testing.T) {
+	t.Parallel()
 	body := bytes.NewReader([]byte("12345"))
 	exists := s3Error(412, "PreconditionFailed")
 	for name, tt := range map[string]struct {

@@ -75,14 +75,27 @@ func start(t *testing.T, listen func(*httptest.Server) (scheme string)) *Server 
 	return s
 }
 
-// SetCredentials gives the AWS SDK fixed credentials and disables its other credential sources.
+// credentials gives the AWS SDK fixed credentials and disables its other credential sources.
+var credentials = map[string]string{
+	"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_EC2_METADATA_DISABLED": "true",
+	"AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_PROFILE": "", "AWS_SESSION_TOKEN": "",
+}
+
+// SetProcessCredentials is SetCredentials for TestMain, because a parallel test cannot change the environment.
+func SetProcessCredentials() {
+	for name, value := range credentials {
+		_ = os.Setenv(name, value) // It fails only for an invalid name.
+	}
+}
+
+// SetCredentials gives the AWS SDK fixed credentials and disables its other credential sources. A parallel test can
+// call it only after SetProcessCredentials.
 func SetCredentials(t *testing.T) {
 	t.Helper()
-	for name, value := range map[string]string{
-		"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_EC2_METADATA_DISABLED": "true",
-		"AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_PROFILE": "", "AWS_SESSION_TOKEN": "",
-	} {
-		t.Setenv(name, value)
+	for name, value := range credentials {
+		if current, ok := os.LookupEnv(name); !ok || current != value {
+			t.Setenv(name, value)
+		}
 	}
 }
 
