@@ -15,6 +15,8 @@ export const formats = {
   utf16le: "UTF-16 LE",
 };
 
+export const avroEncodings = { auto: "Automatic", bare: "Bare", prefixed: "Prefixed" };
+
 type Format = Exclude<keyof typeof formats, "auto">;
 
 /** Reading says which records are visible and how they are decoded. Defaults are absent, and the names are the API's. */
@@ -22,6 +24,7 @@ export interface Reading {
   isolation?: "read_uncommitted";
   key_format?: Format;
   value_format?: Format;
+  avro_bytes?: "bare" | "prefixed";
 }
 
 export function parseReading(get: (name: string) => string | null): Reading {
@@ -29,10 +32,12 @@ export function parseReading(get: (name: string) => string | null): Reading {
     const chosen = oneOf(formats, get(name), "auto");
     return chosen === "auto" ? undefined : chosen;
   };
+  const avroBytes = oneOf(avroEncodings, get("avro_bytes"), "auto");
   return {
     isolation: get("isolation") === "read_uncommitted" ? "read_uncommitted" : undefined,
     key_format: format("key_format"),
     value_format: format("value_format"),
+    avro_bytes: avroBytes === "auto" ? undefined : avroBytes,
   };
 }
 

@@ -4,7 +4,16 @@ import type { Topic } from "../../api/schema";
 import { Field, NumberInput, Select, Values } from "../../components/form";
 import { dateTime } from "../../format";
 import { href, navigate, withQuery } from "../../router";
-import { formats, isolations, parseReading, scopes, starts, type Reading, type Selection } from "./selection";
+import {
+  avroEncodings,
+  formats,
+  isolations,
+  parseReading,
+  scopes,
+  starts,
+  type Reading,
+  type Selection,
+} from "./selection";
 
 const placeholders = {
   text: "Text in the key, value or headers",
@@ -124,6 +133,12 @@ export function ReadingOptions({ reading }: { reading: Reading }): VNode {
           options={formats}
           value={reading.value_format ?? "auto"}
           onChange={set("value_format")}
+        />
+        <Select
+          label="Avro bytes"
+          options={avroEncodings}
+          value={reading.avro_bytes ?? "auto"}
+          onChange={set("avro_bytes")}
         />
         <Select
           label="Transactions"
