@@ -48,7 +48,7 @@ DEV_ARGS     ?=
 # Restricts make bench-compare to one part: Sustained, JetStream, Kafka, Alone, Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 PART         ?=
-# If empty, make bench-compare, bench-mirror, bench-queue and bench-scaling leave the performance page unchanged.
+# If empty, make bench-compare, bench-mirror, bench-queue and bench-scaling leave the published results unchanged.
 PUBLISH      ?= -update-docs
 
 # What the tests with real nodes need. Each test process starts from a copy of bin/streamhouse instead of linking its own.
@@ -156,7 +156,7 @@ bench: $(SERVERS) ## Run the cluster benchmarks, except those of bench-compare, 
 
 # A published table must come from one run of this version, so other runs only print their results. Sustained,
 # Deployed and Transactions have tables of their own.
-bench-compare: $(SERVERS) $(BIN)/nats-server $(RELEASED) ## Compare with JetStream and Kafka, and update the performance page; PART selects a part
+bench-compare: $(SERVERS) $(BIN)/nats-server $(RELEASED) ## Compare with JetStream and Kafka, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Sustained Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
@@ -164,18 +164,18 @@ bench-merge: $(SERVERS) ## Run the merge policy for weeks on a virtual clock, th
 	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./shard/merge
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkMerge$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
-bench-mirror: $(SERVERS) ## Compare a mirror from Apache Kafka with MirrorMaker 2, and update the performance page
+bench-mirror: $(SERVERS) ## Compare a mirror from Apache Kafka with MirrorMaker 2, and publish the results
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkMirror$$' -benchtime 1x -timeout 30m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
 
-bench-queue: $(SERVERS) ## Compare queues with the share groups of Apache Kafka, and update the performance page
+bench-queue: $(SERVERS) ## Compare queues with the share groups of Apache Kafka, and publish the results
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkQueue$$' -benchtime 1x -timeout 40m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-release: $(SERVERS) $(RELEASED) ## Compare the performance of this version with the latest release
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkRelease$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
-bench-scaling: $(SERVERS) ## Measure moves, the balancer and a growing cluster, and update the performance page; PART selects a part
+bench-scaling: $(SERVERS) ## Measure moves, the balancer and a growing cluster, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkScaling$$/($(value PART))' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
 

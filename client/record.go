@@ -72,7 +72,7 @@ const (
 	// AcksQuorum acknowledges a record once it is on disk on a majority of the shard's replicas, typically within
 	// milliseconds. It is the default.
 	AcksQuorum Acks = "quorum"
-	// AcksDurable acknowledges a record once it is also in the object store, typically within half a second.
+	// AcksDurable acknowledges a record once it is also in the object store.
 	AcksDurable Acks = "durable"
 )
 

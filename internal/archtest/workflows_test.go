@@ -14,7 +14,7 @@ func TestWorkflowsRunEveryStage(t *testing.T) {
 	for workflow, lists := range map[string]string{"ci.yml": "LONG|CI", "nightly.yml": "NIGHTLY"} {
 		var want []string
 		for _, list := range regexp.MustCompile(`(?m)^(?:`+lists+`)_STAGES +:=(?:.*\\\n)*.*`).FindAllString(files["tools/stages.mk"], -1) {
-			for _, stage := range regexp.MustCompile(`([a-z-]+):\d`).FindAllStringSubmatch(list, -1) {
+			for _, stage := range regexp.MustCompile(`\s([a-z-]+):\d`).FindAllStringSubmatch(list, -1) {
 				want = append(want, stage[1])
 			}
 		}
