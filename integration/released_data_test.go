@@ -27,6 +27,9 @@ var addRelease = flag.String("add-release", "", "write testdata/released/COMMIT.
 // there, so the port is below the range that the harness assigns to other tests.
 const archivedRaftAddr = "127.0.0.1:11999"
 
+// archivedSourceAddr is the address of the mirrors' source in the checked-in archives. A mirror's address cannot change.
+const archivedSourceAddr = "127.0.0.1:11998"
+
 // The current version reads the records and committed offsets from a data directory and a bucket that an earlier
 // release wrote.
 func TestReleasedDataIsReadable(t *testing.T) {
@@ -82,7 +85,7 @@ func TestReleasedKafkaDataIsReadable(t *testing.T) {
 		path := filepath.Join("testdata", "released", r.commit+".zip")
 		if r.commit == *addRelease {
 			require.NoFileExists(t, path, "the data of a release must never change")
-			require.NoError(t, os.WriteFile(path, writeReleasedData(t, r, archivedRaftAddr), 0o600))
+			require.NoError(t, os.WriteFile(path, writeReleasedData(t, r, archivedRaftAddr, archivedSourceAddr), 0o600))
 		}
 		checkedIn, err := os.ReadFile(path)
 		require.NoError(t, err)
@@ -92,7 +95,7 @@ func TestReleasedKafkaDataIsReadable(t *testing.T) {
 		})
 		t.Run(r.commit+"/fresh", func(t *testing.T) {
 			t.Parallel()
-			openReleasedData(t, r, writeReleasedData(t, r, harness.FreeAddr(t)), true)
+			openReleasedData(t, r, writeReleasedData(t, r, harness.FreeAddr(t), harness.FreeAddr(t)), true)
 		})
 		t.Run(r.commit+"/recovered", func(t *testing.T) {
 			t.Parallel()
@@ -131,6 +134,10 @@ func openReleasedData(t *testing.T, r release, archive []byte, fresh bool) {
 		for _, m := range []kafkaMember{s.Classic, s.Consumer} {
 			require.NoError(t, m.commit(callContext(t), user, s.Name, 0, dataRecords), m.Group)
 		}
+		if r.hasQueues() {
+			c.requireQueueContinues(t, s)
+			c.requireMirrorContinues(t, s, client.MirrorMirroring)
+		}
 	}
 }
 
@@ -147,7 +154,7 @@ func recoverReleasedData(t *testing.T, r release, archive []byte) {
 	c.node.SetFlag("merge-bytes-per-second", "0")
 	c.start(t)
 	waitFeatureLevel(t, c.Cluster)
-	ignored := []string{"has_password", "members", "member_id", "state", "epoch", "partitions", "lag"}
+	ignored := []string{"has_password", "members", "member_id", "state", "epoch", "partitions", "lag", "counts"}
 	c.requireOutput(t, want.Output, ignored...)
 	c.purge(t)
 	c.requireOutput(t, want.Output, append(ignored, "segments", "segment_bytes")...)
@@ -161,6 +168,10 @@ func recoverReleasedData(t *testing.T, r release, archive []byte) {
 		requireProducerContinues(t, user, s)
 		if r.hasMoves() {
 			c.requireSchemasAndTransactions(t, s)
+		}
+		if r.hasQueues() {
+			c.requireQueueRepeats(t, s)
+			c.requireMirrorContinues(t, s, client.MirrorPaused)
 		}
 	}
 }
@@ -222,7 +233,7 @@ func requireProducerContinues(t *testing.T, user *kgo.Client, s dataSet) {
 func (c *dataCluster) requireOutput(t *testing.T, recorded map[string][]any, ignored ...string) {
 	t.Helper()
 	require.NotEmpty(t, recorded)
-	ignored = append(ignored, "lag_seconds", "compaction") // These depend on the time.
+	ignored = append(ignored, "lag_seconds", "oldest_due_age_seconds", "compaction") // These depend on the time.
 	for command, want := range recorded {
 		require.Empty(t, changedFields("", want, c.output(t, harness.Binary(t), command), ignored), command)
 	}

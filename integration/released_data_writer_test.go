@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,11 +26,13 @@ import (
 )
 
 // The data of a release is a zip archive that contains the node's data directory in data/, the objects in bucket/, and
-// expected.json.
+// expected.json. If the release has mirrors, source/ contains the data directory and the objects of their source.
 
 // releasedData is the content of expected.json.
 type releasedData struct {
 	Sets []dataSet
+	// SourceAddr is the address at which the mirrors expect their source.
+	SourceAddr string
 	// Output holds what the release's commands printed, by command line. LocalOutput is the same, for commands whose
 	// output includes records that were never uploaded.
 	Output, LocalOutput map[string][]any
@@ -49,6 +52,8 @@ type dataSet struct {
 	// Committed lists the values of the committed transactions. It and Schemas are empty if the release has neither.
 	Committed []string
 	Schemas   []storedSchema
+	// Receipt belongs to the job that a worker held when the node was killed. It is empty if the release has no queues.
+	Receipt string
 }
 
 const dataRecords = 12
@@ -58,6 +63,9 @@ type dataCluster struct {
 	*harness.Cluster
 	node  *harness.Node
 	kafka []string
+	// source is the cluster that the mirrors copy, or nil if the release has no mirrors.
+	source     *dataCluster
+	sourceLock net.PacketConn
 }
 
 func newDataCluster(t *testing.T, r release) *dataCluster {
@@ -69,7 +77,11 @@ func newDataCluster(t *testing.T, r release) *dataCluster {
 	c := harness.NewCluster(t, harness.Options{Nodes: 1, Enforce: true, Flags: fastUploadFlags(map[string]string{
 		"shards": shards, "group-offsets-retention": "87600h", // the maximum, so that the offsets in the checked-in archives do not expire
 	})})
-	return &dataCluster{Cluster: c, node: c.Nodes[0], kafka: c.ListenKafka()}
+	data := &dataCluster{Cluster: c, node: c.Nodes[0], kafka: c.ListenKafka()}
+	if r.hasQueues() {
+		data.source = newDataSource(t, r)
+	}
+	return data
 }
 
 func (c *dataCluster) start(t *testing.T) {
@@ -81,13 +93,16 @@ func (c *dataCluster) start(t *testing.T) {
 // writeReleasedData runs a release's binary and returns an archive of its data. The first data set is covered by the
 // metadata and shard snapshots. The second exists only in log entries, which a later version must replay with the same
 // results.
-func writeReleasedData(t *testing.T, r release, raftAddr string) []byte {
+func writeReleasedData(t *testing.T, r release, raftAddr, sourceAddr string) []byte {
 	t.Helper()
 	c := newDataCluster(t, r)
 	c.node.Binary, c.node.RaftAddr = r.binary(t), raftAddr
 	c.node.SetFlag("checkpoint-bytes", "1KiB")
+	c.startSource(t, sourceAddr)
 	c.start(t)
-	data := releasedData{Sets: []dataSet{c.writeDataSet(t, r, "snapshot")}, Output: make(map[string][]any), LocalOutput: make(map[string][]any)}
+	data := releasedData{
+		Sets: []dataSet{c.writeDataSet(t, r, "snapshot")}, SourceAddr: sourceAddr, Output: make(map[string][]any), LocalOutput: make(map[string][]any),
+	}
 	c.waitShardSnapshots(t)
 	c.node.Stop()
 
@@ -118,6 +133,9 @@ func writeReleasedData(t *testing.T, r release, raftAddr string) []byte {
 		for _, schema := range s.Schemas {
 			commands = append(commands, fmt.Sprintf("schema get %s --version %d", schema.Subject, schema.Stored.Version), "schema config "+schema.Subject)
 		}
+		if r.hasQueues() {
+			commands = append(commands, "queue describe "+s.Name+"-queue", "consume "+s.Name+"-dead", "consume "+s.Name+"-mirrored")
+		}
 	}
 	for _, command := range commands {
 		data.Output[command] = c.output(t, c.node.Binary, command)
@@ -130,6 +148,7 @@ func writeReleasedData(t *testing.T, r release, raftAddr string) []byte {
 		data.LocalOutput[command] = c.output(t, c.node.Binary, command)
 	}
 	c.node.Kill()
+	c.stopSource()
 	require.Equal(t, snapshots, c.snapshots(t, "*"), "the second data set must not be in any snapshot")
 	return c.pack(t, data)
 }
@@ -148,6 +167,9 @@ func (c *dataCluster) writeDataSet(t *testing.T, r release, name string) dataSet
 	require.NoError(t, err)
 	s.Token, _, err = admin.CreateToken(callContext(t), name, "test data", 0)
 	require.NoError(t, err)
+	if r.hasQueues() {
+		c.createMirror(t, admin, name) // It copies while the rest is written.
+	}
 	c.writeTopics(t, admin, name)
 
 	// Rejected batches are log entries too. If a replay accepted one, the offsets of all later records would shift.
@@ -169,7 +191,7 @@ func (c *dataCluster) writeDataSet(t *testing.T, r release, name string) dataSet
 	}
 	// An unknown producer does not start at sequence 0. A replay must have the same result as the release.
 	_, err = produceBatchTo(callContext(t), newKafkaClient(t, c.kafka, topicsByName()).SeedBrokers()[0], name+"-recreated", sequencedBatch(newProducerID(t, user), 7, 2))
-	require.Equal(t, r.featureLevel < fsm.FeatureLevelKafkaRules, err != nil, "error: %v", err)
+	require.Equal(t, r.featureLevel < fsm.FeatureLevelKafkaRules || r.featureLevel >= fsm.FeatureLevelSafeguards, err != nil, "error: %v", err)
 	if r.hasMoves() {
 		c.extendSessions(t, name+"-consumer")
 		moveToNextShard(t, c.Cluster, name)
@@ -189,6 +211,10 @@ func (c *dataCluster) writeDataSet(t *testing.T, r release, name string) dataSet
 	require.NoError(t, admin.CommitOffsets(callContext(t), name+"-grpc", name, map[int32]client.Committed{0: {Offset: 9, Metadata: "by gRPC"}}))
 	for _, group := range []string{s.Classic.Group, s.Consumer.Group, standalone.Group, name + "-grpc"} {
 		s.Offsets[group] = committedKafkaOffsets(t, user, group, name)
+	}
+	if r.hasQueues() {
+		c.writeQueue(t, &s)
+		c.splitMirror(t, admin, name)
 	}
 	s.LeaderEpochs = leaderEpochs(t, user, name)
 	return s
@@ -285,6 +311,11 @@ func (c *dataCluster) waitSaved(t *testing.T, sets []dataSet) {
 	t.Helper()
 	last := sets[len(sets)-1]
 	waitUploaded(t, c.Cluster, last.Name)
+	if c.source != nil {
+		for _, suffix := range []string{"-jobs", "-dead", "-promoted"} {
+			waitUploaded(t, c.Cluster, last.Name+suffix)
+		}
+	}
 	for group := range last.Offsets {
 		harness.Eventually(t, syncTimeout, "the commit of "+group+" is in the bucket", func(ctx context.Context) error {
 			objects, err := c.Gateway.Objects(ctx, harness.Bucket, "")
@@ -312,11 +343,21 @@ func (c *dataCluster) pack(t *testing.T, data releasedData) []byte {
 	}
 	expected, err := json.MarshalIndent(data, "", "  ")
 	add("expected.json", expected, err)
+	c.packFiles(t, "", add)
+	if c.source != nil {
+		c.source.packFiles(t, "source/", add)
+	}
+	require.NoError(t, w.Close())
+	return archive.Bytes()
+}
+
+func (c *dataCluster) packFiles(t *testing.T, prefix string, add func(name string, content []byte, err error)) {
+	t.Helper()
 	dir := os.DirFS(c.node.Dir)
 	require.NoError(t, fs.WalkDir(dir, ".", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			content, err := fs.ReadFile(dir, path)
-			add("data/"+path, content, err)
+			add(prefix+"data/"+path, content, err)
 		}
 		return err
 	}))
@@ -324,13 +365,12 @@ func (c *dataCluster) pack(t *testing.T, data releasedData) []byte {
 	require.NoError(t, err)
 	for key := range objects {
 		content, err := c.Gateway.Get(t.Context(), harness.Bucket, key)
-		add("bucket/"+key, content, err)
+		add(prefix+"bucket/"+key, content, err)
 	}
-	require.NoError(t, w.Close())
-	return archive.Bytes()
 }
 
-// unpack fills the bucket from an archive. If withDisk is set, it also restores the node's data directory.
+// unpack fills the bucket from an archive. If withDisk is set, it also restores the node's data directory. It
+// restores and starts the source of the mirrors in any case.
 func (c *dataCluster) unpack(t *testing.T, archive []byte, withDisk bool) releasedData {
 	t.Helper()
 	files, err := zip.NewReader(bytes.NewReader(archive), int64(len(archive)))
@@ -339,17 +379,23 @@ func (c *dataCluster) unpack(t *testing.T, archive []byte, withDisk bool) releas
 	for _, f := range files.File {
 		content, err := fs.ReadFile(files, f.Name)
 		require.NoError(t, err)
-		switch top, name, _ := strings.Cut(f.Name, "/"); {
+		owner := c
+		name, ofSource := strings.CutPrefix(f.Name, "source/")
+		if ofSource {
+			owner = c.source
+		}
+		switch top, name, _ := strings.Cut(name, "/"); {
 		case top == "expected.json":
 			require.NoError(t, json.Unmarshal(content, &data))
 		case top == "bucket":
-			require.NoError(t, c.Gateway.Put(t.Context(), harness.Bucket, name, content))
-		case withDisk:
-			path := filepath.Join(c.node.Dir, name)
+			require.NoError(t, owner.Gateway.Put(t.Context(), harness.Bucket, name, content))
+		case withDisk || ofSource:
+			path := filepath.Join(owner.node.Dir, name)
 			require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
 			require.NoError(t, os.WriteFile(path, content, 0o600))
 		}
 	}
 	require.Len(t, data.Sets, 2)
+	c.startSource(t, data.SourceAddr)
 	return data
 }

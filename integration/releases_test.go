@@ -25,6 +25,7 @@ var releases = []release{
 	{commit: "ea003af", featureLevel: 4},
 	{commit: "2072b31", featureLevel: 7},
 	{commit: "25736e3d", featureLevel: 12},
+	{commit: "cf2cc1a4", featureLevel: 15},
 }
 
 // servesKafka reports whether the release has Kafka listeners, TLS, users and ACLs.
@@ -32,6 +33,9 @@ func (r release) servesKafka() bool { return r.featureLevel >= fsm.FeatureLevelA
 
 // hasMoves reports whether the release has moves, and thus merges, transactions, schemas and the HTTP API.
 func (r release) hasMoves() bool { return r.featureLevel >= fsm.FeatureLevelMoves }
+
+// hasQueues reports whether the release has queues, and thus mirrors.
+func (r release) hasQueues() bool { return r.featureLevel >= fsm.FeatureLevelQueues }
 
 func releasesWith(feature func(release) bool) []release {
 	return slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !feature(r) })

@@ -42,7 +42,8 @@ type upgrade struct {
 // mixed cluster, a node can be downgraded while the upgrade is held, and no acknowledged write is lost. The test also
 // uses TLS, enforced ACLs and Kafka clients if the release supports them. If the release did not compact, a topic with
 // the compact policy keeps every value until its compaction is enabled. Transactions, schemas and moves work throughout if
-// the release has them. Otherwise, they are rejected during the upgrade, and work after it.
+// the release has them. Otherwise, they are rejected during the upgrade, and work after it. A queue and a mirror run
+// throughout if the release has them.
 func TestUpgradeFromReleases(t *testing.T) {
 	t.Parallel()
 	for _, r := range releases {
@@ -121,6 +122,13 @@ func TestUpgradeFromReleases(t *testing.T) {
 				second.SetFlag("kafka-addr", "")
 			}
 			second.Start()
+			if r.featureLevel == fsm.FeatureLevel { // The level has not risen, so a rollback stays possible.
+				u.WaitInSync(syncTimeout)
+				for _, l := range u.loads {
+					l.verify(t)
+				}
+				return
+			}
 			require.Error(t, second.Process().Wait(syncTimeout))
 			require.Equal(t, 1, second.Process().ExitCode(), "the release must not start at the new feature level")
 			// The release may replay a command of the new level, such as a merge, before it checks the level.
@@ -139,6 +147,9 @@ func startUpgrade(t *testing.T, r release) *upgrade {
 	}
 	if r.hasMoves() {
 		u.loads = append(u.loads, startMovingUpgradeLoad(t, u.Cluster, u.kafkaAddrs))
+	}
+	if r.hasQueues() {
+		u.loads = append(u.loads, newQueueUpgradeLoad(t, u.Cluster), startMirrorUpgradeLoad(u.Cluster, harness.StartMirrorSource(t)))
 	}
 	return u
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // baselineRelease is the commit of the release that BenchmarkRelease uses as its baseline.
-const baselineRelease = "25736e3d"
+const baselineRelease = "cf2cc1a4"
 
 var baselineBinary = flag.String("baseline", "", "path of a binary that BenchmarkRelease uses instead of the latest release")
 

@@ -189,11 +189,13 @@ func requireDelayed(b *testing.B, s *system, network *harness.Network) {
 	remove()
 }
 
-// compareLightLoadWithRelease compares idle nodes and single writes with the latest release.
+// compareLightLoadWithRelease compares idle nodes and single writes with the last release whose idle loops did not
+// share their wake-ups.
 func compareLightLoadWithRelease(b *testing.B) {
-	const baseline = "release " + baselineRelease + ": "
+	const release = "25736e3d"
+	const baseline = "release " + release + ": "
 	ours := startStreamHouse(b, setup{})
-	theirs := startStreamHouse(b, setup{binary: harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse"))})
+	theirs := startStreamHouse(b, setup{binary: harness.ToolPath(b, filepath.Join("released", release, "streamhouse"))})
 	quiesce(b)
 	b.Run("idle", func(b *testing.B) {
 		sleep(b.Context(), fullOrShort(5*time.Second, 0)) // Let the work of the bootstrap finish.
