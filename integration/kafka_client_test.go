@@ -51,13 +51,22 @@ func topicsByName() kgo.Opt {
 
 // sequencedBatch returns an idempotent producer's batch of count records. Their values are their sequence numbers.
 func sequencedBatch(producerID int64, sequence, count int32) []byte {
-	now := time.Now().UnixMilli()
+	records := make([]kmsg.Record, count)
+	for i := range count {
+		records[i] = kmsg.Record{Key: []byte("key"), Value: fmt.Append(nil, sequence+i)}
+	}
+	return encodeBatch(producerID, sequence, records...)
+}
+
+// encodeBatch returns an idempotent producer's batch of the given records.
+func encodeBatch(producerID int64, sequence int32, records ...kmsg.Record) []byte {
+	now, count := time.Now().UnixMilli(), int32(len(records))
 	b := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, LastOffsetDelta: count - 1, FirstTimestamp: now, MaxTimestamp: now,
 		ProducerID: producerID, FirstSequence: sequence, NumRecords: count,
 	}
-	for i := range count {
-		r := kmsg.Record{OffsetDelta: i, Key: []byte("key"), Value: fmt.Append(nil, sequence+i)}
+	for i, r := range records {
+		r.OffsetDelta = int32(i)
 		r.Length = int32(len(r.AppendTo(nil)) - 1) // exclude the length field itself, which takes one byte because it is still 0
 		b.Records = r.AppendTo(b.Records)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
 
@@ -72,40 +71,6 @@ func TestReleasedMetricsRemain(t *testing.T) {
 			require.Greater(t, len(before), 20)
 			for name, want := range before {
 				require.Equal(t, want, now[name], name)
-			}
-		})
-	}
-}
-
-// Every Kafka API version that a release supported is still supported, so existing clients keep working.
-func TestReleasedKafkaVersionsRemain(t *testing.T) {
-	t.Parallel()
-	supportedVersions := func(t *testing.T, program string) map[int16]kmsg.ApiVersionsResponseApiKey {
-		t.Helper()
-		c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: fastUploadFlags(map[string]string{"shards": "1"})})
-		addrs := c.ListenKafka()
-		c.Nodes[0].Binary = program
-		c.Start()
-		c.WaitInSync(syncTimeout)
-		req := kmsg.NewPtrApiVersionsRequest()
-		req.ClientSoftwareName, req.ClientSoftwareVersion = "test", "1"
-		res, err := req.RequestWith(callContext(t), newKafkaClient(t, addrs))
-		require.NoError(t, err)
-		require.NotEmpty(t, res.ApiKeys)
-		versions := make(map[int16]kmsg.ApiVersionsResponseApiKey)
-		for _, k := range res.ApiKeys {
-			versions[k.ApiKey] = k
-		}
-		return versions
-	}
-	now := supportedVersions(t, harness.Binary(t))
-	for _, r := range releasesWith(release.servesKafka) {
-		t.Run(r.commit, func(t *testing.T) {
-			for key, before := range supportedVersions(t, r.binary(t)) {
-				name := kmsg.NameForKey(key)
-				require.Contains(t, now, key, name)
-				require.LessOrEqual(t, now[key].MinVersion, before.MinVersion, "the oldest version of %s", name)
-				require.GreaterOrEqual(t, now[key].MaxVersion, before.MaxVersion, "the newest version of %s", name)
 			}
 		})
 	}

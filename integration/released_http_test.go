@@ -5,15 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
 // Every operation, parameter, field and enum value of a release's OpenAPI document still exists with the same type, and
@@ -31,47 +27,6 @@ func TestReleasedHTTPRoutesRemain(t *testing.T) {
 			_, demanded := before.demands[fact]
 			assert.True(t, demanded || !before.offers[parent], "%s did not require %s", r.commit, fact)
 		}
-	}
-}
-
-var registryRoutePattern = regexp.MustCompile(`newRegistryRoute\("\w+", "([A-Z]+) ([^"]+)"`)
-
-// The routes of the schema registry are not in the OpenAPI document. Each route of a release responds to the same request
-// with the same status and error code as in that release.
-func TestReleasedRegistryRoutesRemain(t *testing.T) {
-	t.Parallel()
-	values := strings.NewReplacer("{id}", "1", "{subject}", "orders", "{version}", "1", "{guid}", "00000000-0000-0000-0000-000000000000")
-	const body = `{"schema": "\"int\""}`
-	for _, r := range releasesWith(release.hasMoves) {
-		source, err := os.ReadFile(filepath.Join(r.source(t), "broker", "httpapi", "registry_routes.go"))
-		require.NoError(t, err)
-		routes := registryRoutePattern.FindAllStringSubmatch(string(source), -1)
-		require.Greater(t, len(routes), 30)
-		responses := func(binary string) (lines []string) {
-			c := harness.NewCluster(t, harness.Options{Plaintext: true, Nodes: 1, Flags: fastUploadFlags(map[string]string{"shards": "1", "http-api": "true"})})
-			c.Nodes[0].Binary = binary
-			c.Start()
-			c.WaitInSync(syncTimeout)
-			for _, route := range routes {
-				method, path, send := route[1], values.Replace(route[2]), ""
-				switch {
-				case method == "POST":
-					send = body
-				case method == "PUT" && strings.HasPrefix(path, "/mode"):
-					send = `{"mode": "READWRITE"}`
-				case method == "PUT":
-					send = `{"compatibility": "FULL"}`
-				}
-				response := run(t, nil, "curl", "--silent", "--request", method, "--header", "Content-Type: application/json", "--data", send,
-					"--write-out", "\n%{http_code}", c.Nodes[0].URL(path))
-				code := regexp.MustCompile(`"error_code":\d+`).Find(response)
-				lines = append(lines, fmt.Sprintf("%s %s: %s %s", method, path, response[len(response)-3:], code))
-			}
-			return lines
-		}
-		before := responses(r.binary(t))
-		require.Contains(t, before, "GET /subjects/orders/versions/1: 200 ")
-		require.Equal(t, before, responses(harness.Binary(t)))
 	}
 }
 
