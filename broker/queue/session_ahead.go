@@ -38,8 +38,6 @@ type lookahead struct {
 	request    share.AcquireRequest
 	partitions []ledPartition
 	streak     int
-	// acknowledgedAt is when the last request that only acknowledged had its outcome.
-	acknowledgedAt time.Time
 	// next is set between an acknowledgement and the following request.
 	next *expectedFetch
 }
@@ -56,10 +54,9 @@ type expectedFetch struct {
 	timer  *time.Timer
 }
 
-// plan is called for a request that only acknowledges, before its steps are flushed. It returns the leaders at which it has
-// queued locks, and whether the member is so busy that it should share commits. The caller must flush those leaders, and
-// call acknowledged once its steps have an outcome.
-func (a *lookahead) plan(ctx context.Context) (leaders []*share.Leader, busy bool) {
+// plan is called for a request that only acknowledges, before its steps are flushed. The caller must call acknowledged
+// once they have an outcome.
+func (a *lookahead) plan(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.next != nil {
@@ -67,23 +64,19 @@ func (a *lookahead) plan(ctx context.Context) (leaders []*share.Leader, busy boo
 		a.partitions = nil
 	}
 	if len(a.partitions) == 0 {
-		return nil, false
+		return
 	}
 	if a.next = new(expectedFetch); a.streak >= aheadStreak {
 		a.claimLocked(ctx, a.next)
 	}
 	for _, c := range a.next.claims {
-		leaders = append(leaders, c.Leader)
+		c.Leader.Flush()
 	}
-	// A member that fetches from several shards does not return to the same one each time.
-	return leaders, len(leaders) > 0 && time.Since(a.acknowledgedAt) < share.MaxCommitDelay &&
-		!slices.ContainsFunc(a.partitions, func(p ledPartition) bool { return p.leader != leaders[0] })
 }
 
 func (a *lookahead) acknowledged() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.acknowledgedAt = time.Now()
 	if e := a.next; e != nil && e.timer == nil {
 		e.timer = time.AfterFunc(aheadTimeout, func() { a.expire(e) })
 	}

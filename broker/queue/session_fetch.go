@@ -86,7 +86,7 @@ func (se *Session) Fetch(ctx context.Context, parts []PartitionFetch, limits Lim
 		f.wanted = rotated(f.wanted, rand.IntN(len(f.wanted)))
 		f.poll(ctx)
 	} else if f.mayLockAhead(ctx) {
-		f.lockAhead(ctx)
+		se.ahead.plan(ctx)
 		defer se.ahead.acknowledged()
 	}
 	f.awaitAcks(ctx)
@@ -150,20 +150,6 @@ func (f *sessionFetch) poll(ctx context.Context) {
 // mayLockAhead reports whether a request that asks for no records may be followed by a successful fetch.
 func (f *sessionFetch) mayLockAhead(ctx context.Context) bool {
 	return len(f.parts) > 0 && !f.limits.Last && !f.failed() && f.s.auth.MaxResponseBytes(ctx, access.ConsumeBytes) > 0
-}
-
-// lockAhead proposes the locks for the next fetch together with the acknowledgements.
-func (f *sessionFetch) lockAhead(ctx context.Context) {
-	leaders, busy := f.ahead.plan(ctx)
-	for i := range f.parts { // A shared commit must not delay the acknowledgements for another shard.
-		busy = busy && f.parts[i].acks != nil && f.parts[i].claim.Leader == leaders[0]
-	}
-	if busy && f.parts[0].acks.ShareCommit(ctx, f.member.ID) {
-		return
-	}
-	for _, l := range leaders {
-		l.Flush()
-	}
 }
 
 func (f *sessionFetch) failed() bool {

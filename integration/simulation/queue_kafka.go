@@ -78,7 +78,7 @@ func (w *worker) runSession(ctx context.Context, s *kafka.ShareSession) (err err
 		case w.x.plan.Steady && len(tasks) > 0 && fetchErr == nil && w.r.IntN(10) > 0:
 			acknowledge(tasks)
 			tasks = nil
-			// Most fetches are so prompt that members share commits, and some are too late for the records that were locked ahead.
+			// Most fetches are prompt, and some are too late for the records that were locked ahead.
 			think(ctx, w.r, []time.Duration{1, 1, 1, 40}[w.r.IntN(4)]*time.Millisecond)
 		case !w.process(ctx, tasks, acknowledge):
 			return err

@@ -111,27 +111,3 @@ func TestReleasedRecordIsNotLockedAhead(t *testing.T) {
 		require.Equal(t, "5-5#2", a.acquire(exactly(1)))
 	})
 }
-
-func TestBusyMembersShareACommit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newShareFixture(t, nil)
-		f.store(make([]string, 20)...)
-		a, b := f.client("a"), f.client("b")
-		a.commitEach(0, 0)
-		for offset := int64(6); offset < 10; offset++ {
-			b.acquire(exactly(1))
-			b.accept(offset)
-		}
-		require.Equal(t, "10-10#1", b.acquire(exactly(1)))
-		start, responded := time.Now(), make(chan time.Duration, 1)
-		go func() {
-			b.accept(10)
-			responded <- time.Since(start)
-		}()
-		advance(t, time.Millisecond)
-		require.Equal(t, "5-5#1", a.acquire(exactly(1)))
-		advance(t, time.Millisecond)
-		a.accept(5)
-		require.Equal(t, 2*time.Millisecond, <-responded, "b waits for the acknowledgement of a, and no longer")
-	})
-}

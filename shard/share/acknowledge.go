@@ -31,18 +31,6 @@ func (p *Pending) Wait(ctx context.Context) error {
 	return p.leader.await(ctx, p.commit)
 }
 
-// ShareCommit waits for the outcome, which Wait then returns, but delays the flush so that other members can share it. It is
-// for a member that is likely to call it again within MaxCommitDelay. It does nothing if there is nothing to commit.
-func (p *Pending) ShareCommit(ctx context.Context, member string) (flushed bool) {
-	if p.err != nil || p.commit == nil {
-		return false
-	}
-	leave := p.leader.cohort.join(member)
-	defer leave()
-	_ = p.commit.wait(ctx)
-	return true
-}
-
 // Flush proposes the acknowledgement without waiting for it.
 func (p *Pending) Flush() { p.leader.flushFor(p.commit) }
 

@@ -75,7 +75,7 @@ func (l *Leader) await(ctx context.Context, c *commit) error {
 	return c.wait(ctx)
 }
 
-// flushFor flushes unless c is nil or finished. A needless flush would separate the steps that a cohort is collecting.
+// flushFor flushes unless c is nil or finished. A needless flush could separate another request's steps.
 func (l *Leader) flushFor(c *commit) {
 	if c != nil && !c.finished() {
 		l.Flush()

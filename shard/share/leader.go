@@ -46,7 +46,6 @@ type Leader struct {
 	term        atomic.Pointer[term]
 	// sequence is the highest one that this replica has given to a step.
 	sequence atomic.Uint64
-	cohort   cohort
 }
 
 var _ hosted.Leader = (*Leader)(nil)
@@ -54,7 +53,7 @@ var _ hosted.Leader = (*Leader)(nil)
 // NewLeader returns a Leader, which rejects requests until Lead is called.
 func NewLeader(cfg Config) *Leader {
 	cfg.Metrics.useView(cfg.Metadata.View)
-	return &Leader{cfg: cfg, cohort: cohort{flush: cfg.Log.FlushSteps, expected: make(map[string]bool)}}
+	return &Leader{cfg: cfg}
 }
 
 // Unavailable returns a Leader without a shard, whose requests fail with err.
