@@ -181,7 +181,9 @@ func (f *sessionFetch) acquire(ctx context.Context) (done bool) {
 		Holder: f.member.ID, Session: true, MaxRecords: f.limits.MaxRecords, MaxBytes: maxBytes, WholeBatches: !f.limits.Exact,
 	}
 	planned, ok := f.ahead.take(claims, req)
-	if !ok {
+	if ok {
+		f.s.log.Debug("using the records that were locked ahead")
+	} else {
 		planned = routing.BeginClaims(ctx, claims, req, readTimeout)
 	}
 	fits := inflight.Resize(ctx, planned)

@@ -24,6 +24,7 @@ const (
 	renewals         = "renewals"
 	lostLocks        = "lost locks"
 	inheritedLocks   = "settlements after an election or a move"
+	fetchesAhead     = "fetches of records that were locked ahead"
 	workerCrashes    = "crashes of workers"
 	delayedRecords   = "sightings of delayed records"
 	blockedRecords   = "sightings of blocked records"
@@ -86,6 +87,7 @@ func newQueueRun(plan QueuePlan, trace *Trace) *queueRun {
 
 // execute creates the topics and the queues, runs a script that must drain them, and reads back the jobs and the letters.
 func (x *queueRun) execute(dir string, script func(context.Context) error) *Result {
+	countAhead := x.trace.CountLog("using the records that were locked ahead")
 	result := x.sim.execute(dir, func(ctx context.Context) error {
 		x.trace.Event("plan", "%s", x.plan)
 		for _, step := range []func(context.Context) error{x.create, script, x.readBack} {
@@ -93,6 +95,7 @@ func (x *queueRun) execute(dir string, script func(context.Context) error) *Resu
 				return err
 			}
 		}
+		x.mover.add(fetchesAhead, countAhead())
 		return x.countDroppedRecords()
 	})
 	result.Coverage, result.Queues = x.mover.coverage, x.log

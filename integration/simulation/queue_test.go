@@ -28,6 +28,7 @@ var minQueueCoverage = coverageLimits{
 	{lostLocks, 3},
 	{inheritedLocks, 5},
 	{unknownOutcomes, 5},
+	{fetchesAhead, 1},
 	{workerCrashes, 1},
 	{delayedRecords, 5},
 	{blockedRecords, 10},
