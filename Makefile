@@ -100,12 +100,14 @@ RACE_PACKAGES := ./shard ./cluster/replica ./client ./shard/share ./shard/group 
 # The tests in RACE_NIGHTLY move many megabytes or check many random inputs, which takes the detector minutes. CI runs them
 # only without it.
 RACE_NIGHTLY := TestSnapshotLimitsPinnedBytes|TestOnlyForgottenProducersResume|TestKeyedWritesDoNotEvictProducers
+RACE_NIGHTLY := $(RACE_NIGHTLY)|TestSnapshotItemIsBounded|TestConversionKeepsExactlyTheCommittedRecords
 test-race:
 	$(TEST) -race -skip '^($(RACE_NIGHTLY))$$' -timeout $(TEST_TIMEOUT) $(RACE_PACKAGES)
 
+# The report of a run is the output of a passing test, which $(TEST) would hold back in a stage.
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
 	@[ $(SEED) != 0 ] || echo "simulating from FIRST=$(FIRST)"
-	cd integration/simulation && $(TEST) -count=1 -timeout 24h -run '^TestSimulation$$' $(if $(SEEDED),$$($(GO) run ./seeded $(BIN)/seeded)) \
+	cd integration/simulation && $(GO) test -vet=off -parallel 3 -count=1 -timeout 24h -run '^TestSimulation$$' $(if $(SEEDED),$$($(GO) run ./seeded $(BIN)/seeded)) \
 	-family '$(FAMILY)' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET) -replays $(REPLAYS)
 
 lint: ## Run all linters, and check the protobufs for breaking changes since each release
@@ -199,7 +201,7 @@ integration: $(MONITORING) $(SERVERS) $(RELEASED) ## Run the integration tests, 
 
 # These slow tests run only in make nightly. CI still runs franz-go and SASL in the other tests of clients.
 KAFKA_NIGHTLY := TestFranzGo|TestKafkaConnect|TestSASLWithKafkaTools
-# Each package is idle for half of its time, so two run at once. They are compiled first, because a compiler would starve
+# Each package is idle for half of its time, so two run concurrently. They are compiled first, because a compiler would starve
 # their clusters.
 KAFKA_PACKAGES := ./kafka ./kafka/matrix ./mirror ./queue ./schemas
 kafka: $(SERVERS) ## Test Kafka clients in six languages, compare responses with Apache Kafka, mirror its topics, and work on queues

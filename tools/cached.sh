@@ -10,13 +10,18 @@ bin=$1
 export DIR=${XDG_CACHE_HOME:-$HOME/.cache}/streamhouse/tools/$2
 shift 2
 
+# Two clones may need the same tool concurrently. macOS has no flock, and does without.
+mkdir -p "${DIR%/*}"
+exec 9>"$DIR.lock"
+if command -v flock >/dev/null; then flock 9; fi
+
 # Virtual environments and conda's prefixes cannot be renamed into place. A marker that is written last makes an
 # interrupted installation start again.
 if [ ! -e "$DIR/.installed" ]; then
   echo "installing ${DIR##*/}" >&2
   rm -rf "$DIR"
   mkdir -p "$DIR"
-  "$@"
+  "$@" 9>&-
   touch "$DIR/.installed"
 fi
 mkdir -p "$bin"

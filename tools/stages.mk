@@ -37,7 +37,8 @@ simulate-briefly:
 
 # Both mostly wait for scrapes and pages. Their tools are installed first, so that the two neither compete for them nor
 # compile while the other's cluster runs.
-dashboards-and-browser: $(SERVERS) $(BIN)/prometheus chromium
+dashboards-and-browser: $(SERVERS) $(BIN)/prometheus $(WEB_MODULES) chromium
+	@tools/kafkaclients.sh curl kcat nginx
 	cd grafana && $(GO) list -deps -test -export ./... >/dev/null
 	cd integration && $(GO) list -deps -test -export ./console >/dev/null
 	@$(MAKE) -j2 --keep-going dashboards browser-briefly

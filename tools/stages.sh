@@ -4,7 +4,7 @@
 #
 #   tools/stages.sh TARGET:BUDGET[:EXPECTED]...   both are durations such as 90s, 20m or 2h; EXPECTED is only printed
 set -uo pipefail
-here=$(cd "$(dirname "$0")" && pwd)
+here=$(cd "$(dirname "$0")" && pwd -P)
 for stage in "${@:-}"; do
   [[ $stage =~ ^[a-z0-9-]+:[0-9]+[smh](:[0-9ms]+)?$ ]] ||
     { echo "stage '$stage' must have the form TARGET:BUDGET[:EXPECTED], such as fuzz:30m" >&2; exit 2; }

@@ -11,7 +11,7 @@ script-tool = $(call tool,$(1),$(2),$(3) "$$$$DIR")
 # The linters can only read the Go release that they were built with, or older ones.
 go-tool     = $(call tool,$(1),$(3)-$(GO_VERSION),GOBIN="$$$$DIR" GOFLAGS=-trimpath $(GO) install $(2)@$(3))
 conda-tool  = $(call tool,$(1),$(3),micromamba create --quiet --yes --prefix "$$$$DIR/env" --channel conda-forge $(2)=$(3:v%=%) && ln -s env/bin/$(1) "$$$$DIR")
-GO_VERSION := $(shell $(GO) env GOVERSION)
+GO_VERSION := $(firstword $(shell $(GO) env GOVERSION))
 
 # This rule also installs promtool.
 $(eval $(call script-tool,prometheus,$(PROMETHEUS_VERSION),tools/prometheus.sh))

@@ -13,7 +13,7 @@ import (
 )
 
 // The time between two checks of a condition is a tenth of the time waited so far, within these limits. Most checks are
-// requests to real servers, so a long wait must leave them the CPU, and a measured wait is still accurate to a tenth.
+// requests to real servers, and a long wait must leave them the CPU.
 const (
 	minPollInterval = 50 * time.Millisecond
 	maxPollInterval = 250 * time.Millisecond
@@ -46,7 +46,7 @@ func poll(ctx context.Context, maxInterval time.Duration, f func(ctx context.Con
 }
 
 // Eventually polls f until it returns nil, and returns the elapsed time. On timeout, it fails the test and reports the
-// last error and the most frequent errors.
+// last error and the most frequent errors. In a benchmark it does not back off, because the wait may be measured.
 func Eventually(tb testing.TB, timeout time.Duration, what string, f func(ctx context.Context) error) time.Duration {
 	tb.Helper()
 	start := time.Now()
@@ -54,7 +54,11 @@ func Eventually(tb testing.TB, timeout time.Duration, what string, f func(ctx co
 	defer cancel()
 	errorCounts := make(map[string]int)
 	longest := time.Duration(0)
-	err := Poll(ctx, func(ctx context.Context) error {
+	maxInterval := maxPollInterval
+	if _, measures := tb.(*testing.B); measures {
+		maxInterval = minPollInterval
+	}
+	err := poll(ctx, maxInterval, func(ctx context.Context) error {
 		checkStart := time.Now()
 		err := f(ctx)
 		longest = max(longest, time.Since(checkStart))
