@@ -175,6 +175,10 @@ func TestAvroBytesSelectsTheEncodingOfADecimal(t *testing.T) {
 	require.Equal(t, price("5.12", ""), records[1].ValueDecoded)
 	require.Equal(t, price("5.12", ""), read("&avro_bytes=bare")[1].KeyDecoded)
 
+	// A write does not accept the decoded form, so it cannot store a guess.
+	guess := `{"records":[{"value":"5.12","value_decoded":{"json":"5.12","ambiguity":"two readings"}}]}`
+	f.do(http.MethodPost, recordsPath+"?value_subject=price", guess).requireError(http.StatusBadRequest, "INVALID_FIELD")
+
 	records = read("&avro_bytes=prefixed")
 	require.Equal(t, price("5.12", ""), records[0].ValueDecoded)
 	require.Contains(t, records[1].ValueDecoded.Error, "not in the encoding prefixed")

@@ -1,7 +1,6 @@
 package avro
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -44,26 +43,17 @@ func (e BytesEncoding) Decode(s schema.Schema, payload []byte, maxBytes int) (js
 	return json, ambiguity, nil
 }
 
-// choose returns the value that a payload of the type n stands for.
+// choose returns the value that a payload of the type n stands for. The precision of a decimal rules out neither reading,
+// because writers do not always respect it.
 func (e BytesEncoding) choose(n *node, payload []byte) (value []byte, ambiguity string, err error) {
 	inner, err := cutLength(n, payload)
 	switch {
 	case err != nil && e == Prefixed:
 		return nil, "", fmt.Errorf("the payload is not in the encoding %s: %w", e, err)
-	case err != nil:
+	case err != nil || e == Bare:
 		return payload, "", nil
 	case e == Prefixed:
 		return inner, "", nil
-	}
-	// Writers do not always respect the precision, so it only decides between two readings.
-	onlyPrefixed := n.logical == logicalDecimal && fitsPrecision(n, inner) && !fitsPrecision(n, payload)
-	switch {
-	case onlyPrefixed && e == Bare:
-		return nil, "", fmt.Errorf("the payload is not in the encoding %s: the number %s exceeds the precision of %d digits", e, quoteBytes(n, payload), n.precision)
-	case onlyPrefixed:
-		return inner, "", nil
-	case e == Bare:
-		return payload, "", nil
 	}
 	const format = "read as %s in the encoding %s, but it is %s in the encoding %s"
 	if n.logical == logicalDecimal {
@@ -119,15 +109,6 @@ func cutLength(n *node, payload []byte) ([]byte, error) {
 	default:
 		return payload[size:], nil
 	}
-}
-
-// fitsPrecision reports whether the bytes of a decimal are a number with at most the digits that its type allows.
-func fitsPrecision(n *node, unscaled []byte) bool {
-	if len(unscaled) > maxDecimalBytes {
-		return false
-	}
-	digits := appendDecimal(nil, unscaled, 0)
-	return len(bytes.TrimPrefix(digits, []byte("-"))) <= n.precision
 }
 
 // quoteBytes returns the start of a value's JSON for a message.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/big"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -28,7 +29,7 @@ func TestTopLevelBytesAreReadInEitherEncoding(t *testing.T) {
 		{decimal, "\x04\xd2", `12.34`, `!the length 2, but 1 bytes follow`, `12.34`, false},
 		{decimal, "\x00", `0.00`, `!at least one byte`, `0.00`, false},
 		{decimal, "\xfb", `-0.05`, `!does not start with a length`, `-0.05`, false},
-		{narrow, str("\x04\xd2"), `!2633.78 exceeds the precision of 4`, `12.34`, `12.34`, false},
+		{narrow, str("\x04\xd2"), `2633.78`, `12.34`, `12.34`, true},
 		{narrow, str("\x7f\xff"), `2949.11`, `327.67`, `327.67`, true},
 		{`"bytes"`, str("abcd"), `"\babcd"`, `"abcd"`, `"\babcd"`, true},
 		{`"bytes"`, "abcd", `"abcd"`, `!the length -49`, `"abcd"`, false},
@@ -81,6 +82,19 @@ func TestOnlyDecimalValuesGetASignByte(t *testing.T) {
 		payload, err := c.encoding.Encode(mustParse(t, c.schema), []byte(c.json), "")
 		require.NoError(t, err)
 		assert.Equal(t, c.payload, string(payload), "%s as %q", c.json, c.encoding)
+	}
+}
+
+func TestEveryDecimalOfANarrowTypeReadsBackSilently(t *testing.T) {
+	t.Parallel()
+	s := mustParse(t, `{"type":"bytes","logicalType":"decimal","precision":4}`)
+	for i := -9999; i <= 9999; i++ {
+		want := strconv.Itoa(i)
+		payload, err := avro.Unselected.Encode(s, []byte(want), "")
+		require.NoError(t, err)
+		got, ambiguity, err := avro.Unselected.Decode(s, payload, 100)
+		require.NoError(t, err)
+		require.Equal(t, []string{want, ""}, []string{string(got), ambiguity})
 	}
 }
 

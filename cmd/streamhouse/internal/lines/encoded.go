@@ -86,6 +86,8 @@ func encodes(o object, part string, encode EncodeFunc) bool {
 // parseEncoded returns the bytes of the key or the value of a record.
 func parseEncoded(o object, part string, encode EncodeFunc) ([]byte, error) {
 	switch {
+	case o.hasAny(part + "_ambiguity"):
+		return nil, fmt.Errorf("its %s is ambiguous and may be wrong; read it again with consume --avro-bytes prefixed or bare", part)
 	case encodes(o, part, encode):
 		return encodePart(part, encode, o[part])
 	case encode == nil && wasDecoded(o, part):

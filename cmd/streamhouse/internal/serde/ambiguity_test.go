@@ -59,8 +59,14 @@ func TestAmbiguousRecordsAreMarkedAndCounted(t *testing.T) {
 	}
 	encode, err := NewEncoder(t.Context(), priceRegistry{}, Choice{Subject: "s", AvroBytes: avro.Prefixed})
 	require.NoError(t, err)
+	encoders := lines.Encoders{Key: encode, Value: encode}
 	line, _, _ := strings.Cut(stdout, "\n")
-	copied, err := lines.Encoders{Key: encode, Value: encode}.ParseRecord([]byte(line), 1)
+	_, err = encoders.ParseRecord([]byte(line), 1)
+	require.ErrorContains(t, err, "its key is ambiguous and may be wrong; read it again with consume --avro-bytes")
+
+	stdout, _ = consume(output.JSON, avro.Prefixed)
+	line, _, _ = strings.Cut(stdout, "\n")
+	copied, err := encoders.ParseRecord([]byte(line), 1)
 	require.NoError(t, err)
 	require.Equal(t, price, copied.Value)
 
