@@ -68,6 +68,7 @@ func observeRegistryRoutes(t *testing.T, v *version) behavior {
 
 const (
 	someMetadata = `{"properties":{"owner":"shop"},"tags":{"Order.n":["PII"]},"sensitive":["secret"]}`
+	someTagEdits = `[{"schemaEntity":{"entityPath":"Order.n","entityType":"sr_field"},"tags":["PII"]}]`
 	someRuleSet  = `{"domainRules":[{"name":"positive","kind":"CONDITION","mode":"WRITE","type":"CEL","expr":"true"}]}`
 )
 
@@ -127,6 +128,13 @@ func registryScenarios() map[string][]string {
 	}
 	all["a schema that two versions have"] = []string{registration(first, ""), registration(first, `,"metadata":`+someMetadata), registration(first, "")}
 	all["another spelling of a schema"] = []string{registration(first, ""), registration(`{"type":{"type":"int"},"name":"n"}`, "")}
+	for field, value := range map[string]string{
+		"schemaTagsToAdd": someTagEdits, "schemaTagsToRemove": someTagEdits, "propagateSchemaTags": "true",
+	} {
+		all["registration after a version with tags, with "+field] = []string{
+			registration(`{"name":"n","type":"int","confluent:tags":["PII"]}`, ""), registration(extended, fmt.Sprintf(",%q:%s", field, value)),
+		}
+	}
 	all["config enableAt=HOME"] = []string{configure("defaultRuleSet", `{"enableAt":"HOME",`+someRuleSet[1:])}
 	for i, request := range withUnknownField(registration(first, `,"metadata":`+someMetadata+`,"ruleSet":`+someRuleSet)) {
 		all[fmt.Sprintf("registration with an unknown field in object %d", i)] = []string{request}

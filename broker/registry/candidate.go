@@ -35,6 +35,8 @@ type Input struct {
 	// Version is the number that a registration must result in. With Latest, the schema must become the latest version,
 	// even if an earlier one has it. Zero accepts any version.
 	Version int32
+	// PropagateTags asks for the inline tags of the latest version to be copied, which is rejected if there are any.
+	PropagateTags bool
 
 	// mirrored means that a mirror copies the schema, so there is no caller to authorize.
 	mirrored bool

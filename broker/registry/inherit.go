@@ -2,6 +2,7 @@ package registry
 
 import (
 	"cmp"
+	"regexp"
 	"strconv"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -96,4 +97,21 @@ func (c *candidate) nextVersion(state *schemas.State, subject Subject) (*metav1.
 		metadata.Properties[versionProperty] = strconv.Itoa(int(next))
 	}
 	return c.stored(metadata, rules)
+}
+
+// inlineTags finds a tag in the text of a schema. Protobuf has tags in options such as (confluent.field_meta).
+var inlineTags = regexp.MustCompile(`"confluent:tags"|confluent\.\w+_meta\)[^;]*\btags\b`)
+
+// checkPropagation returns an error if a new version asks for the inline tags of the latest one. Rules select the fields
+// to encrypt by their tags, so the request must not succeed without them.
+func checkPropagation(state *schemas.State, subject Subject, in *Input) error {
+	latest, ok := state.Latest(subject, false)
+	if !ok || !in.PropagateTags {
+		return nil
+	}
+	text, err := Text(state.SchemaOf(latest))
+	if err == nil && inlineTags.MatchString(text) {
+		return CodeInvalidSchema.Errorf("the field propagateSchemaTags is not supported, and version %d has tags; write them into the new schema instead", latest.Number)
+	}
+	return err
 }

@@ -81,7 +81,10 @@ func (r *Registry) findRegistered(ctx context.Context, state *schemas.State, sub
 	if latest, _ := state.Latest(subject, false); c.outdated != nil && (c.outdated.Number != latest.Number || readOnly != nil) {
 		return c.outdated, nil, nil
 	}
-	return nil, c, readOnly
+	if c.outdated != nil { // The candidate is the latest schema, so it has that schema's tags.
+		return nil, c, nil
+	}
+	return nil, c, cmp.Or(readOnly, checkPropagation(state, subject, in))
 }
 
 // findImported looks for a schema that only a lenient parser accepts, because its producers must keep working after it

@@ -9,6 +9,10 @@ import (
 // The first release with a registry ignored the fields below in the REST API and in imports, whatever their values. So
 // that its requests keep working, those callers drop a value that cannot take effect. The gRPC API has always rejected it.
 
+// isLogical reports whether p is the policy that only Confluent has. It is never dropped, so that its config is rejected:
+// the caller would otherwise rely on checks that do not happen.
+func (p Policy) isLogical() bool { return strings.EqualFold(string(p), "LOGICAL") }
+
 // DropUnsupported removes an unknown EnableAt. s may be nil.
 func (s *RuleSet) DropUnsupported() {
 	if s != nil && !slices.Contains(rulePlaces, s.EnableAt) {
@@ -18,7 +22,7 @@ func (s *RuleSet) DropUnsupported() {
 
 // DropUnsupported removes an unknown policy, and an unknown EnableAt from the rule sets.
 func (c *SubjectConfig) DropUnsupported() {
-	if p := Policy(strings.ToUpper(string(c.CompatibilityPolicy))); p != Strict && p != Lenient {
+	if p := Policy(strings.ToUpper(string(c.CompatibilityPolicy))); p != Strict && p != Lenient && !p.isLogical() {
 		c.CompatibilityPolicy = ""
 	}
 	c.DefaultRuleSet.DropUnsupported()
@@ -27,7 +31,7 @@ func (c *SubjectConfig) DropUnsupported() {
 
 // DropAboveFeatureLevel removes the fields that the cluster cannot store until its upgrade is finished.
 func (r *Registry) DropAboveFeatureLevel(ctx context.Context, c *SubjectConfig) error {
-	if c.checkFeatureLevel(r.meta.View()) == nil {
+	if c.checkFeatureLevel(r.meta.View()) == nil || c.CompatibilityPolicy.isLogical() {
 		return nil
 	}
 	// This node may not know yet that the upgrade is finished.

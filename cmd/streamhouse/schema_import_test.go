@@ -42,7 +42,7 @@ type oldRegistry struct {
 // newOldRegistry returns a registry in which a subject sorts before the one that it refers to.
 func newOldRegistry() *oldRegistry {
 	o := &oldRegistry{settings: map[string]string{
-		"/config": `{"compatibilityLevel":"FULL","unknown":1}`, "/config/orders": `{"compatibilityLevel":"NONE","compatibilityPolicy":"LOGICAL"}`,
+		"/config": `{"compatibilityLevel":"FULL","unknown":1}`, "/config/orders": `{"compatibilityLevel":"NONE","compatibilityPolicy":"OTHER"}`,
 		"/mode/orders": `{"mode":"READONLY"}`,
 	}}
 	o.add(sourceVersion{Subject: "invoices", Version: 1, ID: 21, Schema: invoice, References: []schemaReferenceJSON{{"Money", "shop/money", 3}}})
@@ -112,6 +112,14 @@ func (s *registryShell) importFrom(code int, line string) (report schemaimport.R
 	require.Equal(s.t, code, r.code, r.stderr+r.stdout)
 	require.NoError(s.t, json.Unmarshal([]byte(r.stdout), &report))
 	return report
+}
+
+func TestSchemaImportRejectsAPolicyThatItWouldDrop(t *testing.T) {
+	s, source := newRegistryShell(t), newOldRegistry()
+	source.settings["/config/orders"] = `{"compatibilityLevel":"NONE","compatibilityPolicy":"LOGICAL"}`
+	r := s.run("", "schema", "import", source.start(t))
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stdout+r.stderr, `unsupported compatibility policy "LOGICAL"`)
 }
 
 func TestSchemaImportCopiesAndCatchesUp(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf16"
 
@@ -43,8 +44,21 @@ type schemaBody struct {
 	Version int32  `json:"version"`
 	GUID    string `json:"guid"`
 
-	TagsToAdd    tolerant[[]struct{}] `json:"schemaTagsToAdd"`
-	TagsToRemove tolerant[[]struct{}] `json:"schemaTagsToRemove"`
+	TagsToAdd     requested `json:"schemaTagsToAdd"`
+	TagsToRemove  requested `json:"schemaTagsToRemove"`
+	PropagateTags requested `json:"propagateSchemaTags"`
+}
+
+// requested is true unless its JSON value is null, false, zero or empty. A value of the wrong type counts too, because
+// rules select the fields to encrypt by their tags, so a request for tags must not succeed without them.
+type requested bool
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (r *requested) UnmarshalJSON(text []byte) error {
+	value := jsontext.Value(text).Clone()
+	err := value.Compact()
+	*r = requested(!slices.Contains([]string{"null", "false", "0", `""`, "[]", "{}"}, string(value)))
+	return err
 }
 
 // ruleSetBody is a rule set in a request.
@@ -161,13 +175,12 @@ func (q *registryRequest) schemaInput() (in registry.Input, body schemaBody, err
 	if err := q.decodeBody(&body); err != nil {
 		return in, body, err
 	}
-	// With a schema, the request must succeed as it did in an earlier release. Without one, it asks only for the tags.
-	if body.Schema == "" && len(body.TagsToAdd.value)+len(body.TagsToRemove.value) > 0 {
+	if body.TagsToAdd || body.TagsToRemove {
 		return in, body, registry.CodeInvalidSchema.Errorf("the fields schemaTagsToAdd and schemaTagsToRemove are not supported; write the tags into the schema instead")
 	}
 	in = registry.Input{
 		Type: schema.Type(body.SchemaType), Text: body.Schema, Metadata: body.Metadata.value, RuleSet: body.RuleSet.value.ruleSet(),
-		Normalize: q.flag("normalize"), Version: body.Version,
+		Normalize: q.flag("normalize"), Version: body.Version, PropagateTags: bool(body.PropagateTags),
 	}
 	for _, ref := range body.References.value {
 		in.References = append(in.References, registry.Reference(ref))

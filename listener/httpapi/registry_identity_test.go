@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // expectVersion checks the number of the version that a request returns.
@@ -118,4 +119,34 @@ func TestRegistrationHonorsItsVersion(t *testing.T) {
 	f.expectVersion(1, `POST /subjects/s {"schema":"\"int\"","metadata":{"properties":{"confluent:version":"1"}}}`)
 	f.succeed("DELETE /subjects/s/versions/2")
 	f.expect("GET /subjects/s/versions?deletedAsNegative=true", "[1,-2,3,4]")
+}
+
+func TestRegistryRejectsWhatItWouldDrop(t *testing.T) {
+	const post = `POST /subjects/s/versions {"schema":"\"long\"",`
+	f := newRegistryFixture(t)
+	f.register("s", `{"type":"int","confluent:tags":["SECRET"]}`)
+	for _, node := range []*registryFixture{f, newRegistryFixtureAt(t, fsm.FeatureLevelSafeguards-1)} {
+		node.fail(`PUT /config/s {"compatibilityPolicy":"LOGICAL"}`, registry.CodeInvalidConfig, "LOGICAL")
+		node.fail(`PUT /config/s {"compatibility":"FULL","compatibilityPolicy":"logical"}`, registry.CodeInvalidConfig, "LOGICAL")
+		node.fail("GET /config/s", registry.CodeNoConfig, "no config")
+	}
+	f.fail(post+`"schemaTagsToAdd":[{"tags":["A"]}]}`, registry.CodeInvalidSchema, "schemaTagsToAdd")
+	f.fail(post+`"schemaTagsToAdd":{"tags":["A"]}}`, registry.CodeInvalidSchema, "schemaTagsToAdd")
+	f.fail(post+`"schemaTagsToRemove":["A"]}`, registry.CodeInvalidSchema, "schemaTagsToRemove")
+	f.fail(post+`"propagateSchemaTags":true}`, registry.CodeInvalidSchema, "version 1 has tags")
+	f.fail(post+`"propagateSchemaTags":"true"}`, registry.CodeInvalidSchema, "version 1 has tags")
+	f.expectVersion(2, post+`"schemaTagsToRemove":[],"propagateSchemaTags":false}`)
+	f.expectVersion(3, `POST /subjects/s/versions {"schema":"\"double\"","propagateSchemaTags":true}`)
+	f.succeed(`PUT /mode/imported {"mode":"IMPORT"}`)
+	f.fail(`POST /subjects/imported/versions {"schema":"\"string\"","id":9,"schemaTagsToAdd":[{"tags":["A"]}]}`, registry.CodeInvalidSchema, "schemaTagsToAdd")
+}
+
+func TestLatestSchemaNeedsNoPropagationToGetNewRules(t *testing.T) {
+	const tagged = `{"type":"int","confluent:tags":["SECRET"]}`
+	f := newRegistryFixture(t)
+	f.register("s", tagged)
+	f.succeed(`PUT /config {"defaultRuleSet":{"domainRules":[{"name":"encrypt"}]}}`)
+	v := f.expectVersion(2, fmt.Sprintf(`POST /subjects/s/versions {"schema":%q,"propagateSchemaTags":true}`, tagged))
+	assert.Contains(t, v.Schema, "SECRET")
+	f.fail(`POST /subjects/s/versions {"schema":"\"int\"","propagateSchemaTags":true}`, registry.CodeInvalidSchema, "version 2 has tags")
 }

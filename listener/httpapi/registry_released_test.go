@@ -17,7 +17,7 @@ func TestConfigUpdateIgnoresWhatItCannotStore(t *testing.T) {
 	f := newRegistryFixture(t)
 	for _, c := range []struct{ sent, stored string }{
 		{`"subject":"s"`, ``},
-		{`"compatibilityPolicy":"LOGICAL"`, ``},
+		{`"compatibilityPolicy":"OTHER"`, ``},
 		{`"compatibilityPolicy":1,"validateNewSchemas":"no","validateRules":[],"aliasForDeks":{}`, ``},
 		{`"defaultMetadata":{"team":"a","sensitive":["b"]}`, `,"defaultMetadata":{"sensitive":["b"]}`},
 		{`"defaultRuleSet":{"rules":[],"enableAt":"HOME",` + rule + `}`, `,"defaultRuleSet":{` + rule + `}`},
@@ -42,7 +42,7 @@ func TestSchemaRequestsIgnoreWhatTheyCannotStore(t *testing.T) {
 	f := newRegistryFixture(t)
 	for i, field := range []string{
 		`"metadata":{"owner":"a"}`, `"ruleSet":{"rules":[]}`, `"ruleSet":{"enableAt":"HOME"}`, `"ruleSet":{"enableAt":[]}`,
-		`"schemaTagsToAdd":[{"tags":["A"]}]`, `"schemaTagsToRemove":"all"`, `"propagateSchemaTags":true`, `"propagateSchemaTags":"yes"`,
+		`"schemaTagsToAdd":[ ]`, `"schemaTagsToRemove":null`, `"propagateSchemaTags":null`, `"propagateSchemaTags":""`,
 	} {
 		subject, body := fmt.Sprint("/subjects/", i), `{"schema":"\"long\"",`+field+`}`
 		f.register(fmt.Sprint(i), `{"type":"int","confluent:tags":["SECRET"]}`)
