@@ -91,6 +91,14 @@ func TestSchemaCommands(t *testing.T) {
 	require.Regexp(t, `offset 0 is ambiguous: .*2633\.78.*--avro-bytes.*\n.* 1 ambiguous record;`, stderr)
 	require.Equal(t, "2633.78\n5.12\n", run(target, "consume prices --decode --avro-bytes bare"))
 
+	// A copy does not store the guess, and works once the encoding is selected.
+	const convert = "produce prices-bare --create 1 --input json --value-subject prices-value --file "
+	_, stderr, code = runCLI(callContext(t), t, target.Nodes[0], strings.Fields(convert+file(run(target, "consume prices --decode -o json")))...)
+	require.Equal(t, 1, code)
+	require.Regexp(t, `its value is ambiguous.*consume --avro-bytes`, stderr)
+	run(target, convert+file(run(target, "consume prices --decode --avro-bytes prefixed --until 1 -o json")))
+	require.Equal(t, "12.34\n", run(target, "consume prices-bare --decode --avro-bytes bare"))
+
 	// A Kafka client that deletes all ACLs neither sees nor deletes those on subjects.
 	run(target, "acl add --user alice --operation read --subject shop/* --topic orders")
 	all := kmsg.DeleteACLsRequestFilter{
