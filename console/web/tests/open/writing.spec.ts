@@ -81,3 +81,28 @@ test("find decoded and escaped text, and export whole records", async ({ page })
     { offset: "1", key_decoded: { json: "7" } },
   ]);
 });
+
+test("a decimal is edited only with a selected encoding, and is written in it", async ({ page }) => {
+  await createTopic("rates");
+  const schema = '{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}';
+  await api("POST", "/subjects/versions?subject=rates-value", { schema });
+  await api("POST", "/topics/rates/records?value_subject=rates-value&avro_bytes=prefixed", {
+    records: [{ partition: 0, value: "12.34" }],
+  });
+  await visit(page, "topics/rates");
+  await button(page, "Details of partition 0, offset 0").click();
+  let dialog = await openDialog(page, "Write again");
+  await expect(field(dialog, "Value encoding")).toHaveValue("base64");
+  await button(dialog, "Cancel").click();
+
+  await visit(page, "topics/rates?avro_bytes=prefixed");
+  await button(page, "Details of partition 0, offset 0").click();
+  dialog = await openDialog(page, "Write again");
+  await field(dialog, "Value").fill("0.99");
+  await submit(dialog, "Write");
+  const payloads = (await stored("rates")).map((r) =>
+    Buffer.from(r.value_base64 ?? r.value ?? "", r.value_base64 ? "base64" : "utf8").toString("hex", 5),
+  );
+  expect(payloads).toEqual(["0404d2", "0263"]);
+  await api("DELETE", "/subjects?subject=rates-value");
+});

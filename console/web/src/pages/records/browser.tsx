@@ -56,7 +56,9 @@ export function Records({
     <>
       <div class="toolbar-row" ref={row}>
         <Toolbar key={selectionKey} topic={topic} selection={selection} onSubmit={submitted} />
-        {source.writable && <WriteRecord topic={topic.name} disabled={readOnlyReason(topic)} onDone={written} />}
+        {source.writable && (
+          <WriteRecord topic={topic.name} reading={source.reading} disabled={readOnlyReason(topic)} onDone={written} />
+        )}
         <ReadingOptions reading={selection.reading} />
       </div>
       <UncommittedNotice reading={selection.reading} />

@@ -36,7 +36,7 @@ export function RecordDetail({ topic, reading, writable, record }: Source & { re
           · {dateTime(record.timestamp_ms, "ms")} · {bytes(record.size_bytes)}
         </p>
         <CopyButton text={location.origin + link} label="Copy link" />
-        {writable && complete && <WriteRecord topic={topic} original={record} />}
+        {writable && complete && <WriteRecord topic={topic} original={record} reading={reading} />}
       </div>
       {!complete && (
         <p class="notice">

@@ -28,7 +28,8 @@ function draftOf(original?: Original): Draft {
   if (!original) return { encoding: "text", text: "" };
   const { field, decoded } = original;
   if (isNull(field)) return { encoding: "null", text: "" };
-  if (decoded?.json && decoded.subject) {
+  // The JSON of ambiguous bytes is a guess, which a write would make permanent.
+  if (decoded?.json && decoded.subject && !decoded.ambiguity) {
     return { encoding: "schema", text: decoded.json, subject: decoded.subject, version: decoded.version };
   }
   if (field.text !== undefined && !/(?![\t\n])\p{Cc}/u.test(field.text)) return { encoding: "text", text: field.text };

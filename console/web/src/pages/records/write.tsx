@@ -7,18 +7,20 @@ import { Action } from "../../components/dialog";
 import { Checkbox, Input, NumberInput, TextArea, type Values } from "../../components/form";
 import { plural } from "../../format";
 import { PartInput, readPart } from "./part";
-import { recordHref } from "./selection";
+import { recordHref, type Reading } from "./selection";
 
 interface Props {
   topic: string;
   /** The record to start from, which must not be truncated. */
   original?: LogRecord;
+  /** How the page reads records. A new record gets the same encoding of Avro bytes. */
+  reading?: Reading;
   /** Why the topic accepts no records. */
   disabled?: string;
   onDone?: () => void;
 }
 
-export function WriteRecord({ topic, original, disabled, onDone }: Props): VNode {
+export function WriteRecord({ topic, original, reading, disabled, onDone }: Props): VNode {
   const [written, setWritten] = useState<{ topic: string; partition: number; offset: string }>();
   const oldKey = original && { field: keyOf(original), decoded: original.key_decoded };
   const oldValue = original && { field: valueOf(original), decoded: original.value_decoded };
@@ -47,6 +49,7 @@ export function WriteRecord({ topic, original, disabled, onDone }: Props): VNode
       value_subject: value.subject,
       value_version: value.version,
       value_message: value.message,
+      avro_bytes: reading?.avro_bytes,
     };
     const params = { path: { topic: target }, query };
     const { records } = await request((signal) =>
