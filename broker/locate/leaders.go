@@ -47,6 +47,23 @@ func (l *Locator) inSync(nodes []string, leader routing.LeaderInfo) []string {
 	})
 }
 
+// AllResponsive reports whether this node leads a shard, all replicas of that shard are in sync, and all nodes are alive.
+// Gossip can take longer to notice a stalled node than an election does, but a stalled former leader is never in sync.
+func (l *Locator) AllResponsive(view *fsm.View, number uint32) bool {
+	local, leads := l.router.LocalLeader(number)
+	s, exists := view.Shard(number)
+	if !leads || !exists {
+		return false
+	}
+	inSync := local.InSync()
+	for _, r := range s.Replicas {
+		if !HasReplicaOn(inSync, r.GetNodeId()) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(view.Nodes(), func(n *fsm.Node) bool { return !l.Alive(n.ID) })
+}
+
 // HasReplicaOn reports whether one of the replicas is on the node.
 func HasReplicaOn(replicaIDs []string, node string) bool {
 	return slices.ContainsFunc(replicaIDs, func(id string) bool { return fsm.NodeOf(id) == node })

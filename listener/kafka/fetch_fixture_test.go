@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,6 +29,7 @@ type pipeFixture struct {
 
 	log      *lockedBuffer
 	listener pipeListener
+	n3Down   atomic.Bool // whether gossip has lost the node n3
 }
 
 const pipeMemoryBytes = 8 << 20
@@ -65,7 +67,8 @@ func newPipeFixture(t *testing.T) *pipeFixture {
 	}
 	b, err := broker.New(broker.Config{
 		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
-		Auth: auth.New(auth.Config{Metadata: f.Meta}),
+		Auth:  auth.New(auth.Config{Metadata: f.Meta}),
+		Alive: func(id string) bool { return id != "n3" || !f.n3Down.Load() },
 	})
 	require.NoError(t, err)
 	a, err := admin.New(admin.Config{

@@ -56,7 +56,7 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 				c.broker.CountProduceError(w.Topic, w.Err)
 			}
 			if out.ErrorCode == codeUnknownProducerID && w.Rules == shard.TrackedRules {
-				c.gaps.noteWaiting(b.position)
+				c.gaps.noteWaiting(b.position, c.mayHoldBatches(w.Topic, w.Partition))
 				setRetryInOrder(out)
 			} else {
 				c.gaps.noteOutcome(b.position, out.ErrorCode)

@@ -5,23 +5,28 @@ import (
 	"time"
 )
 
-// A producer that has been told to retry this often and for this long has given up on the batches that the partition
-// lacks. One retry would prove that if leaders never changed. The margin is for retries that straddle another change.
 const (
+	// A producer that has been told to retry this often and for this long, while all nodes were responsive, has given up on
+	// the batches that the partition lacks. The time lets a node that has just stalled drop out of the in-sync replicas, and
+	// lets a client resend a batch that a resumed node has rejected.
 	gapRejections = 3
 	gapTime       = 5 * time.Second
+	// heldGapTime is the wait while an unresponsive node may hold those batches. It exceeds the default request timeouts of
+	// clients, after which they resend the batches, and is below their delivery timeouts.
+	heldGapTime = 45 * time.Second
 )
 
 // maxGaps limits the size of a node's sequenceGaps.
 const maxGaps = 64 << 10
 
 // sequenceGaps tracks the producers whose first batches a partition lacks. The partition rejects their later batches with
-// a retriable error, because the first ones may be in flight to a former leader. A client retries only after its earlier
-// batches have an outcome, and starts with the oldest one that it still wants to store. That normally fills the gap.
+// a retriable error, because the first ones may be in flight to a former leader. The client normally resends those,
+// which fills the gap.
 //
-// If the client instead keeps retrying the later batch, the earlier ones have failed permanently, and it does not
-// renumber its batches. That batch may then create the producer's state, as in Kafka. Any leader can observe the retries,
-// so the loss of an entry only restarts the wait. If this node has itself rejected all earlier batches, one retry suffices.
+// If they have failed permanently, a client that does not renumber its batches keeps retrying the later one. That batch may
+// then create the producer's state, as in Kafka. Retries alone do not prove this, because KafkaJS also retries a batch while
+// an earlier one hangs at an unresponsive node. Any leader can observe the retries and the nodes, so the loss of an entry
+// only restarts the wait. If this node has itself rejected all earlier batches, one retry suffices.
 //
 // The zero value is ready for use, and it is safe for concurrent use.
 type sequenceGaps struct {
@@ -34,11 +39,33 @@ type sequenceGap struct {
 	rejectedEnd int32
 	// waiting is the base sequence of the batch that the client was last told to retry, or 0.
 	waiting int32
-	// rejections counts those responses since the client last sent an earlier batch, and since is the time of the first.
-	rejections int
-	since      time.Time
+	// retries are those responses since the client last sent an earlier batch. clearRetries are the latest of them during
+	// which no node could hold an earlier batch.
+	retries, clearRetries retrySeries
 	// abandoned is set once the client has shown that the batches before waiting will not arrive.
 	abandoned bool
+}
+
+// retrySeries counts the responses that tell a client to retry.
+type retrySeries struct {
+	count int
+	since time.Time
+}
+
+// add counts a response, and reports whether the series has at least gapRejections and has lasted for the given time.
+func (s *retrySeries) add(wait time.Duration) bool {
+	if s.count++; s.count == 1 {
+		s.since = time.Now()
+	}
+	return s.count >= gapRejections && time.Since(s.since) >= wait
+}
+
+// mayHoldBatches reports whether another node may have received a partition's batches without responding to them.
+func (c *requestContext) mayHoldBatches(topic string, partition int32) bool {
+	view := c.broker.View()
+	id, _ := view.PartitionID(topic, partition)
+	p, ok := view.Partition(id)
+	return !ok || !c.locator.AllResponsive(view, p.Shard)
 }
 
 // isAbandoned reports whether a batch is a retry whose predecessors the client has given up on.
@@ -49,18 +76,23 @@ func (g *sequenceGaps) isAbandoned(t trackedBatch) bool {
 	return gap.abandoned && gap.waiting == t.base
 }
 
-// noteWaiting records that a batch lacks its predecessors, and that the client is told to retry it.
-func (g *sequenceGaps) noteWaiting(t trackedBatch) {
+// noteWaiting records that a batch lacks its predecessors, and that the client is told to retry it. mayBeHeld is
+// set if another node may hold the predecessors.
+func (g *sequenceGaps) noteWaiting(t trackedBatch, mayBeHeld bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	gap := g.byKey[t.key]
 	// A later batch continues the wait, because a client with few retries spends less than gapTime on each batch.
 	if gap.waiting == 0 || t.base < gap.waiting {
-		gap.rejections, gap.since = 0, time.Now()
+		gap = sequenceGap{rejectedEnd: gap.rejectedEnd}
 	}
 	gap.waiting = t.base
-	gap.rejections++
-	gap.abandoned = t.base == gap.rejectedEnd || gap.rejections >= gapRejections && time.Since(gap.since) >= gapTime
+	gap.abandoned = gap.retries.add(heldGapTime) || t.base == gap.rejectedEnd
+	if mayBeHeld {
+		gap.clearRetries = retrySeries{}
+	} else if gap.clearRetries.add(gapTime) {
+		gap.abandoned = true
+	}
 	g.setLocked(t.key, gap)
 }
 

@@ -61,9 +61,40 @@ func (f *gapFixture) sendLargeFirst() int16 {
 	return produceBatch(f.t, f.conn, 9, large).ErrorCode
 }
 
+// setStalled sets whether the replica on n2 is out of sync.
+func (f *gapFixture) setStalled(stalled bool) {
+	s := f.Shards[0]
+	s.Set(func() {
+		if s.Applied = nil; stalled {
+			s.Applied = map[string]int64{"n2": 0}
+		}
+	})
+}
+
+// retryFor retries one batch every second, and reports whether the last attempt may create the producer's state.
+func (f *gapFixture) retryFor(d time.Duration) bool {
+	return f.mayStart(time.Second, slices.Repeat([]int32{6}, int(d/time.Second))...)
+}
+
 // The first batch went to the former leader, so this node has never seen it.
 func TestBatchThatOvertakesTheFirstIsRetried(t *testing.T) {
+	const beyondRequestTimeout = 44 * time.Second
 	for name, mayStart := range map[string]func(*gapFixture) bool{
+		"a stalled replica holds the first batch": func(f *gapFixture) bool {
+			f.setStalled(true)
+			return f.retryFor(beyondRequestTimeout)
+		},
+		"a node that gossip has lost holds the first batch": func(f *gapFixture) bool {
+			f.n3Down.Store(true)
+			return f.retryFor(beyondRequestTimeout)
+		},
+		"the node that held the first batch has just resumed": func(f *gapFixture) bool {
+			f.retryFor(gapTime - time.Second)
+			f.setStalled(true)
+			f.retryFor(20 * time.Second)
+			f.setStalled(false)
+			return f.retryFor(gapTime)
+		},
 		"quick retries":                    func(f *gapFixture) bool { return f.mayStart(gapTime/10, slices.Repeat([]int32{6}, 11)...) },
 		"a paused leader delays the retry": func(f *gapFixture) bool { return f.mayStart(time.Minute, 6, 6, 6) },
 		"a batch that is not a retry":      func(f *gapFixture) bool { return f.mayStart(gapTime, 6, 6, 6, 20) },
@@ -89,6 +120,16 @@ func TestProducerContinuesAfterItsFirstBatchHasFailedElsewhere(t *testing.T) {
 		"retries":                    func(f *gapFixture) bool { return f.mayStart(gapTime/10, slices.Repeat([]int32{6}, 12)...) },
 		"retries of a pipeline":      func(f *gapFixture) bool { return f.mayStart(time.Second, 6, 8, 10, 6, 8, 10, 6, 8, 10, 6) },
 		"few retries for each batch": func(f *gapFixture) bool { return f.mayStart(time.Second, 6, 6, 6, 8, 8, 8, 10, 10, 10) },
+		"a node stays down": func(f *gapFixture) bool {
+			f.n3Down.Store(true)
+			return f.retryFor(heldGapTime + 2*time.Second)
+		},
+		"a node has resumed": func(f *gapFixture) bool {
+			f.setStalled(true)
+			f.retryFor(gapTime)
+			f.setStalled(false)
+			return f.retryFor(gapTime + 2*time.Second)
+		},
 		"a connection for each retry": func(f *gapFixture) bool {
 			for range gapRejections {
 				f.mayStart(gapTime/2, 6)
@@ -126,7 +167,7 @@ func TestDeniedBatchesDoNotAffectGaps(t *testing.T) {
 func TestGapsAreLimited(t *testing.T) {
 	var g sequenceGaps
 	for id := range int64(maxGaps + 5) {
-		g.noteWaiting(trackedBatch{key: sequenceKey{producerID: id}, base: 1})
+		g.noteWaiting(trackedBatch{key: sequenceKey{producerID: id}, base: 1}, false)
 	}
 	require.Len(t, g.byKey, maxGaps)
 }
