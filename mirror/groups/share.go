@@ -17,14 +17,15 @@ import (
 )
 
 // fetchShareGroups sets the start offsets and the configs of each share group, or its error. A group whose configs are
-// unknown is not copied, because with the defaults it would deliver aborted records and drop dead letters.
+// unknown is not copied, because with the defaults it would deliver aborted records and drop dead letters. A value that
+// is known but cannot take effect is copied, and addShareGroup reports it.
 func fetchShareGroups(ctx context.Context, client *source.Client, groups map[string]*sourceGroup) {
 	for names := range slices.Chunk(slices.Sorted(maps.Keys(groups)), groupsPerRequest) {
 		req := &kmsg.DescribeShareGroupOffsetsRequest{}
 		for _, name := range names {
 			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name})
 		}
-		requestOffsets(ctx, client, req, groups, names, startOffsetsOf)
+		requestOffsets(ctx, client, req, "describe the group's start offsets", groups, names, startOffsetsOf)
 		configs, err := client.GroupConfigs(ctx, names...)
 		for _, name := range names {
 			g := groups[name]
@@ -106,7 +107,13 @@ func (s *Status) addShareGroup(m *fsm.Mirror, tm topicMap, g *sourceGroup, here 
 		s.notify(here.Name, notice)
 	}
 	_, exists := tm.view.ShareGroup(here.Name)
-	if exists && g.err == nil && groupconfig.ShareOf(g.config) != groupconfig.ShareOf(tm.view.GroupConfig(here.Name)) {
+	config := tm.view.GroupConfig(here.Name)
+	for _, e := range groupconfig.Describe(g.config) {
+		if e.Note != "" && (!exists || config[e.Name] == e.Value) { // The operator may have corrected the value here.
+			s.notify(here.Name, "config "+e.Name+": "+e.Note)
+		}
+	}
+	if exists && g.err == nil && groupconfig.ShareOf(g.config) != groupconfig.ShareOf(config) {
 		s.notify(here.Name, "its configs differ from those at the source; they are copied only when the mirror creates the queue")
 	}
 }

@@ -25,7 +25,7 @@ func (f *fixture) serveShare(request kmsg.Request) kmsg.Response {
 	case *kmsg.DescribeShareGroupOffsetsRequest:
 		res := &kmsg.DescribeShareGroupOffsetsResponse{}
 		for _, wanted := range req.Groups {
-			out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: wanted.GroupID}
+			out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: wanted.GroupID, ErrorCode: f.groups[wanted.GroupID].errorCode}
 			for topic, offset := range f.groups[wanted.GroupID].offsets {
 				p := []kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{{StartOffset: offset}}
 				out.Topics = append(out.Topics, kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: topic, Partitions: p})
@@ -69,7 +69,10 @@ func TestShareGroupsGetTheirStartOffsetsAndConfigs(t *testing.T) {
 		require.Equal(t, 1, f.Meta.View().NumShareGroups())
 		require.Empty(t, f.stored("q"))
 		status := format(f.copier.Status())
-		for _, want := range []string{"q mirroring 3", "a consumer group has its name here", "lacks a permission"} {
+		for _, want := range []string{
+			"q mirroring 3", "a consumer group has its name here", "lacks a permission", "describe the group's start offsets",
+			groupconfig.LockDurationMs, "so 3600000 applies",
+		} {
 			require.Contains(t, status, want)
 		}
 		require.NotContains(t, status, "configs differ")

@@ -156,12 +156,14 @@ func fetchOffsets(ctx context.Context, client *source.Client, groups map[string]
 		for _, name := range names {
 			req.Groups = append(req.Groups, kmsg.OffsetFetchRequestGroup{Group: name, MemberEpoch: -1})
 		}
-		requestOffsets(ctx, client, req, groups, names, func(res *kmsg.OffsetFetchResponse) []kmsg.OffsetFetchResponseGroup { return res.Groups })
+		requestOffsets(ctx, client, req, "fetch the group's offsets", groups, names,
+			func(res *kmsg.OffsetFetchResponse) []kmsg.OffsetFetchResponseGroup { return res.Groups })
 	}
 }
 
-// requestOffsets sends a request for the offsets of the named groups, and sets the offsets or the error of each.
-func requestOffsets[Res kmsg.Response](ctx context.Context, client *source.Client, req kmsg.Request,
+// requestOffsets sends a request for the offsets of the named groups, and sets the offsets or the error of each. what
+// names the request in an error.
+func requestOffsets[Res kmsg.Response](ctx context.Context, client *source.Client, req kmsg.Request, what string,
 	groups map[string]*sourceGroup, names []string, groupsOf func(Res) []kmsg.OffsetFetchResponseGroup,
 ) {
 	var failure error
@@ -173,7 +175,7 @@ func requestOffsets[Res kmsg.Response](ctx context.Context, client *source.Clien
 		}
 		for _, fetched := range groupsOf(res) {
 			if g := groups[fetched.Group]; g != nil {
-				g.offsets, g.err = offsetsOf(&fetched)
+				g.offsets, g.err = offsetsOf(&fetched, what)
 			}
 		}
 	}
@@ -184,8 +186,7 @@ func requestOffsets[Res kmsg.Response](ctx context.Context, client *source.Clien
 	}
 }
 
-func offsetsOf(res *kmsg.OffsetFetchResponseGroup) (map[source.TopicPartition]group.Offset, error) {
-	const what = "fetch the group's offsets"
+func offsetsOf(res *kmsg.OffsetFetchResponseGroup, what string) (map[source.TopicPartition]group.Offset, error) {
 	if err := source.CodeError(res.ErrorCode, what); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		return nil, err
 	}
