@@ -117,6 +117,11 @@ func (a *Queues) checkQueueChange(ctx context.Context, r *streamhousev1.AlterQue
 	if c.config, err = groupconfig.ParseChange(fsm.GroupConfigChange{Set: r.GetSetConfig(), Unset: r.GetUnsetConfig()}); err != nil {
 		return c, err
 	}
+	for _, key := range slices.Sorted(maps.Keys(c.config.Set)) { // Only Kafka's API has ever accepted an unusable string.
+		if err := groupconfig.CheckUsable(key, c.config.Set[key]); err != nil {
+			return c, err
+		}
+	}
 	return c, queue.CheckName(name)
 }
 
@@ -161,8 +166,6 @@ func (a *Queues) checkDeadLetterTopic(ctx context.Context, view *fsm.View, name 
 		return err
 	}
 	switch t, exists := view.Topic(name); {
-	case exists && groupconfig.ShareOf(map[string]string{groupconfig.DeadLetterTopic: name}).DeadLetterTopic == "":
-		return reason.Invalid("config", "topic %s cannot store dead letters, because its name starts with two underscores", name)
 	case !exists:
 		return reason.Invalid("config", "dead-letter topic %s does not exist; create it with `streamhouse topic create %s --config %s=true`",
 			name, name, fsm.ConfigDeadLetters)

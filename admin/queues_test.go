@@ -106,6 +106,7 @@ func TestCreateQueueAppliesDefaultsAndExplainsRejections(t *testing.T) {
 			"reserved":                   f.create("q.redrive", nil, "jobs"),
 			"unknown queue config":       f.create("q", map[string]string{groupconfig.ConsumerSessionTimeoutMs: "9000"}, "jobs"),
 			"must be an integer":         f.create("q", map[string]string{groupconfig.ShareHeartbeatIntervalMs: "0"}, "jobs"),
+			"must be earliest, latest":   f.create("q", map[string]string{groupconfig.AutoOffsetReset: "Earliest"}, "jobs"),
 			"two underscores":            f.create("q", lettersTo("__letters"), "jobs"),
 			"topic create none --config": f.create("q", lettersTo("none"), "jobs"),
 			"topic alter pad --config":   f.create("q", lettersTo("pad"), "jobs"),
@@ -130,6 +131,7 @@ func TestDescribeQueueExplainsUnusableValues(t *testing.T) {
 	withQueues(t, func(t *testing.T, f *queueFixture) {
 		require.NoError(t, f.create("q", map[string]string{groupconfig.DeliveryLimit: "5000"}, "jobs"))
 		require.NoError(t, f.alter(&streamhousev1.AlterQueueRequest{SetConfig: map[string]string{groupconfig.LockDurationMs: "7200000"}}))
+		require.ErrorContains(t, f.alter(&streamhousev1.AlterQueueRequest{SetConfig: map[string]string{groupconfig.AutoOffsetReset: "none"}}), "must be earliest")
 		noted := make(map[string]string)
 		for _, c := range f.state(t.Context()).GetConfigs() {
 			if c.GetNote() != "" {

@@ -69,6 +69,9 @@ func (s *Service) WriteDeadLetters(ctx context.Context, key share.Key, cfg group
 
 // letterPartition returns the partition for the dead letters of the partition with the given number.
 func letterPartition(view *fsm.View, queue, topic string, number int32) (locate.PartitionRef, error) {
+	if err := groupconfig.CheckUsable(groupconfig.DeadLetterTopic, topic); err != nil {
+		return locate.PartitionRef{}, err
+	}
 	t, ok := view.Topic(topic)
 	if !ok {
 		return locate.PartitionRef{}, locate.TopicNotFound(topic)

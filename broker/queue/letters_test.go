@@ -135,6 +135,25 @@ func TestLettersWaitForTheirTopicAndTheStore(t *testing.T) {
 	})
 }
 
+func TestLettersWaitForAUsableTopicName(t *testing.T) {
+	for _, name := range []string{"__dead", "my letters"} {
+		remotely(t, func(t *testing.T, f *fixture) {
+			f.Meta.CreateTopic(t, "__dead", 1, configs{fsm.ConfigDeadLetters: "true"})
+			dead := f.createLetterTopic(1, nil)
+			f.Meta.CreateQueue(t, "q", configs{groupconfig.DeadLetterTopic: name}, "jobs")
+			f.storeMany(f.ids[0], 1)
+			f.rejectAll()
+			f.advance(time.Minute)
+			require.EqualValues(t, 1, f.stats(f.ids[0]).Dead)
+			require.Contains(t, f.stats(f.ids[0]).DeadLetterError, "invalid "+groupconfig.DeadLetterTopic)
+
+			f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{Group: "q", Id: 2, SetConfig: withLetters}))
+			f.advance(time.Minute)
+			require.Len(t, f.recordsOf(dead[0]), 1)
+		})
+	}
+}
+
 func TestQueueWritesNoLettersToItself(t *testing.T) {
 	remotely(t, func(t *testing.T, f *fixture) {
 		dead := f.createLetterTopic(1, nil)

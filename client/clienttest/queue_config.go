@@ -33,7 +33,7 @@ var queueConfigs = map[string]struct {
 	fallback, other string
 	floor, min, max int64
 }{
-	configStart:         {fallback: "latest"},
+	configStart:         {fallback: "latest", other: "earliest"},
 	configLockMs:        {fallback: "30000", floor: 1000, min: 1000, max: 3_600_000},
 	configDeliveryLimit: {fallback: "5", floor: 1, min: 1, max: 1000},
 	configRenew:         {fallback: "true", other: "false"},
@@ -59,18 +59,15 @@ type queueConfig map[string]string
 func (c queueConfig) interpret(name string) (value, note string) {
 	d := queueConfigs[name]
 	stored, isSet := c[name]
-	var rule string
 	switch n, _ := strconv.ParseInt(stored, 10, 64); {
 	case !isSet:
 		return d.fallback, ""
 	case d.max > 0 && (n < d.min || n > d.max):
-		value, rule = strconv.FormatInt(min(max(n, d.min), d.max), 10), fmt.Sprintf("must be from %d to %d", d.min, d.max)
-	case name == configStart && stored != "earliest" && stored != "latest":
-		value, rule = d.fallback, "must be earliest, latest, or an ISO 8601 duration as in by_duration:PT1H"
+		value = strconv.FormatInt(min(max(n, d.min), d.max), 10)
+		return value, fmt.Sprintf("The value %q cannot take effect (must be from %d to %d), so %s applies.", stored, d.min, d.max, value)
 	default:
 		return stored, ""
 	}
-	return value, fmt.Sprintf("The value %q cannot take effect (%s), so %s applies.", stored, rule, value)
 }
 
 func (c queueConfig) text(name string) string {

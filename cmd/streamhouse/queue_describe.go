@@ -211,7 +211,7 @@ func (a *app) writeQueue(q client.Queue) error {
 	}
 	letters := "drops the records that fail permanently"
 	if q.DeadLetterTopic != "" {
-		letters = "writes dead letters to " + q.DeadLetterTopic
+		letters = "writes dead letters to " + groupNameText(q.DeadLetterTopic) // A Kafka client can set any name.
 		if q.DeadLetters != nil {
 			letters = output.Count(*q.DeadLetters, "dead letter") + " to redrive in " + q.DeadLetterTopic
 		}

@@ -92,9 +92,8 @@ func TestQueueCopiesRecordsToLettersUnlessToldOtherwise(t *testing.T) {
 func TestQueueExplainsUnusableValues(t *testing.T) {
 	s := newShell(t, "t")
 	for line, note := range map[string]string{
-		"create r --topic t --lock 2h":                       "so 3600000 applies",
-		"create s --topic t --max-deliveries 5000":           "so 1000 applies",
-		"alter q --config share.auto.offset.reset=beginning": "so latest applies",
+		"create r --topic t --lock 2h":  "so 3600000 applies",
+		"alter q --max-deliveries 5000": "so 1000 applies",
 	} {
 		s.ok("", "queue", "create", "q", "--topic", "t", "--if-missing")
 		args := strings.Fields("queue " + line)
@@ -104,6 +103,13 @@ func TestQueueExplainsUnusableValues(t *testing.T) {
 		require.Contains(t, s.ok("", "queue", "describe", args[2]), note)
 		require.Contains(t, s.ok("", "queue", "describe", args[2], "-o", "json"), note)
 	}
+}
+
+func TestQueueRejectsAnUnusableStart(t *testing.T) {
+	s := newShell(t, "t")
+	r := s.run("", "queue", "create", "q", "--topic", "t", "--config", "share.auto.offset.reset=Earliest")
+	require.NotEqual(t, exitOK, r.code)
+	require.Contains(t, r.stderr, `invalid share.auto.offset.reset "Earliest"`)
 }
 
 func TestQueueJobGetsItsRecord(t *testing.T) {

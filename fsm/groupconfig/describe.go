@@ -2,6 +2,7 @@ package groupconfig
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -13,7 +14,8 @@ import (
 type Entry struct {
 	// Value is the value that the group sets, or else the default.
 	Name, Value string
-	// Usable equals Value, unless that cannot take effect. It is then the nearest valid value or the default.
+	// Usable equals Value, unless that cannot take effect. It is then the nearest valid value or the default, except
+	// that the name of a dead-letter topic is never replaced.
 	Usable string
 	// Note says which value applies instead of the one that the group sets, and why. It is empty if that value applies.
 	Note string
@@ -57,6 +59,8 @@ func explain(set map[string]string, name string) (usable, note string) {
 		applies, why = strconv.FormatInt(share.BackoffMax.Milliseconds(), 10), errors.New("must be at least "+BackoffMs)
 	case why == nil:
 		return usable, ""
+	case name == DeadLetterTopic:
+		return usable, fmt.Sprintf("The value %.64q cannot take effect (%s), so dead records wait until it is changed.", usable, why)
 	}
 	return usable, fsm.SubstitutionNote(set[name], applies, why.Error())
 }

@@ -37,7 +37,8 @@ type Share struct {
 	// Delay enables the header that gives a record a due time.
 	Delay      bool
 	OrderByKey bool
-	// DeadLetterTopic is empty if dead records are dropped. CopyRecord adds the key and the value to a dead letter.
+	// DeadLetterTopic is empty if dead records are dropped. It need not pass CheckUsable. CopyRecord adds the key and the
+	// value to a dead letter.
 	DeadLetterTopic string
 	CopyRecord      bool
 }
@@ -85,6 +86,9 @@ func checkDeadLetterTopic(name string) error {
 	return fsm.ValidateName(name)
 }
 
+// keepDeadLetterTopic keeps an unusable name, because without a name the queue would drop its dead records.
+func keepDeadLetterTopic(name string) string { return name }
+
 // Start says where a share group starts in a new topic. If neither flag is set, that is the first record that is no older
 // than Age.
 type Start struct {
@@ -103,6 +107,14 @@ func checkAutoOffsetReset(value string) error {
 		return errors.New("must be earliest, latest, or an ISO 8601 duration as in by_duration:PT1H")
 	}
 	return nil
+}
+
+// nearestStart corrects the letter case of a start position, because the default would skip the existing records.
+func nearestStart(value string) string {
+	if lower := strings.ToLower(value); checkAutoOffsetReset(lower) == nil {
+		return lower
+	}
+	return "latest"
 }
 
 // byDuration matches the durations of ISO 8601 that Java accepts, which have no unit above days.

@@ -1,7 +1,6 @@
 package groupconfig
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -82,21 +81,29 @@ func TestUnusableValuesAreReplacedAndExplained(t *testing.T) {
 		MaxLocks:                 {"200000": "100000"},
 		ShareSessionTimeoutMs:    {"999": "1000", "1800001": "1800000"},
 		ShareHeartbeatIntervalMs: {"99": "100"},
-		DeadLetterTopic:          {"__dead": "", "a b": ""},
 		AutoOffsetReset: {
-			"": "latest", "none": "latest", "EARLIEST": "latest", "by_duration": "latest", "by_duration:P": "latest",
+			"": "latest", "none": "latest", "EARLIEST": "earliest", " Latest": "latest", "BY_DURATION:PT1H": "by_duration:pt1h",
+			"by_duration": "latest", "by_duration:P": "latest",
 			"by_duration:P1DT": "latest", "by_duration:-PT1H": "latest", "by_duration:P1M": "latest",
 		},
 	} {
 		for stored, usable := range usableOf {
 			config, equivalent := map[string]string{name: stored}, map[string]string{name: usable}
 			require.Equal(t, ShareOf(equivalent), ShareOf(config))
-			require.Equal(t, Start{Latest: true}, StartOf(config))
+			require.Equal(t, StartOf(equivalent), StartOf(config))
 			e := entryOf(config, name)
 			require.Equal(t, usable, e.Usable)
-			require.Regexp(t, fmt.Sprintf(`^The value %q cannot take effect \(.+\), so %s applies`, stored, cmp.Or(usable, "no value")), e.Note)
+			require.Regexp(t, fmt.Sprintf(`^The value %q cannot take effect \(.+\), so %s applies`, stored, usable), e.Note)
 			require.Empty(t, entryOf(equivalent, name).Note)
 		}
+	}
+}
+
+func TestUnusableDeadLetterTopicIsKeptAndExplained(t *testing.T) {
+	for _, name := range []string{"__dead", "a b"} {
+		config := map[string]string{DeadLetterTopic: name}
+		require.Equal(t, name, ShareOf(config).DeadLetterTopic)
+		require.Contains(t, entryOf(config, DeadLetterTopic).Note, "so dead records wait")
 	}
 }
 

@@ -57,8 +57,10 @@ type definition struct {
 	min, max int64
 	// lowest and highest limit the integers that can take effect, if highest is set. Others count as the nearest of them.
 	lowest, highest int64
-	// check rejects an invalid string. If usable rejects a string, it is accepted but counts as the default. Both may be nil.
+	// check rejects an invalid string. If usable rejects a string, it is accepted but counts as the result of instead.
+	// All may be nil.
 	check, usable func(string) error
+	instead       func(string) string
 	// extension is set if Apache Kafka lacks the config.
 	extension bool
 }
@@ -68,7 +70,7 @@ var definitions = map[string]definition{
 	ConsumerSessionTimeoutMs:    {defaultValue: "45000", min: MinSessionTimeout.Milliseconds(), max: MaxSessionTimeout.Milliseconds()},
 	ConsumerHeartbeatIntervalMs: {min: minHeartbeatInterval.Milliseconds(), max: MaxSessionTimeout.Milliseconds()},
 
-	AutoOffsetReset:          {kind: String, defaultValue: "latest", usable: checkAutoOffsetReset},
+	AutoOffsetReset:          {kind: String, defaultValue: "latest", usable: checkAutoOffsetReset, instead: nearestStart},
 	IsolationLevel:           {kind: String, defaultValue: "read_uncommitted", check: oneOf("read_committed", "read_uncommitted")},
 	LockDurationMs:           {defaultValue: "30000", min: minLockDuration.Milliseconds(), highest: maxLockDuration.Milliseconds()},
 	DeliveryLimit:            {defaultValue: "5", min: 1, highest: maxDeliveries},
@@ -76,7 +78,7 @@ var definitions = map[string]definition{
 	RenewEnable:              {kind: Bool, defaultValue: "true"},
 	ShareSessionTimeoutMs:    {defaultValue: "45000", min: 1, lowest: MinSessionTimeout.Milliseconds(), highest: MaxSessionTimeout.Milliseconds()},
 	ShareHeartbeatIntervalMs: {defaultValue: "5000", min: 1, lowest: minHeartbeatInterval.Milliseconds(), highest: MaxSessionTimeout.Milliseconds()},
-	DeadLetterTopic:          {kind: String, usable: checkDeadLetterTopic},
+	DeadLetterTopic:          {kind: String, usable: checkDeadLetterTopic, instead: keepDeadLetterTopic},
 	DeadLetterCopy:           {kind: Bool, defaultValue: "false"},
 
 	Assignor:     {kind: String, defaultValue: "simple", check: oneOf("simple", "all"), extension: true},
@@ -132,11 +134,13 @@ func (d *definition) parse(value string) (string, error) {
 // interpret returns the value that takes effect for a stored one. If the two differ in meaning, why gives the reason.
 func (d *definition) interpret(stored string) (value string, why error) {
 	value, why = d.parse(stored) // A later release may have accepted more values.
-	if why == nil && d.usable != nil {
-		why = d.usable(value)
-	}
 	if why != nil {
 		return d.defaultValue, why
+	}
+	if d.usable != nil {
+		if why = d.usable(value); why != nil {
+			return d.instead(value), why
+		}
 	}
 	if d.highest > 0 {
 		lowest := max(d.min, d.lowest)
@@ -158,6 +162,16 @@ func Parse(name, value string) (string, error) {
 		return "", reason.Invalid("config", "invalid %s %.64q: %s", name, value, err)
 	}
 	return parsed, nil
+}
+
+// CheckUsable returns an error for a string that Parse has accepted, but that cannot take effect.
+func CheckUsable(name, value string) error {
+	if usable := definitions[name].usable; usable != nil {
+		if err := usable(value); err != nil {
+			return reason.Invalid("config", "invalid %s %.64q: %s", name, value, err)
+		}
+	}
+	return nil
 }
 
 // ParseChange validates the values of a change, and returns the change in the form in which it is stored.
