@@ -67,8 +67,9 @@ func documentAll(b *bytes.Buffer, all []*cobra.Command) {
 
 func document(b *bytes.Buffer, cmd *cobra.Command) {
 	fmt.Fprintf(b, "\n## %s\n\n%s\n", cmd.CommandPath(), strings.TrimSpace(cmd.Long))
-	if !cmd.HasAvailableSubCommands() {
-		fmt.Fprintf(b, "\n```\n%s\n```\n", cmd.UseLine())
+	// The usage of a command without arguments would only repeat the heading.
+	if usage := strings.TrimSuffix(cmd.UseLine(), " [flags]"); !cmd.HasAvailableSubCommands() && usage != cmd.CommandPath() {
+		fmt.Fprintf(b, "\n```\n%s\n```\n", usage)
 	}
 	var example []string
 	for line := range strings.Lines(cmd.Example) {
