@@ -71,9 +71,14 @@ func (f *gapFixture) setStalled(stalled bool) {
 	})
 }
 
-// retryFor retries one batch every second, and reports whether the last attempt may create the producer's state.
+// retryFor retries one batch every second, and reports whether any attempt may create the producer's state.
 func (f *gapFixture) retryFor(d time.Duration) bool {
-	return f.mayStart(time.Second, slices.Repeat([]int32{6}, int(d/time.Second))...)
+	for range d / time.Second {
+		if f.mayStart(time.Second, 6) {
+			return true
+		}
+	}
+	return false
 }
 
 // The first batch went to the former leader, so this node has never seen it.
@@ -91,7 +96,7 @@ func TestBatchThatOvertakesTheFirstIsRetried(t *testing.T) {
 		"the node that held the first batch has just resumed": func(f *gapFixture) bool {
 			f.retryFor(gapTime - time.Second)
 			f.setStalled(true)
-			f.retryFor(20 * time.Second)
+			require.False(f.t, f.retryFor(20*time.Second))
 			f.setStalled(false)
 			return f.retryFor(gapTime)
 		},
