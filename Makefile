@@ -114,7 +114,8 @@ lint: ## Run all linters, and check the protobufs for breaking changes since eac
 	@$(MAKE) -j2 --keep-going lint-go lint-others
 
 lint-go: $(BIN)/golangci-lint
-	@for m in . $(SUBMODULES); do echo "golangci-lint run ./... (in $$m)"; (cd $$m && $(BIN)/golangci-lint run ./...) || exit; done
+	@status=0; for m in . $(SUBMODULES); do echo "golangci-lint run ./... (in $$m)"; \
+	(cd $$m && $(BIN)/golangci-lint run ./...) || status=1; done; exit $$status
 
 # The chart is rendered with each set of values that its tests use, because the defaults leave most templates out.
 CHART_VALUES := $(addprefix integration/chart/testdata/,secrets.yaml single.yaml everything.yaml)

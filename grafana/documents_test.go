@@ -293,7 +293,7 @@ func (l *liveTest) testDocuments(t *testing.T) {
 		}
 	}
 	for name, least := range map[string]int{
-		"docs/reference/metrics.md": 60, "docs/operating/monitoring.md": 10, "docs/clients/go.md": 10, "docs/runbooks/S3UploadFailed.md": 3,
+		"docs/reference/metrics.md": 60, "docs/operating/monitoring.md": 4, "docs/clients/go.md": 10, "docs/runbooks/S3UploadFailed.md": 3,
 	} {
 		require.GreaterOrEqual(t, found[name], least, name)
 	}

@@ -185,8 +185,9 @@ func (m *member) start() error {
 		Dir: m.dir, Group: transport.Shard(1), ID: m.id, Addr: tr.Addr().String(), Store: m.store, FSM: m.fsm,
 		Transport: tr, Timeouts: Timeouts{m.group.heartbeat, m.group.heartbeat, m.group.heartbeat, cmp.Or(m.group.commit, 50*time.Millisecond)},
 		Fatal: func(err error) { m.t.Errorf("fatal: %v", err) }, RetainBytes: m.group.retainBytes, Disk: m.disk,
-		SegmentBytes: 1 << 20, // Open reads the unused part of a segment too.
 		Reopen: func(error) { m.reopenRequested.Store(true) },
+		// Open reads the unused part of a segment too.
+		SegmentBytes: 1 << 20,
 	})
 	return err
 }

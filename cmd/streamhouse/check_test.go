@@ -26,7 +26,7 @@ func TestCheckReportsStartupErrors(t *testing.T) {
 	_, err := bootstrap.OpenIdentity(usedDir, "a", "prod")
 	require.NoError(t, err)
 	check := func(flags string) result {
-		return runWith(t.Context(), "", append([]string{"server", "--check", "--data-dir", filepath.Join(dir, "new")}, strings.Fields(flags)...)...)
+		return runWith(t.Context(), append([]string{"server", "--check", "--data-dir", filepath.Join(dir, "new")}, strings.Fields(flags)...)...)
 	}
 	for flags, want := range map[string]string{
 		"--object-store s3://archive/x":                              "no region",

@@ -55,7 +55,7 @@ func TestInterruptedWaitIsNotATimeout(t *testing.T) {
 			}
 			return nil
 		}
-		r := runWith(ctx, "", strings.Fields(command)...)
+		r := runWith(ctx, strings.Fields(command)...)
 		require.Equal(t, exitInterrupted, r.code, "%s: %s", command, r.stderr)
 	}
 }

@@ -11,11 +11,11 @@ func TestCompletionScripts(t *testing.T) {
 	for shell, want := range map[string]string{
 		"bash": "__start_streamhouse", "zsh": "#compdef streamhouse", "fish": "complete -c streamhouse", "powershell": "Register-ArgumentCompleter -CommandName 'streamhouse'",
 	} {
-		r := runWith(t.Context(), "", "completion", shell)
+		r := runWith(t.Context(), "completion", shell)
 		require.Equal(t, exitOK, r.code)
 		require.Contains(t, r.stdout, want)
 	}
-	r := runWith(t.Context(), "", "completion", "csh")
+	r := runWith(t.Context(), "completion", "csh")
 	require.Equal(t, failure("completion csh", `usage: SHELL "csh": must be one of bash, zsh, fish, powershell`), r)
 }
 

@@ -32,23 +32,23 @@ func TestHealthCommand(t *testing.T) {
 	addr := node.Listener.Addr().String()
 
 	status, body = http.StatusOK, `{"status":"ready"}`
-	require.Equal(t, result{exitOK, "ready\n", ""}, runWith(t.Context(), "", "health", "--http-addr", addr))
+	require.Equal(t, result{exitOK, "ready\n", ""}, runWith(t.Context(), "health", "--http-addr", addr))
 	status, body = http.StatusServiceUnavailable, `{"status":"not_ready","reason":"the node is starting"}`
 	require.Equal(t, result{exitFailed, "", "streamhouse: " + addr + " is not ready: the node is starting\n"},
-		runWith(t.Context(), "", "health", "--http-addr", addr))
+		runWith(t.Context(), "health", "--http-addr", addr))
 	status, body = http.StatusNotFound, "no node"
 	require.Equal(t, result{exitFailed, "", "streamhouse: " + addr + " is not ready: status 404 Not Found\n"},
-		runWith(t.Context(), "", "health", "--http-addr", addr))
+		runWith(t.Context(), "health", "--http-addr", addr))
 	hangs = true
-	r := runWith(t.Context(), "", "health", "--http-addr", addr, "--timeout", "50ms")
+	r := runWith(t.Context(), "health", "--http-addr", addr, "--timeout", "50ms")
 	require.Equal(t, exitFailed, r.code)
 	require.Contains(t, r.stderr, "failed to reach "+addr)
 	node.Close()
-	r = runWith(t.Context(), "", "health", "--http-addr", addr)
+	r = runWith(t.Context(), "health", "--http-addr", addr)
 	require.Equal(t, exitFailed, r.code)
 	require.Contains(t, r.stderr, "failed to reach "+addr)
 	for _, invalidArgs := range [][]string{{"--timeout", "0s"}, {"--http-addr", "a b"}, {"here"}} {
-		require.NotEqual(t, exitOK, runWith(t.Context(), "", append([]string{"health"}, invalidArgs...)...).code)
+		require.NotEqual(t, exitOK, runWith(t.Context(), append([]string{"health"}, invalidArgs...)...).code)
 	}
 }
 

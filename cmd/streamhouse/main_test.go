@@ -43,9 +43,9 @@ type result struct {
 	stdout, stderr string
 }
 
-func runWith(ctx context.Context, stdin string, args ...string) result {
+func runWith(ctx context.Context, args ...string) result {
 	var out, stderr bytes.Buffer
-	code := run(ctx, args, strings.NewReader(stdin), &out, &stderr)
+	code := run(ctx, args, strings.NewReader(""), &out, &stderr)
 	return result{code, out.String(), stderr.String()}
 }
 
@@ -162,7 +162,7 @@ func TestHelp(t *testing.T) {
 		path := strings.Fields(cmd.CommandPath())
 		name := strings.Join(path, "-")
 		t.Run(name, func(t *testing.T) {
-			r := runWith(t.Context(), "", append(path[1:], "--help")...)
+			r := runWith(t.Context(), append(path[1:], "--help")...)
 			require.Equal(t, exitOK, r.code)
 			require.Empty(t, r.stderr)
 			golden(t, "help/"+name+".txt", r.stdout)
@@ -195,7 +195,7 @@ func TestUsageErrors(t *testing.T) {
 		"server --config /no/such.yaml":       "streamhouse: --config: open /no/such.yaml: no such file or directory\n",
 	} {
 		t.Run(line, func(t *testing.T) {
-			r := runWith(t.Context(), "", strings.Fields(line)...)
+			r := runWith(t.Context(), strings.Fields(line)...)
 			require.NotEqual(t, exitOK, r.code)
 			require.Equal(t, want, r.stderr)
 			require.Empty(t, r.stdout)
@@ -205,18 +205,18 @@ func TestUsageErrors(t *testing.T) {
 
 func TestServerReadsAllSettingSources(t *testing.T) {
 	t.Setenv("STREAMHOUSE_UPLOAD_BYTES", "12 parrots")
-	r := runWith(t.Context(), "", "server", "--node-id", "n1")
+	r := runWith(t.Context(), "server", "--node-id", "n1")
 	require.Equal(t, exitUsage, r.code)
 	require.Contains(t, r.stderr, `streamhouse: STREAMHOUSE_UPLOAD_BYTES: "12 parrots" must be a size`)
-	r = runWith(t.Context(), "", "server", "--upload-bytes", "1")
+	r = runWith(t.Context(), "server", "--upload-bytes", "1")
 	require.Contains(t, r.stderr, "streamhouse: --upload-bytes: 1B is outside the allowed range of 1KiB to 4GiB")
 }
 
 func TestVersion(t *testing.T) {
-	r := runWith(t.Context(), "", "version")
+	r := runWith(t.Context(), "version")
 	require.Equal(t, exitOK, r.code)
 	require.Regexp(t, `^streamhouse \S+ \(revision \S+, go1\S+, \w+/\w+\)\n$`, r.stdout)
-	r = runWith(t.Context(), "", "version", "-o", "json")
+	r = runWith(t.Context(), "version", "-o", "json")
 	require.Contains(t, r.stdout, `"version": `)
 }
 
@@ -231,7 +231,7 @@ func TestInterrupted(t *testing.T) {
 	s := newShell(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	s.node.Before = func(string) error { cancel(); return nil }
-	r := runWith(ctx, "", "topic", "list")
+	r := runWith(ctx, "topic", "list")
 	if r.code != exitOK { // the command may finish before the interrupt
 		require.Equal(t, result{exitInterrupted, "", "interrupted\n"}, r)
 	}

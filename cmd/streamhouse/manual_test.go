@@ -36,7 +36,7 @@ func TestManualsAndCompletions(t *testing.T) {
 		"zsh":  "zsh/site-functions/_streamhouse",
 		"fish": "fish/vendor_completions.d/streamhouse.fish",
 	} {
-		r := runWith(t.Context(), "", "completion", shell)
+		r := runWith(t.Context(), "completion", shell)
 		require.Equal(t, exitOK, r.code, r.stderr)
 		write(name, r.stdout)
 	}

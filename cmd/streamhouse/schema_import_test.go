@@ -193,7 +193,7 @@ func TestSchemaImportRestoresTheModeAndResumes(t *testing.T) {
 				}
 				return status.Error(codes.Internal, "injected")
 			}))
-			r := runWith(ctx, "", append([]string{"schema", "import", url}, s.flags...)...)
+			r := runWith(ctx, append([]string{"schema", "import", url}, s.flags...)...)
 			require.Equal(t, code, r.code, r.stderr)
 			require.Contains(t, r.stderr, "run the same command again")
 			require.Equal(t, "READONLY", s.schema("mode invoices -o value"))

@@ -51,7 +51,7 @@ func (e BytesEncoding) choose(n *node, payload []byte) (value []byte, ambiguity 
 	case err != nil && e == Prefixed:
 		return nil, "", fmt.Errorf("the payload is not in the encoding %s: %w", e, err)
 	case err != nil || e == Bare:
-		return payload, "", nil
+		return payload, "", nil //nolint:nilerr // A payload without a valid length is bare.
 	case e == Prefixed:
 		return inner, "", nil
 	}

@@ -44,7 +44,7 @@ func TestTopLevelBytesAreReadInEitherEncoding(t *testing.T) {
 				continue
 			}
 			require.NoError(t, err, name)
-			assert.Equal(t, want, string(json), name)
+			assert.Equal(t, want, string(json), name) //nolint:testifylint // JSONEq would ignore the digits of a decimal.
 			if c.ambiguous && e == avro.Unselected {
 				assert.Contains(t, ambiguity, c.bare+" in the encoding bare", name)
 				assert.Contains(t, ambiguity, c.prefixed+" in the encoding prefixed", name)
