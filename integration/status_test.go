@@ -119,7 +119,10 @@ func TestStatusReportsRejectedWrites(t *testing.T) {
 			c.CreateTopic("events", 1, nil)
 			// A shard checkpoint may free space in a full log, so each poll fills it again.
 			produceAndExpectRejection := func(ctx context.Context) error {
-				_, err := produce(ctx, n, "events", 0, strings.Repeat("x", 100<<10), streamhousev1.Acks_ACKS_QUORUM)
+				var err error
+				for err == nil {
+					_, err = produce(ctx, n, "events", 0, strings.Repeat("x", 100<<10), streamhousev1.Acks_ACKS_QUORUM)
+				}
 				if harness.Reason(err) != tc.reason {
 					return fmt.Errorf("unexpected result: %w", err)
 				}
