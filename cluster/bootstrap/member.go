@@ -18,6 +18,7 @@ const (
 	registerRetryInterval = 300 * time.Millisecond
 	registerLogDelay      = 3 * time.Second
 	persistPeersTick      = 2 * time.Second
+	persistPeersPause     = 20 * time.Millisecond // limits the work while the metadata changes often
 	initAttemptTimeout    = 10 * time.Second
 )
 
@@ -121,6 +122,7 @@ func (m *Member) isRegistered() bool {
 // cluster's feature level has risen above level and the metadata can now store fields that it omitted before.
 func (m *Member) trackPeers(ctx context.Context, level uint32) error {
 	for {
+		changed := m.group.Watch()
 		if view := m.group.View(); view.FeatureLevel() > level && m.group.CaughtUp() && !m.isRegistered() {
 			if _, ok := view.Node(m.cfg.NodeID); ok { // A removed node must not register again.
 				return nil
@@ -129,8 +131,15 @@ func (m *Member) trackPeers(ctx context.Context, level uint32) error {
 		if err := m.persistPeers(); err != nil {
 			return err
 		}
-		if err := pause.For(ctx, pause.Aligned(persistPeersTick)); err != nil {
-			return err
+		// Until it has recorded the other voters, a node cannot rebuild a corrupt replica, so it does not wait for the tick.
+		select {
+		case <-changed:
+			if err := pause.For(ctx, persistPeersPause); err != nil {
+				return err
+			}
+		case <-time.After(pause.Aligned(persistPeersTick)):
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 }

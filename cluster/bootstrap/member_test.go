@@ -71,6 +71,29 @@ func TestPeersAreKeptUntilCaughtUp(t *testing.T) {
 	require.NoError(t, <-done)
 }
 
+// A node records the voters when it is woken, and a change of the members does not change the view.
+func TestChangeOfMembersWakesWatchers(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f, err := OpenIdentity(dir, "n1", "c")
+	require.NoError(t, err)
+	g := openGroup(t, dir, f)
+	require.Eventually(t, g.IsLeader, time.Minute, 10*time.Millisecond, "the node leads")
+	require.NoError(t, g.Replica().Raft().Barrier(time.Minute).Error())
+
+	other, err := transport.Listen(t.Context(), transport.Config{Addr: "127.0.0.1:0", Resolver: &Resolver{identity: f}})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, other.Close()) }()
+
+	changed := g.Watch()
+	require.NoError(t, g.Replica().Raft().AddNonvoter("n2/r", transport.ServerAddress("n2/r", other.Addr().String()), 0, time.Minute).Error())
+	select {
+	case <-changed:
+	case <-time.After(time.Minute):
+		t.Fatal("the watcher was not woken")
+	}
+}
+
 // logHook is a slog.Handler that passes each log message to a function.
 type logHook func(message string)
 

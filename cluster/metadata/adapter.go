@@ -56,6 +56,9 @@ func (a *adapter) Apply(l *raft.Log) any {
 	return res
 }
 
+// StoreConfiguration implements raft.ConfigurationStore. It wakes the watchers, because some depend on the group's members.
+func (a *adapter) StoreConfiguration(uint64, raft.Configuration) { a.publish() }
+
 func (a *adapter) fail(err error) error {
 	a.fatalErr = err
 	a.fatal(err)
@@ -70,7 +73,7 @@ func (a *adapter) publish() {
 	a.changed = make(chan struct{})
 }
 
-// watch returns a channel that is closed at the next change of the view.
+// watch returns a channel that is closed at the next change of the view or of the group's members.
 func (a *adapter) watch() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()

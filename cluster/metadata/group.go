@@ -84,7 +84,7 @@ func (g *Group) Replica() *replica.Replica { return g.replica }
 // View returns the state that this node has applied. The View is immutable.
 func (g *Group) View() *fsm.View { return g.fsm.view.Load() }
 
-// Watch returns a channel that is closed when View changes after the call.
+// Watch returns a channel that is closed when View or the group's members change after the call.
 func (g *Group) Watch() <-chan struct{} { return g.fsm.watch() }
 
 // WaitApplied waits until the command at index, and all before it, are in View.

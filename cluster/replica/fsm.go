@@ -67,6 +67,9 @@ func (s *watchedSnapshot) Persist(sink raft.SnapshotSink) error {
 // StoreConfiguration implements raft.ConfigurationStore.
 func (f *watchedFSM) StoreConfiguration(index uint64, c raft.Configuration) {
 	f.replica.recordConfiguration(index, c)
+	if store, ok := f.FSM.(raft.ConfigurationStore); ok {
+		store.StoreConfiguration(index, c)
+	}
 }
 
 // Restore implements raft.FSM.
