@@ -178,7 +178,8 @@ func TestConformance(t *testing.T) {
 			require.NotEmpty(t, exchanges)
 			ours.name = fmt.Sprintf("conformance-%d", time.Now().UnixNano())
 			theirs.name = ours.name
-			// Both sides mostly wait, so they run concurrently. Each has its own exchanges, because some keep state.
+			// Both sides mostly wait, so they run concurrently. Each builds its own exchanges, because some keep state, so
+			// a list must have the same order every time.
 			var want, got []string
 			var kafkaSide sync.WaitGroup
 			kafkaSide.Go(func() { t.Run("kafka", func(t *testing.T) { want = theirs.responses(t, suite.exchanges()) }) })

@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,12 +25,14 @@ func describeTopicConfigs(suffix string, synonyms bool, keys ...string) func(str
 
 func topicConfigValueExchanges() []exchange {
 	var all []exchange
-	for suffix, configs := range map[string][]string{
+	bySuffix := map[string][]string{
 		"-zero":   {"retention.ms", "0", "retention.bytes", "0", "max.message.bytes", "0"},
 		"-wide":   {"retention.bytes", "-7", "max.message.bytes", "2147483647", "cleanup.policy", ""},
 		"-padded": {"cleanup.policy", " delete , compact", "retention.ms", " +50 ", "preallocate", "tRuE", "message.timestamp.type", "LogAppendTime "},
 		"-lists":  {"cleanup.policy", "delete,delete", "leader.replication.throttled.replicas", "0:1, 0:2", "min.cleanable.dirty.ratio", "0.25d"},
-	} {
+	}
+	for _, suffix := range slices.Sorted(maps.Keys(bySuffix)) {
+		configs := bySuffix[suffix]
 		var keys []string
 		for pair := range slices.Chunk(configs, 2) {
 			keys = append(keys, pair[0])
