@@ -82,7 +82,7 @@ func TestUnusableValuesAreReplacedAndExplained(t *testing.T) {
 		ShareSessionTimeoutMs:    {"999": "1000", "1800001": "1800000"},
 		ShareHeartbeatIntervalMs: {"99": "100"},
 		AutoOffsetReset: {
-			"": "latest", "none": "latest", "EARLIEST": "earliest", " Latest": "latest", "BY_DURATION:PT1H": "by_duration:pt1h",
+			"": "latest", "none": "latest", "EARLIEST": "earliest", " Latest": "latest", "BY_DURATION:PT1H": "by_duration:pt1h", //nolint:gocritic // The space is the input.
 			"by_duration": "latest", "by_duration:P": "latest",
 			"by_duration:P1DT": "latest", "by_duration:-PT1H": "latest", "by_duration:P1M": "latest",
 		},

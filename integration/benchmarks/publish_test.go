@@ -211,12 +211,20 @@ func TestPublishedPagesAreWhatTheGeneratorWrites(t *testing.T) {
 func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 	runs := map[section][]result{
 		sustainedSection: {
-			{label: "other", value: 9}, {label: memoryLabel, value: 5}, {label: readBackLabel, value: 4}, {label: s3Label, value: 1},
-			{label: diskLabel}, {label: againstKafka + singleWritesLabel},
+			{label: "other", value: 9},
+			{label: memoryLabel, value: 5},
+			{label: readBackLabel, value: 4},
+			{label: s3Label, value: 1},
+			{label: diskLabel},
+			{label: againstKafka + singleWritesLabel},
 		},
 		comparisonSection: {
-			{label: "other", value: 9}, {label: syncedJetStreamLabel, value: 3}, {label: syncedKafkaLabel, value: 2},
-			{label: goFailoverLabel, value: 6, unit: "s"}, {label: idleLabel}, {label: downloadLabel},
+			{label: "other", value: 9},
+			{label: syncedJetStreamLabel, value: 3},
+			{label: syncedKafkaLabel, value: 2},
+			{label: goFailoverLabel, value: 6, unit: "s"},
+			{label: idleLabel},
+			{label: downloadLabel},
 		},
 		pauseSection: {{label: kafkaFailoverLabel, value: 7, unit: "s"}, {label: "other", value: 9}},
 	}
