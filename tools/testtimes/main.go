@@ -60,6 +60,8 @@ func convert(events io.Reader, out, times io.Writer, verbose bool) error {
 	// A panic or a timeout ends a package without a result for its running tests, so the output is held for each package,
 	// in its original order, until the result of its test or of the package is known.
 	held := make(map[string][]event)
+	// The duration of a test excludes its parallel subtests, so a test counts as long as its slowest part.
+	slowest := make(map[string]float64)
 	lines := bufio.NewScanner(events)
 	lines.Buffer(nil, 1<<30)
 	for lines.Scan() {
@@ -69,6 +71,8 @@ func convert(events io.Reader, out, times io.Writer, verbose bool) error {
 		}
 		test, _, isSubtest := strings.Cut(e.Test, "/")
 		ended := e.Action == "pass" || e.Action == "fail" || e.Action == "skip"
+		name := strings.TrimPrefix(e.Package, module) + " " + test
+		slowest[name] = max(slowest[name], e.Elapsed)
 		switch {
 		case e.Output != "" && (verbose || e.Package == ""): // The compiler's messages have no package.
 			_, _ = io.WriteString(out, e.Output)
@@ -84,7 +88,7 @@ func convert(events io.Reader, out, times io.Writer, verbose bool) error {
 			if e.Action != "fail" {
 				held[e.Package] = slices.DeleteFunc(held[e.Package], func(h event) bool { return h.Test == test })
 			}
-			if _, err := fmt.Fprintf(times, "%.2f %s %s\n", e.Elapsed, strings.TrimPrefix(e.Package, module), test); err != nil {
+			if _, err := fmt.Fprintf(times, "%.2f %s\n", slowest[name], name); err != nil {
 				return err
 			}
 		}

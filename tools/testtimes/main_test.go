@@ -11,8 +11,8 @@ const events = `{"ImportPath":"broken","Action":"build-output","Output":"broken.
 {"Action":"output","Package":"p","Test":"TestPasses/case","Output":"log of a passing test\n"}
 {"Action":"output","Package":"p","Test":"TestFails/case","Output":"log of a failing test\n"}
 {"Action":"output","Package":"p","Test":"TestHangs","Output":"panic: test timed out\n"}
-{"Action":"pass","Package":"p","Test":"TestPasses/case","Elapsed":1}
-{"Action":"pass","Package":"p","Test":"TestPasses","Elapsed":1.5}
+{"Action":"pass","Package":"p","Test":"TestPasses/case","Elapsed":1.5}
+{"Action":"pass","Package":"p","Test":"TestPasses","Elapsed":0}
 {"Action":"fail","Package":"p","Test":"TestFails/case","Elapsed":2}
 {"Action":"fail","Package":"p","Test":"TestFails","Elapsed":2.25}
 not JSON
