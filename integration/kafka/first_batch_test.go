@@ -39,6 +39,7 @@ func TestProducerWritesAfterItsFirstBatchWasRejected(t *testing.T) {
 		"a restart": func() {
 			c.Nodes[slices.Index(c.addrs, leaderOf(t, p.addr, topic))].Stop()
 			c.Start()
+			c.WaitInSync(syncTimeout)
 		},
 		"a leader transfer": func() { c.transferPartition(t, p, topic) },
 		"a move": func() {
