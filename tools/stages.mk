@@ -4,8 +4,8 @@
 #
 # Stages never overlap. A compiler or the race detector beside a real cluster starves its nodes, and the test then fails
 # without a bug. The stages that need the CPU come first, because they report the most common mistakes soonest.
-LONG_STAGES := test-race:30m:3m simulate-briefly:15m:2m integration:45m:7m kafka:40m:4m combined:15m:90s dashboards-and-browser:25m:5m
-CI_STAGES   := test:20m:3m verify:15m:1m lint:30m:90s $(LONG_STAGES)
+LONG_STAGES := test-race:30m:2m simulate-briefly:15m:2m integration:45m:12m kafka:40m:4m combined:15m:90s dashboards-and-browser:25m:3m
+CI_STAGES   := test:20m:3m verify:15m:1m lint:30m:1m $(LONG_STAGES)
 
 NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
 	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
