@@ -135,6 +135,10 @@ func registryScenarios() map[string][]string {
 			registration(`{"name":"n","type":"int","confluent:tags":["PII"]}`, ""), registration(extended, fmt.Sprintf(",%q:%s", field, value)),
 		}
 	}
+	all["lookup with enableAt of a version without it"] = []string{
+		registration(first, `,"ruleSet":`+someRuleSet),
+		strings.Replace(registration(first, `,"ruleSet":{"enableAt":"CLIENT",`+someRuleSet[1:]), "/versions", "", 1),
+	}
 	all["config enableAt=HOME"] = []string{configure("defaultRuleSet", `{"enableAt":"HOME",`+someRuleSet[1:])}
 	for i, request := range withUnknownField(registration(first, `,"metadata":`+someMetadata+`,"ruleSet":`+someRuleSet)) {
 		all[fmt.Sprintf("registration with an unknown field in object %d", i)] = []string{request}

@@ -3,6 +3,7 @@ package registry
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strconv"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -58,14 +59,20 @@ func outdatedMatcher(state *schemas.State, subject Subject, in *Input) matcher {
 		return nil
 	}
 	metadata, rules := contractOf(state, subject, in)
-	rules.EnableAt = ""
-	sent, merged := newContractKey(in.Metadata, nil), newContractKey(metadata, rules)
-	return withNumber(state, subject, in, func(v Version) match {
-		if has := contractKeyOf(v); sent.allowsNumber(has, v) && has.fitsGiven(merged, in) {
+	var keys []contractKey
+	for _, place := range []string{rules.EnableAt, mergeRuleSets(in.RuleSet).EnableAt, ""} {
+		rules.EnableAt = place
+		keys = append(keys, newContractKey(metadata, rules))
+	}
+	sent := newContractKey(in.Metadata, nil)
+	return func(v Version) match {
+		has := contractKeyOf(v)
+		fits := slices.ContainsFunc(keys, func(merged contractKey) bool { return has.fitsGiven(merged, in) })
+		if fits && sent.allowsNumber(has, v) {
 			return matchesGiven
 		}
 		return noMatch
-	})
+	}
 }
 
 // withNumber restricts a matcher to the version that a registration names, if it names one.

@@ -39,6 +39,11 @@ func (r *Registry) lookupStored(ctx context.Context, name Subject, in Input, wit
 			return Version{}, err
 		}
 		v, err := r.find(ctx, state, subject, c, withDeleted, newMatcher(state, subject, &in, false))
+		if v == nil && err == nil {
+			if rate := outdatedMatcher(state, subject, &in); rate != nil {
+				v, err = r.find(ctx, state, subject, c, withDeleted, rate)
+			}
+		}
 		if err != nil {
 			return Version{}, err
 		}

@@ -71,7 +71,7 @@ func (r *Registry) findRegistered(ctx context.Context, state *schemas.State, sub
 		return existing, nil, err
 	}
 	if rateOutdated != nil {
-		if c.outdated, err = r.find(ctx, state, subject, c, false, rateOutdated); err != nil {
+		if c.outdated, err = r.find(ctx, state, subject, c, false, withNumber(state, subject, in, rateOutdated)); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -200,6 +200,10 @@ func (r *Registry) planImport(ctx context.Context, state *schemas.State, subject
 	}
 	c.text = in.Text
 	stored, err := c.stored(mergeMetadata(in.Metadata), mergeRuleSets(in.RuleSet))
+	if have, ok := state.Schema(subject.Context, as.ID); ok && err == nil && LacksOnlyEnableAt(have.GetRuleSet(), stored.GetRuleSet()) {
+		// The content of an ID never changes, so the version gets the rules that the ID has.
+		stored, err = c.stored(mergeMetadata(in.Metadata), mergeRuleSets(decodeJSON[RuleSet](have.GetRuleSet())))
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,15 @@ func (s *RuleSet) DropUnsupported() {
 	}
 }
 
+// LacksOnlyEnableAt reports whether the rule set have is what the first release with a registry stored for want, which has
+// an EnableAt. Both are in their stored form.
+func LacksOnlyEnableAt(have, want string) bool {
+	rules := mergeRuleSets(decodeJSON[RuleSet](want))
+	rules.EnableAt = ""
+	without, err := encodeJSON("rule set", rules)
+	return err == nil && have == without && have != want
+}
+
 // DropUnsupported removes an unknown policy, and an unknown EnableAt from the rule sets.
 func (c *SubjectConfig) DropUnsupported() {
 	if p := Policy(strings.ToUpper(string(c.CompatibilityPolicy))); p != Strict && p != Lenient && !p.isLogical() {

@@ -27,6 +27,7 @@ type sourceVersion struct {
 	ID         int32                 `json:"id"`
 	Schema     string                `json:"schema"`
 	References []schemaReferenceJSON `json:"references,omitempty"`
+	RuleSet    json.RawMessage       `json:"ruleSet,omitempty"`
 
 	deleted bool
 }
@@ -120,6 +121,22 @@ func TestSchemaImportRejectsAPolicyThatItWouldDrop(t *testing.T) {
 	r := s.run("", "schema", "import", source.start(t))
 	require.Equal(t, exitFailed, r.code)
 	require.Contains(t, r.stdout+r.stderr, `unsupported compatibility policy "LOGICAL"`)
+}
+
+func TestSchemaImportAcceptsAnIDThatWasStoredWithoutEnableAt(t *testing.T) {
+	s := newRegistryShell(t)
+	source := func(rules string, subjects ...string) string {
+		o := &oldRegistry{}
+		for _, name := range subjects {
+			o.add(sourceVersion{Subject: name, Version: 1, ID: 1, Schema: `"int"`, RuleSet: json.RawMessage(rules)})
+		}
+		return o.start(t)
+	}
+	s.importFrom(exitOK, source(`{"domainRules":[{"name":"r"}]}`, "a"))
+	report := s.importFrom(exitOK, source(`{"enableAt":"CLIENT","domainRules":[{"name":"r"}]}`, "a", "b"))
+	require.Equal(t, []int{1, 1}, []int{report.Present, report.Imported})
+	require.Equal(t, 1, s.importFrom(exitOK, source(`{"enableAt":"HOME","domainRules":[{"name":"r"}]}`, "c")).Imported)
+	require.Len(t, s.importFrom(exitFailed, source(`{"enableAt":"CLIENT","domainRules":[{"name":"other"}]}`, "a")).Conflicts, 1)
 }
 
 func TestSchemaImportCopiesAndCatchesUp(t *testing.T) {

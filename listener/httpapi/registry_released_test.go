@@ -72,13 +72,36 @@ func TestProducerOfAnEarlierVersionKeepsItAfterANewConfig(t *testing.T) {
 
 func TestProducerKeepsAVersionThatWasStoredWithoutEnableAt(t *testing.T) {
 	post := func(avroType, enableAt string) string {
-		return fmt.Sprintf(`POST /subjects/s/versions {"schema":"\"%s\"","ruleSet":{"enableAt":%q,"domainRules":[{"name":"r"}]}}`, avroType, enableAt)
+		return "POST /subjects/s/versions {" + withEnableAt(avroType, enableAt) + "}"
 	}
 	f := newRegistryFixture(t)
 	f.expectVersion(1, post("int", ""))
 	f.expectVersion(2, post("long", ""))
 	f.expectVersion(1, post("int", "CLIENT"))
 	f.expectVersion(3, post("long", "CLIENT"))
+}
+
+// withEnableAt returns the fields of a request whose schema has a rule.
+func withEnableAt(avroType, enableAt string) string {
+	return fmt.Sprintf(`"schema":"\"%s\"","ruleSet":{"enableAt":%q,"domainRules":[{"name":"r"}]}`, avroType, enableAt)
+}
+
+func TestProducerWithEnableAtKeepsItsVersionAfterANewConfig(t *testing.T) {
+	for _, config := range []string{`{"defaultMetadata":{"sensitive":["a"]}}`, `{"overrideRuleSet":{"enableAt":"ALL"}}`} {
+		f := newRegistryFixture(t)
+		f.expectVersion(1, "POST /subjects/s/versions {"+withEnableAt("int", "CLIENT")+"}")
+		f.expectVersion(2, "POST /subjects/s/versions {"+withEnableAt("long", "CLIENT")+"}")
+		f.succeed("PUT /config/s " + config)
+		f.expectVersion(1, "POST /subjects/s/versions {"+withEnableAt("int", "CLIENT")+"}")
+	}
+}
+
+func TestLookupFindsAVersionThatWasStoredWithoutEnableAt(t *testing.T) {
+	f := newRegistryFixture(t)
+	f.expectVersion(1, "POST /subjects/s/versions {"+withEnableAt("int", "")+"}")
+	f.expectVersion(1, "POST /subjects/s {"+withEnableAt("int", "CLIENT")+"}")
+	f.expectVersion(2, "POST /subjects/s/versions {"+withEnableAt("int", "CLIENT")+"}")
+	f.expectVersion(2, "POST /subjects/s {"+withEnableAt("int", "CLIENT")+"}")
 }
 
 func TestProducerKeepsTheLatestVersionIfItCannotBeUpdated(t *testing.T) {

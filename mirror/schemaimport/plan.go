@@ -198,7 +198,8 @@ func sameSchema(have client.RegisteredSchema, v *version) bool {
 	sameReference := func(x, y client.SchemaReference) bool {
 		return x.Name == y.Name && x.Subject == y.Subject && (x.Version == y.Version || y.Version == registry.Latest)
 	}
-	if a.Type != b.Type || a.Metadata != b.Metadata || a.RuleSet != b.RuleSet || !slices.EqualFunc(sorted(a.References), sorted(b.References), sameReference) {
+	sameRules := a.RuleSet == b.RuleSet || registry.LacksOnlyEnableAt(a.RuleSet, b.RuleSet)
+	if a.Type != b.Type || a.Metadata != b.Metadata || !sameRules || !slices.EqualFunc(sorted(a.References), sorted(b.References), sameReference) {
 		return false
 	}
 	if a.Text == b.Text {

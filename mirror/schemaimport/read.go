@@ -248,6 +248,7 @@ func (r *reader) newVersion(s *scope, number int32, deleted bool, res *versionRe
 		res.Metadata.Tags[path] = slices.Compact(slices.Sorted(slices.Values(tags)))
 	}
 	res.Metadata.Sensitive = slices.Compact(slices.Sorted(slices.Values(res.Metadata.Sensitive)))
+	res.RuleSet.DropUnsupported()
 	for i := range res.References {
 		res.References[i].Subject = r.relativeName(s, res.References[i].Subject)
 	}
