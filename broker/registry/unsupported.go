@@ -47,11 +47,19 @@ func (r *Registry) DropAboveFeatureLevel(ctx context.Context, c *SubjectConfig) 
 	if _, err := r.current(ctx); err != nil || c.checkFeatureLevel(r.meta.View()) == nil {
 		return err
 	}
+	c.DropNewerFields()
+	return nil
+}
+
+// DropNewerFields removes the fields that the first release with a registry lacked.
+func (c *SubjectConfig) DropNewerFields() {
+	if c.CompatibilityPolicy.isLogical() {
+		return
+	}
 	c.CompatibilityPolicy, c.ValidateNewSchemas, c.ValidateRules, c.AliasForDeks = "", nil, nil, nil
 	for _, rules := range []*RuleSet{c.DefaultRuleSet, c.OverrideRuleSet} {
 		if rules != nil {
 			rules.EnableAt = ""
 		}
 	}
-	return nil
 }

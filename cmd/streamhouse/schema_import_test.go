@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/mirror/schemaimport"
 )
 
@@ -137,6 +138,27 @@ func TestSchemaImportAcceptsAnIDThatWasStoredWithoutEnableAt(t *testing.T) {
 	require.Equal(t, []int{1, 1}, []int{report.Present, report.Imported})
 	require.Equal(t, 1, s.importFrom(exitOK, source(`{"enableAt":"HOME","domainRules":[{"name":"r"}]}`, "c")).Imported)
 	require.Len(t, s.importFrom(exitFailed, source(`{"enableAt":"CLIENT","domainRules":[{"name":"other"}]}`, "a")).Conflicts, 1)
+}
+
+func TestSchemaImportOmitsNewerFieldsDuringAnUpgrade(t *testing.T) {
+	s, source := newRegistryShellAt(t, fsm.FeatureLevelSafeguards-1), newOldRegistry()
+	source.settings = map[string]string{"/config/orders": `{"compatibilityLevel":"FULL","validateRules":false}`}
+	url := source.start(t)
+	r := s.run("", "schema", "import", url)
+	require.Equal(t, exitOK, r.code, r.stderr)
+	require.Contains(t, r.stderr, "again after the upgrade")
+	require.NotContains(t, r.stdout, "validateRules")
+	require.Regexp(t, `orders .* FULL `, s.schema("list"))
+
+	for config, code := range map[string]int{`{"validateRules":false}`: exitOK, `{"compatibilityLevel":"NONE","compatibilityPolicy":"LOGICAL"}`: exitFailed} {
+		other := newOldRegistry()
+		other.settings = map[string]string{"/config/orders": config}
+		s.importFrom(code, other.start(t))
+		require.Regexp(t, `orders .* FULL `, s.schema("list"))
+	}
+
+	s.meta.FinishUpgrade(t)
+	require.Contains(t, s.importFrom(exitOK, url).Settings[0].Value, "validateRules")
 }
 
 func TestSchemaImportCopiesAndCatchesUp(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/registry"
+	"github.com/streamhouse/streamhouse/fsm"
 	brokergrpc "github.com/streamhouse/streamhouse/listener/grpc"
 )
 
@@ -41,9 +42,14 @@ type registryShell struct {
 
 func newRegistryShell(t *testing.T) *registryShell {
 	t.Helper()
+	return newRegistryShellAt(t, fsm.FeatureLevel)
+}
+
+func newRegistryShellAt(t *testing.T, featureLevel uint32) *registryShell {
+	t.Helper()
 	t.Parallel()
 	c := brokertest.NewCluster(t, false)
-	c.Meta.FinishUpgrade(t)
+	c.Meta.SetFeatureLevel(t, featureLevel)
 	authorizer := auth.New(auth.Config{Metadata: c.Meta})
 	b, err := broker.New(broker.Config{
 		NodeID: "n1", Metadata: c.Meta, Commands: c.Meta, Router: c.Router, History: c.History,

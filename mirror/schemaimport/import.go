@@ -252,7 +252,7 @@ func (im *importer) deleteVersion(ctx context.Context, v *version) (err error) {
 func (im *importer) copySetting(ctx context.Context, s Setting) (err error) {
 	if s.Setting == settingConfig {
 		if err = im.open(ctx, s.Scope, false); err == nil {
-			err = im.target.SetSchemaConfig(ctx, s.Scope, s.Value)
+			s.Value, err = im.setConfig(ctx, s.Scope, s.Value)
 		}
 	} else if err = im.restore(ctx); err == nil {
 		err = im.setMode(ctx, s.Scope, s.Value, false)
@@ -264,6 +264,28 @@ func (im *importer) copySetting(ctx context.Context, s Setting) (err error) {
 		im.report.Settings = append(im.report.Settings, s)
 	}
 	return err
+}
+
+// setConfig sets the fields of a config that the target can store, and returns them.
+func (im *importer) setConfig(ctx context.Context, scope, config string) (string, error) {
+	err := im.target.SetSchemaConfig(ctx, scope, config)
+	// A node that is not upgraded yet does not know the newer fields, so it reports them as invalid.
+	if !errors.Is(err, client.ErrFeatureLevelTooLow) && !errors.Is(err, client.ErrInvalidField) {
+		return config, err
+	}
+	var c registry.SubjectConfig
+	if err := decode(config, &c); err != nil {
+		return config, err
+	}
+	c.DropNewerFields()
+	reduced := cmp.Or(compactJSON(c), "{}") // The empty string would delete the target's config.
+	if reduced == config {
+		return config, err
+	}
+	if err = im.target.SetSchemaConfig(ctx, scope, reduced); err == nil {
+		im.options.Logf("the config of %s has fields that this cluster cannot store yet; run the import again after the upgrade", describe(scope))
+	}
+	return reduced, err
 }
 
 // open prepares a scope for a change by switching it to mode IMPORT. Unless forImport is set, only a read-only scope needs
