@@ -79,6 +79,12 @@ func (e BytesEncoding) Encode(s schema.Schema, json []byte, message string) ([]b
 	return payload, nil
 }
 
+// WritesVerbatim reports whether Encode accepts plain bytes for s, and writes nothing but those bytes.
+func (e BytesEncoding) WritesVerbatim(s schema.Schema) bool {
+	n := topLevelBytes(s)
+	return n != nil && n.logical != logicalDecimal && e != Prefixed
+}
+
 // ForKeys returns the encoding with which keys are written. Partitioning and compaction compare the bytes of keys, so a
 // key must not get a sign byte that other writers omit.
 func (e BytesEncoding) ForKeys() BytesEncoding {

@@ -16,13 +16,47 @@ import (
 	"github.com/streamhouse/streamhouse/schema/avro"
 )
 
-// priceRegistry has a top-level decimal under all IDs and subjects.
-type priceRegistry struct{}
+// avroRegistry has one schema under all IDs and subjects.
+type avroRegistry string
 
-func (priceRegistry) GetSchema(context.Context, client.SchemaQuery) (client.RegisteredSchema, error) {
-	return client.RegisteredSchema{
-		Identity: client.SchemaVersion{ID: 1}, Schema: client.Schema{Type: "AVRO", Text: `{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`},
-	}, nil
+const (
+	priceRegistry avroRegistry = `{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`
+	bytesRegistry avroRegistry = `"bytes"`
+)
+
+func (r avroRegistry) GetSchema(context.Context, client.SchemaQuery) (client.RegisteredSchema, error) {
+	return client.RegisteredSchema{Identity: client.SchemaVersion{ID: 1}, Schema: client.Schema{Type: "AVRO", Text: string(r)}}, nil
+}
+
+func TestAmbiguousRecordsAreCopiedOnlyUnchanged(t *testing.T) {
+	data := schema.Frame(1, []byte("\x04\x04\xd2"))
+	for _, c := range []struct {
+		from, to avroRegistry
+		encoding avro.BytesEncoding
+		copied   bool
+	}{
+		{bytesRegistry, bytesRegistry, avro.Unselected, true},
+		{bytesRegistry, bytesRegistry, avro.Bare, true},
+		{bytesRegistry, bytesRegistry, avro.Prefixed, false},
+		{bytesRegistry, `["null","bytes"]`, avro.Unselected, false},
+		{bytesRegistry, priceRegistry, avro.Unselected, false},
+		{priceRegistry, priceRegistry, avro.Unselected, false},
+		{priceRegistry, bytesRegistry, avro.Unselected, false},
+	} {
+		var out strings.Builder
+		sink := lines.NewSink(output.Pipe{W: &out}, output.JSON, 0, false, NewDecoder(c.from, time.Minute, avro.Unselected))
+		require.NoError(t, sink.Add(t.Context(), &client.Record{Key: data, Value: data, Timestamp: time.UnixMilli(1)}))
+		require.NoError(t, sink.Write(time.Minute))
+		encode, err := NewEncoder(t.Context(), c.to, Choice{Subject: "s", AvroBytes: c.encoding})
+		require.NoError(t, err)
+		got, err := lines.Encoders{Key: encode, Value: encode}.ParseRecord([]byte(out.String()), 1)
+		if !c.copied {
+			require.ErrorContains(t, err, "is ambiguous", "%v", c)
+			continue
+		}
+		require.NoError(t, err, "%v", c)
+		require.Equal(t, [][]byte{data, data}, [][]byte{got.Key, got.Value})
+	}
 }
 
 func TestAmbiguousRecordsAreMarkedAndCounted(t *testing.T) {
@@ -33,7 +67,7 @@ func TestAmbiguousRecordsAreMarkedAndCounted(t *testing.T) {
 	price := schema.Frame(1, []byte("\x04\x04\xd2"))
 	consume := func(format output.Format, e avro.BytesEncoding) (stdout string, stderr []string) {
 		var out strings.Builder
-		sink := lines.NewSink(output.Pipe{W: &out}, format, 0, false, NewDecoder(priceRegistry{}, time.Minute, e))
+		sink := lines.NewSink(output.Pipe{W: &out}, format, 0, false, NewDecoder(priceRegistry, time.Minute, e))
 		ambiguous := lines.Ambiguities{Logf: func(format string, args ...any) { stderr = append(stderr, fmt.Sprintf(format, args...)) }}
 		sink.OnAmbiguity(ambiguous.Add)
 		for offset := range int64(records) {
@@ -57,7 +91,7 @@ func TestAmbiguousRecordsAreMarkedAndCounted(t *testing.T) {
 	for _, part := range []string{"key", "value"} {
 		require.Equal(t, records, strings.Count(stdout, fmt.Sprintf(`"%s_ambiguity":%q`, part, readings)))
 	}
-	encode, err := NewEncoder(t.Context(), priceRegistry{}, Choice{Subject: "s", AvroBytes: avro.Prefixed})
+	encode, err := NewEncoder(t.Context(), priceRegistry, Choice{Subject: "s", AvroBytes: avro.Prefixed})
 	require.NoError(t, err)
 	encoders := lines.Encoders{Key: encode, Value: encode}
 	line, _, _ := strings.Cut(stdout, "\n")

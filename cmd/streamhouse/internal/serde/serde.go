@@ -42,11 +42,11 @@ type Choice struct {
 	AvroBytes avro.BytesEncoding
 }
 
-// NewEncoder fetches a schema, and returns a function that encodes JSON with it and prefixes the result with its ID. The
-// function is nil if c has no subject.
-func NewEncoder(ctx context.Context, registry Registry, c Choice) (encode lines.EncodeFunc, err error) {
+// NewEncoder fetches a schema, and returns an encoder that converts JSON with it and prefixes the result with its ID. The
+// encoder is nil if c has no subject.
+func NewEncoder(ctx context.Context, registry Registry, c Choice) (encoder *lines.Encoder, err error) {
 	if c.Subject == "" {
-		return encode, nil
+		return encoder, nil
 	}
 	s, err := registry.GetSchema(ctx, client.SchemaQuery{Subject: c.Subject, Version: c.Version, Dependencies: true})
 	if err != nil {
@@ -60,11 +60,12 @@ func NewEncoder(ctx context.Context, registry Registry, c Choice) (encode lines.
 		return nil, fmt.Errorf("subject %q has type %s; only %s has message names", c.Subject, parsed.Type(), schema.Protobuf)
 	}
 	id := s.Identity.ID
-	return func(value []byte) ([]byte, error) {
+	encode := func(value []byte) ([]byte, error) {
 		payload, err := c.AvroBytes.Encode(parsed, value, c.Message)
 		if err != nil {
 			return nil, err
 		}
 		return schema.Frame(id, payload), nil
-	}, nil
+	}
+	return &lines.Encoder{Encode: encode, Verbatim: c.AvroBytes.WritesVerbatim(parsed)}, nil
 }
