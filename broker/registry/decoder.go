@@ -33,6 +33,8 @@ type Decoded struct {
 	Problem string
 	// Ambiguity gives both readings if the data is valid in both encodings of Avro's bytes.
 	Ambiguity string
+	// OtherJSON is the second reading of ambiguous data. It is nil if there is none, or if it exceeds MaxDecodedBytes.
+	OtherJSON []byte
 }
 
 // Decoder decodes the keys or values of a topic for one caller. It is safe for concurrent use.
@@ -112,6 +114,9 @@ func (d *Decoder) decode(ctx context.Context, hint Subject, data, header []byte)
 	parsed, err := d.registry.Parsed(ctx, found.schema)
 	if err == nil {
 		out.JSON, out.Ambiguity, err = d.avroBytes.Decode(parsed, payload, MaxDecodedBytes)
+	}
+	if out.Ambiguity != "" {
+		out.OtherJSON, _, _ = avro.OtherEncoding(parsed).Decode(parsed, payload, MaxDecodedBytes) // The first reading stays valid if this one fails.
 	}
 	switch {
 	case errors.Is(err, schema.ErrOutputTooLarge):

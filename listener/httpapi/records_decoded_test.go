@@ -185,6 +185,21 @@ func TestAvroBytesSelectsTheEncodingOfADecimal(t *testing.T) {
 	f.do(http.MethodGet, recordsPath+"?decode=true&avro_bytes=other", "").requireError(http.StatusBadRequest, "INVALID_FIELD")
 }
 
+func TestSearchComparesBothReadingsOfADecimal(t *testing.T) {
+	f := newSubjectsFixture(t)
+	id := f.addVersion("price", NewSchema{Schema: `{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`}).SchemaID
+	f.writeBinary(map[string]any{"key_base64": schema.Frame(id, []byte{2, 2}), "value_base64": schema.Frame(id, []byte{2, 1})})
+	search := func(filter string) string {
+		return f.do(http.MethodGet, "/topics/t/search?decode=true&"+filter, "").body
+	}
+	for _, filter := range []string{"text=5.13", "text=0.01", "text=5.14", "key=5.14", "key=0.02"} {
+		require.Contains(t, search(filter), "but it is 5.13 in the encoding bare", filter)
+	}
+	for _, filter := range []string{"text=5.13&avro_bytes=prefixed", "text=0.01&avro_bytes=bare", "text=encoding", "key=5.1"} {
+		require.Contains(t, search(filter), `"matches":0,"reason"`, filter)
+	}
+}
+
 func TestFormatsApplyToPagesAndFilters(t *testing.T) {
 	f := newSubjectsFixture(t)
 	f.writeBinary(map[string]any{"key": "odd"}, map[string]any{"key_base64": []byte{0, 0, 1, 1}, "value_base64": []byte("{\"to\":\"K\xf6ln\"}")})

@@ -43,6 +43,14 @@ func (e BytesEncoding) Decode(s schema.Schema, payload []byte, maxBytes int) (js
 	return json, ambiguity, nil
 }
 
+// OtherEncoding returns the encoding in which Unselected does not read an ambiguous payload of s.
+func OtherEncoding(s schema.Schema) BytesEncoding {
+	if n := topLevelBytes(s); n != nil && n.logical == logicalDecimal {
+		return Bare
+	}
+	return Prefixed
+}
+
 // choose returns the value that a payload of the type n stands for. The precision of a decimal rules out neither reading,
 // because writers do not always respect it.
 func (e BytesEncoding) choose(n *node, payload []byte) (value []byte, ambiguity string, err error) {

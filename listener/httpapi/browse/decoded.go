@@ -49,7 +49,11 @@ func (l *lane) export(ctx context.Context, r *record.Record) Record {
 	out := newRecord(l.partition, r, l.MaxValueBytes)
 	out.DecodedKey, out.DecodedValue = l.decodeKey(ctx, r), l.decodeValue(ctx, r)
 	for _, d := range []*registry.Decoded{out.DecodedKey, out.DecodedValue} {
-		if d != nil && l.MaxValueBytes > 0 && len(d.JSON) > l.MaxValueBytes {
+		if d == nil {
+			continue
+		}
+		d.OtherJSON = nil // Only filters use it, and the size of a page does not count it.
+		if l.MaxValueBytes > 0 && len(d.JSON) > l.MaxValueBytes {
 			d.JSON, out.Truncated = bytes.Clone(truncate(d.JSON, l.MaxValueBytes)), true
 		}
 	}

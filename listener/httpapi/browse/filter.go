@@ -12,7 +12,8 @@ import (
 	"github.com/streamhouse/streamhouse/storage/record"
 )
 
-// Filter selects the records that meet all of its conditions. The zero Filter selects every record.
+// Filter selects the records that meet all of its conditions. The zero Filter selects every record. Ambiguous
+// data meets a condition if either of its readings does.
 type Filter struct {
 	// Key is the exact key, or nil for any key. A decoded key also matches by its JSON, or by its content if it is a string.
 	Key []byte
@@ -61,11 +62,15 @@ func (m *matcher) isDecodedKey(r *record.Record) bool {
 		return false
 	}
 	d := m.decodeKey(r)
-	if d == nil || len(d.JSON) == 0 {
+	return d != nil && (m.isKeyJSON(d.JSON) || m.isKeyJSON(d.OtherJSON))
+}
+
+func (m *matcher) isKeyJSON(data []byte) bool {
+	if len(data) == 0 {
 		return false
 	}
 	var content string
-	return bytes.Equal(d.JSON, m.Key) || d.JSON[0] == '"' && json.Unmarshal(d.JSON, &content) == nil && content == string(m.Key)
+	return bytes.Equal(data, m.Key) || data[0] == '"' && json.Unmarshal(data, &content) == nil && content == string(m.Key)
 }
 
 func (m *matcher) hasDecodedText(decode func(*record.Record) *registry.Decoded, r *record.Record) bool {
@@ -73,7 +78,7 @@ func (m *matcher) hasDecodedText(decode func(*record.Record) *registry.Decoded, 
 		return false
 	}
 	d := decode(r)
-	return d != nil && m.hasText(d.JSON)
+	return d != nil && (m.hasText(d.JSON) || m.hasText(d.OtherJSON))
 }
 
 func (m *matcher) isHeader(h record.Header) bool {
