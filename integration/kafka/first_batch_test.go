@@ -2,7 +2,11 @@ package kafka_test
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +16,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/integration/harness"
+	"github.com/streamhouse/streamhouse/integration/harness/install"
 )
 
 // Like aiokafka, this producer does not renumber its batches after a rejection. Each request uses a new connection.
@@ -69,4 +74,40 @@ func TestProducerWritesAfterItsFirstBatchWasRejected(t *testing.T) {
 			next++
 		}
 	}
+}
+
+// All nodes stay healthy, so only the retries themselves show that the first batch may still be in flight.
+func TestKafkaJSKeepsAFirstBatchWhoseConnectionStalls(t *testing.T) {
+	t.Parallel()
+	const topic = "stalled"
+	modules := install.Npm(t, "kafkajs", "kafkajs@2.2.4")
+	c := startCluster(t)
+	c.CreateTopic(topic, 1, nil)
+	p := peer{addr: c.addrs[0], versions: versionsOf(t, c.addrs[0])}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	producer := exec.CommandContext(ctx, "node", "clients/stalled_first.js", p.addr, topic)
+	producer.Env, producer.Stderr = append(os.Environ(), "NODE_PATH="+modules), t.Output()
+	stdin, err := producer.StdinPipe()
+	require.NoError(t, err)
+	stdout, err := producer.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, producer.Start())
+	_, err = fmt.Fscanf(stdout, "stalled\n")
+	require.NoError(t, err)
+
+	former := leaderOf(t, p.addr, topic)
+	c.transferPartition(t, p, topic)
+	harness.Eventually(t, time.Minute, "all nodes name the new leader", func(context.Context) error {
+		for _, addr := range c.addrs {
+			if leaderOf(t, addr, topic) == former {
+				return fmt.Errorf("%s names the former leader", addr)
+			}
+		}
+		return nil
+	})
+	require.NoError(t, stdin.Close())
+	require.NoError(t, producer.Wait(), "both records must be acknowledged")
+	require.ElementsMatch(t, []string{"first", "second"}, strings.Fields(run(t, "", nil, "kcat", "-b", p.addr, "-C", "-t", topic, "-e", "-q")))
 }

@@ -11,7 +11,7 @@ const (
 	// lets a client resend a batch that a resumed node has rejected.
 	gapRejections = 3
 	gapTime       = 5 * time.Second
-	// heldGapTime is the wait while an unresponsive node may hold those batches. It exceeds the default request timeouts of
+	// heldGapTime is the wait while those batches may still be in flight. It exceeds the default request timeouts of
 	// clients, after which they resend the batches, and is below their delivery timeouts.
 	heldGapTime = 45 * time.Second
 )
@@ -37,10 +37,11 @@ type sequenceGaps struct {
 type sequenceGap struct {
 	// rejectedEnd is the sequence below which this node has rejected every batch permanently.
 	rejectedEnd int32
-	// waiting is the base sequence of the batch that the client was last told to retry, or 0.
-	waiting int32
+	// waiting is the base sequence of the batch that the client was last told to retry, or 0. waitingCRC is its checksum.
+	waiting    int32
+	waitingCRC uint32
 	// retries are those responses since the client last sent an earlier batch. clearRetries are the latest of them during
-	// which no node could hold an earlier batch.
+	// which nothing suggested that an earlier batch was in flight.
 	retries, clearRetries retrySeries
 	// abandoned is set once the client has shown that the batches before waiting will not arrive.
 	abandoned bool
@@ -86,9 +87,12 @@ func (g *sequenceGaps) noteWaiting(t trackedBatch, mayBeHeld bool) {
 	if gap.waiting == 0 || t.base < gap.waiting {
 		gap = sequenceGap{rejectedEnd: gap.rejectedEnd}
 	}
-	gap.waiting = t.base
+	// A client that encodes each retry again, as KafkaJS does, also assigns its sequences again. If only its own connection
+	// to the former leader has stalled, all nodes look responsive, and its first batch would later pass for a duplicate.
+	reencoded := t.base == gap.waiting && t.crc != gap.waitingCRC
+	gap.waiting, gap.waitingCRC = t.base, t.crc
 	gap.abandoned = gap.retries.add(heldGapTime) || t.base == gap.rejectedEnd
-	if mayBeHeld {
+	if mayBeHeld || reencoded {
 		gap.clearRetries = retrySeries{}
 	} else if gap.clearRetries.add(gapTime) {
 		gap.abandoned = true

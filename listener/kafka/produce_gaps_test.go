@@ -23,6 +23,8 @@ type gapFixture struct {
 
 	t    *testing.T
 	conn net.Conn
+	// reencodes makes every batch differ from the previous one, as the timestamps of KafkaJS do.
+	reencodes bool
 }
 
 func withGap(t *testing.T, test func(*testing.T, *gapFixture)) {
@@ -32,7 +34,7 @@ func withGap(t *testing.T, test func(*testing.T, *gapFixture)) {
 		_, _, err := f.broker.InitProducer(t.Context(), 0, 0) // allocates the id of sequencedBatch
 		require.NoError(t, err)
 		f.Shards[0].RejectReasons[f.Meta.CreateTopic(t, "t", 1, map[string]string{"max.message.bytes": "200"}).PartitionIDs[0]] = reason.UnknownProducer
-		test(t, &gapFixture{f, t, f.connect(t, false)})
+		test(t, &gapFixture{pipeFixture: f, t: t, conn: f.connect(t, false)})
 	})
 }
 
@@ -40,7 +42,11 @@ func withGap(t *testing.T, test func(*testing.T, *gapFixture)) {
 func (f *gapFixture) mayStart(pause time.Duration, sequences ...int32) (may bool) {
 	for _, sequence := range sequences {
 		<-time.After(pause)
-		code := produceBatch(f.t, f.conn, 9, sequencedBatch(f.t, sequence)).ErrorCode
+		batch := sequencedBatch(f.t, sequence)
+		if f.reencodes {
+			batch = brokertest.RawBatch(f.t, record.BuilderConfig{ProducerID: 21, BaseSequence: sequence}, "a", time.Now().Format(time.TimeOnly))
+		}
+		code := produceBatch(f.t, f.conn, 9, batch).ErrorCode
 		s := f.Shards[0]
 		s.Set(func() { may = s.Appends[len(s.Appends)-1][0].Rules == shard.KafkaRules })
 		require.True(f.t, may || code == codeNotLeader, "sequence %d got code %d, but should be retried", sequence, code)
@@ -93,6 +99,10 @@ func TestBatchThatOvertakesTheFirstIsRetried(t *testing.T) {
 			f.n3Down.Store(true)
 			return f.retryFor(beyondRequestTimeout)
 		},
+		"the connection of a client that renumbers its retries holds the first batch": func(f *gapFixture) bool {
+			f.reencodes = true
+			return f.retryFor(beyondRequestTimeout)
+		},
 		"the node that held the first batch has just resumed": func(f *gapFixture) bool {
 			f.retryFor(gapTime - time.Second)
 			f.setStalled(true)
@@ -127,6 +137,10 @@ func TestProducerContinuesAfterItsFirstBatchHasFailedElsewhere(t *testing.T) {
 		"few retries for each batch": func(f *gapFixture) bool { return f.mayStart(time.Second, 6, 6, 6, 8, 8, 8, 10, 10, 10) },
 		"a node stays down": func(f *gapFixture) bool {
 			f.n3Down.Store(true)
+			return f.retryFor(heldGapTime + 2*time.Second)
+		},
+		"the client encodes each retry again": func(f *gapFixture) bool {
+			f.reencodes = true
 			return f.retryFor(heldGapTime + 2*time.Second)
 		},
 		"a node has resumed": func(f *gapFixture) bool {

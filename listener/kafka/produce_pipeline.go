@@ -47,6 +47,7 @@ var topicSeed = maphash.MakeSeed()
 type trackedBatch struct {
 	key        sequenceKey
 	base, next int32
+	crc        uint32
 	tracked    bool
 }
 
@@ -61,6 +62,7 @@ func (u *unresolvedBatches) track(topic string, partition int32, b record.Batch)
 		next:    (b.BaseSequence() + b.NumRecords()) & math.MaxInt32,
 		tracked: true,
 	}
+	t.crc, _ = b.CRC()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	next, known := u.next[t.key]
