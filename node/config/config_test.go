@@ -335,6 +335,21 @@ func TestSpellingsOfTheFirstReleaseStayAccepted(t *testing.T) {
 	require.Equal(t, 1<<20, cfg.MaxRecordBytes)
 }
 
+func TestDataOfTheFirstReleaseIsFoundBelowALiteralTilde(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	t.Chdir(t.TempDir())
+	// Once a later release has created a node in the home directory, that one is in use.
+	for _, dir := range []string{"~/data", filepath.Join(home, "data")} {
+		require.NoError(t, os.MkdirAll(dir, 0o700))
+		_, err := bootstrap.OpenIdentity(dir, "n1", "streamhouse")
+		require.NoError(t, err)
+		cfg, err := Load(Sources{Flags: map[string]string{"data-dir": "~/data"}})
+		require.NoError(t, err)
+		require.Equal(t, dir, cfg.DataDir)
+	}
+}
+
 // Each setting is reported with its value and source.
 func TestEffectiveSettings(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "node.yaml")

@@ -108,7 +108,7 @@ func Load(src Sources) (Config, error) {
 		}
 		c.given = append(c.given, SourcedValue{Name: s.name, Value: value, From: from})
 	}
-	if c.DataDir, err = expandHome(c.DataDir); err != nil {
+	if c.DataDir, err = expandDataDir(c.DataDir); err != nil {
 		return Config{}, invalid("data-dir", "%v", err)
 	}
 	if err := c.complete(src, env, file); err != nil {
@@ -184,6 +184,16 @@ func (c *Config) complete(src Sources, env map[string]string, file map[string]fi
 	}
 	c.ObjectStore = (&url.URL{Scheme: "file", Path: dir}).String()
 	return nil
+}
+
+// expandDataDir is like expandHome, but keeps the literal path if only that holds a node. The first release did not expand
+// it, and an upgraded node must find its data instead of bootstrapping an empty cluster.
+func expandDataDir(dir string) (string, error) {
+	expanded, err := expandHome(dir)
+	if bootstrap.StoredNodeID(dir) != "" && (err != nil || bootstrap.StoredNodeID(expanded) == "") {
+		return dir, nil
+	}
+	return expanded, err
 }
 
 // expandHome expands a leading ~ to the home directory, because no shell does so for quoted arguments or config files.
