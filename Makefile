@@ -11,7 +11,10 @@ GO   ?= go
 # exported method of every library. Only the last -tags option counts, so a recipe with its own must repeat this tag.
 export BUILD_TAG := grpcnotrace
 # Without -trimpath, Go's build cache depends on the directory, and each clone would compile every package again.
-override GOFLAGS := $(filter-out -tags=% -trimpath,$(or $(GOFLAGS),$(shell $(GO) env GOFLAGS))) -trimpath -tags=$(BUILD_TAG)
+# DWARF slows down every compilation, and only debuggers read it. Stack traces and profiles do not need it. The caller's
+# flags come later, so GOFLAGS=-gcflags=all=-dwarf=true restores it.
+COMPILE_FLAGS := -trimpath -gcflags=all=-dwarf=false
+override GOFLAGS := $(COMPILE_FLAGS) $(filter-out -tags=% $(COMPILE_FLAGS),$(or $(GOFLAGS),$(shell $(GO) env GOFLAGS))) -tags=$(BUILD_TAG)
 export GOFLAGS
 BIN   := $(CURDIR)/bin
 # Tests skip go vet, because the linters run it. Most tests spend their time waiting for elections and timeouts, so more
@@ -89,7 +92,7 @@ test-unit-timed:
 
 # The slowest packages start first, so that none of them finishes alone.
 test-unit:
-	$(TEST) -timeout $(TEST_TIMEOUT) ./shard ./cmd/streamhouse ./cluster/replica ./client ./node ./...
+	$(TEST) -timeout $(TEST_TIMEOUT) ./shard ./cmd/streamhouse ./cluster/replica ./client ./node ./storage/object ./storage/raftlog ./...
 
 main-job: $(SERVERS)
 	cd integration && $(SERVER_TEST) -timeout $(TEST_TIMEOUT) ./mainjob

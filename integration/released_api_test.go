@@ -2,7 +2,6 @@ package integration_test
 
 import (
 	"go/types"
-	"os"
 	"regexp"
 	"testing"
 
@@ -27,7 +26,7 @@ func publicAPI(t *testing.T, root string) map[string]*types.Package {
 		patterns = append(patterns, "./"+p)
 	}
 	loaded, err := packages.Load(&packages.Config{
-		Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedExportFile, Dir: root, Env: append(os.Environ(), "GOFLAGS=-mod=mod -trimpath -tags=grpcnotrace"),
+		Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedExportFile, Dir: root, BuildFlags: []string{"-mod=mod"},
 	}, patterns...)
 	require.NoError(t, err)
 	api := make(map[string]*types.Package)

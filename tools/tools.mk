@@ -2,14 +2,14 @@
 # it. tools/cached.sh returns immediately for an installed version, so the rules run every time.
 .PHONY: FORCE
 
-# $(call tool,NAME,VERSION,COMMAND) provides bin/NAME. COMMAND installs it into $DIR, and must not contain quotes or commas.
+# $(call tool,NAME,VERSION,COMMAND) provides bin/NAME. COMMAND installs it into $DIR, and must not contain single quotes or commas.
 define tool
 $(BIN)/$(1): FORCE
 	@tools/cached.sh $(BIN) $(1)-$(2) sh -c '$(3)'
 endef
 script-tool = $(call tool,$(1),$(2),$(3) "$$$$DIR")
 # The linters can only read the Go release that they were built with, or older ones.
-go-tool     = $(call tool,$(1),$(3)-$(GO_VERSION),GOBIN="$$$$DIR" GOFLAGS=-trimpath $(GO) install $(2)@$(3))
+go-tool     = $(call tool,$(1),$(3)-$(GO_VERSION),GOBIN="$$$$DIR" GOFLAGS="$(COMPILE_FLAGS)" $(GO) install $(2)@$(3))
 conda-tool  = $(call tool,$(1),$(3),micromamba create --quiet --yes --prefix "$$$$DIR/env" --channel conda-forge $(2)=$(3:v%=%) && ln -s env/bin/$(1) "$$$$DIR")
 GO_VERSION := $(firstword $(shell $(GO) env GOVERSION))
 

@@ -39,7 +39,7 @@ var (
 
 // build builds a package's test binary, using overlay unless it is empty.
 func (r *runner) build(ctx context.Context, dir, overlay, binary string) error {
-	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, ".")
+	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s", "-o", binary, ".")
 	cmd.Dir = filepath.Join(r.root, dir)
 	cmd.Env = environment(overlay)
 	if out, err := cmd.CombinedOutput(); err != nil {
