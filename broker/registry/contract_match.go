@@ -19,8 +19,6 @@ type match int
 
 const (
 	noMatch match = iota
-	// matchesRenumbered is like matchesGiven, but the version has its own number instead of the requested versionProperty.
-	matchesRenumbered
 	// matchesGiven means that the version differs only in what the request omits.
 	matchesGiven
 	// matchesMerged means that the version has what a new version would get.

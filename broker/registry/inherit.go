@@ -53,12 +53,9 @@ func registrationMatcher(state *schemas.State, subject Subject, in *Input) match
 }
 
 // outdatedMatcher selects the versions that a registration may have returned earlier: those from before the config had
-// its defaults and overrides, those of a release that did not store enableAt, and those in which nextVersion has replaced
-// the versionProperty of the request. It is nil if there can be none.
+// its defaults and overrides, and those of a release that did not store enableAt. It is nil if there can be none.
 func outdatedMatcher(state *schemas.State, subject Subject, in *Input) matcher {
-	sent := newContractKey(in.Metadata, nil)
-	renumbered := in.Version == 0 && sent.version != "" && !isNextNumber(state, subject, sent.version)
-	if in.isEmpty() || !renumbered && !effectiveConfig(state, subject).hasContract() && mergeRuleSets(in.RuleSet).EnableAt == "" {
+	if in.isEmpty() || !effectiveConfig(state, subject).hasContract() && mergeRuleSets(in.RuleSet).EnableAt == "" {
 		return nil
 	}
 	metadata, rules := contractOf(state, subject, in)
@@ -67,31 +64,15 @@ func outdatedMatcher(state *schemas.State, subject Subject, in *Input) matcher {
 		rules.EnableAt = place
 		keys = append(keys, newContractKey(metadata, rules))
 	}
+	sent := newContractKey(in.Metadata, nil)
 	return func(v Version) match {
 		has := contractKeyOf(v)
 		fits := slices.ContainsFunc(keys, func(merged contractKey) bool { return has.fitsGiven(merged, in) })
-		switch {
-		case fits && sent.allowsNumber(has, v):
+		if fits && sent.allowsNumber(has, v) {
 			return matchesGiven
-		case fits && renumbered && has.version == strconv.Itoa(int(v.Number)):
-			return matchesRenumbered
-		default:
-			return noMatch
 		}
+		return noMatch
 	}
-}
-
-// isNextNumber reports whether a value of versionProperty names the subject's next version, and so requests a new one.
-func isNextNumber(state *schemas.State, subject Subject, property string) bool {
-	next, err := state.NextVersion(subject)
-	return err == nil && property == strconv.Itoa(int(next))
-}
-
-// needsUpdate reports whether v is the latest version, and a new one would differ from it in more than its number.
-func needsUpdate(state *schemas.State, subject Subject, in *Input, v Version) bool {
-	latest, _ := state.Latest(subject, false)
-	has, merged := contractKeyOf(v), newContractKey(contractOf(state, subject, in))
-	return v.Number == latest.Number && (has.metadata != merged.metadata || has.rules != merged.rules)
 }
 
 // withNumber restricts a matcher to the version that a registration names, if it names one.

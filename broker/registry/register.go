@@ -78,7 +78,7 @@ func (r *Registry) findRegistered(ctx context.Context, state *schemas.State, sub
 	// Only the latest version is brought up to date. Otherwise, a producer that restarts with an earlier schema would
 	// fail the compatibility check, or make its schema the latest.
 	readOnly := checkWritable(state, subject)
-	if c.outdated != nil && (readOnly != nil || !needsUpdate(state, subject, in, *c.outdated)) {
+	if latest, _ := state.Latest(subject, false); c.outdated != nil && (c.outdated.Number != latest.Number || readOnly != nil) {
 		return c.outdated, nil, nil //nolint:nilerr // A read-only subject still returns the version that it has.
 	}
 	if c.outdated != nil { // The candidate is the latest schema, so it has that schema's tags.

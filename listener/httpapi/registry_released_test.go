@@ -115,30 +115,3 @@ func TestProducerKeepsTheLatestVersionIfItCannotBeUpdated(t *testing.T) {
 		f.send("POST /subjects/s/versions " + schemaJSON("AVRO", `"double"`)).registryError()
 	}
 }
-
-func TestRepeatedRegistrationWithAVersionPropertyKeepsItsVersion(t *testing.T) {
-	const post = "POST /subjects/s/versions "
-	body := func(avroType, property string, version int) string {
-		return fmt.Sprintf(`{"schema":"\"%s\"","metadata":{"properties":{"confluent:version":%q}},"version":%d}`, avroType, property, version)
-	}
-	for _, property := range []string{"0", "-1", "1", "9", "v1"} {
-		f := newRegistryFixture(t)
-		for range 2 {
-			f.expectVersion(1, post+body("int", property, 0))
-		}
-		for range 2 {
-			f.expectVersion(2, post+body("long", property, 0))
-		}
-		f.expectVersion(1, post+body("int", property, 0))
-		f.expectVersion(1, "POST /subjects/s "+body("int", property, 0))
-
-		// The next number, the field version and a new config each still add a version.
-		f.expectVersion(3, post+body("long", "3", 0))
-		f.expectVersion(2, post+body("long", "2", 0))
-		f.expectVersion(4, post+body("long", property, -1))
-		f.succeed(`PUT /config/s {"defaultRuleSet":{"domainRules":[{"name":"r"}]}}`)
-		for range 2 {
-			f.expectVersion(5, post+body("long", property, 0))
-		}
-	}
-}
