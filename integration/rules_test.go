@@ -78,6 +78,7 @@ func runTool(t *testing.T, stdin []byte, name string, args ...string) (string, e
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), harness.ToolPath(t, name), args...)
 	cmd.Stdin = bytes.NewReader(stdin)
+	cmd.Env = append(os.Environ(), "GOGC=400") // promtool allocates quickly, but its heap is small.
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -84,7 +84,7 @@ func startKafkaLoad(t *testing.T, c *harness.Cluster, addrs []string) *kafkaLoad
 		for range 2 {
 			member := connect(append(opts, kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(shopTopic), kgo.DisableAutoCommit(),
 				kgo.BlockRebalanceOnPoll(), kgo.HeartbeatInterval(500*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond))...)
-			t.Cleanup(repeatInBackground(t, 100*time.Millisecond, func(ctx context.Context) { g.poll(ctx, t, member) }))
+			t.Cleanup(repeatInBackground(t, 250*time.Millisecond, func(ctx context.Context) { g.poll(ctx, t, member) }))
 		}
 	}
 	l.waitAcked(t)
@@ -97,7 +97,7 @@ func startKafkaLoad(t *testing.T, c *harness.Cluster, addrs []string) *kafkaLoad
 func (l *kafkaLoad) startProducer(t *testing.T, producer *kgo.Client, first int32) {
 	t.Helper()
 	var next int64
-	stop := repeatInBackground(t, 20*time.Millisecond, func(context.Context) {
+	stop := repeatInBackground(t, 50*time.Millisecond, func(context.Context) {
 		want := next
 		next++
 		for partition := first; partition < shopPartitions; partition += 2 {

@@ -271,7 +271,8 @@ type grpcLoad struct {
 func startGRPCLoad(c *harness.Cluster) *grpcLoad {
 	c.CreateTopic("orders", 6, map[string]string{"retention.ms": "-1"})
 	ledger := harness.NewLedger("orders")
-	producer := c.StartProducer(ledger, harness.ProducerConfig{Name: "p", Partitions: 6, Interval: 40 * time.Millisecond})
+	// The snapshots depend on the bytes, but the CPU time depends on the requests, so the batches are few and large.
+	producer := c.StartProducer(ledger, harness.ProducerConfig{Name: "p", Partitions: 6, BatchRecords: 40, Interval: 160 * time.Millisecond})
 	return &grpcLoad{cluster: c, ledger: ledger, producer: producer}
 }
 
