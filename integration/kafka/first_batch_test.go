@@ -85,9 +85,14 @@ func TestKafkaJSKeepsAFirstBatchWhoseConnectionStalls(t *testing.T) {
 	c.CreateTopic(topic, 1, nil)
 	p := peer{addr: c.addrs[0], versions: versionsOf(t, c.addrs[0])}
 
+	// Two timeouts outlast the node's shortest wait. With the default of KafkaJS, they outlast the next longer one too.
+	timeoutMs := "6000"
+	if harness.Nightly() {
+		timeoutMs = "30000"
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	producer := exec.CommandContext(ctx, "node", "clients/stalled_first.js", p.addr, topic)
+	producer := exec.CommandContext(ctx, "node", "clients/stalled_first.js", p.addr, topic, timeoutMs)
 	producer.Env, producer.Stderr = append(os.Environ(), "NODE_PATH="+modules), t.Output()
 	stdin, err := producer.StdinPipe()
 	require.NoError(t, err)
@@ -108,6 +113,6 @@ func TestKafkaJSKeepsAFirstBatchWhoseConnectionStalls(t *testing.T) {
 		return nil
 	})
 	require.NoError(t, stdin.Close())
-	require.NoError(t, producer.Wait(), "both records must be acknowledged")
-	require.ElementsMatch(t, []string{"first", "second"}, strings.Fields(run(t, "", nil, "kcat", "-b", p.addr, "-C", "-t", topic, "-e", "-q")))
+	require.NoError(t, producer.Wait(), "all records must be acknowledged")
+	require.ElementsMatch(t, []string{"first", "second", "third"}, strings.Fields(run(t, "", nil, "kcat", "-b", p.addr, "-C", "-t", topic, "-e", "-q")))
 }

@@ -11,9 +11,13 @@ const (
 	// lets a client resend a batch that a resumed node has rejected.
 	gapRejections = 3
 	gapTime       = 5 * time.Second
-	// heldGapTime is the wait while those batches may still be in flight. It exceeds the default request timeouts of
+	// heldGapTime is the wait while an unresponsive node may hold those batches. It exceeds the default request timeouts of
 	// clients, after which they resend the batches, and is below their delivery timeouts.
 	heldGapTime = 45 * time.Second
+	// reencodedGapTime is the wait for a client that encodes each retry again, and so also assigns its sequences again. In
+	// KafkaJS, sends queue for a stalled connection for up to 66 seconds, and each holds sequence 0 until its own timeout.
+	// The health of the nodes proves nothing here, because only the client's connection may have stalled.
+	reencodedGapTime = 2 * time.Minute
 )
 
 // maxGaps limits the size of a node's sequenceGaps.
@@ -40,8 +44,10 @@ type sequenceGap struct {
 	// waiting is the base sequence of the batch that the client was last told to retry, or 0. waitingCRC is its checksum.
 	waiting    int32
 	waitingCRC uint32
+	// reencoded is set once two batches with the same sequence have differed.
+	reencoded bool
 	// retries are those responses since the client last sent an earlier batch. clearRetries are the latest of them during
-	// which nothing suggested that an earlier batch was in flight.
+	// which no node could hold an earlier batch.
 	retries, clearRetries retrySeries
 	// abandoned is set once the client has shown that the batches before waiting will not arrive.
 	abandoned bool
@@ -87,12 +93,14 @@ func (g *sequenceGaps) noteWaiting(t trackedBatch, mayBeHeld bool) {
 	if gap.waiting == 0 || t.base < gap.waiting {
 		gap = sequenceGap{rejectedEnd: gap.rejectedEnd}
 	}
-	// A client that encodes each retry again, as KafkaJS does, also assigns its sequences again. If only its own connection
-	// to the former leader has stalled, all nodes look responsive, and its first batch would later pass for a duplicate.
-	reencoded := t.base == gap.waiting && t.crc != gap.waitingCRC
+	gap.reencoded = gap.reencoded || t.base == gap.waiting && t.crc != gap.waitingCRC
 	gap.waiting, gap.waitingCRC = t.base, t.crc
-	gap.abandoned = gap.retries.add(heldGapTime) || t.base == gap.rejectedEnd
-	if mayBeHeld || reencoded {
+	wait := heldGapTime
+	if gap.reencoded {
+		wait = reencodedGapTime
+	}
+	gap.abandoned = gap.retries.add(wait) || t.base == gap.rejectedEnd
+	if mayBeHeld || gap.reencoded {
 		gap.clearRetries = retrySeries{}
 	} else if gap.clearRetries.add(gapTime) {
 		gap.abandoned = true

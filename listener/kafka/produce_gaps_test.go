@@ -101,7 +101,7 @@ func TestBatchThatOvertakesTheFirstIsRetried(t *testing.T) {
 		},
 		"the connection of a client that renumbers its retries holds the first batch": func(f *gapFixture) bool {
 			f.reencodes = true
-			return f.retryFor(beyondRequestTimeout)
+			return f.retryFor(66*time.Second+beyondRequestTimeout) || f.mayStart(0, 8, 8)
 		},
 		"the node that held the first batch has just resumed": func(f *gapFixture) bool {
 			f.retryFor(gapTime - time.Second)
@@ -141,7 +141,7 @@ func TestProducerContinuesAfterItsFirstBatchHasFailedElsewhere(t *testing.T) {
 		},
 		"the client encodes each retry again": func(f *gapFixture) bool {
 			f.reencodes = true
-			return f.retryFor(heldGapTime + 2*time.Second)
+			return f.retryFor(reencodedGapTime + 2*time.Second)
 		},
 		"a node has resumed": func(f *gapFixture) bool {
 			f.setStalled(true)
