@@ -132,6 +132,12 @@ func StoredNodeID(dir string) string {
 	return id.NodeID
 }
 
+// HoldsNode reports whether a directory has, or may have, the files of a node. They need not be intact or readable.
+func HoldsNode(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, identityFileName))
+	return !errors.Is(err, fs.ErrNotExist) || checkNoLogs(dir) != nil
+}
+
 // checkNoLogs rejects a directory that has Raft logs but no node.json, because it is not a new directory.
 func checkNoLogs(dir string) error {
 	for _, sub := range []string{"meta", "shards"} {

@@ -339,11 +339,11 @@ func TestDataOfTheFirstReleaseIsFoundBelowALiteralTilde(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Chdir(t.TempDir())
-	// Once a later release has created a node in the home directory, that one is in use.
+	// Once a later release has created a node in the home directory, that one is in use. A corrupt file must not
+	// change the choice, because the node would start from the other directory instead of reporting it.
 	for _, dir := range []string{"~/data", filepath.Join(home, "data")} {
 		require.NoError(t, os.MkdirAll(dir, 0o700))
-		_, err := bootstrap.OpenIdentity(dir, "n1", "streamhouse")
-		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "node.json"), []byte("corrupt"), 0o600))
 		cfg, err := Load(Sources{Flags: map[string]string{"data-dir": "~/data"}})
 		require.NoError(t, err)
 		require.Equal(t, dir, cfg.DataDir)

@@ -190,7 +190,10 @@ func (c *Config) complete(src Sources, env map[string]string, file map[string]fi
 // it, and an upgraded node must find its data instead of bootstrapping an empty cluster.
 func expandDataDir(dir string) (string, error) {
 	expanded, err := expandHome(dir)
-	if bootstrap.StoredNodeID(dir) != "" && (err != nil || bootstrap.StoredNodeID(expanded) == "") {
+	if info, statErr := os.Stat(dir); statErr != nil || !info.IsDir() {
+		return expanded, err
+	}
+	if bootstrap.HoldsNode(dir) && (err != nil || !bootstrap.HoldsNode(expanded)) {
 		return dir, nil
 	}
 	return expanded, err
