@@ -51,7 +51,8 @@ func (r *Registry) DropAboveFeatureLevel(ctx context.Context, c *SubjectConfig) 
 	return nil
 }
 
-// DropNewerFields removes the fields that the first release with a registry lacked.
+// DropNewerFields removes the fields that the first release with a registry lacked. It leaves a config with the policy
+// LOGICAL unchanged, because that config must be rejected instead of losing its policy.
 func (c *SubjectConfig) DropNewerFields() {
 	if c.CompatibilityPolicy.isLogical() {
 		return
