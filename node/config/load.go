@@ -194,7 +194,7 @@ func expandDataDir(dir string) (string, error) {
 		return expanded, err
 	}
 	if bootstrap.HoldsNode(dir) && (err != nil || !bootstrap.HoldsNode(expanded)) {
-		return dir, nil
+		return dir, nil //nolint:nilerr // The literal path needs no home directory.
 	}
 	return expanded, err
 }
