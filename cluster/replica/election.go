@@ -12,6 +12,7 @@ const (
 	probeTimeout = 500 * time.Millisecond
 	// fastElectionPeriods is how long the shortened timeouts stay in effect, as a multiple of the heartbeat timeout.
 	fastElectionPeriods = 4
+	preVotePollInterval = 10 * time.Millisecond
 )
 
 // connectionLost is called when another replica has closed a connection to this one.
@@ -52,6 +53,24 @@ func (r *Replica) runFastFailover() {
 		case <-fastPeriodEnded:
 			r.setTimeouts(t.Heartbeat, t.Election)
 			deadLeader, leaseExpired = "", nil
+		}
+	}
+}
+
+// delayPreVote holds back the request of a candidate with a longer log until this follower has either heard from its leader
+// or given up on it. Raft rejects every candidate before that. If the leader is dead, the candidate would in turn reject this
+// replica for its shorter log, and both would wait for another election timeout.
+func (r *Replica) delayPreVote(req *raft.RequestPreVoteRequest) {
+	for arrived := time.Now(); time.Since(arrived) < 2*r.cfg.Timeouts.Election; { // By then, the candidate has asked again.
+		_, leader := r.raft.LeaderWithID()
+		if leader == "" || string(leader) == string(req.ID) || r.raft.State() != raft.Follower ||
+			req.LastLogIndex <= r.raft.LastIndex() || r.raft.LastContact().After(arrived) {
+			return
+		}
+		select {
+		case <-time.After(preVotePollInterval):
+		case <-r.closing:
+			return
 		}
 	}
 }

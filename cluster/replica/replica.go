@@ -79,7 +79,7 @@ func Open(cfg Config) (*Replica, error) {
 		return nil, errors.Join(err, r.Close())
 	}
 	tr, err := cfg.Transport.Raft(transport.RaftConfig{
-		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, Logger: newHCLog(log),
+		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, Logger: newHCLog(log), BeforePreVote: r.delayPreVote,
 		OnDisconnect: r.connectionLost, OnTimeoutNow: r.askedToLead, RepeatInterval: cfg.Timeouts.repeatInterval(),
 	})
 	if err != nil {

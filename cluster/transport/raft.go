@@ -60,6 +60,8 @@ type RaftConfig struct {
 	Log Log
 	// RepeatInterval is how long a pipeline drops the requests that only repeat its last one.
 	RepeatInterval time.Duration
+	// BeforePreVote is called before Raft gets a request for a pre-vote, and can delay it. It may be nil.
+	BeforePreVote func(*raft.RequestPreVoteRequest)
 	// OnDisconnect is called when another replica has closed a connection that it had used. It may be nil and must not
 	// block.
 	OnDisconnect func()

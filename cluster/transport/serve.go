@@ -132,6 +132,10 @@ func (r *RaftTransport) handleNext(buffered *bufio.Reader, dec *codec.Decoder, i
 		return r.handleAppend(rpc, args)
 	case *raft.InstallSnapshotRequest:
 		return r.handleInstallSnapshot(rpc, args)
+	case *raft.RequestPreVoteRequest:
+		if r.cfg.BeforePreVote != nil {
+			r.cfg.BeforePreVote(args)
+		}
 	case *raft.TimeoutNowRequest:
 		if r.cfg.OnTimeoutNow != nil {
 			r.cfg.OnTimeoutNow()
