@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 
 	"github.com/oklog/ulid/v2"
 
@@ -135,7 +136,10 @@ func StoredNodeID(dir string) string {
 // HoldsNode reports whether a directory has, or may have, the files of a node. They need not be intact or readable.
 func HoldsNode(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, identityFileName))
-	return !errors.Is(err, fs.ErrNotExist) || checkNoLogs(dir) != nil
+	if errors.Is(err, fs.ErrNotExist) {
+		return checkNoLogs(dir) != nil
+	}
+	return !errors.Is(err, syscall.ENOTDIR)
 }
 
 // checkNoLogs rejects a directory that has Raft logs but no node.json, because it is not a new directory.

@@ -350,6 +350,17 @@ func TestDataOfTheFirstReleaseIsFoundBelowALiteralTilde(t *testing.T) {
 	}
 }
 
+func TestLogsBelowALiteralTildeAreFoundWithoutAHome(t *testing.T) {
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.MkdirAll("~/data/shards/0", 0o700))
+	for _, home := range []string{"", os.DevNull, "/nonexistent"} {
+		t.Setenv("HOME", home)
+		cfg, err := Load(Sources{Flags: map[string]string{"data-dir": "~/data"}})
+		require.NoError(t, err)
+		require.Equal(t, "~/data", cfg.DataDir, home)
+	}
+}
+
 // Each setting is reported with its value and source.
 func TestEffectiveSettings(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "node.yaml")

@@ -190,7 +190,8 @@ func (c *Config) complete(src Sources, env map[string]string, file map[string]fi
 // it, and an upgraded node must find its data instead of bootstrapping an empty cluster.
 func expandDataDir(dir string) (string, error) {
 	expanded, err := expandHome(dir)
-	if info, statErr := os.Stat(dir); statErr != nil || !info.IsDir() {
+	top, _, _ := strings.Cut(dir, "/")
+	if _, statErr := os.Lstat(top); statErr != nil { // An unreadable working directory is no sign of a node.
 		return expanded, err
 	}
 	if bootstrap.HoldsNode(dir) && (err != nil || !bootstrap.HoldsNode(expanded)) {
