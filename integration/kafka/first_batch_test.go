@@ -86,7 +86,7 @@ func TestKafkaJSKeepsAFirstBatchWhoseConnectionStalls(t *testing.T) {
 	p := peer{addr: c.addrs[0], versions: versionsOf(t, c.addrs[0])}
 
 	// Two timeouts outlast the node's shortest wait. With the default of KafkaJS, they outlast the next longer one too.
-	timeoutMs := "6000"
+	timeoutMs := "12000"
 	if harness.Nightly() {
 		timeoutMs = "30000"
 	}
