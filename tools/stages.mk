@@ -59,8 +59,7 @@ nightly-unit:
 	$(TEST) -tags "$(BUILD_TAG) nightly" -timeout 30m ./cluster/balancer
 	$(MAKE) test-race RACE_NIGHTLY= RACE_PACKAGES=./...
 
-# In Go 1.26, the timers of a synctest bubble share one context of the race detector, which can crash if two threads fire
-# timers at once. The detector finds races on one thread too.
+# The race detector runs on one thread, for the reason that test-race gives.
 nightly-simulation:
 	$(MAKE) simulate BUDGET=15m REPLAYS=100
 	$(MAKE) simulate BUDGET=10m SEEDED=
