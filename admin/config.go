@@ -16,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/mirror"
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/shard/merge"
@@ -35,8 +36,8 @@ type Config struct {
 	Segments lag.Segments
 	// Status returns the status of this node's replica of a Raft group, or an error if the node has no such replica.
 	Status func(g transport.Group) (*replica.Status, error)
-	// RejectsWrites reports whether a node has announced that its disk or its log is full. It may be nil.
-	RejectsWrites func(nodeID string) bool
+	// Fitness returns what a node has announced about its fitness to lead. It may be nil.
+	Fitness func(nodeID string) fitness.State
 	// DownSince returns when a node went down, and CurrentAt when this node last knew that its metadata was current.
 	// Both return the zero time if that is unknown, and may be nil.
 	DownSince func(nodeID string) time.Time
@@ -70,8 +71,8 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	if c.RejectsWrites == nil {
-		c.RejectsWrites = func(string) bool { return false }
+	if c.Fitness == nil {
+		c.Fitness = func(string) fitness.State { return fitness.State{} }
 	}
 	if c.DownSince == nil {
 		c.DownSince = func(string) time.Time { return time.Time{} }

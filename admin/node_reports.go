@@ -26,12 +26,12 @@ func (a *core) report(ctx context.Context, nodeID string) *routing.NodeReport {
 // checkCanLead returns an error if a node would serve fewer clients as a shard's leader than another node.
 func (a *core) checkCanLead(nodeID, otherID string) error {
 	view := a.meta.View()
-	rejects, otherRejects := a.cfg.RejectsWrites(nodeID), a.cfg.RejectsWrites(otherID)
-	if view.LeaderHandicap(nodeID, rejects) <= view.LeaderHandicap(otherID, otherRejects) {
+	faults, otherFaults := a.cfg.Fitness(nodeID).Faults, a.cfg.Fitness(otherID).Faults
+	if view.LeaderHandicap(nodeID, faults) <= view.LeaderHandicap(otherID, otherFaults) {
 		return nil
 	}
-	cause := "it rejects writes, because its disk or its log is full"
-	if rejects == otherRejects {
+	cause := faults.Description()
+	if faults.Severity() <= otherFaults.Severity() {
 		cause = "it lacks the listener " + strings.Join(view.MissingListeners(nodeID), " and ") + "; set --kafka-addr as on the other nodes"
 	}
 	return reason.New(reason.WrongNodeState, "node %s cannot lead a shard: %s", nodeID, cause).With("node_id", nodeID)

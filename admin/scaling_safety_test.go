@@ -9,6 +9,7 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/shard/slots"
 )
 
@@ -28,13 +29,18 @@ func TestOperatorCannotChooseAnUnfitLeader(t *testing.T) {
 	f := newScalingFixture(t, 1)
 	f.Meta.RegisterNode(t, "n1", "kafka/out")
 	f.Meta.RegisterNode(t, "n3", "kafka/out")
-	f.cfg.RejectsWrites = func(id string) bool { return id == "n3" }
+	f.cfg.Fitness = func(id string) fitness.State {
+		if id == "n3" {
+			return fitness.State{Faults: fitness.Of(fitness.WritesRejected)}
+		}
+		return fitness.State{}
+	}
 	for node, want := range map[string]string{"n2": "lacks the listener kafka/out", "n3": "rejects writes"} {
 		require.ErrorContains(t, errorOf(f.TransferLeader(t.Context(), &streamhousev1.TransferLeaderRequest{Shard: 0, NodeId: node})), want)
 		require.ErrorContains(t, errorOf(f.ShrinkCluster(t.Context(), &streamhousev1.ShrinkClusterRequest{NodeId: node})), want)
 	}
 	require.Empty(t, f.Shards[0].TransferTargets)
-	f.cfg.RejectsWrites = func(string) bool { return true }
+	f.cfg.Fitness = func(string) fitness.State { return fitness.State{Faults: fitness.Of(fitness.WritesRejected)} }
 	require.NoError(t, errorOf(f.TransferLeader(t.Context(), &streamhousev1.TransferLeaderRequest{Shard: 0, NodeId: "n3"})), "the leader is just as full")
 }
 

@@ -93,17 +93,3 @@ func (v *View) MissingListeners(nodeID string) []string {
 	}
 	return MissingListeners(own, others)
 }
-
-// rejectsWritesHandicap outweighs any number of missing listeners, because it affects the clients of all protocols.
-const rejectsWritesHandicap = 1 << 20
-
-// LeaderHandicap returns 0 for a node that can serve every client as the leader of a shard, and a higher number the fewer
-// it can serve. Everything that transfers a leadership compares this number, so no two of them work against each other.
-// It is a ranking and not a ban, because a shard needs a leader even if all of its nodes have a handicap.
-func (v *View) LeaderHandicap(nodeID string, rejectsWrites bool) int {
-	handicap := len(v.MissingListeners(nodeID))
-	if rejectsWrites {
-		handicap += rejectsWritesHandicap
-	}
-	return handicap
-}

@@ -9,7 +9,7 @@ import (
 // newBalancer creates the balancer without starting it, so that the broker and the node service can refer to it.
 func (n *Node) newBalancer(context.Context, *stack) (err error) {
 	n.balancer, err = balancer.New(balancer.Config{
-		NodeID: n.cfg.NodeID, Metadata: n.group, Peers: n.peers, Meter: &n.meter, Alive: n.alive, Interval: n.cfg.BalanceInterval,
+		NodeID: n.cfg.NodeID, Metadata: n.group, Peers: n.peers, Meter: &n.meter, Alive: n.alive, Fitness: n.gossip.Fitness, Interval: n.cfg.BalanceInterval,
 		Disk: func() (totalBytes, freeBytes int64) {
 			usage := n.shards.DiskUsage()
 			return usage.TotalBytes, usage.FreeBytes

@@ -47,7 +47,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		Groups:    &recovery.GroupBackups{Bucket: n.bucket, Grace: n.cfg.ObjectGrace, Logger: n.log},
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
-		OnAppend: n.meter.CountIn, Alive: n.alive, RejectsWrites: n.gossip.RejectsWrites,
+		OnAppend: n.meter.CountIn, Alive: n.alive, Fitness: n.gossip.Fitness,
 		GroupSource: groups.NewTakeovers(n.group, n.sources, n.reg), Queues: &n.queues,
 	})
 	shards := serve(ctx, "shards", n.fatal, n.shards.Run)
@@ -101,12 +101,12 @@ func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router
 		HoldUpgrade: func(ctx context.Context, hold bool) error {
 			return recovery.HoldUpgrade(ctx, n.bucket, n.group.View().ClusterID(), hold)
 		},
-		RejectsWrites: n.gossip.RejectsWrites,
-		DownSince:     n.liveness.DownSince,
-		CurrentAt:     n.group.CurrentAt,
-		CanLeave:      n.canLeave,
-		Sampler:       n.sampler,
-		Logger:        n.log,
+		Fitness:   n.gossip.Fitness,
+		DownSince: n.liveness.DownSince,
+		CurrentAt: n.group.CurrentAt,
+		CanLeave:  n.canLeave,
+		Sampler:   n.sampler,
+		Logger:    n.log,
 	})
 	if err != nil {
 		return err

@@ -25,6 +25,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/topiclabel"
 	"github.com/streamhouse/streamhouse/shard"
@@ -50,9 +51,10 @@ type Config struct {
 	RaftAddr string
 	Metadata Metadata
 	Peers    routing.Peers
-	// Alive reports whether a node is up and not shutting down, and RejectsWrites whether it has announced that its disk
-	// or its log is full. Neither may block.
-	Alive, RejectsWrites func(nodeID string) bool
+	// Alive reports whether a node is up and not shutting down. It must not block.
+	Alive func(nodeID string) bool
+	// Fitness returns what a node has announced about its fitness to lead. It must not block.
+	Fitness func(nodeID string) fitness.State
 	// Transport carries the Raft groups of this node.
 	Transport *transport.Transport
 	Uploads   shard.Uploader

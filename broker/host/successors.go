@@ -30,7 +30,7 @@ func (h *Host) yieldLeaderships(ctx context.Context) {
 	var since time.Time // zero while the node has no handicap
 	for delay := writableCheckInterval; pause.For(ctx, pause.Aligned(delay)) == nil; {
 		view := h.cfg.Metadata.View()
-		handicap := view.LeaderHandicap(h.cfg.NodeID, h.CheckWritable() != nil)
+		handicap := view.LeaderHandicap(h.cfg.NodeID, h.cfg.Fitness(h.cfg.NodeID).Faults)
 		// The controller of an earlier release ignores handicaps, and would return the leadership again and again.
 		if handicap == 0 || view.FeatureLevel() < fsm.FeatureLevelSafeguards {
 			since, delay = time.Time{}, writableCheckInterval
@@ -80,7 +80,7 @@ func (h *Host) betterLeader(number uint32, inSync []string, handicap int) (repli
 	better := slices.DeleteFunc(slices.Clone(inSync), func(id string) bool {
 		_, desired := s.Replica(id)
 		node := fsm.NodeOf(id)
-		return !desired || node == h.cfg.NodeID || !h.cfg.Alive(node) || view.LeaderHandicap(node, h.cfg.RejectsWrites(node)) >= handicap
+		return !desired || node == h.cfg.NodeID || !h.cfg.Alive(node) || view.LeaderHandicap(node, h.cfg.Fitness(node).Faults) >= handicap
 	})
 	if len(better) == 0 {
 		return "", false
@@ -98,7 +98,7 @@ func (h *Host) successorRank(replicaID string) int {
 	if !ok || !h.cfg.Alive(n.ID) {
 		return math.MaxInt
 	}
-	rank := 2 * view.LeaderHandicap(n.ID, h.cfg.RejectsWrites(n.ID))
+	rank := 2 * view.LeaderHandicap(n.ID, h.cfg.Fitness(n.ID).Faults)
 	if n.State != fsm.NodeActive {
 		rank++
 	}

@@ -7,6 +7,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 func TestSuccessors(t *testing.T) {
@@ -15,10 +16,15 @@ func TestSuccessors(t *testing.T) {
 	meta.RegisterNode(t, "n3", "kafka")
 	var down, full string
 	h := New(Config{
-		NodeID: "n1", Metadata: meta, Alive: func(id string) bool { return id != down }, RejectsWrites: func(id string) bool { return id == full },
+		NodeID: "n1", Metadata: meta, Alive: func(id string) bool { return id != down }, Fitness: func(id string) fitness.State {
+			if id == full {
+				return fitness.State{Faults: fitness.Of(fitness.WritesRejected)}
+			}
+			return fitness.State{}
+		},
 	})
 	better := func(inSync ...string) string {
-		id, _ := h.betterLeader(0, inSync, meta.View().LeaderHandicap("n1", full == "n1"))
+		id, _ := h.betterLeader(0, inSync, meta.View().LeaderHandicap("n1", h.cfg.Fitness("n1").Faults))
 		return id
 	}
 	require.Equal(t, "n3/r", better("n1/r", "n2/r", "n3/r"))

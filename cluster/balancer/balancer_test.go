@@ -18,6 +18,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 // cluster runs a Balancer and a Meter for each node of a model. Node n00 leads the metadata group.
@@ -39,6 +40,7 @@ func (c *cluster) run(t *testing.T, d time.Duration) {
 		b, err := New(Config{
 			NodeID: n.ID, Metadata: clusterNode{cluster: c, id: n.ID}, Peers: c, Meter: new(Meter), Interval: time.Second,
 			Alive: func(string) bool { return true }, Disk: func() (int64, int64) { return 0, 0 },
+			Fitness: func(string) fitness.State { return fitness.State{} },
 		})
 		require.NoError(t, err)
 		c.balancers[n.ID] = b

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 // MetadataGroup is the part of *metadata.Group that the balancer needs. It must be safe for concurrent use.
@@ -44,6 +45,8 @@ type Config struct {
 	Meter *Meter
 	// Alive reports whether gossip considers a node to be up and not leaving.
 	Alive func(nodeID string) bool
+	// Fitness returns what a node has announced about its fitness to lead.
+	Fitness func(nodeID string) fitness.State
 	// Disk returns the size and the free space of this node's disk, or zeros if they are unknown.
 	Disk func() (totalBytes, freeBytes int64)
 	// Interval is the time between two checks. The window of the measurement and the cooldown scale with it.
@@ -55,8 +58,8 @@ type Config struct {
 // Validate returns an error if a required field is missing.
 func (c *Config) Validate() error {
 	switch {
-	case c.NodeID == "" || c.Metadata == nil || c.Peers == nil || c.Meter == nil || c.Alive == nil || c.Disk == nil:
-		return errors.New("balancer: NodeID, Metadata, Peers, Meter, Alive and Disk must be set")
+	case c.NodeID == "" || c.Metadata == nil || c.Peers == nil || c.Meter == nil || c.Alive == nil || c.Fitness == nil || c.Disk == nil:
+		return errors.New("balancer: NodeID, Metadata, Peers, Meter, Alive, Fitness and Disk must be set")
 	case c.Interval < time.Second:
 		return errors.New("balancer: Interval must be at least one second")
 	}

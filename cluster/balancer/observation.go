@@ -8,6 +8,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 const (
@@ -31,18 +32,18 @@ type nodeReport struct {
 	measurement
 
 	diskBytes, diskFreeBytes int64
-	rejectsWrites            bool
+	fitness                  fitness.State
 	storeUnavailable         bool
 }
 
 // acceptsLoad reports whether the node's replicas may receive more partitions.
 func (r nodeReport) acceptsLoad() bool {
-	return !r.rejectsWrites && float64(r.diskFreeBytes) >= min(minFreeDiskFraction*float64(r.diskBytes), minFreeDiskBytes)
+	return r.fitness.Fit() && float64(r.diskFreeBytes) >= min(minFreeDiskFraction*float64(r.diskBytes), minFreeDiskBytes)
 }
 
 // handicap returns the fsm.View.LeaderHandicap of a node.
 func (o *observation) handicap(nodeID string) int {
-	return o.view.LeaderHandicap(nodeID, o.nodes[nodeID].rejectsWrites)
+	return o.view.LeaderHandicap(nodeID, o.nodes[nodeID].fitness.Faults)
 }
 
 // group is the state of a shard's Raft group as reported by its leader. Its fields hold replica ids.

@@ -27,6 +27,7 @@ func (b *Balancer) observe(ctx context.Context, window time.Duration) *observati
 		}
 		wg.Go(func() {
 			if report, err := queryNode(ctx, client, window); err == nil {
+				report.fitness = b.cfg.Fitness(n.ID)
 				mu.Lock()
 				defer mu.Unlock()
 				o.nodes[n.ID] = report
@@ -60,7 +61,7 @@ func queryNode(ctx context.Context, client nodev1.NodeServiceClient, window time
 			shards: convert(load.GetShards(), shardFromProto), window: time.Duration(load.GetWindowMs()) * time.Millisecond, index: load.GetMetadataIndex(),
 		},
 		diskBytes: load.GetNode().GetDiskBytes(), diskFreeBytes: load.GetNode().GetDiskFreeBytes(),
-		rejectsWrites: health.GetReport().GetRefusal() != 0, storeUnavailable: health.GetReport().GetObjectStoreError() != "",
+		storeUnavailable: health.GetReport().GetObjectStoreError() != "",
 	}, err
 }
 

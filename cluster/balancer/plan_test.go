@@ -10,6 +10,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 // firstAction is the check in which the balancer first acts. The first check only learns who the leaders are.
@@ -246,7 +247,7 @@ func TestMovedPartitionsStayForSixIntervals(t *testing.T) {
 func TestAvoidsFullDisks(t *testing.T) {
 	for name, edit := range map[string]func(*nodeReport){
 		"little free space": func(r *nodeReport) { r.diskFreeBytes = 1 << 30 },
-		"rejects writes":    func(r *nodeReport) { r.rejectsWrites = true },
+		"rejects writes":    func(r *nodeReport) { r.fitness.Faults = fitness.Of(fitness.WritesRejected) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newModel(t, 6)

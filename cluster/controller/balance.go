@@ -81,7 +81,7 @@ func (p *planner) fullyHealthy(s *fsm.Shard) bool {
 
 // moveTo returns the best move of one of the shard's replicas to a node, or nil if no move is an improvement.
 func (p *planner) moveTo(s *fsm.Shard, to *fsm.Node) *move {
-	if !p.usable(to) || p.observed.RejectsWrites[to.ID] {
+	if !p.usable(to) || p.observed.Fitness[to.ID].Faults != 0 {
 		return nil
 	}
 	nodes := make(map[string]bool)

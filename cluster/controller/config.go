@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -34,8 +35,8 @@ type MetadataGroup interface {
 type Gossip interface {
 	// IncarnationAlive reports whether this incarnation of a node is alive.
 	IncarnationAlive(nodeID, incarnation string) bool
-	// RejectsWrites reports whether a node has announced that its disk or its log is full.
-	RejectsWrites(nodeID string) bool
+	// Fitness returns what a node has announced about its fitness to lead.
+	Fitness(nodeID string) fitness.State
 	// Changed returns a channel that is closed when a member joins or leaves.
 	Changed() <-chan struct{}
 }

@@ -19,6 +19,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -91,10 +92,10 @@ func (f *fakeCluster) IsLeader() bool {
 	return f.isLeader
 }
 
-func (f *fakeCluster) RejectsWrites(nodeID string) bool {
+func (f *fakeCluster) Fitness(nodeID string) fitness.State {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.sim.full[nodeID]
+	return f.sim.fitness[nodeID]
 }
 
 func (f *fakeCluster) IncarnationAlive(nodeID, incarnation string) bool {

@@ -3,6 +3,8 @@ package controller
 import (
 	"slices"
 	"time"
+
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 // GroupID is a shard's number, or Metadata.
@@ -57,8 +59,8 @@ func (g *Group) voters() []Server {
 type Observation struct {
 	// Alive holds the nodes whose registered incarnation is alive according to gossip.
 	Alive map[string]bool
-	// RejectsWrites holds the live nodes whose disk or log is full.
-	RejectsWrites map[string]bool
+	// Fitness holds what the live nodes have announced about their fitness to lead.
+	Fitness map[string]fitness.State
 	// DeadFor is how long the controller has observed each node that is not in Alive to be down.
 	DeadFor map[string]time.Duration
 	// AliveFor is how long the controller has observed each node in Alive to be up.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
@@ -128,11 +129,11 @@ func (ob *observer) observeNodes(view *fsm.View, o *Observation) {
 		states = append(states, nodeLiveness{n.ID, n.ID == ob.cfg.NodeID || ob.cfg.Gossip.IncarnationAlive(n.ID, n.Incarnation)})
 	}
 	ob.nodes = ob.nodes.update(states)
-	o.RejectsWrites = make(map[string]bool)
+	o.Fitness = make(map[string]fitness.State)
 	for s, since := range ob.nodes {
 		if s.alive {
 			o.Alive[s.nodeID], o.AliveFor[s.nodeID] = true, time.Since(since)
-			o.RejectsWrites[s.nodeID] = ob.cfg.Gossip.RejectsWrites(s.nodeID)
+			o.Fitness[s.nodeID] = ob.cfg.Gossip.Fitness(s.nodeID)
 		} else {
 			o.DeadFor[s.nodeID] = time.Since(since)
 		}

@@ -10,7 +10,10 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
+
+var diskFull = fitness.State{Faults: fitness.Of(fitness.WritesRejected)}
 
 // requireSurvivesAnyZone checks that every Raft group keeps its quorum without any one zone.
 func (s *sim) requireSurvivesAnyZone(t require.TestingT) {
@@ -77,7 +80,7 @@ func TestReplacementKeepsTheZone(t *testing.T) {
 func TestLeadershipAvoidsNodesThatCannotServeIt(t *testing.T) {
 	both := map[string]string{"kafka/in": "h:1", "kafka/out": "h:2"}
 	for name, impair := range map[string]func(*sim){
-		"full":         func(s *sim) { s.full = map[string]bool{"n4": true, "n5": true} },
+		"full":         func(s *sim) { s.fitness = map[string]fitness.State{"n4": diskFull, "n5": diskFull} },
 		"no listener":  func(s *sim) { s.listeners = nil },
 		"one listener": func(s *sim) { s.listeners = map[string]string{"kafka/in": "h:1"} },
 	} {
@@ -94,7 +97,7 @@ func TestLeadershipAvoidsNodesThatCannotServeIt(t *testing.T) {
 			for number := range GroupID(9) {
 				require.NotSubset(t, s.voters(number), []string{"n4", "n5"}, "two replicas must be fit to lead")
 			}
-			if s.full != nil {
+			if s.fitness != nil {
 				require.Len(t, s.replicas(), 3)
 			}
 
@@ -109,7 +112,7 @@ func TestLeadershipAvoidsNodesThatCannotServeIt(t *testing.T) {
 
 func TestLeadersSpreadAmongEquallyFullNodes(t *testing.T) {
 	s := bootScalable(t, 6, 1)
-	s.full = map[string]bool{"n1": true, "n2": true, "n3": true}
+	s.fitness = map[string]fitness.State{"n1": diskFull, "n2": diskFull, "n3": diskFull}
 	s.growTo(3)
 	s.converge()
 	requireEven(t, s.leaderCounts(), 3)

@@ -34,7 +34,7 @@ func newPlanner(view *fsm.View, o *Observation) *planner {
 	p.handicaps = make(map[string]int)
 	lowest := math.MaxInt
 	for _, n := range view.Nodes() {
-		p.handicaps[n.ID] = view.LeaderHandicap(n.ID, o.RejectsWrites[n.ID])
+		p.handicaps[n.ID] = view.LeaderHandicap(n.ID, o.Fitness[n.ID].Faults)
 		if p.usable(n) {
 			lowest = min(lowest, p.handicaps[n.ID])
 		}
@@ -155,7 +155,7 @@ func (p *planner) isLeaving(nodeID string) bool {
 func countMembers(view *fsm.View) int { return view.CountNodes(fsm.NodeActive, fsm.NodeDraining) }
 
 // pickNode returns the best node for another replica, excluding the nodes in taken, or false if there is none. It
-// prefers, in this order, a node that accepts writes, the least used zone, a node that leaves the shard two replicas
+// prefers, in this order, a node without a fault, the least used zone, a node that leaves the shard two replicas
 // that are fit to lead, the least loaded node, and the node with the fewest leads, which may be nil.
 func (p *planner) pickNode(taken map[string]bool, leads map[string]int) (string, bool) {
 	staying := make(map[string]bool) // The zone of a replica that is being replaced is free for its successor.
@@ -174,7 +174,7 @@ func (p *planner) pickNode(taken map[string]bool, leads map[string]int) (string,
 	}
 	return slices.MinFunc(candidates, func(a, b *fsm.Node) int {
 		return cmp.Or(
-			falseFirst(p.observed.RejectsWrites[a.ID], p.observed.RejectsWrites[b.ID]),
+			falseFirst(p.observed.Fitness[a.ID].Faults != 0, p.observed.Fitness[b.ID].Faults != 0),
 			cmp.Compare(zones[a.Zone], zones[b.Zone]),
 			falseFirst(p.addsSecondHandicap(a.ID, staying), p.addsSecondHandicap(b.ID, staying)),
 			cmp.Compare(p.load[a.ID], p.load[b.ID]),

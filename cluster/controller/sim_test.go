@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 // sim is a model of a cluster. It uses the real state machine, Raft groups that apply changes immediately, and nodes
@@ -29,8 +30,8 @@ type sim struct {
 	level uint32
 	// listeners are the listeners of the nodes that join.
 	listeners map[string]string
-	// full holds the nodes that reject writes.
-	full map[string]bool
+	// fitness holds what the nodes announce.
+	fitness map[string]fitness.State
 	// frozen holds the nodes that neither start replicas nor catch up.
 	frozen map[string]bool
 	// aliveFor is how long the live nodes have been up, and moveAge is how long each move has been in its state.
@@ -192,7 +193,7 @@ func (s *sim) tick() {
 func (s *sim) observe() *Observation {
 	o := &Observation{
 		Alive: make(map[string]bool), DeadFor: make(map[string]time.Duration), Groups: make(map[GroupID]*Group),
-		AliveFor: make(map[string]time.Duration), MoveAge: s.moveAge, RejectsWrites: s.full, ReplaceAfter: 10 * time.Minute,
+		AliveFor: make(map[string]time.Duration), MoveAge: s.moveAge, Fitness: s.fitness, ReplaceAfter: 10 * time.Minute,
 		NewReplicaID: func(nodeID string) string {
 			s.lastReplicaNumber++
 			return fmt.Sprintf("%s/r%03d", nodeID, s.lastReplicaNumber)

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 const (
@@ -185,10 +186,14 @@ func (g *Gossip) SetRejectsWrites(rejects bool) error {
 	return g.updateSelf(func(m *Member) { m.RejectsWrites = rejects })
 }
 
-// RejectsWrites reports whether a live node has announced that its disk or log is full.
-func (g *Gossip) RejectsWrites(nodeID string) bool {
+// Fitness returns what a live node has announced about its fitness to lead.
+func (g *Gossip) Fitness(nodeID string) fitness.State {
 	m, _ := g.Member(nodeID)
-	return m.RejectsWrites
+	var s fitness.State
+	if m.RejectsWrites {
+		s.Faults |= fitness.Of(fitness.WritesRejected)
+	}
+	return s
 }
 
 // SetLeaving broadcasts that this node is shutting down and must not become a leader.

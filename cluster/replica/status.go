@@ -79,6 +79,8 @@ type Status struct {
 	Discarding bool
 	// InSync is the result of Replica.InSync. It is empty for a follower, and for a leader of an older release.
 	InSync []string
+	// Stalled means that this replica is Raft's leader, but has not made progress for several seconds.
+	Stalled bool
 	// TimeMs is the wall clock of the responding node in Unix milliseconds. It is 0 for a local status, and if the node
 	// runs an older release.
 	TimeMs int64

@@ -44,6 +44,7 @@ var areas = []area{
 	{"internal/disk", 1},
 	{"internal/doctest", 0},
 	{"internal/events", 1},
+	{"internal/fitness", 0},
 	{"internal/protocodec", 1},
 	{"internal/certs", 2},
 	{"internal/iomutex", 0},

@@ -1,0 +1,31 @@
+package fitness
+
+// Phase is how far a node has recovered from its last fault. The values are part of the gossip format.
+type Phase uint8
+
+// The phases of a recovery.
+const (
+	// Trusted means that no recovery is in progress.
+	Trusted Phase = iota
+	// Waiting means that the node is not given leaderships yet. It keeps those that it has.
+	Waiting
+	// OnTrial means that the node is given one leadership at a time.
+	OnTrial
+)
+
+// State is what a node announces about its fitness to lead. The zero value stands for a node that announces nothing.
+type State struct {
+	// Known is false for a node that is down, is starting, or runs a release that does not assess itself. Faults may
+	// still contain WritesRejected.
+	Known bool
+	// Faults holds the reasons why the node is unfit now.
+	Faults Causes
+	// Phase is the progress of the node's recovery, and RecoversFrom holds the causes that made it necessary.
+	Phase        Phase
+	RecoversFrom Causes
+	// Relapses counts how often the node has failed again soon after a recovery.
+	Relapses uint8
+}
+
+// Fit reports whether the node has neither a known fault nor a recovery in progress.
+func (s State) Fit() bool { return s.Faults == 0 && s.Phase == Trusted }
