@@ -64,7 +64,7 @@ var alertClusters = []alertCluster{
 		{[]string{"DataCorrupt"}, missingObject},
 		{[]string{"S3UploadFailed"}, oneRejectedUpload},
 		{[]string{"DiskFilling"}, fullDisk},
-		{[]string{"LogWriteSlow"}, stalledDisk},
+		{[]string{"LogWriteSlow", "NodeUnfit"}, stalledDisk},
 	}}},
 	{"partition", startPartitionCluster, nil, [][]alertScenario{
 		{{[]string{"ReplicaBehind", "MetadataBehind", "ControllerFailing"}, isolatedNode}},
@@ -103,6 +103,8 @@ func TestEveryAlertHasScenario(t *testing.T) {
 	covered = append(covered, "MirrorTopicStopped", "MirrorStrayWrites", "MirrorSourceDown", "MirrorLagHigh", "MirrorSyncFailing", "MirrorGroupWaiting")
 	// TestMetricsAreExact and the tests in shard/share cover their metrics.
 	covered = append(covered, "QueueRecordsDeleted", "QueueBacklogOld", "QueueDeadLettersStuck", "QueueFull", "QueueRecordsFailing")
+	// The timers of fitness are not scaled. fitness_test.yml covers these rules.
+	covered = append(covered, "NodeRelapsing", "CommitsStalled", "LogOutputBlocked")
 	require.ElementsMatch(t, slices.Collect(maps.Keys(readAlerts(t))), covered)
 }
 

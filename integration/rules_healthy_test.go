@@ -135,6 +135,12 @@ var healthySeries = []struct {
 }{
 	{"process_start_time_seconds", "", startTime},
 	{"streamhouse_ready", "", constant(1)},
+	{"streamhouse_node_unfit", `cause="network"`, constant(0)},
+	{"streamhouse_node_recovering", "", constant(0)},
+	{"streamhouse_node_relapses", "", constant(0)},
+	{"streamhouse_raft_groups_stalled", "", constant(0)},
+	{"streamhouse_log_output_blocked", "", constant(0)},
+	{"streamhouse_log_lines_dropped_total", "", constant(0)},
 	{"streamhouse_metadata_leader", "", leaderGauge},
 	{"streamhouse_shards", "", constant(1)},
 	{"streamhouse_shards_by_state", `state="starting"`, constant(0)},

@@ -62,9 +62,12 @@ groups:
           summary: "Objects in the object store are corrupt or missing"
           description: "The scrubber on node {{ $labels.node }} found {{ $value }} corrupt or missing objects. Their records cannot be read."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ObjectDamaged.md
-      # The ratio is 1 while there are no reads.
+      # The ratio is 1 while there are no reads. A few misses do no harm, whatever their share.
       - alert: CacheHitRateLow
-        expr: job:streamhouse_cache_hits:ratio_rate5m < 0.7
+        expr: |
+          job:streamhouse_cache_hits:ratio_rate5m < 0.7
+            and on (job)
+          sum by (job) (rate(streamhouse_cache_misses_total[5m])) > 2
         for: 10m
         labels:
           severity: warning
@@ -249,16 +252,21 @@ groups:
           summary: "Gossip membership on node {{ $labels.node }} does not match the cluster"
           description: "For 5 minutes, the number of live nodes that node {{ $labels.node }} sees in gossip has differed from the cluster size by {{ $value | humanize }}. Nodes that are down do not explain the difference."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/GossipSplit.md
-      # The controller retries a failed step after about 10 seconds. Failures caused by a restart leave the window
-      # before the alert fires.
+      # The controller retries a failed step after about 10 seconds. Transfers to a node that has just died fail only until
+      # gossip notices, so the alert requires failures that are at least a minute apart.
       - alert: ControllerFailing
-        expr: sum by (job, action) (increase(streamhouse_controller_failures_total[10m])) > 2
-        for: 10m
+        expr: |
+          sum by (job, action) (increase(streamhouse_controller_failures_total[10m])) > 2
+            and
+          sum by (job, action) (increase(streamhouse_controller_failures_total[10m] offset 6m)) > 0
+            and
+          sum by (job, action) (increase(streamhouse_controller_failures_total[5m])) > 0
+        for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Controller actions are failing"
-          description: "{{ $value | humanize }} controller actions of type {{ $labels.action }} failed in the last 10 minutes. The count has been above 2 for 10 minutes. Replicas and leaders may not be moved where they are needed."
+          description: "{{ $value | humanize }} controller actions of type {{ $labels.action }} failed in the last 10 minutes. Replicas and leaders may not be moved where they are needed."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ControllerFailing.md
       # Every node counts all moves. The moves that one failure cancels leave the window before the alert fires.
       - alert: MovesCanceled
@@ -284,6 +292,59 @@ groups:
           summary: "A shard stays {{ $labels.state }}"
           description: "{{ $value | humanize }} of the cluster's shards are {{ $labels.state }}, and no shard has been added or retired for 30 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ShardChangeStuck.md
+
+  - name: streamhouse-fitness
+    rules:
+      # The first range is shorter than "for", so one brief fault does not fire the alert. The second expression covers
+      # a fault that comes and goes, and the third a starved node that misses scrapes.
+      - alert: NodeUnfit
+        expr: |
+          max_over_time(streamhouse_node_unfit[30s]) == 1
+          or
+          changes(streamhouse_node_unfit[5m]) > 2
+          or
+          last_over_time(streamhouse_node_unfit[5m]) == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} is unfit to lead: {{ $labels.cause }}"
+          description: "Node {{ $labels.node }} has reported the fault {{ $labels.cause }} for 1 minute, or repeatedly. It yields its leaderships if a fitter node can take them."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/NodeUnfit.md
+      - alert: NodeRelapsing
+        expr: |
+          last_over_time(streamhouse_node_relapses[1m]) >= 2
+            and on (job, instance)
+          (max_over_time(streamhouse_node_recovering[1m]) == 1 or max_over_time(streamhouse_node_unfit[1m]) == 1)
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} keeps failing after it recovers"
+          description: "Node {{ $labels.node }} has failed {{ $value | humanize }} times soon after a recovery. Each relapse can interrupt writes."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/NodeRelapsing.md
+      # A stalled leader steps down, so a lasting stall moves from node to node. The alert therefore covers the whole
+      # cluster, and the range bridges the elections.
+      - alert: CommitsStalled
+        expr: max by (job) (max_over_time(streamhouse_raft_groups_stalled[30s])) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Raft groups have a leader but commit nothing"
+          description: "For 1 minute, leaders have been unable to commit{{ with query `max by (node) (max_over_time(streamhouse_raft_groups_stalled[1m])) > 0` }} (nodes:{{ range sortByLabel `node` . }} {{ .Labels.node }}{{ end }}){{ end }}. Writes to their Raft groups time out."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/CommitsStalled.md
+      - alert: LogOutputBlocked
+        expr: |
+          streamhouse_log_output_blocked == 1
+          or
+          increase(streamhouse_log_lines_dropped_total[5m]) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} cannot write its log output"
+          description: "The log output of node {{ $labels.node }} is blocked, or the node has dropped log lines in the last 5 minutes."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/LogOutputBlocked.md
 
   - name: streamhouse-storage
     rules:
