@@ -3,11 +3,8 @@ package node
 import (
 	"context"
 	"fmt"
-	"io"
-	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"sync/atomic"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -16,7 +13,6 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/certs"
-	"github.com/streamhouse/streamhouse/observability"
 )
 
 // startAccess opens the audit log and creates the authorizer that all listeners share.
@@ -25,12 +21,11 @@ func (n *Node) startAccess(ctx context.Context, st *stack) error {
 	if err != nil {
 		return err
 	}
-	audit, err := n.openAudit(st)
-	if err != nil {
+	if err := n.openAudit(ctx, st); err != nil {
 		return fmt.Errorf("--audit-file: %w", err)
 	}
 	n.metadata.plaintext = n.cfg.TLS.CertFile == ""
-	n.auth = auth.New(auth.Config{Metadata: &n.metadata, RequireCredentials: n.cfg.NeedsCredentials(), OIDC: n.cfg.OIDC, Audit: audit, Registerer: n.reg})
+	n.auth = auth.New(auth.Config{Metadata: &n.metadata, RequireCredentials: n.cfg.NeedsCredentials(), OIDC: n.cfg.OIDC, Audit: n.audit.Unsampled(), Registerer: n.reg})
 	st.push("audit", serve(ctx, "audit", n.fatal, n.auth.Run).stop)
 	if first != nil {
 		st.push("first administrator", serve(ctx, "--bootstrap-admin-file", n.fatal, func(ctx context.Context) error {
@@ -38,33 +33,6 @@ func (n *Node) startAccess(ctx context.Context, st *stack) error {
 		}).stop)
 	}
 	return nil
-}
-
-func (n *Node) openAudit(st *stack) (*slog.Logger, error) {
-	if n.cfg.AuditFile == "" {
-		return n.logger.Unsampled(), nil
-	}
-	f, err := os.OpenFile(n.cfg.AuditFile, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	st.push("audit file", f.Close)
-	logger, err := observability.NewLogger(fallbackWriter{f, n.env.Logs}, "json", "info", n.cfg.NodeID)
-	if err != nil {
-		return nil, err
-	}
-	return logger.Unsampled(), nil
-}
-
-// fallbackWriter writes a line to secondary if writing it to primary fails, for example because the disk is full.
-type fallbackWriter struct{ primary, secondary io.Writer }
-
-// Write implements io.Writer.
-func (f fallbackWriter) Write(line []byte) (int, error) {
-	if n, err := f.primary.Write(line); err == nil {
-		return n, nil
-	}
-	return f.secondary.Write(line)
 }
 
 // callerOf identifies the client of a TCP connection. It waits for the TLS handshake.

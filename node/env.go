@@ -26,7 +26,7 @@ type Env struct {
 	Bucket object.Bucket
 	// Disk writes the logs of the Raft groups.
 	Disk raftlog.Disk
-	// Logs receives the node's log output.
+	// Logs receives the node's log output. It may block or fail.
 	Logs io.Writer
 	// Intercept wraps the RPCs that the node serves for other nodes.
 	Intercept grpc.UnaryServerInterceptor

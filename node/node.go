@@ -58,7 +58,8 @@ type Node struct {
 	cfg    config.Config
 	env    Env
 	logger *observability.Logger
-	log    *slog.Logger // shorthand for logger.Logger
+	log    *slog.Logger          // shorthand for logger.Logger
+	audit  *observability.Logger // the same as logger without --audit-file
 	// storeTimeout is how long a new node waits for the object store at startup. Tests shorten it.
 	storeTimeout time.Duration
 
@@ -129,7 +130,7 @@ func NewWithEnv(cfg config.Config, env Env) (*Node, error) {
 		return nil, err
 	}
 	env.setDefaults()
-	logger, err := observability.NewLogger(env.Logs, cfg.LogFormat, cfg.LogLevel, cfg.NodeID)
+	logger, err := observability.NewBufferedLogger(env.Logs, cfg.LogFormat, cfg.LogLevel, cfg.NodeID)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +146,7 @@ func (n *Node) Successor() *Node {
 
 func newNode(cfg config.Config, env Env, logger *observability.Logger) *Node {
 	return &Node{
-		cfg: cfg, env: env, logger: logger, log: logger.Logger, storeTimeout: bootstrap.StoreWait,
+		cfg: cfg, env: env, logger: logger, audit: logger, log: logger.Logger, storeTimeout: bootstrap.StoreWait,
 		stopBootstrapServer: func() error { return nil }, listeners: make(map[string]string), kafka: make(map[string]net.Listener),
 	}
 }

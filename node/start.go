@@ -146,6 +146,7 @@ func (n *Node) registerMetrics(ctx context.Context) {
 	gossip.RegisterMetrics(n.reg, n.resolver.Gossip.Load)
 	metadata.RegisterMetrics(n.reg, n.resolver.Metadata.Load, n.cfg.MetricsTopics)
 	observability.RegisterDisk(n.reg, n.cfg.DataDir)
+	n.registerLogMetrics()
 	f := promauto.With(n.reg)
 	n.conns = f.NewGauge(prometheus.GaugeOpts{Name: "streamhouse_connections_active", Help: "Number of open client connections."})
 	n.rejectedConns = f.NewCounter(prometheus.CounterOpts{Name: "streamhouse_connections_refused_total", Help: "Total number of client connections rejected because a connection or file descriptor limit was reached."})

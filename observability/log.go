@@ -21,8 +21,11 @@ type Logger struct {
 
 	// Level is the lowest level that is written. It may be changed at any time.
 	Level *slog.LevelVar
+	// Output is the logger's buffer. It is nil unless NewBufferedLogger has created the logger.
+	Output *Output
 
-	handler *handler
+	handler  *handler
+	reserved *handler // writes to the reserve of Output
 }
 
 // NewLogger returns a logger that writes lines of the given level and above in the format "text" or "json". Every line
@@ -45,28 +48,59 @@ func NewLogger(w io.Writer, format, level, nodeID string) (*Logger, error) {
 		return nil, fmt.Errorf("log format %q: must be text or json", format)
 	}
 	sampling := newHandler(h, nodeID)
-	return &Logger{slog.New(sampling), minLevel, sampling}, nil
+	return &Logger{Logger: slog.New(sampling), Level: minLevel, handler: sampling, reserved: sampling}, nil
+}
+
+// NewBufferedLogger is like NewLogger, but writes through an Output, so that w cannot block the logger's callers.
+func NewBufferedLogger(w io.Writer, format, level, nodeID string) (*Logger, error) {
+	out := NewOutput(w)
+	l, err := NewLogger(out, format, level, nodeID)
+	if err != nil {
+		return nil, err
+	}
+	reserve, err := NewLogger(out.Reserve(), format, level, nodeID)
+	if err != nil {
+		return nil, err
+	}
+	notices := reserve.Unsampled() // This copy does not wait for its lines, because the goroutine that writes them calls it.
+	out.onResume = func(dropped uint64) {
+		notices.Warn("dropped log lines because the output was blocked", "count", dropped)
+	}
+	l.Output, l.reserved = out, reserve.handler
+	l.handler.output, l.reserved.output = out, out
+	return l, nil
 }
 
 // Unsampled returns a logger that writes every line, of any level.
-func (l *Logger) Unsampled() *slog.Logger {
-	h := l.handler.root()
-	h.sampler = nil
-	return slog.New(h)
+func (l *Logger) Unsampled() *slog.Logger { return l.handler.unsampled() }
+
+// Reserved is like Unsampled, but its lines use the reserve of the Output.
+func (l *Logger) Reserved() *slog.Logger { return l.reserved.unsampled() }
+
+func (h *handler) unsampled() *slog.Logger {
+	c := h.root()
+	c.sampler = nil
+	return slog.New(c)
 }
 
-// Run logs the number of dropped lines at the end of each sampling period, until ctx is done. It always returns nil.
+// Run logs the number of suppressed lines and flushes the Output, at the end of each sampling period and when ctx is
+// done. It always returns nil.
+//
 // Without Run, the period never ends, so a repeated line is written only sampleBurst times.
 func (l *Logger) Run(ctx context.Context) error {
 	tick := time.NewTicker(samplePeriod)
 	defer tick.Stop()
-	for ctx.Err() == nil {
+	for done := false; !done; {
 		select {
 		case <-ctx.Done():
+			done = true
 		case <-tick.C:
 		}
 		for _, dropped := range l.handler.sampler.endPeriod() {
 			_ = dropped.write(ctx) // there is nowhere to report a logging failure
+		}
+		if l.Output != nil {
+			l.Output.Flush()
 		}
 	}
 	return nil
@@ -120,6 +154,7 @@ type handler struct {
 	bound   []slog.Attr // attributes other than the logger name and node id
 	hash    uint64      // hash of name and bound
 	sampler *sampler    // nil disables sampling
+	output  *Output     // nil if plain writes directly
 }
 
 var _ slog.Handler = (*handler)(nil)
@@ -150,6 +185,9 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 	if sc := trace.SpanContextFromContext(ctx); sc.IsValid() {
 		r = r.Clone()
 		r.AddAttrs(slog.String("trace_id", sc.TraceID().String()), slog.String("span_id", sc.SpanID().String()))
+	}
+	if h.output != nil {
+		defer h.output.awaitBriefly() // not in Write, during which slog holds a lock
 	}
 	return h.full.Handle(ctx, r)
 }
