@@ -54,6 +54,7 @@ func (n *Node) start(ctx context.Context, st *stack) error {
 		n.startSchemaBackups,
 		n.newMirrorSources,
 		n.startShards,
+		n.startVitals,
 		n.startSampler,
 		n.newBalancer,
 		n.startBroker,
@@ -317,6 +318,7 @@ func (n *Node) metadataConfig(replicaID, dir string) metadata.Config {
 			Dir: dir, Group: transport.Metadata, ID: replicaID,
 			Addr: n.gossip.Self().RaftAddr, Store: replica.Bolt, Transport: n.transport, Timeouts: n.timeouts(metadataCommitTimeout),
 			Logger: n.log, LogCacheBytes: metaCacheBytes, Writes: n.raftLogMetrics.Metadata, Disk: n.env.Disk, Events: &n.events,
+			Fitness: n.gossip.Fitness, SuccessorRank: n.metadataSuccessorRank,
 		},
 		Peers: n.peers, Fatal: n.fatal, Logger: n.log,
 	}

@@ -47,7 +47,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		Groups:    &recovery.GroupBackups{Bucket: n.bucket, Grace: n.cfg.ObjectGrace, Logger: n.log},
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
 		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
-		OnAppend: n.meter.CountIn, Alive: n.alive, Fitness: n.gossip.Fitness,
+		OnAppend: n.meter.CountIn, Alive: n.alive, Fitness: n.gossip.Fitness, MetadataReplica: n.group.Replica(),
 		GroupSource: groups.NewTakeovers(n.group, n.sources, n.reg), Queues: &n.queues,
 	})
 	shards := serve(ctx, "shards", n.fatal, n.shards.Run)

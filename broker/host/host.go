@@ -50,7 +50,9 @@ type Config struct {
 	// RaftAddr is this node's advertised Raft address.
 	RaftAddr string
 	Metadata Metadata
-	Peers    routing.Peers
+	// MetadataReplica is this node's replica of the metadata group, whose leadership the host yields like those of shards.
+	MetadataReplica *replica.Replica
+	Peers           routing.Peers
 	// Alive reports whether a node is up and not shutting down. It must not block.
 	Alive func(nodeID string) bool
 	// Fitness returns what a node has announced about its fitness to lead. It must not block.
@@ -280,7 +282,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 			Dir: h.dir(number, replicaID), Group: transport.Shard(number), ID: replicaID, Addr: h.cfg.RaftAddr,
 			Store: replica.WAL, Transport: h.cfg.Transport, Timeouts: h.cfg.Timeouts, Logger: h.cfg.Logger,
 			Fatal: h.cfg.Fatal, Reopen: func(error) { h.reopenLater(number, replicaID) }, RetainBytes: retainBytes, LogCacheBytes: max(settings.TailBytes, minLogCacheBytes),
-			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events, SuccessorRank: h.successorRank,
+			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events, SuccessorRank: h.successorRank, Fitness: h.cfg.Fitness,
 		},
 		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,
 		Settings: settings, Events: h.cfg.Events, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,

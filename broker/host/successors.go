@@ -9,13 +9,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 const (
-	// yieldDelay is how long a handicap must last before the node gives up its leaderships. It lets gossip show whether
-	// the other nodes are full too, and lets the nodes of a new cluster register their listeners.
+	// yieldDelay is how long another node must be better before this one gives up its leaderships. It lets gossip show
+	// whether the other nodes are full too, and lets the nodes of a new cluster register their listeners.
 	yieldDelay = 2 * time.Second
 	// yieldInterval is how often a node with a handicap checks whether it has won an election.
 	yieldInterval = 100 * time.Millisecond
@@ -27,79 +30,133 @@ const (
 // by their logs alone, and this node must remain electable, because it may be the only one with all committed entries.
 // The node acts by itself so that the transfer does not depend on the metadata group.
 func (h *Host) yieldLeaderships(ctx context.Context) {
-	var since time.Time // zero while the node has no handicap
+	var since time.Time // zero while no node is better
 	for delay := writableCheckInterval; pause.For(ctx, pause.Aligned(delay)) == nil; {
-		view := h.cfg.Metadata.View()
-		handicap := view.LeaderHandicap(h.cfg.NodeID, h.cfg.Fitness(h.cfg.NodeID).Faults)
-		// The controller of an earlier release ignores handicaps, and would return the leadership again and again.
-		if handicap == 0 || view.FeatureLevel() < fsm.FeatureLevelSafeguards {
+		if !h.outranked() {
 			since, delay = time.Time{}, writableCheckInterval
 			continue
 		}
 		since, delay = cmp.Or(since, time.Now()), yieldInterval
-		if time.Since(since) >= yieldDelay && !h.yieldAll(ctx, handicap) {
+		if time.Since(since) >= yieldDelay && !h.yieldAll(ctx) {
 			delay = yieldBackoff
 		}
 	}
 }
 
+// handicapFunc is fsm.View.LeaderHandicap or fsm.View.MetadataLeaderHandicap.
+type handicapFunc func(nodeID string, faults fitness.Causes) int
+
+// outranked reports whether any node would be a better leader than this one.
+func (h *Host) outranked() bool {
+	view := h.cfg.Metadata.View()
+	// The controller of an earlier release ignores handicaps, and would return the leadership again and again.
+	if view.FeatureLevel() < fsm.FeatureLevelSafeguards || view.LeaderHandicap(h.cfg.NodeID, h.ownFaults()) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(view.Nodes(), func(n *fsm.Node) bool {
+		return h.isBetter(n.ID, view.LeaderHandicap) || h.isBetter(n.ID, view.MetadataLeaderHandicap)
+	})
+}
+
+// ownFaults returns the faults for which this node yields. While a node of an earlier release could be the controller,
+// these are only the faults that it knows.
+func (h *Host) ownFaults() fitness.Causes {
+	faults, view := h.cfg.Fitness(h.cfg.NodeID).Faults, h.cfg.Metadata.View()
+	if faults != 0 && view.FeatureLevel() <= fsm.FeatureLevelQueues &&
+		slices.ContainsFunc(view.Nodes(), func(n *fsm.Node) bool { return h.cfg.Alive(n.ID) && !h.cfg.Fitness(n.ID).Known }) {
+		faults &= fitness.Of(fitness.WritesRejected)
+	}
+	return faults
+}
+
+func (h *Host) isBetter(nodeID string, handicap handicapFunc) bool {
+	other := h.cfg.Fitness(nodeID)
+	return nodeID != h.cfg.NodeID && h.cfg.Alive(nodeID) && !other.Stuck && handicap(nodeID, other.Faults) < handicap(h.cfg.NodeID, h.ownFaults())
+}
+
 // yieldAll transfers the leaderships for which there is a better node, and returns false if a transfer failed.
-func (h *Host) yieldAll(ctx context.Context, handicap int) bool {
-	transferCtx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
+func (h *Host) yieldAll(ctx context.Context) bool {
+	view, faults := h.cfg.Metadata.View(), h.ownFaults()
 	var failed atomic.Bool
 	var wg sync.WaitGroup
-	for _, sh := range h.All() {
-		to, ok := h.betterLeader(sh.Number(), sh.InSync(), handicap)
+	start := func(r *replica.Replica, group transport.Group) {
+		to, ok := h.betterLeader(group, r.InSync())
 		if !ok {
-			continue
+			return
 		}
 		wg.Go(func() {
-			log := h.log.With("shard", sh.Number(), "to", to, "missing_listeners", h.cfg.Metadata.View().MissingListeners(h.cfg.NodeID),
-				"rejects_writes", h.CheckWritable() != nil)
-			if err := sh.TransferLeadership(transferCtx, to); err == nil {
-				log.Info("transferred a shard leadership that this node cannot serve")
+			log := h.log.With("group", group.String(), "to", to, "missing_listeners", view.MissingListeners(h.cfg.NodeID), "causes", faults.String())
+			if err := yield(ctx, r, to, faults); err == nil {
+				log.Info("transferred a leadership that another node can serve better")
 			} else if ctx.Err() == nil {
 				failed.Store(true)
-				log.Warn("failed to transfer a shard leadership that this node cannot serve; retrying", "error", err)
+				log.Warn("failed to transfer a leadership that another node can serve better; retrying", "error", err)
 			}
 		})
+	}
+	start(h.cfg.MetadataReplica, transport.Metadata)
+	for _, sh := range h.All() {
+		start(sh.Replica(), transport.Shard(sh.Number()))
 	}
 	wg.Wait()
 	return !failed.Load()
 }
 
-// betterLeader returns an in-sync replica whose node has a lower handicap than the given one. It returns none that the
+// yield transfers a leadership. A transfer needs the successor to catch up quickly, so a node whose fault prevents that
+// steps down instead.
+func yield(ctx context.Context, r *replica.Replica, to string, faults fitness.Causes) error {
+	transferCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	err := r.TransferTo(transferCtx, to)
+	if err != nil && faults&^fitness.Of(fitness.WritesRejected, fitness.StoreUnavailable, fitness.PeerUnreachable) != 0 && r.IsLeader() {
+		err = r.StepDown(ctx)
+	}
+	if !r.IsLeader() {
+		return nil
+	}
+	return err
+}
+
+// betterLeader returns an in-sync replica whose node has a lower handicap than this one. It returns none that the
 // controller would take the leadership from again.
-func (h *Host) betterLeader(number uint32, inSync []string, handicap int) (replicaID string, ok bool) {
+func (h *Host) betterLeader(group transport.Group, inSync []string) (replicaID string, ok bool) {
 	view := h.cfg.Metadata.View()
-	s, ok := view.Shard(number)
-	if !ok || view.Scaling().ShrinkTo == h.cfg.NodeID {
+	number, isShard := group.Shard()
+	s, exists := view.Shard(number)
+	if isShard && !exists || view.Scaling().ShrinkTo == h.cfg.NodeID {
 		return "", false
 	}
 	better := slices.DeleteFunc(slices.Clone(inSync), func(id string) bool {
+		if !isShard {
+			n, registered := view.Node(fsm.NodeOf(id))
+			return !registered || n.State != fsm.NodeActive || !h.isBetter(n.ID, view.MetadataLeaderHandicap)
+		}
 		_, desired := s.Replica(id)
-		node := fsm.NodeOf(id)
-		return !desired || node == h.cfg.NodeID || !h.cfg.Alive(node) || view.LeaderHandicap(node, h.cfg.Fitness(node).Faults) >= handicap
+		return !desired || !h.isBetter(fsm.NodeOf(id), view.LeaderHandicap)
 	})
 	if len(better) == 0 {
 		return "", false
 	}
-	first := int(number) % len(better) // spreads the shards over equally good nodes
+	first := number % uint32(len(better)) // spreads the shards over equally good nodes
 	return slices.MinFunc(slices.Concat(better[first:], better[:first]), func(a, b string) int {
 		return cmp.Compare(h.successorRank(a), h.successorRank(b))
 	}), true
 }
 
-// successorRank implements replica.Config.SuccessorRank. Among nodes with the same handicap, it prefers active ones.
+// successorRank implements replica.Config.SuccessorRank. Among nodes with the same handicap, it prefers active ones, and
+// then those that are not recovering.
 func (h *Host) successorRank(replicaID string) int {
 	view := h.cfg.Metadata.View()
 	n, ok := view.Node(fsm.NodeOf(replicaID))
 	if !ok || !h.cfg.Alive(n.ID) {
 		return math.MaxInt
 	}
-	rank := 2 * view.LeaderHandicap(n.ID, h.cfg.Fitness(n.ID).Faults)
+	state := h.cfg.Fitness(n.ID)
+	rank := 4 * view.LeaderHandicap(n.ID, state.Faults)
 	if n.State != fsm.NodeActive {
+		rank += 2
+	}
+	if state.Phase != fitness.Trusted {
 		rank++
 	}
 	return rank

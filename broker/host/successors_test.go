@@ -7,6 +7,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
+	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
@@ -24,7 +25,7 @@ func TestSuccessors(t *testing.T) {
 		},
 	})
 	better := func(inSync ...string) string {
-		id, _ := h.betterLeader(0, inSync, meta.View().LeaderHandicap("n1", h.cfg.Fitness("n1").Faults))
+		id, _ := h.betterLeader(transport.Shard(0), inSync)
 		return id
 	}
 	require.Equal(t, "n3/r", better("n1/r", "n2/r", "n3/r"))

@@ -1,6 +1,10 @@
 package balancer
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/streamhouse/streamhouse/internal/fitness"
+)
 
 // transferLeader plans the best transfer of one leadership between two nodes, or the best swap of two, and reports
 // whether it found one. A transfer pauses a whole shard, so it must achieve at least half of what a move could.
@@ -42,7 +46,7 @@ func (p *planner) transferLeader(from, to *nodeModel) bool {
 func (p *planner) transferable(s *shardModel, to *nodeModel) bool {
 	_, inSync := p.groups[s.Shard].inSyncOn(to.id)
 	touched := slices.ContainsFunc(p.actions, func(a action) bool { return a.FromShard == s.Shard || a.ToShard == s.Shard })
-	fit := to.handicap <= s.node.handicap
+	fit := to.handicap <= s.node.handicap && p.nodes[to.id].fitness.Phase == fitness.Trusted
 	return inSync && fit && !touched && !s.hasPinned && s.hot == nil && p.now.Sub(p.history.transferredAt[s.Shard]) >= p.cooldown
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 const (
@@ -58,7 +59,7 @@ func (p *planner) possibleTransfers() map[string][]*Transfer {
 		}
 		healthy := p.healthyVoter(s)
 		for _, srv := range g.voters() {
-			fit := p.handicapOf(srv.ReplicaID) <= min(p.handicapOf(g.Leader), 0)
+			fit := p.handicapOf(srv.ReplicaID) <= min(p.handicapOf(g.Leader), 0) && !srv.Lagging && p.acceptsLeader(fsm.NodeOf(srv.ReplicaID))
 			if srv.ReplicaID != g.Leader && fit && healthy(srv.ReplicaID) && p.nodeUsable(fsm.NodeOf(srv.ReplicaID)) {
 				transfers[from] = append(transfers[from], &Transfer{Group: id, Leader: g.Leader, To: srv.ReplicaID, ForBalance: true})
 			}
@@ -71,6 +72,18 @@ func (p *planner) possibleTransfers() map[string][]*Transfer {
 		slices.SortStableFunc(list, func(a, b *Transfer) int { return cmp.Compare(p.tenure(b), p.tenure(a)) })
 	}
 	return transfers
+}
+
+// acceptsLeader reports whether a node's recovery allows it another leadership.
+func (p *planner) acceptsLeader(nodeID string) bool {
+	state := p.observed.Fitness[nodeID]
+	if state.Stuck || state.Phase == fitness.Waiting {
+		return false
+	}
+	return state.Phase == fitness.Trusted || !slices.ContainsFunc(p.view.Shards(), func(s *fsm.Shard) bool {
+		g := p.observed.group(GroupID(s.Number)) // A shard without a known leader may be electing this node.
+		return !g.Known() || fsm.NodeOf(g.Leader) == nodeID && g.LedFor < fitness.TrialInterval
+	})
 }
 
 // transferChain returns the shortest chain of transfers from source to a node that leads at least minImbalance fewer

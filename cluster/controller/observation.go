@@ -21,6 +21,8 @@ type Server struct {
 	CaughtUp bool
 	// Responded is set if the replica responded to a catch-up check.
 	Responded bool
+	// Lagging is set if the leader reports in-sync replicas, and this is not one of them.
+	Lagging bool
 }
 
 // Group is the state of a Raft group as reported by its leader.

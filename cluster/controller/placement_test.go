@@ -110,6 +110,32 @@ func TestLeadershipAvoidsNodesThatCannotServeIt(t *testing.T) {
 	}
 }
 
+func TestRecoveringNodeGetsOneLeaderAtATime(t *testing.T) {
+	s := bootScalable(t, 9, 2)
+	s.fitness = map[string]fitness.State{"n3": {Phase: fitness.Waiting}}
+	s.growTo(3)
+	s.converge()
+	require.Zero(t, s.leaderCounts()["n3"])
+
+	s.fitness["n3"] = fitness.State{Phase: fitness.OnTrial}
+	offered := func(change func(*Group)) bool {
+		o := s.observe()
+		for _, g := range o.Groups {
+			change(g)
+		}
+		return len(newPlanner(s.view(), o).plan()) > 0
+	}
+	require.False(t, offered(func(g *Group) {
+		for i := range g.Servers {
+			g.Servers[i].Lagging = true
+		}
+	}))
+	require.True(t, s.step())
+	require.Equal(t, 1, s.leaderCounts()["n3"])
+	require.False(t, offered(func(g *Group) { g.LedFor = fitness.TrialInterval - 1 }))
+	require.True(t, offered(func(g *Group) { g.LedFor = fitness.TrialInterval }))
+}
+
 func TestLeadersSpreadAmongEquallyFullNodes(t *testing.T) {
 	s := bootScalable(t, 6, 1)
 	s.fitness = map[string]fitness.State{"n1": diskFull, "n2": diskFull, "n3": diskFull}

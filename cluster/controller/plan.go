@@ -214,8 +214,8 @@ func (p *planner) remove(id GroupID, s Server, healthy func(replicaID string) bo
 	return true
 }
 
-// transfer plans a leader transfer to a healthy voter, preferring the lowest handicap and then the node that leads the
-// fewest shards. It returns false if no other voter is healthy.
+// transfer plans a leader transfer to a healthy voter, preferring the lowest handicap, then a node that is not
+// recovering, and then the node that leads the fewest shards. It returns false if no other voter is healthy.
 func (p *planner) transfer(id GroupID, healthy func(replicaID string) bool) bool {
 	g := p.observed.group(id)
 	leads := p.leaderCounts()
@@ -229,7 +229,11 @@ func (p *planner) transfer(id GroupID, healthy func(replicaID string) bool) bool
 		return false
 	}
 	slices.SortStableFunc(targets, func(a, b string) int {
-		return cmp.Or(cmp.Compare(p.handicapOf(a), p.handicapOf(b)), cmp.Compare(leads[fsm.NodeOf(a)], leads[fsm.NodeOf(b)]))
+		return cmp.Or(
+			cmp.Compare(p.handicapOf(a), p.handicapOf(b)),
+			falseFirst(!p.acceptsLeader(fsm.NodeOf(a)), !p.acceptsLeader(fsm.NodeOf(b))),
+			cmp.Compare(leads[fsm.NodeOf(a)], leads[fsm.NodeOf(b)]),
+		)
 	})
 	p.add(id, &Transfer{Group: id, Leader: g.Leader, To: targets[0], Fallbacks: targets[1:]})
 	return true

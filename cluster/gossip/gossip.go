@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/streamhouse/streamhouse/internal/certs"
-	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 const (
@@ -162,7 +161,7 @@ func (g *Gossip) IncarnationAlive(nodeID, incarnation string) bool {
 	return slices.ContainsFunc(g.table.alive(), func(m Member) bool { return m.NodeID == nodeID && m.Incarnation == incarnation })
 }
 
-// Changed returns a channel that is closed at the next change of Members.
+// Changed returns a channel that is closed at the next change of Members, other than of the figures in their fitness.
 func (g *Gossip) Changed() <-chan struct{} { return g.table.watch() }
 
 // Self returns this node as the others see it.
@@ -184,16 +183,6 @@ func (g *Gossip) SetRegistered() error {
 // SetRejectsWrites broadcasts whether this node's disk or log is full. It does nothing if that has not changed.
 func (g *Gossip) SetRejectsWrites(rejects bool) error {
 	return g.updateSelf(func(m *Member) { m.RejectsWrites = rejects })
-}
-
-// Fitness returns what a live node has announced about its fitness to lead.
-func (g *Gossip) Fitness(nodeID string) fitness.State {
-	m, _ := g.Member(nodeID)
-	var s fitness.State
-	if m.RejectsWrites {
-		s.Faults |= fitness.Of(fitness.WritesRejected)
-	}
-	return s
 }
 
 // SetLeaving broadcasts that this node is shutting down and must not become a leader.

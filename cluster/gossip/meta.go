@@ -11,6 +11,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 // A node describes itself in memberlist's metadata, which holds at most 512 bytes:
@@ -19,13 +20,13 @@ import (
 //	| version | flags | bootstrap expect | cluster id | zone | host |
 //	| 1 byte  | 1     | uvarint          | string     | str. | str. |
 //	+---------+-------+------------------+------------+------+------+
-//	| raft addr | unused    | unused    | gossip addr | start time |
-//	+-----------+-----------+-----------+-------------+------------+
+//	| raft addr | unused    | unused    | gossip addr | start time | fitness |
+//	+-----------+-----------+-----------+-------------+------------+---------+
 //
 // A string is a uvarint length followed by its bytes. An address is a string; if it starts with ":", the host field is
 // prepended. The unused addresses are empty, because client listeners are stored in the cluster's metadata. The start
-// time is an optional uvarint. Any bytes after it belong to later versions and are ignored. The node's name in
-// memberlist is "<node id>/<incarnation>".
+// time is an optional uvarint, and the fitness an optional string. Any bytes after them belong to later versions and are
+// ignored. The node's name in memberlist is "<node id>/<incarnation>".
 const (
 	metaVersion = 1
 
@@ -65,6 +66,8 @@ type Member struct {
 	StartedMs uint64
 	// BootstrapExpect is the number of fresh nodes that this node waits for before it bootstraps a cluster.
 	BootstrapExpect int
+
+	fitness fitness.State
 }
 
 func (m *Member) name() string { return m.NodeID + "/" + m.Incarnation }
@@ -113,9 +116,13 @@ func encodeMeta(m *Member) ([]byte, error) {
 	if len(b) > memberlist.MetaMaxSize {
 		return nil, fmt.Errorf("%w: got %d bytes; the limit is %d", ErrMetaTooLong, len(b), memberlist.MetaMaxSize)
 	}
-	// Addresses that fit in older versions must still fit, so the start time is omitted if it does not fit.
-	if longer := binary.AppendUvarint(b, m.StartedMs); m.StartedMs != 0 && len(longer) <= memberlist.MetaMaxSize {
-		return longer, nil
+	// Addresses that fit in older versions must still fit, so the optional fields are omitted if they do not.
+	started := binary.AppendUvarint(b, m.StartedMs)
+	if all := appendString(started, encodeFitness(&m.fitness)); m.fitness.Known && len(all) <= memberlist.MetaMaxSize {
+		return all, nil
+	}
+	if m.StartedMs != 0 && len(started) <= memberlist.MetaMaxSize {
+		return started, nil
 	}
 	return b, nil
 }
@@ -158,6 +165,7 @@ func decodeMember(name string, meta []byte) (Member, error) {
 	}
 	if len(d.b) > 0 {
 		m.StartedMs = d.uvarint()
+		m.fitness = decodeFitness(d.b)
 	}
 	if d.failed || expect > maxBootstrapExpect {
 		return Member{}, fmt.Errorf("%w: a field is truncated or out of range", errBadMeta)

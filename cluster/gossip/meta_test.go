@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 func TestMetaRoundTrip(t *testing.T) {
@@ -15,6 +17,10 @@ func TestMetaRoundTrip(t *testing.T) {
 		"one host": {
 			NodeID: "a", Incarnation: incarnation(1), ClusterID: "c", Zone: "z", Fresh: true, Registered: true, Leaving: true, BootstrapExpect: 3,
 			RaftAddr: long + ":1", GossipAddr: long + ":4", Failed: true, StartedMs: 1_700_000_000_000,
+			fitness: fitness.State{
+				Known: true, Faults: fitness.AllCauses, Phase: fitness.OnTrial, RecoversFrom: fitness.Of(fitness.Network), Relapses: 200,
+				Worried: true, Stuck: true, Figures: fitness.Figures{fitness.Pause: 1, fitness.LedKiB: 1 << 30},
+			},
 		},
 		"hosts differ": {
 			NodeID: "a", Incarnation: incarnation(1),

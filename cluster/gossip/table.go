@@ -61,8 +61,10 @@ func (t *table) updateSelf(change func(*Member)) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	if withoutFigures(self) != withoutFigures(t.self) {
+		t.notifyLocked()
+	}
 	t.self, t.meta = self, meta
-	t.notifyLocked()
 	return true, nil
 }
 
@@ -103,9 +105,12 @@ func (t *table) put(n *memberlist.Node) {
 		return
 	}
 	e := entry{Member: m, addr: nodeAddr(n)}
+	old := t.members[n.Name]
 	t.members[n.Name] = e
 	if m.NodeID == t.self.NodeID {
 		t.duplicates[n.Name] = e
+	} else if old.addr == e.addr && !old.moved && withoutFigures(old.Member) == withoutFigures(m) {
+		return
 	}
 	t.notifyLocked()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
 
@@ -71,6 +72,8 @@ type Config struct {
 	// SuccessorRank orders the replicas to which a leader that steps down offers its leadership, lowest first. It must
 	// not block, and may be nil.
 	SuccessorRank func(replicaID string) int
+	// Fitness returns what a node has announced about its fitness to lead. It must not block, and may be nil.
+	Fitness func(nodeID string) fitness.State
 	// RetainBytes is how much of the log is kept after a checkpoint.
 	RetainBytes int64
 	// LogCacheBytes limits the cache of recent entries. Default 16 MiB.

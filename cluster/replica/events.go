@@ -35,6 +35,8 @@ func (r *Replica) watchElections() {
 		switch data := o.Data.(type) {
 		case raft.LeaderObservation:
 			e.leaderChanged(data.LeaderID, o.Raft.CurrentTerm(), o.Raft.LastContact())
+		case raft.RaftState:
+			r.stateChanged(data, o.Raft.CurrentTerm())
 		case raft.RequestVoteRequest:
 			if data.LeadershipTransfer {
 				e.transferStarted(data.Term)

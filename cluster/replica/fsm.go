@@ -25,6 +25,8 @@ var _ raft.ConfigurationStore = (*watchedFSM)(nil)
 // Apply implements raft.FSM. If the entry could not be persisted, it returns that error, and the node is already
 // stopping.
 func (f *watchedFSM) Apply(l *raft.Log) any {
+	f.replica.vitals.applying.Store(l.Index)
+	defer f.replica.vitals.applied(l)
 	if f.syncErr == nil {
 		f.syncErr = f.replica.store.AwaitSync(nil, l.Index)
 	}

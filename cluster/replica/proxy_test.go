@@ -3,6 +3,7 @@ package replica
 import (
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 
@@ -22,6 +23,7 @@ type proxyNetwork struct {
 	conns      map[net.Conn][2]string
 	isolated   map[string]bool // by node
 	blackholed map[string]bool // by node
+	smallOnly  string          // the node whose links discard large writes
 	closed     bool
 }
 
@@ -59,6 +61,13 @@ func (w *proxyNetwork) blackhole(m *member) {
 	w.blackholed[m.node()] = true
 }
 
+// dropLarge discards the writes on a member's links that need more than one packet.
+func (w *proxyNetwork) dropLarge(m *member) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.smallOnly = m.node()
+}
+
 func (w *proxyNetwork) closeLocked(m *member) {
 	for c, ends := range w.conns {
 		if ends[0] == m.node() || ends[1] == m.node() {
@@ -87,7 +96,7 @@ type proxyConn struct {
 
 func (c proxyConn) Write(p []byte) (int, error) {
 	c.network.mu.Lock()
-	dropped := c.network.blackholed[c.ends[0]] || c.network.blackholed[c.ends[1]]
+	dropped := c.network.blackholed[c.ends[0]] || c.network.blackholed[c.ends[1]] || len(p) > 1400 && slices.Contains(c.ends[:], c.network.smallOnly)
 	c.network.mu.Unlock()
 	if dropped {
 		return len(p), nil

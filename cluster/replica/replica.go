@@ -29,6 +29,8 @@ type Replica struct {
 	transport    *transport.RaftTransport
 	heartbeats   *heartbeatGate
 	elections    electionRecorder
+	vitals       vitals
+	abstainUntil atomic.Pointer[time.Time] // see StepDown
 
 	configuration     atomic.Pointer[configuration] // the newest committed configuration; nil until one is known
 	applied           atomic.Uint64                 // index of the last command that the FSM has applied; see AppliedIndex
@@ -157,9 +159,10 @@ func (r *Replica) openFiles(log *slog.Logger) error {
 	return r.store.Verify(index, term)
 }
 
-// measureWrite adds the duration of a log write to Raft's metrics. The library's own timers stop when StoreLogs
-// returns, before the fsync.
+// measureWrite adds the duration of a log write to the vitals and to Raft's metrics. The library's own timers stop when
+// StoreLogs returns, before the fsync.
 func (r *Replica) measureWrite(took time.Duration) {
+	r.vitals.wrote(took)
 	key := []string{"raft", "log", "writeFollower"}
 	select {
 	case <-r.opened:

@@ -25,6 +25,7 @@ import (
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/pipenet"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
@@ -137,6 +138,8 @@ type group struct {
 	commit time.Duration
 	// hanging gives each member a hangingDisk.
 	hanging bool
+	// fitness is what every node announces.
+	fitness fitness.State
 }
 
 // newStableGroup returns an empty group. Its members open no sockets, so they can run on the virtual clock. On the real
@@ -185,7 +188,8 @@ func (m *member) start() error {
 		Dir: m.dir, Group: transport.Shard(1), ID: m.id, Addr: tr.Addr().String(), Store: m.store, FSM: m.fsm,
 		Transport: tr, Timeouts: Timeouts{m.group.heartbeat, m.group.heartbeat, m.group.heartbeat, cmp.Or(m.group.commit, 50*time.Millisecond)},
 		Fatal: func(err error) { m.t.Errorf("fatal: %v", err) }, RetainBytes: m.group.retainBytes, Disk: m.disk,
-		Reopen: func(error) { m.reopenRequested.Store(true) },
+		Reopen:  func(error) { m.reopenRequested.Store(true) },
+		Fitness: func(string) fitness.State { return m.group.fitness },
 		// Open reads the unused part of a segment too.
 		SegmentBytes: 1 << 20,
 	})

@@ -98,7 +98,7 @@ func (r *Replica) Status() Status {
 	st := Status{
 		ReplicaID: r.cfg.ID, State: r.state().String(), Term: term, LeaderReplicaID: leader,
 		LastIndex: r.store.OnDisk(r.raft.LastIndex()), CommitIndex: r.raft.CommitIndex(), AppliedIndex: r.AppliedIndex(),
-		ConfigurationIndex: conf.index, LogBytes: r.LogBytes(), Discarding: r.Discarding(), InSync: r.InSync(),
+		ConfigurationIndex: conf.index, LogBytes: r.LogBytes(), Discarding: r.Discarding(), InSync: r.InSync(), Stalled: r.Stalled(),
 	}
 	if newest := r.raft.GetConfiguration(); newest.Error() == nil {
 		st.ConfigurationCurrent = conf.index > 0 && st.AppliedIndex >= r.startupIndex && slices.Equal(conf.servers, newest.Configuration().Servers)

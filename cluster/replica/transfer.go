@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -111,6 +112,13 @@ func (r *Replica) recordTransfer(to raft.ServerID) bool {
 	return true
 }
 
+// transferredIn reports whether this replica has started a transfer in a term.
+func (r *Replica) transferredIn(term uint64) bool {
+	r.transfersMu.Lock()
+	defer r.transfersMu.Unlock()
+	return slices.Contains(slices.Collect(maps.Values(r.transfers)), term)
+}
+
 // callElection tells another server to start an election, and waits until this replica is no longer the leader. Unlike
 // the library's transfer, it does not block new entries, so the target may fall behind and lose the election. It fails
 // early if the target does not catch up within an election timeout.
@@ -124,6 +132,11 @@ func (r *Replica) callElection(ctx context.Context, rf *raft.Raft, to raft.Serve
 	if err != nil {
 		return fmt.Errorf("replica %s is at index %d and has not caught up to index %d: %w", to.ID, targetIndex, last, err)
 	}
+	return r.sendTimeoutNow(ctx, to)
+}
+
+// sendTimeoutNow tells another server to start an election, and waits until this replica is no longer the leader.
+func (r *Replica) sendTimeoutNow(ctx context.Context, to raft.Server) (err error) {
 	if !r.IsLeader() {
 		return raft.ErrNotLeader
 	}

@@ -10,11 +10,7 @@ import (
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
-const (
-	watchTick = time.Second
-	// stalledAfter is how long a leader's log write may take before leadership is moved to another replica.
-	stalledAfter = 4 * time.Second
-)
+const watchTick = time.Second
 
 // errStaleLastIndex is the reason for reopening a replica; see lastIndexIsStale.
 var errStaleLastIndex = errors.New("a snapshot replaced a longer log, and Raft's last index is stale")
@@ -28,8 +24,9 @@ func (r *Replica) watch() {
 		cancel()
 	})
 	staleChecks := 0
+	var at position
 	for pause.For(ctx, pause.Aligned(watchTick)) == nil {
-		if r.store.CurrentWriteDuration() >= stalledAfter && r.IsLeader() {
+		if at = r.checkProgress(ctx, at); r.Stalled() {
 			r.stepDownStalled(ctx)
 		}
 		if !r.lastIndexIsStale() {
@@ -43,18 +40,17 @@ func (r *Replica) watch() {
 	}
 }
 
-// stepDownStalled tells another replica to start an election because this leader's disk is stalled. Raft keeps sending
-// heartbeats during the stalled write, so no follower would start an election by itself. If the attempt fails, watch
-// retries it.
+// stepDownStalled replaces a leader that makes no progress. Its heartbeats need neither the disk, nor Raft's main loop, nor
+// large packets, so no follower would start an election by itself. If the attempt fails, watch retries it.
 func (r *Replica) stepDownStalled(ctx context.Context) {
-	others, err := r.otherVoters()
-	if err != nil || len(others) == 0 {
-		return
+	cause := "commits are stalled"
+	if r.store.CurrentWriteDuration() >= watchTick {
+		cause = "write to the Raft log is stalled"
 	}
-	r.log.Warn("write to the Raft log is stalled; transferring leadership", "seconds", int(r.store.CurrentWriteDuration().Seconds()))
-	err = r.tryEachVoter(ctx, others, func(ctx context.Context, s raft.Server) error { return r.callElection(ctx, r.raft, s) })
-	if err != nil && ctx.Err() == nil && r.IsLeader() {
-		r.log.Warn("failed to transfer leadership away from a stalled disk; retrying", "error", err)
+	if err := r.StepDown(ctx); err == nil {
+		r.log.Warn("stepped down as the leader", "reason", cause)
+	} else if ctx.Err() == nil && !errors.Is(err, ErrNoSuccessor) {
+		r.log.Warn("failed to step down as the leader; retrying", "reason", cause, "error", err)
 	}
 }
 

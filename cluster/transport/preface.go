@@ -26,6 +26,7 @@ type kind byte
 const (
 	kindRaft kind = 1
 	kindRPC  kind = 2
+	kindEcho kind = 3
 )
 
 // prefaceStatus is the receiver's response to a preface.
@@ -104,7 +105,7 @@ func readPreface(r io.Reader) (preface, error) {
 		return preface{}, ErrVersion
 	}
 	p := preface{kind: kind(fixed[4]), group: Group{int64(binary.BigEndian.Uint64(fixed[5:]))}}
-	if p.kind != kindRaft && p.kind != kindRPC {
+	if p.kind != kindRaft && p.kind != kindRPC && p.kind != kindEcho {
 		return preface{}, errPreface
 	}
 	var err error

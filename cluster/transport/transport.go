@@ -85,10 +85,11 @@ func (c *Config) setDefaults() {
 
 // Transport accepts and dials the connections between nodes. It is safe for concurrent use.
 type Transport struct {
-	cfg Config
-	log *slog.Logger
-	lis net.Listener
-	rpc *connListener
+	cfg    Config
+	log    *slog.Logger
+	lis    net.Listener
+	rpc    *connListener
+	echoes *connListener
 
 	corruptRequests prometheus.Counter
 
@@ -115,7 +116,7 @@ func Listen(ctx context.Context, cfg Config) (*Transport, error) {
 		return nil, fmt.Errorf("listen for other nodes: %w", err)
 	}
 	return &Transport{
-		cfg: cfg, log: log.With("logger", "transport"), lis: cfg.TLS.Listener(lis), rpc: newConnListener(lis.Addr(), nil),
+		cfg: cfg, log: log.With("logger", "transport"), lis: cfg.TLS.Listener(lis), rpc: newConnListener(lis.Addr(), nil), echoes: newConnListener(lis.Addr(), nil),
 		streams: make(map[Group]*stream), handshaking: make(map[net.Conn]struct{}), corruptRequests: newCorruptRequests(cfg.Registerer),
 	}, nil
 }
@@ -139,6 +140,8 @@ func (t *Transport) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = t.Close() })
 	defer stop()
 	defer t.wg.Wait()
+	t.wg.Go(t.serveEchoes)
+	defer func() { _ = t.echoes.Close() }()
 	handshakes := connlimit.Limiter{Total: maxHandshakes, PerHost: maxHandshakes / 4}
 	for {
 		conn, err := t.lis.Accept()
@@ -232,6 +235,9 @@ func (t *Transport) route(p preface) (*connListener, prefaceStatus) {
 	}
 	if p.kind == kindRPC {
 		return t.rpc, accepted
+	}
+	if p.kind == kindEcho {
+		return t.echoes, accepted
 	}
 	s := t.streams[p.group]
 	if s == nil {

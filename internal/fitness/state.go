@@ -25,7 +25,18 @@ type State struct {
 	RecoversFrom Causes
 	// Relapses counts how often the node has failed again soon after a recovery.
 	Relapses uint8
+
+	// Worried means that one of the node's signs is over its limit, whoever is at fault.
+	Worried bool
+	// Stuck means that the node's process, disk, network or commits have just stood still for a Tick, whoever is at fault.
+	// It could not take over from a stalled leader.
+	Stuck bool
+	// Figures holds pessimistic values of the signs while any node is worried.
+	Figures Figures
 }
 
 // Fit reports whether the node has neither a known fault nor a recovery in progress.
 func (s State) Fit() bool { return s.Faults == 0 && s.Phase == Trusted }
+
+// DoubtsStore reports whether the node needs its peers to probe the object store.
+func (s State) DoubtsStore() bool { return s.Worried && s.Figures[StoreProbe] >= millis(StoreTimeout) }

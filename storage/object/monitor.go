@@ -84,6 +84,13 @@ func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	return m.uploads.problem(time.Now())
 }
 
+// Failing reports whether the node's requests, or only its uploads, have been failing for a few seconds. It sends no request.
+func (m *Monitor) Failing() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.failingSince.IsZero() && time.Since(m.failingSince) >= unavailableAfter || m.uploads.problem(time.Now()) != nil
+}
+
 // isCanceled reports whether the caller canceled an attempt, which says nothing about the store. The idle timeout also
 // cancels, but means that the store hangs.
 func isCanceled(ctx context.Context) bool {

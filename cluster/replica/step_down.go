@@ -1,0 +1,49 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// abstainTimeouts is for how many election timeouts a replica does not campaign after StepDown.
+const abstainTimeouts = 5
+
+// StepDown makes the other voters elect a leader among themselves. Unlike a transfer, it needs neither Raft's main loop
+// nor the replication of any entry, and it has the effect of a crash on the entries that are not committed.
+//
+// It returns ErrNoSuccessor unless the other voters have a quorum that responds and is not stuck too, because the election
+// would then only add to the outage.
+func (r *Replica) StepDown(ctx context.Context) error {
+	others, err := r.otherVoters()
+	if err != nil {
+		return err
+	}
+	quorum := (len(others)+1)/2 + 1
+	others = slices.DeleteFunc(others, func(s raft.Server) bool {
+		return time.Since(r.transport.FollowedAt(s.ID)) > 2*r.cfg.Timeouts.Heartbeat || r.cfg.Fitness != nil && r.cfg.Fitness(nodeOf(s.ID)).Stuck
+	})
+	if len(others) < quorum {
+		return fmt.Errorf("%s: %w", r.cfg.Group, ErrNoSuccessor)
+	}
+	// The successor cannot count on this replica's vote, so it needs the longest log among the others.
+	slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(r.lagOf(a.ID), r.lagOf(b.ID)) })
+	r.abstainUntil.Store(new(time.Now().Add(abstainTimeouts * r.cfg.Timeouts.Election)))
+	return r.Await(ctx, func(*raft.Raft) raft.Future {
+		return future(func() error { return r.tryEachVoter(ctx, others, r.sendTimeoutNow) })
+	})
+}
+
+// RequestPreVote implements raft.WithPreVote. A replica that has stepped down has the longest log, and would win again if
+// the first election fails. For a while, its requests therefore count as rejected.
+func (t alignedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if until := t.replica.abstainUntil.Load(); until != nil && time.Now().Before(*until) {
+		*resp = raft.RequestPreVoteResponse{}
+		return nil
+	}
+	return t.RaftTransport.RequestPreVote(id, target, args, resp)
+}

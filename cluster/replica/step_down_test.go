@@ -1,0 +1,94 @@
+package replica
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/internal/fitness"
+)
+
+// stallCommits starts a group whose leader can send heartbeats, but not its newest entry.
+func stallCommits(t *testing.T, g *group) (sick *member, rest []*member) {
+	t.Helper()
+	g.network = newProxyNetwork(t, g)
+	members := g.grow(t, 3, WAL)
+	apply(t, members, "a")
+	sick = leader(t, members)
+	g.network.dropLarge(sick)
+	sick.replica.Raft().Apply([]byte(strings.Repeat("x", 4000)), 0)
+	return sick, without(members, sick)
+}
+
+func sampleOf(m *member) (s fitness.Sample) {
+	m.replica.Sample(&s)
+	return s
+}
+
+func TestLeaderThatCannotCommitIsReplaced(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		sick, rest := stallCommits(t, newStableGroup(1<<20))
+		advanceClock(fitness.StalledAfter + 2*watchTick)
+		require.True(t, rest[0].replica.IsLeader() || rest[1].replica.IsLeader())
+		require.True(t, sampleOf(sick).LostLeadership)
+		apply(t, rest, "b")
+		requireEntries(t, sick, "a", "b")
+	})
+}
+
+func TestStalledLeaderStaysIfTheOthersAreStuckToo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := newStableGroup(1 << 20)
+		g.fitness.Stuck = true
+		sick, _ := stallCommits(t, g)
+		term := sick.replica.LedTerm()
+		advanceClock(30 * time.Second)
+		require.Equal(t, term, sick.replica.LedTerm())
+		require.True(t, sick.replica.Status().Stalled)
+	})
+}
+
+// No entry is pending here, because a main loop that is stuck appends none.
+func TestLeaderWithStuckMainLoopIsReplaced(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		members := newStableGroup(1<<20).grow(t, 3, WAL)
+		apply(t, members, "a")
+		sick := leader(t, members)
+		rest := without(members, sick)
+		release := make(chan struct{})
+		defer close(release)
+		sick.replica.Raft().RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+			if _, onMainLoop := o.Data.(raft.RequestVoteRequest); onMainLoop {
+				<-release
+			}
+			return false
+		}))
+		go func() { // It ends when the replica closes.
+			_ = rest[0].replica.transport.RequestVote(raft.ServerID(sick.id), sick.replica.transport.LocalAddr(),
+				&raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, &raft.RequestVoteResponse{})
+		}()
+		advanceClock(fitness.StalledAfter + 4*watchTick)
+		require.False(t, sick.replica.IsLeader())
+		apply(t, rest, "b")
+		require.GreaterOrEqual(t, int64(sampleOf(sick).Figures[fitness.Commit]), fitness.StalledAfter.Milliseconds())
+	})
+}
+
+func TestIdleLeaderStaysAndTransferIsNoLoss(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		members := newStableGroup(1<<20).grow(t, 3, WAL)
+		l := leader(t, members)
+		advanceClock(30 * time.Second)
+		require.True(t, l.replica.IsLeader())
+		require.NoError(t, l.replica.HandOver(t.Context()))
+		require.False(t, sampleOf(l).LostLeadership)
+	})
+}

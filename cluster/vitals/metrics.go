@@ -1,0 +1,44 @@
+package vitals
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/streamhouse/streamhouse/internal/fitness"
+)
+
+// registerMetrics exports the state that the node announces, so that the alerts agree with the status.
+func registerMetrics(cfg *Config) {
+	f := promauto.With(cfg.Registerer)
+	state := func() fitness.State { return cfg.Gossip.Fitness(cfg.NodeID) }
+	for _, cause := range (fitness.AllCauses &^ fitness.Of(fitness.LostLeadership)).List() {
+		f.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "streamhouse_node_unfit", Help: "Whether the node is unfit to lead for this cause (1) or not (0).",
+			ConstLabels: prometheus.Labels{"cause": cause.String()},
+		}, func() float64 { return oneIf(state().Faults.Has(cause)) })
+	}
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "streamhouse_node_recovering", Help: "Whether the node gets no leaderships, or one at a time, after a fault (1) or not (0).",
+	}, func() float64 { return oneIf(state().Phase != fitness.Trusted) })
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "streamhouse_node_relapses", Help: "Number of times in a row that the node has failed again soon after a recovery.",
+	}, func() float64 { return float64(state().Relapses) })
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "streamhouse_node_cordoned", Help: "Whether an operator keeps leaders off the node (1) or not (0).",
+	}, func() float64 { return oneIf(cfg.Cordoned()) })
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "streamhouse_raft_groups_stalled", Help: "Number of Raft groups that the node leads and that make no progress although they have work.",
+	}, func() (stalled float64) {
+		for _, r := range cfg.Replicas() {
+			stalled += oneIf(r.Stalled())
+		}
+		return stalled
+	})
+}
+
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,128 @@
+package vitals
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/streamhouse/streamhouse/cluster/gossip"
+	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/fitness"
+	"github.com/streamhouse/streamhouse/internal/pause"
+	"github.com/streamhouse/streamhouse/storage/object"
+)
+
+// Config configures a Monitor. All fields are required unless noted otherwise, and no function may block.
+type Config struct {
+	NodeID    string
+	Gossip    *gossip.Gossip
+	Transport *transport.Transport
+	// Replicas returns the node's running replicas, including that of the metadata group.
+	Replicas func() []*replica.Replica
+	// Lease is Raft's leader lease.
+	Lease time.Duration
+	// Bucket is the object store without retries, and StoreFailing reports whether the node's requests to it fail.
+	Bucket       object.Bucket
+	StoreFailing func() bool
+	// Cordoned reports whether an operator keeps leaders off the node.
+	Cordoned func() bool
+	Logger   *slog.Logger
+	// Events and Registerer may be nil.
+	Events     *events.Log
+	Registerer prometheus.Registerer
+}
+
+// Monitor assesses the node once in each fitness.Tick.
+type Monitor struct {
+	cfg Config
+
+	mu          sync.Mutex
+	links       fitness.Figures // guarded by mu; the echoes since the last tick
+	unreachable map[string]bool // guarded by mu; by node id, as of the last round of echoes
+	store       fitness.Figures // guarded by mu; the last probe, for as long as the store is being probed
+}
+
+// New returns a monitor; Run starts it.
+func New(cfg Config) *Monitor {
+	registerMetrics(&cfg)
+	return &Monitor{cfg: cfg}
+}
+
+// Run measures and announces until ctx is done, then waits for its goroutines and returns nil.
+func (m *Monitor) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { m.probeLinks(ctx) })
+	wg.Go(func() { m.probeStore(ctx) })
+	assessor := fitness.NewAssessor(m.cfg.Lease)
+	var last fitness.State
+	for due := time.Now(); ctx.Err() == nil; {
+		sample, peers := m.sample(time.Since(due))
+		state := assessor.Assess(time.Now(), sample, peers)
+		if err := m.cfg.Gossip.SetFitness(state); err != nil {
+			m.cfg.Logger.Warn("failed to announce the node's fitness; retrying", "error", err)
+		}
+		m.report(last, state)
+		last, due = state, time.Now().Add(pause.Aligned(fitness.Tick))
+		_ = pause.For(ctx, time.Until(due)) // The loop condition checks ctx.
+	}
+	return nil
+}
+
+func (m *Monitor) sample(late time.Duration) (s fitness.Sample, peers []fitness.Peer) {
+	s.RejectsWrites = m.cfg.Gossip.Self().RejectsWrites
+	s.Figures.Observe(fitness.Pause, late)
+	for _, r := range m.cfg.Replicas() {
+		r.Sample(&s)
+	}
+	members := m.peers()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s.Add(fitness.Sample{Figures: m.links})
+	s.Add(fitness.Sample{Figures: m.store})
+	m.links = fitness.Figures{}
+	for _, p := range members {
+		peers = append(peers, fitness.Peer{State: p.Fitness(), Unreachable: m.unreachable[p.NodeID]})
+	}
+	return s, peers
+}
+
+// peers returns the other live nodes that assess themselves. Only they respond to echoes.
+func (m *Monitor) peers() []gossip.Member {
+	return slices.DeleteFunc(m.cfg.Gossip.Members(), func(p gossip.Member) bool {
+		return p.NodeID == m.cfg.NodeID || p.Leaving || p.Failed || !p.Fitness().Known
+	})
+}
+
+// anyNode reports whether a live node, which may be this one, has announced a matching state.
+func (m *Monitor) anyNode(matches func(fitness.State) bool) bool {
+	return slices.ContainsFunc(m.cfg.Gossip.Members(), func(p gossip.Member) bool { return matches(p.Fitness()) })
+}
+
+// report logs a change of the node's fitness. A full disk has its own lines and events.
+func (m *Monitor) report(last, state fitness.State) {
+	event := events.Event{Kind: events.KindNode, Node: m.cfg.NodeID}
+	switch {
+	case state.Faults&^last.Faults&^fitness.Of(fitness.WritesRejected) != 0:
+		f := state.Figures
+		m.cfg.Logger.Warn("node is unfit to lead", "causes", state.Faults.String(), "pause_ms", f[fitness.Pause],
+			"disk_write_ms", f[fitness.DiskWrite], "echo_ms", f[fitness.BestLink], "commit_ms", f[fitness.Commit])
+		event.Severity, event.Message = events.Error, fmt.Sprintf("Node %s is unfit to lead: %s.", m.cfg.NodeID, state.Faults.Description())
+	case state.Phase == fitness.Waiting && last.Phase != fitness.Waiting:
+		m.cfg.Logger.Info("node waits before it accepts leaderships again", "causes", state.RecoversFrom.String(), "relapses", state.Relapses)
+		return
+	case state.Phase == fitness.OnTrial && last.Phase != fitness.OnTrial:
+		m.cfg.Logger.Info("node accepts leaderships again, one at a time")
+		event.Message = fmt.Sprintf("Node %s accepts leaderships again, one at a time.", m.cfg.NodeID)
+	default:
+		return
+	}
+	m.cfg.Events.Record(event)
+}

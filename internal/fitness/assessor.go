@@ -1,0 +1,204 @@
+package fitness
+
+import (
+	"slices"
+	"time"
+)
+
+// A slow leader may be sick, but it may also have slow followers, too much work, or an object store that is down for
+// everyone. Moving its leaderships helps only in the first case. No fixed threshold tells these cases apart, so a node
+// compares itself with its peers:
+//
+//  1. A node whose sign repeatedly exceeds its limit becomes worried, and announces that with its figures.
+//  2. While any node is worried, all nodes announce their figures. A healthy cluster announces none.
+//  3. A node has a fault once its typical value has been over the limit, and margin times the pessimistic value of
+//     its peers, for the confirmation time.
+//  4. The fault ends when the sign is below the limit again, or the peers are as bad.
+//
+// Each node judges only itself. The rejected alternative, a controller that judges all nodes, fails when the sick node is
+// the controller.
+const (
+	// Tick is the interval between two samples.
+	Tick = time.Second
+	// StalledAfter is how long a disk or a Raft group may stand still before it counts as stalled.
+	StalledAfter = 4 * time.Second
+	// StoreTimeout limits a probe of the object store.
+	StoreTimeout = 5 * time.Second
+
+	// slowWrite is the limit of DiskWrite, and minSlowDelay the lowest limit of Pause, BestLink and Commit.
+	slowWrite    = 50 * time.Millisecond
+	minSlowDelay = 200 * time.Millisecond
+	margin       = 4
+	// confirmTicks gives the peers time to measure and announce. A probe of the store takes longer.
+	confirmTicks      = 3
+	storeConfirmTicks = 10
+	// busyKiB is the lowest rate for each tick that can explain a delay.
+	busyKiB = 4 << 10
+)
+
+// Sample is what a node has measured during one Tick.
+type Sample struct {
+	Figures Figures
+	// DiskStalled means that a write has been in flight for StalledAfter.
+	DiskStalled bool
+	// RejectsWrites means that the disk or the log is full.
+	RejectsWrites bool
+	// LostLeadership means that a leadership ended without a transfer.
+	LostLeadership bool
+}
+
+// Add merges the measurements of another part of the node.
+func (s *Sample) Add(part Sample) {
+	for sign := range signCount {
+		if sign == AppliedKiB || sign == LedKiB {
+			s.Figures[sign] += part.Figures[sign]
+		} else {
+			s.Figures[sign] = max(s.Figures[sign], part.Figures[sign])
+		}
+	}
+	s.DiskStalled = s.DiskStalled || part.DiskStalled
+	s.RejectsWrites = s.RejectsWrites || part.RejectsWrites
+	s.LostLeadership = s.LostLeadership || part.LostLeadership
+}
+
+// Peer is another live node.
+type Peer struct {
+	State
+	// Unreachable means that this node's last echo to the peer failed.
+	Unreachable bool
+}
+
+// Assessor derives a node's State from its samples. It is not safe for concurrent use.
+type Assessor struct {
+	limits  Figures
+	history [signCount]series
+	// faults holds the causes that this node is known not to share with its peers.
+	faults Causes
+	// outlying counts the consecutive ticks in which the node has stood out from its peers.
+	outlying [causeCount]int
+	// inherited is set while commits are slow under the work that made another node slow before.
+	inherited bool
+	recovery  recovery
+}
+
+// SlowDelay returns the delay that counts as slow. It grows with Raft's lease, which operators raise for slow networks.
+func SlowDelay(lease time.Duration) time.Duration { return max(minSlowDelay, lease*2/5) }
+
+// EchoTimeout returns the time after which an echo has failed.
+func EchoTimeout(lease time.Duration) time.Duration { return 5 * SlowDelay(lease) }
+
+// NewAssessor returns the assessor of a node that has just started.
+func NewAssessor(lease time.Duration) *Assessor {
+	slow := millis(SlowDelay(lease))
+	return &Assessor{limits: Figures{
+		Pause: slow, DiskWrite: millis(slowWrite), BestLink: slow, WorstLink: millis(EchoTimeout(lease)), StoreProbe: millis(StoreTimeout), Commit: slow,
+	}}
+}
+
+// Assess adds the sample of one Tick, and returns the state to announce.
+func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
+	a.record(s.Figures)
+	var evident Causes // These need no comparison to be true.
+	if s.DiskStalled && s.Figures[Pause] < millis(Tick) {
+		evident |= Of(DiskStalled)
+	}
+	if s.RejectsWrites {
+		evident |= Of(WritesRejected)
+	}
+	for _, c := range []Cause{DiskStalled, WritesRejected} {
+		alone := evident.Has(c) && slices.ContainsFunc(peers, func(p Peer) bool { return !p.Faults.Has(c) })
+		if a.confirm(c, alone, confirmTicks); !evident.Has(c) {
+			a.faults &^= Of(c)
+		}
+	}
+	a.inherited = a.history[Commit].repeated() >= a.limits[Commit] &&
+		(a.inherited || slices.ContainsFunc(peers, func(p Peer) bool { return (p.Faults | p.RecoversFrom).Has(CommitsSlow) }))
+	for _, r := range rules {
+		a.judge(r, peers)
+	}
+	state := State{Known: true, Faults: a.rootCauses(a.faults | evident)}
+	setbacks := a.rootCauses(a.faults)
+	if setbacks == 0 && s.LostLeadership {
+		setbacks = Of(LostLeadership)
+	}
+	a.recovery.update(now, setbacks, &state)
+	a.describe(&state, peers)
+	return state
+}
+
+func (a *Assessor) record(f Figures) {
+	if f[Pause] >= millis(Tick) {
+		// Everything else that was in flight includes the pause. The pause also stands for a tick that it has swallowed.
+		f = Figures{Pause: f[Pause]}
+		a.history[Pause].add(f[Pause])
+	}
+	for sign, v := range f {
+		a.history[sign].add(v)
+	}
+}
+
+// judge starts or ends the fault of one rule.
+func (a *Assessor) judge(r rule, peers []Peer) {
+	own, limit := &a.history[r.sign], a.limits[r.sign]
+	witnesses := slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Figures == Figures{} })
+	baseline, known := r.baseline(a, witnesses)
+	if !a.faults.Has(r.cause) {
+		a.confirm(r.cause, known && own.typical() >= max(limit, margin*baseline), r.confirmTicks)
+		return
+	}
+	if own.repeated() < limit {
+		a.faults, *own = a.faults&^Of(r.cause), series{} // This history would hide the same fault on another node.
+	} else if known && own.repeated() <= baseline {
+		a.faults &^= Of(r.cause)
+	}
+}
+
+// confirm adds a fault once the node has stood out for the given number of ticks in a row.
+func (a *Assessor) confirm(c Cause, standsOut bool, ticks int) {
+	if a.outlying[c]++; !standsOut {
+		a.outlying[c] = 0
+	} else if a.outlying[c] >= ticks {
+		a.faults, a.outlying[c] = a.faults|Of(c), 0
+	}
+}
+
+// rootCauses removes the faults that another one explains, and renames a delay that amounts to a stall.
+func (a *Assessor) rootCauses(faults Causes) Causes {
+	for cause, explained := range [...]Causes{
+		DiskStalled: Of(DiskSlow, CommitsSlow),
+		Starved:     Of(Network, DiskSlow, PeerUnreachable, CommitsSlow),
+		Network:     Of(PeerUnreachable, CommitsSlow),
+		DiskSlow:    Of(CommitsSlow),
+	} {
+		if faults.Has(Cause(cause)) {
+			faults &^= explained
+		}
+	}
+	if faults.Has(DiskSlow) && a.history[DiskWrite].repeated() >= millis(StalledAfter) {
+		faults ^= Of(DiskSlow, DiskStalled)
+	}
+	if faults.Has(CommitsSlow) && a.history[Commit].repeated() >= millis(StalledAfter) {
+		faults ^= Of(CommitsSlow, CommitsStalled)
+	}
+	return faults
+}
+
+// describe fills in what the peers need for their own comparison.
+func (a *Assessor) describe(state *State, peers []Peer) {
+	var figures Figures
+	for sign := range signCount {
+		own, limit := &a.history[sign], a.limits[sign]
+		if v := own.pessimistic(); v > 0 {
+			figures[sign] = max(coarse(v), limit/margin) // Smaller values make no difference to any rule.
+		}
+		if limit == 0 {
+			continue
+		}
+		stuck := own.current() >= max(limit, millis(Tick))
+		state.Worried = state.Worried || stuck || own.repeated() >= limit
+		state.Stuck = state.Stuck || stuck && sign != WorstLink && sign != StoreProbe
+	}
+	if state.Worried || slices.ContainsFunc(peers, func(p Peer) bool { return p.Worried }) {
+		state.Figures = figures
+	}
+}

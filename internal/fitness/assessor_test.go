@@ -1,0 +1,192 @@
+package fitness
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// model is a cluster of three assessors. Gossip takes one tick.
+type model struct {
+	now       time.Time
+	assessors [3]*Assessor
+	states    [3]State
+	// cut holds the pairs of nodes that cannot reach each other, the lower number first.
+	cut [][2]int
+	// frozen, if positive, is a node that has crashed, but that gossip still lists.
+	frozen int
+	// blamed holds every fault that a node has ever had.
+	blamed [3]Causes
+}
+
+func newModel() *model {
+	m := &model{now: time.Unix(1e9, 0)}
+	for i := range m.assessors {
+		m.assessors[i] = NewAssessor(500 * time.Millisecond)
+	}
+	m.run(historyTicks, healthy)
+	return m
+}
+
+func healthy(int) Sample { return Sample{} }
+
+func only(node int, s Sample) func(int) Sample {
+	return func(i int) Sample {
+		if i == node {
+			return s
+		}
+		return Sample{}
+	}
+}
+
+// run adds the symptoms to the measurements of healthy nodes for some ticks.
+func (m *model) run(ticks int, symptoms func(node int) Sample) {
+	for range ticks {
+		m.now = m.now.Add(Tick)
+		gossiped := m.states
+		for i, a := range m.assessors {
+			if i > 0 && i == m.frozen {
+				continue
+			}
+			s := Sample{Figures: Figures{Pause: 1, DiskWrite: 3, BestLink: 1, WorstLink: 1, StoreProbe: 1, Commit: 5, AppliedKiB: 300, LedKiB: 100}}
+			s.Add(symptoms(i))
+			var peers []Peer
+			for j, state := range gossiped {
+				cut := slices.Contains(m.cut, [2]int{min(i, j), max(i, j)})
+				if cut {
+					s.Figures[WorstLink] = 1000
+				}
+				if j != i {
+					peers = append(peers, Peer{State: state, Unreachable: cut})
+				}
+			}
+			m.states[i] = a.Assess(m.now, s, peers)
+			m.blamed[i] |= m.states[i].Faults
+		}
+	}
+}
+
+// until returns how long the cluster has to be healthy before node 0 reaches a phase.
+func (m *model) until(t *testing.T, phase Phase) time.Duration {
+	t.Helper()
+	start := m.now
+	for m.states[0].Phase != phase {
+		require.Less(t, m.now.Sub(start), time.Hour)
+		m.run(1, healthy)
+	}
+	return m.now.Sub(start)
+}
+
+var symptomsOf = map[Cause]Sample{
+	DiskStalled:      {DiskStalled: true, Figures: Figures{DiskWrite: 9000, Commit: 9000}},
+	WritesRejected:   {RejectsWrites: true},
+	Starved:          {DiskStalled: true, Figures: Figures{Pause: 2000, DiskWrite: 2700, BestLink: 1000, WorstLink: 1000}},
+	Network:          {Figures: Figures{BestLink: 600, WorstLink: 600, Commit: 600}},
+	DiskSlow:         {Figures: Figures{DiskWrite: 300, Commit: 300}},
+	StoreUnavailable: {Figures: Figures{StoreProbe: 5000}},
+	CommitsStalled:   {Figures: Figures{Commit: 9000}},
+	CommitsSlow:      {Figures: Figures{Commit: 400}},
+}
+
+func TestSickNodeNamesItsRootCause(t *testing.T) {
+	for cause, s := range symptomsOf {
+		t.Run(cause.String(), func(t *testing.T) {
+			m := newModel()
+			require.Equal(t, State{Known: true}, m.states[0], "a healthy cluster announces no figures")
+			m.run(6, only(0, s))
+			if cause == StoreUnavailable {
+				m.run(storeConfirmTicks, only(0, s))
+			}
+			require.Equal(t, Of(cause), m.states[0].Faults)
+			m.run(100, only(0, s))
+			require.Equal(t, [3]Causes{Of(cause)}, m.blamed)
+			require.LessOrEqual(t, m.until(t, Waiting), 5*Tick)
+			require.Equal(t, Of(cause), m.states[0].RecoversFrom)
+
+			if cause != CommitsSlow {
+				m.run(6+storeConfirmTicks, only(1, s))
+				require.Equal(t, Of(cause), m.states[1].Faults, "the first node's history must not hide the next fault")
+			}
+		})
+	}
+}
+
+// A shared fault starts and ends at different times on each node, and may flicker.
+func TestSharedFaultBlamesNoNode(t *testing.T) {
+	for cause, s := range symptomsOf {
+		t.Run(cause.String(), func(t *testing.T) {
+			m, random := newModel(), rand.New(rand.NewPCG(1, uint64(cause)))
+			m.run(1, only(0, s))
+			m.run(60, func(int) Sample { return s })
+			m.run(1, only(1, s))
+			m.run(10, healthy)
+			for _, state := range m.states {
+				require.True(t, state.Fit(), "%+v", state)
+			}
+			m.run(3600, func(int) Sample { return []Sample{s, {}, {}}[random.IntN(3)] })
+			for _, blamed := range m.blamed {
+				require.Empty(t, (blamed &^ Of(DiskStalled, WritesRejected)).List())
+			}
+		})
+	}
+}
+
+func TestHiccupIsNoFault(t *testing.T) {
+	m := newModel()
+	m.run(1, only(0, Sample{Figures: Figures{Pause: 7000}}))
+	m.run(2, only(0, Sample{Figures: Figures{DiskWrite: 900, Commit: 900, BestLink: 1000}}))
+	m.run(20, healthy)
+	require.Zero(t, m.blamed)
+}
+
+func TestLeaderIsNotBlamedForSlowFollowers(t *testing.T) {
+	m := newModel()
+	m.run(60, func(i int) Sample {
+		return []Sample{symptomsOf[CommitsSlow], {Figures: Figures{DiskWrite: 400}}}[min(i, 1)]
+	})
+	require.Zero(t, m.blamed)
+}
+
+func TestBusiestNodeIsNotSick(t *testing.T) {
+	m := newModel()
+	m.run(60, only(0, Sample{Figures: Figures{Commit: 900, DiskWrite: 200, AppliedKiB: 90_000, LedKiB: 90_000}}))
+	require.Zero(t, m.blamed)
+}
+
+func TestDelayThatFollowsTheWorkMovesItOnce(t *testing.T) {
+	m := newModel()
+	m.run(8, only(0, symptomsOf[CommitsSlow]))
+	m.run(3600, only(1, symptomsOf[CommitsSlow]))
+	require.Equal(t, [3]Causes{Of(CommitsSlow)}, m.blamed)
+}
+
+func TestCutLinkHandicapsBothEnds(t *testing.T) {
+	m := newModel()
+	m.cut = [][2]int{{0, 1}}
+	m.run(6, healthy)
+	require.Equal(t, [3]Causes{Of(PeerUnreachable), Of(PeerUnreachable)}, m.blamed)
+}
+
+func TestCrashedPeerIsNoCutLink(t *testing.T) {
+	m := newModel()
+	m.run(5, func(int) Sample { return symptomsOf[DiskSlow] }) // The last announcement of the node says that its links are fine.
+	m.frozen, m.cut = 2, [][2]int{{0, 2}, {1, 2}}
+	m.run(60, healthy)
+	require.Zero(t, m.blamed)
+}
+
+func TestWaitGrowsWithEachRelapse(t *testing.T) {
+	m, lost := newModel(), only(0, Sample{LostLeadership: true})
+	for relapses, want := range []time.Duration{15 * time.Second, time.Minute, 4 * time.Minute, 16 * time.Minute, 16 * time.Minute} {
+		m.run(3, lost)
+		require.Equal(t, State{Known: true, Phase: Waiting, RecoversFrom: Of(LostLeadership), Relapses: uint8(relapses)}, m.states[0])
+		require.Equal(t, want, m.until(t, OnTrial))
+	}
+	require.Equal(t, trialLength, m.until(t, Trusted))
+	m.run(int(forgetAfter/Tick), healthy)
+	m.run(1, lost)
+	require.Equal(t, firstWait, m.until(t, OnTrial))
+}

@@ -1,0 +1,78 @@
+package fitness
+
+import "slices"
+
+// rule derives a fault from the comparison of one sign.
+type rule struct {
+	cause        Cause
+	sign         Sign
+	confirmTicks int
+	// baseline returns the value that this node would have if it were healthy, or false if the peers cannot tell.
+	baseline func(a *Assessor, peers []Peer) (value uint32, known bool)
+}
+
+var rules = []rule{
+	{Starved, Pause, confirmTicks, func(_ *Assessor, peers []Peer) (uint32, bool) {
+		value, count := worst(peers, Pause)
+		return value, count > 0
+	}},
+	{DiskSlow, DiskWrite, confirmTicks, func(a *Assessor, peers []Peer) (uint32, bool) {
+		value, count := worst(peers, DiskWrite)
+		return value, count > 0 && !a.busiest(peers, AppliedKiB)
+	}},
+	// With a single peer, either end of the link could be at fault.
+	{Network, BestLink, confirmTicks, func(_ *Assessor, peers []Peer) (uint32, bool) {
+		value, count := worst(peers, BestLink)
+		return value, count > 1
+	}},
+	{PeerUnreachable, WorstLink, confirmTicks, (*Assessor).cutLinkBaseline},
+	// One node that can use the store proves that it is up.
+	{StoreUnavailable, StoreProbe, storeConfirmTicks, func(_ *Assessor, peers []Peer) (uint32, bool) { return best(peers, StoreProbe) }},
+	// A commit waits for the followers, so every kind of delay at a peer can explain it.
+	{CommitsSlow, Commit, confirmTicks, func(a *Assessor, peers []Peer) (uint32, bool) {
+		value, count := worst(peers, Commit, DiskWrite, BestLink, Pause)
+		overloaded := (a.inherited || a.busiest(peers, LedKiB)) && a.history[Commit].typical() < millis(StalledAfter)
+		return value, count > 1 && !overloaded
+	}},
+}
+
+// cutLinkBaseline requires a peer that is cut off from this node but reaches others, which a dead or sick peer does not.
+// The baseline then comes from the reachable peer with the best links, which would be the better leader.
+func (a *Assessor) cutLinkBaseline(peers []Peer) (uint32, bool) {
+	cut := slices.ContainsFunc(peers, func(p Peer) bool {
+		return p.Unreachable && p.Figures[WorstLink] >= a.limits[WorstLink] && p.Figures[BestLink] < a.limits[WorstLink]
+	})
+	value, known := best(slices.DeleteFunc(peers, func(p Peer) bool { return p.Unreachable }), WorstLink)
+	return value, cut && known
+}
+
+// busiest reports whether this node does much work, and more than any peer. Its delays then say nothing about its health.
+func (a *Assessor) busiest(peers []Peer, load Sign) bool {
+	others, _ := worst(peers, load)
+	return a.history[load].repeated() > max(busyKiB, others)
+}
+
+// worst returns the highest value of the signs, and the number of peers that have measured any. It ignores the peers
+// that are known to be slow or stalled, because they would hide a second sick node.
+func worst(peers []Peer, signs ...Sign) (value uint32, count int) {
+	for _, p := range peers {
+		var v uint32
+		for _, sign := range signs {
+			v = max(v, p.Figures[sign])
+		}
+		if v > 0 && p.Faults&Of(Starved, Network, DiskSlow) == 0 {
+			value, count = max(value, v), count+1
+		}
+	}
+	return value, count
+}
+
+// best returns the lowest value of a sign, or false if no peer has measured it.
+func best(peers []Peer, sign Sign) (value uint32, known bool) {
+	for _, p := range peers {
+		if v := p.Figures[sign]; v > 0 && (!known || v < value) {
+			value, known = v, true
+		}
+	}
+	return value, known
+}

@@ -1,0 +1,38 @@
+package node
+
+import (
+	"context"
+	"math"
+
+	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/vitals"
+	"github.com/streamhouse/streamhouse/fsm"
+)
+
+// startVitals starts measuring this node and announcing its fitness to lead.
+func (n *Node) startVitals(ctx context.Context, st *stack) error {
+	m := vitals.New(vitals.Config{
+		NodeID: n.cfg.NodeID, Gossip: n.gossip, Transport: n.transport, Lease: n.cfg.Raft.Lease,
+		Bucket: n.bucketNoRetry, StoreFailing: n.store.Failing,
+		Replicas: func() []*replica.Replica {
+			replicas := []*replica.Replica{n.group.Replica()}
+			for _, sh := range n.shards.All() {
+				replicas = append(replicas, sh.Replica())
+			}
+			return replicas
+		},
+		Cordoned: func() bool { return n.group.View().MetadataLeaderHandicap(n.cfg.NodeID, 0) > 0 },
+		Logger:   n.log.With("logger", "node"), Events: &n.events, Registerer: n.reg,
+	})
+	st.push("vitals", serve(ctx, "vitals", n.fatal, m.Run).stop)
+	return nil
+}
+
+// metadataSuccessorRank implements replica.Config.SuccessorRank for the metadata group.
+func (n *Node) metadataSuccessorRank(replicaID string) int {
+	group, id := n.resolver.Metadata.Load(), fsm.NodeOf(replicaID)
+	if group == nil || !n.alive(id) {
+		return math.MaxInt
+	}
+	return group.View().MetadataLeaderHandicap(id, n.gossip.Fitness(id).Faults)
+}
