@@ -84,11 +84,12 @@ func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	return m.uploads.problem(time.Now())
 }
 
-// Failing reports whether the node's requests, or only its uploads, have been failing for a few seconds. It sends no request.
+// Failing reports whether the node's requests, or only its uploads, have been failing or hanging for a few seconds.
 func (m *Monitor) Failing() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !m.failingSince.IsZero() && time.Since(m.failingSince) >= unavailableAfter || m.uploads.problem(time.Now()) != nil
+	now := time.Now()
+	return !m.failingSince.IsZero() && now.Sub(m.failingSince) >= unavailableAfter || m.uploads.problem(now) != nil || m.uploads.hanging(now)
 }
 
 // isCanceled reports whether the caller canceled an attempt, which says nothing about the store. The idle timeout also

@@ -19,6 +19,7 @@ const (
 // succeed: a gateway may let only reads pass, or limit the size of a request.
 type uploadHealth struct {
 	inFlight    int
+	busySince   time.Time // when inFlight last rose from 0
 	lastSuccess time.Time
 	// err is the latest failure, or nil if uploads work. The other fields describe the current series of failures.
 	err           error
@@ -28,7 +29,14 @@ type uploadHealth struct {
 
 func (u *uploadHealth) start(now time.Time) {
 	u.expire(now)
-	u.inFlight++
+	if u.inFlight++; u.inFlight == 1 {
+		u.busySince = now
+	}
+}
+
+// hanging reports whether uploads are in flight, but none has succeeded for a while. They fail only after the idle timeout.
+func (u *uploadHealth) hanging(now time.Time) bool {
+	return u.inFlight > 0 && min(now.Sub(u.busySince), now.Sub(u.lastSuccess)) >= 2*unavailableAfter
 }
 
 // expire forgets a failure that is not being retried. A retry that hangs is in flight for a whole idle timeout.

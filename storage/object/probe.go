@@ -43,7 +43,7 @@ func (p AccessProbe) Check(ctx context.Context) error {
 	if err := put(ctx, p.Bucket, p.name(), strings.Repeat("-", accessProbeBytes)); err != nil && !errors.Is(err, ErrExists) {
 		return fmt.Errorf("cannot write to the object store: %w", err)
 	}
-	_, err := probeRead(ctx, p.Bucket, p.name(), 0, -1)
+	_, err := probeRead(ctx, p.Bucket, p.name(), 0, accessProbeBytes)
 	return err
 }
 
