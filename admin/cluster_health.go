@@ -96,15 +96,21 @@ func (s *ClusterStatus) forAssessment() client.Cluster {
 		c.Founding = &client.Founding{WaitsFor: s.Founding.WaitsFor}
 	}
 	c.FeatureLevel, c.Listeners = s.FeatureLevel, make(map[string]map[string]string)
+	c.MetadataStalled, c.Fitness = s.MetadataStalled, make(map[string]client.Fitness)
 	for _, n := range s.Nodes {
 		c.Listeners[n.NodeId] = n.Listeners
-		node := client.Node{ID: n.NodeId, Zone: n.Zone, State: NodeStateNames[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders)}
+		c.Fitness[n.NodeId] = client.Fitness{State: client.FitnessState(n.Fitness.State), Causes: n.Fitness.Causes, Description: n.Fitness.Description}
+		node := client.Node{
+			ID: n.NodeId, Zone: n.Zone, State: NodeStateNames[n.State], Alive: n.Alive, MetadataRole: n.MetadataRole, Leaders: int(n.Leaders),
+			MetadataLagging: n.MetadataLagging,
+		}
 		if r := n.Report; r != nil {
 			for _, l := range r.ShardLimits {
 				c.ShardLimits = append(c.ShardLimits, client.ShardLimit{Shard: l.Shard, Name: l.Name, Used: l.Used, Limit: l.Limit})
 			}
 			node.Report = client.NodeReport{
 				Version: r.Version, RefusalMessage: r.RefusalMessage, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError,
+				LogOutputBlocked: r.LogOutputBlocked,
 			}
 		}
 		c.Nodes = append(c.Nodes, node)
@@ -112,6 +118,7 @@ func (s *ClusterStatus) forAssessment() client.Cluster {
 	for _, sh := range s.Shards {
 		shard := client.Shard{
 			Number: sh.Shard, State: client.ShardState(sh.State), Leader: sh.Leader, CommitIndex: sh.CommitIndex, UploadBacklogBytes: sh.UploadBacklogBytes,
+			Stalled: sh.Stalled,
 		}
 		for _, r := range sh.Replicas {
 			shard.Replicas = append(shard.Replicas, client.Replica{Node: r.NodeId, Role: r.Role, AppliedIndex: r.AppliedIndex})

@@ -37,7 +37,11 @@ func (a *Cluster) evacuate(ctx context.Context, nodeID string, state fsm.NodeSta
 		return err
 	}
 	if err := a.cfg.CanLeave(nodeID); err != nil {
-		e := reason.New(reason.CannotPlaceReplicas, "cannot move the replicas of node %s to other nodes: %s", nodeID, err).With("node_id", nodeID)
+		hint := ""
+		if state == fsm.NodeDraining {
+			hint = "; to move only its leaders, use streamhouse cluster cordon " + nodeID
+		}
+		e := reason.New(reason.CannotPlaceReplicas, "cannot move the replicas of node %s to other nodes: %s%s", nodeID, err, hint).With("node_id", nodeID)
 		e.Cause = err
 		return e
 	}
@@ -63,8 +67,13 @@ func (a *Cluster) setNodeState(ctx context.Context, nodeID string, state fsm.Nod
 		}
 	}
 	change := fmt.Sprintf("set node %s to %s", nodeID, state)
-	_, err := a.cfg.Commands.Propose(ctx, fsm.NewCommand(&metav1.SetNodeState{NodeId: nodeID, State: state, DownNodes: down}))
-	if err == nil { // A cluster without ACLs has no audit log that would explain why replicas start to move.
+	return a.changeNode(ctx, change, fsm.NewCommand(&metav1.SetNodeState{NodeId: nodeID, State: state, DownNodes: down}))
+}
+
+// changeNode proposes a command, and logs the change that it makes.
+func (a *Cluster) changeNode(ctx context.Context, change string, cmd *metav1.Command) error {
+	_, err := a.cfg.Commands.Propose(ctx, cmd)
+	if err == nil { // A cluster without ACLs has no audit log that would explain why replicas or leaders start to move.
 		a.log.InfoContext(ctx, "changed the state of a node", "change", change)
 	}
 	return a.auth.AuditChange(ctx, err, "%s", change)

@@ -76,7 +76,9 @@ func (a *Cluster) clusterStatus(ctx context.Context) *ClusterStatus {
 	s.ClusterId, s.ClusterName = view.ClusterID(), view.ClusterName()
 	s.FeatureLevel, s.WantedShards = view.FeatureLevel(), uint32(len(view.ShardNumbers()))
 	s.ObjectStore = cmp.Or(a.cfg.ObjectStore, view.ObjectStore())
-	s.MetadataLeader, _ = a.meta.Leader()
+	if leader, _ := a.meta.Leader(); leader != "" && !s.MetadataStalled {
+		s.MetadataLeader = leader // An election may have ended during the queries.
+	}
 	if outdated {
 		s.Outdated, s.OutdatedSince = true, a.cfg.CurrentAt()
 	}
@@ -89,15 +91,16 @@ func (a *Cluster) clusterStatus(ctx context.Context) *ClusterStatus {
 // queryNodes returns a status that describes the nodes and shards of a view.
 func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus {
 	s := &ClusterStatus{GetClusterStatusResponse: new(streamhousev1.GetClusterStatusResponse), View: view, DownSince: make(map[string]time.Time)}
-	leader, _ := a.meta.Leader()
 	nodes := view.Nodes()
 	reports := make([]*routing.NodeReport, len(nodes))
-	var metaRoles map[string]string
+	var meta groupStatus
 	var wg sync.WaitGroup
 	wg.Go(func() { forEachConcurrently(len(nodes), func(i int) { reports[i] = a.report(ctx, nodes[i].ID) }) })
-	wg.Go(func() { metaRoles = a.metadataRoles(ctx, leader) })
+	wg.Go(func() { meta = a.metadataStatus(ctx, nodes) })
 	s.Shards = a.shardStatus(ctx, view)
 	wg.Wait()
+	s.MetadataLeader, s.MetadataStalled = meta.leader, meta.stalled
+	metaRoles := roles(meta.best)
 	for _, role := range metaRoles {
 		if role == client.RoleVoter {
 			s.MetadataVoters++
@@ -114,10 +117,13 @@ func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus
 	}
 	for i, n := range nodes {
 		s.DownSince[n.ID] = a.cfg.DownSince(n.ID)
+		alive, role, announced := a.locator.Alive(n.ID), metaRoles[n.MetadataReplicaID], a.cfg.Fitness(n.ID)
 		s.Nodes = append(s.Nodes, &streamhousev1.NodeStatus{
-			NodeId: n.ID, Zone: n.Zone, State: nodeStates[n.State], Alive: a.locator.Alive(n.ID), MetadataRole: metaRoles[n.MetadataReplicaID],
+			NodeId: n.ID, Zone: n.Zone, State: nodeStates[n.State], Alive: alive, MetadataRole: role,
 			GrpcAddr: n.Listeners[fsm.ListenerGRPC], HttpAddr: n.Listeners[fsm.ListenerHTTP], RaftAddr: n.RaftAddr, Listeners: n.Listeners,
 			Replicas: replicas[n.ID], Leaders: leaders[n.ID], FeatureLevel: n.FeatureLevel, Report: reports[i].Proto(),
+			Fitness: describeFitness(announced), Cordoned: n.Cordoned,
+			MetadataLagging: alive && role == client.RoleVoter && meta.lags(n.MetadataReplicaID, announced.Faults),
 		})
 	}
 	return s
@@ -136,16 +142,7 @@ func unregistered(fresh map[string]string, view *fsm.View) []string {
 	return ids
 }
 
-// metadataRoles returns the roles in the metadata group by replica id. It queries the leader, and falls back to the
-// local replica.
-func (a *Cluster) metadataRoles(ctx context.Context, leader string) map[string]string {
-	s := a.replicaStatus(ctx, leader, transport.Metadata)
-	if s == nil {
-		s = a.replicaStatus(ctx, a.cfg.NodeID, transport.Metadata)
-	}
-	return roles(s)
-}
-
+// roles returns the roles in a Raft group by replica id.
 func roles(s *replica.Status) map[string]string {
 	out := make(map[string]string)
 	if s == nil {
@@ -209,10 +206,11 @@ func (a *Cluster) shardStatus(ctx context.Context, view *fsm.View) []*streamhous
 	}
 	a.queryReplicas(ctx, shards, others, statuses)
 	out := make([]*streamhousev1.ShardStatus, len(shards))
-	for i, sh := range shards {
-		out[i] = describeShard(sh, statuses[i])
-		out[i].State = string(shardStates[view.ShardState(sh.Number)])
-	}
+	forEachConcurrently(len(shards), func(i int) {
+		number := shards[i].Number
+		out[i] = describeShard(shards[i], a.judgeGroup(ctx, transport.Shard(number), statuses[i]), statuses[i])
+		out[i].State = string(shardStates[view.ShardState(number)])
+	})
 	return out
 }
 
@@ -294,10 +292,10 @@ func mostRecentStatus(byID map[string]*replica.Status) *replica.Status {
 }
 
 // describeShard describes a shard according to its most up-to-date replica.
-func describeShard(sh *fsm.Shard, statuses map[string]*replica.Status) *streamhousev1.ShardStatus {
-	best := cmp.Or(mostRecentStatus(statuses), new(replica.Status))
+func describeShard(sh *fsm.Shard, group groupStatus, statuses map[string]*replica.Status) *streamhousev1.ShardStatus {
+	best := group.best
 	s := &streamhousev1.ShardStatus{
-		Shard: sh.Number, Leader: fsm.NodeOf(best.LeaderReplicaID), Term: best.Term, CommitIndex: best.CommitIndex,
+		Shard: sh.Number, Leader: group.leader, Stalled: group.stalled, Term: best.Term, CommitIndex: best.CommitIndex,
 		UploadBacklogBytes: best.UploadBacklogBytes, LogBytes: best.LogBytes,
 	}
 	applied := make(map[string]uint64)

@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
-	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // report returns a node's report, or nil if the node does not respond or its release does not support reports.
@@ -21,20 +19,6 @@ func (a *core) report(ctx context.Context, nodeID string) *routing.NodeReport {
 		return nil
 	}
 	return a.router.Report(ctx, nodeID)
-}
-
-// checkCanLead returns an error if a node would serve fewer clients as a shard's leader than another node.
-func (a *core) checkCanLead(nodeID, otherID string) error {
-	view := a.meta.View()
-	faults, otherFaults := a.cfg.Fitness(nodeID).Faults, a.cfg.Fitness(otherID).Faults
-	if view.LeaderHandicap(nodeID, faults) <= view.LeaderHandicap(otherID, otherFaults) {
-		return nil
-	}
-	cause := faults.Description()
-	if faults.Severity() <= otherFaults.Severity() {
-		cause = "it lacks the listener " + strings.Join(view.MissingListeners(nodeID), " and ") + "; set --kafka-addr as on the other nodes"
-	}
-	return reason.New(reason.WrongNodeState, "node %s cannot lead a shard: %s", nodeID, cause).With("node_id", nodeID)
 }
 
 // mergeProgress is what a shard's leader reports about the shard's merges, purges and compaction.

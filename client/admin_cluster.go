@@ -52,6 +52,10 @@ type Cluster struct {
 	Listeners map[string]map[string]string
 	// ShardLimits lists the usage of the shards' limits, as reported by their leaders. It omits unused limits.
 	ShardLimits []ShardLimit
+	// Fitness maps the ID of each node to its fitness to lead.
+	Fitness map[string]Fitness
+	// MetadataStalled is true if MetadataLeader makes no progress or does not serve requests.
+	MetadataStalled bool
 }
 
 // ShardLimit is the usage of a limit on the consumer groups or transactions of a shard.
@@ -83,6 +87,11 @@ type Node struct {
 	FeatureLevel uint32
 	// Report is the status that the node reports about itself.
 	Report NodeReport
+	// Cordoned is true if an operator keeps leaders off the node. See [Admin.CordonNode].
+	Cordoned bool
+	// MetadataLagging is true if the node is a live voter of the metadata group on which a quorum cannot rely. Either it
+	// lacks entries that were committed several seconds ago, or it has a fault that stalls replication.
+	MetadataLagging bool
 }
 
 // ShardState is the lifecycle state of a shard.
@@ -115,6 +124,8 @@ type Shard struct {
 	UploadBacklogBytes, LogBytes int64
 	// Replicas lists the current and the planned replicas of the shard.
 	Replicas []Replica
+	// Stalled is true if Leader makes no progress or does not serve requests.
+	Stalled bool
 }
 
 // Replica describes one replica of a shard.
@@ -135,8 +146,10 @@ func (a *Admin) ClusterStatus(ctx context.Context) (Cluster, error) {
 	}
 	c := Cluster{ID: res.GetClusterId(), Name: res.GetClusterName(), AskedNode: res.GetNodeId(), MetadataLeader: res.GetMetadataLeader(), ObjectStore: res.GetObjectStore(), Standing: standingOf(res)}
 	c.Listeners = make(map[string]map[string]string)
+	c.Fitness, c.MetadataStalled = make(map[string]Fitness), res.GetMetadataStalled()
 	for _, n := range res.GetNodes() {
 		c.Listeners[n.GetNodeId()] = n.GetListeners()
+		c.Fitness[n.GetNodeId()] = fitnessOf(n.GetFitness())
 		for _, l := range n.GetReport().GetShardLimits() {
 			c.ShardLimits = append(c.ShardLimits, ShardLimit{Shard: l.GetShard(), Name: l.GetName(), Used: l.GetUsed(), Limit: l.GetLimit()})
 		}
@@ -144,13 +157,13 @@ func (a *Admin) ClusterStatus(ctx context.Context) (Cluster, error) {
 			ID: n.GetNodeId(), Zone: n.GetZone(), State: NodeState(strings.ToLower(strings.TrimPrefix(n.GetState().String(), "NODE_STATE_"))),
 			Alive: n.GetAlive(), MetadataRole: n.GetMetadataRole(), GRPCAddr: n.GetGrpcAddr(), HTTPAddr: n.GetHttpAddr(), RaftAddr: n.GetRaftAddr(),
 			Replicas: int(n.GetReplicas()), Leaders: int(n.GetLeaders()),
-			FeatureLevel: n.GetFeatureLevel(), Report: reportOf(n.GetReport()),
+			FeatureLevel: n.GetFeatureLevel(), Report: reportOf(n.GetReport()), Cordoned: n.GetCordoned(), MetadataLagging: n.GetMetadataLagging(),
 		})
 	}
 	for _, s := range res.GetShards() {
 		shard := Shard{
 			Number: s.GetShard(), State: ShardState(s.GetState()), Leader: s.GetLeader(), Term: s.GetTerm(), CommitIndex: s.GetCommitIndex(),
-			UploadBacklogBytes: s.GetUploadBacklogBytes(), LogBytes: s.GetLogBytes(),
+			UploadBacklogBytes: s.GetUploadBacklogBytes(), LogBytes: s.GetLogBytes(), Stalled: s.GetStalled(),
 		}
 		for _, r := range s.GetReplicas() {
 			shard.Replicas = append(shard.Replicas, Replica{ID: r.GetReplicaId(), Node: r.GetNodeId(), Role: r.GetRole(), AppliedIndex: r.GetAppliedIndex()})
@@ -251,6 +264,8 @@ type NodeReport struct {
 	// DiskTotalBytes and DiskFreeBytes describe the disk of the node's data directory, and LogBytes is the total size of
 	// the shard logs on it. All are 0 if the node does not report its disk.
 	DiskTotalBytes, DiskFreeBytes, LogBytes int64
+	// LogOutputBlocked is true if the node cannot write its log output or its audit file.
+	LogOutputBlocked bool
 }
 
 func standingOf(res *streamhousev1.GetClusterStatusResponse) Standing {
@@ -268,7 +283,7 @@ func reportOf(r *streamhousev1.NodeReport) NodeReport {
 	out := NodeReport{
 		Version: r.GetVersion(), RefusalMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
-		DiskTotalBytes: r.GetDiskTotalBytes(), DiskFreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes(),
+		DiskTotalBytes: r.GetDiskTotalBytes(), DiskFreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes(), LogOutputBlocked: r.GetLogOutputBlocked(),
 	}
 	if r.GetRefusal() != streamhousev1.ErrorReason_ERROR_REASON_UNSPECIFIED {
 		out.Refusal = Reason(r.GetRefusal().Name())

@@ -13,7 +13,7 @@ func init() {
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 15
+const FeatureLevel = 16
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -69,6 +69,9 @@ const FeatureLevelMirrors = 14
 
 // FeatureLevelQueues is the first level with share groups, in the metadata and in the shards.
 const FeatureLevelQueues = 15
+
+// FeatureLevelCordons is the first level at which an operator can keep leaders off a node.
+const FeatureLevelCordons = 16
 
 // checkFeatureLevel rejects metadata of an unsupported level. This binary would silently drop the fields that it does
 // not know.

@@ -4,7 +4,8 @@ import "github.com/streamhouse/streamhouse/internal/fitness"
 
 // The weights of the handicaps. Each outweighs all of those before it together.
 const (
-	slowHandicap = 1
+	slowHandicap   = 1
+	cordonHandicap = 1 << 1
 	// listenerHandicap applies once for each missing listener.
 	listenerHandicap = 1 << 2
 	// faultHandicap is multiplied by the severity. A fault affects the clients of all protocols.
@@ -24,12 +25,21 @@ func (v *View) MetadataLeaderHandicap(nodeID string, faults fitness.Causes) int 
 	return v.nodeHandicap(nodeID, faults&^fitness.Of(fitness.WritesRejected))
 }
 
-func (v *View) nodeHandicap(_ string, faults fitness.Causes) int {
+func (v *View) nodeHandicap(nodeID string, faults fitness.Causes) int {
 	handicap := 0
+	if v.Cordoned(nodeID) {
+		handicap += cordonHandicap
+	}
 	if severity := faults.Severity(); severity == fitness.Slows {
 		handicap += slowHandicap
 	} else {
 		handicap += faultHandicap * int(severity)
 	}
 	return handicap
+}
+
+// Cordoned reports whether an operator keeps leaders off a node.
+func (v *View) Cordoned(nodeID string) bool {
+	n, ok := v.Node(nodeID)
+	return ok && n.Cordoned
 }

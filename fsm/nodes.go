@@ -11,6 +11,7 @@ func init() {
 	declare((*mutation).registerNode, commandRules{})
 	declare((*mutation).setNodeState, commandRules{})
 	declare((*mutation).removeNode, commandRules{})
+	declare((*mutation).cordonNode, commandRules{level: FeatureLevelCordons})
 }
 
 func nodeNotFound(id string) *Rejection {
@@ -90,7 +91,7 @@ func (m *mutation) registerNode(c *metav1.RegisterNode) *Rejection {
 			return reject(reason.NodeIDInUse,
 				"node id %s is in use by a newer incarnation", n.ID)
 		}
-		n.State, n.Number = known.State, known.Number
+		n.State, n.Number, n.Cordoned = known.State, known.Number, known.Cordoned
 		if n.Incarnation > known.Incarnation {
 			m.markReplicasLost(n.ID)
 		}
@@ -137,6 +138,18 @@ func (m *mutation) setNodeState(c *metav1.SetNodeState) *Rejection {
 	}
 	n := *known
 	n.State = c.GetState()
+	m.setNode(&n)
+	return nil
+}
+
+// cordonNode needs no safety check, because a cordoned node still leads the Raft groups that no other node can.
+func (m *mutation) cordonNode(c *metav1.CordonNode) *Rejection {
+	known, ok := m.Node(c.GetNodeId())
+	if !ok {
+		return nodeNotFound(c.GetNodeId())
+	}
+	n := *known
+	n.Cordoned = c.GetCordoned()
 	m.setNode(&n)
 	return nil
 }

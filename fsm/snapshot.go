@@ -150,6 +150,7 @@ func (sw *snapshotWriter) nodes(v *View) {
 			GrpcAddr:          n.Listeners[ListenerGRPC],
 			HttpAddr:          n.Listeners[ListenerHTTP],
 			Listeners:         otherListeners(n.Listeners),
+			Cordoned:          n.Cordoned,
 			Number:            n.Number,
 			GossipAddr:        n.GossipAddr,
 			FeatureLevel:      n.FeatureLevel,

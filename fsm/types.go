@@ -31,6 +31,8 @@ type Node struct {
 	FeatureLevel uint32
 	State        NodeState
 	RegisteredMs int64
+	// Cordoned means that an operator keeps leaders off the node. Like State, it outlasts the node's incarnation.
+	Cordoned bool
 }
 
 // Shard holds the desired replicas of one shard. It is immutable once it is in a View.

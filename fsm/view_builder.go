@@ -174,6 +174,7 @@ func (b *viewBuilder) node(n *metav1.NodeItem) error {
 		FeatureLevel:      n.GetFeatureLevel(),
 		State:             n.GetState(),
 		RegisteredMs:      n.GetRegisteredMs(),
+		Cordoned:          n.GetCordoned(),
 		Listeners:         listeners(n, n.GetListeners()),
 		Number:            n.GetNumber(),
 	})

@@ -125,6 +125,8 @@ var routeProbes = map[string]routeProbe{
 	"GET /cluster/events":                     {},
 	"GET /cluster/storage":                    {},
 	"POST /cluster/nodes/{node}/drain":        {failure: "CANNOT_PLACE_REPLICAS", unaudited: true},
+	"POST /cluster/nodes/{node}/cordon":       {},
+	"POST /cluster/nodes/{node}/uncordon":     {},
 	"POST /cluster/nodes/{node}/undrain":      {},
 	"POST /cluster/nodes/{node}/decommission": {failure: "CANNOT_PLACE_REPLICAS", unaudited: true},
 	"PUT /cluster/shards/{shard}/leader":      {body: `{"node":"{node}"}`},

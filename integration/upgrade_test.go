@@ -73,6 +73,9 @@ func TestUpgradeFromReleases(t *testing.T) {
 			u.restart(t, last, harness.Binary(t))
 			require.Equal(t, r.featureLevel, u.Status().GetFeatureLevel(), "the feature level must not rise while the upgrade is held")
 			admin, order := client.NewAdmin(u.Client(client.Config{})), client.Schema{Text: numberedSchema(0)}
+			if r.featureLevel < fsm.FeatureLevelCordons {
+				require.ErrorIs(t, admin.CordonNode(callContext(t), last.ID), client.ErrFeatureLevelTooLow)
+			}
 			if !r.hasMoves() {
 				transactions.requireRejected(t)
 				_, err = admin.RegisterSchema(callContext(t), "orders-value", order, false)
@@ -91,6 +94,7 @@ func TestUpgradeFromReleases(t *testing.T) {
 			} else {
 				u.finishWithWaitingClient(t, newListener)
 			}
+			require.NoError(t, admin.UncordonNode(callContext(t), last.ID))
 			transactions.runNative(t)
 			registered, err := admin.RegisterSchema(callContext(t), "orders-value", order, false)
 			require.NoError(t, err)

@@ -20,6 +20,7 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 		ShardLimits:        n.shards.ShardLimits,
 		Merges:             n.mergeReport,
 		Disk:               n.shards.DiskUsage,
+		LogOutputBlocked:   n.logOutputBlocked,
 		Events:             &n.events,
 		NodeID:             n.cfg.NodeID,
 		Logger:             n.log.With("logger", "node"),

@@ -136,6 +136,9 @@ func (s *Shard) TransferLeadership(ctx context.Context, replicaID string) error 
 	return s.replica.TransferTo(ctx, replicaID)
 }
 
+// Serves reports whether this replica passes the check of leadership that requests must pass.
+func (s *Shard) Serves() bool { return s.checkLeader() == nil }
+
 // checkLeader returns an error unless this replica is the leader, holds the leader lease, and has applied the entries
 // of previous leaders.
 func (s *Shard) checkLeader() error {

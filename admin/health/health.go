@@ -40,32 +40,42 @@ func CommitsOf(c client.Cluster) Commits {
 // Report is the result of Assess.
 type Report struct {
 	State State
-	// Problems are human-readable reasons why the state is not OK.
+	// Problems are human-readable reasons why the state is not OK. Causes precede their effects.
 	Problems []string
 	Metadata Metadata
 	// Leaderless lists the shards without a leader, in order.
 	Leaderless []uint32
+	// Stalled lists the shards whose leader does not accept writes, in order.
+	Stalled []uint32
+	// Unreported lists the shards of which no replica responded, in order. Their figures are unknown.
+	Unreported []uint32
 	// Lagging lists the lagging replicas, ordered by shard.
 	Lagging []Replica
-	// UploadBacklogBytes is the amount of committed data that has not been uploaded yet.
+	// UploadBacklogBytes is the amount of committed data that has not been uploaded yet. It omits Unreported.
 	UploadBacklogBytes int64
 	// StopImpacts maps each node to the Raft groups that would become unavailable if it stopped.
 	StopImpacts map[string]StopImpact
 }
 
-// MayCatchUp reports whether a responsive replica is among the lagging ones. Such a replica may only be trailing a busy
-// leader.
-func (r Report) MayCatchUp() bool { return slices.ContainsFunc(r.Lagging, Replica.Responsive) }
+// MayCatchUp reports whether a live replica is among the lagging ones. Such a replica may only be trailing a busy or
+// new leader.
+func (r Report) MayCatchUp() bool {
+	return r.Metadata.Current < r.Metadata.Alive || slices.ContainsFunc(r.Lagging, Replica.Responsive)
+}
 
 // Metadata describes the state of the metadata group.
 type Metadata struct {
 	Leader string
 	// Voters is the total number of voters, Alive the number that are up, and Quorum the number required.
 	Voters, Alive, Quorum int
+	// Current is the number of live voters that respond and keep up with the leader.
+	Current int
+	// Stalled means that the leader does not accept writes.
+	Stalled bool
 }
 
 // FailureTolerance returns how many more voters can stop without the group losing its quorum.
-func (m Metadata) FailureTolerance() int { return max(m.Alive-m.Quorum, 0) }
+func (m Metadata) FailureTolerance() int { return max(m.Current-m.Quorum, 0) }
 
 // Replica describes a lagging replica.
 type Replica struct {
@@ -92,7 +102,7 @@ func (l StopImpact) None() bool { return !l.Metadata && len(l.Shards) == 0 }
 // no earlier one. As in the controller, a replica is lagging if it has not applied the log up to its shard's index in
 // committed.
 //
-// A Raft group that is already unavailable does not appear in any StopImpact. Starting shards are ignored.
+// A Raft group without a leader does not appear in any StopImpact. Starting shards are ignored.
 func Assess(c client.Cluster, committed Commits) Report {
 	c = withoutStartingShards(c)
 	r := Report{Metadata: assessMetadata(c), StopImpacts: make(map[string]StopImpact, len(c.Nodes))}
@@ -105,6 +115,12 @@ func Assess(c client.Cluster, committed Commits) Report {
 		r.Lagging = append(r.Lagging, laggingReplicas(s, committed[s.Number], alive)...)
 		if s.Leader == "" {
 			r.Leaderless = append(r.Leaderless, s.Number)
+		}
+		if s.Stalled {
+			r.Stalled = append(r.Stalled, s.Number)
+		}
+		if s.Term == 0 && s.Leader == "" {
+			r.Unreported = append(r.Unreported, s.Number)
 		}
 	}
 	for _, n := range c.Nodes {
@@ -124,7 +140,7 @@ func withoutStartingShards(c client.Cluster) client.Cluster {
 }
 
 func assessMetadata(c client.Cluster) Metadata {
-	m := Metadata{Leader: c.MetadataLeader}
+	m := Metadata{Leader: c.MetadataLeader, Stalled: c.MetadataStalled}
 	for _, n := range c.Nodes {
 		if n.MetadataRole != client.RoleVoter {
 			continue
@@ -133,10 +149,27 @@ func assessMetadata(c client.Cluster) Metadata {
 		if n.Alive {
 			m.Alive++
 		}
+		if isCurrentVoter(c, n) {
+			m.Current++
+		}
 	}
 	m.Voters = max(m.Voters, c.MetadataVoters) // the node list omits voters whose node has been replaced
 	m.Quorum = quorum(m.Voters)
 	return m
+}
+
+// isCurrentVoter reports whether the metadata group can rely on a node for its quorum.
+func isCurrentVoter(c client.Cluster, n client.Node) bool {
+	return n.MetadataRole == client.RoleVoter && n.Alive && !n.MetadataLagging && !isSilent(c, n)
+}
+
+// needs reports whether the node is a voter, and the other current voters are too few for a quorum.
+func (m Metadata) needs(c client.Cluster, n client.Node) bool {
+	remaining := m.Current
+	if isCurrentVoter(c, n) {
+		remaining--
+	}
+	return n.MetadataRole == client.RoleVoter && remaining < m.Quorum
 }
 
 func quorum(voters int) int { return voters/2 + 1 }
@@ -162,7 +195,7 @@ func lossIfStopped(c client.Cluster, n client.Node, committed Commits, alive map
 	if !n.Alive {
 		return l
 	}
-	l.Metadata = m.Leader != "" && n.MetadataRole == client.RoleVoter && m.Alive-1 < m.Quorum
+	l.Metadata = m.Leader != "" && m.needs(c, n)
 	for _, s := range c.Shards {
 		if s.Leader != "" && neededForQuorum(s, n.ID, committed[s.Number], alive) {
 			l.Shards = append(l.Shards, s.Number)

@@ -170,7 +170,7 @@ func TestAssessUsesEarlierCommitIndexes(t *testing.T) {
 func TestMetadataGroup(t *testing.T) {
 	c := cluster(func(c *client.Cluster) { c.Nodes[2].MetadataRole = "non-voter" })
 	r := health.Assess(c, health.CommitsOf(c))
-	require.Equal(t, health.Metadata{Leader: "n1", Voters: 2, Alive: 2, Quorum: 2}, r.Metadata)
+	require.Equal(t, health.Metadata{Leader: "n1", Voters: 2, Alive: 2, Current: 2, Quorum: 2}, r.Metadata)
 	require.True(t, r.StopImpacts["n1"].Metadata)
 	require.False(t, r.StopImpacts["n3"].Metadata)
 }

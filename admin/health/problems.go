@@ -33,8 +33,11 @@ func findProblems(c client.Cluster, r *Report, committed Commits, alive map[stri
 		list.add(Unavailable, "%s", BootstrapText(*c.Founding))
 		return list.state, list.problems
 	}
-	list.checkWrites(c, r)
+	list.checkFitness(c)
 	list.checkNodes(c)
+	list.checkProgress(c)
+	list.checkWrites(c, r)
+	list.checkMembers(c)
 	list.checkReplicas(c, r, committed, alive)
 	list.checkPlacement(c)
 	return list.state, list.problems
@@ -91,6 +94,18 @@ func (list *problemList) checkNodes(c client.Cluster) {
 		if n.Report.CertificateError != "" {
 			list.add(Degraded, "%s reports a certificate problem: %s", n.ID, n.Report.CertificateError)
 		}
+		if n.Report.LogOutputBlocked {
+			list.add(Degraded, "%s cannot write its log output or its audit file", n.ID)
+		}
+	}
+}
+
+// checkMembers adds the nodes that do not follow the metadata group.
+func (list *problemList) checkMembers(c client.Cluster) {
+	for _, n := range c.Nodes {
+		if n.MetadataLagging {
+			list.add(Degraded, "the metadata group cannot rely on %s for its quorum", n.ID)
+		}
 	}
 	for _, id := range c.JoiningNodes {
 		list.add(Degraded, "%s is joining", id)
@@ -137,9 +152,9 @@ func (list *problemList) checkReplicas(c client.Cluster, r *Report, committed Co
 		}
 	}
 	if len(underReplicated) > 0 {
-		list.add(Degraded, "fewer than %d replicas are up to date in %s", want, FormatShards(underReplicated))
+		list.add(Degraded, "fewer than %d replicas are up to date in %s%s", want, FormatShards(underReplicated), laggingNodesText(r.Lagging))
 	} else if len(r.Lagging) > 0 {
-		list.add(Degraded, "%d replicas are lagging", len(r.Lagging))
+		list.add(Degraded, "not all replicas are up to date%s", laggingNodesText(r.Lagging))
 	}
 	if members < replicationFactor {
 		return // a cluster this small can never tolerate a stopped node
@@ -153,6 +168,19 @@ func (list *problemList) checkReplicas(c client.Cluster, r *Report, committed Co
 	if len(needed) > 0 {
 		list.add(Degraded, "%s cannot be stopped without losing quorum", strings.Join(needed, ", "))
 	}
+}
+
+// laggingNodesText returns a suffix that names the nodes of the lagging replicas, or "" if there are none.
+func laggingNodesText(lagging []Replica) string {
+	if len(lagging) == 0 {
+		return ""
+	}
+	nodes := make([]string, len(lagging))
+	for i, r := range lagging {
+		nodes[i] = r.Node
+	}
+	slices.Sort(nodes)
+	return " (lagging on " + strings.Join(slices.Compact(nodes), ", ") + ")"
 }
 
 // FormatShards formats shard numbers in order, for example "shards 0, 3-5".

@@ -68,6 +68,13 @@ func TestProblems(t *testing.T) {
 			changeNode(2, func(n *client.Node) { n.Report.CertificateError = "it has expired" }), health.Degraded,
 			"n3 reports a certificate problem: it has expired",
 		},
+		"a blocked log output": {
+			changeNode(0, func(n *client.Node) { n.Report.LogOutputBlocked = true }), health.Degraded,
+			"n1 cannot write its log output or its audit file",
+		},
+		"a lagging replica": {
+			withApplied(1, 2, 7), health.Degraded, "fewer than 3 replicas are up to date in shard 1 (lagging on n3)",
+		},
 		"a joining node": {
 			func(c *client.Cluster) { c.JoiningNodes = []string{"n4"} }, health.Degraded, "n4 is joining",
 		},

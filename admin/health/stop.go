@@ -99,7 +99,8 @@ func isIsolated(c client.Cluster) bool {
 // reasonToStay returns why the responding node must keep running, or "" if it can stop. Unlike Report.StopImpacts, it
 // also considers leaderless Raft groups, because they may need the node to elect a leader.
 func reasonToStay(c client.Cluster, committed Commits) string {
-	if nodeIndex(c) < 0 || c.Outdated {
+	// A sick node cannot catch up with the metadata group. It may stop if the responses of the others show a quorum.
+	if nodeIndex(c) < 0 || c.Outdated && c.Fitness[c.AskedNode].State != client.FitnessUnfit {
 		return "it has lost contact with the metadata group"
 	}
 	alive := make(map[string]bool, len(c.Nodes))
@@ -107,7 +108,7 @@ func reasonToStay(c client.Cluster, committed Commits) string {
 		alive[n.ID] = n.Alive
 	}
 	var groups []string
-	if c.Nodes[nodeIndex(c)].MetadataRole == client.RoleVoter && assessMetadata(c).FailureTolerance() == 0 {
+	if assessMetadata(c).needs(c, c.Nodes[nodeIndex(c)]) {
 		groups = append(groups, "the metadata group")
 	}
 	var shards []uint32

@@ -6,12 +6,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/reason"
+	"github.com/streamhouse/streamhouse/shard"
 )
 
 // Replicas reports on and reconfigures this node's replicas of all Raft groups. It is safe for concurrent use.
@@ -30,27 +33,31 @@ func NewReplicas(metadata *replica.Replica, shards *Host, view func() *fsm.View)
 	return &Replicas{metadata: metadata, shards: shards, view: view}
 }
 
-// find returns this node's replica of a Raft group and the size of its upload backlog.
-func (r *Replicas) find(g transport.Group) (rep *replica.Replica, backlogBytes int64, err error) {
+// find returns this node's replica of a Raft group, and its shard. The shard is nil for the metadata group.
+func (r *Replicas) find(g transport.Group) (*replica.Replica, *shard.Shard, error) {
 	number, isShard := g.Shard()
 	if !isShard {
-		return r.metadata, 0, nil
+		return r.metadata, nil, nil
 	}
 	sh, ok := r.shards.Get(number)
 	if !ok {
-		return nil, 0, reason.New(reason.ShardNotFound, "this node has no replica of shard %d", number)
+		return nil, nil, reason.New(reason.ShardNotFound, "this node has no replica of shard %d", number)
 	}
-	return sh.Replica(), sh.PendingBytes(), nil
+	return sh.Replica(), sh, nil
 }
 
 // Status implements routing.RaftGroups.
 func (r *Replicas) Status(g transport.Group) (*replica.Status, error) {
-	rep, backlog, err := r.find(g)
+	rep, sh, err := r.find(g)
 	if err != nil {
 		return nil, err
 	}
 	s := rep.Status()
-	s.UploadBacklogBytes = backlog
+	serves := rep.IsLeader() && rep.HoldsLease()
+	if sh != nil {
+		s.UploadBacklogBytes, serves = sh.PendingBytes(), sh.Serves()
+	}
+	s.NotServing = !serves && rep.Raft().State() == raft.Leader
 	return &s, nil
 }
 

@@ -43,6 +43,8 @@ type Reporter struct {
 	Disk func() routing.DiskUsage
 	// ShardLimits returns the usage of the limits of the shards that the node leads. It may be nil.
 	ShardLimits func() []routing.ShardLimit
+	// LogOutputBlocked reports whether the node cannot write its log output. It may be nil.
+	LogOutputBlocked func() bool
 	// Events receives the changes in whether the node, whose id is NodeID, accepts writes. It may be nil.
 	Events *events.Log
 	NodeID string
@@ -63,6 +65,9 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	}
 	if r.ShardLimits != nil {
 		out.ShardLimits = r.ShardLimits()
+	}
+	if r.LogOutputBlocked != nil {
+		out.LogOutputBlocked = r.LogOutputBlocked()
 	}
 	if r.Merges != nil {
 		out.Merges = r.Merges()

@@ -30,6 +30,8 @@ type NodeReport struct {
 	Disk DiskUsage
 	// ShardLimits covers the shards that the node leads. It omits unused limits.
 	ShardLimits []ShardLimit
+	// LogOutputBlocked means that the node cannot write its log output or its audit file.
+	LogOutputBlocked bool
 }
 
 // DiskUsage describes the disk of a node's data directory. LogBytes is the total size of the shard logs on it.
@@ -96,6 +98,7 @@ func (r *NodeReport) Proto() *streamhousev1.NodeReport {
 		Version: r.Version, Refusal: streamhousev1.ErrorReason(r.RejectReason), RefusalMessage: r.RejectMessage,
 		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError, Merges: r.Merges.proto(),
 		DiskTotalBytes: r.Disk.TotalBytes, DiskFreeBytes: r.Disk.FreeBytes, LogBytes: r.Disk.LogBytes, ShardLimits: shardLimitsToProto(r.ShardLimits),
+		LogOutputBlocked: r.LogOutputBlocked,
 	}
 }
 
@@ -103,9 +106,9 @@ func reportFromProto(r *streamhousev1.NodeReport) *NodeReport {
 	return &NodeReport{
 		Version: r.GetVersion(), RejectReason: reason.Reason(r.GetRefusal()), RejectMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
-		ShardLimits: shardLimitsFromProto(r.GetShardLimits()),
-		Merges:      mergeReportFromProto(r.GetMerges()),
-		Disk:        DiskUsage{TotalBytes: r.GetDiskTotalBytes(), FreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes()},
+		ShardLimits: shardLimitsFromProto(r.GetShardLimits()), LogOutputBlocked: r.GetLogOutputBlocked(),
+		Merges: mergeReportFromProto(r.GetMerges()),
+		Disk:   DiskUsage{TotalBytes: r.GetDiskTotalBytes(), FreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes()},
 	}
 }
 

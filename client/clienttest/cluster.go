@@ -41,6 +41,7 @@ type Cluster struct {
 	keyedProducers map[string]int64
 	// partitionsCreated counts all partitions ever created, to give each a unique ID.
 	partitionsCreated uint64
+	cordoned          map[string]bool
 	nodeState         map[string]streamhousev1.NodeState
 	calls             []string
 
@@ -72,7 +73,8 @@ const createdMs = 1767225600000
 func New() *Cluster {
 	return &Cluster{
 		topics: make(map[string]*topic), offsets: make(map[offsetKey]*streamhousev1.CommittedOffset), groups: make(map[string]*group),
-		queues: make(map[string]*queue),
+		queues:   make(map[string]*queue),
+		cordoned: make(map[string]bool),
 		nodeState: map[string]streamhousev1.NodeState{
 			"n1": streamhousev1.NodeState_NODE_STATE_ACTIVE,
 			"n2": streamhousev1.NodeState_NODE_STATE_ACTIVE,
@@ -278,7 +280,7 @@ func (c *Cluster) topicLocked(name string) (*topic, error) {
 	return t, nil
 }
 
-// GetClusterStatus reports one shard and the nodes n1 and n2, reflecting any drain or decommission.
+// GetClusterStatus reports one shard and the nodes n1 and n2, reflecting any cordon, drain or decommission.
 func (n *Node) GetClusterStatus(context.Context, *streamhousev1.GetClusterStatusRequest) (*streamhousev1.GetClusterStatusResponse, error) {
 	if err := n.beginRequestAndLock("GetClusterStatus"); err != nil {
 		return nil, err
@@ -306,6 +308,7 @@ func (n *Node) GetClusterStatus(context.Context, *streamhousev1.GetClusterStatus
 		resp.Nodes = append(resp.Nodes, &streamhousev1.NodeStatus{
 			NodeId: id, Zone: "", State: st, Alive: i == 0, MetadataRole: "voter", GrpcAddr: "127.0.0.1:5005" + strconv.Itoa(i+1),
 			HttpAddr: "127.0.0.1:808" + strconv.Itoa(i), RaftAddr: "127.0.0.1:700" + strconv.Itoa(i), Replicas: replicas, Leaders: int32(1 - i),
+			Cordoned: n.c.cordoned[id],
 		})
 	}
 	return resp, nil
@@ -323,7 +326,8 @@ func (n *Node) GetClusterStorage(context.Context, *streamhousev1.GetClusterStora
 	}, nil
 }
 
-func (n *Node) setState(method, id string, st streamhousev1.NodeState) error {
+// changeNode calls change with the cluster locked, if the node exists.
+func (n *Node) changeNode(method, id string, change func()) error {
 	if err := n.beginRequestAndLock(method); err != nil {
 		return err
 	}
@@ -331,11 +335,27 @@ func (n *Node) setState(method, id string, st streamhousev1.NodeState) error {
 	if _, ok := n.c.nodeState[id]; !ok {
 		return Error(codes.NotFound, streamhousev1.ErrorReason_ERROR_REASON_NODE_NOT_FOUND, "node "+strconv.Quote(id)+" does not exist", nil)
 	}
-	n.c.nodeState[id] = st
-	if st == streamhousev1.NodeState_NODE_STATE_DECOMMISSIONING {
-		delete(n.c.nodeState, id)
-	}
+	change()
 	return nil
+}
+
+func (n *Node) setState(method, id string, st streamhousev1.NodeState) error {
+	return n.changeNode(method, id, func() {
+		n.c.nodeState[id] = st
+		if st == streamhousev1.NodeState_NODE_STATE_DECOMMISSIONING {
+			delete(n.c.nodeState, id)
+		}
+	})
+}
+
+// CordonNode marks a node as cordoned. It transfers no leadership.
+func (n *Node) CordonNode(_ context.Context, r *streamhousev1.CordonNodeRequest) (*streamhousev1.CordonNodeResponse, error) {
+	return &streamhousev1.CordonNodeResponse{}, n.changeNode("CordonNode", r.GetNodeId(), func() { n.c.cordoned[r.GetNodeId()] = true })
+}
+
+// UncordonNode removes a node's cordon.
+func (n *Node) UncordonNode(_ context.Context, r *streamhousev1.UncordonNodeRequest) (*streamhousev1.UncordonNodeResponse, error) {
+	return &streamhousev1.UncordonNodeResponse{}, n.changeNode("UncordonNode", r.GetNodeId(), func() { delete(n.c.cordoned, r.GetNodeId()) })
 }
 
 // DrainNode drains a node immediately.

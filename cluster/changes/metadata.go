@@ -113,6 +113,12 @@ func recordNodes(log *events.Log, before, after *fsm.View) {
 		case old.State != n.State:
 			record(events.KindNode, events.Info, stateMessages[n.State], n.ID)
 		}
+		switch was := before.Cordoned(n.ID); {
+		case n.Cordoned && !was:
+			record(events.KindNode, events.Info, "Node %s was cordoned. It transfers its leaderships to other nodes, and keeps its replicas.", n.ID)
+		case was && !n.Cordoned:
+			record(events.KindNode, events.Info, "Node %s was uncordoned and can lead again.", n.ID)
+		}
 	}
 	for _, n := range before.Nodes() {
 		if _, exists := after.Node(n.ID); !exists {

@@ -14,7 +14,7 @@ func (s *Status) Proto() *nodev1.GetReplicaResponse {
 		ReplicaId: s.ReplicaID, State: s.State, Term: s.Term, LeaderReplicaId: s.LeaderReplicaID, LastIndex: s.LastIndex,
 		CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, ConfigurationIndex: s.ConfigurationIndex,
 		ConfigurationCurrent: s.ConfigurationCurrent, LogBytes: s.LogBytes, UploadBacklogBytes: s.UploadBacklogBytes, GivingUp: s.Discarding,
-		InSync: s.InSync, TimeMs: s.TimeMs,
+		InSync: s.InSync, TimeMs: s.TimeMs, Stalled: s.Stalled, NotServing: s.NotServing,
 	}
 	for _, server := range s.Servers {
 		res.Servers = append(res.Servers, &nodev1.Server{ReplicaId: server.ReplicaID, Address: server.Address, Voter: server.Voter})
@@ -29,7 +29,7 @@ func StatusFromProto(res *nodev1.GetReplicaResponse) *Status {
 		LastIndex: res.GetLastIndex(), CommitIndex: res.GetCommitIndex(), AppliedIndex: res.GetAppliedIndex(),
 		ConfigurationIndex: res.GetConfigurationIndex(), ConfigurationCurrent: res.GetConfigurationCurrent(),
 		LogBytes: res.GetLogBytes(), UploadBacklogBytes: res.GetUploadBacklogBytes(), Discarding: res.GetGivingUp(), InSync: res.GetInSync(),
-		TimeMs: res.GetTimeMs(),
+		TimeMs: res.GetTimeMs(), Stalled: res.GetStalled(), NotServing: res.GetNotServing(),
 	}
 	for _, server := range res.GetServers() {
 		s.Servers = append(s.Servers, Server{ReplicaID: server.GetReplicaId(), Address: server.GetAddress(), Voter: server.GetVoter()})
@@ -81,6 +81,9 @@ type Status struct {
 	InSync []string
 	// Stalled means that this replica is Raft's leader, but has not made progress for several seconds.
 	Stalled bool
+	// NotServing means that this replica is Raft's leader, but would reject a write at this moment. That is normal just
+	// after an election. The replica's host fills in this field.
+	NotServing bool
 	// TimeMs is the wall clock of the responding node in Unix milliseconds. It is 0 for a local status, and if the node
 	// runs an older release.
 	TimeMs int64

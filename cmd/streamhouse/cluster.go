@@ -23,11 +23,14 @@ change in the background after the command has returned.`,
 		a.nodeChangeCommand(new(connection), (*client.Admin).DrainNode, isDrained, cobra.Command{
 			Use: "drain NODE", Short: "Move all replicas and leaders off a node",
 			Long: `Move all replicas and leaders off a node and stop assigning new ones to it, for example
-before maintenance. The request is rejected if no other node can take over the replicas.`,
+before maintenance. The request is rejected if no other node can take over the replicas, as
+in a cluster of three nodes. To move only the leaders, use "streamhouse cluster cordon".`,
 			Example: `  streamhouse cluster drain n2
   streamhouse cluster drain n2 --wait --timeout 10m`,
 		}),
 		a.undrain(),
+		a.cordon(),
+		a.uncordon(),
 		a.decommission(),
 		a.transferLeader(),
 		a.clusterShards(),

@@ -15,6 +15,15 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 )
 
+func TestCordon(t *testing.T) {
+	s := newParallelShell(t)
+	require.Equal(t, result{exitOK, "", "n2 is cordoned and leads nothing\n"}, s.run("", "cluster", "cordon", "n2", "--wait"))
+	require.Regexp(t, `(?m)^Cordoned +n2$`, s.run("", "cluster", "status").stdout)
+	require.Equal(t, "n2 can lead again\n", s.run("", "cluster", "uncordon", "n2").stderr)
+	require.Equal(t, "n2 was not cordoned; nothing changed\n", s.run("", "cluster", "uncordon", "n2").stderr)
+	require.Contains(t, s.run("", "cluster", "cordon", "n9").stderr, "NODE_NOT_FOUND")
+}
+
 func TestWaitingDrainNoticesAnUndrain(t *testing.T) {
 	s := newParallelShell(t)
 	done := make(chan result, 1)

@@ -21,7 +21,11 @@ func (a *app) transferLeader() *cobra.Command {
 		Use:   "transfer-leader SHARD NODE",
 		Short: "Transfer the leadership of a shard to a node",
 		Long: `Make a node the leader of a shard. The node must have an up-to-date replica of the shard.
-The cluster may move the leadership again later to keep leaders balanced.`,
+The request is rejected if the node is cordoned or unfit to lead, unless the current leader
+is no better.
+
+The cluster may move the leadership again within seconds to keep leaders balanced. To keep
+leaders off a node, use "streamhouse cluster cordon".`,
 		Example: `  streamhouse cluster transfer-leader 0 n2`,
 		Args:    exactArgs("SHARD", "NODE"),
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {

@@ -67,7 +67,7 @@ func argumentFinders() map[string][]finder {
 		"schema delete": subject, "schema config": subject, "schema mode": subject,
 		"mirror status": mirror, "mirror verify": mirror, "mirror pause": mirror, "mirror resume": mirror,
 		"mirror reset": mirror, "mirror promote": mirror, "mirror delete": mirror,
-		"cluster drain": node, "cluster undrain": node, "cluster decommission": node,
+		"cluster drain": node, "cluster undrain": node, "cluster cordon": node, "cluster uncordon": node, "cluster decommission": node,
 		"cluster transfer-leader": {findShards, findReplicaNodes},
 		"cluster shards":          {words("auto")}, "partition cancel": {findOpenMoves},
 		"partition move": {findTopics}, "partition pin": {findTopics}, "partition unpin": {findTopics},

@@ -12,7 +12,7 @@ import (
 // Cluster is the state of the cluster as one node sees it.
 type Cluster struct {
 	State              string        `json:"state" enum:"ok,degraded,unavailable" doc:"The verdict of streamhouse cluster status. A degraded cluster has a problem, but all of its shards accept writes."`
-	Problems           []string      `json:"problems" example:"[\"n3 is down\"]" doc:"The reasons why the state is not ok."`
+	Problems           []string      `json:"problems" example:"[\"n3 is down\"]" doc:"The reasons why the state is not ok. The likely root cause comes first."`
 	ClusterID          string        `json:"cluster_id" doc:"The id that was generated when the cluster was bootstrapped."`
 	ClusterName        string        `json:"cluster_name" example:"streamhouse" doc:"The value of --cluster-name."`
 	NodeID             string        `json:"node_id" example:"n1" doc:"The responding node."`
@@ -24,6 +24,7 @@ type Cluster struct {
 	Topics             int           `json:"topics" doc:"The number of topics."`
 	Partitions         int           `json:"partitions" doc:"The number of partitions in all topics."`
 	UploadBacklogBytes int64         `json:"upload_backlog_bytes" doc:"The size of the committed records that are not in the object store yet."`
+	UnreportedShards   []uint32      `json:"unreported_shards,omitzero" doc:"The shards of which no replica responded. Their term and sizes are unknown, and upload_backlog_bytes omits them."`
 	Metadata           MetadataGroup `json:"metadata" doc:"The Raft group that stores topics, nodes and users."`
 	Nodes              []Node        `json:"nodes" doc:"The nodes, sorted by id."`
 	Shards             []Shard       `json:"shards" doc:"The shards, sorted by number."`
@@ -31,27 +32,40 @@ type Cluster struct {
 
 // MetadataGroup describes the quorum of the metadata group.
 type MetadataGroup struct {
-	Leader string `json:"leader,omitzero" example:"n1" doc:"The leading node, if one is known."`
-	Voters int    `json:"voters" doc:"The number of voters."`
-	Alive  int    `json:"alive" doc:"The number of voters that are alive."`
-	Quorum int    `json:"quorum" doc:"The number of voters that the group needs."`
+	Leader  string `json:"leader,omitzero" example:"n1" doc:"The leading node, if one is known."`
+	Voters  int    `json:"voters" doc:"The number of voters."`
+	Alive   int    `json:"alive" doc:"The number of voters that are alive."`
+	Quorum  int    `json:"quorum" doc:"The number of voters that the group needs."`
+	Current int    `json:"current" doc:"The number of live voters that respond and keep up with the leader."`
+	Stalled bool   `json:"stalled" doc:"True if the leader makes no progress or does not serve requests."`
 }
 
 // Node describes a node of the cluster.
 type Node struct {
-	ID           string            `json:"id" example:"n1" doc:"The node's id."`
-	Zone         string            `json:"zone,omitzero" doc:"The value of the node's --zone."`
-	State        string            `json:"state" enum:"active,draining,decommissioning" doc:"The state that an operator has set."`
-	Alive        bool              `json:"alive" doc:"Whether gossip considers the node alive. Gossip needs several seconds to detect a crash."`
-	Responsive   bool              `json:"responsive" doc:"Whether the node responded to this status request within a second."`
-	DownSinceMs  int64             `json:"down_since_ms,omitzero" doc:"When the responding node saw this node go down. It is absent if that was before the responding node started."`
-	MetadataRole string            `json:"metadata_role,omitzero" enum:"voter,non-voter" doc:"The node's role in the metadata group."`
-	Version      string            `json:"version,omitzero" doc:"The version of the node's binary, if the node responded."`
-	Listeners    map[string]string `json:"listeners" doc:"The node's addresses for clients by listener name, such as grpc or http."`
-	Replicas     int32             `json:"replicas" doc:"The number of shard replicas assigned to the node."`
-	Leaders      int32             `json:"leaders" doc:"The number of shards that the node leads."`
-	Disk         *Disk             `json:"disk,omitzero" doc:"The disk of the node's data directory, if the node reported it."`
-	StopImpact   StopImpact        `json:"stop_impact" doc:"What would become unavailable if the node stopped now."`
+	ID               string            `json:"id" example:"n1" doc:"The node's id."`
+	Zone             string            `json:"zone,omitzero" doc:"The value of the node's --zone."`
+	State            string            `json:"state" enum:"active,draining,decommissioning" doc:"The state that an operator has set."`
+	Alive            bool              `json:"alive" doc:"Whether gossip considers the node alive. Gossip needs several seconds to detect a crash."`
+	Responsive       bool              `json:"responsive" doc:"Whether the node responded to this status request within a second."`
+	DownSinceMs      int64             `json:"down_since_ms,omitzero" doc:"When the responding node saw this node go down. It is absent if that was before the responding node started."`
+	MetadataRole     string            `json:"metadata_role,omitzero" enum:"voter,non-voter" doc:"The node's role in the metadata group."`
+	Version          string            `json:"version,omitzero" doc:"The version of the node's binary, if the node responded."`
+	Listeners        map[string]string `json:"listeners" doc:"The node's addresses for clients by listener name, such as grpc or http."`
+	Replicas         int32             `json:"replicas" doc:"The number of shard replicas assigned to the node."`
+	Leaders          int32             `json:"leaders" doc:"The number of shards that the node leads."`
+	Disk             *Disk             `json:"disk,omitzero" doc:"The disk of the node's data directory, if the node reported it."`
+	StopImpact       StopImpact        `json:"stop_impact" doc:"What would become unavailable if the node stopped now."`
+	Fitness          Fitness           `json:"fitness" doc:"What the node has announced by gossip. It can be known although the node did not respond."`
+	Cordoned         bool              `json:"cordoned" doc:"True if an operator keeps leaders off the node."`
+	LogOutputBlocked bool              `json:"log_output_blocked,omitzero" doc:"True if the node reports that it cannot write its log output or its audit file."`
+}
+
+// Fitness is a node's assessment of whether it should lead Raft groups.
+type Fitness struct {
+	State       string   `json:"state" enum:"fit,unfit,waiting,on_trial,unknown" doc:"After a fault, a node first waits without receiving leaderships, and then receives one at a time while it is on trial."`
+	Causes      []string `json:"causes" example:"[\"disk_stalled\"]" doc:"Why the node is unfit or recovering. The likely root cause comes first."`
+	Description string   `json:"description,omitzero" doc:"A human-readable form of the causes."`
+	Relapses    uint32   `json:"relapses" doc:"How often the node has failed again soon after a recovery."`
 }
 
 // Disk describes the disk of a node.
@@ -77,6 +91,7 @@ type Shard struct {
 	UploadBacklogBytes int64     `json:"upload_backlog_bytes" doc:"The size of the committed records that are not in the object store yet."`
 	LogBytes           int64     `json:"log_bytes" doc:"The size of the leader's log."`
 	Replicas           []Replica `json:"replicas" doc:"The current and the planned replicas."`
+	Stalled            bool      `json:"stalled" doc:"True if the leader makes no progress or does not serve requests."`
 }
 
 // Replica describes a replica of a shard.
@@ -118,6 +133,16 @@ func (s *Server) registerCluster() {
 		return withoutContent(s.admin.UndrainNode(ctx, &streamhousev1.UndrainNodeRequest{NodeId: in.Node}))
 	})
 	handle(s, route{
+		ID: "CordonNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/cordon", Tag: tag, Summary: "Keep leaders off a node",
+	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
+		return withoutContent(s.admin.CordonNode(ctx, &streamhousev1.CordonNodeRequest{NodeId: in.Node}))
+	})
+	handle(s, route{
+		ID: "UncordonNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/uncordon", Tag: tag, Summary: "Let a cordoned node lead again",
+	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
+		return withoutContent(s.admin.UncordonNode(ctx, &streamhousev1.UncordonNodeRequest{NodeId: in.Node}))
+	})
+	handle(s, route{
 		ID: "DecommissionNode", Method: http.MethodPost, Path: "/cluster/nodes/{node}/decommission", Tag: tag, Summary: "Drain a node and then remove it from the cluster",
 	}, func(ctx context.Context, in *NodePath) (*noContent, error) {
 		return withoutContent(s.admin.DecommissionNode(ctx, &streamhousev1.DecommissionNodeRequest{NodeId: in.Node}))
@@ -135,7 +160,8 @@ func (s *Server) getCluster(ctx context.Context, _ *noInput) (*Cluster, error) {
 		State: string(report.State), Problems: report.Problems, ClusterID: view.ClusterID(), ClusterName: view.ClusterName(),
 		NodeID: h.NodeId, TimeMs: h.Time.UnixMilli(), Outdated: h.Outdated, OutdatedSinceMs: millisOrZero(h.OutdatedSince),
 		FeatureLevel: view.FeatureLevel(), ObjectStore: h.ObjectStore, Topics: view.NumTopics(), Partitions: view.NumPartitions(),
-		UploadBacklogBytes: report.UploadBacklogBytes, Metadata: MetadataGroup(report.Metadata), Nodes: newNodes(h), Shards: newShards(h),
+		UploadBacklogBytes: report.UploadBacklogBytes, UnreportedShards: report.Unreported,
+		Metadata: MetadataGroup(report.Metadata), Nodes: newNodes(h), Shards: newShards(h),
 	}, nil
 }
 
@@ -153,7 +179,8 @@ func newNodes(h *admin.ClusterHealth) []Node {
 		nodes[i] = Node{
 			ID: n.NodeId, Zone: n.Zone, State: string(admin.NodeStateNames[n.State]), Alive: n.Alive, DownSinceMs: millisOrZero(h.DownSince[n.NodeId]),
 			MetadataRole: n.MetadataRole, Listeners: n.Listeners, Replicas: n.Replicas, Leaders: n.Leaders,
-			StopImpact: StopImpact(h.Report.StopImpacts[n.NodeId]),
+			StopImpact: StopImpact(h.Report.StopImpacts[n.NodeId]), Cordoned: n.Cordoned, LogOutputBlocked: n.Report.GetLogOutputBlocked(),
+			Fitness: Fitness{State: n.Fitness.State, Causes: n.Fitness.Causes, Description: n.Fitness.Description, Relapses: n.Fitness.Relapses},
 		}
 		if r := n.Report; r != nil {
 			nodes[i].Responsive, nodes[i].Version = true, r.Version
@@ -178,7 +205,7 @@ func newShards(h *admin.ClusterHealth) []Shard {
 	for i, sh := range h.Shards {
 		shards[i] = Shard{
 			Shard: sh.Shard, State: sh.State, Leader: sh.Leader, Term: sh.Term, Partitions: h.ShardPartitions[sh.Shard],
-			UploadBacklogBytes: sh.UploadBacklogBytes, LogBytes: sh.LogBytes,
+			UploadBacklogBytes: sh.UploadBacklogBytes, LogBytes: sh.LogBytes, Stalled: sh.Stalled,
 		}
 		for _, r := range sh.Replicas {
 			shards[i].Replicas = append(shards[i].Replicas, Replica{Node: r.NodeId, Role: r.Role, Lagging: lagging[replicaKey{sh.Shard, r.NodeId, r.Role}]})

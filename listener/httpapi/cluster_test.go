@@ -29,6 +29,18 @@ func TestClusterRoutes(t *testing.T) {
 	f.do(http.MethodPut, "/cluster/shards/4294967297/leader", `{"node":"n1"}`).requireError(http.StatusBadRequest, "INVALID_FIELD")
 }
 
+func TestCordonRoutes(t *testing.T) {
+	f := newFixture(t)
+	f.Meta.FinishUpgrade(t)
+	for _, action := range []string{"cordon", "uncordon"} {
+		f.do(http.MethodPost, "/cluster/nodes/n9/"+action, "").requireError(http.StatusNotFound, "NODE_NOT_FOUND")
+		call[noContent](f, http.MethodPost, "/cluster/nodes/n3/"+action, "")
+		n := call[Cluster](f, http.MethodGet, "/cluster", "").Nodes[2]
+		require.Equal(t, action == "cordon", n.Cordoned)
+		require.Equal(t, Fitness{State: "unknown", Causes: []string{}}, n.Fitness)
+	}
+}
+
 func TestEventsHideGroupsAndNameMissingNodes(t *testing.T) {
 	var log events.Log
 	for i, group := range []string{"", "visible", "secret"} {

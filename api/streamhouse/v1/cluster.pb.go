@@ -141,8 +141,10 @@ type GetClusterStatusResponse struct {
 	// The number of voters in the metadata group, including replaced voters that have not been removed yet. 0 if the node
 	// is too old to report it.
 	MetadataVoters uint32 `protobuf:"varint,13,opt,name=metadata_voters,json=metadataVoters,proto3" json:"metadata_voters,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if the leader of the metadata group is stalled; see ShardStatus.stalled.
+	MetadataStalled bool `protobuf:"varint,14,opt,name=metadata_stalled,json=metadataStalled,proto3" json:"metadata_stalled,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetClusterStatusResponse) Reset() {
@@ -266,6 +268,13 @@ func (x *GetClusterStatusResponse) GetMetadataVoters() uint32 {
 	return 0
 }
 
+func (x *GetClusterStatusResponse) GetMetadataStalled() bool {
+	if x != nil {
+		return x.MetadataStalled
+	}
+	return false
+}
+
 // Founding describes a node that is waiting to bootstrap or join a cluster.
 type Founding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -353,9 +362,17 @@ type NodeStatus struct {
 	// The status that the node reports about itself. It is absent if the node did not respond or is too old to report it.
 	Report *NodeReport `protobuf:"bytes,12,opt,name=report,proto3" json:"report,omitempty"`
 	// The addresses of the node's client listeners, keyed by listener name, such as "grpc" or "http".
-	Listeners     map[string]string `protobuf:"bytes,13,rep,name=listeners,proto3" json:"listeners,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Listeners map[string]string `protobuf:"bytes,13,rep,name=listeners,proto3" json:"listeners,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// What the node has announced by gossip, so it is present even if the node did not respond. It is absent if the
+	// responding node is too old to report it.
+	Fitness *NodeFitness `protobuf:"bytes,14,opt,name=fitness,proto3" json:"fitness,omitempty"`
+	// True if an operator keeps leaders off the node.
+	Cordoned bool `protobuf:"varint,15,opt,name=cordoned,proto3" json:"cordoned,omitempty"`
+	// True if the node is a live voter of the metadata group on which a quorum cannot rely. Either it lacks entries that
+	// were committed several seconds ago, or it has a fault that stalls replication.
+	MetadataLagging bool `protobuf:"varint,16,opt,name=metadata_lagging,json=metadataLagging,proto3" json:"metadata_lagging,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -479,6 +496,102 @@ func (x *NodeStatus) GetListeners() map[string]string {
 	return nil
 }
 
+func (x *NodeStatus) GetFitness() *NodeFitness {
+	if x != nil {
+		return x.Fitness
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetCordoned() bool {
+	if x != nil {
+		return x.Cordoned
+	}
+	return false
+}
+
+func (x *NodeStatus) GetMetadataLagging() bool {
+	if x != nil {
+		return x.MetadataLagging
+	}
+	return false
+}
+
+// NodeFitness is a node's assessment of whether it should lead Raft groups.
+type NodeFitness struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "fit", "unfit", "waiting", "on_trial" or "unknown". After a fault, a node first waits without receiving leaderships,
+	// and then receives one at a time while it is on trial. The fitness of a node is unknown if the node is down, is
+	// starting, or is too old to assess itself.
+	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// Why the node is unfit or recovering, such as "disk_stalled" or "network". The likely root cause comes first.
+	Causes []string `protobuf:"bytes,2,rep,name=causes,proto3" json:"causes,omitempty"`
+	// A human-readable form of causes.
+	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	// How often the node has failed again soon after a recovery.
+	Relapses      uint32 `protobuf:"varint,4,opt,name=relapses,proto3" json:"relapses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeFitness) Reset() {
+	*x = NodeFitness{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeFitness) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeFitness) ProtoMessage() {}
+
+func (x *NodeFitness) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeFitness.ProtoReflect.Descriptor instead.
+func (*NodeFitness) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *NodeFitness) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *NodeFitness) GetCauses() []string {
+	if x != nil {
+		return x.Causes
+	}
+	return nil
+}
+
+func (x *NodeFitness) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *NodeFitness) GetRelapses() uint32 {
+	if x != nil {
+		return x.Relapses
+	}
+	return 0
+}
+
 // NodeReport is the status that a node reports about itself.
 type NodeReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -503,14 +616,16 @@ type NodeReport struct {
 	DiskFreeBytes  int64 `protobuf:"varint,9,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	LogBytes       int64 `protobuf:"varint,10,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
 	// The usage of the limits of the shards that the node leads. Unused limits are omitted.
-	ShardLimits   []*ShardLimit `protobuf:"bytes,11,rep,name=shard_limits,json=shardLimits,proto3" json:"shard_limits,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ShardLimits []*ShardLimit `protobuf:"bytes,11,rep,name=shard_limits,json=shardLimits,proto3" json:"shard_limits,omitempty"`
+	// True if the node cannot write its log output or its audit file.
+	LogOutputBlocked bool `protobuf:"varint,12,opt,name=log_output_blocked,json=logOutputBlocked,proto3" json:"log_output_blocked,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[4]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +637,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[4]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +650,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NodeReport) GetVersion() string {
@@ -615,6 +730,13 @@ func (x *NodeReport) GetShardLimits() []*ShardLimit {
 	return nil
 }
 
+func (x *NodeReport) GetLogOutputBlocked() bool {
+	if x != nil {
+		return x.LogOutputBlocked
+	}
+	return false
+}
+
 // ShardLimit is the usage of a limit on the consumer groups or transactions of a shard.
 type ShardLimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -629,7 +751,7 @@ type ShardLimit struct {
 
 func (x *ShardLimit) Reset() {
 	*x = ShardLimit{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +763,7 @@ func (x *ShardLimit) String() string {
 func (*ShardLimit) ProtoMessage() {}
 
 func (x *ShardLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[5]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +776,7 @@ func (x *ShardLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLimit.ProtoReflect.Descriptor instead.
 func (*ShardLimit) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ShardLimit) GetShard() uint32 {
@@ -703,7 +825,7 @@ type MergeReport struct {
 
 func (x *MergeReport) Reset() {
 	*x = MergeReport{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -715,7 +837,7 @@ func (x *MergeReport) String() string {
 func (*MergeReport) ProtoMessage() {}
 
 func (x *MergeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -728,7 +850,7 @@ func (x *MergeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeReport.ProtoReflect.Descriptor instead.
 func (*MergeReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MergeReport) GetDisabled() bool {
@@ -774,7 +896,7 @@ type MergeFailure struct {
 
 func (x *MergeFailure) Reset() {
 	*x = MergeFailure{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +908,7 @@ func (x *MergeFailure) String() string {
 func (*MergeFailure) ProtoMessage() {}
 
 func (x *MergeFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -799,7 +921,7 @@ func (x *MergeFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeFailure.ProtoReflect.Descriptor instead.
 func (*MergeFailure) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MergeFailure) GetShard() uint32 {
@@ -846,14 +968,16 @@ type ShardStatus struct {
 	// The size of the leader's local log.
 	LogBytes int64 `protobuf:"varint,7,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
 	// "active", "starting" or "draining". Empty if the responding node is too old to report it.
-	State         string `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
+	State string `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
+	// True if the shard has a leader, but that leader makes no progress or does not serve requests.
+	Stalled       bool `protobuf:"varint,9,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +989,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +1002,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ShardStatus) GetShard() uint32 {
@@ -937,6 +1061,13 @@ func (x *ShardStatus) GetState() string {
 	return ""
 }
 
+func (x *ShardStatus) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
 // ReplicaStatus describes one replica of a shard.
 type ReplicaStatus struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -952,7 +1083,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1095,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1108,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicaStatus) GetReplicaId() string {
@@ -1019,7 +1150,7 @@ type ListClusterEventsRequest struct {
 
 func (x *ListClusterEventsRequest) Reset() {
 	*x = ListClusterEventsRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1162,7 @@ func (x *ListClusterEventsRequest) String() string {
 func (*ListClusterEventsRequest) ProtoMessage() {}
 
 func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1175,7 @@ func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListClusterEventsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListClusterEventsRequest) GetLimit() int32 {
@@ -1067,7 +1198,7 @@ type ListClusterEventsResponse struct {
 
 func (x *ListClusterEventsResponse) Reset() {
 	*x = ListClusterEventsResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1210,7 @@ func (x *ListClusterEventsResponse) String() string {
 func (*ListClusterEventsResponse) ProtoMessage() {}
 
 func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1223,7 @@ func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListClusterEventsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListClusterEventsResponse) GetEvents() []*ClusterEvent {
@@ -1130,7 +1261,7 @@ type ClusterEvent struct {
 
 func (x *ClusterEvent) Reset() {
 	*x = ClusterEvent{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1273,7 @@ func (x *ClusterEvent) String() string {
 func (*ClusterEvent) ProtoMessage() {}
 
 func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1286,7 @@ func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterEvent.ProtoReflect.Descriptor instead.
 func (*ClusterEvent) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterEvent) GetTimeMs() int64 {
@@ -1216,7 +1347,7 @@ type GetClusterStorageRequest struct {
 
 func (x *GetClusterStorageRequest) Reset() {
 	*x = GetClusterStorageRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1359,7 @@ func (x *GetClusterStorageRequest) String() string {
 func (*GetClusterStorageRequest) ProtoMessage() {}
 
 func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1372,7 @@ func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 // GetClusterStorageResponse describes the records in the object store. The responding node computes it from its metadata
@@ -1274,7 +1405,7 @@ type GetClusterStorageResponse struct {
 
 func (x *GetClusterStorageResponse) Reset() {
 	*x = GetClusterStorageResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1417,7 @@ func (x *GetClusterStorageResponse) String() string {
 func (*GetClusterStorageResponse) ProtoMessage() {}
 
 func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1430,7 @@ func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetClusterStorageResponse) GetTimeMs() int64 {
@@ -1391,7 +1522,7 @@ type ShardStorage struct {
 
 func (x *ShardStorage) Reset() {
 	*x = ShardStorage{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1534,7 @@ func (x *ShardStorage) String() string {
 func (*ShardStorage) ProtoMessage() {}
 
 func (x *ShardStorage) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1547,7 @@ func (x *ShardStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStorage.ProtoReflect.Descriptor instead.
 func (*ShardStorage) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ShardStorage) GetShard() uint32 {
@@ -1505,7 +1636,7 @@ type DueWork struct {
 
 func (x *DueWork) Reset() {
 	*x = DueWork{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1648,7 @@ func (x *DueWork) String() string {
 func (*DueWork) ProtoMessage() {}
 
 func (x *DueWork) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1661,7 @@ func (x *DueWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueWork.ProtoReflect.Descriptor instead.
 func (*DueWork) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DueWork) GetReason() string {
@@ -1564,7 +1695,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1707,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1720,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DrainNodeRequest) GetNodeId() string {
@@ -1608,7 +1739,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1751,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1764,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 // UndrainNodeRequest names the node to make active again.
@@ -1646,7 +1777,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1789,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1802,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UndrainNodeRequest) GetNodeId() string {
@@ -1690,7 +1821,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +1833,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +1846,171 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+// CordonNodeRequest names the node to keep leaders off.
+type CordonNodeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CordonNodeRequest) Reset() {
+	*x = CordonNodeRequest{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CordonNodeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CordonNodeRequest) ProtoMessage() {}
+
+func (x *CordonNodeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CordonNodeRequest.ProtoReflect.Descriptor instead.
+func (*CordonNodeRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CordonNodeRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+// CordonNodeResponse is empty.
+type CordonNodeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CordonNodeResponse) Reset() {
+	*x = CordonNodeResponse{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CordonNodeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CordonNodeResponse) ProtoMessage() {}
+
+func (x *CordonNodeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CordonNodeResponse.ProtoReflect.Descriptor instead.
+func (*CordonNodeResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
+}
+
+// UncordonNodeRequest names the node that may lead again.
+type UncordonNodeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UncordonNodeRequest) Reset() {
+	*x = UncordonNodeRequest{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UncordonNodeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UncordonNodeRequest) ProtoMessage() {}
+
+func (x *UncordonNodeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UncordonNodeRequest.ProtoReflect.Descriptor instead.
+func (*UncordonNodeRequest) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *UncordonNodeRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+// UncordonNodeResponse is empty.
+type UncordonNodeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UncordonNodeResponse) Reset() {
+	*x = UncordonNodeResponse{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UncordonNodeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UncordonNodeResponse) ProtoMessage() {}
+
+func (x *UncordonNodeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UncordonNodeResponse.ProtoReflect.Descriptor instead.
+func (*UncordonNodeResponse) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 // DecommissionNodeRequest names the node to remove.
@@ -1728,7 +2023,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +2035,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +2048,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DecommissionNodeRequest) GetNodeId() string {
@@ -1772,7 +2067,7 @@ type DecommissionNodeResponse struct {
 
 func (x *DecommissionNodeResponse) Reset() {
 	*x = DecommissionNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1784,7 +2079,7 @@ func (x *DecommissionNodeResponse) String() string {
 func (*DecommissionNodeResponse) ProtoMessage() {}
 
 func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1797,7 +2092,7 @@ func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeResponse.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 // TransferLeaderRequest names a shard and the node that should lead it.
@@ -1811,7 +2106,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +2118,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +2131,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint32 {
@@ -1862,7 +2157,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +2169,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,7 +2182,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 // HoldUpgradeRequest is the request for HoldUpgrade.
@@ -1901,7 +2196,7 @@ type HoldUpgradeRequest struct {
 
 func (x *HoldUpgradeRequest) Reset() {
 	*x = HoldUpgradeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2208,7 @@ func (x *HoldUpgradeRequest) String() string {
 func (*HoldUpgradeRequest) ProtoMessage() {}
 
 func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2221,7 @@ func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HoldUpgradeRequest) GetHold() bool {
@@ -1947,7 +2242,7 @@ type HoldUpgradeResponse struct {
 
 func (x *HoldUpgradeResponse) Reset() {
 	*x = HoldUpgradeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2254,7 @@ func (x *HoldUpgradeResponse) String() string {
 func (*HoldUpgradeResponse) ProtoMessage() {}
 
 func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2267,7 @@ func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HoldUpgradeResponse) GetFeatureLevel() uint32 {
@@ -1987,7 +2282,7 @@ var File_streamhouse_v1_cluster_proto protoreflect.FileDescriptor
 const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1cstreamhouse/v1/cluster.proto\x12\x0estreamhouse.v1\x1a\x1astreamhouse/v1/error.proto\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\x92\x04\n" +
+	"\x17GetClusterStatusRequest\"\xbd\x04\n" +
 	"\x18GetClusterStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -2003,12 +2298,13 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	" \x03(\tR\fjoiningNodes\x12#\n" +
 	"\rwanted_shards\x18\v \x01(\rR\fwantedShards\x12\x1a\n" +
 	"\boutdated\x18\f \x01(\bR\boutdated\x12'\n" +
-	"\x0fmetadata_voters\x18\r \x01(\rR\x0emetadataVoters\"m\n" +
+	"\x0fmetadata_voters\x18\r \x01(\rR\x0emetadataVoters\x12)\n" +
+	"\x10metadata_stalled\x18\x0e \x01(\bR\x0fmetadataStalled\"m\n" +
 	"\bFounding\x12\x1d\n" +
 	"\n" +
 	"nodes_seen\x18\x01 \x01(\x05R\tnodesSeen\x12%\n" +
 	"\x0enodes_expected\x18\x02 \x01(\x05R\rnodesExpected\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\"\x92\x04\n" +
+	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\"\x90\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -2024,10 +2320,18 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	" \x01(\x05R\aleaders\x12#\n" +
 	"\rfeature_level\x18\v \x01(\rR\ffeatureLevel\x122\n" +
 	"\x06report\x18\f \x01(\v2\x1a.streamhouse.v1.NodeReportR\x06report\x12G\n" +
-	"\tlisteners\x18\r \x03(\v2).streamhouse.v1.NodeStatus.ListenersEntryR\tlisteners\x1a<\n" +
+	"\tlisteners\x18\r \x03(\v2).streamhouse.v1.NodeStatus.ListenersEntryR\tlisteners\x125\n" +
+	"\afitness\x18\x0e \x01(\v2\x1b.streamhouse.v1.NodeFitnessR\afitness\x12\x1a\n" +
+	"\bcordoned\x18\x0f \x01(\bR\bcordoned\x12)\n" +
+	"\x10metadata_lagging\x18\x10 \x01(\bR\x0fmetadataLagging\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe7\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +
+	"\vNodeFitness\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\tR\x05state\x12\x16\n" +
+	"\x06causes\x18\x02 \x03(\tR\x06causes\x12 \n" +
+	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
+	"\brelapses\x18\x04 \x01(\rR\brelapses\"\x95\x04\n" +
 	"\n" +
 	"NodeReport\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x125\n" +
@@ -2041,7 +2345,8 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x0fdisk_free_bytes\x18\t \x01(\x03R\rdiskFreeBytes\x12\x1b\n" +
 	"\tlog_bytes\x18\n" +
 	" \x01(\x03R\blogBytes\x12=\n" +
-	"\fshard_limits\x18\v \x03(\v2\x1a.streamhouse.v1.ShardLimitR\vshardLimits\"`\n" +
+	"\fshard_limits\x18\v \x03(\v2\x1a.streamhouse.v1.ShardLimitR\vshardLimits\x12,\n" +
+	"\x12log_output_blocked\x18\f \x01(\bR\x10logOutputBlocked\"`\n" +
 	"\n" +
 	"ShardLimit\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x12\n" +
@@ -2057,7 +2362,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\x92\x02\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xac\x02\n" +
 	"\vShardStatus\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -2066,7 +2371,8 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\fcommit_index\x18\x05 \x01(\x04R\vcommitIndex\x120\n" +
 	"\x14upload_backlog_bytes\x18\x06 \x01(\x03R\x12uploadBacklogBytes\x12\x1b\n" +
 	"\tlog_bytes\x18\a \x01(\x03R\blogBytes\x12\x14\n" +
-	"\x05state\x18\b \x01(\tR\x05state\"\x80\x01\n" +
+	"\x05state\x18\b \x01(\tR\x05state\x12\x18\n" +
+	"\astalled\x18\t \x01(\bR\astalled\"\x80\x01\n" +
 	"\rReplicaStatus\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x17\n" +
@@ -2121,7 +2427,13 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x11DrainNodeResponse\"-\n" +
 	"\x12UndrainNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x15\n" +
-	"\x13UndrainNodeResponse\"2\n" +
+	"\x13UndrainNodeResponse\",\n" +
+	"\x11CordonNodeRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x14\n" +
+	"\x12CordonNodeResponse\".\n" +
+	"\x13UncordonNodeRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x16\n" +
+	"\x14UncordonNodeResponse\"2\n" +
 	"\x17DecommissionNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"\x1a\n" +
 	"\x18DecommissionNodeResponse\"F\n" +
@@ -2152,60 +2464,66 @@ func file_streamhouse_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                    // 0: streamhouse.v1.NodeState
 	(*GetClusterStatusRequest)(nil),   // 1: streamhouse.v1.GetClusterStatusRequest
 	(*GetClusterStatusResponse)(nil),  // 2: streamhouse.v1.GetClusterStatusResponse
 	(*Founding)(nil),                  // 3: streamhouse.v1.Founding
 	(*NodeStatus)(nil),                // 4: streamhouse.v1.NodeStatus
-	(*NodeReport)(nil),                // 5: streamhouse.v1.NodeReport
-	(*ShardLimit)(nil),                // 6: streamhouse.v1.ShardLimit
-	(*MergeReport)(nil),               // 7: streamhouse.v1.MergeReport
-	(*MergeFailure)(nil),              // 8: streamhouse.v1.MergeFailure
-	(*ShardStatus)(nil),               // 9: streamhouse.v1.ShardStatus
-	(*ReplicaStatus)(nil),             // 10: streamhouse.v1.ReplicaStatus
-	(*ListClusterEventsRequest)(nil),  // 11: streamhouse.v1.ListClusterEventsRequest
-	(*ListClusterEventsResponse)(nil), // 12: streamhouse.v1.ListClusterEventsResponse
-	(*ClusterEvent)(nil),              // 13: streamhouse.v1.ClusterEvent
-	(*GetClusterStorageRequest)(nil),  // 14: streamhouse.v1.GetClusterStorageRequest
-	(*GetClusterStorageResponse)(nil), // 15: streamhouse.v1.GetClusterStorageResponse
-	(*ShardStorage)(nil),              // 16: streamhouse.v1.ShardStorage
-	(*DueWork)(nil),                   // 17: streamhouse.v1.DueWork
-	(*DrainNodeRequest)(nil),          // 18: streamhouse.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),         // 19: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeRequest)(nil),        // 20: streamhouse.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),       // 21: streamhouse.v1.UndrainNodeResponse
-	(*DecommissionNodeRequest)(nil),   // 22: streamhouse.v1.DecommissionNodeRequest
-	(*DecommissionNodeResponse)(nil),  // 23: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderRequest)(nil),     // 24: streamhouse.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),    // 25: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeRequest)(nil),        // 26: streamhouse.v1.HoldUpgradeRequest
-	(*HoldUpgradeResponse)(nil),       // 27: streamhouse.v1.HoldUpgradeResponse
-	nil,                               // 28: streamhouse.v1.NodeStatus.ListenersEntry
-	(ErrorReason)(0),                  // 29: streamhouse.v1.ErrorReason
+	(*NodeFitness)(nil),               // 5: streamhouse.v1.NodeFitness
+	(*NodeReport)(nil),                // 6: streamhouse.v1.NodeReport
+	(*ShardLimit)(nil),                // 7: streamhouse.v1.ShardLimit
+	(*MergeReport)(nil),               // 8: streamhouse.v1.MergeReport
+	(*MergeFailure)(nil),              // 9: streamhouse.v1.MergeFailure
+	(*ShardStatus)(nil),               // 10: streamhouse.v1.ShardStatus
+	(*ReplicaStatus)(nil),             // 11: streamhouse.v1.ReplicaStatus
+	(*ListClusterEventsRequest)(nil),  // 12: streamhouse.v1.ListClusterEventsRequest
+	(*ListClusterEventsResponse)(nil), // 13: streamhouse.v1.ListClusterEventsResponse
+	(*ClusterEvent)(nil),              // 14: streamhouse.v1.ClusterEvent
+	(*GetClusterStorageRequest)(nil),  // 15: streamhouse.v1.GetClusterStorageRequest
+	(*GetClusterStorageResponse)(nil), // 16: streamhouse.v1.GetClusterStorageResponse
+	(*ShardStorage)(nil),              // 17: streamhouse.v1.ShardStorage
+	(*DueWork)(nil),                   // 18: streamhouse.v1.DueWork
+	(*DrainNodeRequest)(nil),          // 19: streamhouse.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),         // 20: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeRequest)(nil),        // 21: streamhouse.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),       // 22: streamhouse.v1.UndrainNodeResponse
+	(*CordonNodeRequest)(nil),         // 23: streamhouse.v1.CordonNodeRequest
+	(*CordonNodeResponse)(nil),        // 24: streamhouse.v1.CordonNodeResponse
+	(*UncordonNodeRequest)(nil),       // 25: streamhouse.v1.UncordonNodeRequest
+	(*UncordonNodeResponse)(nil),      // 26: streamhouse.v1.UncordonNodeResponse
+	(*DecommissionNodeRequest)(nil),   // 27: streamhouse.v1.DecommissionNodeRequest
+	(*DecommissionNodeResponse)(nil),  // 28: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderRequest)(nil),     // 29: streamhouse.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),    // 30: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeRequest)(nil),        // 31: streamhouse.v1.HoldUpgradeRequest
+	(*HoldUpgradeResponse)(nil),       // 32: streamhouse.v1.HoldUpgradeResponse
+	nil,                               // 33: streamhouse.v1.NodeStatus.ListenersEntry
+	(ErrorReason)(0),                  // 34: streamhouse.v1.ErrorReason
 }
 var file_streamhouse_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.v1.GetClusterStatusResponse.nodes:type_name -> streamhouse.v1.NodeStatus
-	9,  // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
+	10, // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
 	3,  // 2: streamhouse.v1.GetClusterStatusResponse.founding:type_name -> streamhouse.v1.Founding
 	0,  // 3: streamhouse.v1.NodeStatus.state:type_name -> streamhouse.v1.NodeState
-	5,  // 4: streamhouse.v1.NodeStatus.report:type_name -> streamhouse.v1.NodeReport
-	28, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
-	29, // 6: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
-	7,  // 7: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
-	6,  // 8: streamhouse.v1.NodeReport.shard_limits:type_name -> streamhouse.v1.ShardLimit
-	8,  // 9: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
-	10, // 10: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
-	13, // 11: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
-	16, // 12: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
-	17, // 13: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
-	8,  // 14: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	6,  // 4: streamhouse.v1.NodeStatus.report:type_name -> streamhouse.v1.NodeReport
+	33, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
+	5,  // 6: streamhouse.v1.NodeStatus.fitness:type_name -> streamhouse.v1.NodeFitness
+	34, // 7: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
+	8,  // 8: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
+	7,  // 9: streamhouse.v1.NodeReport.shard_limits:type_name -> streamhouse.v1.ShardLimit
+	9,  // 10: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
+	11, // 11: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
+	14, // 12: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
+	17, // 13: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
+	18, // 14: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
+	9,  // 15: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_cluster_proto_init() }
@@ -2220,7 +2538,7 @@ func file_streamhouse_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_cluster_proto_rawDesc), len(file_streamhouse_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

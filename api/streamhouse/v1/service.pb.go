@@ -56,13 +56,16 @@ const file_streamhouse_v1_service_proto_rawDesc = "" +
 	"\vDeleteGroup\x12\".streamhouse.v1.DeleteGroupRequest\x1a#.streamhouse.v1.DeleteGroupResponse\x12e\n" +
 	"\x10ListTransactions\x12'.streamhouse.v1.ListTransactionsRequest\x1a(.streamhouse.v1.ListTransactionsResponse\x12n\n" +
 	"\x13DescribeTransaction\x12*.streamhouse.v1.DescribeTransactionRequest\x1a+.streamhouse.v1.DescribeTransactionResponse\x12e\n" +
-	"\x10AbortTransaction\x12'.streamhouse.v1.AbortTransactionRequest\x1a(.streamhouse.v1.AbortTransactionResponse2\x95\x06\n" +
+	"\x10AbortTransaction\x12'.streamhouse.v1.AbortTransactionRequest\x1a(.streamhouse.v1.AbortTransactionResponse2\xc5\a\n" +
 	"\x0eClusterService\x12e\n" +
 	"\x10GetClusterStatus\x12'.streamhouse.v1.GetClusterStatusRequest\x1a(.streamhouse.v1.GetClusterStatusResponse\x12h\n" +
 	"\x11ListClusterEvents\x12(.streamhouse.v1.ListClusterEventsRequest\x1a).streamhouse.v1.ListClusterEventsResponse\x12h\n" +
 	"\x11GetClusterStorage\x12(.streamhouse.v1.GetClusterStorageRequest\x1a).streamhouse.v1.GetClusterStorageResponse\x12P\n" +
 	"\tDrainNode\x12 .streamhouse.v1.DrainNodeRequest\x1a!.streamhouse.v1.DrainNodeResponse\x12V\n" +
-	"\vUndrainNode\x12\".streamhouse.v1.UndrainNodeRequest\x1a#.streamhouse.v1.UndrainNodeResponse\x12e\n" +
+	"\vUndrainNode\x12\".streamhouse.v1.UndrainNodeRequest\x1a#.streamhouse.v1.UndrainNodeResponse\x12S\n" +
+	"\n" +
+	"CordonNode\x12!.streamhouse.v1.CordonNodeRequest\x1a\".streamhouse.v1.CordonNodeResponse\x12Y\n" +
+	"\fUncordonNode\x12#.streamhouse.v1.UncordonNodeRequest\x1a$.streamhouse.v1.UncordonNodeResponse\x12e\n" +
 	"\x10DecommissionNode\x12'.streamhouse.v1.DecommissionNodeRequest\x1a(.streamhouse.v1.DecommissionNodeResponse\x12_\n" +
 	"\x0eTransferLeader\x12%.streamhouse.v1.TransferLeaderRequest\x1a&.streamhouse.v1.TransferLeaderResponse\x12V\n" +
 	"\vHoldUpgrade\x12\".streamhouse.v1.HoldUpgradeRequest\x1a#.streamhouse.v1.HoldUpgradeResponseBEZCgithub.com/streamhouse/streamhouse/api/streamhouse/v1;streamhousev1b\x06proto3"
@@ -100,44 +103,48 @@ var file_streamhouse_v1_service_proto_goTypes = []any{
 	(*GetClusterStorageRequest)(nil),     // 29: streamhouse.v1.GetClusterStorageRequest
 	(*DrainNodeRequest)(nil),             // 30: streamhouse.v1.DrainNodeRequest
 	(*UndrainNodeRequest)(nil),           // 31: streamhouse.v1.UndrainNodeRequest
-	(*DecommissionNodeRequest)(nil),      // 32: streamhouse.v1.DecommissionNodeRequest
-	(*TransferLeaderRequest)(nil),        // 33: streamhouse.v1.TransferLeaderRequest
-	(*HoldUpgradeRequest)(nil),           // 34: streamhouse.v1.HoldUpgradeRequest
-	(*CreateTopicResponse)(nil),          // 35: streamhouse.v1.CreateTopicResponse
-	(*GetTopicResponse)(nil),             // 36: streamhouse.v1.GetTopicResponse
-	(*ListTopicsResponse)(nil),           // 37: streamhouse.v1.ListTopicsResponse
-	(*AlterTopicResponse)(nil),           // 38: streamhouse.v1.AlterTopicResponse
-	(*DeleteTopicResponse)(nil),          // 39: streamhouse.v1.DeleteTopicResponse
-	(*InitProducerResponse)(nil),         // 40: streamhouse.v1.InitProducerResponse
-	(*ProduceResponse)(nil),              // 41: streamhouse.v1.ProduceResponse
-	(*ProduceBatchResponse)(nil),         // 42: streamhouse.v1.ProduceBatchResponse
-	(*ProduceRecordBatchesResponse)(nil), // 43: streamhouse.v1.ProduceRecordBatchesResponse
-	(*ProduceConditionalResponse)(nil),   // 44: streamhouse.v1.ProduceConditionalResponse
-	(*ProduceStreamResponse)(nil),        // 45: streamhouse.v1.ProduceStreamResponse
-	(*InitTransactionsResponse)(nil),     // 46: streamhouse.v1.InitTransactionsResponse
-	(*CommitTransactionResponse)(nil),    // 47: streamhouse.v1.CommitTransactionResponse
-	(*ConsumeResponse)(nil),              // 48: streamhouse.v1.ConsumeResponse
-	(*ConsumeRecordBatchesResponse)(nil), // 49: streamhouse.v1.ConsumeRecordBatchesResponse
-	(*ConsumeStreamResponse)(nil),        // 50: streamhouse.v1.ConsumeStreamResponse
-	(*ListOffsetsResponse)(nil),          // 51: streamhouse.v1.ListOffsetsResponse
-	(*CommitOffsetResponse)(nil),         // 52: streamhouse.v1.CommitOffsetResponse
-	(*GetOffsetResponse)(nil),            // 53: streamhouse.v1.GetOffsetResponse
-	(*GroupHeartbeatResponse)(nil),       // 54: streamhouse.v1.GroupHeartbeatResponse
-	(*LeaveGroupResponse)(nil),           // 55: streamhouse.v1.LeaveGroupResponse
-	(*ListGroupsResponse)(nil),           // 56: streamhouse.v1.ListGroupsResponse
-	(*DescribeGroupResponse)(nil),        // 57: streamhouse.v1.DescribeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 58: streamhouse.v1.DeleteGroupResponse
-	(*ListTransactionsResponse)(nil),     // 59: streamhouse.v1.ListTransactionsResponse
-	(*DescribeTransactionResponse)(nil),  // 60: streamhouse.v1.DescribeTransactionResponse
-	(*AbortTransactionResponse)(nil),     // 61: streamhouse.v1.AbortTransactionResponse
-	(*GetClusterStatusResponse)(nil),     // 62: streamhouse.v1.GetClusterStatusResponse
-	(*ListClusterEventsResponse)(nil),    // 63: streamhouse.v1.ListClusterEventsResponse
-	(*GetClusterStorageResponse)(nil),    // 64: streamhouse.v1.GetClusterStorageResponse
-	(*DrainNodeResponse)(nil),            // 65: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 66: streamhouse.v1.UndrainNodeResponse
-	(*DecommissionNodeResponse)(nil),     // 67: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderResponse)(nil),       // 68: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeResponse)(nil),          // 69: streamhouse.v1.HoldUpgradeResponse
+	(*CordonNodeRequest)(nil),            // 32: streamhouse.v1.CordonNodeRequest
+	(*UncordonNodeRequest)(nil),          // 33: streamhouse.v1.UncordonNodeRequest
+	(*DecommissionNodeRequest)(nil),      // 34: streamhouse.v1.DecommissionNodeRequest
+	(*TransferLeaderRequest)(nil),        // 35: streamhouse.v1.TransferLeaderRequest
+	(*HoldUpgradeRequest)(nil),           // 36: streamhouse.v1.HoldUpgradeRequest
+	(*CreateTopicResponse)(nil),          // 37: streamhouse.v1.CreateTopicResponse
+	(*GetTopicResponse)(nil),             // 38: streamhouse.v1.GetTopicResponse
+	(*ListTopicsResponse)(nil),           // 39: streamhouse.v1.ListTopicsResponse
+	(*AlterTopicResponse)(nil),           // 40: streamhouse.v1.AlterTopicResponse
+	(*DeleteTopicResponse)(nil),          // 41: streamhouse.v1.DeleteTopicResponse
+	(*InitProducerResponse)(nil),         // 42: streamhouse.v1.InitProducerResponse
+	(*ProduceResponse)(nil),              // 43: streamhouse.v1.ProduceResponse
+	(*ProduceBatchResponse)(nil),         // 44: streamhouse.v1.ProduceBatchResponse
+	(*ProduceRecordBatchesResponse)(nil), // 45: streamhouse.v1.ProduceRecordBatchesResponse
+	(*ProduceConditionalResponse)(nil),   // 46: streamhouse.v1.ProduceConditionalResponse
+	(*ProduceStreamResponse)(nil),        // 47: streamhouse.v1.ProduceStreamResponse
+	(*InitTransactionsResponse)(nil),     // 48: streamhouse.v1.InitTransactionsResponse
+	(*CommitTransactionResponse)(nil),    // 49: streamhouse.v1.CommitTransactionResponse
+	(*ConsumeResponse)(nil),              // 50: streamhouse.v1.ConsumeResponse
+	(*ConsumeRecordBatchesResponse)(nil), // 51: streamhouse.v1.ConsumeRecordBatchesResponse
+	(*ConsumeStreamResponse)(nil),        // 52: streamhouse.v1.ConsumeStreamResponse
+	(*ListOffsetsResponse)(nil),          // 53: streamhouse.v1.ListOffsetsResponse
+	(*CommitOffsetResponse)(nil),         // 54: streamhouse.v1.CommitOffsetResponse
+	(*GetOffsetResponse)(nil),            // 55: streamhouse.v1.GetOffsetResponse
+	(*GroupHeartbeatResponse)(nil),       // 56: streamhouse.v1.GroupHeartbeatResponse
+	(*LeaveGroupResponse)(nil),           // 57: streamhouse.v1.LeaveGroupResponse
+	(*ListGroupsResponse)(nil),           // 58: streamhouse.v1.ListGroupsResponse
+	(*DescribeGroupResponse)(nil),        // 59: streamhouse.v1.DescribeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 60: streamhouse.v1.DeleteGroupResponse
+	(*ListTransactionsResponse)(nil),     // 61: streamhouse.v1.ListTransactionsResponse
+	(*DescribeTransactionResponse)(nil),  // 62: streamhouse.v1.DescribeTransactionResponse
+	(*AbortTransactionResponse)(nil),     // 63: streamhouse.v1.AbortTransactionResponse
+	(*GetClusterStatusResponse)(nil),     // 64: streamhouse.v1.GetClusterStatusResponse
+	(*ListClusterEventsResponse)(nil),    // 65: streamhouse.v1.ListClusterEventsResponse
+	(*GetClusterStorageResponse)(nil),    // 66: streamhouse.v1.GetClusterStorageResponse
+	(*DrainNodeResponse)(nil),            // 67: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 68: streamhouse.v1.UndrainNodeResponse
+	(*CordonNodeResponse)(nil),           // 69: streamhouse.v1.CordonNodeResponse
+	(*UncordonNodeResponse)(nil),         // 70: streamhouse.v1.UncordonNodeResponse
+	(*DecommissionNodeResponse)(nil),     // 71: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderResponse)(nil),       // 72: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeResponse)(nil),          // 73: streamhouse.v1.HoldUpgradeResponse
 }
 var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	0,  // 0: streamhouse.v1.StreamHouseService.CreateTopic:input_type -> streamhouse.v1.CreateTopicRequest
@@ -172,46 +179,50 @@ var file_streamhouse_v1_service_proto_depIdxs = []int32{
 	29, // 29: streamhouse.v1.ClusterService.GetClusterStorage:input_type -> streamhouse.v1.GetClusterStorageRequest
 	30, // 30: streamhouse.v1.ClusterService.DrainNode:input_type -> streamhouse.v1.DrainNodeRequest
 	31, // 31: streamhouse.v1.ClusterService.UndrainNode:input_type -> streamhouse.v1.UndrainNodeRequest
-	32, // 32: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
-	33, // 33: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
-	34, // 34: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
-	35, // 35: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
-	36, // 36: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
-	37, // 37: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
-	38, // 38: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
-	39, // 39: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
-	40, // 40: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
-	41, // 41: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
-	42, // 42: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
-	43, // 43: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
-	44, // 44: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
-	45, // 45: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
-	46, // 46: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
-	47, // 47: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
-	48, // 48: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
-	49, // 49: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
-	50, // 50: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
-	51, // 51: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
-	52, // 52: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
-	53, // 53: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
-	54, // 54: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
-	55, // 55: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
-	56, // 56: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
-	57, // 57: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
-	58, // 58: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
-	59, // 59: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
-	60, // 60: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
-	61, // 61: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
-	62, // 62: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
-	63, // 63: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
-	64, // 64: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
-	65, // 65: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
-	66, // 66: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
-	67, // 67: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
-	68, // 68: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
-	69, // 69: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
-	35, // [35:70] is the sub-list for method output_type
-	0,  // [0:35] is the sub-list for method input_type
+	32, // 32: streamhouse.v1.ClusterService.CordonNode:input_type -> streamhouse.v1.CordonNodeRequest
+	33, // 33: streamhouse.v1.ClusterService.UncordonNode:input_type -> streamhouse.v1.UncordonNodeRequest
+	34, // 34: streamhouse.v1.ClusterService.DecommissionNode:input_type -> streamhouse.v1.DecommissionNodeRequest
+	35, // 35: streamhouse.v1.ClusterService.TransferLeader:input_type -> streamhouse.v1.TransferLeaderRequest
+	36, // 36: streamhouse.v1.ClusterService.HoldUpgrade:input_type -> streamhouse.v1.HoldUpgradeRequest
+	37, // 37: streamhouse.v1.StreamHouseService.CreateTopic:output_type -> streamhouse.v1.CreateTopicResponse
+	38, // 38: streamhouse.v1.StreamHouseService.GetTopic:output_type -> streamhouse.v1.GetTopicResponse
+	39, // 39: streamhouse.v1.StreamHouseService.ListTopics:output_type -> streamhouse.v1.ListTopicsResponse
+	40, // 40: streamhouse.v1.StreamHouseService.AlterTopic:output_type -> streamhouse.v1.AlterTopicResponse
+	41, // 41: streamhouse.v1.StreamHouseService.DeleteTopic:output_type -> streamhouse.v1.DeleteTopicResponse
+	42, // 42: streamhouse.v1.StreamHouseService.InitProducer:output_type -> streamhouse.v1.InitProducerResponse
+	43, // 43: streamhouse.v1.StreamHouseService.Produce:output_type -> streamhouse.v1.ProduceResponse
+	44, // 44: streamhouse.v1.StreamHouseService.ProduceBatch:output_type -> streamhouse.v1.ProduceBatchResponse
+	45, // 45: streamhouse.v1.StreamHouseService.ProduceRecordBatches:output_type -> streamhouse.v1.ProduceRecordBatchesResponse
+	46, // 46: streamhouse.v1.StreamHouseService.ProduceConditional:output_type -> streamhouse.v1.ProduceConditionalResponse
+	47, // 47: streamhouse.v1.StreamHouseService.ProduceStream:output_type -> streamhouse.v1.ProduceStreamResponse
+	48, // 48: streamhouse.v1.StreamHouseService.InitTransactions:output_type -> streamhouse.v1.InitTransactionsResponse
+	49, // 49: streamhouse.v1.StreamHouseService.CommitTransaction:output_type -> streamhouse.v1.CommitTransactionResponse
+	50, // 50: streamhouse.v1.StreamHouseService.Consume:output_type -> streamhouse.v1.ConsumeResponse
+	51, // 51: streamhouse.v1.StreamHouseService.ConsumeRecordBatches:output_type -> streamhouse.v1.ConsumeRecordBatchesResponse
+	52, // 52: streamhouse.v1.StreamHouseService.ConsumeStream:output_type -> streamhouse.v1.ConsumeStreamResponse
+	53, // 53: streamhouse.v1.StreamHouseService.ListOffsets:output_type -> streamhouse.v1.ListOffsetsResponse
+	54, // 54: streamhouse.v1.StreamHouseService.CommitOffset:output_type -> streamhouse.v1.CommitOffsetResponse
+	55, // 55: streamhouse.v1.StreamHouseService.GetOffset:output_type -> streamhouse.v1.GetOffsetResponse
+	56, // 56: streamhouse.v1.StreamHouseService.GroupHeartbeat:output_type -> streamhouse.v1.GroupHeartbeatResponse
+	57, // 57: streamhouse.v1.StreamHouseService.LeaveGroup:output_type -> streamhouse.v1.LeaveGroupResponse
+	58, // 58: streamhouse.v1.StreamHouseService.ListGroups:output_type -> streamhouse.v1.ListGroupsResponse
+	59, // 59: streamhouse.v1.StreamHouseService.DescribeGroup:output_type -> streamhouse.v1.DescribeGroupResponse
+	60, // 60: streamhouse.v1.StreamHouseService.DeleteGroup:output_type -> streamhouse.v1.DeleteGroupResponse
+	61, // 61: streamhouse.v1.StreamHouseService.ListTransactions:output_type -> streamhouse.v1.ListTransactionsResponse
+	62, // 62: streamhouse.v1.StreamHouseService.DescribeTransaction:output_type -> streamhouse.v1.DescribeTransactionResponse
+	63, // 63: streamhouse.v1.StreamHouseService.AbortTransaction:output_type -> streamhouse.v1.AbortTransactionResponse
+	64, // 64: streamhouse.v1.ClusterService.GetClusterStatus:output_type -> streamhouse.v1.GetClusterStatusResponse
+	65, // 65: streamhouse.v1.ClusterService.ListClusterEvents:output_type -> streamhouse.v1.ListClusterEventsResponse
+	66, // 66: streamhouse.v1.ClusterService.GetClusterStorage:output_type -> streamhouse.v1.GetClusterStorageResponse
+	67, // 67: streamhouse.v1.ClusterService.DrainNode:output_type -> streamhouse.v1.DrainNodeResponse
+	68, // 68: streamhouse.v1.ClusterService.UndrainNode:output_type -> streamhouse.v1.UndrainNodeResponse
+	69, // 69: streamhouse.v1.ClusterService.CordonNode:output_type -> streamhouse.v1.CordonNodeResponse
+	70, // 70: streamhouse.v1.ClusterService.UncordonNode:output_type -> streamhouse.v1.UncordonNodeResponse
+	71, // 71: streamhouse.v1.ClusterService.DecommissionNode:output_type -> streamhouse.v1.DecommissionNodeResponse
+	72, // 72: streamhouse.v1.ClusterService.TransferLeader:output_type -> streamhouse.v1.TransferLeaderResponse
+	73, // 73: streamhouse.v1.ClusterService.HoldUpgrade:output_type -> streamhouse.v1.HoldUpgradeResponse
+	37, // [37:74] is the sub-list for method output_type
+	0,  // [0:37] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

@@ -1194,6 +1194,8 @@ const (
 	ClusterService_GetClusterStorage_FullMethodName = "/streamhouse.v1.ClusterService/GetClusterStorage"
 	ClusterService_DrainNode_FullMethodName         = "/streamhouse.v1.ClusterService/DrainNode"
 	ClusterService_UndrainNode_FullMethodName       = "/streamhouse.v1.ClusterService/UndrainNode"
+	ClusterService_CordonNode_FullMethodName        = "/streamhouse.v1.ClusterService/CordonNode"
+	ClusterService_UncordonNode_FullMethodName      = "/streamhouse.v1.ClusterService/UncordonNode"
 	ClusterService_DecommissionNode_FullMethodName  = "/streamhouse.v1.ClusterService/DecommissionNode"
 	ClusterService_TransferLeader_FullMethodName    = "/streamhouse.v1.ClusterService/TransferLeader"
 	ClusterService_HoldUpgrade_FullMethodName       = "/streamhouse.v1.ClusterService/HoldUpgrade"
@@ -1217,6 +1219,11 @@ type ClusterServiceClient interface {
 	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
 	// UndrainNode makes a draining node active again.
 	UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error)
+	// CordonNode keeps the leaders of the shards and of the metadata group off a node, which keeps its replicas. It
+	// returns without waiting for the transfers, and requires feature level 16.
+	CordonNode(ctx context.Context, in *CordonNodeRequest, opts ...grpc.CallOption) (*CordonNodeResponse, error)
+	// UncordonNode lets a cordoned node lead again.
+	UncordonNode(ctx context.Context, in *UncordonNodeRequest, opts ...grpc.CallOption) (*UncordonNodeResponse, error)
 	// DecommissionNode starts draining a node. The cluster removes the node once it is empty.
 	DecommissionNode(ctx context.Context, in *DecommissionNodeRequest, opts ...grpc.CallOption) (*DecommissionNodeResponse, error)
 	// TransferLeader transfers the leadership of a shard to a node that holds an up-to-date replica.
@@ -1284,6 +1291,26 @@ func (c *clusterServiceClient) UndrainNode(ctx context.Context, in *UndrainNodeR
 	return out, nil
 }
 
+func (c *clusterServiceClient) CordonNode(ctx context.Context, in *CordonNodeRequest, opts ...grpc.CallOption) (*CordonNodeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CordonNodeResponse)
+	err := c.cc.Invoke(ctx, ClusterService_CordonNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) UncordonNode(ctx context.Context, in *UncordonNodeRequest, opts ...grpc.CallOption) (*UncordonNodeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UncordonNodeResponse)
+	err := c.cc.Invoke(ctx, ClusterService_UncordonNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) DecommissionNode(ctx context.Context, in *DecommissionNodeRequest, opts ...grpc.CallOption) (*DecommissionNodeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DecommissionNodeResponse)
@@ -1332,6 +1359,11 @@ type ClusterServiceServer interface {
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
 	// UndrainNode makes a draining node active again.
 	UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error)
+	// CordonNode keeps the leaders of the shards and of the metadata group off a node, which keeps its replicas. It
+	// returns without waiting for the transfers, and requires feature level 16.
+	CordonNode(context.Context, *CordonNodeRequest) (*CordonNodeResponse, error)
+	// UncordonNode lets a cordoned node lead again.
+	UncordonNode(context.Context, *UncordonNodeRequest) (*UncordonNodeResponse, error)
 	// DecommissionNode starts draining a node. The cluster removes the node once it is empty.
 	DecommissionNode(context.Context, *DecommissionNodeRequest) (*DecommissionNodeResponse, error)
 	// TransferLeader transfers the leadership of a shard to a node that holds an up-to-date replica.
@@ -1363,6 +1395,12 @@ func (UnimplementedClusterServiceServer) DrainNode(context.Context, *DrainNodeRe
 }
 func (UnimplementedClusterServiceServer) UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UndrainNode not implemented")
+}
+func (UnimplementedClusterServiceServer) CordonNode(context.Context, *CordonNodeRequest) (*CordonNodeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CordonNode not implemented")
+}
+func (UnimplementedClusterServiceServer) UncordonNode(context.Context, *UncordonNodeRequest) (*UncordonNodeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UncordonNode not implemented")
 }
 func (UnimplementedClusterServiceServer) DecommissionNode(context.Context, *DecommissionNodeRequest) (*DecommissionNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DecommissionNode not implemented")
@@ -1484,6 +1522,42 @@ func _ClusterService_UndrainNode_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_CordonNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CordonNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).CordonNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_CordonNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).CordonNode(ctx, req.(*CordonNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_UncordonNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UncordonNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).UncordonNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_UncordonNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).UncordonNode(ctx, req.(*UncordonNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_DecommissionNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DecommissionNodeRequest)
 	if err := dec(in); err != nil {
@@ -1564,6 +1638,14 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UndrainNode",
 			Handler:    _ClusterService_UndrainNode_Handler,
+		},
+		{
+			MethodName: "CordonNode",
+			Handler:    _ClusterService_CordonNode_Handler,
+		},
+		{
+			MethodName: "UncordonNode",
+			Handler:    _ClusterService_UncordonNode_Handler,
 		},
 		{
 			MethodName: "DecommissionNode",

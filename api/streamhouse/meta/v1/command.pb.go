@@ -131,6 +131,7 @@ type Command struct {
 	//	*Command_ChangeShareGroup
 	//	*Command_SaveShareOffsets
 	//	*Command_CopyShareOffsets
+	//	*Command_CordonNode
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -515,6 +516,15 @@ func (x *Command) GetCopyShareOffsets() *CopyShareOffsets {
 	return nil
 }
 
+func (x *Command) GetCordonNode() *CordonNode {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CordonNode); ok {
+			return x.CordonNode
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -671,6 +681,10 @@ type Command_CopyShareOffsets struct {
 	CopyShareOffsets *CopyShareOffsets `protobuf:"bytes,41,opt,name=copy_share_offsets,json=copyShareOffsets,proto3,oneof"`
 }
 
+type Command_CordonNode struct {
+	CordonNode *CordonNode `protobuf:"bytes,42,opt,name=cordon_node,json=cordonNode,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterNode) isCommand_Command() {}
@@ -746,6 +760,8 @@ func (*Command_ChangeShareGroup) isCommand_Command() {}
 func (*Command_SaveShareOffsets) isCommand_Command() {}
 
 func (*Command_CopyShareOffsets) isCommand_Command() {}
+
+func (*Command_CordonNode) isCommand_Command() {}
 
 // Batch applies its commands in order, in one log entry. Each command succeeds or is rejected independently. Batches
 // cannot be nested. Batch requires feature level 8.
@@ -1089,6 +1105,59 @@ func (x *SetNodeState) GetDownNodes() []string {
 	return nil
 }
 
+// CordonNode sets whether leaders are kept off a node. It requires feature level 16.
+type CordonNode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Cordoned      bool                   `protobuf:"varint,2,opt,name=cordoned,proto3" json:"cordoned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CordonNode) Reset() {
+	*x = CordonNode{}
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CordonNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CordonNode) ProtoMessage() {}
+
+func (x *CordonNode) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CordonNode.ProtoReflect.Descriptor instead.
+func (*CordonNode) Descriptor() ([]byte, []int) {
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *CordonNode) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *CordonNode) GetCordoned() bool {
+	if x != nil {
+		return x.Cordoned
+	}
+	return false
+}
+
 // RemoveNode removes a node that holds no replicas.
 type RemoveNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1100,7 +1169,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1181,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[5]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1194,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RemoveNode) GetNodeId() string {
@@ -1154,7 +1223,7 @@ type CreateShard struct {
 
 func (x *CreateShard) Reset() {
 	*x = CreateShard{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1166,7 +1235,7 @@ func (x *CreateShard) String() string {
 func (*CreateShard) ProtoMessage() {}
 
 func (x *CreateShard) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[6]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1179,7 +1248,7 @@ func (x *CreateShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateShard.ProtoReflect.Descriptor instead.
 func (*CreateShard) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CreateShard) GetShard() uint32 {
@@ -1209,7 +1278,7 @@ type SetShardReplicas struct {
 
 func (x *SetShardReplicas) Reset() {
 	*x = SetShardReplicas{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1290,7 @@ func (x *SetShardReplicas) String() string {
 func (*SetShardReplicas) ProtoMessage() {}
 
 func (x *SetShardReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[7]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1303,7 @@ func (x *SetShardReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetShardReplicas.ProtoReflect.Descriptor instead.
 func (*SetShardReplicas) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetShardReplicas) GetShard() uint32 {
@@ -1271,7 +1340,7 @@ type NoteReplica struct {
 
 func (x *NoteReplica) Reset() {
 	*x = NoteReplica{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1352,7 @@ func (x *NoteReplica) String() string {
 func (*NoteReplica) ProtoMessage() {}
 
 func (x *NoteReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[8]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1365,7 @@ func (x *NoteReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteReplica.ProtoReflect.Descriptor instead.
 func (*NoteReplica) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NoteReplica) GetShard() uint32 {
@@ -1334,7 +1403,7 @@ type CreateTopic struct {
 
 func (x *CreateTopic) Reset() {
 	*x = CreateTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1415,7 @@ func (x *CreateTopic) String() string {
 func (*CreateTopic) ProtoMessage() {}
 
 func (x *CreateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[9]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1428,7 @@ func (x *CreateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopic.ProtoReflect.Descriptor instead.
 func (*CreateTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateTopic) GetName() string {
@@ -1416,7 +1485,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1497,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[10]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1510,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -1499,7 +1568,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1580,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[11]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1593,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteTopic) GetName() string {
@@ -1559,7 +1628,7 @@ type PurgeTopic struct {
 
 func (x *PurgeTopic) Reset() {
 	*x = PurgeTopic{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1640,7 @@ func (x *PurgeTopic) String() string {
 func (*PurgeTopic) ProtoMessage() {}
 
 func (x *PurgeTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[12]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1653,7 @@ func (x *PurgeTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeTopic.ProtoReflect.Descriptor instead.
 func (*PurgeTopic) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PurgeTopic) GetUuid() []byte {
@@ -1615,7 +1684,7 @@ type CommitSegments struct {
 
 func (x *CommitSegments) Reset() {
 	*x = CommitSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1696,7 @@ func (x *CommitSegments) String() string {
 func (*CommitSegments) ProtoMessage() {}
 
 func (x *CommitSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[13]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +1709,7 @@ func (x *CommitSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitSegments.ProtoReflect.Descriptor instead.
 func (*CommitSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CommitSegments) GetObject() string {
@@ -1696,7 +1765,7 @@ type ReplaceSegments struct {
 
 func (x *ReplaceSegments) Reset() {
 	*x = ReplaceSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1777,7 @@ func (x *ReplaceSegments) String() string {
 func (*ReplaceSegments) ProtoMessage() {}
 
 func (x *ReplaceSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[14]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1790,7 @@ func (x *ReplaceSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceSegments.ProtoReflect.Descriptor instead.
 func (*ReplaceSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplaceSegments) GetObject() string {
@@ -1780,7 +1849,7 @@ type MergeSegments struct {
 
 func (x *MergeSegments) Reset() {
 	*x = MergeSegments{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1861,7 @@ func (x *MergeSegments) String() string {
 func (*MergeSegments) ProtoMessage() {}
 
 func (x *MergeSegments) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[15]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1874,7 @@ func (x *MergeSegments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeSegments.ProtoReflect.Descriptor instead.
 func (*MergeSegments) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MergeSegments) GetObject() string {
@@ -1874,7 +1943,7 @@ type NoteCompaction struct {
 
 func (x *NoteCompaction) Reset() {
 	*x = NoteCompaction{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +1955,7 @@ func (x *NoteCompaction) String() string {
 func (*NoteCompaction) ProtoMessage() {}
 
 func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[16]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +1968,7 @@ func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteCompaction.ProtoReflect.Descriptor instead.
 func (*NoteCompaction) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NoteCompaction) GetPartitionId() uint64 {
@@ -1949,7 +2018,7 @@ type ExpireTombstones struct {
 
 func (x *ExpireTombstones) Reset() {
 	*x = ExpireTombstones{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1961,7 +2030,7 @@ func (x *ExpireTombstones) String() string {
 func (*ExpireTombstones) ProtoMessage() {}
 
 func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[17]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1974,7 +2043,7 @@ func (x *ExpireTombstones) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireTombstones.ProtoReflect.Descriptor instead.
 func (*ExpireTombstones) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ExpireTombstones) GetPartitionId() uint64 {
@@ -2007,7 +2076,7 @@ type TrimPartition struct {
 
 func (x *TrimPartition) Reset() {
 	*x = TrimPartition{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2088,7 @@ func (x *TrimPartition) String() string {
 func (*TrimPartition) ProtoMessage() {}
 
 func (x *TrimPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[18]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2101,7 @@ func (x *TrimPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimPartition.ProtoReflect.Descriptor instead.
 func (*TrimPartition) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TrimPartition) GetPartitionId() uint64 {
@@ -2075,7 +2144,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2156,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[19]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +2169,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DropObjects) GetObjects() []string {
@@ -2127,7 +2196,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2139,7 +2208,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[20]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2152,7 +2221,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ForgetObjects) GetObjects() []string {
@@ -2172,7 +2241,7 @@ type BeginBackup struct {
 
 func (x *BeginBackup) Reset() {
 	*x = BeginBackup{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2184,7 +2253,7 @@ func (x *BeginBackup) String() string {
 func (*BeginBackup) ProtoMessage() {}
 
 func (x *BeginBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[21]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2197,7 +2266,7 @@ func (x *BeginBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBackup.ProtoReflect.Descriptor instead.
 func (*BeginBackup) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 // AllocateProducerIDs reserves a block of producer IDs.
@@ -2210,7 +2279,7 @@ type AllocateProducerIDs struct {
 
 func (x *AllocateProducerIDs) Reset() {
 	*x = AllocateProducerIDs{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2222,7 +2291,7 @@ func (x *AllocateProducerIDs) String() string {
 func (*AllocateProducerIDs) ProtoMessage() {}
 
 func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[22]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2235,7 +2304,7 @@ func (x *AllocateProducerIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIDs.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIDs) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AllocateProducerIDs) GetCount() uint32 {
@@ -2262,7 +2331,7 @@ type AlterGroupConfig struct {
 
 func (x *AlterGroupConfig) Reset() {
 	*x = AlterGroupConfig{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2274,7 +2343,7 @@ func (x *AlterGroupConfig) String() string {
 func (*AlterGroupConfig) ProtoMessage() {}
 
 func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[23]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2287,7 +2356,7 @@ func (x *AlterGroupConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterGroupConfig.ProtoReflect.Descriptor instead.
 func (*AlterGroupConfig) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AlterGroupConfig) GetGroup() string {
@@ -2337,7 +2406,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2418,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[24]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2431,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -2405,7 +2474,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2486,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[25]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2499,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Result) GetRejection() *Rejection {
@@ -2510,7 +2579,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2591,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[26]
+	mi := &file_streamhouse_meta_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2604,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_streamhouse_meta_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Rejection) GetReason() int32 {
@@ -2563,7 +2632,7 @@ var File_streamhouse_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\xc2\x16\n" +
+	"!streamhouse/meta/v1/command.proto\x12\x13streamhouse.meta.v1\x1a streamhouse/meta/v1/access.proto\x1a streamhouse/meta/v1/mirror.proto\x1a\x1estreamhouse/meta/v1/move.proto\x1a streamhouse/meta/v1/schema.proto\x1a%streamhouse/meta/v1/share_group.proto\x1a\x1fstreamhouse/meta/v1/state.proto\"\x86\x17\n" +
 	"\aCommand\x12E\n" +
 	"\finit_cluster\x18\x01 \x01(\v2 .streamhouse.meta.v1.InitClusterH\x00R\vinitCluster\x12H\n" +
 	"\rregister_node\x18\x02 \x01(\v2!.streamhouse.meta.v1.RegisterNodeH\x00R\fregisterNode\x12I\n" +
@@ -2610,7 +2679,9 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\rchange_mirror\x18& \x01(\v2!.streamhouse.meta.v1.ChangeMirrorH\x00R\fchangeMirror\x12U\n" +
 	"\x12change_share_group\x18' \x01(\v2%.streamhouse.meta.v1.ChangeShareGroupH\x00R\x10changeShareGroup\x12U\n" +
 	"\x12save_share_offsets\x18( \x01(\v2%.streamhouse.meta.v1.SaveShareOffsetsH\x00R\x10saveShareOffsets\x12U\n" +
-	"\x12copy_share_offsets\x18) \x01(\v2%.streamhouse.meta.v1.CopyShareOffsetsH\x00R\x10copyShareOffsetsB\t\n" +
+	"\x12copy_share_offsets\x18) \x01(\v2%.streamhouse.meta.v1.CopyShareOffsetsH\x00R\x10copyShareOffsets\x12B\n" +
+	"\vcordon_node\x18* \x01(\v2\x1f.streamhouse.meta.v1.CordonNodeH\x00R\n" +
+	"cordonNodeB\t\n" +
 	"\acommand\"A\n" +
 	"\x05Batch\x128\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1c.streamhouse.meta.v1.CommandR\bcommands\"\x83\x02\n" +
@@ -2646,7 +2717,11 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"for_shrink\x18\x03 \x01(\bR\tforShrink\x12\x1d\n" +
 	"\n" +
-	"down_nodes\x18\x04 \x03(\tR\tdownNodes\"G\n" +
+	"down_nodes\x18\x04 \x03(\tR\tdownNodes\"A\n" +
+	"\n" +
+	"CordonNode\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
+	"\bcordoned\x18\x02 \x01(\bR\bcordoned\"G\n" +
 	"\n" +
 	"RemoveNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -2789,7 +2864,7 @@ func file_streamhouse_meta_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_meta_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_streamhouse_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(SegmentOutcome)(0),         // 0: streamhouse.meta.v1.SegmentOutcome
 	(*Command)(nil),             // 1: streamhouse.meta.v1.Command
@@ -2797,112 +2872,114 @@ var file_streamhouse_meta_v1_command_proto_goTypes = []any{
 	(*InitCluster)(nil),         // 3: streamhouse.meta.v1.InitCluster
 	(*RegisterNode)(nil),        // 4: streamhouse.meta.v1.RegisterNode
 	(*SetNodeState)(nil),        // 5: streamhouse.meta.v1.SetNodeState
-	(*RemoveNode)(nil),          // 6: streamhouse.meta.v1.RemoveNode
-	(*CreateShard)(nil),         // 7: streamhouse.meta.v1.CreateShard
-	(*SetShardReplicas)(nil),    // 8: streamhouse.meta.v1.SetShardReplicas
-	(*NoteReplica)(nil),         // 9: streamhouse.meta.v1.NoteReplica
-	(*CreateTopic)(nil),         // 10: streamhouse.meta.v1.CreateTopic
-	(*AlterTopic)(nil),          // 11: streamhouse.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),         // 12: streamhouse.meta.v1.DeleteTopic
-	(*PurgeTopic)(nil),          // 13: streamhouse.meta.v1.PurgeTopic
-	(*CommitSegments)(nil),      // 14: streamhouse.meta.v1.CommitSegments
-	(*ReplaceSegments)(nil),     // 15: streamhouse.meta.v1.ReplaceSegments
-	(*MergeSegments)(nil),       // 16: streamhouse.meta.v1.MergeSegments
-	(*NoteCompaction)(nil),      // 17: streamhouse.meta.v1.NoteCompaction
-	(*ExpireTombstones)(nil),    // 18: streamhouse.meta.v1.ExpireTombstones
-	(*TrimPartition)(nil),       // 19: streamhouse.meta.v1.TrimPartition
-	(*DropObjects)(nil),         // 20: streamhouse.meta.v1.DropObjects
-	(*ForgetObjects)(nil),       // 21: streamhouse.meta.v1.ForgetObjects
-	(*BeginBackup)(nil),         // 22: streamhouse.meta.v1.BeginBackup
-	(*AllocateProducerIDs)(nil), // 23: streamhouse.meta.v1.AllocateProducerIDs
-	(*AlterGroupConfig)(nil),    // 24: streamhouse.meta.v1.AlterGroupConfig
-	(*SetFeatureLevel)(nil),     // 25: streamhouse.meta.v1.SetFeatureLevel
-	(*Result)(nil),              // 26: streamhouse.meta.v1.Result
-	(*Rejection)(nil),           // 27: streamhouse.meta.v1.Rejection
-	nil,                         // 28: streamhouse.meta.v1.RegisterNode.ListenersEntry
-	nil,                         // 29: streamhouse.meta.v1.CreateTopic.ConfigEntry
-	nil,                         // 30: streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	nil,                         // 31: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	(*ChangeAccess)(nil),        // 32: streamhouse.meta.v1.ChangeAccess
-	(*ChangeSchemas)(nil),       // 33: streamhouse.meta.v1.ChangeSchemas
-	(*SchemasSaved)(nil),        // 34: streamhouse.meta.v1.SchemasSaved
-	(*AddShard)(nil),            // 35: streamhouse.meta.v1.AddShard
-	(*SetShardState)(nil),       // 36: streamhouse.meta.v1.SetShardState
-	(*SetScaling)(nil),          // 37: streamhouse.meta.v1.SetScaling
-	(*StartMove)(nil),           // 38: streamhouse.meta.v1.StartMove
-	(*FinishMove)(nil),          // 39: streamhouse.meta.v1.FinishMove
-	(*CancelMove)(nil),          // 40: streamhouse.meta.v1.CancelMove
-	(*PinPartitions)(nil),       // 41: streamhouse.meta.v1.PinPartitions
-	(*ChangeMirror)(nil),        // 42: streamhouse.meta.v1.ChangeMirror
-	(*ChangeShareGroup)(nil),    // 43: streamhouse.meta.v1.ChangeShareGroup
-	(*SaveShareOffsets)(nil),    // 44: streamhouse.meta.v1.SaveShareOffsets
-	(*CopyShareOffsets)(nil),    // 45: streamhouse.meta.v1.CopyShareOffsets
-	(NodeState)(0),              // 46: streamhouse.meta.v1.NodeState
-	(*Replica)(nil),             // 47: streamhouse.meta.v1.Replica
-	(ReplicaState)(0),           // 48: streamhouse.meta.v1.ReplicaState
-	(*SegmentEntry)(nil),        // 49: streamhouse.meta.v1.SegmentEntry
+	(*CordonNode)(nil),          // 6: streamhouse.meta.v1.CordonNode
+	(*RemoveNode)(nil),          // 7: streamhouse.meta.v1.RemoveNode
+	(*CreateShard)(nil),         // 8: streamhouse.meta.v1.CreateShard
+	(*SetShardReplicas)(nil),    // 9: streamhouse.meta.v1.SetShardReplicas
+	(*NoteReplica)(nil),         // 10: streamhouse.meta.v1.NoteReplica
+	(*CreateTopic)(nil),         // 11: streamhouse.meta.v1.CreateTopic
+	(*AlterTopic)(nil),          // 12: streamhouse.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),         // 13: streamhouse.meta.v1.DeleteTopic
+	(*PurgeTopic)(nil),          // 14: streamhouse.meta.v1.PurgeTopic
+	(*CommitSegments)(nil),      // 15: streamhouse.meta.v1.CommitSegments
+	(*ReplaceSegments)(nil),     // 16: streamhouse.meta.v1.ReplaceSegments
+	(*MergeSegments)(nil),       // 17: streamhouse.meta.v1.MergeSegments
+	(*NoteCompaction)(nil),      // 18: streamhouse.meta.v1.NoteCompaction
+	(*ExpireTombstones)(nil),    // 19: streamhouse.meta.v1.ExpireTombstones
+	(*TrimPartition)(nil),       // 20: streamhouse.meta.v1.TrimPartition
+	(*DropObjects)(nil),         // 21: streamhouse.meta.v1.DropObjects
+	(*ForgetObjects)(nil),       // 22: streamhouse.meta.v1.ForgetObjects
+	(*BeginBackup)(nil),         // 23: streamhouse.meta.v1.BeginBackup
+	(*AllocateProducerIDs)(nil), // 24: streamhouse.meta.v1.AllocateProducerIDs
+	(*AlterGroupConfig)(nil),    // 25: streamhouse.meta.v1.AlterGroupConfig
+	(*SetFeatureLevel)(nil),     // 26: streamhouse.meta.v1.SetFeatureLevel
+	(*Result)(nil),              // 27: streamhouse.meta.v1.Result
+	(*Rejection)(nil),           // 28: streamhouse.meta.v1.Rejection
+	nil,                         // 29: streamhouse.meta.v1.RegisterNode.ListenersEntry
+	nil,                         // 30: streamhouse.meta.v1.CreateTopic.ConfigEntry
+	nil,                         // 31: streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	nil,                         // 32: streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	(*ChangeAccess)(nil),        // 33: streamhouse.meta.v1.ChangeAccess
+	(*ChangeSchemas)(nil),       // 34: streamhouse.meta.v1.ChangeSchemas
+	(*SchemasSaved)(nil),        // 35: streamhouse.meta.v1.SchemasSaved
+	(*AddShard)(nil),            // 36: streamhouse.meta.v1.AddShard
+	(*SetShardState)(nil),       // 37: streamhouse.meta.v1.SetShardState
+	(*SetScaling)(nil),          // 38: streamhouse.meta.v1.SetScaling
+	(*StartMove)(nil),           // 39: streamhouse.meta.v1.StartMove
+	(*FinishMove)(nil),          // 40: streamhouse.meta.v1.FinishMove
+	(*CancelMove)(nil),          // 41: streamhouse.meta.v1.CancelMove
+	(*PinPartitions)(nil),       // 42: streamhouse.meta.v1.PinPartitions
+	(*ChangeMirror)(nil),        // 43: streamhouse.meta.v1.ChangeMirror
+	(*ChangeShareGroup)(nil),    // 44: streamhouse.meta.v1.ChangeShareGroup
+	(*SaveShareOffsets)(nil),    // 45: streamhouse.meta.v1.SaveShareOffsets
+	(*CopyShareOffsets)(nil),    // 46: streamhouse.meta.v1.CopyShareOffsets
+	(NodeState)(0),              // 47: streamhouse.meta.v1.NodeState
+	(*Replica)(nil),             // 48: streamhouse.meta.v1.Replica
+	(ReplicaState)(0),           // 49: streamhouse.meta.v1.ReplicaState
+	(*SegmentEntry)(nil),        // 50: streamhouse.meta.v1.SegmentEntry
 }
 var file_streamhouse_meta_v1_command_proto_depIdxs = []int32{
 	3,  // 0: streamhouse.meta.v1.Command.init_cluster:type_name -> streamhouse.meta.v1.InitCluster
 	4,  // 1: streamhouse.meta.v1.Command.register_node:type_name -> streamhouse.meta.v1.RegisterNode
 	5,  // 2: streamhouse.meta.v1.Command.set_node_state:type_name -> streamhouse.meta.v1.SetNodeState
-	6,  // 3: streamhouse.meta.v1.Command.remove_node:type_name -> streamhouse.meta.v1.RemoveNode
-	7,  // 4: streamhouse.meta.v1.Command.create_shard:type_name -> streamhouse.meta.v1.CreateShard
-	8,  // 5: streamhouse.meta.v1.Command.set_shard_replicas:type_name -> streamhouse.meta.v1.SetShardReplicas
-	9,  // 6: streamhouse.meta.v1.Command.note_replica:type_name -> streamhouse.meta.v1.NoteReplica
-	10, // 7: streamhouse.meta.v1.Command.create_topic:type_name -> streamhouse.meta.v1.CreateTopic
-	11, // 8: streamhouse.meta.v1.Command.alter_topic:type_name -> streamhouse.meta.v1.AlterTopic
-	12, // 9: streamhouse.meta.v1.Command.delete_topic:type_name -> streamhouse.meta.v1.DeleteTopic
-	13, // 10: streamhouse.meta.v1.Command.purge_topic:type_name -> streamhouse.meta.v1.PurgeTopic
-	14, // 11: streamhouse.meta.v1.Command.commit_segments:type_name -> streamhouse.meta.v1.CommitSegments
-	19, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
-	20, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
-	21, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
-	23, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
-	25, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
-	15, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
-	32, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
+	7,  // 3: streamhouse.meta.v1.Command.remove_node:type_name -> streamhouse.meta.v1.RemoveNode
+	8,  // 4: streamhouse.meta.v1.Command.create_shard:type_name -> streamhouse.meta.v1.CreateShard
+	9,  // 5: streamhouse.meta.v1.Command.set_shard_replicas:type_name -> streamhouse.meta.v1.SetShardReplicas
+	10, // 6: streamhouse.meta.v1.Command.note_replica:type_name -> streamhouse.meta.v1.NoteReplica
+	11, // 7: streamhouse.meta.v1.Command.create_topic:type_name -> streamhouse.meta.v1.CreateTopic
+	12, // 8: streamhouse.meta.v1.Command.alter_topic:type_name -> streamhouse.meta.v1.AlterTopic
+	13, // 9: streamhouse.meta.v1.Command.delete_topic:type_name -> streamhouse.meta.v1.DeleteTopic
+	14, // 10: streamhouse.meta.v1.Command.purge_topic:type_name -> streamhouse.meta.v1.PurgeTopic
+	15, // 11: streamhouse.meta.v1.Command.commit_segments:type_name -> streamhouse.meta.v1.CommitSegments
+	20, // 12: streamhouse.meta.v1.Command.trim_partition:type_name -> streamhouse.meta.v1.TrimPartition
+	21, // 13: streamhouse.meta.v1.Command.drop_objects:type_name -> streamhouse.meta.v1.DropObjects
+	22, // 14: streamhouse.meta.v1.Command.forget_objects:type_name -> streamhouse.meta.v1.ForgetObjects
+	24, // 15: streamhouse.meta.v1.Command.allocate_producer_ids:type_name -> streamhouse.meta.v1.AllocateProducerIDs
+	26, // 16: streamhouse.meta.v1.Command.set_feature_level:type_name -> streamhouse.meta.v1.SetFeatureLevel
+	16, // 17: streamhouse.meta.v1.Command.replace_segments:type_name -> streamhouse.meta.v1.ReplaceSegments
+	33, // 18: streamhouse.meta.v1.Command.change_access:type_name -> streamhouse.meta.v1.ChangeAccess
 	2,  // 19: streamhouse.meta.v1.Command.batch:type_name -> streamhouse.meta.v1.Batch
-	16, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
-	17, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
-	18, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
-	33, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
-	34, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
-	22, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
-	24, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
-	35, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
-	36, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
-	37, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
-	38, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
-	39, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
-	40, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
-	41, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
-	42, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
-	43, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
-	44, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
-	45, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
-	1,  // 38: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
-	37, // 39: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	28, // 40: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
-	46, // 41: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
-	47, // 42: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
-	47, // 43: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
-	48, // 44: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
-	29, // 45: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
-	30, // 46: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
-	49, // 47: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	49, // 48: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	49, // 49: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
-	31, // 50: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
-	37, // 51: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
-	27, // 52: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
-	0,  // 53: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
-	26, // 54: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	17, // 20: streamhouse.meta.v1.Command.merge_segments:type_name -> streamhouse.meta.v1.MergeSegments
+	18, // 21: streamhouse.meta.v1.Command.note_compaction:type_name -> streamhouse.meta.v1.NoteCompaction
+	19, // 22: streamhouse.meta.v1.Command.expire_tombstones:type_name -> streamhouse.meta.v1.ExpireTombstones
+	34, // 23: streamhouse.meta.v1.Command.change_schemas:type_name -> streamhouse.meta.v1.ChangeSchemas
+	35, // 24: streamhouse.meta.v1.Command.schemas_saved:type_name -> streamhouse.meta.v1.SchemasSaved
+	23, // 25: streamhouse.meta.v1.Command.begin_backup:type_name -> streamhouse.meta.v1.BeginBackup
+	25, // 26: streamhouse.meta.v1.Command.alter_group_config:type_name -> streamhouse.meta.v1.AlterGroupConfig
+	36, // 27: streamhouse.meta.v1.Command.add_shard:type_name -> streamhouse.meta.v1.AddShard
+	37, // 28: streamhouse.meta.v1.Command.set_shard_state:type_name -> streamhouse.meta.v1.SetShardState
+	38, // 29: streamhouse.meta.v1.Command.set_scaling:type_name -> streamhouse.meta.v1.SetScaling
+	39, // 30: streamhouse.meta.v1.Command.start_move:type_name -> streamhouse.meta.v1.StartMove
+	40, // 31: streamhouse.meta.v1.Command.finish_move:type_name -> streamhouse.meta.v1.FinishMove
+	41, // 32: streamhouse.meta.v1.Command.cancel_move:type_name -> streamhouse.meta.v1.CancelMove
+	42, // 33: streamhouse.meta.v1.Command.pin_partitions:type_name -> streamhouse.meta.v1.PinPartitions
+	43, // 34: streamhouse.meta.v1.Command.change_mirror:type_name -> streamhouse.meta.v1.ChangeMirror
+	44, // 35: streamhouse.meta.v1.Command.change_share_group:type_name -> streamhouse.meta.v1.ChangeShareGroup
+	45, // 36: streamhouse.meta.v1.Command.save_share_offsets:type_name -> streamhouse.meta.v1.SaveShareOffsets
+	46, // 37: streamhouse.meta.v1.Command.copy_share_offsets:type_name -> streamhouse.meta.v1.CopyShareOffsets
+	6,  // 38: streamhouse.meta.v1.Command.cordon_node:type_name -> streamhouse.meta.v1.CordonNode
+	1,  // 39: streamhouse.meta.v1.Batch.commands:type_name -> streamhouse.meta.v1.Command
+	38, // 40: streamhouse.meta.v1.InitCluster.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	29, // 41: streamhouse.meta.v1.RegisterNode.listeners:type_name -> streamhouse.meta.v1.RegisterNode.ListenersEntry
+	47, // 42: streamhouse.meta.v1.SetNodeState.state:type_name -> streamhouse.meta.v1.NodeState
+	48, // 43: streamhouse.meta.v1.CreateShard.replica:type_name -> streamhouse.meta.v1.Replica
+	48, // 44: streamhouse.meta.v1.SetShardReplicas.replicas:type_name -> streamhouse.meta.v1.Replica
+	49, // 45: streamhouse.meta.v1.NoteReplica.state:type_name -> streamhouse.meta.v1.ReplicaState
+	30, // 46: streamhouse.meta.v1.CreateTopic.config:type_name -> streamhouse.meta.v1.CreateTopic.ConfigEntry
+	31, // 47: streamhouse.meta.v1.AlterTopic.set_config:type_name -> streamhouse.meta.v1.AlterTopic.SetConfigEntry
+	50, // 48: streamhouse.meta.v1.CommitSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	50, // 49: streamhouse.meta.v1.ReplaceSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	50, // 50: streamhouse.meta.v1.MergeSegments.segments:type_name -> streamhouse.meta.v1.SegmentEntry
+	32, // 51: streamhouse.meta.v1.AlterGroupConfig.set_config:type_name -> streamhouse.meta.v1.AlterGroupConfig.SetConfigEntry
+	38, // 52: streamhouse.meta.v1.SetFeatureLevel.scaling:type_name -> streamhouse.meta.v1.SetScaling
+	28, // 53: streamhouse.meta.v1.Result.rejection:type_name -> streamhouse.meta.v1.Rejection
+	0,  // 54: streamhouse.meta.v1.Result.segments:type_name -> streamhouse.meta.v1.SegmentOutcome
+	27, // 55: streamhouse.meta.v1.Result.results:type_name -> streamhouse.meta.v1.Result
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_meta_v1_command_proto_init() }
@@ -2955,6 +3032,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 		(*Command_ChangeShareGroup)(nil),
 		(*Command_SaveShareOffsets)(nil),
 		(*Command_CopyShareOffsets)(nil),
+		(*Command_CordonNode)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2962,7 +3040,7 @@ func file_streamhouse_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_meta_v1_command_proto_rawDesc), len(file_streamhouse_meta_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

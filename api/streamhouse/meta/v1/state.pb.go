@@ -948,7 +948,9 @@ type NodeItem struct {
 	// The addresses of the client listeners that have no field of their own, by name.
 	Listeners map[string]string `protobuf:"bytes,12,rep,name=listeners,proto3" json:"listeners,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The broker ID that Kafka clients see, starting at 1. It is 0 below feature level 6.
-	Number        int32 `protobuf:"varint,13,opt,name=number,proto3" json:"number,omitempty"`
+	Number int32 `protobuf:"varint,13,opt,name=number,proto3" json:"number,omitempty"`
+	// True if leaders are kept off the node. It is false below feature level 16.
+	Cordoned      bool `protobuf:"varint,14,opt,name=cordoned,proto3" json:"cordoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1072,6 +1074,13 @@ func (x *NodeItem) GetNumber() int32 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *NodeItem) GetCordoned() bool {
+	if x != nil {
+		return x.Cordoned
+	}
+	return false
 }
 
 // ShardItem is a shard with its desired replicas.
@@ -2092,7 +2101,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06mirror\x18\x10 \x01(\v2\x1f.streamhouse.meta.v1.MirrorItemH\x00R\x06mirror\x12F\n" +
 	"\vshare_group\x18\x11 \x01(\v2#.streamhouse.meta.v1.ShareGroupItemH\x00R\n" +
 	"shareGroupB\x06\n" +
-	"\x04item\"\xa3\x04\n" +
+	"\x04item\"\xbf\x04\n" +
 	"\bNodeItem\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12.\n" +
@@ -2108,7 +2117,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	" \x01(\x0e2\x1e.streamhouse.meta.v1.NodeStateR\x05state\x12#\n" +
 	"\rregistered_ms\x18\v \x01(\x03R\fregisteredMs\x12J\n" +
 	"\tlisteners\x18\f \x03(\v2,.streamhouse.meta.v1.NodeItem.ListenersEntryR\tlisteners\x12\x16\n" +
-	"\x06number\x18\r \x01(\x05R\x06number\x1a<\n" +
+	"\x06number\x18\r \x01(\x05R\x06number\x12\x1a\n" +
+	"\bcordoned\x18\x0e \x01(\bR\bcordoned\x1a<\n" +
 	"\x0eListenersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa3\x01\n" +

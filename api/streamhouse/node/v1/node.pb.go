@@ -3647,7 +3647,11 @@ type GetReplicaResponse struct {
 	TimeMs int64 `protobuf:"varint,14,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// The IDs of the in-sync replicas, including the leader. Only a leader sets it. Releases before feature level 8 leave
 	// it empty.
-	InSync        []string `protobuf:"bytes,15,rep,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
+	InSync []string `protobuf:"bytes,15,rep,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
+	// True if the replica is Raft's leader, but has not made progress for several seconds.
+	Stalled bool `protobuf:"varint,16,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// True if the replica is Raft's leader, but would reject a write at this moment.
+	NotServing    bool `protobuf:"varint,17,opt,name=not_serving,json=notServing,proto3" json:"not_serving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3785,6 +3789,20 @@ func (x *GetReplicaResponse) GetInSync() []string {
 		return x.InSync
 	}
 	return nil
+}
+
+func (x *GetReplicaResponse) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
+func (x *GetReplicaResponse) GetNotServing() bool {
+	if x != nil {
+		return x.NotServing
+	}
+	return false
 }
 
 type GetReplicasRequest struct {
@@ -6357,7 +6375,7 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\bmetadata\x18\x01 \x01(\bR\bmetadata\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\"E\n" +
 	"\x11GetReplicaRequest\x120\n" +
-	"\x05group\x18\x01 \x01(\v2\x1a.streamhouse.node.v1.GroupR\x05group\"\xab\x04\n" +
+	"\x05group\x18\x01 \x01(\v2\x1a.streamhouse.node.v1.GroupR\x05group\"\xe6\x04\n" +
 	"\x12GetReplicaResponse\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x14\n" +
@@ -6376,7 +6394,10 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\tgiving_up\x18\f \x01(\bR\bgivingUp\x123\n" +
 	"\x15configuration_current\x18\r \x01(\bR\x14configurationCurrent\x12\x17\n" +
 	"\atime_ms\x18\x0e \x01(\x03R\x06timeMs\x12\x17\n" +
-	"\ain_sync\x18\x0f \x03(\tR\x06inSync\",\n" +
+	"\ain_sync\x18\x0f \x03(\tR\x06inSync\x12\x18\n" +
+	"\astalled\x18\x10 \x01(\bR\astalled\x12\x1f\n" +
+	"\vnot_serving\x18\x11 \x01(\bR\n" +
+	"notServing\",\n" +
 	"\x12GetReplicasRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\rR\x06shards\"\xcf\x01\n" +
 	"\x13GetReplicasResponse\x12R\n" +

@@ -140,3 +140,6 @@ func Plural[T ~int | ~int32 | ~int64](n T, noun string) string {
 	}
 	return noun + "s"
 }
+
+// Unknown stands for a figure that could not be determined.
+const Unknown = "unknown"

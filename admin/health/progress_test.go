@@ -1,0 +1,39 @@
+package health_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/admin/health"
+	"github.com/streamhouse/streamhouse/client"
+)
+
+func withFrozenDisk(i int) func(*client.Cluster) {
+	return func(c *client.Cluster) {
+		c.Nodes[i].MetadataLagging = true
+		c.Fitness = map[string]client.Fitness{c.Nodes[i].ID: {State: client.FitnessUnfit, Causes: []string{"disk_stalled"}, Description: "disk"}}
+	}
+}
+
+func TestRootCauseIsTheFirstProblem(t *testing.T) {
+	c := cluster(withFrozenDisk(2), withLeader(1, "n3"))
+	c.Fitness["n1"] = client.Fitness{State: client.FitnessUnfit, Causes: []string{"commits_slow"}, Description: "slow"}
+	c.Shards[1].Stalled = true
+	r := health.Assess(c, health.CommitsOf(c))
+	require.Equal(t, []string{
+		"n3 is unfit to lead: disk",
+		"n1 is unfit to lead: slow",
+		"n3 leads shard 1 but makes no progress",
+		"the metadata group cannot rely on n3 for its quorum",
+		"n1, n2 cannot be stopped without losing quorum",
+	}, r.Problems)
+	require.Equal(t, health.Unavailable, r.State)
+	require.Zero(t, r.Metadata.FailureTolerance())
+}
+
+func TestRecoveryAndCordonAreNoProblem(t *testing.T) {
+	c := cluster(changeNode(1, func(n *client.Node) { n.Cordoned = true }))
+	c.Fitness = map[string]client.Fitness{"n3": {State: client.FitnessWaiting, Causes: []string{"network"}}}
+	require.Equal(t, health.OK, health.Assess(c, health.CommitsOf(c)).State)
+}
