@@ -23,12 +23,6 @@ const (
 	ratio             = "percentunit"
 )
 
-// Dimensions of the dashboard grid.
-const (
-	gridWidth   = 24
-	panelHeight = 8
-)
-
 // notScraped is the no-data text of panels that always have data while a node is running.
 const notScraped = "No data: no node is being scraped"
 
@@ -54,18 +48,10 @@ func (d *Dashboard) Encode() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// dashboard builds a dashboard. It numbers the panels and lays them out in rows, in the given order.
+// dashboard builds a dashboard that shows the cluster's health, followed by the given panels.
 func dashboard(name, title, help string, vars []Variable, panels ...Panel) Dashboard {
-	x, y := 0, 0
-	for i := range panels {
-		p := &panels[i]
-		p.ID = i + 1
-		if x+p.GridPos.W > gridWidth {
-			x, y = 0, y+panelHeight
-		}
-		p.GridPos.X, p.GridPos.Y, p.GridPos.H = x, y, panelHeight
-		x += p.GridPos.W
-	}
+	panels = append(healthPanels(), panels...)
+	layOut(panels, 0, 1)
 	return Dashboard{
 		UID: tag + "-" + name, Title: "StreamHouse / " + title, Description: help, Tags: []string{tag},
 		Editable: true, GraphTooltip: 1, SchemaVersion: 41, Refresh: "10s", Timezone: "browser",
@@ -134,7 +120,7 @@ func (s style) defaults() FieldDefaults {
 
 func panel(kind, title, help string, width int, s style, queries []query) Panel {
 	p := Panel{
-		Title: title, Description: help, Type: kind, GridPos: GridPos{W: width}, Datasource: source,
+		Title: title, Description: help, Type: kind, GridPos: GridPos{W: width, H: panelHeight}, Datasource: source,
 		FieldConfig: FieldConfig{Defaults: s.defaults(), Overrides: []struct{}{}},
 	}
 	for i, q := range queries {
@@ -203,10 +189,5 @@ func stat(title, help string, s style, queries ...query) Panel {
 	p.Options = map[string]any{
 		"reduceOptions": reduceToLatest(), "colorMode": "value", "graphMode": "none", "justifyMode": "auto", "orientation": "auto", "textMode": "auto",
 	}
-	return p
-}
-
-func withWidth(width int, p Panel) Panel {
-	p.GridPos.W = width
 	return p
 }

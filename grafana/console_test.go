@@ -34,8 +34,13 @@ var consoleUnits = map[string]charts.Unit{
 // consoleDashboards returns the Grafana dashboards that the console shows too, by the console's name for them.
 func consoleDashboards() map[string]grafana.Dashboard {
 	all := make(map[string]grafana.Dashboard)
-	for _, d := range grafana.All() {
+	for _, d := range flatDashboards() {
 		if name := strings.TrimPrefix(d.UID, "streamhouse-"); name != "internals" {
+			// The console shows the health and the mirrors on its overview page instead of in charts.
+			d.Panels = slices.DeleteFunc(d.Panels, isHealthPanel)
+			if name == "overview" {
+				d.Panels[0].Targets = d.Panels[0].Targets[:1]
+			}
 			all[name] = d
 		}
 	}
@@ -161,9 +166,6 @@ func (l *liveTest) compareCharts(ctx context.Context, n *harness.Node, v *consol
 	}
 	var problems []error
 	for i, p := range v.dashboard.Panels {
-		if p.Title == "Partition leaders per node" && v.filtered {
-			continue // the console counts the partitions of all topics
-		}
 		got := make(map[string][]float64)
 		for _, s := range console.Panels[i].Series {
 			got[s.Name] = s.Values

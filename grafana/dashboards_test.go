@@ -21,15 +21,39 @@ var update = flag.Bool("update", false, "write the files in dashboards/")
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// requiredPanels lists the panels of each dashboard except Internals in order, with the metrics that their expressions
-// must use.
+// flatDashboards returns the dashboards with each row replaced by its panels.
+func flatDashboards() []grafana.Dashboard {
+	all := grafana.All()
+	for i, d := range all {
+		var panels []grafana.Panel
+		for _, p := range d.Panels {
+			if p.Type != "row" {
+				panels = append(panels, p)
+			}
+			panels = append(panels, p.Panels...)
+		}
+		all[i].Panels = panels
+	}
+	return all
+}
+
+// healthTitles lists the first panels of the overview. The other dashboards start with the first four.
+var healthTitles = []string{
+	"Nodes", "Quorum", "Shards without a leader", "Fitness",
+	"Stalled Raft groups", "Log write time", "Free disk", "Upload backlog", "Firing alerts",
+}
+
+func isHealthPanel(p grafana.Panel) bool { return slices.Contains(healthTitles, p.Title) }
+
+// requiredPanels lists the remaining panels of each dashboard except Internals in order, with the metrics that their
+// expressions must use.
 var requiredPanels = map[string][]struct{ title, metrics string }{
 	"streamhouse-overview": {
 		{"Producer throughput", "streamhouse_producer_records_total"},
 		{"Consumer throughput", "streamhouse_consumer_records_total"},
 		{"Consumer lag", "streamhouse_consumer_lag"},
 		{"Producer latency", "streamhouse_producer_latency_seconds_bucket"},
-		{"Partition leaders per node", "streamhouse_segment_writes_total"},
+		{"Partition leaders per node", "streamhouse_partitions_led"},
 		{"Error rates", "streamhouse_producer_errors_total streamhouse_consumer_errors_total streamhouse_s3_errors_total"},
 		{"Average batch size", "streamhouse_producer_batch_size_sum streamhouse_producer_batch_size_count"},
 	},
@@ -109,7 +133,7 @@ func TestDashboardsAreGenerated(t *testing.T) {
 
 func TestDashboardsHaveRequiredPanels(t *testing.T) {
 	uids := make(map[string]bool)
-	for _, d := range grafana.All() {
+	for _, d := range flatDashboards() {
 		require.False(t, uids[d.UID], "duplicate dashboard uid %s", d.UID)
 		uids[d.UID] = true
 		want, ok := requiredPanels[d.UID]
@@ -117,6 +141,7 @@ func TestDashboardsHaveRequiredPanels(t *testing.T) {
 			require.Equal(t, "streamhouse-internals", d.UID)
 			continue
 		}
+		d.Panels = slices.DeleteFunc(d.Panels, isHealthPanel)
 		require.Len(t, d.Panels, len(want), d.UID)
 		for i, w := range want {
 			p := d.Panels[i]
@@ -137,11 +162,11 @@ func TestDashboardsHaveRequiredPanels(t *testing.T) {
 var units = []string{"recps", "Bps", "ops", "reqps", "cpm", "s", "bytes", "short", "percentunit"}
 
 func TestPanelsFollowConventions(t *testing.T) {
-	for _, d := range grafana.All() {
+	for _, d := range flatDashboards() {
 		require.Equal(t, "10s", d.Refresh, d.UID)
 		require.NotEmpty(t, d.Description, d.UID)
 		ids := make(map[int]bool)
-		for i, p := range d.Panels {
+		for _, p := range d.Panels {
 			name := d.UID + ": " + p.Title
 			require.NotEmpty(t, p.Title, d.UID)
 			require.Positive(t, p.ID, name)
@@ -151,7 +176,6 @@ func TestPanelsFollowConventions(t *testing.T) {
 			require.Regexp(t, `(?s)^[A-Z0-9].{15,}\.$`, p.Description, "the description of %s must be a full sentence", name)
 			require.Contains(t, units, p.FieldConfig.Defaults.Unit, name)
 			requireThresholds(t, name, p.FieldConfig.Defaults.Thresholds)
-			requireValidPosition(t, name, p.GridPos, d.Panels[:i])
 			require.Equal(t, grafana.Datasource{Type: "prometheus", UID: "${datasource}"}, p.Datasource, name)
 			refs := make(map[string]bool)
 			require.NotEmpty(t, p.Targets, name)
@@ -161,6 +185,35 @@ func TestPanelsFollowConventions(t *testing.T) {
 				require.Equal(t, p.Datasource, q.Datasource, name)
 				require.NotEmpty(t, q.LegendFormat, name)
 				require.NotEqual(t, q.Instant, q.Range, name)
+			}
+		}
+	}
+}
+
+func TestHealthComesFirstAndFeaturesAreCollapsed(t *testing.T) {
+	const firstScreen = 16 // Grid units on a laptop's display.
+	for _, d := range grafana.All() {
+		health := healthTitles
+		if d.UID != "streamhouse-overview" {
+			health = health[:4]
+		}
+		for i, title := range health {
+			p := d.Panels[i]
+			require.Equal(t, title, p.Title, d.UID)
+			require.LessOrEqual(t, p.GridPos.Y+p.GridPos.H, firstScreen, title)
+			require.NotRegexp(t, `\$[a-z]`, p.Targets[0].Expr, "a selection could hide a fault in %s", title)
+		}
+		inRows := false
+		for i, p := range d.Panels {
+			requireValidPosition(t, p.Title, p.GridPos, d.Panels[:i])
+			if inRows = inRows || p.Type == "row"; !inRows {
+				require.NotRegexp(t, `streamhouse_(queue|transaction|mirror|schema|merge|compaction)`, p.Targets[0].Expr, p.Title)
+				continue
+			}
+			require.True(t, p.Collapsed, p.Title)
+			require.NotEmpty(t, p.Panels, p.Title)
+			for j, child := range p.Panels {
+				requireValidPosition(t, child.Title, child.GridPos, slices.Concat(d.Panels[:i+1], p.Panels[:j]))
 			}
 		}
 	}
@@ -201,7 +254,7 @@ var usedVariable = regexp.MustCompile(`\$(?:\{(\w+)\}|(\w+))`)
 
 func TestVariables(t *testing.T) {
 	builtIn := []string{"__rate_interval", "__range", "__interval"}
-	for _, d := range grafana.All() {
+	for _, d := range flatDashboards() {
 		defined := make(map[string]bool)
 		used := make(map[string]bool)
 		use := func(where, text string) {

@@ -13,8 +13,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/stretchr/testify/require"
-
-	"github.com/streamhouse/streamhouse/grafana"
 )
 
 var promql = parser.NewParser(parser.Options{})
@@ -128,6 +126,9 @@ func alertOperands(expr parser.Expr) []parser.Expr {
 				x.Args[i] = strip(a)
 			}
 		case *parser.BinaryExpr:
+			if x.Op == parser.LOR && strings.Contains(x.RHS.String(), "ALERTS") {
+				return strip(x.LHS) // The right side only holds an alert that is already firing.
+			}
 			l, r := strip(x.LHS), strip(x.RHS)
 			x.LHS, x.RHS = l, r
 			switch {
@@ -186,7 +187,7 @@ func TestAlertOperands(t *testing.T) {
 // Every expression parses, computes rates over $__rate_interval, and has a value while the cluster is idle.
 func TestExpressions(t *testing.T) {
 	rateWindow := regexp.MustCompile(`\brate\([^\[\]]*\[([^\]]*)\]`)
-	for _, d := range grafana.All() {
+	for _, d := range flatDashboards() {
 		values := withBuiltinVars(nil)
 		for _, v := range d.Templating.List {
 			values[v.Name] = v.AllValue
@@ -228,6 +229,9 @@ func requireGuarded(t *testing.T, name string, e parser.Expr) {
 				require.GreaterOrEqual(t, len(path), 2, "%s is NaN when idle", name)
 				comparison, ok := path[len(path)-1].(*parser.BinaryExpr)
 				require.True(t, ok && comparison.Op == parser.GTE, "%s is NaN when idle", name)
+				if _, clamped := path[len(path)-2].(*parser.Call); clamped {
+					path = path[:len(path)-1]
+				}
 				fallback, ok := path[len(path)-2].(*parser.BinaryExpr)
 				require.True(t, ok && fallback.Op == parser.LOR, "%s is NaN when idle", name)
 			}

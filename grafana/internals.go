@@ -2,13 +2,15 @@ package grafana
 
 func internals() Dashboard {
 	shardSelector := `{shard=~"$shard", node=~"$node"}`
-	panels := raftPanels()
-	panels = append(panels, shardPanels(shardSelector)...)
-	panels = append(panels, tlsPanels()...)
-	panels = append(panels, schemaPanels()...)
-	panels = append(panels, mirrorPanels()...)
-	panels = append(panels, controllerPanels()...)
-	panels = append(panels, processPanels()...)
+	panels := append(clusterPanels(),
+		row("Raft", raftPanels()...),
+		row("Shards", shardPanels(shardSelector)...),
+		row("Connections and security", securityPanels()...),
+		row("Schema registry", schemaPanels()...),
+		row("Mirrors", mirrorPanels()...),
+		row("Controller and balancer", controllerPanels()...),
+		row("Processes", processPanels()...),
+	)
 	return dashboard("internals", "Internals",
 		"Raft, shards, the schema registry, mirrors, the controller and the processes. Use it to investigate a problem that another dashboard shows.",
 		[]Variable{
@@ -17,25 +19,35 @@ func internals() Dashboard {
 		}, panels...)
 }
 
-func raftPanels() []Panel {
-	disk := style{unit: seconds, steps: greenThen(threshold(0.1, "orange"), threshold(0.5, "red"))}
+func clusterPanels() []Panel {
 	return []Panel{
 		stat("Metadata leader", "Number of nodes that report leading the metadata group. It should be 1, and is briefly 0 during an election. Without a leader, topics cannot be created and shards cannot move.",
 			style{unit: count, steps: []Step{{Color: "red"}, threshold(1, "green"), threshold(2, "orange")}},
 			query{"sum(streamhouse_metadata_leader)", "leaders"}),
-		stat("Shards without a leader", "Shards that no node reports leading. Their partitions reject writes.",
-			style{unit: count, steps: greenThen(threshold(1, "red"))},
-			query{"max(streamhouse_shards) - (sum(max by (shard) (streamhouse_shard_leader)) or 0 * max(streamhouse_shards))", "shards"}),
-		stat("Live nodes", "The lowest number of live nodes that any node sees in gossip.",
-			style{unit: count, steps: []Step{{Color: "red"}, threshold(1, "orange"), threshold(3, "green")}},
-			query{"min(streamhouse_agents_active)", "nodes"}),
-		stat("Topics and partitions", "Number of topics and partitions in the cluster metadata.",
+		stat("Live nodes", "The lowest number of live nodes that any node sees in gossip, and the number of members of the cluster.",
+			style{unit: count, steps: []Step{{Color: "red"}, threshold(1, "text")}},
+			query{"min(streamhouse_agents_active)", "live"},
+			query{"max(streamhouse_nodes_registered)", "registered"}),
+		withWidth(12, stat("Topics and partitions", "Number of topics and partitions in the cluster metadata.",
 			style{unit: count, steps: activitySteps()},
 			query{"max(streamhouse_topics_total)", "topics"},
-			query{"sum(max by (topic) (streamhouse_partitions_total)) or 0 * max(streamhouse_topics_total)", "partitions"}),
+			query{"sum(max by (topic) (streamhouse_partitions_total)) or 0 * max(streamhouse_topics_total)", "partitions"})),
+		graph("Faults", "Number of selected nodes that are unfit to lead, by cause, and the nodes that are recovering from a fault.",
+			style{unit: count, steps: greenThen(threshold(1, "red"))},
+			query{"sum by (cause) (streamhouse_node_unfit" + nodeSelector + ")", "{{cause}}"},
+			query{"max by (node) (streamhouse_node_recovering" + nodeSelector + ")", "{{node}} recovering"}),
+		graph("Disk latency", "The p99 duration of a log write on each node, or the age of a write that has been pending for more than a second.",
+			style{unit: seconds, steps: greenThen(threshold(0.1, "orange"), threshold(0.5, "red"))},
+			query{logWriteTime(nodeSelector), "{{node}}"}),
+	}
+}
+
+func raftPanels() []Panel {
+	disk := style{unit: seconds, steps: greenThen(threshold(0.1, "orange"), threshold(0.5, "red"))}
+	return []Panel{
 		graph("Raft: commit", "Time from when a leader on the selected nodes accepts an entry until the entry is committed. It is 0 when there are no writes.", disk,
-			quantiles("streamhouse_raft_commit_seconds", nodeSelector)...),
-		graph("Raft: log writes", "The p99 time to write entries to disk, as leader and as follower. It is dominated by the fsync, and directly affects produce latency.", disk,
+			commitQuantiles("streamhouse_raft_commit_seconds", nodeSelector)...),
+		graph("Raft: log writes", "The p99 time to write entries to disk, as leader and as follower. It is dominated by the fsync, and directly affects produce latency. Only Disk latency shows a write that never completes.", disk,
 			query{quantile("99", "streamhouse_raft_leader_store_seconds", nodeSelector).expr, "leader"},
 			query{quantile("99", "streamhouse_raft_follower_store_seconds", nodeSelector).expr, "follower"}),
 		graph("Raft: timeouts", "Elections started after a missed heartbeat, and leaders that lost their quorum, per minute. A few occur whenever a node stops. A steady rate indicates overload or network problems.",
@@ -49,13 +61,13 @@ func raftPanels() []Panel {
 			query{perMinute("state", "streamhouse_raft_transitions_total"+nodeSelector), "{{state}}"}),
 		graph("Raft: last contact with followers", "The p99 time since a leader last heard from each voter. If a voter is down, the value grows until the voter returns or is replaced.",
 			style{unit: seconds, steps: greenThen(threshold(0.25, "orange"), threshold(0.5, "red"))},
-			quantile("99", "streamhouse_raft_leader_last_contact_seconds", nodeSelector)),
+			query{ifAllShardsServed(quantile("99", "streamhouse_raft_leader_last_contact_seconds", nodeSelector).expr), "p99"}),
 		graph("Raft: metadata term", "The Raft term of the metadata group. It increases with each election.",
 			style{unit: count, steps: activitySteps()},
 			query{"max by (node) (streamhouse_metadata_term" + nodeSelector + ")", "{{node}}"}),
-		graph("Raft: metadata lag", "Committed metadata entries that the node does not yet know about. If the value grows on one node, that node is partitioned or too slow.",
+		graph("Raft: metadata lag", "Committed metadata entries that the node does not yet know about. If the value grows on one node, that node is partitioned or too slow. Small values come from scraping the nodes at different times.",
 			style{unit: count, steps: greenThen(threshold(100, "orange"), threshold(1000, "red"))},
-			query{"scalar(max(streamhouse_metadata_commit_index)) - max by (node) (streamhouse_metadata_commit_index" + nodeSelector + ")", "{{node}}"}),
+			query{ifMetadataLed("scalar(max(streamhouse_metadata_commit_index)) - max by (node) (streamhouse_metadata_commit_index" + nodeSelector + ")"), "{{node}}"}),
 		graph("Raft: snapshots", "The p99 duration of a snapshot, or 0 when there are none. A shard snapshot waits for its records to be uploaded, which can take a minute at low throughput.",
 			style{unit: seconds, steps: activitySteps()},
 			quantile("99", "streamhouse_raft_snapshot_seconds", nodeSelector)),
@@ -64,15 +76,12 @@ func raftPanels() []Panel {
 
 func shardPanels(shardSelector string) []Panel {
 	return []Panel{
-		graph("Shards: leaders per node", "Number of shards that each node leads. The controller balances them across nodes. A drained node leads none.",
+		graph("Shards: leaders per node", "Number of shards that each node leads. The controller balances them across nodes. A drained, cordoned or unfit node normally leads none.",
 			style{unit: count, steps: []Step{{Color: "orange"}, threshold(1, "green")}},
 			query{"sum by (node) (streamhouse_shard_leader" + shardSelector + ")", "{{node}}"}),
-		graph("Shards: replica lag", "Number of entries by which each replica trails the most advanced replica of its shard. Nodes are scraped at different times, so some lag is normal under load, but it should not keep growing.",
+		lagGraph("Shards: replica lag", "Entries that each follower lacks according to its leader, even if the follower is down. A shard without a leader has no series.",
 			style{unit: count, steps: greenThen(threshold(10000, "orange"), threshold(100000, "red"))},
-			query{
-				"max by (shard) (streamhouse_shard_applied_index) - on (shard) group_right () max by (shard, node) (streamhouse_shard_applied_index" + shardSelector + ")",
-				"{{node}} shard {{shard}}",
-			}),
+			query{`max by (shard, follower) (streamhouse_shard_replica_behind_entries{shard=~"$shard", follower=~"$node"})`, "{{follower}} shard {{shard}}"}),
 		graph("Shards: upload backlog", "Bytes that are committed but not yet uploaded. The normal pattern is a sawtooth up to --upload-bytes. During an object store outage, the backlog grows until writes are rejected.",
 			style{unit: bytesUnit, steps: greenThen(threshold(256<<20, "orange"), threshold(1<<30, "red"))},
 			query{"max by (shard) (streamhouse_shard_upload_backlog_bytes" + shardSelector + ")", "shard {{shard}}"}),
@@ -87,7 +96,12 @@ func shardPanels(shardSelector string) []Panel {
 		graph("Shards: state machine utilization", "Fraction of time spent applying entries, averaged over all Raft groups on a node. A value near 1 limits throughput.",
 			style{unit: ratio, steps: greenThen(threshold(0.7, "orange"), threshold(0.9, "red"))},
 			query{average("node", "streamhouse_raft_fsm_busy_ratio", nodeSelector), "{{node}}"}),
-		graph("Connections", "Open gRPC client connections on each node.",
+	}
+}
+
+func securityPanels() []Panel {
+	return []Panel{
+		graph("Connections", "Open client connections on each node.",
 			style{unit: count, steps: activitySteps()},
 			query{"sum by (node) (streamhouse_connections_active" + nodeSelector + ")", "{{node}}"}),
 		graph("Denied and throttled requests", "Failed authentications, failed authorizations and throttled requests per minute. The audit log names the users. In observe mode, the requests were still served.",
@@ -97,11 +111,6 @@ func shardPanels(shardSelector string) []Panel {
 		graph("Certificates: time left", "Time until a node's certificate or CA expires, whichever is first. At 0, the cluster stops working. Nodes without TLS are not shown.",
 			style{unit: seconds, steps: activitySteps()},
 			query{"min by (node) (streamhouse_certificate_expires_seconds" + nodeSelector + ")", "{{node}}"}),
-	}
-}
-
-func tlsPanels() []Panel {
-	return []Panel{
 		graph("Certificates: missing hosts", "Hosts that a node advertises to clients but that are missing from its certificate. Clients reject the node if this is above 0. Run streamhouse cluster status to see the hosts.",
 			style{unit: count, steps: greenThen(threshold(1, "red"))},
 			query{"max by (node) (streamhouse_certificate_missing_hosts" + nodeSelector + ")", "{{node}}"}),
@@ -115,7 +124,7 @@ func controllerPanels() []Panel {
 	return []Panel{
 		graph("Metadata: backup delay", "Age of the oldest topic change that is not yet backed up, normally a second or two. If it keeps growing, backups are failing, and a cluster recovered from the object store would not have the change.",
 			style{unit: seconds, steps: greenThen(threshold(30, "orange"), threshold(60, "red"))},
-			query{"max by (node) (streamhouse_metadata_checkpoint_pending_seconds" + nodeSelector + ")", "{{node}}"}),
+			query{ifMetadataLed("max by (node) (streamhouse_metadata_checkpoint_pending_seconds" + nodeSelector + ")"), "{{node}}"}),
 		graph("Metadata: backups", "Successful and failed metadata backups per minute. Failed backups are retried. The metric names call a backup a checkpoint.",
 			style{unit: eventsPerMinute, steps: activitySteps()},
 			query{perMinute("", "streamhouse_metadata_checkpoints_total"+nodeSelector), "written"},
@@ -129,7 +138,7 @@ func controllerPanels() []Panel {
 			query{"60 * max by (result, cause) (rate(streamhouse_moves_total[$__rate_interval]))", "{{cause}} {{result}}"}),
 		graph("Balancer: imbalance", "Traffic of the busiest node divided by the mean, at the balancer's last check. The balancer acts if it stays above 1.25. Run streamhouse cluster balance plan to see the plan.",
 			style{unit: count, steps: greenThen(threshold(1.25, "orange"), threshold(2, "red"))},
-			query{"max(streamhouse_balancer_imbalance_ratio)", "imbalance"}),
+			query{ifMetadataLed("max(streamhouse_balancer_imbalance_ratio)"), "imbalance"}),
 		graph("Controller: retention", "Partitions trimmed by retention, unreferenced objects marked for deletion, and objects deleted after --object-grace, per minute.",
 			style{unit: eventsPerMinute, steps: activitySteps()},
 			query{perMinute("", "streamhouse_retention_trims_total"+nodeSelector), "trims"},
@@ -153,6 +162,9 @@ func processPanels() []Panel {
 		graph("Process: uptime", "Time since the node started. A drop to 0 indicates a restart.",
 			style{unit: seconds, steps: []Step{{Color: "orange"}, threshold(300, "green")}},
 			query{"min by (node) (streamhouse_uptime_seconds" + nodeSelector + ")", "{{node}}"}),
+		graph("Process: dropped log lines", "Log lines per minute that each node dropped, because its output was blocked or too slow.",
+			style{unit: eventsPerMinute, steps: greenThen(threshold(1, "orange"))},
+			query{perMinute("node", "streamhouse_log_lines_dropped_total"+nodeSelector), "{{node}}"}),
 		graph("Go: goroutines", "Number of goroutines on each node. Continuous growth indicates a leak.",
 			style{unit: count, steps: greenThen(threshold(10000, "orange"), threshold(100000, "red"))},
 			query{"sum by (node) (go_goroutines" + processSelector + ")", "{{node}}"}),

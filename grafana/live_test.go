@@ -42,7 +42,7 @@ func TestLive(t *testing.T) {
 	kafkaAddrs := c.ListenKafka()
 	c.Start()
 	c.WaitInSync(time.Minute)
-	l := &liveTest{started: time.Now(), dashboards: grafana.All(), values: make(map[string]map[string][]string)}
+	l := &liveTest{started: time.Now(), dashboards: flatDashboards(), values: make(map[string]map[string][]string)}
 	l.Prometheus = harness.StartPrometheus(t, c, harness.PrometheusOptions{ScrapeInterval: 2 * time.Second, RuleFiles: ruleFiles(t)})
 	w := startWorkload(t, c, kafkaAddrs, l.Prometheus)
 	harness.Eventually(t, time.Minute, "a request has created the series of the HTTP API", func(ctx context.Context) error {
@@ -66,8 +66,8 @@ func TestLive(t *testing.T) {
 	t.Run("dead", l.testDead)
 }
 
-// testDead checks that no stat or gauge panel has a value once all nodes are down, except for the panels that aggregate
-// over the whole time range.
+// testDead checks that no stat or gauge panel shows a figure once all nodes are down, except for the alerts and the
+// panels that aggregate over the whole time range.
 func (l *liveTest) testDead(t *testing.T) {
 	harness.Eventually(t, 2*time.Minute, "numbers and gauges have no data", func(ctx context.Context) error {
 		return l.eachTarget(func(d *grafana.Dashboard, p *grafana.Panel, q *grafana.Target) error {
@@ -75,12 +75,26 @@ func (l *liveTest) testDead(t *testing.T) {
 				return nil
 			}
 			v, err := l.Vector(ctx, expandVars(q.Expr, selectAll(d)))
+			v = slices.DeleteFunc(v, func(s *model.Sample) bool {
+				name := valueName(p, s.Value)
+				return name == "Down" || name == "Unknown" || p.Title == "Firing alerts" && s.Value > 0
+			})
 			if err == nil && len(v) > 0 {
 				err = fmt.Errorf("got %v, want no data", v)
 			}
 			return err
 		})
 	})
+}
+
+// valueName returns the text that a panel shows in place of a value, if any.
+func valueName(p *grafana.Panel, v model.SampleValue) string {
+	for _, m := range p.FieldConfig.Defaults.Mappings {
+		if names, ok := m.Options.(grafana.ValueNames); ok {
+			return names[v.String()].Text
+		}
+	}
+	return ""
 }
 
 // selectAll returns variable values that select "All" for every variable of a dashboard.
@@ -180,7 +194,7 @@ func (l *liveTest) allPanelsNonZero(ctx context.Context) error {
 			return nil
 		}
 		m, err := l.querySinceStart(ctx, expandVars(q.Expr, selectAll(d)))
-		if err != nil || slices.Contains(quietPanels, p.Title) {
+		if err != nil || slices.Contains(quietPanels, p.Title) || isHealthPanel(*p) || q.LegendFormat == "Kafka metadata" {
 			return err
 		}
 		for _, s := range m {
@@ -250,13 +264,16 @@ func (l *liveTest) choices(d *grafana.Dashboard) []map[string]string {
 func (l *liveTest) testValues(t *testing.T) {
 	queries := 0
 	legend := regexp.MustCompile(`{{(\w+)}}`)
-	require.NoError(t, l.eachTarget(func(d *grafana.Dashboard, _ *grafana.Panel, q *grafana.Target) error {
+	require.NoError(t, l.eachTarget(func(d *grafana.Dashboard, p *grafana.Panel, q *grafana.Target) error {
 		for i, choice := range l.choices(d) {
 			v, err := l.queryNow(t.Context(), expandVars(q.Expr, choice))
 			if err != nil {
 				return fmt.Errorf("with %v: %w", choice, err)
 			}
 			queries++
+			if isHealthPanel(*p) {
+				break // It has no variables, and some of its labels appear only with a fault.
+			}
 			if i > 0 {
 				continue
 			}
@@ -277,7 +294,10 @@ func (l *liveTest) exportedLabels(t *testing.T) map[string]map[string]bool {
 	t.Helper()
 	series, _, _, err := l.Series(t.Context(), []string{`{__name__=~".+"}`}, l.started, time.Now())
 	require.NoError(t, err)
-	out := make(map[string]map[string]bool)
+	out := map[string]map[string]bool{ // A small, healthy cluster lacks these series.
+		"ALERTS": {"alertname": true, "alertstate": true, "severity": true, "job": true},
+		"streamhouse_consumer_lag_omitted_records": {"topic": true, "consumer_group": true},
+	}
 	for _, s := range series {
 		name := string(s[model.MetricNameLabel])
 		if out[name] == nil {
@@ -434,12 +454,17 @@ func (l *liveTest) testIdle(t *testing.T, lag float64) {
 			uid, title string
 			want       float64
 		}{
+			{"streamhouse-overview", "Nodes", 3 * 2},
+			{"streamhouse-overview", "Quorum", 2},
+			{"streamhouse-overview", "Stalled Raft groups", 0},
+			{"streamhouse-overview", "Upload backlog", 0},
 			{"streamhouse-overview", "Consumer lag", lag},
 			{"streamhouse-overview", "Partition leaders per node", 8},
 			{"streamhouse-consumer", "Lag by partition", lag},
 			{"streamhouse-internals", "Metadata leader", 1},
 			{"streamhouse-internals", "Shards without a leader", 0},
-			{"streamhouse-internals", "Live nodes", 3},
+			{"streamhouse-internals", "Live nodes", 3 + 3},
+			{"streamhouse-internals", "Shards: replica lag", 0},
 			{"streamhouse-internals", "Mirrors: topics", 1},
 			{"streamhouse-internals", "Mirrors: backlog", 0},
 			{"streamhouse-internals", "Mirrors: failures", 0},

@@ -5,9 +5,9 @@ package grafana
 func mirrorPanels() []Panel {
 	problem := greenThen(threshold(1, "red"))
 	return []Panel{
-		graph("Mirrors: backlog", "Offsets that each mirror has yet to copy. Like the other panels of a mirror, it has no data in a cluster without mirrors.",
+		graph("Mirrors: backlog", "Offsets that each mirror has yet to copy. Like the other panels of a mirror, it has no data in a cluster without mirrors or without a metadata leader.",
 			style{unit: count, steps: activitySteps()},
-			query{"max by (mirror) (streamhouse_mirror_lag_records)", "{{mirror}}"}),
+			query{mirrorLag("streamhouse_mirror_lag_records"), "{{mirror}}"}),
 		graph("Mirrors: copied records", "Records per second that each mirror copies. The backlog shrinks only while this exceeds the rate of writes at the source.",
 			style{unit: recordsPerSecond, steps: activitySteps()},
 			query{rate("mirror", "streamhouse_mirror_copied_records_total"), "{{mirror}}"}),
@@ -32,4 +32,12 @@ func mirrorPanels() []Panel {
 			style{unit: count, steps: problem},
 			query{"max by (mirror) (streamhouse_mirror_stray_records)", "{{mirror}}"}),
 	}
+}
+
+// mirrorLag returns an expression for a lag of each mirror. The gauges omit paused and stopped topics, and cannot see new
+// records at an unreachable source. In those cases, 0 does not mean that the mirror has caught up.
+func mirrorLag(metric string) string {
+	lag := "max by (mirror) (" + metric + ")"
+	const blind = `streamhouse_mirror_topics{state!~"mirroring|promoting|promoted"} > 0 or streamhouse_mirror_source_up == 0`
+	return firstOf(lag+" > 0", lag+" unless on (mirror) ("+blind+")")
 }

@@ -75,17 +75,19 @@ type Datasource struct {
 	UID  string `json:"uid"`
 }
 
-// Panel is one graph, number or gauge.
+// Panel is one graph, number or gauge, or a row of other panels.
 type Panel struct {
 	ID          int            `json:"id"`
 	Title       string         `json:"title"`
-	Description string         `json:"description"`
+	Description string         `json:"description,omitempty"`
 	Type        string         `json:"type"`
 	GridPos     GridPos        `json:"gridPos"`
-	Datasource  Datasource     `json:"datasource"`
-	Targets     []Target       `json:"targets"`
-	FieldConfig FieldConfig    `json:"fieldConfig"`
-	Options     map[string]any `json:"options"`
+	Datasource  Datasource     `json:"datasource,omitzero"`
+	Targets     []Target       `json:"targets,omitempty"`
+	FieldConfig FieldConfig    `json:"fieldConfig,omitzero"`
+	Options     map[string]any `json:"options,omitempty"`
+	Collapsed   bool           `json:"collapsed,omitempty"`
+	Panels      []Panel        `json:"panels,omitempty"`
 }
 
 // GridPos is the position and size of a panel on a grid of 24 columns.
@@ -127,9 +129,13 @@ type FieldDefaults struct {
 
 // Mapping gives a special value, such as a missing one, its own text and color.
 type Mapping struct {
-	Type    string         `json:"type"`
-	Options MappingOptions `json:"options"`
+	Type string `json:"type"`
+	// Options is a MappingOptions for the type "special", and a ValueNames for the type "value".
+	Options any `json:"options"`
 }
+
+// ValueNames maps numbers to what is displayed in their place.
+type ValueNames map[string]MappingResult
 
 // MappingOptions specifies the special value and how it is displayed.
 type MappingOptions struct {

@@ -14,6 +14,6 @@ func schemaPanels() []Panel {
 			query{"max(streamhouse_schema_stored_bytes) * 2 ^ -26", "bytes"}),
 		graph("Schemas: wait for the backup", "How long changes to the registry have been waiting to be saved to the object store. It is normally close to 0. Uploads of records wait for that backup.",
 			style{unit: seconds, steps: greenThen(threshold(10, "orange"), threshold(30, "red"))},
-			query{"max(streamhouse_schema_unsaved_seconds)", "oldest unsaved change"}),
+			query{ifMetadataLed("max(streamhouse_schema_unsaved_seconds)"), "oldest unsaved change"}),
 	}
 }

@@ -19,22 +19,38 @@ const (
 	noGroupSelector      = `{topic=~"$topic", consumer_group=~"$group", consumer_group="", node=~"$node"}`
 )
 
-// kafkaGroupRate returns an expression for the commit rate of each Kafka group. It treats a group as a Kafka group if
-// no records are being served under the group's name.
+// ofKafkaGroups restricts an expression to the groups under whose name no records are being served. It ignores the topic,
+// because --metrics-topics applies to servedMetric but not to committedMetric.
+func ofKafkaGroups(expr string) string {
+	return fmt.Sprintf("((%s)\nunless on (consumer_group) rate(%s[$__rate_interval]) > 0)", expr, servedMetric+clusterGroupSelector)
+}
+
+func commitRate() string { return rate(byGroup, committedMetric+topicGroupSelector) }
+
+// kafkaGroupRate returns an expression for the read rate of each Kafka group. Offsets also advance without reads: in a
+// reset, through a mirror, and over deleted records and transaction markers. The commit rate is therefore limited to
+// what was served without a group, for the topic if it has its own series, and otherwise for all topics.
 func kafkaGroupRate() string {
-	return fmt.Sprintf("(%s unless %s > 0)", rate(byGroup, committedMetric+topicGroupSelector), rate(byGroup, servedMetric+clusterGroupSelector))
+	const reads = servedMetric + `{consumer_group=""}`
+	return ofKafkaGroups(firstOf(
+		rate("topic", reads)+" < on (topic) group_right () "+commitRate(),
+		rate("", reads)+" < on () group_right () "+commitRate(),
+		commitRate()))
 }
 
 // throughputByGroup returns an expression with a series for each topic and group, and one per topic for the remaining
 // reads.
 func throughputByGroup() string {
-	return fmt.Sprintf("%[1]s or clamp_min(%[2]s - on (topic) group_left () sum by (topic) %[1]s, 0) or %[3]s",
-		kafkaGroupRate(), rate(byGroup, servedMetric+noGroupSelector), rate(byGroup, servedMetric+topicGroupSelector))
+	commits := ofKafkaGroups(commitRate())
+	commitsByTopic := firstOf("sum by (topic) "+commits,
+		`label_replace(sum(`+commits+` unless on (topic) `+servedMetric+`), "topic", "(other)", "", "")`)
+	remaining := fmt.Sprintf("clamp_min(%s\n- on (topic) group_left () (%s), 0)", rate(byGroup, servedMetric+noGroupSelector), commitsByTopic)
+	return firstOf(kafkaGroupRate(), remaining, rate(byGroup, servedMetric+topicGroupSelector))
 }
 
 // totalThroughput returns an expression for the total read rate. The series without a group already includes the reads
-// of Kafka groups, so their commit rates are added only if that series is not selected.
+// of Kafka groups, so their rates are added only if that series is not selected.
 func totalThroughput() string {
-	allReads := `{topic=~"$topic", consumer_group=~"$group", consumer_group=""}`
-	return fmt.Sprintf("sum(%s unless on (topic) %s or %s)", kafkaGroupRate(), servedMetric+allReads, rate(byGroup, servedMetric+topicGroupSelector))
+	allReads := `{consumer_group=~"$group", consumer_group=""}`
+	return fmt.Sprintf("sum(%s\nunless on () %s\nor %s)", kafkaGroupRate(), servedMetric+allReads, rate(byGroup, servedMetric+topicGroupSelector))
 }

@@ -17,17 +17,18 @@ import (
 // Stat and gauge panels must not stay green when all nodes are down. A range query would keep its last value, and
 // Grafana shows "no data" in the color of the lowest threshold by default.
 func TestStatPanelsAreNotGreenWithoutData(t *testing.T) {
-	for _, d := range grafana.All() {
+	for _, d := range flatDashboards() {
 		for _, p := range d.Panels {
 			if p.Type == "timeseries" {
 				require.Equal(t, "No data", p.FieldConfig.Defaults.NoValue, "%s would give a cause for a gap in one series", p.Title)
 				continue
 			}
 			defaults := p.FieldConfig.Defaults
-			require.Len(t, defaults.Mappings, 1, p.Title)
-			require.Equal(t, "null+nan", defaults.Mappings[0].Options.Match, p.Title)
-			require.NotContains(t, []string{"", "green"}, defaults.Mappings[0].Options.Result.Color, p.Title)
-			require.Contains(t, defaults.Mappings[0].Options.Result.Text, "scraped", p.Title)
+			require.NotEmpty(t, defaults.Mappings, p.Title)
+			missing := defaults.Mappings[0].Options.(grafana.MappingOptions)
+			require.Equal(t, "null+nan", missing.Match, p.Title)
+			require.NotContains(t, []string{"", "green"}, missing.Result.Color, p.Title)
+			require.Contains(t, missing.Result.Text, "scraped", p.Title)
 			for _, q := range p.Targets {
 				require.True(t, q.Instant, p.Title)
 				if slices.ContainsFunc(defaults.Thresholds.Steps, func(s grafana.Step) bool { return s.Color == "green" }) {
@@ -41,7 +42,6 @@ func TestStatPanelsAreNotGreenWithoutData(t *testing.T) {
 // Topic t is read at 20 records per second by a gRPC group, at 50 by a Kafka group, and at 4 without a group. Node a
 // serves all reads, and node b coordinates both groups.
 func TestThroughputCountsEachRecordOnce(t *testing.T) {
-	type fields = map[string]any
 	var input, checks []fields
 	for series, values := range map[string]string{
 		`records_total{topic="t",consumer_group="",node="a"}`:                "0+54x60",
@@ -72,7 +72,14 @@ func TestThroughputCountsEachRecordOnce(t *testing.T) {
 	expect(each, ".*", ".*", map[string]float64{kafka: 50, grpc: 20, `{topic="t"}`: 4})
 	expect(each, "kafka", ".*", map[string]float64{kafka: 50})
 	expect(each, "grpc", "b", map[string]float64{grpc: 0})
+	runPromtool(t, input, checks)
+}
 
+type fields = map[string]any
+
+// runPromtool evaluates checks on series that have one sample per second.
+func runPromtool(t *testing.T, input, checks []fields) {
+	t.Helper()
 	text, err := yaml.Marshal(fields{"tests": []fields{{"interval": "1s", "input_series": input, "promql_expr_test": checks}}})
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "test.yml")
@@ -83,7 +90,7 @@ func TestThroughputCountsEachRecordOnce(t *testing.T) {
 
 func exprOf(t *testing.T, title string) string {
 	t.Helper()
-	for _, d := range grafana.All() {
+	for _, d := range flatDashboards() {
 		if i := slices.IndexFunc(d.Panels, func(p grafana.Panel) bool { return p.Title == title }); i >= 0 {
 			return d.Panels[i].Targets[0].Expr
 		}

@@ -115,7 +115,8 @@ func TestRulesPassPromtool(t *testing.T) {
 }
 
 // withObservedAlerts returns a promtool test that loads only the alerts that it can observe. promtool evaluates every rule at
-// every step, which takes minutes for all tests. No rule depends on an alert, so the results are the same.
+// every step, which takes minutes for all tests. No rule depends on another alert, so the results are
+// the same.
 func withObservedAlerts(t *testing.T, path string) string {
 	t.Helper()
 	test, err := os.ReadFile(path)

@@ -169,6 +169,12 @@ func TestKafkaGroupsAreCountedOnce(t *testing.T) {
 		require.Equal(t, last{"records": 35}, c.latest("overview", total, Request{Topic: "orders"}))
 		require.Equal(t, last{"records": 20}, c.latest("overview", total, Request{Group: "kafka"}))
 		require.Equal(t, last{"records": 10}, c.latest("overview", total, Request{Group: "grpc"}))
+
+		c.run(windowTicks, func() {
+			c.n1.count(servedRecords, orders, 25)
+			c.n3.count(committedRecords, sampling.Key{Topic: "orders", Group: "kafka"}, 9000)
+		})
+		require.EqualValues(t, 25, c.latest("consumer", byGroup, Request{})["orders / kafka"], "skipped offsets were not read")
 	})
 }
 
@@ -205,6 +211,8 @@ func TestQuantilesComeFromSummedBuckets(t *testing.T) {
 		require.Equal(t, last{"p50": 10, "p95": 65536, "p99": 65536, "average": 7}, c.latest("producer", "batch-sizes", Request{}))
 		c.run(windowTicks, func() {})
 		require.Equal(t, last{"p50": 0, "p95": 0, "p99": 0, "average": 0}, c.latest("producer", "batch-sizes", Request{}))
+		c.run(1, func() { c.n1.set(batchSizes, orders, 30, 0, 0, 0, 0, 0, 0, 0, 0, 0) })
+		require.EqualValues(t, 1, c.latest("producer", "batch-sizes", Request{})["p50"], "a batch has at least one record")
 	})
 }
 

@@ -62,9 +62,9 @@ const (
 	noWrites  = "No records were written in this period"
 	noUploads = "Nothing was uploaded in this period"
 	noErrors  = "No errors in this period"
-	noOffsets = "No group has committed offsets"
-	noQueues  = "No queue has reported its records in this period"
-	noLeader  = "No shard has reported its objects yet"
+	noOffsets = "No group has committed offsets, or a leader is missing"
+	noQueues  = "There is no queue, or a leader is missing"
+	noLeader  = "No leader has reported its objects in this period"
 )
 
 // Dashboards returns the names of the dashboards.
@@ -88,7 +88,7 @@ var dashboards = map[string][]panel{
 			"Records committed per second. A drop to 0 while producers are running means that writes are not being committed.",
 			total("records", producedRecords)),
 		graph("Consumer throughput", RecordsPerSecond, noSamples,
-			"Records served to consumers per second. It exceeds the producer throughput when several groups read a topic or a group is catching up. For a Kafka group, it is how fast the committed offsets advance.",
+			"Records served to consumers per second. It exceeds the producer throughput when several groups read a topic or a group is catching up. For a Kafka group, it is how fast the committed offsets advance, which includes resets.",
 			totalThroughput("records")),
 		graph("Consumer lag", Count, noOffsets,
 			"Records that each group has not yet consumed, summed over the partitions of a topic. Growing lag means that the group is slower than the producers, or is down.",
@@ -97,11 +97,12 @@ var dashboards = map[string][]panel{
 			"Time from the arrival of a request at the leader to its acknowledgement. It is 0 when there are no writes.",
 			quantiles(producerLatency)),
 		graph("Partition leaders per node", Count, noSamples,
-			"Number of partitions that each node leads, in all topics. A large difference between nodes means that the load is uneven. A drained node leads none.",
+			"Number of partitions that each node leads, in all topics. A large difference between nodes means that the load is uneven. A drained, cordoned or unfit node normally leads none.",
 			byNode(ledPartitions)),
 		graph("Error rates", PerSecond, noSamples,
-			"Failed produce, consume and object store requests per second. Retried object store requests and requests that a client canceled are excluded. The other dashboards show the error types.",
-			failures("produce", producerErrors), failures("consume", consumerErrors), detail("object store", storeErrors, "failed")),
+			"Failed produce, consume and object store requests per second. Retried object store requests and requests that a client canceled are excluded. Kafka metadata counts responses with a partition that has no leader, to which Kafka clients send nothing. The other dashboards show the error types.",
+			failures("produce", producerErrors), failures("consume", consumerErrors), detail("object store", storeErrors, "failed"),
+			total("Kafka metadata", leaderlessResponses)),
 		graph("Average batch size", Count, noSamples,
 			"Records per committed batch, or 0 when there are no writes. Small batches reduce throughput; increase the producers' linger time to make them larger.",
 			ratio("records per batch", producedRecords, batchSizes)),
@@ -118,7 +119,7 @@ var dashboards = map[string][]panel{
 			quantiles(producerLatency)),
 		graph("Batch sizes", Count, noSamples,
 			"Records per committed batch, or 0 when there are no writes. Small batches reduce throughput; increase the producers' linger time to make them larger.",
-			quantiles(batchSizes), ratio("average", producedRecords, batchSizes)),
+			sizeQuantiles(batchSizes), ratio("average", producedRecords, batchSizes)),
 		graph("Error rates", PerSecond, noErrors,
 			"Rejected and failed produce requests per second, by error type. throttled means that producers must slow down, unavailable that there is no leader, outcome_unknown that the write may have succeeded, and not_found that the topic does not exist.",
 			byDetail(producerErrors)),
@@ -143,7 +144,7 @@ var dashboards = map[string][]panel{
 			"Records read per second. Kafka fetch requests do not name a group, so a Kafka group shows how fast its committed offsets advance. A series without a group shows the remaining reads of a topic.",
 			throughputByGroup()),
 		graph("Lag by partition", Count, noOffsets,
-			"High watermark minus committed offset, even while all consumers are down. Growing lag on one partition indicates a stuck consumer or a hot key, and on all partitions too few consumers. (other) is the highest of the remaining partitions.",
+			"Offsets that the group has yet to read, even while all consumers are down. Compaction and transactions leave offsets without records. Growing lag on one partition indicates a stuck consumer or a hot key, and on all partitions too few consumers. (other) is the highest of the remaining partitions.",
 			byName(partitionLag)),
 		graph("Lag in seconds", Seconds, noOffsets,
 			"Age of the oldest record that each group has not yet consumed, even while all consumers are down. (other) is the highest of the remaining groups.",
@@ -215,8 +216,8 @@ var dashboards = map[string][]panel{
 		graph("Age of deleted data", Seconds, noSamples,
 			"Age of the oldest dead bytes, which is normally below --purge-within, and how long the deletion of an unused object is overdue, which is normally 0.",
 			total("oldest dead bytes", deadOldest), total("overdue deletion", deletionOverdue)),
-		graph("Dirty ratio", Ratio, "No compacted topic",
-			"The highest share of uncompacted bytes among the partitions of each compacted topic. A pass starts above min.cleanable.dirty.ratio.",
+		graph("Dirty ratio", Ratio, "No leader has reported a compacted topic",
+			"The highest share of uncompacted bytes among the partitions of each compacted topic. A pass starts above min.cleanable.dirty.ratio. Held topics and those that --metrics-topics excludes are not shown.",
 			byName(dirtyRatio)),
 		value("Held topics", Count, noSamples,
 			"Topics that are not compacted since an upgrade, until you run streamhouse topic alter with --enable-compaction.",
@@ -224,7 +225,7 @@ var dashboards = map[string][]panel{
 		graph("Mirror throughput", BytesPerSecond, "No mirror copied records in this period",
 			"Bytes per second that each mirror copies from its source to the bucket. They are not part of the producer throughput.",
 			byDetail(mirrorBytes)),
-		graph("Mirror lag", Seconds, "No mirror reported its lag in this period",
+		graph("Mirror lag", Seconds, "There is no mirror, or its source or a leader is missing",
 			"How far the slowest topic of each mirror is behind its source, not counting paused and stopped topics. It is normally a few seconds at most, and keeps growing while the source is unreachable.",
 			byDetail(mirrorLag)),
 	},
@@ -247,7 +248,7 @@ var dashboards = map[string][]panel{
 			"Cached bytes as a fraction of --cache-bytes. A full cache is normal, but a full cache with a low hit rate is too small.",
 			ratio("used", cacheSize, cacheCapacity)),
 		value("S3 GETs avoided", Count, noSamples,
-			"GET requests that the cache saved in the selected time range, computed as reads minus GET requests. Requests for merging, scrubbing or restoring a replica reduce the result.",
+			"GET requests that the cache saved in the selected time range, computed as reads minus GET requests. Requests for merging, scrubbing, restoring a replica or following a mirrored topic reduce the result.",
 			cumulative(formula("avoided", func(in []*result) []float32 {
 				return apply(apply(in[0].total(), in[1].total(), plus), in[2].withDetail("GET"), minus)
 			}, cacheHits, cacheMisses, storeRequests)),

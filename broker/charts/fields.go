@@ -108,6 +108,8 @@ var (
 		Field{id: "consumer_group_lag", metric: "streamhouse_consumer_lag"})
 	lagSeconds = metricField(&schema{kind: maxGauge, labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100}, "consumer_lag_seconds")
 
+	leaderlessResponses = metricField(&schema{}, "kafka_leaderless_responses_total")
+
 	storeRequests = metricField(&schema{}, "s3_requests_total", "operation")
 	storeErrors   = metricField(&schema{}, "s3_errors_total", "error_type")
 	putErrors     = addField(&schema{}, Field{id: "s3_put_errors", metric: "streamhouse_s3_errors_total", details: []string{"error_type"}, operation: "PUT"})

@@ -73,13 +73,16 @@ func cumulative(q *query) *query {
 }
 
 // perMinute converts the rates of a query from seconds to minutes.
-func perMinute(q *query) *query {
+func perMinute(q *query) *query { return mapValues(q, func(v float32) float32 { return 60 * v }) }
+
+// mapValues makes a query pass each of its values through f.
+func mapValues(q *query, f func(float32) float32) *query {
 	draw := q.draw
 	q.draw = func(in []*result) []Series {
 		lines := draw(in)
 		for _, line := range lines {
 			for i := range line.Values {
-				line.Values[i] *= 60
+				line.Values[i] = f(line.Values[i])
 			}
 		}
 		return lines
@@ -172,6 +175,16 @@ func quantiles(f *Field) *query {
 		}
 		return lines
 	}}
+}
+
+// sizeQuantiles is like quantiles for sizes of at least 1, whose first bucket must not be interpolated from 0.
+func sizeQuantiles(f *Field) *query {
+	return mapValues(quantiles(f), func(v float32) float32 {
+		if v > 0 {
+			return max(v, 1)
+		}
+		return v
+	})
 }
 
 // quantile estimates a quantile as PromQL's histogram_quantile does: it interpolates linearly within the bucket, and

@@ -71,7 +71,8 @@ func readRate(served, committed []float32) []float32 {
 
 // readers returns the named series, followed by the rest.
 func readers(served, committed *result) (lines []Series) {
-	rest := served.total()
+	servedRest := served.total()
+	rest := slices.Clone(servedRest)
 	if served.byGroup {
 		rest = readRate(rest, committed.total())
 	}
@@ -88,11 +89,13 @@ func readers(served, committed *result) (lines []Series) {
 			continue
 		}
 		for i, rate := range rates[key] {
-			countedIn := rates[sampling.Key{Topic: key.Topic}]
+			noGroup := sampling.Key{Topic: key.Topic}
+			countedIn, limit := rates[noGroup], served.named[noGroup]
 			if countedIn == nil || isAbsent(countedIn[i]) {
-				countedIn = rest
+				countedIn, limit = rest, servedRest
 			}
 			if served.named[key][i] == 0 && rate > 0 {
+				rates[key][i] = min(rate, limit[i]) // A reset or a mirror advances offsets without reads.
 				countedIn[i] = minus(countedIn[i], rate)
 			}
 		}

@@ -1,11 +1,23 @@
 # Every alert has a runbook in docs/runbooks/. A critical alert needs immediate attention, and a warning needs attention
 # the same day. integration/alerts_test.go triggers each alert by injecting the corresponding fault.
+#
+# An alert must not resolve because its input has become unknown. A clause that selects ALERTS keeps an alert firing,
+# with the value NaN, while the node or the leader that reports the input is missing. The alert's own range must bridge
+# the time until the recording rule notices a missing leader.
 groups:
   - name: streamhouse-consumers
     rules:
       # The series disappears briefly when the group's coordinator changes. last_over_time bridges the gap.
       - alert: ConsumerLagHigh
-        expr: max by (job, topic, partition, consumer_group) (last_over_time(streamhouse_consumer_lag[1m])) > 1000
+        expr: |
+          max by (job, topic, partition, consumer_group) (last_over_time(streamhouse_consumer_lag[1m])) > 1000
+          or
+          NaN * max by (job, topic, partition, consumer_group) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
+            and on (job) (
+              min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+              or streamhouse_consumer_lag_omitted_series{unit="records",cause="unknown"} > 0
+            )
+            unless on (job, topic, partition, consumer_group) streamhouse_consumer_lag
         for: 5m
         labels:
           severity: warning
@@ -15,7 +27,14 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagHigh.md
       # Unlike ConsumerLagHigh, this alert also detects a consumer that has stopped on a quiet topic.
       - alert: ConsumerLagSecondsHigh
-        expr: max by (job, topic, consumer_group) (last_over_time(streamhouse_consumer_lag_seconds[1m])) > 300
+        expr: |
+          max by (job, topic, consumer_group) (last_over_time(streamhouse_consumer_lag_seconds[1m])) > 300
+          or
+          NaN * max by (job, topic, consumer_group) (ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"})
+            and on (job) (
+              min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+              or streamhouse_consumer_lag_omitted_series{unit="seconds",cause="unknown"} > 0
+            )
         for: 5m
         labels:
           severity: warning
@@ -25,7 +44,11 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagSecondsHigh.md
       # This is a rate rather than a ratio, because no metric counts successful requests.
       - alert: ConsumeErrorsHigh
-        expr: job:streamhouse_consumer_failures:rate2m > 0.5
+        expr: |
+          job:streamhouse_consumer_failures:rate2m > 0.5
+          or
+          NaN * max by (job) (ALERTS{alertname="ConsumeErrorsHigh",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -55,7 +78,11 @@ groups:
           description: "Group {{ $labels.consumer_group }} rebalanced {{ $value | humanize }} times in the last 5 minutes. The count has been above 10 for 15 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerRebalancesHigh.md
       - alert: ObjectDamaged
-        expr: streamhouse_scrub_damaged_objects > 0
+        expr: |
+          streamhouse_scrub_damaged_objects > 0
+          or on (job, instance)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="ObjectDamaged",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         labels:
           severity: critical
         annotations:
@@ -79,7 +106,11 @@ groups:
   - name: streamhouse-producers
     rules:
       - alert: ProduceErrorRatioHigh
-        expr: job:streamhouse_producer_failures:ratio_rate2m > 0.05
+        expr: |
+          job:streamhouse_producer_failures:ratio_rate2m > 0.05
+          or
+          NaN * max by (job) (ALERTS{alertname="ProduceErrorRatioHigh",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: critical
@@ -90,7 +121,11 @@ groups:
       # Latency thresholds are histogram bucket boundaries, because a quantile between two boundaries is only an
       # estimate.
       - alert: ProduceLatencyHigh
-        expr: job:streamhouse_producer_latency_seconds:p99_rate5m > 1.024
+        expr: |
+          job:streamhouse_producer_latency_seconds:p99_rate5m > 1.024
+          or
+          NaN * max by (job) (ALERTS{alertname="ProduceLatencyHigh",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -152,10 +187,13 @@ groups:
           max by (job) (streamhouse_shards)
             - on (job)
           (
-            sum by (job) (max by (job, shard) (streamhouse_shard_leader))
+            sum by (job) (max by (job, shard) (streamhouse_shard_serving or streamhouse_shard_leader))
             or
             0 * max by (job) (streamhouse_shards)
           ) > 0
+          or
+          NaN * max by (job) (ALERTS{alertname="ShardWithoutLeader",alertstate="firing"})
+            and on (job) max by (job) (up{job="streamhouse"}) == 0
         for: 1m
         labels:
           severity: critical
@@ -169,6 +207,9 @@ groups:
           count by (job, shard) (streamhouse_shard_leader)
             < on (job) group_left ()
           clamp_max(max by (job) (streamhouse_nodes_registered) or count by (job) (up{job="streamhouse"}), 3)
+          or
+          NaN * max by (job, shard) (ALERTS{alertname="ShardUnderReplicated",alertstate="firing"})
+            and on (job) max by (job) (up{job="streamhouse"}) == 0
         for: 15m
         labels:
           severity: warning
@@ -184,6 +225,12 @@ groups:
               - on (job, shard) group_right ()
             streamhouse_shard_applied_index
           ) > 0
+          or on (job, instance, shard)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="ReplicaBehind",alertstate="firing"})
+            and on (job, instance) (
+              min_over_time(up{job="streamhouse"}[1m]) == 0
+              or (streamhouse_shard_leader unless streamhouse_shard_applied_index)
+            )
         for: 5m
         labels:
           severity: warning
@@ -198,6 +245,9 @@ groups:
               - on (job) group_right ()
             streamhouse_metadata_applied_index
           ) > 0
+          or on (job, instance)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="MetadataBehind",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -207,7 +257,11 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MetadataBehind.md
       # A replica that disagrees with a majority is rebuilt within minutes, which resolves the difference.
       - alert: ReplicasDiffer
-        expr: streamhouse_scrub_diverged_replicas > 0
+        expr: |
+          streamhouse_scrub_diverged_replicas > 0
+          or on (job, instance)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="ReplicasDiffer",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 5m
         labels:
           severity: critical
@@ -285,6 +339,9 @@ groups:
           min by (job, state) (streamhouse_shards_by_state{state=~"starting|draining"}) > 0
             unless on (job)
           changes(streamhouse_shards[5m]) > 0
+          or
+          NaN * max by (job, state) (ALERTS{alertname="ShardChangeStuck",alertstate="firing"})
+            and on (job) max by (job) (up{job="streamhouse"}) == 0
         for: 30m
         labels:
           severity: warning
@@ -304,6 +361,9 @@ groups:
           changes(streamhouse_node_unfit[5m]) > 2
           or
           last_over_time(streamhouse_node_unfit[5m]) == 1
+          or on (job, instance, cause)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="NodeUnfit",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 1m
         labels:
           severity: warning
@@ -325,7 +385,11 @@ groups:
       # A stalled leader steps down, so a lasting stall moves from node to node. The alert therefore covers the whole
       # cluster, and the range bridges the elections.
       - alert: CommitsStalled
-        expr: max by (job) (max_over_time(streamhouse_raft_groups_stalled[30s])) > 0
+        expr: |
+          max by (job) (max_over_time(streamhouse_raft_groups_stalled[30s])) > 0
+          or
+          NaN * max by (job) (ALERTS{alertname="CommitsStalled",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 1m
         labels:
           severity: critical
@@ -338,6 +402,9 @@ groups:
           streamhouse_log_output_blocked == 1
           or
           increase(streamhouse_log_lines_dropped_total[5m]) > 0
+          or on (job, instance)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="LogOutputBlocked",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 1m
         labels:
           severity: warning
@@ -383,9 +450,12 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/S3LatencyHigh.md
       - alert: UploadBacklogHigh
         expr: |
-          max by (job, shard) (streamhouse_shard_upload_backlog_seconds)
+          max by (job, shard) (max_over_time(streamhouse_shard_upload_backlog_seconds[1m]))
             > on (job) group_left ()
           10 * max by (job) (streamhouse_upload_interval_seconds) + 10
+          or
+          NaN * max by (job, shard) (ALERTS{alertname="UploadBacklogHigh",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -395,7 +465,11 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/UploadBacklogHigh.md
       # A new leader of the metadata group restarts the timer when it is elected. max_over_time bridges the reset.
       - alert: MetadataCheckpointLate
-        expr: max by (job) (max_over_time(streamhouse_metadata_checkpoint_pending_seconds[3m])) > 60
+        expr: |
+          max by (job) (max_over_time(streamhouse_metadata_checkpoint_pending_seconds[3m])) > 60
+          or
+          NaN * max by (job) (ALERTS{alertname="MetadataCheckpointLate",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 10m
         labels:
           severity: warning
@@ -404,7 +478,11 @@ groups:
           description: "A topic change has waited {{ $value | humanizeDuration }} to be backed up to the object store. The delay has been above a minute for 10 minutes. A cluster recovered from the object store would not have this change."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MetadataCheckpointLate.md
       - alert: LogFilling
-        expr: node:streamhouse_shard_log_bytes:ratio > 0.8
+        expr: |
+          node:streamhouse_shard_log_bytes:ratio > 0.8
+          or on (job, instance)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="LogFilling",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -417,6 +495,9 @@ groups:
           streamhouse_shard_log_oldest_record_seconds
             > on (job, instance) group_left ()
           (streamhouse_log_retain_age_seconds > 0) + 10
+          or on (job, instance, shard)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 10m
         labels:
           severity: warning
@@ -425,7 +506,11 @@ groups:
           description: "The oldest record of shard {{ $labels.shard }} on node {{ $labels.node }} is {{ $value | humanizeDuration }} old, which is more than --log-retain-age. Deleted records may still be on that node's disk."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/LogExpiryLate.md
       - alert: DiskFilling
-        expr: streamhouse_disk_free_bytes < 2 * streamhouse_disk_min_free_bytes
+        expr: |
+          streamhouse_disk_free_bytes < 2 * streamhouse_disk_min_free_bytes
+          or on (job, instance)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="DiskFilling",alertstate="firing"})
+            and on (job, instance) (up{job="streamhouse"} unless streamhouse_disk_free_bytes)
         for: 5m
         labels:
           severity: warning
@@ -439,6 +524,9 @@ groups:
           node:streamhouse_log_write_seconds:p99_rate5m > 0.512
           or
           max by (job, instance, node) (streamhouse_log_write_oldest_seconds) > 10
+          or on (job, instance)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="LogWriteSlow",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 10m
         labels:
           severity: warning
@@ -453,7 +541,11 @@ groups:
       # since long ago, so most of the six hours are in "for". The threshold ignores a busy shard, in which some work is
       # always due but none for long.
       - alert: MergesBehind
-        expr: max by (job, shard, reason) (max_over_time(streamhouse_merge_due_seconds{reason!="deadline"}[5m])) > 3600
+        expr: |
+          max by (job, shard, reason) (max_over_time(streamhouse_merge_due_seconds{reason!="deadline"}[5m])) > 3600
+          or
+          NaN * max by (job, shard, reason) (ALERTS{alertname="MergesBehind",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5h
         labels:
           severity: warning
@@ -462,7 +554,11 @@ groups:
           description: "Work of type {{ $labels.reason }} in shard {{ $labels.shard }} has been due for {{ $value | humanizeDuration }}. The bucket, the metadata or a compacted topic is larger than it should be."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MergesBehind.md
       - alert: PurgeLate
-        expr: max by (job, shard) (max_over_time(streamhouse_merge_due_seconds{reason="deadline"}[5m])) > 3600
+        expr: |
+          max by (job, shard) (max_over_time(streamhouse_merge_due_seconds{reason="deadline"}[5m])) > 3600
+          or
+          NaN * max by (job, shard) (ALERTS{alertname="PurgeLate",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5h
         labels:
           severity: warning
@@ -481,7 +577,11 @@ groups:
           description: "Work of type {{ $labels.reason }} has failed at least every 15 minutes for an hour. streamhouse cluster storage shows the error."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MergesFailing.md
       - alert: ObjectDeletionLate
-        expr: max by (job) (max_over_time(streamhouse_janitor_deletion_overdue_seconds[5m])) > 3600
+        expr: |
+          max by (job) (max_over_time(streamhouse_janitor_deletion_overdue_seconds[5m])) > 3600
+          or
+          NaN * max by (job) (ALERTS{alertname="ObjectDeletionLate",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 15m
         labels:
           severity: warning
@@ -494,7 +594,11 @@ groups:
     rules:
       # The gauges move with a shard's leader, and max_over_time bridges the gap.
       - alert: TransactionMarkersUndelivered
-        expr: max by (job, shard) (max_over_time(streamhouse_transaction_undelivered_seconds[1m])) > 60
+        expr: |
+          max by (job, shard) (max_over_time(streamhouse_transaction_undelivered_seconds[1m])) > 60
+          or
+          NaN * max by (job, shard) (ALERTS{alertname="TransactionMarkersUndelivered",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         labels:
           severity: critical
         annotations:
@@ -503,7 +607,11 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionMarkersUndelivered.md
       # The gauge counts from each transaction's own timeout, so a Flink transaction may stay open for its whole hour.
       - alert: TransactionOverdue
-        expr: max by (job, shard) (max_over_time(streamhouse_transaction_overdue_seconds[1m])) > 60
+        expr: |
+          max by (job, shard) (max_over_time(streamhouse_transaction_overdue_seconds[1m])) > 60
+          or
+          NaN * max by (job, shard) (ALERTS{alertname="TransactionOverdue",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         labels:
           severity: critical
         annotations:
@@ -521,7 +629,11 @@ groups:
           description: "{{ $value | humanize }} transactions timed out in the last 10 minutes. Each one blocked committed reads until its timeout."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionTimeoutsHigh.md
       - alert: TransactionLimitNear
-        expr: max by (job, shard, limit) (max_over_time(streamhouse_transaction_limit_usage_ratio{limit!="ids"}[1m])) > 0.8
+        expr: |
+          max by (job, shard, limit) (max_over_time(streamhouse_transaction_limit_usage_ratio{limit!="ids"}[1m])) > 0.8
+          or
+          NaN * max by (job, shard, limit) (ALERTS{alertname="TransactionLimitNear",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -534,7 +646,11 @@ groups:
     rules:
       # Only the metadata leader reports the time, and a new leader starts at 0. The range bridges that gap.
       - alert: SchemasUnsaved
-        expr: max by (job) (max_over_time(streamhouse_schema_unsaved_seconds[1m])) > 30
+        expr: |
+          max by (job) (max_over_time(streamhouse_schema_unsaved_seconds[1m])) > 30
+          or
+          NaN * max by (job) (ALERTS{alertname="SchemasUnsaved",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 2m
         labels:
           severity: warning
@@ -547,6 +663,9 @@ groups:
           label_replace(max by (job) (streamhouse_schema_versions) / 100000, "limit", "versions", "", "") > 0.8
           or
           label_replace(max by (job) (streamhouse_schema_stored_bytes) / 67108864, "limit", "bytes", "", "") > 0.8
+          or
+          NaN * max by (job, limit) (ALERTS{alertname="SchemaRegistryNearlyFull",alertstate="firing"})
+            and on (job) max by (job) (up{job="streamhouse"}) == 0
         for: 5m
         labels:
           severity: warning
@@ -558,7 +677,11 @@ groups:
   - name: streamhouse-tls
     rules:
       - alert: CertificateExpiring
-        expr: streamhouse_certificate_expires_seconds < 14 * 86400
+        expr: |
+          streamhouse_certificate_expires_seconds < 14 * 86400
+          or on (job, instance, file)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="CertificateExpiring",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         labels:
           severity: warning
         annotations:
@@ -566,7 +689,11 @@ groups:
           description: "A certificate in --{{ $labels.file }} on node {{ $labels.node }} expires in {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/CertificateExpiring.md
       - alert: CertificateAboutToExpire
-        expr: streamhouse_certificate_expires_seconds < 2 * 86400
+        expr: |
+          streamhouse_certificate_expires_seconds < 2 * 86400
+          or on (job, instance, file)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="CertificateAboutToExpire",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         labels:
           severity: critical
         annotations:
@@ -584,7 +711,11 @@ groups:
           description: "Node {{ $labels.node }} is still using the last valid files. With the files that are now on disk, it would fail to restart."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/CertificateReloadFailing.md
       - alert: CertificateLacksHost
-        expr: streamhouse_certificate_missing_hosts > 0
+        expr: |
+          streamhouse_certificate_missing_hosts > 0
+          or on (job, instance)
+          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="CertificateLacksHost",alertstate="firing"})
+            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 1m
         labels:
           severity: critical
@@ -607,7 +738,11 @@ groups:
     rules:
       # Only the metadata leader exports these gauges. The maximum keeps an alert's labels the same when the leader changes.
       - alert: MirrorTopicStopped
-        expr: max by (job, mirror, state) (streamhouse_mirror_topics{state=~"diverged|gap|stale|orphaned|bad_batch"}) > 0
+        expr: |
+          max by (job, mirror, state) (last_over_time(streamhouse_mirror_topics{state=~"diverged|gap|stale|orphaned|bad_batch"}[45s])) > 0
+          or
+          NaN * max by (job, mirror, state) (ALERTS{alertname="MirrorTopicStopped",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 1m
         labels:
           severity: critical
@@ -616,7 +751,11 @@ groups:
           description: "{{ $value | humanize }} topics of mirror {{ $labels.mirror }} are in the state {{ $labels.state }}. They are not copied until an operator acts."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorTopicStopped.md
       - alert: MirrorStrayWrites
-        expr: max by (job, mirror) (streamhouse_mirror_stray_records) > 0
+        expr: |
+          max by (job, mirror) (last_over_time(streamhouse_mirror_stray_records[45s])) > 0
+          or
+          NaN * max by (job, mirror) (ALERTS{alertname="MirrorStrayWrites",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 1m
         labels:
           severity: critical
@@ -625,7 +764,11 @@ groups:
           description: "{{ $value | humanize }} records were written at the source after their topics were promoted. Consumers of this cluster do not get them."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorStrayWrites.md
       - alert: MirrorSourceDown
-        expr: max by (job, mirror) (streamhouse_mirror_source_up) == 0
+        expr: |
+          max by (job, mirror) (last_over_time(streamhouse_mirror_source_up[45s])) == 0
+          or
+          NaN * max by (job, mirror) (ALERTS{alertname="MirrorSourceDown",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -636,9 +779,15 @@ groups:
       # The first copy of a long history can take days, and is healthy while its backlog shrinks.
       - alert: MirrorLagHigh
         expr: |
-          max by (job, mirror) (streamhouse_mirror_lag_seconds) > 60
+          max by (job, mirror) (last_over_time(streamhouse_mirror_lag_seconds[45s])) > 60
             unless
-          max by (job, mirror) (streamhouse_mirror_lag_records) < 0.999 * max by (job, mirror) (streamhouse_mirror_lag_records offset 5m)
+          max by (job, mirror) (last_over_time(streamhouse_mirror_lag_records[45s])) < 0.999 * max by (job, mirror) (streamhouse_mirror_lag_records offset 5m)
+          or
+          NaN * max by (job, mirror) (ALERTS{alertname="MirrorLagHigh",alertstate="firing"})
+            and on (job) (
+              min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+              or (streamhouse_mirror_source_up unless streamhouse_mirror_lag_seconds)
+            )
         for: 10m
         labels:
           severity: warning
@@ -647,7 +796,11 @@ groups:
           description: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source, and its backlog has not shrunk for 10 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorLagHigh.md
       - alert: MirrorSyncFailing
-        expr: max by (job, mirror, part) (streamhouse_mirror_sync_failing) > 0 unless on (job, mirror) streamhouse_mirror_source_up == 0
+        expr: |
+          max by (job, mirror, part) (last_over_time(streamhouse_mirror_sync_failing[45s])) > 0 unless on (job, mirror) last_over_time(streamhouse_mirror_source_up[45s]) == 0
+          or
+          NaN * max by (job, mirror, part) (ALERTS{alertname="MirrorSyncFailing",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -656,7 +809,11 @@ groups:
           description: "Mirror {{ $labels.mirror }} has failed to copy {{ $labels.part }} for 5 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorSyncFailing.md
       - alert: MirrorGroupWaiting
-        expr: max by (job, mirror) (streamhouse_mirror_groups_waiting) > 0
+        expr: |
+          max by (job, mirror) (last_over_time(streamhouse_mirror_groups_waiting[45s])) > 0
+          or
+          NaN * max by (job, mirror) (ALERTS{alertname="MirrorGroupWaiting",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 15m
         labels:
           severity: warning
@@ -676,7 +833,11 @@ groups:
           description: "{{ $value | humanize }} records were deleted in the last 10 minutes before the queue had settled them."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueRecordsDeleted.md
       - alert: QueueBacklogOld
-        expr: max by (job, queue) (streamhouse_queue_oldest_due_age_seconds) > 900
+        expr: |
+          max by (job, queue) (max_over_time(streamhouse_queue_oldest_due_age_seconds[45s])) > 900
+          or
+          NaN * max by (job, queue) (ALERTS{alertname="QueueBacklogOld",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 10m
         labels:
           severity: warning
@@ -685,7 +846,11 @@ groups:
           description: "The oldest ready record has been due for {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueBacklogOld.md
       - alert: QueueDeadLettersStuck
-        expr: sum by (job, queue) (increase(streamhouse_queue_dead_letter_errors_total[2m])) > 0
+        expr: |
+          sum by (job, queue) (increase(streamhouse_queue_dead_letter_errors_total[2m])) > 0
+          or
+          NaN * max by (job, queue) (ALERTS{alertname="QueueDeadLettersStuck",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -694,7 +859,11 @@ groups:
           description: "Writes to the dead-letter topic of queue {{ $labels.queue }} have failed for 5 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueDeadLettersStuck.md
       - alert: QueueFull
-        expr: sum by (job, queue) (streamhouse_queue_full_partitions) > 0
+        expr: |
+          sum by (job, queue) (max_over_time(streamhouse_queue_full_partitions[45s])) > 0
+          or
+          NaN * max by (job, queue) (ALERTS{alertname="QueueFull",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
         for: 5m
         labels:
           severity: warning

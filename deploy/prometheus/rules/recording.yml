@@ -1,5 +1,5 @@
 # Aggregates that the alerts and dashboards share. Each has a value even while the cluster is idle: 1 for the cache hit
-# ratio, and 0 for the others.
+# ratio, and 0 for the other rates, ratios and latencies.
 groups:
   - name: streamhouse-recording
     rules:
@@ -10,17 +10,22 @@ groups:
       - record: job:streamhouse_consumer_records:rate2m
         expr: sum by (job) (rate(streamhouse_consumer_records_total[2m]))
 
-      # Server-side failures. Errors caused by the client are excluded.
+      # Server-side failures. Errors caused by the client are excluded, and so are the throttled requests of a user who
+      # exceeds a quota.
       - record: job:streamhouse_producer_failures:rate2m
         expr: |
-          sum by (job) (rate(streamhouse_producer_errors_total{
-            error_type=~"unavailable|timeout|outcome_unknown|throttled|internal"
-          }[2m]))
+          clamp_min(sum by (job) (
+            rate(streamhouse_producer_errors_total{error_type=~"unavailable|timeout|outcome_unknown|throttled|internal"}[2m])
+            or
+            -rate(streamhouse_quota_errors_total{client="producer"}[2m])
+          ), 0)
       - record: job:streamhouse_consumer_failures:rate2m
         expr: |
-          sum by (job) (rate(streamhouse_consumer_errors_total{
-            error_type=~"unavailable|timeout|outcome_unknown|throttled|data_loss|internal"
-          }[2m]))
+          clamp_min(sum by (job) (
+            rate(streamhouse_consumer_errors_total{error_type=~"unavailable|timeout|outcome_unknown|throttled|data_loss|internal"}[2m])
+            or
+            -rate(streamhouse_quota_errors_total{client="consumer"}[2m])
+          ), 0)
       # Failures as a fraction of all batches that were acknowledged or failed.
       - record: job:streamhouse_producer_failures:ratio_rate2m
         expr: |
@@ -66,3 +71,15 @@ groups:
           sum by (job, instance, node) (streamhouse_shard_log_bytes)
             / on (job, instance, node)
           streamhouse_log_limit_bytes
+
+      # 1 if the leaders of the metadata group and of all shards are scraped. Otherwise, the gauges that only leaders
+      # report are incomplete. Older releases do not export streamhouse_shard_serving.
+      - record: job:streamhouse_leaders_known:bool
+        expr: |
+          max by (job) (streamhouse_metadata_leader) * (
+            sum by (job) (max by (job, shard) (streamhouse_shard_serving or streamhouse_shard_leader))
+              >= bool
+            max by (job) (streamhouse_shards)
+          )
+          or
+          0 * max by (job) (last_over_time(up{job="streamhouse"}[6h]))

@@ -294,3 +294,15 @@ tests:
               summary: "Consumer group restless is rebalancing frequently"
               description: "Group restless rebalanced 20 times in the last 5 minutes. The count has been above 10 for 15 minutes."
               runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerRebalancesHigh.md
+
+  - name: one read per second misses the cache
+    interval: 15s
+    input_series:
+      - series: 'streamhouse_cache_hits_total{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '0+15x20'
+      - series: 'streamhouse_cache_misses_total{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '0+15x20'
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count_over_time(ALERTS{alertname="CacheHitRateLow"}[5m])
+        exp_samples: []

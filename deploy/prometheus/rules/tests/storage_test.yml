@@ -187,7 +187,7 @@ tests:
       - eval_time: 21m
         expr: count by (alertname) (ALERTS{alertname="UploadBacklogHigh",alertstate="firing"})
         exp_samples: [{labels: '{alertname="UploadBacklogHigh"}', value: 1}]
-      - eval_time: 26m
+      - eval_time: 27m
         expr: count by (alertname) (ALERTS{alertname="UploadBacklogHigh",alertstate="firing"})
         exp_samples: []
 
