@@ -64,10 +64,10 @@ var alertClusters = []alertCluster{
 		{[]string{"DataCorrupt"}, missingObject},
 		{[]string{"S3UploadFailed"}, oneRejectedUpload},
 		{[]string{"DiskFilling"}, fullDisk},
-		{[]string{"LogWriteSlow", "NodeUnfit"}, stalledDisk},
+		{[]string{"LogWriteSlow"}, stalledDisk},
 	}}},
 	{"partition", startPartitionCluster, nil, [][]alertScenario{
-		{{[]string{"ReplicaBehind", "MetadataBehind", "ControllerFailing"}, isolatedNode}},
+		{{[]string{"ReplicaBehind", "MetadataBehind", "NodeUnfit"}, isolatedNode}},
 		{
 			{[]string{"LeaderChangesHigh"}, flappingLeaders},
 			{[]string{"GossipSplit"}, gossipPartition},
@@ -105,6 +105,8 @@ func TestEveryAlertHasScenario(t *testing.T) {
 	covered = append(covered, "QueueRecordsDeleted", "QueueBacklogOld", "QueueDeadLettersStuck", "QueueFull", "QueueRecordsFailing")
 	// The timers of fitness are not scaled. fitness_test.yml covers these rules.
 	covered = append(covered, "NodeRelapsing", "CommitsStalled", "LogOutputBlocked")
+	// The controller avoids an unfit node, so no fault here makes it fail for long. cluster_test.yml covers the rule.
+	covered = append(covered, "ControllerFailing")
 	require.ElementsMatch(t, slices.Collect(maps.Keys(readAlerts(t))), covered)
 }
 
