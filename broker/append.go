@@ -29,6 +29,7 @@ type partitionBatch struct {
 	shard   uint32
 	batch   shard.AppendBatch
 	records int32
+	queued  time.Time // when the batch was assigned to an append
 	// The outcome of the append.
 	forwarded bool // the append was forwarded to the leader on another node
 	result    shard.AppendResult
@@ -40,6 +41,8 @@ func (p *partitionBatch) failure() error {
 	switch {
 	case p.err == nil && p.moved():
 		return routing.NoLeader(p.shard, shard.ErrMoved) // clients do not know MOVED
+	case p.err != nil && reason.Of(p.err).Reason == reason.Canceled && !p.queued.IsZero() && time.Since(p.queued) >= routing.StallTime:
+		return reason.Outage(routing.NoLeader(p.shard, p.err)) // the batch was stuck behind earlier ones
 	case p.err != nil || p.result.Reason == reason.None:
 		return p.err
 	}
@@ -93,7 +96,9 @@ func (b *Broker) append(ctx context.Context, w *plannedWrite) {
 // groupByShard groups the batches of a write into one append per shard.
 func (b *Broker) groupByShard(w *plannedWrite) []*appendRequest {
 	var requests []*appendRequest
+	now := time.Now()
 	for _, p := range w.batches {
+		p.queued = now
 		i := slices.IndexFunc(requests, func(r *appendRequest) bool { return r.shard == p.shard })
 		if i < 0 {
 			i = len(requests)

@@ -26,95 +26,12 @@ const (
 // topic and group labels.
 const unknownTopic = "(unknown)"
 
-// The values of the error_type label.
-const (
-	typeInvalid     = "invalid"
-	typeNotFound    = "not_found"
-	typeTooLarge    = "too_large"
-	typeSequence    = "sequence"
-	typeConflict    = "conflict"
-	typeThrottled   = "throttled"
-	typeUnavailable = "unavailable"
-	typeUnknown     = "outcome_unknown"
-	typeTimeout     = "timeout"
-	typeCanceled    = "canceled"
-	typeOutOfRange  = "out_of_range"
-	typeDataLoss    = "data_loss"
-	typeMembership  = "membership"
-	typeInternal    = "internal"
-)
-
-var (
-	producerErrorTypes = []string{
-		typeInvalid, typeNotFound, typeTooLarge, typeSequence, typeThrottled, typeUnavailable, typeUnknown, typeTimeout,
-		typeCanceled, typeInternal, typeConflict,
-	}
-	consumerErrorTypes = []string{
-		typeInvalid, typeNotFound, typeTooLarge, typeOutOfRange, typeMembership, typeThrottled, typeUnavailable, typeUnknown, typeTimeout,
-		typeCanceled, typeDataLoss, typeInternal,
-	}
-)
-
-// errorType maps an error reason to a value of the error_type label.
-func errorType(why reason.Reason) string {
-	switch why {
-	case reason.InvalidField, reason.CorruptBatch, reason.InvalidRecord, reason.TopicExists, reason.TopicMirrored:
-		return typeInvalid
-	case reason.TopicNotFound, reason.PartitionNotFound, reason.NodeNotFound, reason.GroupNotFound:
-		return typeNotFound
-	case reason.RecordTooLarge, reason.RequestTooLarge:
-		return typeTooLarge
-	case reason.OutOfOrderSequence, reason.ProducerFenced, reason.UnknownProducer, reason.DuplicateSequence:
-		return typeSequence
-	case reason.UnknownMember, reason.FencedMemberEpoch, reason.InstanceIDInUse, reason.PartitionNotOwned, reason.GroupNotEmpty,
-		reason.StaleCommit, reason.LockLost, reason.AlreadySettled:
-		return typeMembership
-	case reason.LogFull, reason.DiskFull, reason.TooManyInflightBytes, reason.GroupFull, reason.CoordinatorFull:
-		return typeThrottled
-	case reason.NoLeader, reason.NotLeader, reason.ShuttingDown, reason.ObjectStoreUnavailable, reason.ShardNotFound, reason.ReplicaNotReady,
-		reason.FeatureLevelTooLow, reason.Moved, reason.TopicPromoting:
-		return typeUnavailable
-	case reason.OutcomeUnknown:
-		return typeUnknown
-	case reason.DeadlineExceeded:
-		return typeTimeout
-	case reason.Canceled:
-		return typeCanceled
-	case reason.OffsetConflict:
-		return typeConflict
-	case reason.OffsetOutOfRange:
-		return typeOutOfRange
-	case reason.CorruptData:
-		return typeDataLoss
-	default:
-		return typeInternal
-	}
-}
-
-// producerErrorType returns the error type for a produce request. Types that apply only to consumers count as internal.
-func producerErrorType(why reason.Reason) string {
-	switch t := errorType(why); t {
-	case typeOutOfRange, typeDataLoss, typeMembership:
-		return typeInternal
-	default:
-		return t
-	}
-}
-
-// consumerErrorType returns the error type for a consume or commit request. Sequence errors and conflicts apply only to
-// producers and count as internal.
-func consumerErrorType(why reason.Reason) string {
-	if t := errorType(why); t != typeSequence && t != typeConflict {
-		return t
-	}
-	return typeInternal
-}
-
 // Metrics counts the records and errors that this node returns to clients. It is safe for concurrent use.
 type Metrics struct {
 	producerErrors  *errorCounters
 	consumerRecords *prometheus.CounterVec
 	consumerErrors  *errorCounters
+	quotaErrors     *prometheus.CounterVec
 	validations     validationCounters
 
 	filter topiclabel.Filter // set before use
@@ -144,6 +61,9 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		consumerErrors: newErrorCounters(reg, sampling.ConsumerErrors, prometheus.CounterOpts{
 			Name: "streamhouse_consumer_errors_total", Help: "Total number of consume and offset commit requests to this node that failed.",
 		}, []string{"topic", "consumer_group", "error_type"}, consumerErrorTypes),
+		quotaErrors: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "streamhouse_quota_errors_total", Help: "Total number of the producer and consumer errors of type throttled that a user's quota caused.",
+		}, []string{"client"}),
 		validations: newValidationCounters(f),
 		groupAdded:  make(chan struct{}, 1),
 		topics:      make(map[string]map[string]prometheus.Counter),
@@ -151,6 +71,8 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		pending:     make(map[string]map[string]*pendingCounts),
 	}
 	m.addLocked("", "")
+	m.quotaErrors.WithLabelValues("producer")
+	m.quotaErrors.WithLabelValues("consumer")
 	return m
 }
 
@@ -249,6 +171,13 @@ func (m *Metrics) countProduceError(topic string, why reason.Reason) {
 	m.producerErrors.WithLabelValues(topic, producerErrorType(why)).Inc()
 }
 
+// countQuotaError lets alerts tell a user that exceeds its quota from an overloaded node, because both have one reason.
+func (m *Metrics) countQuotaError(client string, err error) {
+	if e := reason.Of(err); e.Reason == reason.TooManyInflightBytes && e.Metadata["quota"] != "" {
+		m.quotaErrors.WithLabelValues(client).Inc()
+	}
+}
+
 // addTopic creates the series of an existing topic that Run may not have seen yet, and returns the label under which to
 // count the topic. Like sync, it gets the view while holding the lock, because a stale view would recreate the series
 // of a deleted topic.
@@ -289,6 +218,7 @@ func (b *Broker) countConsumed(topic, group string, records int) {
 // CountProduceError counts a failed or rejected produce request. If the topic does not exist, the topic label is empty.
 func (b *Broker) CountProduceError(topic string, err error) {
 	topic = b.metrics.addTopic(topic, b.meta.View)
+	b.metrics.countQuotaError("producer", err)
 	b.metrics.countProduceError(topic, reason.Of(err).Reason)
 }
 
@@ -298,6 +228,7 @@ func (b *Broker) CountConsumeError(topic, group string, err error) {
 		group = ""
 	}
 	topic = b.metrics.addTopic(topic, b.meta.View)
+	b.metrics.countQuotaError("consumer", err)
 	b.metrics.count(topic, group, 0, consumerErrorType(reason.Of(err).Reason))
 }
 

@@ -96,11 +96,35 @@ func TestGroupSeriesAreLimited(t *testing.T) {
 	require.InDelta(t, maxPendingPairs+7, testutil.ToFloat64(m.consumerErrors.WithLabelValues("t", "", typeTimeout)), 0)
 }
 
-func TestErrorTypesAreKnown(t *testing.T) {
-	for n := range streamhousev1.ErrorReason_name {
-		require.Contains(t, producerErrorTypes, producerErrorType(reason.Reason(n)))
-		require.Contains(t, consumerErrorTypes, consumerErrorType(reason.Reason(n)))
+func TestEveryReasonHasAnErrorType(t *testing.T) {
+	for n, name := range streamhousev1.ErrorReason_name {
+		why := reason.Reason(n)
+		producer, consumer := errorTypes(why)
+		require.Contains(t, producerErrorTypes, producer, name)
+		require.Contains(t, consumerErrorTypes, consumer, name)
+		if why != reason.None && why != reason.Internal && why != reason.CorruptData {
+			require.NotContains(t, []string{producer, consumer}, typeInternal, name)
+		}
 	}
+	require.Equal(t, typeDenied, producerErrorType(reason.Unauthenticated))
+	require.Equal(t, typeDenied, consumerErrorType(reason.PermissionDenied))
+	require.Equal(t, typeInternal, producerErrorType(1000))
+}
+
+func TestQuotaErrorsAreToldFromOverload(t *testing.T) {
+	f := newFixture(t)
+	f.CountProduceError("", reason.New(reason.TooManyInflightBytes, "overload"))
+	f.CountProduceError("", reason.New(reason.TooManyInflightBytes, "quota").With("quota", "produce-bytes"))
+	require.InDelta(t, 2, testutil.ToFloat64(f.metrics.producerErrors.WithLabelValues("", typeThrottled)), 0)
+	require.InDelta(t, 1, testutil.ToFloat64(f.metrics.quotaErrors.WithLabelValues("producer")), 0)
+}
+
+func TestFailedStartOfAProducerCounts(t *testing.T) {
+	f := newFixture(t)
+	f.Meta.SetDown(routing.NoLeader(0, nil))
+	_, _, err := f.InitProducer(t.Context(), 0, 0)
+	require.Error(t, err)
+	require.InDelta(t, 1, testutil.ToFloat64(f.metrics.producerErrors.WithLabelValues("", typeUnavailable)), 0)
 }
 
 func TestNewValidatesConfig(t *testing.T) {

@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/registry"
@@ -50,6 +51,7 @@ func (b *Broker) planWrites(ctx context.Context, writes []PartitionWrite) {
 func (b *Broker) beginPlanned(ctx context.Context, writes []PartitionWrite) (wait func(context.Context)) {
 	byShard := make(map[uint32]*appendRequest)
 	var order []*appendRequest
+	now := time.Now()
 	for i := range writes {
 		w := &writes[i]
 		if w.Err != nil {
@@ -67,6 +69,7 @@ func (b *Broker) beginPlanned(ctx context.Context, writes []PartitionWrite) (wai
 				r = &appendRequest{b: b, shard: p.shard}
 				byShard[p.shard], order = r, append(order, r)
 			}
+			p.queued = now
 			r.batches = append(r.batches, p)
 			r.bytes += size
 			r.durable = r.durable || w.Durable

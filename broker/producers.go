@@ -97,7 +97,9 @@ func (b *Broker) InitProducer(ctx context.Context, id int64, epoch int32) (newID
 			return id, epoch + 1, nil
 		}
 	}
-	newID, err = b.newProducerID(ctx)
+	if newID, err = b.newProducerID(ctx); err != nil {
+		b.CountProduceError("", err) // A producer without an id sends no request that could fail instead.
+	}
 	return newID, 0, err
 }
 

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
 
@@ -220,7 +221,7 @@ func (b *Broker) recordOutcome(ctx context.Context, w *streamWrite, r StreamResu
 }
 
 // respond sends results in order until the results channel is closed. After a failed send, it only waits for the
-// remaining writes and releases them.
+// remaining writes, counts those that failed in an outage, and releases them.
 func (p *pipeline) respond(ctx context.Context, s WriteStream) error {
 	var sendErr error
 	for w := range p.results {
@@ -229,6 +230,8 @@ func (p *pipeline) respond(ctx context.Context, s WriteStream) error {
 			r := w.result()
 			p.b.recordOutcome(ctx, w, r)
 			sendErr = s.Send(r)
+		} else if err := w.result().Err; reason.IsOutage(err) {
+			p.b.CountProduceError(w.Topic, err)
 		}
 		w.done()
 	}

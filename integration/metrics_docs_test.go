@@ -42,12 +42,13 @@ func readMetricDocs(t *testing.T, root string) map[string]string {
 func TestMetricsAreDocumented(t *testing.T) {
 	t.Parallel()
 	docs := readMetricDocs(t, "..")
-	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{"upload-interval": "300ms", "http-api": "true"})})
+	c := harness.StartCluster(t, harness.Options{Flags: fastUploadFlags(map[string]string{"upload-interval": "300ms", "http-api": "true", "metrics-lag-series": "1"})})
 	c.CreateTopic("orders", 2, nil)
 	c.CreateTopic("prices", 1, map[string]string{"cleanup.policy": "compact"})
 	_, err := produce(callContext(t), c.Nodes[0], "orders", 0, "x", streamhousev1.Acks_ACKS_DURABLE)
 	require.NoError(t, err)
 	require.NoError(t, commit("billing", "orders", &streamhousev1.CommittedOffset{Offset: 1})(callContext(t), c.Nodes[1]))
+	require.NoError(t, commit("billing", "prices", &streamhousev1.CommittedOffset{})(callContext(t), c.Nodes[1])) // exceeds the limit on series
 	_, err = streamhousev1.NewQueueServiceClient(c.Nodes[0].Conn).CreateQueue(callContext(t), &streamhousev1.CreateQueueRequest{Name: "mailer", Topics: []string{"orders"}})
 	require.NoError(t, err)
 	source := harness.StartMirrorSource(t)

@@ -127,6 +127,9 @@ func (w *workload) expectations() []expectation {
 		expectSums("streamhouse_consumer_rebalances_total", map[string]float64{
 			`consumer_group="workers"`: 3, `consumer_group="billing"`: 0, `consumer_group="auditors"`: 0,
 		}),
+		expectSums("streamhouse_consumer_lag_omitted_series", map[string]float64{"": 0}),
+		expectSums("streamhouse_partitions_led", map[string]float64{"": 3}),
+		expectSums("streamhouse_shard_serving", map[string]float64{`shard="0"`: 1}),
 		expectSums("streamhouse_segment_writes_total", w.writes),
 		expectSums("streamhouse_segment_flushes_total", w.flushes),
 		expectSums("streamhouse_s3_errors_total", map[string]float64{

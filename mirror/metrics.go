@@ -71,8 +71,13 @@ func (s *supervisor) metrics(view *fsm.View, m *fsm.Mirror) (out []prometheus.Me
 		gauge(syncFailingDesc, oneIf(s.isFailing(m, p)), p.name)
 	}
 	gauge(syncFailingDesc, oneIf(isActive(m) && s.sourceErr == nil && status.Err != nil), "groups")
-	gauge(lagRecordsDesc, float64(total.lagRecords))
-	gauge(lagSecondsDesc, float64(total.lagMs)/1000)
+	// The lag of some topics is a useful lower limit, but 0 would claim that the mirror has caught up.
+	if !total.recordsUnknown || total.lagRecords > 0 {
+		gauge(lagRecordsDesc, float64(total.lagRecords))
+	}
+	if !total.secondsUnknown || total.lagMs > 0 {
+		gauge(lagSecondsDesc, float64(total.lagMs)/1000)
+	}
 	gauge(sourceUpDesc, oneIf(!isActive(m) || s.sourceErr == nil))
 	gauge(groupsWaitingDesc, float64(status.Waiting))
 	gauge(strayRecordsDesc, float64(strays))

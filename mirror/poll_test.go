@@ -77,6 +77,7 @@ func TestStatusSaysWhatIsUnknown(t *testing.T) {
 		f.wait(pollTimeout)
 		require.Nil(t, f.topic("a").GetProgress().LagRecords)
 		require.Greater(t, f.gauge("lag_seconds"), 300)
+		require.Equal(t, -1, f.gauge("lag_records"))
 	})
 }
 

@@ -46,7 +46,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 		Settings:  n.cfg.Settings,
 		Groups:    &recovery.GroupBackups{Bucket: n.bucket, Grace: n.cfg.ObjectGrace, Logger: n.log},
 		LogWrites: n.raftLogMetrics.Shards, Disk: n.env.Disk, TracerProvider: n.tracing.Provider(),
-		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics,
+		Events: &n.events, Fatal: n.fatal, Logger: n.log, Registerer: n.reg, MetricsTopics: n.cfg.MetricsTopics, MetricsLagSeries: n.cfg.MetricsLagSeries,
 		OnAppend: n.meter.CountIn, Alive: n.alive, Fitness: n.gossip.Fitness, MetadataReplica: n.group.Replica(),
 		GroupSource: groups.NewTakeovers(n.group, n.sources, n.reg), Queues: &n.queues,
 	})
@@ -113,7 +113,7 @@ func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router
 	}
 	n.queues.Set(n.admin.QueueService())
 	st.push("queues", func() error { n.admin.QueueService().Wait(); return nil })
-	n.reg.MustRegister(n.admin.LagMonitor())
+	n.reg.MustRegister(n.admin.LagMonitor().Collector(n.cfg.MetricsLagSeries))
 	st.push("admin", serve(ctx, "admin", n.fatal, n.admin.Run).stop)
 	return nil
 }

@@ -190,10 +190,12 @@ func TestGaugesOfALeaderAreCountedOnce(t *testing.T) {
 			lag := f.NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_consumer_lag", Help: "A test metric."}, []string{"topic", "partition", "consumer_group"})
 			lag.WithLabelValues("orders", "0", "billing").Set(3)
 			lag.WithLabelValues("orders", "1", "billing").Set(4)
+			f.NewGaugeVec(prometheus.GaugeOpts{Name: "streamhouse_consumer_lag_omitted_records", Help: "A test metric."}, []string{"topic", "consumer_group"}).
+				WithLabelValues("orders", "billing").Set(5)
 		}
 		c.run(1, func() {})
 		require.Equal(t, last{"live": 120}, c.latest("storage", "stored-bytes", Request{}))
-		require.Equal(t, last{"orders / billing": 7}, c.latest("overview", "consumer-lag", Request{}))
+		require.Equal(t, last{"orders / billing": 12}, c.latest("overview", "consumer-lag", Request{}))
 		require.Equal(t, last{"orders-0 / billing": 3, "orders-1 / billing": 4}, c.latest("consumer", "lag-by-partition", Request{}))
 		require.Equal(t, last{"records": 4}, c.latest("consumer", "max-lag", Request{}))
 	})

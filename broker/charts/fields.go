@@ -55,6 +55,8 @@ type Field struct {
 	operation string
 	// bounds holds the upper bounds of a histogram's buckets, without +Inf.
 	bounds []float64
+	// remainder names a metric that holds the sum of the series that metric omits.
+	remainder string
 
 	offset, width int // position among the values of a series; set by addField
 }
@@ -69,8 +71,10 @@ func addField(s *schema, f Field) *Field {
 	f.schema, f.offset, f.width = s, s.width, len(f.bounds)+1
 	s.width += f.width
 	fieldsByID[f.id] = &f
-	if f.metric != "" {
-		fieldsByMetric[f.metric] = append(fieldsByMetric[f.metric], &f)
+	for _, metric := range []string{f.metric, f.remainder} {
+		if metric != "" {
+			fieldsByMetric[metric] = append(fieldsByMetric[metric], &f)
+		}
 	}
 	return &f
 }
@@ -105,7 +109,7 @@ var (
 	rebalances       = metricField(&schema{labels: byGroup, maxSeries: 1500, maxColumns: 30}, "consumer_rebalances_total")
 	partitionLag     = metricField(&schema{kind: maxGauge, labels: byTopic | byGroup | byPartition, maxSeries: 3000, maxColumns: 100}, "consumer_lag")
 	groupLag         = addField(&schema{kind: sumGauge, labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100},
-		Field{id: "consumer_group_lag", metric: "streamhouse_consumer_lag"})
+		Field{id: "consumer_group_lag", metric: "streamhouse_consumer_lag", remainder: "streamhouse_consumer_lag_omitted_records"})
 	lagSeconds = metricField(&schema{kind: maxGauge, labels: byTopic | byGroup, maxSeries: 3000, maxColumns: 100}, "consumer_lag_seconds")
 
 	leaderlessResponses = metricField(&schema{}, "kafka_leaderless_responses_total")

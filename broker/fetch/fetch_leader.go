@@ -62,6 +62,8 @@ type ReadOutcome struct {
 	Diverged bool
 	locate.LeaderHint
 	Err error
+	// Stalled is set if the read timed out in an outage. It counts as a failure, but the client just gets no records.
+	Stalled error
 
 	follower  bool            // the local replica is a follower
 	replica   routing.Replica // set if the read is valid and there are records to return

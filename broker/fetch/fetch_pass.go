@@ -308,6 +308,9 @@ func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *Pa
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
+		if reason.IsOutage(err) {
+			r.Stalled = err
+		}
 		return nil //nolint:nilerr // the read timed out, and the client retries
 	case p.bytes == 0 || found.Bytes <= limit: // otherwise the batch is left for a later response
 		r.Records = found

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 
@@ -14,8 +15,12 @@ import (
 	"github.com/streamhouse/streamhouse/internal/buffers"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
+	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
+
+// recentCopyAge is the age up to which the reads of a mirror's copies do not count as hits or misses of the cache.
+const recentCopyAge = 5 * time.Minute
 
 // readHistory reads uploaded batches from the object store, starting with the first one that has a record at or after
 // offset. It skips the segments in which compaction has left no such record. The result is empty only if there is no
@@ -52,10 +57,37 @@ func (rd *Reader) readSegment(ctx context.Context, p *fsm.Partition, s *fsm.Segm
 	var data []byte
 	if err == nil {
 		ctx = buffers.WithLease(ctx, inflight.Lease(ctx))
+		if rd.isRecentCopy(p, s) {
+			ctx = cache.Uncounted(ctx)
+		}
+		started := time.Now()
 		data, err = rd.cfg.History.Read(ctx, prefetch.Request{Partition: p, Segment: s, Offset: offset, MaxBytes: maxBytes, End: rd.endOfPrefetch(ctx, p)})
+		if err != nil && ctx.Err() != nil && time.Since(started) >= routing.StallTime {
+			err = storeOutage(err)
+		}
 	}
 	tracing.End(span, err)
 	return data, err
+}
+
+// storeOutage returns the error of a read whose context ended after a long wait for the object store.
+func storeOutage(err error) error {
+	e := reason.Outage(err)
+	if e.Reason == reason.Canceled {
+		e.Reason, e.Message = reason.ObjectStoreUnavailable, "the object store did not respond before the request was canceled"
+	}
+	return e
+}
+
+// isRecentCopy reports whether a mirror has just copied a segment. Copies bypass the shard's log, so a reader that follows
+// the topic gets each of them from the object store, however large the cache is.
+func (rd *Reader) isRecentCopy(p *fsm.Partition, s *fsm.Segment) bool {
+	t, ok := rd.meta.View().TopicByUUID(p.TopicUUID)
+	if !ok || !t.Mirrored() {
+		return false
+	}
+	firstMs, _ := s.UploadTimes()
+	return time.Since(time.UnixMilli(firstMs)) < recentCopyAge
 }
 
 type prefetchEndKey struct{}

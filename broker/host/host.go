@@ -18,6 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/replica"
@@ -41,6 +42,8 @@ type Metadata = shard.Metadata
 type Config struct {
 	// MetricsTopics selects the topics that have their own series.
 	MetricsTopics topiclabel.Filter
+	// MetricsLagSeries limits the series of each metric of consumer lag. Zero means no limit.
+	MetricsLagSeries int
 	// OnAppend is called for each batch that this node commits as a leader. It may be nil, and must not block.
 	OnAppend func(partitionID uint64, bytes int)
 	// NodeID is the id of this node.
@@ -92,6 +95,8 @@ const requestTimeout = 5 * time.Second
 
 // Host runs the shard replicas that the metadata assigns to this node. It is safe for concurrent use.
 type Host struct {
+	scrapeReads singleflight.Group // see watermarkLookup.appliedIndex
+
 	cfg     Config
 	log     *slog.Logger
 	budget  *shard.Budget

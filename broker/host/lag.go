@@ -3,7 +3,10 @@ package host
 import (
 	"context"
 	"slices"
+	"strconv"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -23,9 +26,11 @@ const (
 	// during the wait.
 	lagCatchUpTimeout = 100 * time.Millisecond
 	lagPollInterval   = 5 * time.Millisecond
+	// scrapeDiskTimeout limits how long a scrape waits for the disk.
+	scrapeDiskTimeout = time.Second
 )
 
-// scrapedReplica is the part of *shard.Shard that a scrape needs. None of its methods block.
+// scrapedReplica is the part of *shard.Shard that a scrape needs. Only AppliedIndex can block.
 type scrapedReplica interface {
 	// Leader returns the replica id of the shard's leader.
 	Leader() (replicaID string, ok bool)
@@ -35,7 +40,7 @@ type scrapedReplica interface {
 	Bounds(partitionID uint64) shard.Bounds
 	// Holds reports whether the partition is neither leaving this replica nor still arriving.
 	Holds(partitionID uint64) bool
-	// AppliedIndex returns the last Raft index that this replica has applied.
+	// AppliedIndex returns the last Raft index that this replica has applied. It may read the log from disk.
 	AppliedIndex() uint64
 }
 
@@ -52,6 +57,9 @@ type watermarkLookup struct {
 	found    map[uint64]watermarkResult // by partition
 	caughtUp map[uint32]bool            // by shard: whether the local replica has caught up
 	timedOut map[string]bool            // nodes that timed out
+
+	diskReads    *singleflight.Group
+	diskTimedOut bool
 }
 
 // watermarkResult is the cached result of one lookup.
@@ -62,7 +70,7 @@ type watermarkResult struct {
 
 func newWatermarkLookup(h *Host, seen *routing.Watermarks) *watermarkLookup {
 	return &watermarkLookup{
-		cfg: h.cfg, view: h.cfg.Metadata.View(), seen: seen,
+		cfg: h.cfg, view: h.cfg.Metadata.View(), seen: seen, diskReads: &h.scrapeReads,
 		local: func(number uint32) (scrapedReplica, bool) {
 			sh, ok := h.Get(number)
 			return sh, ok
@@ -123,12 +131,29 @@ func (m *watermarkLookup) isCaughtUp(ctx context.Context, number uint32, local s
 	}
 	ctx, cancel := context.WithTimeout(ctx, lagCatchUpTimeout)
 	defer cancel()
-	for local.AppliedIndex() < status.AppliedIndex {
+	for {
+		if index, ok := m.appliedIndex(number, local); !ok || index >= status.AppliedIndex {
+			return ok
+		}
 		if pause.For(ctx, lagPollInterval) != nil {
 			return false
 		}
 	}
-	return true
+}
+
+// appliedIndex returns the applied index of a local replica, unless the disk is unresponsive. Scrapes share a read that
+// hangs, so that their goroutines do not pile up.
+func (m *watermarkLookup) appliedIndex(number uint32, local scrapedReplica) (index uint64, ok bool) {
+	if m.diskTimedOut {
+		return 0, false
+	}
+	select {
+	case result := <-m.diskReads.DoChan(strconv.Itoa(int(number)), func() (any, error) { return local.AppliedIndex(), nil }):
+		return result.Val.(uint64), true
+	case <-time.After(scrapeDiskTimeout):
+		m.diskTimedOut = true
+		return 0, false
+	}
 }
 
 // query requests the high watermark from each node that has a replica, starting with the presumed leader. Only the

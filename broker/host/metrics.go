@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/streamhouse/streamhouse/broker/lag"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/shard/group"
@@ -15,7 +16,10 @@ import (
 type shardsCollector struct {
 	host        *Host
 	watermarks  *routing.Watermarks // high watermarks of earlier scrapes
-	lag         *prometheus.Desc
+	lag         lag.Gauge
+	omittedLag  *prometheus.Desc
+	partitions  *prometheus.Desc
+	serving     *prometheus.Desc
 	leader      *prometheus.Desc
 	backlog     *prometheus.Desc
 	backlogAge  *prometheus.Desc
@@ -36,8 +40,14 @@ func newShardsCollector(h *Host) *shardsCollector {
 	return &shardsCollector{
 		host:       h,
 		watermarks: routing.NewWatermarks(),
-		lag: prometheus.NewDesc("streamhouse_consumer_lag",
-			"Number of records between the consumer group's committed offset and the high watermark. The log start offset is used if it is higher or nothing is committed. Reported by the group's coordinator.", []string{"topic", "partition", "consumer_group"}, nil),
+		lag: lag.NewGauge("streamhouse_consumer_lag",
+			"Number of records between the consumer group's committed offset and the high watermark. The log start offset is used if it is higher or nothing is committed. Reported by the group's coordinator.", "records", h.cfg.MetricsLagSeries),
+		omittedLag: prometheus.NewDesc("streamhouse_consumer_lag_omitted_records",
+			"Sum of the lag in the partitions that have no series because of --metrics-lag-series.", []string{"topic", "consumer_group"}, nil),
+		partitions: prometheus.NewDesc("streamhouse_partitions_led",
+			"Number of partitions that this node leads.", nil, nil),
+		serving: prometheus.NewDesc("streamhouse_shard_serving",
+			"Whether this node leads the shard and serves its requests (1) or not (0). Only such a node reports the shard's lag, queues, transactions and objects.", byShard, nil),
 		leader: prometheus.NewDesc("streamhouse_shard_leader",
 			"Whether this node is the leader of the shard (1) or not (0).", byShard, nil),
 		backlog: prometheus.NewDesc("streamhouse_shard_upload_backlog_bytes",
@@ -65,8 +75,10 @@ func newShardsCollector(h *Host) *shardsCollector {
 
 // Describe implements prometheus.Collector.
 func (c *shardsCollector) Describe(ch chan<- *prometheus.Desc) {
+	c.lag.Describe(ch)
 	for _, d := range []*prometheus.Desc{
-		c.lag, c.leader, c.backlog, c.backlogAge, c.log, c.oldest, c.applied, c.commit, c.term, c.followerLag, c.rebalances, c.committed,
+		c.omittedLag, c.partitions, c.serving,
+		c.leader, c.backlog, c.backlogAge, c.log, c.oldest, c.applied, c.commit, c.term, c.followerLag, c.rebalances, c.committed,
 	} {
 		ch <- d
 	}
@@ -78,24 +90,33 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 	defer cancel()
 	c.watermarks.Sync(c.host.cfg.Metadata.View)
 	lookup := newWatermarkLookup(c.host, c.watermarks)
+	var coordinated []group.Progress
+	partitions := 0
 	for _, sh := range c.host.All() {
 		if lookup.view.ShardState(sh.Number()) == fsm.ShardStarting {
 			continue // The shard serves nothing yet, so alerts must neither report it nor count its leader.
 		}
 		label := strconv.FormatUint(uint64(sh.Number()), 10)
-		leads := 0.0
+		leads, serves := 0.0, 0.0
 		if sh.Replica().IsLeader() {
 			leads = 1
+		}
+		if sh.LedTerm() != 0 && sh.Replica().HoldsLease() {
+			serves = 1
+			partitions += lookup.view.ShardPartitions(sh.Number())
 		}
 		gauge := func(d *prometheus.Desc, v float64) {
 			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, label)
 		}
 		gauge(c.leader, leads)
+		gauge(c.serving, serves)
 		gauge(c.backlog, float64(sh.PendingBytes()))
 		gauge(c.backlogAge, sh.BacklogAge().Seconds())
 		gauge(c.log, float64(sh.Replica().LogBytes()))
 		gauge(c.oldest, sh.OldestRecordAge().Seconds())
-		gauge(c.applied, float64(sh.AppliedIndex()))
+		if index, ok := lookup.appliedIndex(sh.Number(), sh); ok {
+			gauge(c.applied, float64(index))
+		}
 		gauge(c.commit, float64(sh.Replica().Raft().CommitIndex()))
 		gauge(c.term, float64(sh.Replica().Raft().CurrentTerm()))
 		for node, behind := range sh.Replica().FollowerLag() {
@@ -107,11 +128,11 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 		coordinator := sh.GroupCoordinator()
 		groups, _ := coordinator.Groups(ctx, nil) // fails on a follower, which reports no lag
 		progress := addSubscribedPartitions(lookup.view, addUncommittedPartitions(lookup.view, coordinator.Progress(), coordinator.HadMembers), groups)
-		for _, entry := range progress {
-			c.collectLag(ctx, ch, lookup, entry)
-		}
+		coordinated = append(coordinated, progress...)
 		c.collectCommitted(ch, lookup.view, progress, sh.CommittedRecords())
 	}
+	ch <- prometheus.MustNewConstMetric(c.partitions, prometheus.GaugeValue, float64(partitions))
+	c.collectLag(ctx, ch, lookup, coordinated)
 }
 
 // addSubscribedPartitions adds the partitions that a group's members subscribe to but that are missing from progress. A
@@ -182,21 +203,27 @@ func addUncommittedPartitions(view *fsm.View, progress []group.Progress, hadMemb
 	return progress
 }
 
-// collectLag exports the lag of a group in one partition. It skips the partition if its high watermark is unknown, or
-// if its topic is deleted but the shard has not dropped the offsets yet.
-func (c *shardsCollector) collectLag(ctx context.Context, ch chan<- prometheus.Metric, lookup *watermarkLookup, entry group.Progress) {
-	p, ok := lookup.view.Partition(entry.PartitionID)
-	if !ok {
-		return
+// collectLag exports the lag of the groups that this node coordinates. It skips a partition if its high watermark is
+// unknown, or if its topic is deleted but the shard has not dropped the offsets yet.
+func (c *shardsCollector) collectLag(ctx context.Context, ch chan<- prometheus.Metric, lookup *watermarkLookup, progress []group.Progress) {
+	all, unknown := make([]lag.Series, 0, len(progress)), 0
+	for _, entry := range progress {
+		topic, _, ok := lookup.view.PartitionName(entry.PartitionID)
+		if !ok {
+			continue
+		}
+		p, _ := lookup.view.Partition(entry.PartitionID)
+		hw, ok := lookup.get(ctx, p)
+		if !ok {
+			unknown++
+			continue
+		}
+		all = append(all, lag.Series{
+			Subscription: lag.Subscription{Group: entry.Group, Topic: topic},
+			Partition:    p.Number, Value: float64(group.Lag(entry.Committed, p.LogStart, hw)),
+		})
 	}
-	t, ok := lookup.view.TopicByUUID(p.TopicUUID)
-	if !ok {
-		return
+	for s, records := range c.lag.Export(ch, all, unknown) {
+		ch <- prometheus.MustNewConstMetric(c.omittedLag, prometheus.GaugeValue, records, s.Topic, s.Group)
 	}
-	hw, ok := lookup.get(ctx, p)
-	if !ok {
-		return
-	}
-	ch <- prometheus.MustNewConstMetric(c.lag, prometheus.GaugeValue, float64(group.Lag(entry.Committed, p.LogStart, hw)),
-		t.Name, strconv.Itoa(int(p.Number)), entry.Group)
 }

@@ -3,6 +3,8 @@ package host
 import (
 	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -22,7 +24,7 @@ type lagCollector struct {
 }
 
 func (l lagCollector) Collect(ch chan<- prometheus.Metric) {
-	l.collectLag(context.Background(), ch, l.lookup, l.progress)
+	l.collectLag(context.Background(), ch, l.lookup, []group.Progress{l.progress})
 }
 
 // requireScraped checks the scraped lag of a group in partition 0 of topic t. If want is -1, there must be no series.
@@ -30,11 +32,41 @@ func requireScraped(t *testing.T, want int, f *brokertest.Cluster, progress grou
 	t.Helper()
 	c := lagCollector{newShardsCollector(New(Config{Metadata: f.Meta, Peers: f.Peers})), newTestLookup(f, routing.NewWatermarks()), progress}
 	if want < 0 {
-		require.Zero(t, testutil.CollectAndCount(c))
+		require.Zero(t, testutil.CollectAndCount(c, "streamhouse_consumer_lag"))
 		return
 	}
 	require.Equal(t, 1, testutil.CollectAndCount(c, "streamhouse_consumer_lag"))
-	require.InDelta(t, want, testutil.ToFloat64(c), 0)
+	reg := prometheus.NewPedanticRegistry()
+	reg.MustRegister(c)
+	families, err := reg.Gather()
+	require.NoError(t, err)
+	require.InDelta(t, want, families[0].GetMetric()[0].GetGauge().GetValue(), 0)
+}
+
+// frozenReplica is a replica whose disk responds only when thaw is closed.
+type frozenReplica struct {
+	scrapedReplica
+	thaw chan struct{}
+}
+
+func (r frozenReplica) AppliedIndex() uint64 {
+	<-r.thaw
+	return 7
+}
+
+func TestScrapeWaitsOnceForAFrozenDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, local := New(Config{Metadata: brokertest.NewMetadata(t)}), frozenReplica{thaw: make(chan struct{})}
+		lookup, started := newWatermarkLookup(h, nil), time.Now()
+		for number := range uint32(20) {
+			_, ok := lookup.appliedIndex(number, local)
+			require.False(t, ok)
+		}
+		require.Equal(t, scrapeDiskTimeout, time.Since(started))
+		close(local.thaw)
+		index, _ := newWatermarkLookup(h, nil).appliedIndex(0, local)
+		require.EqualValues(t, 7, index)
+	})
 }
 
 // Lag is measured from the log start offset if nothing is committed or the committed offset is below it. The series is

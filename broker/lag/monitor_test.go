@@ -109,7 +109,7 @@ func (f *fixture) wait(seconds int) {
 // scrape returns the metric of the group "g", and checks that the scrape did not wait.
 func (f *fixture) scrape() float64 {
 	reg, started := prometheus.NewPedanticRegistry(), time.Now()
-	reg.MustRegister(f.monitor)
+	reg.MustRegister(f.monitor.Collector(0))
 	families, err := reg.Gather()
 	require.NoError(f.t, err)
 	require.Zero(f.t, time.Since(started))

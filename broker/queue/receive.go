@@ -55,12 +55,19 @@ func (s *Service) Receive(ctx context.Context, req *streamhousev1.ReceiveRequest
 		return nil, err
 	}
 	err := r.lockAny(ctx)
+	var outage error
 	for err == nil && len(r.locks) == 0 {
 		inflight.ReleaseReservation(ctx)
 		if r.isDue() && ctx.Err() == nil {
 			return r.respondEmpty()
 		}
+		if ctx.Err() == nil { // The cancellation itself can make a shard fail.
+			_, outage = r.failure()
+		}
 		err = r.awaitAndLock(ctx)
+	}
+	if err != nil && outage != nil && reason.Of(err).Reason == reason.Canceled {
+		return nil, reason.Outage(outage)
 	}
 	if err != nil {
 		return nil, err

@@ -14,6 +14,9 @@ import (
 const (
 	// DefaultDeadline applies to RPCs that have no deadline, and to each request of a stream.
 	DefaultDeadline = 30 * time.Second
+	// StallTime is how long a request must have waited for a log or the object store before its cancellation is blamed on
+	// them.
+	StallTime = 2 * time.Second
 
 	minRetryDelay = 10 * time.Millisecond
 	maxRetryDelay = 100 * time.Millisecond
@@ -104,7 +107,9 @@ type Call struct {
 func (r *Router) OnLeader(ctx context.Context, call Call, attempt func(context.Context, Target) error) error {
 	err := r.onLeader(ctx, call, attempt)
 	if err != nil && call.Read && (err.Reason == reason.OutcomeUnknown || err.Reason == reason.DeadlineExceeded) {
-		return NoLeader(call.Shard, err)
+		e := NoLeader(call.Shard, err)
+		e.Outage = err.Outage
+		return e
 	}
 	if err != nil {
 		return err
@@ -130,7 +135,7 @@ func (r *Router) TryLeader(ctx context.Context, shard uint32, timeout time.Durat
 
 func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.Context, Target) error) *reason.Error {
 	maybeWritten := call.MaybeWritten // an earlier attempt may have been applied
-	hint := ""
+	hint, outage := "", false
 	backoff := pause.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for {
 		if number := r.locate(call); number != call.Shard {
@@ -143,6 +148,8 @@ func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.C
 			return nil
 		}
 		lastErr := reason.Of(err)
+		// An attempt that the caller interrupted may have been a long poll at a healthy leader, unless it reached none.
+		outage = !hasEnded(ctx) || outage && lastErr.Reason == reason.NoLeader
 		hint = r.leaders.recordFailure(call.Shard, lastErr)
 		decision := Decide(lastErr.Reason, call.Idempotent)
 		if lastErr.Reason == reason.Moved && call.Locate != nil {
@@ -167,7 +174,10 @@ func (r *Router) onLeader(ctx context.Context, call Call, attempt func(context.C
 			continue // follow the first hint without a delay
 		}
 		if r.awaitLeader(ctx, call, known, delay/2+rand.N(delay)) != nil {
-			return finalError(ctx, call.Shard, maybeWritten, lastErr)
+			if outage {
+				return reason.Outage(finalError(call.Shard, false, maybeWritten, lastErr))
+			}
+			return finalError(call.Shard, errors.Is(ctx.Err(), context.Canceled), maybeWritten, lastErr)
 		}
 	}
 }
@@ -217,12 +227,19 @@ func (r *Router) awaitLeader(ctx context.Context, call Call, known string, d tim
 	}
 }
 
-// finalError returns the error for a request whose context ended between attempts.
-func finalError(ctx context.Context, shard uint32, maybeWritten bool, lastErr *reason.Error) *reason.Error {
+// hasEnded reports whether ctx is done, or is about to be because its deadline has passed.
+func hasEnded(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
+}
+
+// finalError returns the error for a request whose context ended between attempts. canceled means that the caller's
+// cancellation is the only cause of the failure.
+func finalError(shard uint32, canceled, maybeWritten bool, lastErr *reason.Error) *reason.Error {
 	if maybeWritten {
 		return OutcomeUnknown(lastErr)
 	}
-	if errors.Is(ctx.Err(), context.Canceled) {
+	if canceled {
 		return &reason.Error{Reason: reason.Canceled, Message: "the caller canceled the request", Cause: lastErr}
 	}
 	switch lastErr.Reason {

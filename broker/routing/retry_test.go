@@ -120,7 +120,22 @@ func TestOnLeaderStopsWhenCanceled(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(100*time.Millisecond, cancel)
 		err := f.Router.OnLeader(ctx, routing.Call{}, func(context.Context, routing.Target) error { return routing.NoLeader(0, nil) })
+		brokertest.RequireReason(t, reason.NoLeader, err)
+		require.True(t, reason.IsOutage(err))
+
+		// A long poll that has found the leader after an election is no longer waiting for it.
+		ctx, cancel = context.WithCancel(t.Context())
+		time.AfterFunc(time.Minute, cancel)
+		elected := time.Now().Add(time.Second)
+		err = f.Router.OnLeader(ctx, routing.Call{}, func(ctx context.Context, _ routing.Target) error {
+			if time.Now().Before(elected) {
+				return routing.NoLeader(0, nil)
+			}
+			<-ctx.Done()
+			return ctx.Err()
+		})
 		brokertest.RequireReason(t, reason.Canceled, err)
+		require.False(t, reason.IsOutage(err))
 	})
 }
 

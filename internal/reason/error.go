@@ -15,6 +15,9 @@ type Error struct {
 	Metadata map[string]string
 	// Cause is the underlying error, used for logging. It may be nil.
 	Cause error
+	// Outage means that the request's context ended while it waited for an unavailable part of the cluster. Without it,
+	// the error of a request whose client has left may be a mere consequence of that. It is not sent to other nodes.
+	Outage bool
 }
 
 // New returns an error without metadata.
@@ -36,6 +39,16 @@ func (e *Error) Error() string { return e.Message }
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Cause }
+
+// Outage returns a copy of err as the error of a request whose context ended while it waited for err to pass.
+func Outage(err error) *Error {
+	e := *Of(err)
+	e.Outage = true
+	return &e
+}
+
+// IsOutage reports whether err is a result of Outage.
+func IsOutage(err error) bool { return err != nil && Of(err).Outage }
 
 // Invalid returns the error for an invalid field of a request.
 func Invalid(field, format string, args ...any) *Error {

@@ -78,7 +78,7 @@ func (s *service) ConsumeStream(req *streamhousev1.ConsumeStreamRequest, stream 
 		}
 		return stream.Send(res)
 	})
-	if err != nil && stream.Context().Err() == nil {
+	if err != nil && stream.Context().Err() == nil || reason.IsOutage(err) {
 		s.broker.CountConsumeError(req.GetTopic(), req.GetGroup(), err)
 	}
 	return err

@@ -86,6 +86,6 @@ func (c *errorCounter) countTransaction(req *streamhousev1.CommitTransactionRequ
 		why = reason.Reason(cause)
 	}
 	if why != reason.UnknownMember && why != reason.FencedMemberEpoch && why != reason.PartitionNotOwned {
-		c.broker.CountProduceError(cmp.Or(e.Metadata["topic"], req.GetWrites()[0].GetTopic()), &reason.Error{Reason: why})
+		c.broker.CountProduceError(cmp.Or(e.Metadata["topic"], req.GetWrites()[0].GetTopic()), &reason.Error{Reason: why, Metadata: e.Metadata})
 	}
 }

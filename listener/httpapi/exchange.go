@@ -171,9 +171,10 @@ func (s *Server) errStarting() error {
 }
 
 // countFailure counts a failed produce or consume request. Like the gRPC listener, it omits the topic of a request that
-// was not admitted, because the caller may be unauthorized. A client that closes its stream is not a failure.
+// was not admitted, because the caller may be unauthorized. A client that closes its stream is not a failure,
+// unless the stream was waiting for an outage to end.
 func (x *exchange) countFailure(err error) {
-	if !x.s.started.Load() || x.route.streams && (x.r.Context().Err() != nil || errors.Is(err, errClientGone)) {
+	if !x.s.started.Load() || x.route.streams && !reason.IsOutage(err) && (x.r.Context().Err() != nil || errors.Is(err, errClientGone)) {
 		return
 	}
 	var topic, queue string

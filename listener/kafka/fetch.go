@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -158,8 +159,8 @@ func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse
 			}
 		}
 		partition.CurrentLeader.LeaderID, partition.CurrentLeader.LeaderEpoch = leaders.leader(c, r.LeaderHint)
-		if r.Err != nil {
-			c.broker.CountConsumeError(r.Topic, "", r.Err)
+		if err := cmp.Or(r.Err, r.Stalled); err != nil {
+			c.broker.CountConsumeError(r.Topic, "", err)
 		}
 	}
 	for _, e := range leaders.reported {

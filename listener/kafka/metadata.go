@@ -42,11 +42,19 @@ func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) 
 			t.AuthorizedOperations = c.authorizedOperations(ctx, access.Topic(*t.Topic))
 		}
 	}
+	if slices.ContainsFunc(res.Topics, lacksLeader) {
+		c.leaderless.Inc() // The client now sends nothing to that partition, so no other request fails.
+	}
 	res.Brokers = c.brokers(nodes, res.Topics)
 	if r.IncludeClusterAuthorizedOperations {
 		res.AuthorizedOperations = c.authorizedOperations(ctx, access.Cluster)
 	}
 	return res, nil
+}
+
+func lacksLeader(t kmsg.MetadataResponseTopic) bool {
+	return t.ErrorCode == codeLeaderNotAvailable ||
+		slices.ContainsFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader < 0 })
 }
 
 // distinctTopics returns each topic of a request once, with either a name or an id. The id takes precedence from v12,

@@ -77,3 +77,11 @@ func newLookupConnectionCounter(reg prometheus.Registerer) prometheus.Counter {
 		Help: "Total number of Kafka connections closed so that librdkafka looks for a group's coordinator again.",
 	})
 }
+
+// newLeaderlessCounter creates the metric of Metadata responses without a leader and registers it with reg, which may be nil.
+func newLeaderlessCounter(reg prometheus.Registerer) prometheus.Counter {
+	return promauto.With(reg).NewCounter(prometheus.CounterOpts{
+		Name: "streamhouse_kafka_leaderless_responses_total",
+		Help: "Total number of Kafka Metadata responses in which a partition had no leader.",
+	})
+}

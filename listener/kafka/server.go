@@ -86,6 +86,7 @@ type Server struct {
 	accepted          atomic.Uint64 // the number of connections that were ever accepted
 	staleConnections  prometheus.Counter
 	lookupConnections prometheus.Counter
+	leaderless        prometheus.Counter
 
 	mu        sync.Mutex
 	closed    bool                    // guarded by mu
@@ -119,6 +120,7 @@ func NewServer(cfg Config) (*Server, error) {
 		cfg: cfg, log: cfg.Logger.With("logger", "kafka"), broker: cfg.Broker, auth: cfg.Broker.Auth(), apis: apis(), sessions: newSessionCache(),
 		requests: inflight.NewLimiter(cfg.MaxInflightBytes), responses: responses, fetchMetrics: newFetchMetrics(cfg.Registerer, responses),
 		oversized: make(chan struct{}, 1), forwardMetrics: newForwardMetrics(cfg.Registerer), lookupConnections: newLookupConnectionCounter(cfg.Registerer),
+		leaderless:       newLeaderlessCounter(cfg.Registerer),
 		staleConnections: newStaleConnectionCounter(cfg.Registerer),
 		stallTimeout:     stallTimeout, conns: make(map[*conn]struct{}), listeners: make(map[net.Listener]string),
 	}, nil

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -126,6 +127,7 @@ func TestMetadataWithoutLeader(t *testing.T) {
 	res := roundTrip(t, f.dial(t), r, &kmsg.MetadataResponse{})
 	require.Less(t, f.Peers["n2"].Count("GetReplica"), 90, "the leader must not be looked up separately for each topic")
 	require.Len(t, res.Topics, 100)
+	require.InDelta(t, 1, testutil.ToFloat64(f.leaderless), 0)
 	for i, topic := range res.Topics {
 		require.Equal(t, *r.Topics[i].Topic, *topic.Topic)
 		require.Equal(t, codeLeaderNotAvailable, topic.Partitions[0].ErrorCode)

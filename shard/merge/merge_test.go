@@ -228,6 +228,8 @@ streamhouse_merge_due_seconds{reason="dead_bytes",shard="0"} 0
 streamhouse_merge_due_seconds{reason="deadline",shard="0"} 0
 streamhouse_merge_due_seconds{reason="merge",shard="0"} 601
 `), "streamhouse_merge_due_seconds"))
+		f.merger.metrics.led = func() []uint32 { return nil }
+		require.Zero(t, testutil.CollectAndCount(f.merger.metrics), "a former leader must not report its last survey")
 
 		f.merger.cfg.MustYield = func() bool { return false }
 		start := time.Now()

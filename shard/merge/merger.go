@@ -120,7 +120,7 @@ type Merger struct {
 func New(cfg Config) *Merger {
 	return &Merger{
 		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "merge"),
-		metrics: newMetrics(cfg.Registerer, cfg.MetricsTopics), lastJob: make(map[turn]uint64),
+		metrics: newMetrics(cfg.Registerer, cfg.MetricsTopics, cfg.LedShards), lastJob: make(map[turn]uint64),
 		turnDelays: newDelays[turn](time.Second, 30*time.Second),
 		// An object waits longer than a turn, so that the next turn works around it instead of failing again.
 		objectDelays:    newDelays[string](time.Minute, 10*time.Minute),

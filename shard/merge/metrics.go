@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -34,10 +35,11 @@ type metrics struct {
 	heldTopics  prometheus.Gauge
 
 	topics topiclabel.Filter
+	led    func() []uint32
 	survey atomic.Pointer[[]*Shard]
 }
 
-func newMetrics(reg prometheus.Registerer, topics topiclabel.Filter) *metrics {
+func newMetrics(reg prometheus.Registerer, topics topiclabel.Filter, led func() []uint32) *metrics {
 	f := promauto.With(reg)
 	m := &metrics{
 		bytes: f.NewCounterVec(prometheus.CounterOpts{
@@ -58,7 +60,7 @@ func newMetrics(reg prometheus.Registerer, topics topiclabel.Filter) *metrics {
 		heldTopics: f.NewGauge(prometheus.GaugeOpts{
 			Name: "streamhouse_compaction_held_topics", Help: "Number of topics that are not compacted until an operator enables their compaction after an upgrade.",
 		}),
-		topics: topics,
+		topics: topics, led: led,
 	}
 	for _, reason := range Reasons {
 		m.bytes.WithLabelValues(reason.String(), "read")
@@ -88,6 +90,9 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
 	}
 	for _, s := range *m.survey.Load() {
+		if !slices.Contains(m.led(), s.Number) {
+			continue // A long job delays the next survey, and the new leader already reports the shard.
+		}
 		shard := strconv.FormatUint(uint64(s.Number), 10)
 		gauge(objectBytesDesc, float64(s.LiveBytes), shard, "live")
 		gauge(objectBytesDesc, float64(s.DeadBytes), shard, "dead")

@@ -75,6 +75,13 @@ func (c *Cache) blocksOf(r Range) (first, last int64) {
 	return r.Offset / c.cfg.BlockBytes, (r.Offset + r.Length - 1) / c.cfg.BlockBytes
 }
 
+type uncountedKey struct{}
+
+// Uncounted returns a context whose reads count as neither hits nor misses.
+func Uncounted(ctx context.Context) context.Context {
+	return context.WithValue(ctx, uncountedKey{}, true)
+}
+
 // ReadRange returns length bytes of an object starting at offset, or fewer if the object ends first. The caller owns
 // the result, unless ctx has a buffers.Lease. The call counts as a miss if it waits for the object store, and otherwise
 // as a hit.
@@ -83,7 +90,7 @@ func (c *Cache) ReadRange(ctx context.Context, object string, offset, length int
 		return nil, fmt.Errorf("object %s: invalid range of %d bytes at offset %d", object, length, offset)
 	}
 	var data []byte
-	waited := false
+	counted := ctx.Value(uncountedKey{}) != nil
 	// A large read proceeds in parts, so that it fits into any cache.
 	partBytes := max(c.cfg.CapacityBytes/2/c.cfg.BlockBytes, 1) * c.cfg.BlockBytes
 	if length > partBytes-offset%c.cfg.BlockBytes { // a lease would hold the parts in addition to the result
@@ -91,7 +98,7 @@ func (c *Cache) ReadRange(ctx context.Context, object string, offset, length int
 	}
 	for length > 0 {
 		n := min(length, partBytes-offset%c.cfg.BlockBytes)
-		part, err := c.readPart(ctx, Range{object, offset, n}, &waited)
+		part, err := c.readPart(ctx, Range{object, offset, n}, &counted)
 		if err != nil {
 			return nil, err
 		}
@@ -105,22 +112,23 @@ func (c *Cache) ReadRange(ctx context.Context, object string, offset, length int
 		}
 		offset, length = offset+n, length-n
 	}
-	if !waited {
+	if !counted {
 		c.metrics.hits.Inc()
 	}
 	return data, nil
 }
 
 // readPart copies a range out of its blocks. The copy lets the cache reuse its buffers, which is cheaper than zeroing
-// new ones, and keeps a response from holding on to evicted blocks. readPart sets *waited when it counts a miss.
-func (c *Cache) readPart(ctx context.Context, r Range, waited *bool) ([]byte, error) {
+// new ones, and keeps a response from holding on to evicted blocks. readPart counts a miss only if *counted
+// is false, and then sets it.
+func (c *Cache) readPart(ctx context.Context, r Range, counted *bool) ([]byte, error) {
 	for retried := false; ; {
 		blocks, waits, err := c.pin(ctx, r)
 		if err != nil {
 			return nil, err
 		}
-		if (len(waits.events) > 0 || waits.awaited) && !*waited {
-			*waited = true
+		if (len(waits.events) > 0 || waits.awaited) && !*counted {
+			*counted = true
 			c.metrics.misses.Inc()
 		}
 		if err := waits.await(ctx); err != nil {

@@ -287,3 +287,13 @@ func TestBlockSizeScalesWithCapacity(t *testing.T) {
 	}
 	require.Equal(t, int64(2), int64(testutil.ToFloat64(c.metrics.hits)))
 }
+
+func TestUncountedReadsAreNeitherHitsNorMisses(t *testing.T) {
+	c := New(&fakeSource{objects: map[string]string{"a": text}}, Config{CapacityBytes: 1 << 20})
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	for range 2 {
+		_, err := c.ReadRange(Uncounted(t.Context()), "a", 0, 4)
+		require.NoError(t, err)
+	}
+	require.Zero(t, testutil.ToFloat64(c.metrics.hits)+testutil.ToFloat64(c.metrics.misses))
+}
