@@ -99,7 +99,10 @@ func (l hostedLog[M]) FlushSteps() { signal(l.proposer.wake) }
 
 // Ends implements hosted.Partitions.
 func (l hostedLog[M]) Ends(partitionID uint64) (highWatermark, lastStable int64, err error) {
-	ends, err := l.LeaderBounds(partitionID)
+	if err := l.checkLeaderNow(); err != nil {
+		return 0, 0, err
+	}
+	ends, err := l.heldBounds(partitionID)
 	// The state cannot tell an empty partition from one that has always been in another shard.
 	if p, ok := l.cfg.Metadata.View().Partition(partitionID); err == nil && ok && p.Shard != l.cfg.Shard {
 		err = ErrMoved

@@ -47,7 +47,7 @@ func (s *Shard) startLeading(ctx context.Context) (stop func()) {
 func (s *Shard) lead(ctx context.Context) {
 	s.cfg.Metrics.segments.addShard(s.cfg.Shard, s.ledPartitions)
 	defer s.cfg.Metrics.segments.removeShard(s.cfg.Shard)
-	term, err := awaitBarrier(ctx, s.replica.Raft(), s.replica.IsLeader)
+	term, err := awaitBarrier(ctx, s.replica.Raft(), s.raftLeads)
 	if err != nil {
 		s.log.Info("lost leadership before applying the entries of previous leaders", "error", err)
 		return
@@ -79,6 +79,10 @@ func (s *Shard) lead(ctx context.Context) {
 		}
 	}
 }
+
+// raftLeads reports whether Raft is in the leader state. A leader must keep preparing to serve for that long, because
+// Replica.IsLeader can become true again without a new leadership notification.
+func (s *Shard) raftLeads() bool { return s.replica.Raft().State() == raft.Leader }
 
 // barrierRetryDelay is the delay before a leader retries its barrier.
 const barrierRetryDelay = 20 * time.Millisecond
@@ -140,9 +144,14 @@ func (s *Shard) TransferLeadership(ctx context.Context, replicaID string) error 
 func (s *Shard) Serves() bool { return s.checkLeader() == nil }
 
 // checkLeader returns an error unless this replica is the leader, holds the leader lease, and has applied the entries
-// of previous leaders.
-func (s *Shard) checkLeader() error {
-	if !s.replica.IsLeader() || !s.replica.HoldsLease() {
+// of previous leaders. If the lease has just expired, it waits briefly for the renewal.
+func (s *Shard) checkLeader() error { return s.checkLeaderWith(s.replica.AwaitLease) }
+
+// checkLeaderNow is like checkLeader, but does not block.
+func (s *Shard) checkLeaderNow() error { return s.checkLeaderWith(s.replica.HoldsLease) }
+
+func (s *Shard) checkLeaderWith(holdsLease func() bool) error {
+	if !s.replica.IsLeader() || !holdsLease() {
 		return s.notLeader()
 	}
 	if s.readyTerm.Load() != s.replica.Raft().CurrentTerm() {

@@ -108,7 +108,7 @@ func (s *Shard) restoreAfterRecovery(ctx context.Context) error {
 		if err == nil {
 			continue
 		}
-		if ctx.Err() != nil || !s.replica.IsLeader() {
+		if ctx.Err() != nil || !s.raftLeads() {
 			return err
 		}
 		s.log.Warn("failed to restore the shard after recovery; retrying", "error", err)

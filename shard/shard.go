@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -84,6 +85,10 @@ func Open(cfg Config) (*Shard, error) {
 	s.fsm.observer = newTransactionObserver(&s.cfg)
 	s.fsm.replicaID = cfg.Replica.ID
 	cfg.Replica.FSM = s.fsm
+	cfg.Replica.VerifySnapshot = func(r io.Reader) error {
+		_, err := readSnapshot(r, cfg.Shard)
+		return err
+	}
 	cfg.Replica.SegmentBytes = segmentBytes(cfg.Replica.RetainBytes, cfg.CheckpointBytes)
 	cfg.Replica.RecordTime, cfg.Replica.MaxAge = recordTime, cfg.LogRetainAge
 	rep, err := replica.Open(cfg.Replica)

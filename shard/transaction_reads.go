@@ -35,6 +35,11 @@ func (s *Shard) LeaderBounds(partitionID uint64) (Bounds, error) {
 	if err := s.checkLeader(); err != nil {
 		return Bounds{}, err
 	}
+	return s.heldBounds(partitionID)
+}
+
+// heldBounds returns the ends of a partition, or ErrMoved unless the shard holds it.
+func (s *Shard) heldBounds(partitionID uint64) (Bounds, error) {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
 	p := s.fsm.state.partitions[partitionID]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,6 +48,7 @@ func Open(cfg Config) (*Group, error) {
 	g.rounds.wake = make(chan struct{}, 1)
 	rc := cfg.Replica
 	rc.FSM = g.fsm
+	rc.VerifySnapshot = func(r io.Reader) error { return new(fsm.State).Restore(r) }
 	rc.Fatal = cfg.Fatal
 	rc.RetainBytes = retainBytes
 	r, err := replica.Open(rc)

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"time"
 
@@ -32,8 +33,8 @@ type Timeouts struct {
 	Election time.Duration
 	// Lease is how long a leader remains the leader without reaching a quorum.
 	Lease time.Duration
-	// Commit is how long an idle leader waits before it continues to replicate: it retries a failed request, sends more
-	// entries to a lagging follower, or sends a commit index that no commit notice has covered. Jitter can double it.
+	// Commit is how long an idle leader waits before it continues to replicate: it replaces a failed pipeline, or sends
+	// a commit index that no commit notice has covered. Jitter can double it.
 	Commit time.Duration
 }
 
@@ -61,6 +62,9 @@ type Config struct {
 	Store Store
 	// FSM applies the group's entries.
 	FSM raft.FSM
+	// VerifySnapshot returns an error unless the FSM can restore a snapshot that is arriving from the leader. It runs
+	// concurrently with the FSM, and may be nil.
+	VerifySnapshot func(io.Reader) error
 	// Transport carries the group's RPCs.
 	Transport *transport.Transport
 	Timeouts  Timeouts
@@ -110,7 +114,7 @@ func (c *Config) Validate() error {
 
 const (
 	// maxAppendEntries is how many entries Raft writes and sends in one batch.
-	maxAppendEntries = 64
+	maxAppendEntries = transport.BatchEntries
 	// keptSnapshots is how many snapshots stay on disk. Only the newest is used; the other is kept for manual recovery,
 	// until RemoveOldSnapshots is called.
 	keptSnapshots = 2

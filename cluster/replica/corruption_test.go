@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -50,4 +52,36 @@ func TestCorruptEntryIsSentAgain(t *testing.T) {
 	for _, m := range members {
 		requireEntries(t, m, entries...)
 	}
+}
+
+func TestCorruptSnapshotIsNotStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var left atomic.Int32
+		g := newStableGroup(0)
+		dial := g.dial
+		g.dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := dial(ctx, addr)
+			return corruptingConn{conn, &left}, err
+		}
+		members := g.grow(t, 3, WAL)
+		l := leader(t, members)
+		follower := without(members, l)[0]
+		follower.close()
+		advanceClock(5 * time.Second)
+		entries := []string{"a", "intact", "b", "c"}
+		apply(t, members, entries...)
+		require.NoError(t, l.replica.raft.Snapshot().Error())
+		require.NoError(t, l.replica.store.DeleteRange(0, l.replica.raft.LastIndex()-1))
+
+		left.Store(1000)
+		follower.unreadable = "broken"
+		require.NoError(t, follower.start())
+		advanceClock(2 * time.Second)
+		require.Less(t, left.Load(), int32(1000), "the leader has sent its snapshot")
+		require.Empty(t, follower.replica.snapshots.newestPath())
+		follower.close()
+		left.Store(0)
+		require.NoError(t, follower.start())
+		requireEntries(t, follower, entries...)
+	})
 }

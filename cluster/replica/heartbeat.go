@@ -25,11 +25,11 @@ type alignedTransport struct {
 
 // AppendEntries implements raft.Transport. It holds a heartbeat until it is due, and sends other requests immediately.
 func (t alignedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if len(args.Entries) > 0 || args.PrevLogEntry > 0 {
-		return t.RaftTransport.AppendEntries(id, target, args, resp)
-	}
 	r := t.replica
 	<-r.opened
+	if len(args.Entries) > 0 || args.PrevLogEntry > 0 {
+		return r.appendWithRetries(id, target, args, resp)
+	}
 	last := t.FollowedAt(id)
 	due := r.heartbeats.hold(last.Add(pause.AlignedFrom(last, r.cfg.Timeouts.heartbeatInterval())))
 	if r.raft.State() != raft.Leader || r.raft.CurrentTerm() != args.Term {

@@ -28,8 +28,8 @@ func (r *Replica) InSync() []string {
 }
 
 // FollowerLag returns, by node id, how many log entries each follower lacked in its last response. It returns nil
-// unless this replica is the leader. A follower that has never responded is assumed to lack the whole log. If a node
-// has two replicas during a replacement, the larger lag is reported.
+// unless this replica is the leader. A follower that has not responded in this term is assumed to lack the whole log.
+// If a node has two replicas during a replacement, the larger lag is reported.
 func (r *Replica) FollowerLag() map[string]uint64 {
 	if !r.IsLeader() {
 		return nil

@@ -8,16 +8,45 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// leasePollInterval is how often AwaitLease checks for a renewal.
+const leasePollInterval = 5 * time.Millisecond
+
+// lease records that a quorum of voters restarted their election timers at or after start, for the leader of a term.
+type lease struct {
+	term  uint64
+	start time.Time
+}
+
 // HoldsLease reports whether a quorum acknowledged this leader so recently that no other leader can have been elected.
 // Raft checks its own lease only periodically, so a paused process briefly believes that it is still the leader when it
 // resumes.
-func (r *Replica) HoldsLease() bool {
-	if at := r.cachedFollowedAt.Load(); at != nil && time.Since(*at) < r.cfg.Timeouts.Heartbeat {
-		return true
+func (r *Replica) HoldsLease() bool { return r.leaseAge() < r.cfg.Timeouts.Lease }
+
+// AwaitLease reports whether this replica is the leader and holds the lease. If the lease has just expired, it waits for
+// the renewal, for at most the lease timeout. The lease counts from a request and Raft's own from the response, so a
+// slow link or a short pause leaves gaps in the lease of a leader that keeps its quorum.
+func (r *Replica) AwaitLease() bool {
+	timeout := r.cfg.Timeouts.Lease
+	for waited := time.Duration(0); r.IsLeader(); waited += leasePollInterval {
+		if age := r.leaseAge(); age < timeout || age >= 2*timeout || waited >= timeout {
+			return age < timeout
+		}
+		<-time.After(leasePollInterval)
 	}
-	at := r.followedAt()
-	r.cachedFollowedAt.Store(&at)
-	return time.Since(at) < r.cfg.Timeouts.Heartbeat
+	return false
+}
+
+// leaseAge returns the age of the lease. It looks for a renewal only once the cached lease has expired.
+func (r *Replica) leaseAge() time.Duration {
+	term := r.raft.CurrentTerm()
+	if l := r.lease.Load(); l != nil && l.term == term {
+		if age := time.Since(l.start); age < r.cfg.Timeouts.Lease {
+			return age
+		}
+	}
+	start := r.quorumTime(func(id raft.ServerID) time.Time { return r.transport.GrantedAt(id, term) })
+	r.lease.Store(&lease{term: term, start: start})
+	return time.Since(start)
 }
 
 // ConfirmLeader returns nil if a quorum of voters acknowledges this replica as the leader after the call starts. The
@@ -33,7 +62,10 @@ func (r *Replica) ConfirmLeader(ctx context.Context) error {
 }
 
 // followedAt returns the latest time at which a quorum of voters is known to have accepted this replica as the leader.
-func (r *Replica) followedAt() time.Time {
+func (r *Replica) followedAt() time.Time { return r.quorumTime(r.transport.FollowedAt) }
+
+// quorumTime returns the latest time that a quorum of voters has reached. This replica's own time is the present.
+func (r *Replica) quorumTime(timeOf func(raft.ServerID) time.Time) time.Time {
 	others, err := r.otherVoters()
 	if err != nil {
 		return time.Time{}
@@ -43,7 +75,7 @@ func (r *Replica) followedAt() time.Time {
 	}
 	times := make([]time.Time, len(others))
 	for i, s := range others {
-		times[i] = r.transport.FollowedAt(s.ID)
+		times[i] = timeOf(s.ID)
 	}
 	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
 	return times[(len(times)-1)/2]

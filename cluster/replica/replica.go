@@ -36,7 +36,7 @@ type Replica struct {
 	applied           atomic.Uint64                 // index of the last command that the FSM has applied; see AppliedIndex
 	captured          atomic.Uint64                 // value of applied when the FSM's state was last captured for a snapshot
 	truncatable       atomic.Uint64                 // see TruncatableIndex
-	cachedFollowedAt  atomic.Pointer[time.Time]     // cached result of followedAt; see HoldsLease
+	lease             atomic.Pointer[lease]         // see leaseAge
 	retainBytes       atomic.Int64                  // see SetRetainBytes
 	discarding        atomic.Bool
 	discardMu         sync.Mutex    // serializes BeginDiscard
@@ -83,6 +83,7 @@ func Open(cfg Config) (*Replica, error) {
 	tr, err := cfg.Transport.Raft(transport.RaftConfig{
 		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, Logger: newHCLog(log), BeforePreVote: r.delayPreVote,
 		OnDisconnect: r.connectionLost, OnTimeoutNow: r.askedToLead, RepeatInterval: cfg.Timeouts.repeatInterval(),
+		NewerLeaderTimeout: 2 * cfg.Timeouts.Heartbeat, VerifySnapshot: cfg.VerifySnapshot,
 	})
 	if err != nil {
 		return nil, errors.Join(err, r.Close())

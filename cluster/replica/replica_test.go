@@ -134,8 +134,8 @@ type group struct {
 	// retainBytes is the RetainBytes of all members, and heartbeat is their heartbeat, election and lease timeout.
 	retainBytes int64
 	heartbeat   time.Duration
-	// commit, if set, is the commit timeout of all members.
-	commit time.Duration
+	// lease and commit, if set, are those timeouts of all members.
+	lease, commit time.Duration
 	// hanging gives each member a hangingDisk.
 	hanging bool
 	// fitness is what every node announces.
@@ -186,10 +186,11 @@ func (m *member) start() error {
 	m.group.mu.Unlock()
 	m.replica, err = Open(Config{
 		Dir: m.dir, Group: transport.Shard(1), ID: m.id, Addr: tr.Addr().String(), Store: m.store, FSM: m.fsm,
-		Transport: tr, Timeouts: Timeouts{m.group.heartbeat, m.group.heartbeat, m.group.heartbeat, cmp.Or(m.group.commit, 50*time.Millisecond)},
+		Transport: tr, Timeouts: Timeouts{m.group.heartbeat, m.group.heartbeat, cmp.Or(m.group.lease, m.group.heartbeat), cmp.Or(m.group.commit, 50*time.Millisecond)},
 		Fatal: func(err error) { m.t.Errorf("fatal: %v", err) }, RetainBytes: m.group.retainBytes, Disk: m.disk,
-		Reopen:  func(error) { m.reopenRequested.Store(true) },
-		Fitness: func(string) fitness.State { return m.group.fitness },
+		Reopen:         func(error) { m.reopenRequested.Store(true) },
+		Fitness:        func(string) fitness.State { return m.group.fitness },
+		VerifySnapshot: func(r io.Reader) error { return (&listFSM{unreadable: m.unreadable}).Restore(io.NopCloser(r)) },
 		// Open reads the unused part of a segment too.
 		SegmentBytes: 1 << 20,
 	})

@@ -11,18 +11,22 @@ import (
 	"github.com/streamhouse/streamhouse/internal/buffers"
 )
 
-// appendConn is the connection on which a leader sends its entries to one follower, first one request at a time and
-// then through a pipeline. One goroutine may write while another reads.
+// appendConn is a connection on which a replica sends requests to another. A leader sends its entries on a dedicated one,
+// first one request at a time and then through a pipeline. One goroutine may write while another reads.
 type appendConn struct {
 	*ownedConn
 	enc encoder
-	dec *codec.Decoder
+	in  *bufio.Reader
+	dec *codec.Decoder // reads from in
+	// appendBytes limits the size of the next request outside a pipeline.
+	appendBytes int
 	// told is the summary of the last request that was written.
 	told raft.AppendEntriesRequest
 }
 
 func newAppendConn(conn *ownedConn) *appendConn {
-	return &appendConn{ownedConn: conn, dec: codec.NewDecoder(bufio.NewReader(conn), msgpack())}
+	in := bufio.NewReader(conn)
+	return &appendConn{ownedConn: conn, in: in, dec: codec.NewDecoder(in, msgpack()), appendBytes: minAppendBytes}
 }
 
 // summarize returns the request without entries that repeats what a follower knows once it has accepted a.
@@ -47,7 +51,20 @@ func (c *appendConn) writeRequest(args *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-func (c *appendConn) readResponse(resp *raft.AppendEntriesResponse, deadline time.Time) error {
+// writeMessage writes any request but AppendEntries.
+func (c *appendConn) writeMessage(kind byte, args any) error {
+	b, err := new(messageEncoder).appendTo([]byte{kind}, kind, args)
+	if err != nil {
+		return err
+	}
+	if err := c.SetWriteDeadline(time.Now().Add(rpcTimeout)); err != nil {
+		return err
+	}
+	_, err = c.Write(b)
+	return err
+}
+
+func (c *appendConn) readResponse(resp any, deadline time.Time) error {
 	if err := c.SetReadDeadline(deadline); err != nil {
 		return err
 	}
@@ -55,36 +72,41 @@ func (c *appendConn) readResponse(resp *raft.AppendEntriesResponse, deadline tim
 	if err := c.dec.Decode(&reason); err != nil {
 		return err
 	}
-	if err := c.dec.Decode(resp); err != nil || reason == "" {
+	if err := decodeMessage(c.in, c.dec, anyResponse, resp); err != nil || reason == "" {
 		return err
 	}
 	return errors.New(reason)
 }
 
-// appendOnce sends one request outside a pipeline and reads its response.
+// appendOnce sends one request outside a pipeline and reads its response. It returns the entries that it has removed from
+// the request.
 //
-// Heartbeats use the library's connections. They must not wait behind entries, and they remove broken connections from
-// the library's pool before a vote or a leader transfer needs one.
-func (r *RaftTransport) appendOnce(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if isHeartbeat(raft.RPC{Command: args}) {
-		return r.NetworkTransport.AppendEntries(id, dialAddress(id, target), args, resp)
-	}
+// Requests start small, and grow while the follower accepts them quickly. On a narrow link, a request of maxAppendBytes
+// would time out on every attempt.
+func (r *RaftTransport) appendOnce(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (rest []*raft.Log, err error) {
 	conn, err := r.takeConn(id, target, args.Term)
 	if err != nil {
-		return err
+		args.Entries, rest = splitEntries(args.Entries, minAppendBytes) // The caller may keep the request for a long time.
+		return rest, err
 	}
-	deadline := time.Now().Add(rpcTimeout)
+	if args.Entries, rest = splitEntries(args.Entries, conn.appendBytes); len(rest) == 0 {
+		r.addBacklog(args, r.backlogEnd(args), conn.appendBytes)
+	}
+	start := time.Now()
 	if err = conn.writeRequest(args); err == nil {
-		err = conn.readResponse(resp, deadline)
+		err = conn.readResponse(resp, start.Add(rpcTimeout))
 	}
 	if err != nil {
 		_ = conn.Close()
-		return err
+		return rest, err
+	}
+	if resp.Success && time.Since(start) < rpcTimeout/10 {
+		conn.appendBytes = min(max(conn.appendBytes, 4*dataBytes(args.Entries)), maxAppendBytes)
 	}
 	if replaced := r.swapIdle(id, conn); replaced != nil {
 		_ = replaced.Close()
 	}
-	return nil
+	return rest, nil
 }
 
 // takeConn returns the idle connection to a follower, or a new one. It discards the connections that were last used before
@@ -96,6 +118,10 @@ func (r *RaftTransport) takeConn(id raft.ServerID, target raft.ServerAddress, mi
 	if idle := r.swapIdle(id, nil); idle != nil {
 		return idle, nil
 	}
+	return r.connect(id, target)
+}
+
+func (r *RaftTransport) connect(id raft.ServerID, target raft.ServerAddress) (*appendConn, error) {
 	conn, err := r.stream.dial(dialAddress(id, target), rpcTimeout)
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-	errChecksum = errors.New("checksum mismatch in AppendEntries")
+	errChecksum = errors.New("checksum mismatch")
 )
 
 // checksum returns the checksum of a request, as defined in docs/internals/format/raft-preface.md. It covers the values

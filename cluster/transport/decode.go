@@ -27,7 +27,7 @@ type decoder struct {
 	name   []byte         // name of the current field
 }
 
-// decodeAppend decodes a request and verifies its checksum. Heartbeats and the requests of older releases have none.
+// decodeAppend decodes a request and verifies its checksum. The requests of older releases may have none.
 func decodeAppend(in *bufio.Reader, values *codec.Decoder) (*raft.AppendEntriesRequest, error) {
 	d, a := decoder{in: in, values: values, name: make([]byte, 0, 32)}, new(raft.AppendEntriesRequest)
 	var sum *uint64
@@ -51,7 +51,7 @@ func decodeAppend(in *bufio.Reader, values *codec.Decoder) (*raft.AppendEntriesR
 	}
 	if sum != nil {
 		if computed := checksum(a); uint64(computed) != *sum {
-			return nil, fmt.Errorf("%w with %d entries after index %d: received %08x, computed %08x",
+			return nil, fmt.Errorf("%w in AppendEntries with %d entries after index %d: received %08x, computed %08x",
 				errChecksum, len(a.Entries), a.PrevLogEntry, *sum, computed)
 		}
 	}

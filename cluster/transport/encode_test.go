@@ -82,6 +82,11 @@ func TestChecksumCanBeSkipped(t *testing.T) {
 func FuzzReadCall(f *testing.F) {
 	f.Add(bytes.Join(new(encoder).encode(appendOf(3, 40)), nil))
 	f.Add([]byte("\x00\x81\xa7Entries\x91\xc0"))
+	for kind, request := range exampleRequests() {
+		b, err := new(messageEncoder).appendTo([]byte{kind}, kind, request)
+		require.NoError(f, err)
+		f.Add(b)
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		rpc, _ := decodeRequest(b)
 		if a, ok := rpc.(*raft.AppendEntriesRequest); ok {

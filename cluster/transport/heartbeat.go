@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"errors"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,12 +22,40 @@ var _ Member = (*raft.Raft)(nil)
 type Leader struct {
 	ID   raft.ServerID
 	Term uint64
+
+	heardAt time.Time
 }
 
 // Serve sets the replica that receives requests. Until then, heartbeats are rejected and other requests wait.
 func (r *RaftTransport) Serve(m Member) {
 	if r.member.Swap(&m) == nil {
 		close(r.served)
+	}
+}
+
+// currentTerm returns the replica's term, or 0 before Serve.
+func (r *RaftTransport) currentTerm() uint64 {
+	if m := r.member.Load(); m != nil {
+		return (*m).CurrentTerm()
+	}
+	return 0
+}
+
+// sendHeartbeat sends a heartbeat and reads its response.
+func (r *RaftTransport) sendHeartbeat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	deadline := time.Now().Add(deadPeerWait)
+	for {
+		err := r.observe(id, args.Term, resp, func() error {
+			return r.control(id, target, resp, func(c *appendConn) error { return c.writeRequest(args) })
+		})
+		if !errors.Is(err, syscall.ECONNREFUSED) || time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-time.After(redialInterval):
+		case <-r.stream.conns.closed:
+			return err
+		}
 	}
 }
 
@@ -41,7 +71,7 @@ func (r *RaftTransport) SetHeartbeatHandler(handle func(raft.RPC)) { r.heartbeat
 // heartbeat responds to a heartbeat.
 func (r *RaftTransport) heartbeat(rpc raft.RPC) {
 	handle := r.heartbeatHandler.Load()
-	if handle == nil || r.member.Load() == nil || r.IsShutdown() {
+	if handle == nil || r.member.Load() == nil || r.isClosed() {
 		rpc.Respond(nil, raft.ErrTransportShutdown)
 		return
 	}
@@ -53,7 +83,8 @@ func (r *RaftTransport) heartbeat(rpc raft.RPC) {
 }
 
 // interceptHeartbeat returns the response to a heartbeat that would change the replica's term or role, or nil if Raft
-// may handle it. The response reports success, because this replica knows no leader of a later term.
+// may handle it. The response reports success, because this replica knows no leader of a later term. It grants no
+// lease, because Raft may still vote for another replica at any time.
 func (r *RaftTransport) interceptHeartbeat(rpc raft.RPC) *raft.AppendEntriesResponse {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok {
@@ -65,19 +96,20 @@ func (r *RaftTransport) interceptHeartbeat(rpc raft.RPC) *raft.AppendEntriesResp
 		return nil
 	}
 	if req.Term > term {
-		r.newerLeader.Store(&Leader{ID: raft.ServerID(req.ID), Term: req.Term})
+		r.newerLeader.Store(&Leader{ID: raft.ServerID(req.ID), Term: req.Term, heardAt: time.Now()})
 	}
 	return &raft.AppendEntriesResponse{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: req.ProtocolVersion, ID: []byte(r.stream.replicaID), Addr: []byte(r.localAddr)},
-		Term:      req.Term, LastLog: m.LastIndex(), Success: true,
+		Term:      req.Term, LastLog: m.LastIndex(), Success: true, NoRetryBackoff: true, // See grantsLease.
 	}
 }
 
 // NewerLeader returns the sender of a heartbeat whose term is newer than the replica's. Raft learns of that leader from
-// the next AppendEntries request, unless its main loop is blocked on a stalled disk.
+// the next AppendEntries request, unless its main loop is blocked on a stalled disk. The result expires unless the
+// heartbeats continue, because Raft never reaches a term that was corrupted in transit.
 func (r *RaftTransport) NewerLeader() (id raft.ServerID, ok bool) {
-	l, m := r.newerLeader.Load(), r.member.Load()
-	if l == nil || m == nil || l.Term <= (*m).CurrentTerm() {
+	l := r.newerLeader.Load()
+	if l == nil || l.Term <= r.currentTerm() || time.Since(l.heardAt) >= r.cfg.NewerLeaderTimeout {
 		return "", false
 	}
 	return l.ID, true
@@ -85,6 +117,7 @@ func (r *RaftTransport) NewerLeader() (id raft.ServerID, ok bool) {
 
 // followerResponse summarizes a follower's response to an AppendEntries request or a heartbeat.
 type followerResponse struct {
+	term      uint64    // the term of the request
 	sentAt    time.Time // when the request was sent
 	lastLog   uint64
 	newerTerm bool // the follower is in a newer term
@@ -95,19 +128,25 @@ type followerResponse struct {
 func (r *RaftTransport) recordResponse(id raft.ServerID, resp followerResponse) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if last := r.responses[id]; !last.newerTerm && last.sentAt.After(resp.sentAt) {
+	last := r.responses[id]
+	if resp.term < last.term {
+		return
+	}
+	if !last.newerTerm && last.sentAt.After(resp.sentAt) {
 		resp.sentAt = last.sentAt // A heartbeat can overtake a request with entries.
 	}
 	r.responses[id] = resp
 }
 
-// LastLog returns the last log index that another replica reported, or false if it has never responded. Only a leader
-// receives such responses.
+// LastLog returns the last log index that another replica reported, or false if it has not responded in the current
+// term. Another leader may have truncated its log since an earlier one. Only a leader receives such responses.
 func (r *RaftTransport) LastLog(id raft.ServerID) (index uint64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	resp, ok := r.responses[id]
-	return resp.lastLog, ok
+	if resp, ok := r.responses[id]; ok && resp.term >= r.currentTerm() {
+		return resp.lastLog, true
+	}
+	return 0, false
 }
 
 // FollowedAt returns the send time of the newest request that a follower has responded to. The follower accepted this

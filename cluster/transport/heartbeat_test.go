@@ -24,7 +24,7 @@ func (m *fakeMember) AppliedIndex() uint64  { return 0 }
 func TestHeartbeatInterception(t *testing.T) {
 	r := &addresses{}
 	a, b := listen(t, r, "C"), listen(t, r, "C")
-	follower, err := b.Raft(RaftConfig{Group: Shard(1), ReplicaID: "n2/B", Addr: b.Addr().String(), Log: syncedLog{}})
+	follower, err := b.Raft(RaftConfig{Group: Shard(1), ReplicaID: "n2/B", Addr: b.Addr().String(), Log: syncedLog{}, NewerLeaderTimeout: time.Hour})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, follower.Close()) })
 	handled := 0
@@ -54,6 +54,7 @@ func TestHeartbeatInterception(t *testing.T) {
 		if tt.handled == 0 {
 			require.True(t, resp.Success, "the replica knows no later leader")
 			require.EqualValues(t, 7, resp.LastLog)
+			require.Zero(t, leader.GrantedAt("n2/B", 5), "the replica may still vote for another")
 		}
 		id, newer := follower.NewerLeader()
 		require.Equal(t, tt.term < 5, newer, "%s in term %d", tt.state, tt.term)

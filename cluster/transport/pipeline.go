@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,6 +24,7 @@ type pipeline struct {
 	lastAskedAt time.Time     // guarded by sendMu; when Raft last passed a request
 	announced   chan struct{} // capacity 1; wakes sendNotices
 	mustRepeat  atomic.Bool   // see repeatCommitIndex
+	failed      atomic.Bool   // a request has failed or was rejected
 
 	sent      chan *appendCall
 	completed chan *appendCall
@@ -50,8 +52,8 @@ func (r *RaftTransport) openPipeline(follower raft.ServerID, conn *appendConn) *
 }
 
 // AppendEntries implements raft.AppendPipeline. It splits entries beyond maxAppendBytes into further requests, each
-// with its own response. If those entries were dropped instead, Raft would not resend them until the next proposal or
-// the commit timeout.
+// with its own response, and then sends the follower's backlog. Raft would not send either until the next proposal or the
+// commit timeout.
 //
 // A redundant request is not sent and gets no response, because only the follower can confirm this leader.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
@@ -64,8 +66,9 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		close(c.done)
 		return c, nil
 	}
+	end := p.owner.backlogEnd(args)
 	for {
-		first, rest := splitEntries(part.Entries)
+		first, rest := splitEntries(part.Entries, maxAppendBytes)
 		sent := part
 		sent.Entries = first
 		p.owner.raiseCommitIndex(&sent)
@@ -73,11 +76,18 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		if err := p.send(c); err != nil {
 			return nil, err
 		}
-		if len(rest) == 0 {
+		if len(rest) == 0 && (lastIndex(&sent) >= end || p.failed.Load()) {
 			return c, nil
 		}
-		last := first[len(first)-1]
-		part.PrevLogEntry, part.PrevLogTerm, part.Entries = last.Index, last.Term, rest
+		part.Entries = first
+		advance(&part, rest)
+		if len(rest) == 0 {
+			p.owner.addBacklog(&part, end, backlogBytes)
+			if len(part.Entries) == 0 {
+				return c, nil
+			}
+			*args = part // Raft continues after these entries.
+		}
 		resp = new(raft.AppendEntriesResponse)
 	}
 }
@@ -113,11 +123,18 @@ func (p *pipeline) receive() {
 		}
 		if err == nil {
 			err = p.conn.readResponse(c.resp, time.Now().Add(rpcTimeout))
+			if errors.Is(err, errChecksum) {
+				p.owner.cfg.Logger.Error("received a corrupt Raft response; closing the connection", "from", p.conn.RemoteAddr().String(), "error", err)
+			}
 		}
 		if c.err = err; err != nil {
 			c.resp.Success = false // Raft ignores the future's error.
 			_ = p.conn.Close()     // Unblock a pending write.
 		}
+		if !c.resp.Success {
+			p.failed.Store(true)
+		}
+		p.owner.recordGrant(p.follower, c.args.Term, c.start, c.resp)
 		close(c.done)
 		if c.isNotice && c.resp.Success { // Raft needs to know only that the pipeline has failed.
 			continue

@@ -41,4 +41,11 @@ func TestProgressIsTrackedPerTerm(t *testing.T) {
 	require.NoError(t, leader.AppendEntries("n2/B", ServerAddress("n2/B", b.Addr().String()), args, new(raft.AppendEntriesResponse)))
 	require.NotZero(t, leader.CaughtUpAt("n2/B", 4))
 	require.Zero(t, leader.CaughtUpAt("n2/B", 6))
+	require.NotZero(t, leader.GrantedAt("n2/B", 4))
+	require.Zero(t, leader.GrantedAt("n2/B", 6))
+	for _, term := range []uint64{4, 6} {
+		leader.Serve(&fakeMember{term: term})
+		_, known := leader.LastLog("n2/B")
+		require.Equal(t, term == 4, known)
+	}
 }

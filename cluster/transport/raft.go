@@ -1,14 +1,12 @@
 package transport
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -20,6 +18,8 @@ import (
 const (
 	// maxAppendBytes limits the total size of the entries in one AppendEntries request. A single entry may be larger.
 	maxAppendBytes = 8 << 20
+	// minAppendBytes is that limit on a new connection, outside a pipeline. See appendOnce.
+	minAppendBytes = 256 << 10
 	// maxPooled is how many idle connections are kept for a peer.
 	maxPooled = 3
 	// maxInflight is how many AppendEntries requests may be in flight to one follower. The entries that wait for a slot
@@ -28,8 +28,8 @@ const (
 	// rpcTimeout limits the duration of one Raft RPC. For InstallSnapshot, the timeout grows with the size of the
 	// snapshot.
 	rpcTimeout = 10 * time.Second
-	// deadPeerWait is how long AppendEntries keeps dialing a peer that refuses connections. The library doubles its
-	// backoff after every failure, so failing fast would delay a follower that has just restarted.
+	// deadPeerWait is how long a heartbeat keeps dialing a peer that refuses connections. The library backs off after a
+	// failure, so failing fast would delay a follower that has just restarted.
 	deadPeerWait   = time.Second
 	redialInterval = 50 * time.Millisecond
 )
@@ -48,6 +48,8 @@ type Log interface {
 	OnDisk(index uint64) uint64
 	// AwaitSync waits until the entry at index is durable, or until ended is closed.
 	AwaitSync(ended <-chan struct{}, index uint64) error
+	// GetLog reads an entry, whose data the caller must not modify.
+	GetLog(index uint64, out *raft.Log) error
 }
 
 // RaftConfig describes a replica's transport.
@@ -60,6 +62,10 @@ type RaftConfig struct {
 	Log Log
 	// RepeatInterval is how long a pipeline drops the requests that only repeat its last one.
 	RepeatInterval time.Duration
+	// NewerLeaderTimeout is how long NewerLeader reports the sender of a heartbeat.
+	NewerLeaderTimeout time.Duration
+	// VerifySnapshot reads the data of a received snapshot, and returns an error if it must not be stored. It may be nil.
+	VerifySnapshot func(io.Reader) error
 	// BeforePreVote is called before Raft gets a request for a pre-vote, and can delay it. It may be nil.
 	BeforePreVote func(*raft.RequestPreVoteRequest)
 	// OnDisconnect is called when another replica has closed a connection that it had used. It may be nil and must not
@@ -87,27 +93,21 @@ func (t *Transport) Raft(cfg RaftConfig) (*RaftTransport, error) {
 		cfg.Logger = hclog.NewNullLogger()
 	}
 	r := &RaftTransport{
-		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Logger: cfg.Logger, Stream: dialOnly{s}, MaxPool: maxPooled, Timeout: rpcTimeout,
-			MsgpackUseNewTimeFormat: true,
-		}),
 		stream: s, cfg: cfg, localAddr: ServerAddress(cfg.ReplicaID, cfg.Addr), requests: make(chan raft.RPC), appendMu: iomutex.New(),
 		served: make(chan struct{}), responses: make(map[raft.ServerID]followerResponse), progress: make(map[raft.ServerID]progress),
-		idle: make(map[raft.ServerID]*appendConn), queueTimeout: rpcTimeout,
+		idle: make(map[raft.ServerID]*appendConn), pooled: make(map[raft.ServerID][]*appendConn), queueTimeout: rpcTimeout,
 	}
 	r.serving.Go(r.accept)
 	return r, nil
 }
 
-// RaftTransport is the raft.Transport of one replica. It sends RPCs through raft.NetworkTransport. In addition, it
-// addresses each RPC to a replica id, limits the size of AppendEntries requests, and redials peers that are down. It
-// replaces hashicorp/raft's receiver, and its sender for everything that carries entries or a commit index.
+// RaftTransport is the raft.Transport of one replica. It speaks the wire protocol of raft.NetworkTransport. In addition,
+// it addresses each RPC to a replica id, adds checksums, and chooses the size of AppendEntries requests.
 //
 // Raft treats an entry as stored before it is durable, so the transport hides pending entries from the indexes that it
 // reports. A leader advertises a commit index only up to its last durable entry, and a follower acknowledges only
 // durable entries. See cluster/replica/DESIGN.md.
 type RaftTransport struct {
-	*raft.NetworkTransport
 	stream    *stream
 	cfg       RaftConfig
 	localAddr raft.ServerAddress
@@ -127,6 +127,8 @@ type RaftTransport struct {
 	responses map[raft.ServerID]followerResponse // guarded by mu; the last response of each follower
 	progress  map[raft.ServerID]progress         // guarded by mu
 	idle      map[raft.ServerID]*appendConn      // guarded by mu; see takeConn
+	pooled    map[raft.ServerID][]*appendConn    // guarded by mu; see control
+	grants    map[raft.ServerID]grant            // guarded by mu
 	pipelines []*pipeline                        // guarded by mu
 
 	announcedIndex, announcedTerm uint64 // guarded by mu; see AnnounceCommit
@@ -144,9 +146,18 @@ func (r *RaftTransport) LocalAddr() raft.ServerAddress { return r.localAddr }
 // Close closes the replica's connections and unregisters it from the listener. It waits for any heartbeat in progress,
 // so that the caller may close the log afterward. It is idempotent.
 func (r *RaftTransport) Close() error {
-	err := errors.Join(r.NetworkTransport.Close(), r.stream.Close())
+	err := r.stream.Close()
 	r.serving.Wait()
 	return err
+}
+
+func (r *RaftTransport) isClosed() bool {
+	select {
+	case <-r.stream.conns.closed:
+		return true
+	default:
+		return false
+	}
 }
 
 // dialAddress returns the address that the stream dials for a server.
@@ -154,45 +165,43 @@ func dialAddress(id raft.ServerID, target raft.ServerAddress) raft.ServerAddress
 	return raft.ServerAddress(id) + "|" + target
 }
 
-// AppendEntries implements raft.Transport. It removes entries beyond maxAppendBytes from the request. The leader counts
-// only the entries that remain in the request when the call returns, and sends the rest next.
+// AppendEntries implements raft.Transport. It may send fewer or more entries than Raft has passed, in several requests,
+// and leaves the last request in args. Raft continues after that request. After an error, the caller may retry it.
 func (r *RaftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	args.Entries, _ = splitEntries(args.Entries)
+	if isHeartbeat(raft.RPC{Command: args}) {
+		return r.sendHeartbeat(id, target, args, resp)
+	}
 	args.LeaderCommitIndex = r.cfg.Log.OnDisk(args.LeaderCommitIndex)
-	deadline := time.Now().Add(deadPeerWait)
 	for {
-		sent, committed := time.Now(), r.committedIndex()
-		err := r.appendOnce(id, target, args, resp)
-		if err != nil || !resp.Success || time.Since(r.FollowedAt(id)) >= r.cfg.RepeatInterval/2 {
-			r.repeatCommitIndex(id)
-		}
-		if err == nil {
-			r.recordResponse(id, followerResponse{sentAt: sent, lastLog: resp.LastLog, newerTerm: resp.Term > args.Term})
-			if resp.Success {
-				r.recordProgress(id, args.Term, sent, committed, resp.LastLog)
-			}
-		}
-		if err == nil || !errors.Is(err, syscall.ECONNREFUSED) || time.Now().After(deadline) || r.IsShutdown() {
+		var rest []*raft.Log
+		err := r.observe(id, args.Term, resp, func() (err error) {
+			rest, err = r.appendOnce(id, target, args, resp)
+			return err
+		})
+		// Raft would read the rest from the disk again, so return early only if a commit may be waiting for this response.
+		if err != nil || !resp.Success || len(rest) == 0 || lastIndex(args) > args.LeaderCommitIndex {
 			return err
 		}
-		select {
-		case <-time.After(redialInterval):
-		case <-r.stream.conns.closed:
-			return err
-		}
+		advance(args, rest)
 	}
 }
 
-// splitEntries returns the leading entries that fit in maxAppendBytes (at least one), and the rest.
-func splitEntries(entries []*raft.Log) (first, rest []*raft.Log) {
-	bytes := 0
-	for i, e := range entries {
-		bytes += len(e.Data)
-		if i > 0 && bytes > maxAppendBytes {
-			return entries[:i], entries[i:]
-		}
+// observe runs an AppendEntries RPC outside a pipeline, and records what its outcome says about the follower.
+func (r *RaftTransport) observe(id raft.ServerID, term uint64, resp *raft.AppendEntriesResponse, rpc func() error) error {
+	sent, committed := time.Now(), r.committedIndex()
+	err := rpc()
+	if err != nil || !resp.Success || time.Since(r.FollowedAt(id)) >= r.cfg.RepeatInterval/2 {
+		r.repeatCommitIndex(id)
 	}
-	return entries, nil
+	if err != nil {
+		return err
+	}
+	r.recordGrant(id, term, sent, resp)
+	r.recordResponse(id, followerResponse{term: term, sentAt: sent, lastLog: resp.LastLog, newerTerm: resp.Term > term})
+	if resp.Success {
+		r.recordProgress(id, term, sent, committed, resp.LastLog)
+	}
+	return nil
 }
 
 // AppendEntriesPipeline implements raft.Transport.
@@ -204,29 +213,9 @@ func (r *RaftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Serv
 	return r.openPipeline(id, conn), nil
 }
 
-// RequestVote implements raft.Transport.
-func (r *RaftTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return r.NetworkTransport.RequestVote(id, dialAddress(id, target), args, resp)
-}
-
-// RequestPreVote implements raft.WithPreVote.
-func (r *RaftTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return r.NetworkTransport.RequestPreVote(id, dialAddress(id, target), args, resp)
-}
-
-// InstallSnapshot implements raft.Transport.
-func (r *RaftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	return r.NetworkTransport.InstallSnapshot(id, dialAddress(id, target), args, resp, data)
-}
-
-// TimeoutNow implements raft.Transport.
-func (r *RaftTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return r.NetworkTransport.TimeoutNow(id, dialAddress(id, target), args, resp)
-}
-
 // CanReach reports whether a new connection to a replica succeeds within the timeout.
 func (r *RaftTransport) CanReach(id raft.ServerID, server raft.ServerAddress, timeout time.Duration) bool {
-	conn, err := r.stream.Dial(dialAddress(id, server), timeout)
+	conn, err := r.stream.dial(dialAddress(id, server), timeout)
 	if err != nil {
 		return false
 	}
@@ -239,3 +228,6 @@ func (r *RaftTransport) CanReach(id raft.ServerID, server raft.ServerAddress, ti
 func (r *RaftTransport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte {
 	return []byte(addr)
 }
+
+// DecodePeer implements raft.Transport.
+func (r *RaftTransport) DecodePeer(addr []byte) raft.ServerAddress { return raft.ServerAddress(addr) }

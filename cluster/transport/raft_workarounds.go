@@ -48,7 +48,7 @@ func (r *RaftTransport) handleInstallSnapshot(rpc raft.RPC, s *raft.InstallSnaps
 	resp, err := r.respondIfCovered(s)
 	if err == nil && resp == nil {
 		defer r.appendMu.Unlock()
-		response, err := r.dispatch(rpc, r.queue)
+		response, err := r.installVerified(rpc, s.Size)
 		return handledRPC{response: response}, err
 	}
 	r.appendMu.Unlock()

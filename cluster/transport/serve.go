@@ -37,16 +37,6 @@ const (
 // errUnknownRPC means that a request has an unknown type byte. The connection is then closed.
 var errUnknownRPC = errors.New("unknown Raft RPC type")
 
-// dialOnly is a stream that never gives hashicorp/raft an inbound connection. RaftTransport.accept serves inbound
-// connections instead.
-type dialOnly struct{ *stream }
-
-// Accept implements net.Listener.
-func (d dialOnly) Accept() (net.Conn, error) {
-	<-d.conns.closed
-	return nil, net.ErrClosed
-}
-
 // Consumer implements raft.Transport.
 func (r *RaftTransport) Consumer() <-chan raft.RPC { return r.requests }
 
@@ -168,6 +158,7 @@ func (r *RaftTransport) dispatch(rpc raft.RPC, submit func(raft.RPC) error) (raf
 func (r *RaftTransport) writeResponses(ctx context.Context, conn net.Conn, handled <-chan handledRPC) error {
 	out := bufio.NewWriter(conn)
 	enc := codec.NewEncoder(out, msgpack())
+	var messages messageEncoder
 	for c := range handled {
 		resp, isAppend := c.response.Response.(*raft.AppendEntriesResponse)
 		if c.ackIndex > 0 && (!isAppend || resp.Success) {
@@ -182,7 +173,15 @@ func (r *RaftTransport) writeResponses(ctx context.Context, conn net.Conn, handl
 		if c.response.Error != nil {
 			reason = c.response.Error.Error()
 		}
-		if err := errors.Join(enc.Encode(reason), enc.Encode(c.response.Response), out.Flush()); err != nil {
+		if err := enc.Encode(reason); err != nil {
+			return err
+		}
+		message, err := messages.appendTo(out.AvailableBuffer(), anyResponse, c.response.Response)
+		if err != nil {
+			return err
+		}
+		_, _ = out.Write(message) // Flush returns the error.
+		if err := out.Flush(); err != nil {
 			return err
 		}
 	}
@@ -247,7 +246,7 @@ func readRequest(in *bufio.Reader, dec *codec.Decoder, from *requestReader) (raf
 	default:
 		return raft.RPC{}, fmt.Errorf("%w: %d", errUnknownRPC, kind)
 	}
-	if err := dec.Decode(rpc.Command); err != nil {
+	if err := decodeMessage(in, dec, kind, rpc.Command); err != nil {
 		return raft.RPC{}, err
 	}
 	if snapshot, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stream is one replica's raft.StreamLayer. The address that Raft dials is "replica id|server address".
+// stream holds the connections of one replica. The address that it dials is "replica id|server address".
 type stream struct {
 	t         *Transport
 	group     Group
@@ -18,7 +18,7 @@ type stream struct {
 	conns     *connListener // owns both accepted and dialed connections
 }
 
-var _ raft.StreamLayer = (*stream)(nil)
+var _ net.Listener = (*stream)(nil)
 
 // Accept implements net.Listener.
 func (s *stream) Accept() (net.Conn, error) { return s.conns.Accept() }
@@ -34,15 +34,6 @@ func (s *stream) Close() error {
 	}
 	s.t.mu.Unlock()
 	return s.conns.Close()
-}
-
-// Dial implements raft.StreamLayer.
-func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	conn, err := s.dial(address, timeout)
-	if err != nil {
-		return nil, err
-	}
-	return conn, nil
 }
 
 func (s *stream) dial(address raft.ServerAddress, timeout time.Duration) (*ownedConn, error) {

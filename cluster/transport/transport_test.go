@@ -59,6 +59,7 @@ type syncedLog struct{}
 
 func (syncedLog) OnDisk(index uint64) uint64              { return index }
 func (syncedLog) AwaitSync(<-chan struct{}, uint64) error { return nil }
+func (syncedLog) GetLog(uint64, *raft.Log) error          { return raft.ErrLogNotFound }
 
 // partlySyncedLog is a log whose first five entries are durable.
 type partlySyncedLog struct{ syncedLog }
@@ -346,7 +347,7 @@ func TestAppendIsBounded(t *testing.T) {
 		{[]int{2 * maxAppendBytes, 1}, 1},
 		{[]int{maxAppendBytes - 1, 1, 1}, 2},
 	} {
-		first, rest := splitEntries(entries(tt.sizes...))
+		first, rest := splitEntries(entries(tt.sizes...), maxAppendBytes)
 		require.Len(t, first, tt.want, "%v", tt.sizes)
 		require.Len(t, rest, len(tt.sizes)-tt.want, "%v", tt.sizes)
 	}

@@ -20,6 +20,7 @@ type Leader interface {
 // Log is a Leader's access to its machine. It must be safe for concurrent use.
 type Log[M Machine] interface {
 	// Ready returns nil if this replica leads the shard and has applied everything that earlier leaders committed.
+	// It may wait briefly for the renewal of the lease.
 	Ready() error
 	// Read calls f with this replica's applied state. f must not block, and must not keep the machine, which a snapshot
 	// may replace.
@@ -45,7 +46,7 @@ type StepLog[M Stepper] interface {
 type Partitions interface {
 	// Number returns the shard's number.
 	Number() uint32
-	// Ends fails like Log.Ready, and with MOVED unless the shard holds the partition.
+	// Ends fails like Log.Ready, and with MOVED unless the shard holds the partition. It does not wait for the lease.
 	Ends(partitionID uint64) (highWatermark, lastStable int64, err error)
 	// Watch sends a non-blocking signal to changed whenever the result of Ends may have changed, until stop is called.
 	Watch(partitionIDs []uint64, changed chan<- struct{}) (stop func())

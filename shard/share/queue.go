@@ -71,6 +71,7 @@ type draft struct {
 // do calls f under the queue's lock, with a current draft and conditions. It fails unless the leader holds its lease and
 // serves the share partition.
 func (q *queue) do(f func() error) error {
+	_ = q.term.cfg.Log.Ready() // Wait for a late renewal of the lease outside the lock. refreshLocked reports a failure.
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if err := q.refreshLocked(); err != nil {

@@ -3,10 +3,11 @@ package classic
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/streamhouse/streamhouse/internal/iomutex"
 )
 
 // MemberRef identifies the member that sends a request.
@@ -77,13 +78,13 @@ type Coordinator struct {
 	store Store
 	log   *slog.Logger
 
-	mu     sync.Mutex
+	mu     iomutex.Mutex         // held while Store.Ready waits for the lease
 	groups map[string]*liveGroup // guarded by mu
 }
 
 // NewCoordinator returns a coordinator without groups.
 func NewCoordinator(s Store, log *slog.Logger) *Coordinator {
-	return &Coordinator{store: s, log: log, groups: make(map[string]*liveGroup)}
+	return &Coordinator{store: s, log: log, mu: iomutex.New(), groups: make(map[string]*liveGroup)}
 }
 
 // Start loads the latest stored generation of each group. Call it when this replica becomes the leader.
