@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/streamhouse/streamhouse/internal/abandon"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
@@ -111,6 +113,12 @@ func (s *Shard) awaitAppend(ctx context.Context, r *request, batches []AppendBat
 // waitDurable waits until all stored batches are in the manifest. For a duplicate, it waits for the original batch.
 func (s *Shard) waitDurable(ctx context.Context, batches []AppendBatch, results []AppendResult) error {
 	defer s.requestUpload(ctx)()
+	if !slices.ContainsFunc(batches, func(b AppendBatch) bool { return b.Data.ProducerID() < 0 }) {
+		// A deposed leader may never learn of the upload, and the new leader recognizes a retry.
+		var stop func()
+		ctx, stop = abandon.When(ctx, func() bool { return !s.replica.IsLeader() })
+		defer stop()
+	}
 	for i, r := range results {
 		var end int64
 		switch r.Reason {

@@ -13,6 +13,9 @@ import (
 
 // runLeadership starts and stops the leader's tasks as leadership changes, until ctx is done.
 func (s *Shard) runLeadership(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { releaseWhenDeposed(ctx, s.replica.IsLeader, s.proposer, s.fsm.wakeWatchers) })
 	stop := func() {}
 	defer func() { stop() }()
 	for {
@@ -27,6 +30,25 @@ func (s *Shard) runLeadership(ctx context.Context) {
 			} else {
 				s.fsm.wakeWatchers() // waiting readers must move to the new leader
 			}
+		}
+	}
+}
+
+// deposedCheckInterval is how often a replica checks whether requests still wait for it although it no longer leads.
+const deposedCheckInterval = 500 * time.Millisecond
+
+// releaseWhenDeposed ends the waits of writers, and calls wakeReaders, once leads has been false for two checks. Raft
+// normally does both before that, but not while its loop is stuck, for example on a frozen disk. It runs until ctx is done.
+func releaseWhenDeposed(ctx context.Context, leads func() bool, p *proposer, wakeReaders func()) {
+	for checks := 0; pause.For(ctx, pause.Aligned(deposedCheckInterval)) == nil; {
+		if checks++; leads() {
+			checks = 0
+		}
+		if checks >= 2 {
+			p.abandon()
+		}
+		if checks == 2 {
+			wakeReaders()
 		}
 	}
 }

@@ -41,9 +41,10 @@ type request struct {
 	counts     []batchCounts  // copied for the metrics, because the caller may reuse batches before the entry commits
 	single     [1]batchCounts // backing array of counts, which saves an allocation for a single batch
 	bytes      int
-	span       trace.Span    // the append span
-	proposedAt time.Time     // when the entry was proposed; set only if span is recording
-	done       chan struct{} // closed when results or err are set
+	span       trace.Span      // the append span
+	proposedAt time.Time       // when the entry was proposed; set only if span is recording
+	done       chan struct{}   // closed when results or err are set
+	deposed    <-chan struct{} // closed by abandon
 	results    []AppendResult
 	err        error
 	// onFinish is set if no caller waits for the request. Queueing such a request does not wake the proposer.
@@ -85,6 +86,8 @@ type proposer struct {
 	queue  []*request
 	closed bool
 	wake   chan struct{}
+	// deposed is shared by the requests since the last call of abandon, and is nil if there are none.
+	deposed chan struct{}
 	// holds has the partitions whose batches are not queued, because they are moving. holding is set if it has any.
 	holds   map[uint64]*hold
 	holding atomic.Bool
@@ -123,21 +126,37 @@ func newStepRequest(st *metav1.ShardStep, batches []AppendBatch) (*request, erro
 }
 
 // wait returns the results of a request. If ctx is done while the request is still queued, wait withdraws it and
-// nothing is written. If the request has already been proposed, wait returns ErrUnknownOutcome.
+// nothing is written. If the request has already been proposed, wait returns ErrUnknownOutcome. The same applies after
+// abandon.
 func (p *proposer) wait(ctx context.Context, r *request) ([]AppendResult, error) {
+	cause := raft.ErrLeadershipLost
 	select {
 	case <-r.done:
 		return r.results, r.err
 	case <-ctx.Done():
+		if cause = ctx.Err(); p.withdraw(r) {
+			return nil, cause
+		}
+	case <-r.deposed:
 		if p.withdraw(r) {
-			return nil, ctx.Err()
+			return nil, &NotLeaderError{}
 		}
 	}
 	select {
 	case <-r.done:
 		return r.results, r.err
 	default:
-		return nil, errors.Join(ErrUnknownOutcome, ctx.Err())
+		return nil, errors.Join(ErrUnknownOutcome, cause)
+	}
+}
+
+// abandon ends the waits for all requests so far.
+func (p *proposer) abandon() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.deposed != nil {
+		close(p.deposed)
+		p.deposed = nil
 	}
 }
 
@@ -151,6 +170,10 @@ func (p *proposer) enqueue(r *request, writes []AppendBatch) error {
 	if ids := p.heldLocked(writes); len(ids) > 0 {
 		return newMovedError(ids)
 	}
+	if p.deposed == nil {
+		p.deposed = make(chan struct{})
+	}
+	r.deposed = p.deposed
 	p.queue = append(p.queue, r)
 	if r.onFinish == nil {
 		signal(p.wake)

@@ -79,7 +79,7 @@ func (g *Group) runRounds(ctx context.Context) {
 		if r == nil {
 			continue
 		}
-		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		attemptCtx, cancel := g.attemptContext(ctx)
 		r.index, r.err = g.readIndexOnce(attemptCtx)
 		cancel()
 		close(r.done)

@@ -17,7 +17,7 @@ var (
 	// ErrNotLeader means that this replica is not the leader. Nothing was written.
 	ErrNotLeader = reason.Sentinel(reason.NotLeader, "not the leader of the metadata group")
 	// ErrNoLeader means that no leader was found in time. Nothing was written.
-	ErrNoLeader = reason.Sentinel(reason.NoLeader, "the metadata group has no leader")
+	ErrNoLeader = reason.Sentinel(reason.NoLeader, "the metadata group has no leader that this node can reach")
 	// ErrOutcomeUnknown means that a command may or may not have been written.
 	ErrOutcomeUnknown = reason.Sentinel(reason.OutcomeUnknown, "outcome of the metadata command is unknown")
 	// ErrClosed means that the group is closed.

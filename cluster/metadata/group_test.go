@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -415,5 +416,23 @@ streamhouse_shards 6
 # TYPE streamhouse_topics_total gauge
 streamhouse_topics_total 1
 `), "streamhouse_topics_total", "streamhouse_shards", "streamhouse_partitions_total"))
+	})
+}
+
+func TestRequestsLeaveReplacedLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, nodes := newCluster(t, 3, nil)
+		propose(t, nodes[1], initCluster())
+		nodes[0].unresponsive.Store(true)
+		ctx, errs := withTimeout(t, attemptTimeout), make(chan error, 2)
+		go func() { errs <- nodes[1].group.Barrier(ctx) }()
+		go func() {
+			_, err := nodes[1].group.Propose(ctx, registerNode("m"))
+			errs <- err
+		}()
+		synctest.Wait()
+		require.NoError(t, nodes[0].group.Replica().TransferTo(ctx, nodes[2].replicaID()))
+		require.NoError(t, errors.Join(<-errs, <-errs))
 	})
 }

@@ -55,6 +55,8 @@ type testNode struct {
 	done      chan struct{}
 	fatal     atomic.Pointer[error]
 	change    func(*Config)
+	// unresponsive makes the RPCs to this node hang.
+	unresponsive atomic.Bool
 }
 
 func (n *testNode) replicaID() string { return n.id + "/01JTESTREPLICA0000000000000" }
@@ -177,16 +179,20 @@ type fakeClient struct {
 	nodeID  string
 }
 
-func (f *fakeClient) group() (*Group, error) {
+func (f *fakeClient) group(ctx context.Context) (*Group, error) {
 	n, ok := f.cluster.node(f.nodeID)
 	if !ok {
 		return nil, status.Error(codes.Unavailable, "connection refused")
+	}
+	if n.unresponsive.Load() {
+		<-ctx.Done()
+		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 	return n.group, nil
 }
 
 func (f *fakeClient) ProposeMetadata(ctx context.Context, req *nodev1.ProposeMetadataRequest, _ ...grpc.CallOption) (*nodev1.ProposeMetadataResponse, error) {
-	g, err := f.group()
+	g, err := f.group(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +204,7 @@ func (f *fakeClient) ProposeMetadata(ctx context.Context, req *nodev1.ProposeMet
 }
 
 func (f *fakeClient) ReadMetadataIndex(ctx context.Context, _ *nodev1.ReadMetadataIndexRequest, _ ...grpc.CallOption) (*nodev1.ReadMetadataIndexResponse, error) {
-	g, err := f.group()
+	g, err := f.group(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/abandon"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -115,7 +116,7 @@ func (g *Group) retry(ctx context.Context, try func(context.Context) error) erro
 	maybeWritten := false
 	backoff := pause.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for {
-		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		attemptCtx, cancel := g.attemptContext(ctx)
 		err := try(attemptCtx)
 		cancel()
 		if err == nil {
@@ -137,6 +138,18 @@ func (g *Group) retry(ctx context.Context, try func(context.Context) error) erro
 			return errors.Join(ErrClosed, retriesExhausted(ctx, maybeWritten, err))
 		}
 	}
+}
+
+// attemptContext returns the context of one attempt. It ends early if another node becomes the leader, because a sick
+// former leader may never respond.
+func (g *Group) attemptContext(ctx context.Context) (_ context.Context, cancel func()) {
+	before, _ := g.Leader()
+	ctx, cancelTimeout := context.WithTimeout(ctx, attemptTimeout)
+	ctx, stop := abandon.When(ctx, func() bool {
+		leader, ok := g.Leader()
+		return ok && leader != before
+	})
+	return ctx, func() { stop(); cancelTimeout() }
 }
 
 // retriesExhausted returns the error for a call that has run out of time.

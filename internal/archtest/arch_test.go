@@ -33,6 +33,7 @@ var areas = []area{
 	{"internal/tracing", 0},
 	{"internal/lru", 0},
 	{"internal/pause", 0},
+	{"internal/abandon", 1},
 	{"internal/persistent", 0},
 	{"internal/units", 0},
 	{"internal/ranges", 0},
