@@ -62,7 +62,7 @@ func (n *Node) startShards(ctx context.Context, st *stack) error {
 func (n *Node) startBroker(ctx context.Context, st *stack) error {
 	n.groups = host.NewReplicas(n.group.Replica(), n.shards, n.group.View)
 	router, err := routing.New(routing.Config{
-		NodeID: n.cfg.NodeID, View: n.group.View, Replicas: n.shards, Peers: n.peers, TracerProvider: n.tracing.Provider(),
+		NodeID: n.cfg.NodeID, View: n.group.View, Replicas: n.shards, Peers: n.peers, Fitness: n.gossip.Fitness, TracerProvider: n.tracing.Provider(),
 	})
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (n *Node) startGRPC(ctx context.Context, st *stack) error {
 		Replicas: n.shards, Groups: n.groups, Metadata: n.group, Joiner: n.member.Joiner(), Digests: n.scrubber, Report: n.reporter.Report,
 		MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes, Logger: n.log,
 		Lag: n.admin.LagMonitor(), ServeKafka: n.forwardedKafka(), TracerProvider: n.tracing.Provider(), Registerer: n.reg,
-		Events: &n.events, Sampler: n.sampler, Balancer: n.balancer, Mirrors: n.mirrors,
+		Events: &n.events, Sampler: n.sampler, Balancer: n.balancer, Mirrors: n.mirrors, Peers: n.peers,
 	})
 	if err != nil {
 		return err

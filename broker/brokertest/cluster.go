@@ -4,6 +4,7 @@ package brokertest
 
 import (
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/buffers"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/record"
@@ -29,6 +31,7 @@ type Cluster struct {
 	History *History
 	Router  *routing.Router
 
+	faults       sync.Map // fitness.Causes by node id
 	queues       routing.QueueNode
 	fencing      atomic.Bool  // set while Fence runs a move
 	transactions atomic.Int32 // numbers the transactions of Script
@@ -55,9 +58,21 @@ func NewCluster(t *testing.T, replicas bool) *Cluster {
 		}
 	}
 	var err error
-	c.Router, err = routing.New(routing.Config{NodeID: "n1", View: c.Meta.View, Replicas: c.Local, Peers: c.Peers})
+	c.Router, err = routing.New(routing.Config{NodeID: "n1", View: c.Meta.View, Replicas: c.Local, Peers: c.Peers, Fitness: c.Fitness})
 	require.NoError(t, err)
 	return c
+}
+
+// SetFaults replaces the faults that a node announces.
+func (c *Cluster) SetFaults(nodeID string, faults ...fitness.Cause) {
+	c.faults.Store(nodeID, fitness.Of(faults...))
+}
+
+// Fitness returns what a node announces.
+func (c *Cluster) Fitness(nodeID string) fitness.State {
+	stored, _ := c.faults.Load(nodeID)
+	faults, _ := stored.(fitness.Causes)
+	return fitness.State{Known: nodeID != "", Faults: faults}
 }
 
 // Status returns the replica status of a node that has only a metadata replica. The metadata group's configuration

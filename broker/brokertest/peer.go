@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -21,6 +22,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
@@ -46,9 +48,13 @@ type Peer struct {
 
 	Node   string
 	Shards map[uint32]*Replica
-	Down   bool
+	// Reaches holds the nodes to which this one can relay a query. It is empty at first.
+	Reaches Peers
+	Down    bool
 	// Stalled makes GetHighWatermark, ProbePartitions, GetUsage, GetReplica and GetReplicas hang.
 	Stalled bool
+	// Delay is added to each request.
+	Delay time.Duration
 	// Frozen makes all requests hang.
 	Frozen atomic.Bool
 	// ExtraServers lists the servers that each Raft group has in addition to n1 and n2.
@@ -71,7 +77,7 @@ type Peer struct {
 
 // NewPeer returns a node without replicas.
 func NewPeer(node string) *Peer {
-	p := &Peer{Node: node, Shards: make(map[uint32]*Replica)}
+	p := &Peer{Node: node, Shards: make(map[uint32]*Replica), Reaches: make(Peers)}
 	s, err := routing.NewServer(p.ServerConfig())
 	if err != nil {
 		panic(err) // unreachable: the config is complete
@@ -83,7 +89,7 @@ func NewPeer(node string) *Peer {
 
 // ServerConfig returns the configuration of the node's NodeService.
 func (p *Peer) ServerConfig() routing.ServerConfig {
-	return routing.ServerConfig{Replicas: p, Groups: groups{p}, Metadata: noMetadata{}, Joiner: noMetadata{}, Digests: noMetadata{}}
+	return routing.ServerConfig{Replicas: p, Groups: groups{p}, Metadata: noMetadata{}, Joiner: noMetadata{}, Digests: noMetadata{}, Peers: p.Reaches}
 }
 
 // RegisterService implements grpc.ServiceRegistrar.
@@ -141,6 +147,9 @@ func (p *Peer) Invoke(ctx context.Context, method string, req, res any, opts ...
 	}
 	if p.Frozen.Load() || p.Stalled && (name == "GetReplica" || name == "GetReplicas" || name == "GetHighWatermark" || name == "ProbePartitions" || name == "GetUsage") {
 		<-ctx.Done()
+	}
+	if p.Delay > 0 {
+		_ = pause.For(ctx, p.Delay) // ctx is checked below
 	}
 	if slices.Contains(p.Unimplemented, name) {
 		return status.Error(codes.Unimplemented, "unknown method "+name)

@@ -18,7 +18,7 @@ type PartitionInfo struct {
 	*fsm.Partition
 	// Leader is the node that leads the partition's shard, or "" if it is unknown.
 	Leader string
-	// LeaderEpoch increases with every new leader, even across a cluster recovery. It is -1 if the leader is unknown.
+	// LeaderEpoch increases with every new leader, even across a cluster recovery. It is -1 if the term is unknown.
 	LeaderEpoch int32
 	// Replicas lists the nodes that are assigned a replica.
 	Replicas []string
@@ -52,7 +52,7 @@ func (l *Locator) DescribeTopics(ctx context.Context, topics []*fsm.Topic) []*To
 
 // leaderEpoch converts a leader's Raft term to a Kafka leader epoch.
 func leaderEpoch(view *fsm.View, p *fsm.Partition, leader routing.LeaderInfo) int32 {
-	if leader.NodeID == "" {
+	if leader.Term == 0 {
 		return -1
 	}
 	return view.LeaderEpoch(p, leader.Term)

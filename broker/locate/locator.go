@@ -39,6 +39,20 @@ func New(nodeID string, meta Metadata, authorizer *auth.Authorizer, router *rout
 // Alive reports whether this node considers another node to be up and not leaving.
 func (l *Locator) Alive(nodeID string) bool { return l.alive(nodeID) }
 
+// Healthy reports whether a node is alive and known to have no fault that affects its clients.
+func (l *Locator) Healthy(nodeID string) bool { return l.alive(nodeID) && l.router.Healthy(nodeID) }
+
+// Avoided reports whether a node is sick, and clients are better served by the others.
+func (l *Locator) Avoided(nodeID string) bool { return l.router.Avoided(nodeID) }
+
+// SelfAvoided reports whether this node is avoided.
+func (l *Locator) SelfAvoided() bool { return l.Avoided(l.nodeID) }
+
+// Dispensable reports whether a node is avoided and leads no shard, so that no client needs it.
+func (l *Locator) Dispensable(nodeID string) bool {
+	return l.Avoided(nodeID) && !l.router.MayLead(nodeID)
+}
+
 // IsHidden reports whether a resource must be omitted from lists for this caller.
 func (l *Locator) IsHidden(ctx context.Context, r access.Resource) bool {
 	return !l.auth.Allows(ctx, access.Describe, r)

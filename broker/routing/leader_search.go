@@ -3,22 +3,11 @@ package routing
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
 )
-
-// LeaderInfo describes the leader of a shard.
-type LeaderInfo struct {
-	// NodeID is "" if the leader is unknown.
-	NodeID string
-	Term   uint64
-	// InSync lists the ids of the replicas that the leader considers in sync. It is empty if the leader runs an older
-	// release.
-	InSync []string
-}
 
 // findLeader returns the target for the next attempt. It prefers hint, which comes from the previous response, and then
 // the leader that the local replica knows. A node without a replica queries other nodes.
@@ -44,55 +33,12 @@ func (r *Router) leaderFromPeers(ctx context.Context, shard uint32) (nodeID stri
 	return nodeID
 }
 
-// LiveLeader returns a shard's leader after confirming that the leader is up and still leads. Use it when a client will
-// connect to the returned node, because a client that is sent to a dead node can take seconds to refresh its metadata.
-// LiveLeader waits up to electionWait for an election to finish.
-func (r *Router) LiveLeader(ctx context.Context, shard uint32) LeaderInfo {
-	started, timeout := time.Now(), electionWait
-	if r.leaders.lastWaitTimedOut(shard) {
-		timeout = shortElectionWait
+// presumedLeader returns the node that leads a shard according to the local replica or else the cache, or "".
+func (r *Router) presumedLeader(shard uint32) (nodeID string) {
+	if nodeID = fsm.NodeOf(r.knownLeader(shard)); nodeID == "" {
+		nodeID, _ = r.leaders.get(shard)
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	tick := time.NewTicker(leaderPollInterval)
-	defer tick.Stop()
-	for {
-		if leader := r.confirmLeader(ctx, shard); leader.NodeID != "" {
-			r.leaders.recordWait(shard, false)
-			return leader
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			if time.Since(started) >= electionWait {
-				r.leaders.recordWait(shard, true)
-			}
-			return LeaderInfo{}
-		}
-	}
-}
-
-// confirmLeader asks the presumed leader whether it still leads the shard. Without that confirmation, it returns the
-// zero value.
-func (r *Router) confirmLeader(ctx context.Context, shard uint32) LeaderInfo {
-	if local, ok := r.cfg.Replicas.Local(shard); ok {
-		if term := local.LedTerm(); term > 0 {
-			return LeaderInfo{r.cfg.NodeID, term, local.InSync()}
-		}
-	}
-	nodeID := fsm.NodeOf(r.knownLeader(shard))
-	if nodeID == "" {
-		nodeID = r.leaderFromPeers(ctx, shard)
-	}
-	if nodeID == "" || nodeID == r.cfg.NodeID {
-		return LeaderInfo{}
-	}
-	s := r.Status(ctx, nodeID, transport.Shard(shard))
-	if !s.Leads() {
-		r.leaders.forget(shard)
-		return LeaderInfo{}
-	}
-	return LeaderInfo{nodeID, s.Term, s.InSync}
+	return nodeID
 }
 
 // search queries the shard's replicas on other nodes concurrently, picks the leader with replica.FindLeader, and caches

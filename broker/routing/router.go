@@ -7,6 +7,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 	"github.com/streamhouse/streamhouse/internal/tracing"
 )
 
@@ -16,11 +17,12 @@ const (
 	// electionWait is how long LiveLeader waits for an election.
 	electionWait = 2 * time.Second
 	// shortElectionWait applies instead of electionWait after a wait has timed out, because clients keep asking for the
-	// leader and their other requests are blocked while they wait.
+	// leader and their other requests are blocked while they wait. It is extended until a replica has responded or all
+	// queries have failed, or a node on a slow link would never find the leader again.
 	shortElectionWait = 100 * time.Millisecond
 )
 
-// Config configures a Router. All fields except TracerProvider are required.
+// Config configures a Router. All fields except Fitness and TracerProvider are required.
 type Config struct {
 	// NodeID is the id of this node.
 	NodeID string
@@ -29,6 +31,8 @@ type Config struct {
 	// Replicas finds this node's replicas.
 	Replicas Replicas
 	Peers    Peers
+	// Fitness returns what a node announces about its faults.
+	Fitness func(nodeID string) fitness.State
 	// TracerProvider creates the spans of forwarded writes.
 	TracerProvider trace.TracerProvider
 }
@@ -61,6 +65,9 @@ type Router struct {
 func New(cfg Config) (*Router, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
+	}
+	if cfg.Fitness == nil {
+		cfg.Fitness = func(string) fitness.State { return fitness.State{} }
 	}
 	return &Router{
 		cfg: cfg, leaders: newLeaderCache(), tracer: tracing.New(cfg.TracerProvider),

@@ -64,6 +64,8 @@ type ServerConfig struct {
 	Metadata MetadataGroup
 	Joiner   Joiner
 	Digests  Digests
+	// Peers relays status queries to leaders. If it is nil, a replica responds with its own status.
+	Peers Peers
 	// Report returns this node's report; see host.Reporter. It may be nil.
 	Report func(ctx context.Context) *NodeReport
 	// Lag describes the consumer groups that this node coordinates. If it is nil, requests for them fail.

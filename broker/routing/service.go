@@ -8,8 +8,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
-// service implements NodeService. It uses only this node's replicas and never forwards a request. Handlers may return a
-// response together with an error, because gRPC and the callers on this node then discard the response.
+// service implements NodeService. It uses only this node's replicas and forwards no request but GetReplica. Handlers
+// may return a response together with an error, because gRPC and the callers on this node then discard the response.
 //
 // Each handler is in the file of its caller. This file has those whose callers are in other packages.
 type service struct {

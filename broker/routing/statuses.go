@@ -11,6 +11,7 @@ import (
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/fsm"
 )
 
 // fallbackConcurrency limits the concurrent queries to a node that does not support GetReplicas.
@@ -69,7 +70,11 @@ func (s *service) GetReplicas(_ context.Context, req *nodev1.GetReplicasRequest)
 
 // Status queries another node for the status of its replica of a Raft group. It returns nil if the query fails.
 func (r *Router) Status(ctx context.Context, nodeID string, g transport.Group) *replica.Status {
-	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetReplicaRequest{Group: groupToProto(g)}, nodev1.NodeServiceClient.GetReplica)
+	return r.queryStatus(ctx, nodeID, &nodev1.GetReplicaRequest{Group: groupToProto(g)})
+}
+
+func (r *Router) queryStatus(ctx context.Context, nodeID string, req *nodev1.GetReplicaRequest) *replica.Status {
+	res, err := query(ctx, r, nodeID, QueryTimeout, req, nodev1.NodeServiceClient.GetReplica)
 	if err != nil {
 		return nil
 	}
@@ -77,10 +82,17 @@ func (r *Router) Status(ctx context.Context, nodeID string, g transport.Group) *
 }
 
 // GetReplica implements nodev1.NodeServiceServer.
-func (s *service) GetReplica(_ context.Context, req *nodev1.GetReplicaRequest) (*nodev1.GetReplicaResponse, error) {
+func (s *service) GetReplica(ctx context.Context, req *nodev1.GetReplicaRequest) (*nodev1.GetReplicaResponse, error) {
 	status, err := s.cfg.Groups.Status(groupFromProto(req.GetGroup()))
 	if err != nil {
 		return nil, err
+	}
+	if req.GetRelayToLeader() && s.cfg.Peers != nil && status.LeaderReplicaID != "" && !status.Leads() {
+		if leader, err := s.cfg.Peers.Client(fsm.NodeOf(status.LeaderReplicaID)); err == nil {
+			if res, err := leader.GetReplica(ctx, &nodev1.GetReplicaRequest{Group: req.GetGroup()}); err == nil {
+				return res, nil
+			}
+		}
 	}
 	res := status.Proto()
 	res.TimeMs = time.Now().UnixMilli()

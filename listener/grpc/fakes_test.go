@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker"
 	"github.com/streamhouse/streamhouse/broker/brokertest"
 	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -62,6 +63,8 @@ type cluster struct {
 	broker *broker.Broker
 	server *Server
 	reg    *prometheus.Registry
+
+	setFaults func(nodeID string, faults ...fitness.Cause)
 }
 
 // singlePeer reaches every node through the same connection.
@@ -76,7 +79,7 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	for _, s := range f.Shards {
 		s.LeaderID = "n2/r"
 	}
-	c := &cluster{meta: f.Meta, shard: f.Shards[0], reg: prometheus.NewPedanticRegistry()}
+	c := &cluster{meta: f.Meta, shard: f.Shards[0], setFaults: f.SetFaults, reg: prometheus.NewPedanticRegistry()}
 	ns, err := routing.NewServer(f.Peers["n2"].ServerConfig())
 	require.NoError(t, err)
 	nodeGRPC := grpc.NewServer(ns.Options()...)
@@ -84,7 +87,7 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	c.node = nodev1.NewNodeServiceClient(listen(t, nodeGRPC, unwrapped))
 	t.Cleanup(ns.EndPolls)
 
-	router, err := routing.New(routing.Config{NodeID: "n1", View: f.Meta.View, Replicas: f.Local, Peers: singlePeer{c.node}})
+	router, err := routing.New(routing.Config{NodeID: "n1", View: f.Meta.View, Replicas: f.Local, Peers: singlePeer{c.node}, Fitness: f.Fitness})
 	require.NoError(t, err)
 	c.broker, err = broker.New(broker.Config{
 		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: router, History: f.History,

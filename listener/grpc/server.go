@@ -83,7 +83,7 @@ func NewServer(cfg Config) (*Server, error) {
 	s.options = []grpc.ServerOption{
 		grpc.InitialWindowSize(streamWindowBytes), grpc.InitialConnWindowSize(connWindowBytes),
 		grpc.MaxRecvMsgSize(s.maxMessageBytes), g.Codec(), grpc.InTapHandle(counter.tap(g, admit)),
-		grpc.ChainUnaryInterceptor(counter.unary, g.Unary), grpc.ChainStreamInterceptor(counter.stream, admit.stream, g.Stream),
+		grpc.ChainUnaryInterceptor(s.service.markUnfit, counter.unary, g.Unary), grpc.ChainStreamInterceptor(counter.stream, admit.stream, g.Stream),
 	}
 	if cfg.TracerProvider != nil {
 		s.options = append([]grpc.ServerOption{grpc.ChainUnaryInterceptor(tracing.UnaryServer(cfg.TracerProvider, untracedMethods...))}, s.options...)

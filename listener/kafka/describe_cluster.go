@@ -34,7 +34,7 @@ func (c *requestContext) describeCluster(ctx context.Context, r *kmsg.DescribeCl
 	}
 	view := c.broker.View()
 	nodes := c.endpoints(view)
-	res.ClusterID, res.ControllerID = view.ClusterID(), nodes[c.cfg.NodeID].number
+	res.ClusterID, res.ControllerID = view.ClusterID(), nodes[c.controller(nodes)].number
 	for _, id := range sortedKeys(nodes) {
 		e, fenced := nodes[id], c.isFenced(id)
 		if !fenced || r.IncludeFencedBrokers {

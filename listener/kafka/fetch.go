@@ -118,17 +118,17 @@ func (c *requestContext) planReads(ctx context.Context, r *kmsg.FetchRequest, re
 }
 
 // zoneRouting reports whether this node is in the client's zone. If it is not, zoneNodes lists the live nodes in the
-// client's zone that expose the listener on which the request arrived.
+// client's zone that expose the listener on which the request arrived. An avoided node counts as in no zone.
 func (c *requestContext) zoneRouting(view *fsm.View, rack string) (inZone bool, zoneNodes []string) {
 	if rack == "" {
 		return false, nil
 	}
-	if n, ok := view.Node(c.cfg.NodeID); ok && n.Zone == rack {
+	if n, ok := view.Node(c.cfg.NodeID); ok && n.Zone == rack && !c.locator.SelfAvoided() {
 		return true, nil
 	}
 	nodes := c.endpoints(view)
 	for _, id := range sortedKeys(nodes) {
-		if zone := nodes[id].rack; zone != nil && *zone == rack && c.locator.Alive(id) {
+		if zone := nodes[id].rack; zone != nil && *zone == rack && c.locator.Alive(id) && !c.locator.Avoided(id) {
 			zoneNodes = append(zoneNodes, id)
 		}
 	}

@@ -204,7 +204,7 @@ func (c *requestContext) route(ctx context.Context, a api, req kmsg.Request) (km
 		c.forwarding.record(slot, key, true)
 		return res, nil
 	}
-	if c.forwarding.shouldForward(slot, key) {
+	if c.forwarding.shouldForward(slot, key) && !c.locator.SelfAvoided() { // Forwarding would keep the members on a sick node.
 		forwarded, err := c.forward(ctx, slot, a, req)
 		if err == nil {
 			c.forwardMetrics.succeeded.Inc()

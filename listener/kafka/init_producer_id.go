@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/internal/abandon"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
@@ -20,6 +21,8 @@ func (c *requestContext) initProducerID(ctx context.Context, r *kmsg.InitProduce
 		return res, nil
 	}
 	res.ProducerID, res.ProducerEpoch = -1, -1
+	ctx, stop := abandon.When(ctx, c.locator.SelfAvoided) // A sick node may never apply its new block of ids.
+	defer stop()
 	id, _, err := c.broker.InitProducer(ctx, 0, 0)
 	switch {
 	case err == nil:

@@ -14,13 +14,12 @@ import (
 // metadata handles Metadata v0-v13 (KIP-430, KIP-516, KIP-1102).
 //
 // Deviations from Apache Kafka:
-//   - Every node reports itself as the controller, because any node accepts administrative requests.
+//   - A healthy node reports itself as the controller, because any node accepts administrative requests.
 //   - Topic ids are also accepted in v10 and v11, and a request may mix names and ids.
 func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrMetadataResponse()
 	view := c.broker.View()
 	nodes := c.endpoints(view)
-	res.ClusterID, res.ControllerID = new(view.ClusterID()), nodes[c.cfg.NodeID].number
 	if r.Topics == nil || r.Version == 0 && len(r.Topics) == 0 {
 		topics, err := c.admin.VisibleTopics(ctx)
 		if err != nil {
@@ -45,7 +44,8 @@ func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) 
 	if slices.ContainsFunc(res.Topics, lacksLeader) {
 		c.leaderless.Inc() // The client now sends nothing to that partition, so no other request fails.
 	}
-	res.Brokers = c.brokers(nodes, res.Topics)
+	res.ClusterID, res.ControllerID = new(view.ClusterID()), nodes[c.controller(nodes)].number
+	res.Brokers = c.brokers(nodes, res)
 	if r.IncludeClusterAuthorizedOperations {
 		res.AuthorizedOperations = c.authorizedOperations(ctx, access.Cluster)
 	}
@@ -111,19 +111,31 @@ func (c *requestContext) isFenced(id string) bool {
 	return id != c.cfg.NodeID && !c.locator.Alive(id) && !c.locator.Outdated()
 }
 
-// brokers returns the nodes that are not fenced. It also includes the leaders of the given topics, because clients fail
-// on a leader that is not in the list.
-func (c *requestContext) brokers(nodes map[string]endpoint, topics []kmsg.MetadataResponseTopic) []kmsg.MetadataResponseBroker {
-	isLeader := make(map[int32]bool)
-	for i := range topics {
-		for j := range topics[i].Partitions {
-			isLeader[topics[i].Partitions[j].Leader] = true
+// controller returns the node to which clients should send administrative requests.
+func (c *requestContext) controller(nodes map[string]endpoint) string {
+	if c.locator.SelfAvoided() {
+		for _, id := range sortedKeys(nodes) {
+			if c.locator.Healthy(id) {
+				return id
+			}
+		}
+	}
+	return c.cfg.NodeID
+}
+
+// brokers returns the nodes that are neither fenced nor dispensable, because clients request metadata and producer ids
+// from any listed node. It also includes the controller and the leaders in res, because clients fail without them.
+func (c *requestContext) brokers(nodes map[string]endpoint, res *kmsg.MetadataResponse) []kmsg.MetadataResponseBroker {
+	needed := map[int32]bool{res.ControllerID: true}
+	for i := range res.Topics {
+		for j := range res.Topics[i].Partitions {
+			needed[res.Topics[i].Partitions[j].Leader] = true
 		}
 	}
 	var all []kmsg.MetadataResponseBroker
 	for _, id := range sortedKeys(nodes) {
 		e := nodes[id]
-		if isLeader[e.number] || !c.isFenced(id) {
+		if needed[e.number] || !c.isFenced(id) && !c.locator.Dispensable(id) {
 			b := kmsg.NewMetadataResponseBroker()
 			b.NodeID, b.Host, b.Port, b.Rack = e.number, e.host, e.port, e.rack
 			all = append(all, b)

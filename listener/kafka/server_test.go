@@ -140,12 +140,12 @@ func TestMetadataOmitsDeadNodes(t *testing.T) {
 	f.deadNode = "n3"
 	c := &requestContext{Server: f.Server}
 	nodes := map[string]endpoint{"n1": {number: 1}, "n2": {number: 2}, "n3": {number: 3}}
-	require.Len(t, c.brokers(nodes, nil), 2)
+	require.Len(t, c.brokers(nodes, &kmsg.MetadataResponse{}), 2)
 	topic := kmsg.MetadataResponseTopic{Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: 3}}}
-	require.Len(t, c.brokers(nodes, []kmsg.MetadataResponseTopic{topic}), 3)
+	require.Len(t, c.brokers(nodes, &kmsg.MetadataResponse{Topics: []kmsg.MetadataResponseTopic{topic}}), 3)
 
 	f.Meta.LeaderID = ""
-	require.Len(t, c.brokers(nodes, nil), 3, "a node that may be cut off cannot tell which nodes are dead")
+	require.Len(t, c.brokers(nodes, &kmsg.MetadataResponse{}), 3, "a node that may be cut off cannot tell which nodes are dead")
 }
 
 // Clients that announce large requests and then stall cannot exceed the memory limit, and eventually time out.

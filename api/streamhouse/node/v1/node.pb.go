@@ -3579,8 +3579,10 @@ func (x *Group) GetShard() uint32 {
 }
 
 type GetReplicaRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Makes a replica that follows a leader query that leader, and return its response. Older releases ignore the field.
+	RelayToLeader bool `protobuf:"varint,2,opt,name=relay_to_leader,json=relayToLeader,proto3" json:"relay_to_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3620,6 +3622,13 @@ func (x *GetReplicaRequest) GetGroup() *Group {
 		return x.Group
 	}
 	return nil
+}
+
+func (x *GetReplicaRequest) GetRelayToLeader() bool {
+	if x != nil {
+		return x.RelayToLeader
+	}
+	return false
 }
 
 type GetReplicaResponse struct {
@@ -6373,9 +6382,10 @@ const file_streamhouse_node_v1_node_proto_rawDesc = "" +
 	"\x06report\x18\x01 \x01(\v2\x1a.streamhouse.v1.NodeReportR\x06report\"9\n" +
 	"\x05Group\x12\x1a\n" +
 	"\bmetadata\x18\x01 \x01(\bR\bmetadata\x12\x14\n" +
-	"\x05shard\x18\x02 \x01(\rR\x05shard\"E\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\"m\n" +
 	"\x11GetReplicaRequest\x120\n" +
-	"\x05group\x18\x01 \x01(\v2\x1a.streamhouse.node.v1.GroupR\x05group\"\xe6\x04\n" +
+	"\x05group\x18\x01 \x01(\v2\x1a.streamhouse.node.v1.GroupR\x05group\x12&\n" +
+	"\x0frelay_to_leader\x18\x02 \x01(\bR\rrelayToLeader\"\xe6\x04\n" +
 	"\x12GetReplicaResponse\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\tR\treplicaId\x12\x14\n" +

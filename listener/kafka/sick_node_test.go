@@ -1,0 +1,29 @@
+package kafka
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/internal/fitness"
+)
+
+func TestMetadataAvoidsSickNode(t *testing.T) {
+	f := newAdminFixture(t)
+	check := func(controller int32, brokers int, why string) {
+		t.Helper()
+		res := roundTrip(t, f.dial(t), &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{}}, &kmsg.MetadataResponse{})
+		require.Equal(t, controller, res.ControllerID, why)
+		require.Len(t, res.Brokers, brokers, why)
+	}
+	f.SetFaults("n1", fitness.DiskStalled)
+	check(2, 3, "n1 may still coordinate a consumer group")
+	f.Shards[0].Set(func() { f.Shards[0].LeaderID = "n3/r" })
+	check(2, 2, "no client needs n1")
+	f.SetFaults("n2", fitness.DiskStalled)
+	check(1, 3, "most nodes are sick")
+	f.SetFaults("n2")
+	f.SetFaults("n1", fitness.WritesRejected)
+	check(1, 3, "a node with a full disk still forwards requests")
+}
