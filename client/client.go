@@ -152,8 +152,8 @@ const (
 func (c *Client) recordFailure(n *conn, err error) {
 	c.metrics.retries.Inc()
 	c.mu.Lock()
-	if e, ok := errors.AsType[*Error](err); ok && e.NotSent { // n may be the only node with a connection, so add the other known nodes
-		c.addKnownNodesLocked()
+	if e, ok := errors.AsType[*Error](err); ok && (e.NotSent || e.Code == codes.DeadlineExceeded || e.Reason == ErrNoLeader || n.unfit.Load()) {
+		c.addKnownNodesLocked() // n may be the only node with a connection
 	}
 	c.rotateFromLocked(n)
 	now := time.Now()
@@ -177,11 +177,20 @@ func (c *Client) rotateFromLocked(n *conn) {
 	}
 }
 
-// rotateFrom switches to the next node if n is the current one.
+// rotateFrom switches to another known node if n is the current one. Since n has not failed, the client stays with it
+// rather than switch to a node that it could not dial.
 func (c *Client) rotateFrom(n *conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rotateFromLocked(n)
+	if c.connOrder[c.current] != n {
+		return
+	}
+	c.addKnownNodesLocked()
+	for range c.connOrder {
+		if c.current = (c.current + 1) % len(c.connOrder); c.connOrder[c.current].lastDialErr() == nil {
+			return
+		}
+	}
 }
 
 // recordSuccess records that a request succeeded.

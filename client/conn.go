@@ -6,12 +6,14 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -46,6 +48,8 @@ type conn struct {
 	// connect is Config.Dial.
 	connect      func(ctx context.Context, addr string) (net.Conn, error)
 	hasTokenFile bool
+	// unfit is set if the node's last response advised the client to prefer other nodes.
+	unfit atomic.Bool
 
 	mu      sync.Mutex
 	dialErr error // error of the last dial, or nil; guarded by mu
@@ -125,7 +129,9 @@ func (n *conn) lastDialErr() error {
 
 func (n *conn) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var remote peer.Peer // set only if the request was sent on a connection
-	err := invoke(ctx, method, req, reply, cc, append(opts, grpc.Peer(&remote))...)
+	var trailer metadata.MD
+	err := invoke(ctx, method, req, reply, cc, append(opts, grpc.Peer(&remote), grpc.Trailer(&trailer))...)
+	n.unfit.Store(len(trailer[streamhousev1.UnfitTrailer]) > 0)
 	if n.hasTokenFile && status.Code(err) == codes.Unauthenticated { // the token may have been rotated
 		err = invoke(secure.WithTokenReload(ctx), method, req, reply, cc, opts...)
 	}

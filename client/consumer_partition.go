@@ -252,11 +252,16 @@ func (r *Consumer) read(attempt fetchAttempt, p *partition, avoid *conn, maxByte
 	if err != nil {
 		return nil, err
 	}
-	res, err := node.api().ConsumeRecordBatches(attempt.ctx, &streamhousev1.ConsumeRecordBatchesRequest{
+	ctx, stop := r.watchFetch(attempt.ctx, p.Topic, t.shards[p.Partition], node)
+	defer stop()
+	res, err := node.api().ConsumeRecordBatches(ctx, &streamhousev1.ConsumeRecordBatchesRequest{
 		Topic: p.Topic, Partition: p.Partition, PartitionId: id, Offset: attempt.offset, MaxWait: durationpb.New(r.cfg.FetchMaxWait),
 		MaxBytes: int32(maxBytes), Group: r.cfg.Group, AcceptSparse: true, Isolation: r.cfg.Isolation.proto(),
 	})
 	if err != nil {
+		if ctx.Err() != nil && attempt.ctx.Err() == nil {
+			err = nil // the next fetch goes to the new leader
+		}
 		return node, err
 	}
 	r.c.recordSuccess()

@@ -58,6 +58,16 @@ func (c *Client) cachedShard(tp TopicPartition) (shard uint32, known bool) {
 	return shard, known
 }
 
+// recheckLeaders refreshes the metadata of a topic in the background, at most once per leaderCheckInterval.
+func (c *Client) recheckLeaders(name string) {
+	c.mu.Lock()
+	t := c.topics[name]
+	c.mu.Unlock()
+	if t != nil && time.Since(t.fetchedAt) >= leaderCheckInterval {
+		c.startRefresh(name)
+	}
+}
+
 // refresh fetches the metadata of a topic and waits for the result. Concurrent callers share one request. If a shared
 // request finds no topic, refresh sends a new one, because the topic may have been created after the shared request
 // started.
@@ -101,7 +111,11 @@ func (c *Client) startRefresh(name string) (r *refreshCall, joined bool) {
 
 func (c *Client) fetchMetadata(name string, r *refreshCall) {
 	defer close(r.done)
-	res, err := request(c.ctx, c, idempotent, api.GetTopic, &streamhousev1.GetTopicRequest{Name: name})
+	res, err := call(c.ctx, c, idempotent, func(ctx context.Context, n *conn) (*streamhousev1.GetTopicResponse, error) {
+		res, err := n.api().GetTopic(ctx, &streamhousev1.GetTopicRequest{Name: name})
+		c.recordAddrs(res.GetNodes()) // call needs them to leave n, if n is the only configured node
+		return res, err
+	})
 	c.metrics.refreshes.Inc()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,14 +128,19 @@ func (c *Client) fetchMetadata(name string, r *refreshCall) {
 	}
 }
 
-// updateMetadataLocked caches a topic, the leaders of its shards, and the addresses of the nodes.
+func (c *Client) recordAddrs(nodes []*streamhousev1.NodeAddress) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range nodes {
+		c.addrs[n.GetNodeId()] = n.GetGrpcAddr()
+	}
+}
+
+// updateMetadataLocked caches a topic and the leaders of its shards.
 func (c *Client) updateMetadataLocked(res *streamhousev1.GetTopicResponse) *topicMeta {
 	parts := res.GetTopic().GetPartitions()
 	t := &topicMeta{name: res.GetTopic().GetName(), shards: make([]uint32, len(parts)), ids: make([]uint64, len(parts)), fetchedAt: time.Now()}
 	t.maxRecordBytes, t.maxRequestBytes = int(res.GetMaxRecordBytes()), int(res.GetMaxRequestBytes())
-	for _, n := range res.GetNodes() {
-		c.addrs[n.GetNodeId()] = n.GetGrpcAddr()
-	}
 	for i, p := range parts {
 		t.shards[i], t.ids[i] = p.GetShard(), p.GetId()
 		c.leaders[p.GetShard()] = p.GetLeader()

@@ -135,8 +135,8 @@ func call[T any](ctx context.Context, c *Client, policy retryPolicy, fn func(con
 		cancel()
 		if err == nil {
 			c.recordSuccess()
-			// A node that is cut off or decommissioned keeps responding, so a caller that polls would never see a change.
-			if res, ok := any(out).(interface{ GetOutdated() bool }); ok && res.GetOutdated() {
+			// A node that is sick, cut off or decommissioned keeps responding, so no failure makes the client leave it.
+			if res, ok := any(out).(interface{ GetOutdated() bool }); ok && res.GetOutdated() || node.unfit.Load() {
 				c.rotateFrom(node)
 			}
 			return out, nil
