@@ -176,3 +176,29 @@ func TestEmptyMountPointIsOutage(t *testing.T) {
 	require.NoError(t, os.Rename(root+".unmounted", root))
 	require.NoError(t, object.Probe(t.Context(), b))
 }
+
+func TestS3AdvisesOnlyWhatCanHelpWithAnUnimplementedHeader(t *testing.T) {
+	for _, tt := range []struct {
+		setting, message       string
+		conditional, checksums bool
+	}{
+		{"when_supported", "If-None-Match is unsupported", true, false},
+		{"when_supported", "x-amz-checksum-crc32 is unsupported", false, true},
+		{"when_supported", "a header is unsupported", true, true},
+		{"when_required", "a header is unsupported", true, false},
+	} {
+		srv := s3test.Start(t)
+		t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", tt.setting)
+		srv.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
+			w.WriteHeader(http.StatusNotImplemented)
+			_, _ = w.Write([]byte("<Error><Code>NotImplemented</Code><Message>" + tt.message + "</Message></Error>"))
+			return true
+		})
+		b, err := object.Open(t.Context(), srv.URL("p"))
+		require.NoError(t, err)
+		err = calls["put"](t, b)
+		require.ErrorIs(t, err, object.ErrDenied)
+		require.Equal(t, tt.conditional, strings.Contains(err.Error(), "conditional writes"), err)
+		require.Equal(t, tt.checksums, strings.Contains(err.Error(), "when_required"), err)
+	}
+}

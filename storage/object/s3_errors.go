@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
@@ -66,8 +67,7 @@ func (b *s3Bucket) wrapError(name string, err error) error {
 	case code == "BadDigest", code == "IncompleteBody", code == "XAmzContentChecksumMismatch", code == "XAmzContentSHA256Mismatch": // corrupted in transit
 		class = ErrUnavailable
 	case code == "NotImplemented", status == http.StatusNotImplemented:
-		return fmt.Errorf("object %s in bucket %s: %w: %s: if the object store does not support checksums, set AWS_REQUEST_CHECKSUM_CALCULATION=when_required",
-			name, b.bucket, ErrDenied, text)
+		return fmt.Errorf("object %s in bucket %s: %w: %s: %s", name, b.bucket, ErrDenied, text, b.adviseNotImplemented(err, text))
 	case status == http.StatusForbidden, status == http.StatusUnauthorized, status == http.StatusMovedPermanently,
 		status == http.StatusMethodNotAllowed, code == "AuthorizationHeaderMalformed", code == "InvalidToken":
 		if code == "InvalidAccessKeyId" || code == "InvalidToken" { // a server may forget temporary credentials
@@ -80,4 +80,26 @@ func (b *s3Bucket) wrapError(name string, err error) error {
 		class = ErrUnavailable
 	}
 	return objectError(b.bucket, name, class, err)
+}
+
+// adviseNotImplemented explains a request that the service does not implement. The text of the response does not always
+// name the header that the service has rejected.
+func (b *s3Bucket) adviseNotImplemented(err error, text string) string {
+	const (
+		conditional = "the object store must support conditional writes (If-None-Match), which no setting turns off"
+		noChecksums = "set AWS_REQUEST_CHECKSUM_CALCULATION=when_required"
+	)
+	op, ok := errors.AsType[*smithy.OperationError](err)
+	switch text = strings.ToLower(text); {
+	case !ok || op.Operation() != "PutObject":
+		return "the object store lacks a part of the S3 API that a node requires"
+	case strings.Contains(text, "encryption"):
+		return "check that the object store supports the parameter sse"
+	case b.omitChecksum, strings.Contains(text, "if-none-match"), strings.Contains(text, "conditional"):
+		return conditional
+	case strings.Contains(text, "checksum"):
+		return "if the object store does not support checksums, " + noChecksums
+	default:
+		return conditional + "; if it does, it may lack checksums: " + noChecksums
+	}
 }
