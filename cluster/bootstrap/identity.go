@@ -67,6 +67,10 @@ func (id *Identity) hasOtherVoters() bool {
 type IdentityFile struct {
 	dir string
 
+	// writeMu serializes updates, and is acquired before mu. Readers, which include the lookups of the peers' addresses,
+	// do not wait for the disk.
+	writeMu sync.Mutex
+
 	mu sync.Mutex
 	id Identity // guarded by mu
 }
@@ -185,13 +189,15 @@ func (f *IdentityFile) Get() Identity {
 
 // update changes node.json. If the write fails, the in-memory identity is unchanged.
 func (f *IdentityFile) update(change func(*Identity)) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	id := f.id
+	f.writeMu.Lock()
+	defer f.writeMu.Unlock()
+	id := f.Get()
 	change(&id)
 	if err := writeIdentity(f.dir, &id); err != nil {
 		return err
 	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.id = id
 	return nil
 }

@@ -124,3 +124,13 @@ func FuzzDecodeIdentity(f *testing.F) {
 		require.NoError(t, err)
 	})
 }
+
+func TestIdentityIsReadableDuringAnUpdate(t *testing.T) {
+	f, err := OpenIdentity(t.TempDir(), "n1", "prod")
+	require.NoError(t, err)
+	require.NoError(t, f.update(func(id *Identity) {
+		id.ClusterID = "new"
+		require.Empty(t, f.Get().ClusterID)
+	}))
+	require.Equal(t, "new", f.Get().ClusterID)
+}
