@@ -284,7 +284,7 @@ func (a *attempt) promote(ctx context.Context) error {
 	if err := a.propose(ctx, change); err != nil {
 		return err
 	}
-	a.log.Info("promoted topics", "topics", listOf(a.members.names(), ", "))
+	a.log.Info("promoted topics", "topic_names", listOf(a.members.names(), ", "))
 	return nil
 }
 

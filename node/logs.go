@@ -24,6 +24,7 @@ func (n *Node) openAudit(ctx context.Context, st *stack) error {
 	if n.audit, err = observability.NewBufferedLogger(fallbackWriter{f, n.logger.Output}, "json", "info", n.cfg.NodeID); err != nil {
 		return err
 	}
+	n.audit.AwaitLines()
 	st.push("audit buffer", serve(ctx, "audit buffer", n.fatal, n.audit.Run).stop)
 	return nil
 }

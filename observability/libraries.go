@@ -36,8 +36,19 @@ func (h *otelHandler) Enabled(ctx context.Context, level slog.Level) bool {
 
 // Handle implements slog.Handler.
 func (h *otelHandler) Handle(ctx context.Context, r slog.Record) error {
-	r.Level = otelLevel(r.Level)
-	return h.Handler.Handle(ctx, r)
+	line := slog.NewRecord(r.Time, otelLevel(r.Level), r.Message, r.PC)
+	var fields []string
+	for a := range r.Attrs {
+		if a.Key == "err" {
+			line.AddAttrs(a)
+		} else {
+			fields = append(fields, a.String())
+		}
+	}
+	if len(fields) > 0 { // As separate fields, their types could conflict with those of the node's fields.
+		line.AddAttrs(slog.String("detail", strings.Join(fields, " ")))
+	}
+	return h.Handler.Handle(ctx, line)
 }
 
 // WithAttrs implements slog.Handler.

@@ -37,12 +37,13 @@ func NewLogger(w io.Writer, format, level, nodeID string) (*Logger, error) {
 		return nil, fmt.Errorf("log level %q: must be debug, info, warn or error", level)
 	}
 	w = &redactor{w: w, secrets: secretsOf(os.Environ())}
-	opts := &slog.HandlerOptions{Level: minLevel, ReplaceAttr: formatDuration}
+	opts := &slog.HandlerOptions{Level: minLevel}
 	var h slog.Handler
 	switch format {
 	case "text":
 		h = slog.NewTextHandler(w, opts)
 	case "json":
+		opts.ReplaceAttr = formatField
 		h = slog.NewJSONHandler(w, opts)
 	default:
 		return nil, fmt.Errorf("log format %q: must be text or json", format)
@@ -67,9 +68,12 @@ func NewBufferedLogger(w io.Writer, format, level, nodeID string) (*Logger, erro
 		notices.Warn("dropped log lines because the output was blocked", "count", dropped)
 	}
 	l.Output, l.reserved = out, reserve.handler
-	l.handler.output, l.reserved.output = out, out
 	return l, nil
 }
+
+// AwaitLines makes the callers of a buffered logger wait briefly for their lines, so that the lines survive a crash of
+// the process. Call it before the logger is used.
+func (l *Logger) AwaitLines() { l.handler.output, l.reserved.output = l.Output, l.Output }
 
 // Unsampled returns a logger that writes every line, of any level.
 func (l *Logger) Unsampled() *slog.Logger { return l.handler.unsampled() }
@@ -104,14 +108,6 @@ func (l *Logger) Run(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// formatDuration formats durations with their unit, which the JSON handler would omit.
-func formatDuration(_ []string, a slog.Attr) slog.Attr {
-	if a.Value.Kind() == slog.KindDuration {
-		a.Value = slog.StringValue(a.Value.Duration().String())
-	}
-	return a
 }
 
 // reservedKeys lists the keys that this package sets on a line. Other attributes with these keys are renamed.
@@ -154,7 +150,7 @@ type handler struct {
 	bound   []slog.Attr // attributes other than the logger name and node id
 	hash    uint64      // hash of name and bound
 	sampler *sampler    // nil disables sampling
-	output  *Output     // nil if plain writes directly
+	output  *Output     // nil unless callers wait for their lines
 }
 
 var _ slog.Handler = (*handler)(nil)

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -125,4 +127,13 @@ func TestLogger(t *testing.T) {
 	require.EqualError(t, err, `log format "xml": must be text or json`)
 	_, err = NewLogger(&b, "text", "loud", "n1")
 	require.EqualError(t, err, `log level "loud": must be debug, info, warn or error`)
+}
+
+func TestJSONFieldsAreNeverObjects(t *testing.T) {
+	l, b := jsonLogger(t, "info")
+	l.With("bound", map[string]int{"a": 1}).Info("text", "peer", struct{ ID string }{"n2"}, "addr", &net.TCPAddr{IP: net.IPv6loopback, Port: 1},
+		"nodes", []string{"n1"}, "ratio", math.NaN(), "error", io.EOF)
+	require.Contains(t, b.String(), `"bound":"{\"a\":1}","peer":"{\"ID\":\"n2\"}","addr":"[::1]:1","nodes":["n1"],"ratio":null,"error":"EOF"}`)
+	slog.New(&otelHandler{l.Handler()}).Warn("text", "shard", "none", "version", 1)
+	require.Contains(t, b.String(), `"detail":"shard=none version=1"}`)
 }

@@ -43,6 +43,7 @@ func newFaultyLogger(t *testing.T, fault func() error) (*Logger, *faultyWriter) 
 	w := &faultyWriter{fault: fault}
 	l, err := NewBufferedLogger(w, "text", "debug", "n1")
 	require.NoError(t, err)
+	l.AwaitLines()
 	return l, w
 }
 

@@ -218,7 +218,7 @@ func (c *comparison) findDivergence(own replica.Digest, digests map[string]diges
 		slices.Sort(ids)
 		if sum == own.Sum {
 			c.s.log.Warn("log of another replica differs from the majority", "shard", c.r.Shard, "metadata", c.r.IsMetadata,
-				"replicas", d.Others, "majority", ids, "first", own.First, "last", own.Last)
+				"replicas", d.Others, "majority", ids, "first_index", own.First, "last_index", own.Last)
 			return nil
 		}
 		d.Majority = ids

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"log/slog"
@@ -49,8 +50,28 @@ func (s *slogger) Log(l hclog.Level, msg string, args ...any) {
 		logLevel = slog.LevelDebug
 	}
 	if s.log.Enabled(ctx, logLevel) {
-		s.log.Log(ctx, logLevel, msg, slices.Concat(s.args, args)...)
+		s.log.Log(ctx, logLevel, msg, formatFields(slices.Concat(s.args, args))...)
 	}
+}
+
+// TextLogFields lists the log fields that are strings in some lines, but in which the Raft library also logs numbers.
+var TextLogFields = []string{"command", "from", "refused", "to", "version"}
+
+// formatFields converts the library's values in place, so that each field has one type.
+func formatFields(args []any) []any {
+	for i := 1; i < len(args); i += 2 {
+		switch v := args[i].(type) {
+		case raft.Server:
+			args[i] = string(v.ID)
+		case hclog.Format:
+			args[i] = fmt.Sprintf(fmt.Sprint(v[0]), v[1:]...)
+		default:
+			if key, _ := args[i-1].(string); slices.Contains(TextLogFields, key) {
+				args[i] = fmt.Sprint(v)
+			}
+		}
+	}
+	return args
 }
 
 // isExpected reports whether arg is a harmless error: the other node has not started its replica yet, or this node is

@@ -123,7 +123,7 @@ func (s *stream) check(ctx context.Context, partitions []partition, results []ch
 		case r.end > r.manifest.NextBase():
 			trims = append(trims, trimCommand(p.id, r.end))
 		case r.next > r.end:
-			s.log.InfoContext(ctx, "skipping offsets that the source has deleted", "topic", p.topic.Name, "partition", p.number, "from", r.end, "to", r.next)
+			s.log.InfoContext(ctx, "skipping offsets that the source has deleted", "topic", p.topic.Name, "partition", p.number, "offset", r.end, "next_offset", r.next)
 		case start.Offset < r.end:
 			comparing.Go(func() { r.err = s.compareWithinLimits(ctx, src, p.target, r.manifest, start.Offset) })
 		}

@@ -1,6 +1,10 @@
 package merge
 
-import "github.com/streamhouse/streamhouse/fsm"
+import (
+	"strings"
+
+	"github.com/streamhouse/streamhouse/fsm"
+)
 
 // maxLoggedTopics limits the topic names in one log line.
 const maxLoggedTopics = 50
@@ -23,6 +27,6 @@ func (m *Merger) reportHeld(view *fsm.View) {
 	if len(names) > 0 && !m.heldLogged {
 		m.heldLogged = true
 		m.log.Info("compaction is held for topics from before the upgrade; enable it with streamhouse topic alter NAME --enable-compaction",
-			"count", len(names), "topics", names[:min(len(names), maxLoggedTopics)])
+			"count", len(names), "topic_names", strings.Join(names[:min(len(names), maxLoggedTopics)], ", "))
 	}
 }

@@ -29,7 +29,7 @@ func TestHeldTopicsAreCountedAndLoggedOnce(t *testing.T) {
 	meta.CreateTopic(t, "new", 1, compact)
 	m.reportHeld(meta.View())
 	require.InDelta(t, 2, testutil.ToFloat64(m.metrics.heldTopics), 0)
-	require.Contains(t, log.String(), `topics="[a b]"`)
+	require.Contains(t, log.String(), `topic_names="a, b"`)
 
 	meta.MustApply(t, fsm.NewCommand(&metav1.AlterTopic{Name: "a", EnableCompaction: true}))
 	m.reportHeld(meta.View())
