@@ -48,7 +48,7 @@ func (a *Queues) CreateQueue(ctx context.Context, r *streamhousev1.CreateQueueRe
 		if err := a.completeQueueChange(ctx, view, c, nil, change.add); err != nil {
 			return err
 		}
-		return a.auth.AuditChange(ctx, a.queues.Change(ctx, view, c), "create queue %q on topics %q with configs %q", name, r.GetTopics(), c.GetSetConfig())
+		return a.commitChange(ctx, view, c, "create queue %q on topics %q with configs %q", name, r.GetTopics(), c.GetSetConfig())
 	})
 }
 
@@ -78,7 +78,7 @@ func (a *Queues) AlterQueue(ctx context.Context, r *streamhousev1.AlterQueueRequ
 		if err := a.completeQueueChange(ctx, view, c, kept, change.add); err != nil {
 			return err
 		}
-		return a.auth.AuditChange(ctx, a.queues.Change(ctx, view, c), "alter queue %q: set %q, unset %q, add topics %q, remove topics %q",
+		return a.commitChange(ctx, view, c, "alter queue %q: set %q, unset %q, add topics %q, remove topics %q",
 			name, c.GetSetConfig(), c.GetUnsetConfig(), r.GetAddTopics(), r.GetRemoveTopics())
 	})
 }
@@ -174,4 +174,12 @@ func (a *Queues) checkDeadLetterTopic(ctx context.Context, view *fsm.View, name 
 			name, name, fsm.ConfigDeadLetters)
 	}
 	return nil
+}
+
+// commitChange commits and audits an operator's change to a queue.
+func (a *Queues) commitChange(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup, format string, args ...any) error {
+	if err := a.auth.CheckAudit(); err != nil {
+		return err
+	}
+	return a.auth.AuditChange(ctx, a.queues.Change(ctx, view, c), format, args...)
 }

@@ -193,5 +193,5 @@ func (a *Queues) DeleteShareOffsets(ctx context.Context, name string, topics []S
 	if len(removed) == 0 {
 		return nil
 	}
-	return a.auth.AuditChange(ctx, a.queues.Change(ctx, view, c), "alter queue %q: remove topics %q", name, removed)
+	return a.commitChange(ctx, view, c, "alter queue %q: remove topics %q", name, removed)
 }

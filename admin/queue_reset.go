@@ -59,7 +59,7 @@ func (a *Queues) commitReset(ctx context.Context, view *fsm.View, c *metav1.Chan
 			targets = append(targets, fmt.Sprintf("%s/%d=%d", t.Name, p.Number, o.GetOffset()))
 		}
 	}
-	return a.auth.AuditChange(ctx, a.queues.Change(ctx, view, c), "reset queue %q to %s", c.GetGroup(), strings.Join(targets, " "))
+	return a.commitChange(ctx, view, c, "reset queue %q to %s", c.GetGroup(), strings.Join(targets, " "))
 }
 
 // topicsToReset validates a request and returns its topics, if the caller may read all of them.

@@ -61,6 +61,9 @@ func (a *Queues) RedriveQueue(ctx context.Context, r *streamhousev1.RedriveQueue
 	if _, _, err := a.findQueue(ctx, access.Read, r.GetName()); err != nil {
 		return nil, err
 	}
+	if err := a.auth.CheckAudit(); err != nil {
+		return nil, err
+	}
 	res, err := a.queues.Redrive(ctx, r)
 	return res, a.auth.AuditChange(ctx, err, "redrive %d records of queue %q", res.GetRequeued(), r.GetName())
 }

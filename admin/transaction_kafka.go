@@ -84,6 +84,9 @@ func (a *Transactions) AbortInPartition(ctx context.Context, topic string, numbe
 	if err != nil {
 		return err
 	}
+	if err := a.auth.CheckAudit(); err != nil {
+		return err
+	}
 	_, err = a.router.RunTransaction(ctx, coordinator, shard.TransactionRequest{Command: txn.Command{Op: txn.OpAbort, Ref: open}})
 	if err := a.auth.AuditChange(ctx, err, "abort the transaction of transactional id %q", open.ID); err != nil {
 		return err

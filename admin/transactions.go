@@ -127,6 +127,9 @@ func (a *Transactions) AbortTransaction(ctx context.Context, r *streamhousev1.Ab
 	if err := a.authorizeAny(ctx, needs); err != nil {
 		return nil, err
 	}
+	if err := a.auth.CheckAudit(); err != nil {
+		return nil, err
+	}
 	cmd := txn.Command{Op: txn.OpAbort, Ref: txn.Ref{ID: id, Name: txn.Name{Producer: producer, Number: txn.AnyNumber}}}
 	_, err = a.broker.RunTransaction(ctx, shard.TransactionRequest{Command: cmd})
 	return &streamhousev1.AbortTransactionResponse{}, a.auth.AuditChange(ctx, explainTransactionError(err, id), "abort the transaction of transactional id %+.1024q", id)

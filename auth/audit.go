@@ -1,13 +1,16 @@
 package auth
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"sync"
 
 	"github.com/streamhouse/streamhouse/fsm/access"
+	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // maxAuditLines limits the distinct denials that are logged between two flushes. Further denials are only counted.
@@ -16,7 +19,8 @@ const maxAuditLines = 1000
 // audit writes the audit log. The first occurrence of a denial is logged immediately. Repeats are logged as one line
 // with a count at the next flush.
 type audit struct {
-	log *slog.Logger
+	log, changes *slog.Logger
+	outputErr    func() error // may be nil
 
 	mu      sync.Mutex
 	repeats map[auditLine]int // number of repeats since the last flush; guarded by mu
@@ -25,8 +29,25 @@ type audit struct {
 
 type auditLine struct{ decision, user, host, method, operation, resource, acl, cause string }
 
-func newAudit(log *slog.Logger) *audit {
-	return &audit{log: log.With("logger", "audit"), repeats: make(map[auditLine]int)}
+func newAudit(cfg Config) *audit {
+	log := cmp.Or(cfg.Audit, slog.New(slog.DiscardHandler))
+	return &audit{
+		log: log.With("logger", "audit"), changes: cmp.Or(cfg.AuditChanges, log).With("logger", "audit"),
+		outputErr: cfg.AuditErr, repeats: make(map[auditLine]int),
+	}
+}
+
+var errAuditBlocked = errors.New("the node rejects changes because it cannot write its audit log")
+
+// checkWritable returns an error if the line about a change could not be written now.
+func (a *audit) checkWritable() error {
+	if a.outputErr == nil {
+		return nil
+	}
+	if err := a.outputErr(); err != nil {
+		return &reason.Error{Reason: reason.LogFull, Message: fmt.Sprintf("%v: %v", errAuditBlocked, err), Cause: errAuditBlocked}
+	}
+	return nil
 }
 
 func (a *audit) logDenial(ctx context.Context, c *call, d *denial) {
@@ -92,10 +113,18 @@ func (a *Authorizer) AuditHandshake(ctx context.Context, port string, from net.A
 	a.audit.logDenial(ctx, c, &denial{err: unauthenticated("%s", cause), user: access.Anonymous, enforced: true})
 }
 
+// CheckAudit returns an error if AuditChange could not record a change now. The caller must then not make the change.
+func (a *Authorizer) CheckAudit() error {
+	if a.Mode() == access.Off {
+		return nil
+	}
+	return a.audit.checkWritable()
+}
+
 // AuditChange audits a change to topics, groups or nodes, unless the security mode is off. err is the result of the
 // change, and is returned unchanged.
 func (a *Authorizer) AuditChange(ctx context.Context, err error, format string, args ...any) error {
-	if s := a.state(); s.Mode() != access.Off {
+	if s := a.state(); s.Mode() != access.Off && !errors.Is(err, errAuditBlocked) {
 		a.auditChange(ctx, s, err, fmt.Sprintf(format, args...))
 	}
 	return err
@@ -110,5 +139,5 @@ func (a *Authorizer) auditChange(ctx context.Context, s *access.State, err error
 	if err != nil {
 		attrs = append(attrs, "error", err)
 	}
-	a.audit.log.InfoContext(ctx, "change", attrs...)
+	a.audit.changes.InfoContext(ctx, "change", attrs...)
 }

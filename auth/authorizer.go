@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -48,8 +47,12 @@ type Config struct {
 	// RequireCredentials rejects callers without valid credentials even if the cluster does not enforce ACLs.
 	RequireCredentials bool
 	OIDC               OIDC
-	// Audit receives the audit log. It must not drop lines.
-	Audit      *slog.Logger
+	// Audit receives the audit log. It must neither sample lines nor block.
+	Audit *slog.Logger
+	// AuditChanges replaces Audit for the lines about changes, which must not be dropped. It may be nil.
+	AuditChanges *slog.Logger
+	// AuditErr returns why the audit log cannot be written, or nil. It must not block, and may be nil.
+	AuditErr   func() error
 	Registerer prometheus.Registerer
 }
 
@@ -71,7 +74,7 @@ type Authorizer struct {
 // New returns an Authorizer. It starts no goroutines.
 func New(cfg Config) *Authorizer {
 	a := &Authorizer{
-		cfg: cfg, audit: newAudit(cmp.Or(cfg.Audit, slog.New(slog.DiscardHandler))), debts: debts{all: make(map[debtor]debt)},
+		cfg: cfg, audit: newAudit(cfg), debts: debts{all: make(map[debtor]debt)},
 		hashingSlot: make(chan struct{}, 1), fakeSaltKey: randomBytes(32), issuer: newIssuer(cfg.OIDC),
 		basicLogins: basicLogins{secret: randomBytes(32), all: make(map[basicKey]Credentials)},
 	}
@@ -162,9 +165,13 @@ func (a *Authorizer) reportDenial(ctx context.Context, c *call, d *denial) error
 }
 
 // Authorize returns nil if the caller may perform op on r. Denials are audited. Authorize may wait for the metadata
-// leader.
+// leader. For the operations that only changes need, it includes CheckAudit.
 func (a *Authorizer) Authorize(ctx context.Context, op access.Operation, r access.Resource) error {
-	return a.authorize(ctx, accessCheck{op: op, resource: r})
+	err := a.authorize(ctx, accessCheck{op: op, resource: r})
+	if err == nil && (op == access.Create || op == access.Delete || op == access.Alter || op == access.AlterConfigs) {
+		return a.CheckAudit()
+	}
+	return err
 }
 
 // AuthorizeDebug authorizes access to the debug endpoints, such as profiles. Once an administrator exists, these

@@ -25,7 +25,10 @@ func (n *Node) startAccess(ctx context.Context, st *stack) error {
 		return fmt.Errorf("--audit-file: %w", err)
 	}
 	n.metadata.plaintext = n.cfg.TLS.CertFile == ""
-	n.auth = auth.New(auth.Config{Metadata: &n.metadata, RequireCredentials: n.cfg.NeedsCredentials(), OIDC: n.cfg.OIDC, Audit: n.audit.Unsampled(), Registerer: n.reg})
+	n.auth = auth.New(auth.Config{
+		Metadata: &n.metadata, RequireCredentials: n.cfg.NeedsCredentials(), OIDC: n.cfg.OIDC, Registerer: n.reg,
+		Audit: n.audit.Unsampled(), AuditChanges: n.audit.Reserved(), AuditErr: n.audit.Output.Err,
+	})
 	st.push("audit", serve(ctx, "audit", n.fatal, n.auth.Run).stop)
 	if first != nil {
 		st.push("first administrator", serve(ctx, "--bootstrap-admin-file", n.fatal, func(ctx context.Context) error {

@@ -80,6 +80,11 @@ func (r *Registry) tryChange(ctx context.Context, subject Subject, plan planner)
 		}
 		return nil, err
 	}
+	if c.GetMirrorId() == "" { // A mirror's copies are not audited.
+		if err := r.auth.CheckAudit(); err != nil {
+			return nil, err
+		}
+	}
 	return r.meta.Propose(ctx, fsm.NewCommand(c))
 }
 

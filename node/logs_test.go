@@ -1,0 +1,70 @@
+package node
+
+import (
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/internal/iomutex"
+	"github.com/streamhouse/streamhouse/observability"
+)
+
+// lockedWriter blocks while its mutex is held.
+type lockedWriter struct{ iomutex.Mutex }
+
+func (w lockedWriter) Write(line []byte) (int, error) {
+	w.Lock()
+	defer w.Unlock()
+	return len(line), nil
+}
+
+func TestBlockedLogRejectsOnlyAuditedChanges(t *testing.T) {
+	t.Parallel()
+	output := lockedWriter{iomutex.New()}
+	logger, err := observability.NewBufferedLogger(output, "text", "debug", "n1")
+	require.NoError(t, err)
+	var node *Node
+	r := startNode(t, testConfig(t, "n1", t.TempDir(), map[string]string{"initial-security": "observe"}), func(n *Node) {
+		node, n.logger, n.audit, n.log = n, logger, logger, logger.Logger
+	})
+	r.waitReady()
+	r.createTopic()
+	requireBlocked := func(want float64) {
+		require.True(t, waitFor(func() bool {
+			families, err := node.Metrics().Gather()
+			require.NoError(t, err)
+			for _, f := range families {
+				if f.GetName() == "streamhouse_log_output_blocked" {
+					return f.GetMetric()[0].GetGauge().GetValue() == want
+				}
+			}
+			return false
+		}))
+	}
+
+	output.Lock()
+	r.produce("a")
+	requireBlocked(1)
+	deletion := &streamhousev1.DeleteTopicRequest{Name: testTopic}
+	_, err = r.client().DeleteTopic(r.callContext(), deletion)
+	require.ErrorContains(t, err, "cannot write its audit log: a line has waited")
+	r.produce("b")
+
+	output.Unlock()
+	requireBlocked(0)
+	_, err = r.client().DeleteTopic(r.callContext(), deletion)
+	require.NoError(t, err)
+}
+
+func TestAuditFileFailsOnceItsFallbackHasFailed(t *testing.T) {
+	_, closed := io.Pipe()
+	require.NoError(t, closed.Close())
+	w := fallbackWriter{closed, observability.NewOutput(closed)}
+	_, err := w.Write([]byte("first\n"))
+	require.NoError(t, err)
+	require.True(t, waitFor(func() bool { return w.secondary.Err() != nil }))
+	_, err = w.Write([]byte("second\n"))
+	require.ErrorIs(t, err, io.ErrClosedPipe)
+}
