@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -121,10 +122,7 @@ type Node struct {
 	mirrors        *mirror.Controller
 }
 
-// New validates the settings and returns a node that is not started yet.
-func New(cfg config.Config) (*Node, error) { return NewWithEnv(cfg, Env{}) }
-
-// NewWithEnv is like New, but uses the dependencies in env.
+// NewWithEnv validates the settings and returns a node that is not started yet. The node uses the dependencies in env.
 func NewWithEnv(cfg config.Config, env Env) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -133,6 +131,9 @@ func NewWithEnv(cfg config.Config, env Env) (*Node, error) {
 	logger, err := observability.NewBufferedLogger(env.Logs, cfg.LogFormat, cfg.LogLevel, cfg.NodeID)
 	if err != nil {
 		return nil, err
+	}
+	if _, isFile := env.Logs.(*os.File); isFile { // Only a file outlives a crash.
+		logger.AwaitLines()
 	}
 	return newNode(cfg, env, logger), nil
 }

@@ -67,6 +67,12 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	if err == nil || output.IsStdoutClosed(err) {
 		return exitOK
 	}
+	path := commandPath(root, args)
+	if path == serverPath { // A node that has failed must exit even if nobody reads its last message.
+		buffered := observability.NewOutput(a.stderr)
+		a.stderr = buffered
+		defer buffered.Flush()
+	}
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		a.logf("interrupted")
 		return exitInterrupted
@@ -74,7 +80,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	_, isConfigErr := errors.AsType[*config.Error](err)
 	_, isUsageErr := errors.AsType[*usageError](err)
 	showUsage := isConfigErr || isUsageErr || !a.started
-	switch path := commandPath(root, args); {
+	switch {
 	case a.errorLogged:
 	case path == serverPath && a.logsJSON(args):
 		a.logStartupErrorJSON(err)

@@ -74,7 +74,12 @@ belongs to another node, and paths that are not writable. It changes nothing.`,
 
 // runNode runs a node. If the node was removed from the cluster and --rejoin is set, runNode then runs its successor.
 func (a *app) runNode(ctx context.Context, cfg config.Config) error {
-	n, err := node.New(cfg)
+	stderr, stopGuard, err := guardStderr(ctx)
+	if err != nil {
+		return err
+	}
+	defer stopGuard()
+	n, err := node.NewWithEnv(cfg, node.Env{Logs: stderr})
 	if err != nil {
 		return err
 	}
@@ -109,13 +114,13 @@ func (a *app) logsJSON(args []string) bool {
 	}
 	for i, arg := range args {
 		if arg == "--log-format" && i+1 < len(args) {
-			return args[i+1] == formatJSON
+			return strings.EqualFold(args[i+1], formatJSON)
 		}
 		if format, ok := strings.CutPrefix(arg, "--log-format="); ok {
-			return format == formatJSON
+			return strings.EqualFold(format, formatJSON)
 		}
 	}
-	return cmp.Or(os.Getenv("STREAMHOUSE_LOG_FORMAT"), os.Getenv("LOG_FORMAT")) == formatJSON
+	return strings.EqualFold(cmp.Or(os.Getenv("STREAMHOUSE_LOG_FORMAT"), os.Getenv("LOG_FORMAT")), formatJSON)
 }
 
 // logStartupErrorJSON writes a startup error as a JSON log line.
