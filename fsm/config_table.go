@@ -123,7 +123,7 @@ var topicConfigs = []TopicConfig{
 	{
 		Key: ConfigConditionalAppend, Type: BoolConfig, Default: "false", extension: true,
 		Description: "Whether a record from a Kafka client is stored only at the offset that its header streamhouse-expected-offset names.",
-		values:      oneOf("false", "true"), kafkaValues: parseBoolean,
+		values:      parseBoolean,
 	},
 	{
 		Key: ConfigSchemaValidation, Type: StringConfig, Default: string(ValidationOff), extension: true,

@@ -40,7 +40,7 @@ func (c TopicConfig) parse(value string) (stored, expected string) {
 		}
 	case BoolConfig:
 		if _, err := strconv.ParseBool(value); err != nil {
-			return "", "true or false"
+			return parseBoolean(value)
 		}
 	case ListConfig, StringConfig:
 	}

@@ -82,3 +82,11 @@ func TestUnusableTopicConfigsAreExplained(t *testing.T) {
 	require.Contains(t, ConfigNote(config, ConfigMaxMessageBytes, 1999), "so 1999 applies")
 	require.Empty(t, ConfigNote(config, ConfigMaxMessageBytes, 2000))
 }
+
+func TestBooleanConfigsIgnoreLetterCase(t *testing.T) {
+	for key, c := range configs {
+		if c.Type == BoolConfig {
+			require.Equal(t, "true", NormalizeConfig(map[string]string{key: "tRUE"})[key], key)
+		}
+	}
+}

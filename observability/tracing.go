@@ -60,8 +60,8 @@ func NewTracing(ctx context.Context, nodeID string) (*Tracing, error) {
 		name = envEndpoint
 		endpoint = os.Getenv(name)
 	}
-	disabled, _ := strconv.ParseBool(os.Getenv("OTEL_SDK_DISABLED")) // an invalid value means false, as in the SDK
-	if endpoint == "" || disabled || os.Getenv("OTEL_TRACES_EXPORTER") == "none" {
+	disabled, _ := strconv.ParseBool(strings.ToLower(os.Getenv("OTEL_SDK_DISABLED"))) // an invalid value means false, as in the SDK
+	if endpoint == "" || disabled || strings.EqualFold(os.Getenv("OTEL_TRACES_EXPORTER"), "none") {
 		return nil, nil //nolint:nilnil // a nil Tracing is disabled
 	}
 	u, err := url.Parse(endpoint)
@@ -112,7 +112,7 @@ func protocolOf(endpoint *url.URL) string {
 
 // newExporter returns an exporter for the protocol. The exporter reads its other settings from the environment.
 func newExporter(ctx context.Context, protocol string) (sdktrace.SpanExporter, error) {
-	switch protocol {
+	switch strings.ToLower(protocol) {
 	case "grpc":
 		return otlptracegrpc.New(ctx)
 	case "http/protobuf":

@@ -160,8 +160,8 @@ func (f *benchFlags) writeFlags(cmd *cobra.Command, rate float64) {
 	fl.Float64Var(&f.load.Rate, "rate", rate, "records per second; 0 means unlimited")
 	sizeFlag(fl, &f.load.Producer.BatchBytes, "batch-bytes", 256<<10, "maximum batch size in `bytes`, from 1 to 8388608")
 	durationFlag(fl, &f.load.Producer.Linger, "linger", 5*time.Millisecond, "how long a batch waits for more records")
-	fl.StringVar(&f.compression, "compression", string(client.CompressionNone), "compression codec: none, snappy, lz4 or zstd")
-	fl.StringVar(&f.acks, "acks", string(client.AcksQuorum), "when to acknowledge a write: `quorum` (on disk on a majority of replicas) or durable (in the object store)")
+	wordFlag(fl, &f.compression, "compression", string(client.CompressionNone), "compression codec: none, snappy, lz4 or zstd")
+	wordFlag(fl, &f.acks, "acks", string(client.AcksQuorum), "when to acknowledge a write: `quorum` (on disk on a majority of replicas) or durable (in the object store)")
 }
 
 // check fills in the load from the flags and validates it.

@@ -183,7 +183,7 @@ func (a *app) recoverCluster(ctx context.Context, store string, execute, acceptL
 
 // openStore opens an object store that must already exist.
 func openStore(ctx context.Context, store string) (object.Bucket, error) {
-	if dir, ok := strings.CutPrefix(store, "file://"); ok {
+	if dir, ok := cutScheme(store, "file://"); ok {
 		if _, err := os.Stat(dir); err != nil { // Open would create the directory
 			return nil, fmt.Errorf("--object-store: %w", err)
 		}

@@ -64,11 +64,11 @@ itself. New shards receive new partitions, and the balancer moves busy partition
 		RunE: a.runE(func(ctx context.Context, _ *cobra.Command, args []string) error {
 			count, err := strconv.ParseInt(padded(args)[0], 10, 32)
 			switch {
-			case wait && (len(args) == 0 || args[0] == "auto"):
+			case wait && (len(args) == 0 || strings.EqualFold(args[0], "auto")):
 				return usagef("--wait requires a number of shards")
 			case len(args) == 0:
 				return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error { return a.listShards(ctx, admin, c.format) })
-			case args[0] == "auto":
+			case strings.EqualFold(args[0], "auto"):
 				count = client.AutoShards
 			case err != nil || count < 1:
 				return usagef("N %q: must be auto or a number greater than 0", args[0])

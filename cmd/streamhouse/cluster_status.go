@@ -65,7 +65,7 @@ With --wait ok, the command waits until the cluster is ok, and fails after --tim
 		}),
 	}
 	c.withFlags(cmd)
-	cmd.Flags().StringVar(&wait, "wait", "", "wait until the cluster is `ok`, for at most --timeout")
+	wordFlag(cmd.Flags(), &wait, "wait", "", "wait until the cluster is `ok`, for at most --timeout")
 	return cmd
 }
 

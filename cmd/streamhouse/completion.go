@@ -33,7 +33,7 @@ SHELL is bash, zsh, fish or powershell. Bash requires the bash-completion packag
 		Args:      exactArgs("SHELL"),
 		ValidArgs: shells,
 		RunE: a.runE(func(_ context.Context, cmd *cobra.Command, args []string) error {
-			switch root := cmd.Root(); args[0] {
+			switch root := cmd.Root(); strings.ToLower(args[0]) {
 			case "bash":
 				return root.GenBashCompletionV2(a.stdout, true)
 			case "zsh":

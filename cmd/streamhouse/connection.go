@@ -83,7 +83,7 @@ func (c *connection) openWithTimeout(a *app, requestTimeout time.Duration) (*cli
 // socketPath returns the path in unix:PATH or unix://PATH, and reports whether addr has one of these forms. In
 // unix:PORT, "unix" is a host name and not a scheme.
 func socketPath(addr string) (string, bool) {
-	path, ok := strings.CutPrefix(addr, "unix:")
+	path, ok := cutScheme(addr, "unix:")
 	_, portErr := strconv.Atoi(path)
 	return strings.TrimPrefix(path, "//"), ok && portErr != nil
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -37,6 +38,20 @@ func (v value[T]) Set(s string) error {
 
 // Type implements pflag.Value.
 func (v value[T]) Type() string { return v.kind }
+
+// wordFlag registers a flag whose value is a word in any letter case. The command validates the lower-case form.
+func wordFlag(f *pflag.FlagSet, p *string, name, defaultValue, help string) {
+	*p = defaultValue
+	f.Var(value[string]{p, "string", func(s string) (string, error) { return strings.ToLower(s), nil }}, name, help)
+}
+
+// cutScheme is like strings.CutPrefix, but ignores the letter case of the prefix.
+func cutScheme(url, prefix string) (rest string, found bool) {
+	if len(url) < len(prefix) || !strings.EqualFold(url[:len(prefix)], prefix) {
+		return url, false
+	}
+	return url[len(prefix):], true
+}
 
 // durationFlag registers a flag that accepts durations such as 500ms, 10s or 7d.
 func durationFlag(f *pflag.FlagSet, p *time.Duration, name string, defaultValue time.Duration, help string) {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -22,7 +23,7 @@ func schemaChoiceFlags(f *pflag.FlagSet, part string, c *serde.Choice) {
 // avroBytesFlag registers the flag that selects the encoding of a top-level bytes value in Avro.
 func avroBytesFlag(f *pflag.FlagSet, p *avro.BytesEncoding, byDefault string) {
 	f.Var(value[avro.BytesEncoding]{p, "string", func(s string) (avro.BytesEncoding, error) {
-		if e := avro.BytesEncoding(s); e == avro.Bare || e == avro.Prefixed {
+		if e := avro.BytesEncoding(strings.ToLower(s)); e == avro.Bare || e == avro.Prefixed {
 			return e, nil
 		}
 		return "", errors.New("must be bare or prefixed")

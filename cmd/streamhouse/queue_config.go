@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -53,7 +54,7 @@ func durationMs(text string) (string, error) {
 
 func boolChoice(ifTrue, ifFalse string) func(string) (string, error) {
 	return func(text string) (string, error) {
-		switch on, err := strconv.ParseBool(text); {
+		switch on, err := strconv.ParseBool(strings.ToLower(text)); {
 		case err != nil:
 			return "", errors.New("must be true or false")
 		case on:

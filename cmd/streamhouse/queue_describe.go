@@ -270,7 +270,7 @@ DUE is when a delayed record can be delivered, or when a lock expires.`,
 	})
 	cmd.Flags().StringVar(&filter.Topic, "topic", "", "list only this topic (default: all)")
 	numberFlag(cmd.Flags(), &partition, "partition", "p", 0, "list only this partition of --topic (default: all)")
-	cmd.Flags().StringVar((*string)(&filter.State), "state", "", "list only the records in this `state`: ready, locked, delayed, blocked or dead")
+	wordFlag(cmd.Flags(), (*string)(&filter.State), "state", "", "list only the records in this `state`: ready, locked, delayed, blocked or dead")
 	numberFlag(cmd.Flags(), &limit, "max", "n", 100, "list at most this many records")
 	return c.withFlags(cmd)
 }

@@ -100,7 +100,7 @@ func parseReference(text string) (ref client.SchemaReference, err error) {
 	ref.Name, ref.Subject, _ = strings.Cut(text, "=")
 	if at := strings.LastIndexByte(ref.Subject, '@'); at >= 0 {
 		version := ref.Subject[at+1:]
-		if ref.Subject = ref.Subject[:at]; version != "latest" {
+		if ref.Subject = ref.Subject[:at]; !strings.EqualFold(version, "latest") {
 			ref.Version, err = parsePositive(version)
 		}
 	}

@@ -97,7 +97,7 @@ func (a *app) inspect(ctx context.Context, rawURL string, f output.Format) error
 	if err != nil {
 		return err
 	}
-	if dir, ok := strings.CutPrefix(store, "file://"); ok {
+	if dir, ok := cutScheme(store, "file://"); ok {
 		if _, err := os.Stat(dir); err != nil { // Open would create the directory
 			return fmt.Errorf("URL: %w", err)
 		}

@@ -144,3 +144,11 @@ func FuzzParseStart(f *testing.F) {
 		require.LessOrEqual(t, start.Age, maxAge)
 	})
 }
+
+func TestOnlyExtensionsIgnoreLetterCase(t *testing.T) {
+	stored, err := Parse(Ordering, "Key")
+	require.NoError(t, err)
+	require.Equal(t, "key", stored)
+	_, err = Parse(IsolationLevel, "READ_COMMITTED")
+	require.Error(t, err)
+}

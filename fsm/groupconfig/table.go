@@ -124,6 +124,9 @@ func (d *definition) parse(value string) (string, error) {
 	case d.kind == Bool:
 		value = strings.ToLower(value)
 		return value, oneOf("true", "false")(value)
+	case d.extension && d.check != nil && d.check(value) != nil: // The words of Kafka's own configs are case-sensitive.
+		value = strings.ToLower(value)
+		return value, d.check(value)
 	case d.check != nil:
 		return value, d.check(value)
 	default:

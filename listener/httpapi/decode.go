@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,6 +84,7 @@ func newDecoder[I any](api huma.API, op huma.Operation) func(context.Context, *h
 		return &struct{}{}, nil
 	})
 	run := api.Adapter().(*lastHandler).handler
+	words := queryWords(reflect.TypeFor[I]())
 	return func(ctx context.Context, r *http.Request, body []byte) (*I, error) {
 		if err := checkURL(r.URL); err != nil {
 			return nil, err
@@ -90,12 +92,42 @@ func newDecoder[I any](api huma.API, op huma.Operation) func(context.Context, *h
 		var d decoded
 		r = r.WithContext(context.WithValue(ctx, decodedKey{}, &d))
 		r.Header, r.Body = nil, io.NopCloser(bytes.NewReader(body))
+		r.URL = withCanonicalWords(r.URL, words)
 		run(humago.NewContext(&op, r, discardedResponse{}))
 		if d.problems != nil {
 			return nil, invalidInput(d.problems)
 		}
 		return d.input.(*I), nil
 	}
+}
+
+// queryWords returns the valid values of an input's query parameters that are words, by the name of the parameter.
+func queryWords(input reflect.Type) map[string][]string {
+	words := make(map[string][]string)
+	for _, f := range reflect.VisibleFields(input) {
+		switch name, enum := f.Tag.Get("query"), f.Tag.Get("enum"); {
+		case name == "":
+		case enum != "":
+			words[name] = strings.Split(enum, ",")
+		case f.Type.Kind() == reflect.Bool:
+			words[name] = []string{"true", "false"}
+		}
+	}
+	return words
+}
+
+// withCanonicalWords returns u with the words of its query in the letter case that huma expects.
+func withCanonicalWords(u *url.URL, words map[string][]string) *url.URL {
+	query := u.Query()
+	for name, values := range query {
+		for _, word := range words[name] {
+			if values[0] != word && strings.EqualFold(values[0], word) {
+				values[0], u = word, new(*u)
+				u.RawQuery = query.Encode()
+			}
+		}
+	}
+	return u
 }
 
 // mayBeEmpty lists the query parameters for which an empty value means the same as no value. In any other parameter it

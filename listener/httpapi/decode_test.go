@@ -66,3 +66,15 @@ func FuzzDecodeInput(f *testing.F) {
 	f.Add(sampleQuery, []byte(sampleBody))
 	f.Fuzz(newDecodeCheck())
 }
+
+func TestWordsInAQueryIgnoreLetterCase(t *testing.T) {
+	type input struct {
+		From string `query:"from" enum:"start,end"`
+		All  bool   `query:"all"`
+		Text string `query:"text"`
+	}
+	decode := newDecoder[input](newAPI(), huma.Operation{Method: http.MethodGet, Path: "/"})
+	in, err := decode(t.Context(), &http.Request{URL: &url.URL{RawQuery: "from=END&all=tRUE&text=END+%26"}}, nil)
+	require.NoError(t, err)
+	require.Equal(t, &input{From: "end", All: true, Text: "END &"}, in)
+}

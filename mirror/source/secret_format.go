@@ -41,6 +41,8 @@ func parseSecret(text string) (map[string]string, error) {
 			return nil, fmt.Errorf("line %d has no value for %s", i+1, key)
 		case strings.ContainsFunc(value, unicode.IsControl):
 			return nil, fmt.Errorf("line %d has a control character in the value of %s", i+1, key)
+		case key == "tls":
+			value = strings.ToLower(value)
 		}
 		values[key] = value
 	}

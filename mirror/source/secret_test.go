@@ -53,6 +53,7 @@ func TestMalformedSecretIsNamedWithoutItsValues(t *testing.T) {
 		"hosts=*":                              "entry 1 of hosts",
 		"hosts=k\ntls=HUNTER2":                 "true or false",
 		"hosts=k\ntls=false\ntls-ca=HUNTER2":   "cannot be combined",
+		"hosts=k\ntls=False\ntls-ca=HUNTER2":   "cannot be combined",
 		"hosts=k\ntls-ca=HUNTER2":              "tls-ca: no such file",
 		"hosts=k\ntls-ca=.":                    "regular file",
 		"hosts=HUNTER2\ntls-ca=s":              "no certificate",

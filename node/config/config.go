@@ -168,7 +168,7 @@ func (c *Config) settings() []setting {
 
 		{"initial-security", choice(&c.InitialSecurity, "off", "observe", "enforce"), "", "security mode of a new cluster (default: enforce if any listener is on a non-loopback address and --insecure is not set, otherwise off)"},
 		{"bootstrap-admin-file", filePath(&c.BootstrapAdminFile), "", "file that contains NAME, NAME:PASSWORD or NAME:TOKEN; creates this administrator if the cluster has none"},
-		{"admin-socket", text(&c.AdminSocket, "path", false), "", "path of the admin Unix socket, whose clients have all permissions; \"off\" disables it (default: <data-dir>/admin.sock)"},
+		{"admin-socket", socketPath(&c.AdminSocket), "", "path of the admin Unix socket, whose clients have all permissions; \"off\" disables it (default: <data-dir>/admin.sock)"},
 		{"oidc-issuer", text(&c.OIDC.Issuer, "url", false), "", "also accept JSON Web Tokens from this OpenID Connect issuer"},
 		{"oidc-audience", text(&c.OIDC.Audience, "name", false), "", "audience that OIDC tokens must contain"},
 		{"oidc-claim", text(&c.OIDC.Claim, "name", true), "sub", "OIDC token claim that contains the user name"},

@@ -50,6 +50,16 @@ func (f *field[T]) set(s string) error {
 // parseString returns its input unchanged.
 func parseString(s string) (string, error) { return s, nil }
 
+// parseWord returns a parser that recognizes the given lower-case words in any letter case, and leaves other text unchanged.
+func parseWord(words ...string) func(string) (string, error) {
+	return func(s string) (string, error) {
+		if lower := strings.ToLower(s); slices.Contains(words, lower) {
+			return lower, nil
+		}
+		return s, nil
+	}
+}
+
 type nameRule struct {
 	pattern *regexp.Regexp
 	text    string
@@ -77,7 +87,7 @@ func text(p *string, kind string, required bool) value {
 
 func choice(p *string, choices ...string) value {
 	limits := strings.Join(choices, ", ")
-	return &field[string]{p, "word", limits, parseString, func(s string) error {
+	return &field[string]{p, "word", limits, parseWord(choices...), func(s string) error {
 		if !slices.Contains(choices, s) {
 			return fmt.Errorf("invalid value %q: must be one of %s", s, limits)
 		}
@@ -106,6 +116,11 @@ func dialable(p *string) value {
 // filePath returns a value for the path of a file. The path may be empty.
 func filePath(p *string) value {
 	return &field[string]{p, "file", "", expandHome, certs.CheckPath}
+}
+
+// socketPath returns a value for the path of a socket, or NoAdminSocket.
+func socketPath(p *string) value {
+	return &field[string]{p, "path", "", parseWord(NoAdminSocket), func(string) error { return nil }}
 }
 
 func checkAddr(s string) error {
@@ -193,7 +208,7 @@ func duration(p *time.Duration, lo, hi time.Duration) value {
 
 func boolean(p *bool) value {
 	return &field[bool]{p, "bool", "true, false", func(s string) (bool, error) {
-		b, err := strconv.ParseBool(s)
+		b, err := strconv.ParseBool(strings.ToLower(s))
 		if err != nil {
 			return false, fmt.Errorf("%q must be true or false", s)
 		}

@@ -32,6 +32,7 @@ func TestUploadsRequestEncryption(t *testing.T) {
 		"bucket default":               {response: "AES256"},
 		"SSE-S3":                       {query: "&sse=AES256", response: "AES256", sse: []string{"AES256"}},
 		"SSE-KMS with the default key": {query: "&sse=aws:kms", response: "aws:kms", sse: []string{"aws:kms"}},
+		"SSE-KMS in upper case":        {query: "&sse=AWS:KMS&path_style=tRUE", response: "aws:kms", sse: []string{"aws:kms"}},
 		"SSE-KMS with a named key":     {query: "&sse=aws:kms&kms_key=alias/k", response: "aws:kms", sse: []string{"aws:kms"}, key: []string{"alias/k"}},
 		"store ignores the request":    {query: "&sse=AES256", sse: []string{"AES256"}, warnings: 1},
 	} {

@@ -53,11 +53,17 @@ func s3HTTPClient(pingTimeout time.Duration) *awshttp.BuildableClient {
 	}).WithDialerOptions(func(d *net.Dialer) { d.Timeout = connectTimeout })
 }
 
-// checkS3Params validates the parameters that only S3 has, and returns the value of path_style.
+// checkS3Params validates the parameters that only S3 has, corrects the letter case of sse, and returns
+// the value of path_style.
 func checkS3Params(l location) (pathStyle bool, err error) {
 	if v, ok := l.params["path_style"]; ok {
-		if pathStyle, err = strconv.ParseBool(v); err != nil {
+		if pathStyle, err = strconv.ParseBool(strings.ToLower(v)); err != nil {
 			return false, l.invalidParam("path_style", "true or false")
+		}
+	}
+	for _, sse := range []string{sseS3, sseKMS} {
+		if strings.EqualFold(l.params["sse"], sse) {
+			l.params["sse"] = sse
 		}
 	}
 	if v, ok := l.params["sse"]; ok && v != sseS3 && v != sseKMS {

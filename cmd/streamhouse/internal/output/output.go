@@ -26,9 +26,9 @@ func (f *Format) Type() string { return "format" }
 
 // Set accepts table, json or value.
 func (f *Format) Set(s string) error {
-	switch Format(s) {
+	switch format := Format(strings.ToLower(s)); format {
 	case Table, JSON, Value:
-		*f = Format(s)
+		*f = format
 		return nil
 	}
 	return fmt.Errorf("must be table, json or value")
