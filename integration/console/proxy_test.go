@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -34,15 +35,7 @@ func startProxied(t *testing.T, root string) map[string]string {
 	}})
 	c.Start()
 	c.WaitInSync(timeout)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "operating", "reverse-proxy.md"))
-	require.NoError(t, err)
-	_, example, _ := strings.Cut(string(page), "```nginx\n")
-	example, _, _ = strings.Cut(example, "```")
-	files, admin := c.Nodes[0].TLSFlags(), c.UserFiles()
-	example = strings.NewReplacer(
-		"/etc/nginx/site.crt", files["tls-cert-file"], "/etc/nginx/site.key", files["tls-key-file"],
-		"/etc/nginx/streamhouse-ca.crt", admin.CA, "node.prod.streamhouse", harness.NodeName,
-	).Replace(regexp.MustCompile(`\S+:8080`).ReplaceAllString(example, c.Nodes[0].HTTPAddr))
+	example, admin := exampleConfig(t, c, root, "nginx"), c.UserFiles()
 	const listen = "listen 443 ssl;"
 	require.Contains(t, example, listen)
 	start := func(options string) string {
@@ -55,6 +48,51 @@ func startProxied(t *testing.T, root string) map[string]string {
 		"plain":      "http://" + start(";"),
 		"privileged": "https://" + start(fmt.Sprintf(" ssl; proxy_ssl_certificate %q; proxy_ssl_certificate_key %q;", admin.Cert, admin.Key)),
 	}
+}
+
+// exampleConfig returns the configuration in a section of the manual, with the addresses and files of the first node.
+func exampleConfig(t *testing.T, c *harness.Cluster, root, section string) string {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join(root, "docs", "operating", "reverse-proxy.md"))
+	require.NoError(t, err)
+	_, example, _ := strings.Cut(string(page), "## "+section+"\n")
+	_, example, _ = strings.Cut(example, "```nginx\n")
+	example, _, _ = strings.Cut(example, "```")
+	n := c.Nodes[0]
+	return strings.NewReplacer(
+		"/etc/nginx/site.crt", n.TLSFlags()["tls-cert-file"], "/etc/nginx/site.key", n.TLSFlags()["tls-key-file"],
+		"/etc/nginx/streamhouse-ca.crt", c.UserFiles().CA, "node.prod.streamhouse", harness.NodeName,
+		"NODE:8080", n.HTTPAddr, "NODE:50051", n.GRPCAddr,
+	).Replace(regexp.MustCompile(`n\d\.example\.com`).ReplaceAllString(example, "NODE"))
+}
+
+func TestProduceStreamThroughNginx(t *testing.T) {
+	c := harness.StartCluster(t, harness.Options{Nodes: 1, Flags: map[string]string{"client-anonymous": "true", "shards": "1", "disk-min-free": "0"}})
+	c.CreateTopic("t", 1, nil)
+	const writes = 8
+	acknowledged := func(config string) int {
+		addr := harness.FreeAddr(t)
+		require.Contains(t, config, "listen 50051")
+		startNginx(t, addr, strings.Replace(config, "listen 50051", "listen "+addr, 1))
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		stream, err := harness.Dial(t, addr, c.Credentials()).ProduceStream(ctx)
+		require.NoError(t, err)
+		batch := &streamhousev1.ProduceBatchRequest{Topic: "t", Records: []*streamhousev1.Record{{Value: make([]byte, 300<<10)}}}
+		for i := range writes {
+			_ = stream.Send(&streamhousev1.ProduceStreamRequest{Write: &streamhousev1.ProduceStreamRequest_Batch{Batch: batch}}) // Recv returns the error.
+			res, err := stream.Recv()
+			if err != nil {
+				t.Log(err)
+				return i
+			}
+			require.Nil(t, res.GetError())
+		}
+		return writes
+	}
+	example := exampleConfig(t, c, filepath.Join("..", ".."), "gRPC")
+	require.Equal(t, writes, acknowledged(example))
+	require.Equal(t, 3, acknowledged(strings.Replace(example, "client_max_body_size 0;", "", 1)), "the default limit is 1 MiB")
 }
 
 func startNginx(t *testing.T, addr, config string) {
