@@ -34,7 +34,7 @@ type groupStatus struct {
 // lags reports whether a quorum cannot rely on a voter. The faults of its node count too, because the voters of an idle
 // group stay in sync even if they cannot store another entry.
 func (s groupStatus) lags(replicaID string, faults fitness.Causes) bool {
-	return faults.Severity() == fitness.Stalls || len(s.best.InSync) > 0 && !slices.Contains(s.best.InSync, replicaID)
+	return faults.DisruptsReplication() || len(s.best.InSync) > 0 && !slices.Contains(s.best.InSync, replicaID)
 }
 
 // judgeGroup finds the leader of a Raft group, and checks that it makes progress. The status of a replica that did not

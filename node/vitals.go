@@ -21,7 +21,7 @@ func (n *Node) startVitals(ctx context.Context, st *stack) error {
 			}
 			return replicas
 		},
-		Cordoned: func() bool { return n.group.View().MetadataLeaderHandicap(n.cfg.NodeID, 0) > 0 },
+		Cordoned: func() bool { return n.group.View().Cordoned(n.cfg.NodeID) },
 		Logger:   n.log.With("logger", "node"), Events: &n.events, Registerer: n.reg,
 	})
 	st.push("vitals", serve(ctx, "vitals", n.fatal, m.Run).stop)

@@ -36,8 +36,9 @@ func (h *Host) yieldLeaderships(ctx context.Context) {
 			since, delay = time.Time{}, writableCheckInterval
 			continue
 		}
+		retry := delay == yieldBackoff
 		since, delay = cmp.Or(since, time.Now()), yieldInterval
-		if time.Since(since) >= yieldDelay && !h.yieldAll(ctx) {
+		if time.Since(since) >= yieldDelay && !h.yieldAll(ctx, retry) {
 			delay = yieldBackoff
 		}
 	}
@@ -62,7 +63,7 @@ func (h *Host) outranked() bool {
 // these are only the faults that it knows.
 func (h *Host) ownFaults() fitness.Causes {
 	faults, view := h.cfg.Fitness(h.cfg.NodeID).Faults, h.cfg.Metadata.View()
-	if faults != 0 && view.FeatureLevel() <= fsm.FeatureLevelQueues &&
+	if faults != 0 && view.FeatureLevel() < fsm.FeatureLevelCordons &&
 		slices.ContainsFunc(view.Nodes(), func(n *fsm.Node) bool { return h.cfg.Alive(n.ID) && !h.cfg.Fitness(n.ID).Known }) {
 		faults &= fitness.Of(fitness.WritesRejected)
 	}
@@ -70,13 +71,18 @@ func (h *Host) ownFaults() fitness.Causes {
 }
 
 func (h *Host) isBetter(nodeID string, handicap handicapFunc) bool {
-	other := h.cfg.Fitness(nodeID)
-	return nodeID != h.cfg.NodeID && h.cfg.Alive(nodeID) && !other.Stuck && handicap(nodeID, other.Faults) < handicap(h.cfg.NodeID, h.ownFaults())
+	own, other := h.ownFaults(), h.cfg.Fitness(nodeID)
+	if other.Relapses > 0 && own.Severity() <= fitness.Slows {
+		other.Faults |= other.RecoversFrom // A leader that works does not cut another node's recovery short.
+	}
+	return nodeID != h.cfg.NodeID && h.cfg.Alive(nodeID) && !other.Stuck && handicap(nodeID, other.Faults) < handicap(h.cfg.NodeID, own)
 }
 
 // yieldAll transfers the leaderships for which there is a better node, and returns false if a transfer failed.
-func (h *Host) yieldAll(ctx context.Context) bool {
+func (h *Host) yieldAll(ctx context.Context, retry bool) bool {
 	view, faults := h.cfg.Metadata.View(), h.ownFaults()
+	// A transfer needs the successor to catch up quickly, which these faults can prevent. A slow node tries it twice.
+	force := faults.DisruptsReplication() || retry && faults&fitness.Of(fitness.DiskSlow, fitness.CommitsSlow) != 0
 	var failed atomic.Bool
 	var wg sync.WaitGroup
 	start := func(r *replica.Replica, group transport.Group) {
@@ -86,8 +92,8 @@ func (h *Host) yieldAll(ctx context.Context) bool {
 		}
 		wg.Go(func() {
 			log := h.log.With("group", group.String(), "to", to, "missing_listeners", view.MissingListeners(h.cfg.NodeID), "causes", faults.String())
-			if err := yield(ctx, r, to, faults); err == nil {
-				log.Info("transferred a leadership that another node can serve better")
+			if err := yield(ctx, r, to, force); err == nil {
+				log.Info("gave up a leadership that another node can serve better")
 			} else if ctx.Err() == nil {
 				failed.Store(true)
 				log.Warn("failed to transfer a leadership that another node can serve better; retrying", "error", err)
@@ -102,13 +108,12 @@ func (h *Host) yieldAll(ctx context.Context) bool {
 	return !failed.Load()
 }
 
-// yield transfers a leadership. A transfer needs the successor to catch up quickly, so a node whose fault prevents that
-// steps down instead.
-func yield(ctx context.Context, r *replica.Replica, to string, faults fitness.Causes) error {
+// yield transfers a leadership. If that fails and force is set, the leader steps down.
+func yield(ctx context.Context, r *replica.Replica, to string, force bool) error {
 	transferCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	err := r.TransferTo(transferCtx, to)
-	if err != nil && faults&^fitness.Of(fitness.WritesRejected, fitness.StoreUnavailable, fitness.PeerUnreachable) != 0 && r.IsLeader() {
+	if err != nil && force && r.IsLeader() {
 		err = r.StepDown(ctx)
 	}
 	if !r.IsLeader() {

@@ -43,3 +43,17 @@ func TestSuccessors(t *testing.T) {
 	meta.MustApply(t, &metav1.Command{Command: &metav1.Command_SetScaling{SetScaling: &metav1.SetScaling{ShrinkTo: new("n1")}}})
 	require.Empty(t, better("n1/r", "n2/r", "n3/r"), "the controller would transfer the leadership back")
 }
+
+func TestOnlyAFailingLeaderYieldsToARelapsedNode(t *testing.T) {
+	meta := brokertest.NewMetadata(t)
+	meta.FinishUpgrade(t)
+	states := map[string]fitness.State{"n2": {Phase: fitness.Waiting, RecoversFrom: fitness.Of(fitness.Network), Relapses: 1}}
+	h := New(Config{NodeID: "n1", Metadata: meta, Alive: func(string) bool { return true }, Fitness: func(id string) fitness.State { return states[id] }})
+	for cause, want := range map[fitness.Cause]bool{fitness.DiskSlow: false, fitness.StoreUnavailable: true} {
+		states["n1"] = fitness.State{Faults: fitness.Of(cause)}
+		for _, group := range []transport.Group{transport.Metadata, transport.Shard(0)} {
+			_, yields := h.betterLeader(group, []string{"n1/r", "n2/r"})
+			require.Equal(t, want, yields, "%s, %s", cause, group)
+		}
+	}
+}

@@ -25,7 +25,8 @@ func (r *Replica) StepDown(ctx context.Context) error {
 	}
 	quorum := (len(others)+1)/2 + 1
 	others = slices.DeleteFunc(others, func(s raft.Server) bool {
-		return time.Since(r.transport.FollowedAt(s.ID)) > 2*r.cfg.Timeouts.Heartbeat || r.cfg.Fitness != nil && r.cfg.Fitness(nodeOf(s.ID)).Stuck
+		return time.Since(r.transport.FollowedAt(s.ID)) > 2*r.cfg.Timeouts.Heartbeat ||
+			r.cfg.Fitness != nil && r.cfg.Fitness(nodeOf(s.ID)).SharesStall(r.stalledFor())
 	})
 	if len(others) < quorum {
 		return fmt.Errorf("%s: %w", r.cfg.Group, ErrNoSuccessor)

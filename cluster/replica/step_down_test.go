@@ -45,7 +45,7 @@ func TestStalledLeaderStaysIfTheOthersAreStuckToo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		g := newStableGroup(1 << 20)
-		g.fitness.Stuck = true
+		g.fitness = fitness.State{Stuck: true, Figures: fitness.Figures{fitness.BestLink: 1000}}
 		sick, _ := stallCommits(t, g)
 		term := sick.replica.LedTerm()
 		advanceClock(30 * time.Second)

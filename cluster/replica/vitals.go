@@ -72,8 +72,10 @@ func (r *Replica) Sample(node *fitness.Sample) {
 }
 
 // Stalled reports whether this replica leads, and has made no progress for fitness.StalledAfter although it has work.
-func (r *Replica) Stalled() bool {
-	return r.IsLeader() && max(r.standstill(), r.store.CurrentWriteDuration()) >= fitness.StalledAfter
+func (r *Replica) Stalled() bool { return r.IsLeader() && r.stalledFor() >= fitness.StalledAfter }
+
+func (r *Replica) stalledFor() time.Duration {
+	return max(r.standstill(), r.store.CurrentWriteDuration())
 }
 
 // standstill counts checks and not time, because a pause of the process says nothing about the Raft group.

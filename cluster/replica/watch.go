@@ -25,10 +25,14 @@ func (r *Replica) watch() {
 	})
 	staleChecks := 0
 	var at position
+	retry := false
 	for pause.For(ctx, pause.Aligned(watchTick)) == nil {
-		if at = r.checkProgress(ctx, at); r.Stalled() {
-			r.stepDownStalled(ctx)
+		at = r.checkProgress(ctx, at)
+		stalled := r.Stalled()
+		if stalled {
+			r.stepDownStalled(ctx, retry)
 		}
+		retry = stalled
 		if !r.lastIndexIsStale() {
 			staleChecks = 0
 			continue
@@ -42,14 +46,14 @@ func (r *Replica) watch() {
 
 // stepDownStalled replaces a leader that makes no progress. Its heartbeats need neither the disk, nor Raft's main loop, nor
 // large packets, so no follower would start an election by itself. If the attempt fails, watch retries it.
-func (r *Replica) stepDownStalled(ctx context.Context) {
+func (r *Replica) stepDownStalled(ctx context.Context, retry bool) {
 	cause := "commits are stalled"
 	if r.store.CurrentWriteDuration() >= watchTick {
 		cause = "write to the Raft log is stalled"
 	}
 	if err := r.StepDown(ctx); err == nil {
 		r.log.Warn("stepped down as the leader", "reason", cause)
-	} else if ctx.Err() == nil && !errors.Is(err, ErrNoSuccessor) {
+	} else if ctx.Err() == nil && !retry {
 		r.log.Warn("failed to step down as the leader; retrying", "reason", cause, "error", err)
 	}
 }

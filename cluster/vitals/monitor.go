@@ -28,9 +28,9 @@ type Config struct {
 	Replicas func() []*replica.Replica
 	// Lease is Raft's leader lease.
 	Lease time.Duration
-	// Bucket is the object store without retries, and StoreFailing reports whether the node's requests to it fail.
+	// Bucket is the object store without retries, and StoreFailing is object.Monitor.Failing.
 	Bucket       object.Bucket
-	StoreFailing func() bool
+	StoreFailing func() (failing bool, uploadBytes int64)
 	// Cordoned reports whether an operator keeps leaders off the node.
 	Cordoned func() bool
 	Logger   *slog.Logger

@@ -14,23 +14,28 @@ const storeProbeInterval = 2 * time.Second
 // probeStore probes the object store while any node has trouble with it, until ctx is done. The nodes' own requests cannot
 // be compared, because an idle node would look healthy in a general outage. A healthy cluster sends no probes.
 func (m *Monitor) probeStore(ctx context.Context) {
-	probe := object.AccessProbe{Bucket: m.cfg.Bucket, NodeID: m.cfg.NodeID}
-	failed, written := false, false
+	failed := false
 	for pause.For(ctx, pause.Aligned(storeProbeInterval)) == nil {
 		var result fitness.Figures
-		probeCtx, cancel := context.WithTimeout(ctx, fitness.StoreTimeout)
-		if len(m.peers()) > 0 && (failed || m.cfg.StoreFailing() || m.anyNode(fitness.State.DoubtsStore)) {
-			result.Observe(fitness.StoreProbe, 0)
-			if failed, written = probe.Check(probeCtx) != nil, true; failed {
+		failing, uploadBytes := m.cfg.StoreFailing()
+		if len(m.peers()) > 0 && (failed || failing || m.anyNode(fitness.State.DoubtsStore)) {
+			result[fitness.StoreProbe], result[fitness.FailedUploadKiB] = 1, uint32((uploadBytes+1023)>>10)
+			if failed = !m.canUseStore(ctx, result[fitness.FailedUploadKiB]); failed {
 				result.Observe(fitness.StoreProbe, fitness.StoreTimeout)
 			}
-		} else if written {
-			written = false
-			_ = probe.Remove(probeCtx) // At most one small object remains for each node, and the next probe reuses it.
 		}
-		cancel()
 		m.mu.Lock()
 		m.store = result
 		m.mu.Unlock()
 	}
+}
+
+// canUseStore probes with the largest size that fails on any node, because a gateway may reject only large uploads.
+func (m *Monitor) canUseStore(ctx context.Context, kiB uint32) bool {
+	for _, p := range m.cfg.Gossip.Members() {
+		kiB = max(kiB, p.Fitness().Figures[fitness.FailedUploadKiB])
+	}
+	ctx, cancel := context.WithTimeout(ctx, fitness.StoreTimeout)
+	defer cancel()
+	return object.ProbeAccess(ctx, m.cfg.Bucket, m.cfg.NodeID, int(kiB)<<10) == nil
 }

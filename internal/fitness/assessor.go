@@ -121,7 +121,7 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	if setbacks == 0 && s.LostLeadership {
 		setbacks = Of(LostLeadership)
 	}
-	a.recovery.update(now, setbacks, &state)
+	a.recovery.update(now, setbacks, peers, &state)
 	a.describe(&state, peers)
 	return state
 }
@@ -175,10 +175,10 @@ func (a *Assessor) rootCauses(faults Causes) Causes {
 		}
 	}
 	if faults.Has(DiskSlow) && a.history[DiskWrite].repeated() >= millis(StalledAfter) {
-		faults ^= Of(DiskSlow, DiskStalled)
+		faults = faults&^Of(DiskSlow) | Of(DiskStalled)
 	}
 	if faults.Has(CommitsSlow) && a.history[Commit].repeated() >= millis(StalledAfter) {
-		faults ^= Of(CommitsSlow, CommitsStalled)
+		faults = faults&^Of(CommitsSlow) | Of(CommitsStalled)
 	}
 	return faults
 }
@@ -196,7 +196,8 @@ func (a *Assessor) describe(state *State, peers []Peer) {
 		}
 		stuck := own.current() >= max(limit, millis(Tick))
 		state.Worried = state.Worried || stuck || own.repeated() >= limit
-		state.Stuck = state.Stuck || stuck && sign != WorstLink && sign != StoreProbe
+		// The link to a single peer may be that peer's fault.
+		state.Stuck = state.Stuck || stuck && (sign == Pause || sign == DiskWrite || sign == Commit || sign == BestLink && len(peers) > 1)
 	}
 	if state.Worried || slices.ContainsFunc(peers, func(p Peer) bool { return p.Worried }) {
 		state.Figures = figures

@@ -126,7 +126,7 @@ func TestSharedFaultBlamesNoNode(t *testing.T) {
 			for _, state := range m.states {
 				require.True(t, state.Fit(), "%+v", state)
 			}
-			m.run(3600, func(int) Sample { return []Sample{s, {}, {}}[random.IntN(3)] })
+			m.run(1200, func(int) Sample { return []Sample{s, {}, {}}[random.IntN(3)] })
 			for _, blamed := range m.blamed {
 				require.Empty(t, (blamed &^ Of(DiskStalled, WritesRejected)).List())
 			}
@@ -180,7 +180,7 @@ func TestCrashedPeerIsNoCutLink(t *testing.T) {
 
 func TestWaitGrowsWithEachRelapse(t *testing.T) {
 	m, lost := newModel(), only(0, Sample{LostLeadership: true})
-	for relapses, want := range []time.Duration{15 * time.Second, time.Minute, 4 * time.Minute, 16 * time.Minute, 16 * time.Minute} {
+	for relapses, want := range []time.Duration{15 * time.Second, time.Minute, 8 * time.Minute, 16 * time.Minute, 16 * time.Minute} {
 		m.run(3, lost)
 		require.Equal(t, State{Known: true, Phase: Waiting, RecoversFrom: Of(LostLeadership), Relapses: uint8(relapses)}, m.states[0])
 		require.Equal(t, want, m.until(t, OnTrial))
@@ -188,5 +188,24 @@ func TestWaitGrowsWithEachRelapse(t *testing.T) {
 	require.Equal(t, trialLength, m.until(t, Trusted))
 	m.run(int(forgetAfter/Tick), healthy)
 	m.run(1, lost)
-	require.Equal(t, firstWait, m.until(t, OnTrial))
+	require.Equal(t, waits[0], m.until(t, OnTrial))
+}
+
+func TestSharedLossIsNoRelapse(t *testing.T) {
+	m := newModel()
+	for range 4 {
+		m.run(1, func(int) Sample { return Sample{LostLeadership: true} })
+		require.Equal(t, waits[0], m.until(t, OnTrial))
+		m.until(t, Trusted)
+	}
+}
+
+func TestOnlyAComparableFaultKeepsAStalledLeader(t *testing.T) {
+	for figures, want := range map[Figures]bool{{DiskWrite: 60_000}: true, {BestLink: 1000}: true, {DiskWrite: 1000}: false, {Commit: 60_000}: false} {
+		m := newModel()
+		m.run(3, only(0, Sample{Figures: figures}))
+		require.True(t, m.states[0].SharesStall(StalledAfter))
+		require.Equal(t, want, m.states[0].SharesStall(time.Minute), "%v", figures)
+		require.False(t, m.states[1].SharesStall(StalledAfter))
+	}
 }

@@ -29,7 +29,7 @@ const (
 	Harmless Severity = iota
 	// Slows means that the leader serves every request, but later than another node would.
 	Slows
-	// Impairs means that some kinds of requests fail.
+	// Impairs means that some requests fail or time out.
 	Impairs
 	// Rejects means that all writes fail.
 	Rejects
@@ -44,12 +44,12 @@ var causes = [causeCount]struct {
 }{
 	DiskStalled:      {"disk_stalled", Stalls, "a write to its disk does not complete"},
 	WritesRejected:   {"writes_rejected", Rejects, "it rejects writes, because its disk or its log is full"},
-	Starved:          {"starved", Stalls, "its process is paused or starved of CPU"},
-	Network:          {"network", Stalls, "its network loses or delays data to all other nodes"},
+	Starved:          {"starved", Impairs, "its process is paused or starved of CPU"},
+	Network:          {"network", Impairs, "its network loses or delays data to all other nodes"},
 	DiskSlow:         {"disk_slow", Slows, "its disk is much slower than those of the other nodes"},
 	StoreUnavailable: {"store_unavailable", Impairs, "it cannot use the object store, although another node can"},
-	PeerUnreachable:  {"peer_unreachable", Impairs, "its network link to another live node is broken"},
-	CommitsStalled:   {"commits_stalled", Stalls, "a Raft group that it leads makes no progress"},
+	PeerUnreachable:  {"peer_unreachable", Slows, "its network link to another live node is broken"},
+	CommitsStalled:   {"commits_stalled", Stalls, "one of its Raft groups makes no progress"},
 	CommitsSlow:      {"commits_slow", Slows, "it commits much more slowly than the other nodes"},
 	LostLeadership:   {"lost_leadership", Harmless, "it lost a leadership that it did not transfer"},
 }
@@ -97,6 +97,11 @@ func (s Causes) Severity() Severity {
 		worst = max(worst, causes[c].severity)
 	}
 	return worst
+}
+
+// DisruptsReplication reports whether a node with these faults may be unable to send or acknowledge entries in time.
+func (s Causes) DisruptsReplication() bool {
+	return s&Of(DiskStalled, Starved, Network, CommitsStalled) != 0
 }
 
 // String returns the names of the causes, separated by commas.

@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
+// waits holds how long a node is given no leadership after a fault, by the number of relapses. A fault that shows only in a
+// leader thus causes two trials in its first ten minutes.
+var waits = [...]time.Duration{15 * time.Second, time.Minute, 8 * time.Minute, 16 * time.Minute}
+
 const (
-	// firstWait is how long a node is given no leadership after its first fault. Each relapse quadruples the wait.
-	firstWait = 15 * time.Second
-	maxWait   = 16 * time.Minute
 	// TrialInterval is how long a node on trial must keep a leadership before it gets the next one. A fault that only
 	// shows in a leader is detected sooner, so it affects one shard.
 	TrialInterval = 15 * time.Second
@@ -22,30 +23,48 @@ const (
 type recovery struct {
 	from      Causes
 	relapses  uint8
-	waitUntil time.Time // zero before the first fault
+	lastFault time.Time // zero before the first fault
+}
+
+func (r *recovery) waitUntil() time.Time {
+	return r.lastFault.Add(waits[min(int(r.relapses), len(waits)-1)])
 }
 
 // update records the faults of one tick, and fills in the state's fields for the recovery.
-func (r *recovery) update(now time.Time, setbacks Causes, state *State) {
-	if now.Sub(r.waitUntil) >= forgetAfter {
+func (r *recovery) update(now time.Time, setbacks Causes, peers []Peer, state *State) {
+	if now.Sub(r.waitUntil()) >= forgetAfter {
 		*r = recovery{}
 	}
 	if setbacks != 0 {
-		waiting := now.Before(r.waitUntil) // A fault that returns during the wait has cost nothing, and only restarts it.
+		waiting := now.Before(r.waitUntil()) // A fault that returns during the wait has cost nothing, and only restarts it.
 		if !waiting && r.from != 0 && r.relapses < math.MaxUint8 {
 			r.relapses++
 		}
 		if !waiting || setbacks != Of(LostLeadership) {
 			r.from = setbacks
 		}
-		r.waitUntil = now.Add(min(firstWait<<(2*min(r.relapses, 8)), maxWait))
+		r.lastFault = now
+	}
+	if r.from == Of(LostLeadership) && now.Sub(r.lastFault) < waits[1] && lossIsShared(peers) {
+		r.relapses = 0
 	}
 	state.Relapses = r.relapses
 	switch {
 	case state.Faults != 0:
-	case now.Before(r.waitUntil):
+	case now.Before(r.waitUntil()):
 		state.Phase, state.RecoversFrom = Waiting, r.from
-	case now.Before(r.waitUntil.Add(trialLength)):
+	case now.Before(r.waitUntil().Add(trialLength)):
 		state.Phase, state.RecoversFrom = OnTrial, r.from
 	}
+}
+
+// lossIsShared reports whether this node and the peers that have also just lost a leadership are a majority.
+func lossIsShared(peers []Peer) bool {
+	lost := 0
+	for _, p := range peers {
+		if p.RecoversFrom == Of(LostLeadership) {
+			lost++
+		}
+	}
+	return lost > 0 && 2*lost >= len(peers)
 }

@@ -25,6 +25,8 @@ const (
 	// AppliedKiB is the size of all entries that the node applied, and LedKiB of those that it applied as the leader.
 	AppliedKiB
 	LedKiB
+	// FailedUploadKiB is the size of the smallest upload that keeps failing.
+	FailedUploadKiB
 	signCount
 )
 

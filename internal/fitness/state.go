@@ -1,5 +1,7 @@
 package fitness
 
+import "time"
+
 // Phase is how far a node has recovered from its last fault. The values are part of the gossip format.
 type Phase uint8
 
@@ -29,7 +31,6 @@ type State struct {
 	// Worried means that one of the node's signs is over its limit, whoever is at fault.
 	Worried bool
 	// Stuck means that the node's process, disk, network or commits have just stood still for a Tick, whoever is at fault.
-	// It could not take over from a stalled leader.
 	Stuck bool
 	// Figures holds pessimistic values of the signs while any node is worried.
 	Figures Figures
@@ -37,6 +38,16 @@ type State struct {
 
 // Fit reports whether the node has neither a known fault nor a recovery in progress.
 func (s State) Fit() bool { return s.Faults == 0 && s.Phase == Trusted }
+
+// maxUnexplainedStall is how long a stall counts as shared only because another node is stuck too. After that, two unrelated
+// faults must not keep each other in place.
+const maxUnexplainedStall = 10 * time.Second
+
+// SharesStall reports whether the node would do no better than a leader that has made no progress for d.
+func (s State) SharesStall(d time.Duration) bool {
+	f := s.Figures
+	return s.Stuck && (d < maxUnexplainedStall || f[BestLink] >= millis(Tick) || margin*max(f[DiskWrite], f[Pause]) >= millis(d))
+}
 
 // DoubtsStore reports whether the node needs its peers to probe the object store.
 func (s State) DoubtsStore() bool { return s.Worried && s.Figures[StoreProbe] >= millis(StoreTimeout) }

@@ -219,7 +219,7 @@ func (c *Config) settings() []setting {
 
 		{"balance-interval", duration(&c.BalanceInterval, time.Second, 24*time.Hour), "5m", "time between two checks of the balancer; it acts on an imbalance after three checks, and leaves a moved partition in place for six"},
 
-		{"metrics-lag-series", number(&c.MetricsLagSeries, 10_000_000), "10000", "maximum number of series that the node exports for each metric of consumer lag; it keeps the worst partitions; 0 means unlimited"},
+		{"metrics-lag-series", number(&c.MetricsLagSeries, 10_000_000), "0", "maximum number of series that the node exports for each metric of consumer lag; it keeps the worst partitions; 0 means unlimited"},
 		{"metrics-topics", topicFilter(&c.MetricsTopics), "", "topics whose full name matches this regular expression get their own metric series; the rest are aggregated as (other) (default: all topics)"},
 		{"log-format", choice(&c.LogFormat, "text", "json"), "text", "log format"},
 		{"log-level", choice(&c.LogLevel, "debug", "info", "warn", "error"), "info", "minimum level to log"},

@@ -85,11 +85,15 @@ func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 }
 
 // Failing reports whether the node's requests, or only its uploads, have been failing or hanging for a few seconds.
-func (m *Monitor) Failing() bool {
+// uploadBytes is the size of the smallest upload that keeps failing, or 0.
+func (m *Monitor) Failing() (failing bool, uploadBytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	return !m.failingSince.IsZero() && now.Sub(m.failingSince) >= unavailableAfter || m.uploads.problem(now) != nil || m.uploads.hanging(now)
+	if m.uploads.problem(now) != nil {
+		return true, m.uploads.smallestBytes
+	}
+	return !m.failingSince.IsZero() && now.Sub(m.failingSince) >= unavailableAfter || m.uploads.hanging(now), 0
 }
 
 // isCanceled reports whether the caller canceled an attempt, which says nothing about the store. The idle timeout also

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// probePrefix is the name prefix of the objects that Probe and AccessProbe create.
+// probePrefix is the name prefix of the objects that Probe and ProbeAccess create.
 const probePrefix = "probe/"
 
 // Probe checks that an object store is reachable and supports writes, listings, ranged reads and deletes. It also
@@ -27,28 +27,24 @@ func Probe(ctx context.Context, b Bucket) error {
 	return err
 }
 
-// accessProbeBytes fills several packets, so that the probe fails on a path that drops full ones.
-const accessProbeBytes = 16 << 10
+// The sizes of the object of ProbeAccess. The minimum fills several packets, so that the probe fails on a path that drops
+// full ones.
+const (
+	minAccessProbeBytes = 16 << 10
+	maxAccessProbeBytes = 4 << 20
+)
 
-// AccessProbe checks repeatedly whether a node can write and read objects. It uses a single object.
-type AccessProbe struct {
-	Bucket Bucket
-	NodeID string
-}
-
-func (p AccessProbe) name() string { return probePrefix + "node-" + p.NodeID }
-
-// Check writes and reads the object. A store checks the permission to write before it rejects an existing name.
-func (p AccessProbe) Check(ctx context.Context) error {
-	if err := put(ctx, p.Bucket, p.name(), strings.Repeat("-", accessProbeBytes)); err != nil && !errors.Is(err, ErrExists) {
+// ProbeAccess checks that a running node can write an object of about the given size, and read a range of it.
+func ProbeAccess(ctx context.Context, b Bucket, nodeID string, sizeBytes int) error {
+	name := probePrefix + "node-" + nodeID
+	body := strings.Repeat("-", min(max(sizeBytes, minAccessProbeBytes), maxAccessProbeBytes))
+	if err := put(ctx, b, name, body); err != nil && !errors.Is(err, ErrExists) {
 		return fmt.Errorf("cannot write to the object store: %w", err)
 	}
-	_, err := probeRead(ctx, p.Bucket, p.name(), 0, accessProbeBytes)
+	_, err := probeRead(ctx, b, name, 0, minAccessProbeBytes)
+	_ = b.Delete(ctx, name) // At most one object remains for each node, until its next probe.
 	return err
 }
-
-// Remove deletes the object.
-func (p AccessProbe) Remove(ctx context.Context) error { return p.Bucket.Delete(ctx, p.name()) }
 
 // The two probe bodies have the same size and differ only in content.
 const probeBody, otherBody = "streamhouse probe", "streamhouse other"
