@@ -44,8 +44,16 @@ export function NodeLoads({ nodes }: { nodes: NodeLoad[] }): VNode {
   );
 }
 
-export function ShardLoads({ shards }: { shards: ShardLoad[] }): VNode {
-  const columns: Column<ShardLoad>[] = [
+/** The traffic of a shard is unknown unless its leader has reported. */
+type ShardRow = Omit<ShardLoad, "traffic"> & { traffic?: Traffic };
+
+export function ShardLoads(props: { shards: ShardLoad[]; nodes: NodeLoad[] }): VNode {
+  const shards = props.shards.map((s): ShardRow =>
+    s.state === "starting" || props.nodes.some((n) => n.node === s.leader && n.traffic)
+      ? s
+      : { ...s, traffic: undefined },
+  );
+  const columns: Column<ShardRow>[] = [
     {
       title: "Shard",
       cell: (s) => (
@@ -66,7 +74,7 @@ export function ShardLoads({ shards }: { shards: ShardLoad[] }): VNode {
   );
 }
 
-function Leader({ shard }: { shard: ShardLoad }): VNode {
+function Leader({ shard }: { shard: ShardRow }): VNode {
   if (shard.leader) return <Text>{shard.leader}</Text>;
   return shard.state === "starting" ? <>{unknown}</> : <Badge tone="bad">No leader</Badge>;
 }

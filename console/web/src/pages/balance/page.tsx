@@ -44,7 +44,7 @@ export function BalancePage(): VNode {
         </Loaded>
         {/* The moves come from another request, so they stay visible while the balancer does not respond. */}
         <Moves />
-        {balance.data && <ShardLoads shards={balance.data.shards} />}
+        {balance.data && <ShardLoads shards={balance.data.shards} nodes={balance.data.nodes} />}
       </div>
     </Page>
   );

@@ -14,7 +14,7 @@ export function Events({ resource }: { resource: Resource<EventList> }): VNode {
         {({ events, missing_nodes: missing }) => (
           <>
             {events.length === 0 ? (
-              <Empty title="Nothing has happened yet" />
+              <Empty title={missing.length > 0 ? "No events are available" : "Nothing has happened yet"} />
             ) : (
               <ol class="events" tabIndex={0} aria-label="Events, newest first">
                 {events.map((event) => (

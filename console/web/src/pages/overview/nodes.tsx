@@ -4,8 +4,11 @@ import type { Cluster, Disk as DiskUsage, Node, Shard } from "../../api/schema";
 import { Action } from "../../components/dialog";
 import { Card, Meter } from "../../components/layout";
 import { Badge, Text } from "../../components/text";
-import { bytes, numbered, plural, recent } from "../../format";
+import { bytes, numbered, plural, recent, sentence } from "../../format";
 import { useCan } from "../../session";
+import { FitnessBadge } from "./fitness";
+
+const shownRoles = ["leader", "follower", "lagging", "stalled", "down"] as const;
 
 /** Nodes draws each node with a cell for every shard. A shard has the same position on all nodes. */
 export function Nodes({ cluster, onChange }: { cluster: Cluster; onChange: () => void }): VNode {
@@ -14,7 +17,7 @@ export function Nodes({ cluster, onChange }: { cluster: Cluster; onChange: () =>
       title="Nodes and their shards"
       aside={
         <ul class="legend">
-          {(["leader", "follower", "lagging", "down"] as const).map((role) => (
+          {shownRoles.map((role) => (
             <li key={role}>
               <span class={`shard key ${role}`} /> {role}
             </li>
@@ -34,17 +37,19 @@ export function Nodes({ cluster, onChange }: { cluster: Cluster; onChange: () =>
 /** Gossip needs several seconds to declare a node dead, but a failed request shows it immediately. */
 export const isUp = (node: Node): boolean => node.alive && node.responsive;
 
-type Role = "leader" | "follower" | "lagging" | "down" | "absent";
+type Role = (typeof shownRoles)[number] | "absent";
 
 function roleOf(shard: Shard, node: Node): Role {
   const replica = shard.replicas.find((r) => r.node === node.id);
   if (!replica) return "absent";
+  if (shard.leader === node.id && shard.stalled) return "stalled";
   if (!isUp(node)) return "down";
   if (shard.leader === node.id) return "leader";
   return replica.lagging ? "lagging" : "follower";
 }
 
-function describeShard(shard: Shard): string {
+function describeShard(shard: Shard, cluster: Cluster): string {
+  if (cluster.unreported_shards?.includes(shard.shard)) return `Shard ${shard.shard}: no replica responded`;
   const leader = shard.leader ? `led by ${shard.leader}` : "no leader";
   const backlog = `${bytes(shard.upload_backlog_bytes)} to upload`;
   const state = shard.state === "active" ? "" : ` (${shard.state})`;
@@ -53,21 +58,22 @@ function describeShard(shard: Shard): string {
 
 function describeRoles(node: Node, shards: Shard[]): string {
   const of = (role: Role): number[] => shards.filter((s) => roleOf(s, node) === role).map((s) => s.shard);
-  const roles = (["leader", "follower", "lagging", "down"] as const).filter((role) => of(role).length > 0);
+  const roles = shownRoles.filter((role) => of(role).length > 0);
   return roles.map((role) => `${role}: ${numbered("shard", of(role))}`).join("; ") || "no shards";
 }
 
 function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; onChange: () => void }): VNode {
   const canAlter = useCan("alter_cluster");
+  const unfit = node.fitness.state === "unfit";
   const facts = [
     node.zone && `zone ${node.zone}`,
     isUp(node)
       ? `leads ${node.leaders} of ${plural(node.replicas, "shard")}`
       : `holds ${plural(node.replicas, "shard")}`,
-    cluster.metadata.leader === node.id && "metadata leader",
+    cluster.metadata.leader === node.id && `metadata leader${cluster.metadata.stalled ? " (stalled)" : ""}`,
   ];
   return (
-    <section class={`node ${isUp(node) ? "" : "down"}`} aria-label={`Node ${node.id}`}>
+    <section class={`node ${isUp(node) && !unfit ? "" : "faulty"}`} aria-label={`Node ${node.id}`}>
       <div class="node-head">
         <h3 title={node.version && `Version ${node.version}`}>
           <Text>{node.id}</Text>
@@ -77,25 +83,38 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
         ) : (
           <Badge tone="bad">{node.alive ? "Not responding" : "Down"}</Badge>
         )}
+        {node.alive && <FitnessBadge fitness={node.fitness} />}
+        {node.cordoned && <Badge tone="warning">Cordoned</Badge>}
         {node.state !== "active" && <Badge tone="warning">{node.state}</Badge>}
-        {canAlter && <NodeActions node={node} onChange={onChange} />}
       </div>
       <p class="muted small">
         <Text>{facts.filter(Boolean).join(" · ")}</Text>
       </p>
+      {unfit && (
+        <p class="fault">
+          <Text>{sentence(node.fitness.description ?? "")}</Text>
+        </p>
+      )}
+      {node.log_output_blocked && <p class="fault">It cannot write its log output or its audit file.</p>}
       <div
         class={`shards ${cluster.shards.length > 48 ? "many" : ""}`}
         role="img"
         aria-label={describeRoles(node, cluster.shards)}
       >
         {cluster.shards.map((shard) => (
-          <span key={shard.shard} class={`shard ${roleOf(shard, node)}`} title={describeShard(shard)}>
+          <span key={shard.shard} class={`shard ${roleOf(shard, node)}`} title={describeShard(shard, cluster)}>
             {shard.shard}
           </span>
         ))}
       </div>
       {node.disk && <Disk disk={node.disk} />}
       <Impact node={node} state={cluster.state} />
+      {canAlter && (
+        <div class="node-actions">
+          <CordonAction node={node} onChange={onChange} />
+          <DrainAction node={node} onChange={onChange} />
+        </div>
+      )}
     </section>
   );
 }
@@ -114,6 +133,7 @@ function Disk({ disk }: { disk: DiskUsage }): VNode {
 
 function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode | null {
   if (!isUp(node)) {
+    if (node.alive && node.fitness.state === "unfit") return null;
     return (
       <p class="impact bad">
         {node.down_since_ms ? `Down since ${recent(node.down_since_ms)}.` : "It may have stopped."}
@@ -128,7 +148,29 @@ function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode
   return <p class="impact warning">If it stops, {lost.join(" as well as ")} will be unavailable.</p>;
 }
 
-function NodeActions({ node, onChange }: { node: Node; onChange: () => void }): VNode {
+function CordonAction({ node, onChange }: { node: Node; onChange: () => void }): VNode {
+  const params = { path: { node: node.id } };
+  const label = node.cordoned ? "Uncordon" : "Cordon";
+  const path = node.cordoned ? "/cluster/nodes/{node}/uncordon" : "/cluster/nodes/{node}/cordon";
+  return (
+    <Action
+      key={label}
+      label={label}
+      title={`${label} ${node.id}`}
+      look="quiet"
+      run={() => request((signal) => api.POST(path, { params, signal }))}
+      onDone={onChange}
+    >
+      <p>
+        {node.cordoned
+          ? "The node receives leaderships again, if it is fit."
+          : "The node keeps its replicas, but transfers its leaderships and receives no new ones until you uncordon it."}
+      </p>
+    </Action>
+  );
+}
+
+function DrainAction({ node, onChange }: { node: Node; onChange: () => void }): VNode {
   const params = { path: { node: node.id } };
   if (node.state === "active") {
     return (

@@ -1,18 +1,19 @@
 import type { VNode } from "preact";
 import { api } from "../../api/client";
 import { useResource } from "../../api/resource";
-import type { Cluster } from "../../api/schema";
+import type { Cluster, Fitness } from "../../api/schema";
 import { FirstSteps } from "../../components/first-steps";
 import { Card, Page, Stat, Stats } from "../../components/layout";
 import { Panels, useDashboard } from "../../components/panel";
 import { Empty, Loaded } from "../../components/states";
 import { Text } from "../../components/text";
-import { bytes, count, duration, recent, sentence } from "../../format";
+import { bytes, count, duration, recent, sentence, unknown } from "../../format";
 import { href } from "../../router";
 import { useCan } from "../../session";
 import { GroupTable } from "../groups/list";
 import { MirrorProblems } from "../mirrors/list";
 import { Events } from "./events";
+import { LeadershipLimits } from "./fitness";
 import { isUp, Nodes } from "./nodes";
 
 export function OverviewPage(): VNode {
@@ -53,7 +54,7 @@ function Overview(): VNode {
             <div class="columns">
               <div class="stack">
                 <Nodes cluster={c} onChange={cluster.reload} />
-                {c.topics === 0 ? (
+                {c.topics === 0 && !c.outdated ? (
                   <Card title="There are no topics yet">
                     <FirstSteps />
                   </Card>
@@ -95,6 +96,8 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
       }
     : last;
   const since = c.outdated_since_ms;
+  const withFitness = (state: Fitness["state"]): number => c.nodes.filter((n) => n.fitness.state === state).length;
+  const unassessed = withFitness("unknown");
   return (
     <section class={`card verdict ${verdict.tone}`} aria-label="Cluster status">
       <div>
@@ -111,6 +114,7 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
             ))}
           </ul>
         )}
+        <LeadershipLimits nodes={c.nodes} />
         {c.outdated && (
           <p class="notice warning">
             Node <Text>{c.node_id}</Text> cannot reach a metadata leader. This is what it knows
@@ -125,11 +129,14 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
         <Stat label="Nodes up">
           {c.nodes.filter(isUp).length} of {c.nodes.length}
         </Stat>
+        <Stat label="Fit to lead" note={unassessed > 0 ? `${unassessed} unknown` : undefined}>
+          {unassessed === c.nodes.length ? unknown : `${withFitness("fit")} of ${c.nodes.length}`}
+        </Stat>
         <Stat label="Topics">
           <a href={href(["topics"])}>{count(c.topics)}</a>
         </Stat>
         <Stat label="Partitions">{count(c.partitions)}</Stat>
-        <Stat label="Upload backlog">{bytes(c.upload_backlog_bytes)}</Stat>
+        <Stat label="Upload backlog">{c.unreported_shards?.length ? unknown : bytes(c.upload_backlog_bytes)}</Stat>
       </Stats>
     </section>
   );

@@ -18,21 +18,32 @@ export const states: Record<State, { label: string; note: string; tone: Tone }> 
 
 export const stateNames = Object.keys(states) as State[];
 
+interface Counted {
+  counts?: QueueCounts;
+  oldest_due_age_ms?: number;
+  unavailable_partitions?: number;
+}
+
+/** known discards a zero that omits unavailable partitions, because those may hold records. */
+const known = (row: Counted, n?: number): number | undefined => (n === 0 && row.unavailable_partitions ? undefined : n);
+
 /** countColumns are the columns that queues and their partitions share. */
-export const countColumns: Column<{ counts?: QueueCounts; oldest_due_age_ms?: number }>[] = [
+export const countColumns: Column<Counted>[] = [
   ...stateNames.map((state) => ({
     title: states[state].label,
     kind: "number" as const,
     secondary: state === "delayed" || state === "blocked",
-    cell: ({ counts }: { counts?: QueueCounts }) => (
-      <span class={state === "dead" && counts?.dead ? "notable" : undefined}>{count(counts?.[state])}</span>
+    cell: (row: Counted) => (
+      <span class={state === "dead" && row.counts?.dead ? "notable" : undefined}>
+        {count(known(row, row.counts?.[state]))}
+      </span>
     ),
   })),
   {
     title: "Longest wait",
     kind: "number",
     secondary: true,
-    cell: ({ oldest_due_age_ms: ms }) => <LagTime seconds={ms === undefined ? undefined : ms / 1000} />,
+    cell: (row) => <LagTime seconds={known(row, row.oldest_due_age_ms && row.oldest_due_age_ms / 1000)} />,
   },
 ];
 
