@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -151,4 +152,26 @@ func TestStatusReportsRejectedWrites(t *testing.T) {
 			require.NoError(t, n.CheckReady(t.Context()))
 		})
 	}
+}
+
+// The nodes cannot see that an advertised address is wrong, but the command can.
+func TestStatusChecksAdvertisedAddresses(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Options{Nodes: 1})
+	n, listening, closed := c.Nodes[0], harness.FreeAddr(t), harness.FreeAddr(t)
+	n.SetFlag("kafka-addr", fmt.Sprintf("good=%s,closed=%s,crossed=%s", harness.FreeAddr(t), listening, harness.FreeAddr(t)))
+	n.SetFlag("kafka-advertise", fmt.Sprintf("closed=%s,crossed=%s", closed, listening))
+	c.Start()
+	want := []string{
+		"the kafka/closed listener of n1 does not work from here at " + closed + ": no connection: connect: connection refused",
+		"it leads to another node or listener, which advertises " + closed,
+	}
+	harness.Eventually(t, syncTimeout, "only the wrong addresses fail", func(ctx context.Context) error {
+		out, errOut, _ := runCLI(ctx, t, n, "cluster", "status", "--check-addrs", "-o", "json")
+		var s clusterState
+		if err := json.Unmarshal([]byte(out), &s); err != nil || s.Health.State != "degraded" || !slices.EqualFunc(s.Health.Problems, want, strings.HasSuffix) {
+			return fmt.Errorf("health %v, stderr %q", s.Health, errOut)
+		}
+		return nil
+	})
 }

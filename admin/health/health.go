@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
 // State is the overall health of a cluster.
@@ -55,6 +56,14 @@ type Report struct {
 	UploadBacklogBytes int64
 	// StopImpacts maps each node to the Raft groups that would become unavailable if it stopped.
 	StopImpacts map[string]StopImpact
+}
+
+// Degrade adds a problem that the status itself cannot show.
+func (r *Report) Degrade(problem string) {
+	r.Problems = append(r.Problems, problem)
+	if r.State == OK {
+		r.State = Degraded
+	}
 }
 
 // MayCatchUp reports whether a live replica is among the lagging ones. Such a replica may only be trailing a busy or
@@ -140,7 +149,7 @@ func withoutStartingShards(c client.Cluster) client.Cluster {
 }
 
 func assessMetadata(c client.Cluster) Metadata {
-	m := Metadata{Leader: c.MetadataLeader, Stalled: c.MetadataStalled}
+	m := Metadata{Leader: c.MetadataLeader, Stalled: c.MetadataStalled, Current: currentVoters(c, "")}
 	for _, n := range c.Nodes {
 		if n.MetadataRole != client.RoleVoter {
 			continue
@@ -149,27 +158,31 @@ func assessMetadata(c client.Cluster) Metadata {
 		if n.Alive {
 			m.Alive++
 		}
-		if isCurrentVoter(c, n) {
-			m.Current++
-		}
 	}
 	m.Voters = max(m.Voters, c.MetadataVoters) // the node list omits voters whose node has been replaced
 	m.Quorum = quorum(m.Voters)
 	return m
 }
 
-// isCurrentVoter reports whether the metadata group can rely on a node for its quorum.
-func isCurrentVoter(c client.Cluster, n client.Node) bool {
-	return n.MetadataRole == client.RoleVoter && n.Alive && !n.MetadataLagging && !isSilent(c, n)
+// currentVoters counts the voters on which the metadata group can rely for its quorum, except for one node. The two
+// ends of a broken link count as one, because neither can follow the other.
+func currentVoters(c client.Cluster, except string) int {
+	current, linkEnds := 0, 0
+	for _, n := range c.Nodes {
+		if n.ID == except || n.MetadataRole != client.RoleVoter || !n.Alive || n.MetadataLagging || isSilent(c, n) {
+			continue
+		}
+		current++
+		if f := c.Fitness[n.ID]; f.State == client.FitnessUnfit && slices.Contains(f.Causes, fitness.PeerUnreachable.String()) {
+			linkEnds++
+		}
+	}
+	return current - linkEnds/2
 }
 
 // needs reports whether the node is a voter, and the other current voters are too few for a quorum.
 func (m Metadata) needs(c client.Cluster, n client.Node) bool {
-	remaining := m.Current
-	if isCurrentVoter(c, n) {
-		remaining--
-	}
-	return n.MetadataRole == client.RoleVoter && remaining < m.Quorum
+	return n.MetadataRole == client.RoleVoter && currentVoters(c, n.ID) < m.Quorum
 }
 
 func quorum(voters int) int { return voters/2 + 1 }

@@ -37,3 +37,11 @@ func TestRecoveryAndCordonAreNoProblem(t *testing.T) {
 	c.Fitness = map[string]client.Fitness{"n3": {State: client.FitnessWaiting, Causes: []string{"network"}}}
 	require.Equal(t, health.OK, health.Assess(c, health.CommitsOf(c)).State)
 }
+
+func TestThirdNodeOfABrokenLinkCannotStop(t *testing.T) {
+	c, end := cluster(), client.Fitness{State: client.FitnessUnfit, Causes: []string{"peer_unreachable"}}
+	c.Fitness = map[string]client.Fitness{"n1": end, "n2": end}
+	r := health.Assess(c, health.CommitsOf(c))
+	require.Contains(t, r.Problems, "n3 cannot be stopped without losing quorum")
+	require.Zero(t, r.Metadata.FailureTolerance())
+}

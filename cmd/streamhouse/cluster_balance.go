@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -168,9 +169,13 @@ func (a *app) showBalance(format output.Format, b *client.Balance) error {
 		return output.Write(a.stdout, format, newBalanceJSON(b), nil, []string{string(b.Mode)})
 	}
 	head := &output.Rows{Titles: []string{"Balancer", balanceModeTexts[b.Mode]}, Style: a.style}
-	head.Add("Imbalance", fmt.Sprintf("%.2f, measured over %s", b.Imbalance, units.FormatAge(b.Window)))
+	imbalance, noPlan := fmt.Sprintf("%.2f, measured over %s", b.Imbalance, units.FormatAge(b.Window)), "nothing to do"
+	if slices.ContainsFunc(b.Nodes, func(n client.NodeLoad) bool { return !n.Reported }) {
+		imbalance, noPlan = imbalance+", from incomplete reports", "none, and not all nodes have reported"
+	}
+	head.Add("Imbalance", imbalance)
 	if len(b.Plan) == 0 {
-		head.Add("Plan", "nothing to do")
+		head.Add("Plan", noPlan)
 	} else {
 		head.Add("Plan", fmt.Sprintf("%s, to an imbalance of %.2f", output.Count(len(b.Plan), "step"), b.PlannedImbalance))
 	}
@@ -180,7 +185,7 @@ func (a *app) showBalance(format output.Format, b *client.Balance) error {
 	if _, err := head.WriteTo(a.stdout); err != nil {
 		return err
 	}
-	return a.appendTables(a.nodeLoadRows(b.Nodes), a.shardLoadRows(b.Shards), a.stepRows(b.Plan))
+	return a.appendTables(a.nodeLoadRows(b.Nodes), a.shardLoadRows(b.Shards, b.Nodes), a.stepRows(b.Plan))
 }
 
 func rateText(bytesPerSecond float64) string { return output.Bytes(int64(bytesPerSecond)) + "/s" }
@@ -200,7 +205,7 @@ func (a *app) nodeLoadRows(nodes []client.NodeLoad) *output.Rows {
 	return rows
 }
 
-func (a *app) shardLoadRows(shards []client.ShardLoad) *output.Rows {
+func (a *app) shardLoadRows(shards []client.ShardLoad, nodes []client.NodeLoad) *output.Rows {
 	rows := a.newTable("SHARD", "STATE", "LEADER", "IN", "OUT", "PARTITIONS", "BUSIEST PARTITION")
 	for _, s := range shards {
 		busiest := ""
@@ -210,7 +215,11 @@ func (a *app) shardLoadRows(shards []client.ShardLoad) *output.Rows {
 				busiest += ", pinned"
 			}
 		}
-		rows.Add(s.Number, a.shardStateText(s.State), a.leaderText(s.Leader), rateText(s.Traffic.In), rateText(s.Traffic.Out), s.Partitions, busiest)
+		in, out := "", ""
+		if slices.ContainsFunc(nodes, func(n client.NodeLoad) bool { return n.Node == s.Leader && n.Reported }) {
+			in, out = rateText(s.Traffic.In), rateText(s.Traffic.Out)
+		}
+		rows.Add(s.Number, a.shardStateText(s.State), a.leaderText(s.Leader), in, out, s.Partitions, busiest)
 	}
 	return rows
 }

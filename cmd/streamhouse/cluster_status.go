@@ -13,14 +13,16 @@ import (
 	"github.com/streamhouse/streamhouse/client"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/clienterr"
 	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/output"
+	"github.com/streamhouse/streamhouse/cmd/streamhouse/internal/reach"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 func (a *app) clusterStatus() *cobra.Command {
 	var (
-		c    connection
-		wait string
+		c          connection
+		wait       string
+		checkAddrs bool
 	)
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -42,9 +44,13 @@ from a fault, is shown but is not a problem.
 
 A replica is lagging if it takes more than half a second to apply committed entries.
 
+With --check-addrs, the command also sends a request from this machine to every gRPC, HTTP
+and Kafka address that the nodes advertise. An address that fails makes the state "degraded".
+
 With --wait ok, the command waits until the cluster is ok, and fails after --timeout.`,
 		Example: `  streamhouse cluster status
   streamhouse cluster status --wait ok --timeout 5m
+  streamhouse cluster status --check-addrs
   streamhouse cluster status -o json | jq -r .health.state`,
 		Args: exactArgs(),
 		RunE: a.runE(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
@@ -52,20 +58,27 @@ With --wait ok, the command waits until the cluster is ok, and fails after --tim
 				return usagef("--wait %q: must be %s", wait, health.OK)
 			}
 			return c.withAdmin(ctx, a, func(ctx context.Context, admin *client.Admin) error {
-				assessFn := assess
+				assessFn, addrs := assess, new(addrCheck)
+				if checkAddrs {
+					if err := addrs.configure(a, &c); err != nil {
+						return err
+					}
+					assessFn = addrs.assess
+				}
 				if wait != "" {
-					assessFn = assessUntilOK
+					assessFn = assessor(assessFn).untilOK
 				}
 				cluster, report, err := assessFn(ctx, admin)
 				if cluster.AskedNode == "" && err != nil {
 					return err
 				}
-				return errors.Join(a.showStatus(c.format, cluster, report, a.openMoves(ctx, admin, cluster)), err)
+				return errors.Join(a.showStatus(c.format, cluster, report, a.openMoves(ctx, admin, cluster), addrs.results), err)
 			})
 		}),
 	}
 	c.withFlags(cmd)
 	wordFlag(cmd.Flags(), &wait, "wait", "", "wait until the cluster is `ok`, for at most --timeout")
+	cmd.Flags().BoolVar(&checkAddrs, "check-addrs", false, "test every advertised client address from this machine")
 	return cmd
 }
 
@@ -87,21 +100,29 @@ func (a *app) openMoves(ctx context.Context, admin *client.Admin, c client.Clust
 	return withoutClosedMoves(moves)
 }
 
-func (a *app) showStatus(format output.Format, c client.Cluster, r health.Report, moves []client.Move) error {
+func (a *app) showStatus(format output.Format, c client.Cluster, r health.Report, moves []client.Move, addrs []reach.Result) error {
 	if format == output.Table {
-		return a.writeStatus(c, r, moves)
+		if err := a.writeStatus(c, r, moves); err != nil {
+			return err
+		}
+		return a.appendTables(a.addrRows(addrs))
 	}
-	return output.Write(a.stdout, format, newStatusJSON(c, r, moves), nil, mapStrings(c.Nodes, nodeID))
+	status := newStatusJSON(c, r, moves)
+	status.Addrs = newAddrsJSON(addrs)
+	return output.Write(a.stdout, format, status, nil, mapStrings(c.Nodes, nodeID))
 }
 
-// assessUntilOK polls until the cluster is ok. If ctx is done first, it returns the last status and an error.
-func assessUntilOK(ctx context.Context, admin *client.Admin) (client.Cluster, health.Report, error) {
+// assessor fetches and evaluates the cluster status.
+type assessor func(context.Context, *client.Admin) (client.Cluster, health.Report, error)
+
+// untilOK polls until the cluster is ok. If ctx is done first, it returns the last status and an error.
+func (f assessor) untilOK(ctx context.Context, admin *client.Admin) (client.Cluster, health.Report, error) {
 	var (
 		last   client.Cluster
 		report health.Report
 	)
 	for {
-		c, r, err := assess(ctx, admin)
+		c, r, err := f(ctx, admin)
 		switch {
 		case err == nil && r.State == health.OK:
 			return c, r, nil

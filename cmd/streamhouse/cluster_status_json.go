@@ -18,6 +18,8 @@ type statusJSON struct {
 	Nodes          []nodeJSON  `json:"nodes"`
 	Shards         []shardJSON `json:"shards"`
 	OpenMoves      []moveJSON  `json:"open_moves"`
+	// Addrs is present only with --check-addrs.
+	Addrs []addrJSON `json:"addrs,omitempty"`
 }
 
 type healthJSON struct {

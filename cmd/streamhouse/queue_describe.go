@@ -92,7 +92,7 @@ func (a *app) queueList() *cobra.Command {
 			rows := a.newTable("QUEUE", "TOPICS", "READY", "LOCKED", "DELAYED", "BLOCKED", "DEAD", "OLDEST")
 			for _, q := range queues {
 				list, names = append(list, newQueueSummaryJSON(q)), append(names, groupNameText(q.Name))
-				rows.Add(append([]any{q.Name, strings.Join(q.Topics, ",")}, queueCountCells(q.Counts, q.OldestDueAge)...)...)
+				rows.Add(append([]any{q.Name, strings.Join(q.Topics, ",")}, queueSummaryCells(q)...)...)
 				if q.UnavailablePartitions > 0 {
 					a.logf("the counts of queue %s omit %s", groupNameText(q.Name), output.Count(q.UnavailablePartitions, "unavailable partition"))
 				}
@@ -137,6 +137,28 @@ the defaults. All offsets below START are settled. Each unsettled record is in o
 			return output.Write(a.stdout, c.format, newQueueJSON(q), nil, []string{groupNameText(q.Name)})
 		}),
 	})
+}
+
+// queueSummaryCells omits the zeros of a queue with unavailable partitions, because those may hold records.
+func queueSummaryCells(q client.QueueSummary) []any {
+	cells := queueCountCells(q.Counts, q.OldestDueAge)
+	for i, zero := range queueCountCells(client.QueueCounts{}, 0) {
+		if q.UnavailablePartitions > 0 && cells[i] == zero {
+			cells[i] = output.Unknown
+		}
+	}
+	return cells
+}
+
+func unsettledText(q client.QueueSummary) string {
+	switch text := output.Count(q.Counts.Lag(), "unsettled record"); {
+	case q.UnavailablePartitions == 0:
+		return text
+	case q.Counts.Lag() == 0:
+		return "an unknown number of unsettled records"
+	default:
+		return "at least " + text
+	}
 }
 
 func newQueueSummaryJSON(q client.QueueSummary) queueSummaryJSON {
@@ -216,7 +238,7 @@ func (a *app) writeQueue(q client.Queue) error {
 			letters = output.Count(*q.DeadLetters, "dead letter") + " to redrive in " + q.DeadLetterTopic
 		}
 	}
-	if _, err := fmt.Fprintf(a.stdout, "Queue %s has %s, and %s\n", groupNameText(q.Name), output.Count(q.Counts.Lag(), "unsettled record"), letters); err != nil {
+	if _, err := fmt.Fprintf(a.stdout, "Queue %s has %s, and %s\n", groupNameText(q.Name), unsettledText(q.QueueSummary), letters); err != nil {
 		return err
 	}
 	return a.appendTables(partitions, problems, members, configs)

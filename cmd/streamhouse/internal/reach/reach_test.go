@@ -1,0 +1,61 @@
+package reach
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/streamhouse/streamhouse/client"
+)
+
+func nodeAt(addr string) client.Cluster {
+	return client.Cluster{
+		Nodes:     []client.Node{{ID: "n1", GRPCAddr: addr, HTTPAddr: addr}},
+		Listeners: map[string]map[string]string{"n1": {"kafka/out": addr}},
+	}
+}
+
+func TestOpenPortMustRespond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		results := Checker{Dial: func(context.Context, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			wg.Go(func() { _, _ = io.Copy(io.Discard, far) })
+			return near, nil
+		}}.Check(t.Context(), nodeAt("n1.test:1"))
+		require.Len(t, results, 3)
+		for _, r := range results {
+			require.ErrorContains(t, r.Err, "did not respond", r.Listener)
+		}
+	})
+}
+
+func TestAnotherWebServerIsNoNode(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	k, addr := Checker{}, server.Listener.Addr().String()
+	require.ErrorContains(t, k.checkHTTP(t.Context(), new(net.Dialer).DialContext, addr), "got status 404")
+	require.ErrorContains(t, k.checkGRPC(t.Context(), new(net.Dialer).DialContext, addr), "health check")
+}
+
+func TestKafkaAddressMustLeadToItsNode(t *testing.T) {
+	res := &kmsg.MetadataResponse{
+		ClusterID: new("C"), ControllerID: 2, Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "a", Port: 1}, {NodeID: 2, Host: "::1", Port: 2}},
+	}
+	require.NoError(t, checkResponder(res, "C", "[::1]:2"))
+	require.ErrorContains(t, checkResponder(res, "C", "a:1"), "which advertises [::1]:2")
+	require.ErrorContains(t, checkResponder(res, "D", "[::1]:2"), "another cluster")
+
+	c := nodeAt("a:1")
+	c.Nodes[0].Alive = true
+	require.ErrorContains(t, Checker{}.checkKafka(t.Context(), nil, c, Result{Node: "n2", Listener: "kafka/out", Addr: "a:1"}), "n1 advertises the same")
+}
