@@ -147,14 +147,7 @@ func lookupIP(ctx context.Context, host string) ([]net.IP, error) {
 func (g *Gossip) Members() []Member { return g.table.alive() }
 
 // Member returns the live node with this id. If there are two incarnations, it returns the newer one.
-func (g *Gossip) Member(nodeID string) (Member, bool) {
-	for _, m := range slices.Backward(g.table.alive()) {
-		if m.NodeID == nodeID {
-			return m, true
-		}
-	}
-	return Member{}, false
-}
+func (g *Gossip) Member(nodeID string) (Member, bool) { return g.table.member(nodeID) }
 
 // IncarnationAlive reports whether this exact incarnation of a node is alive.
 func (g *Gossip) IncarnationAlive(nodeID, incarnation string) bool {

@@ -235,6 +235,21 @@ func (t *table) entries() []entry {
 	return out
 }
 
+// member returns the newest live incarnation of a node. It does not allocate, because client requests call it.
+func (t *table) member(nodeID string) (m Member, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.self.NodeID == nodeID {
+		m, ok = t.self, true
+	}
+	for _, e := range t.members {
+		if e.NodeID == nodeID && e.Incarnation > m.Incarnation && checkCluster(&t.self, &e.Member) == nil {
+			m, ok = e.Member, true
+		}
+	}
+	return m, ok
+}
+
 // alive returns all live members of this cluster, including this node, sorted by id and incarnation.
 func (t *table) alive() []Member {
 	entries := t.entries()

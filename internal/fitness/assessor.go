@@ -118,7 +118,9 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	}
 	state := State{Known: true, Faults: a.rootCauses(a.faults | evident)}
 	setbacks := a.rootCauses(a.faults)
-	if setbacks == 0 && s.LostLeadership {
+	// A node that gossips poorly may never get the figures for a comparison. Its wait starts once the symptom has ended.
+	unwell := a.history[BestLink].typical() >= a.limits[BestLink] || a.history[Pause].typical() >= a.limits[Pause]
+	if setbacks == 0 && (s.LostLeadership || unwell && now.Before(a.recovery.waitUntil())) {
 		setbacks = Of(LostLeadership)
 	}
 	a.recovery.update(now, setbacks, peers, &state)
@@ -147,7 +149,12 @@ func (a *Assessor) judge(r rule, peers []Peer) {
 		return
 	}
 	if own.repeated() < limit {
-		a.faults, *own = a.faults&^Of(r.cause), series{} // This history would hide the same fault on another node.
+		// The history would hide the same fault on another node, and a consequence would outlive its cause.
+		for _, ended := range rules {
+			if ended.cause == r.cause || consequences[r.cause].Has(ended.cause) {
+				a.faults, a.history[ended.sign] = a.faults&^Of(ended.cause), series{}
+			}
+		}
 	} else if known && own.repeated() <= baseline {
 		a.faults &^= Of(r.cause)
 	}
@@ -164,12 +171,7 @@ func (a *Assessor) confirm(c Cause, standsOut bool, ticks int) {
 
 // rootCauses removes the faults that another one explains, and renames a delay that amounts to a stall.
 func (a *Assessor) rootCauses(faults Causes) Causes {
-	for cause, explained := range [...]Causes{
-		DiskStalled: Of(DiskSlow, CommitsSlow),
-		Starved:     Of(Network, DiskSlow, PeerUnreachable, CommitsSlow),
-		Network:     Of(PeerUnreachable, CommitsSlow),
-		DiskSlow:    Of(CommitsSlow),
-	} {
+	for cause, explained := range consequences {
 		if faults.Has(Cause(cause)) {
 			faults &^= explained
 		}

@@ -36,6 +36,14 @@ var rules = []rule{
 	}},
 }
 
+// consequences holds the faults that each cause explains.
+var consequences = [causeCount]Causes{
+	DiskStalled: Of(DiskSlow, CommitsSlow),
+	Starved:     Of(Network, DiskSlow, PeerUnreachable, CommitsSlow),
+	Network:     Of(PeerUnreachable, CommitsSlow),
+	DiskSlow:    Of(CommitsSlow),
+}
+
 // cutLinkBaseline requires a peer that is cut off from this node but reaches others, which a dead or sick peer does not.
 // The baseline then comes from the reachable peer with the best links, which would be the better leader.
 func (a *Assessor) cutLinkBaseline(peers []Peer) (uint32, bool) {
