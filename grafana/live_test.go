@@ -295,7 +295,7 @@ func (l *liveTest) exportedLabels(t *testing.T) map[string]map[string]bool {
 	series, _, _, err := l.Series(t.Context(), []string{`{__name__=~".+"}`}, l.started, time.Now())
 	require.NoError(t, err)
 	out := map[string]map[string]bool{ // A small, healthy cluster lacks these series.
-		"ALERTS": {"alertname": true, "alertstate": true, "severity": true, "job": true},
+		"ALERTS": {"alertname": true, "alertstate": true, "severity": true, "job": true, "limit": true},
 		"streamhouse_consumer_lag_omitted_records": {"topic": true, "consumer_group": true},
 	}
 	for _, s := range series {
