@@ -33,7 +33,7 @@ test-long: ## Run the race detector, simulated clusters, and the tests with real
 # TestSimulation knows the flag that follows the overlay.
 simulate-briefly:
 	cd integration/simulation && $(TEST) $$($(GO) run ./seeded $(BIN)/seeded | sed 's/ -seeded$$//') -skip '^TestSimulation$$' ./...
-	@$(MAKE) simulate BUDGET=60s
+	@$(MAKE) simulate BUDGET=80s
 
 # Both mostly wait for scrapes and pages. Their tools are installed first, so that the two neither compete for them nor
 # compile while the other's cluster runs.

@@ -31,6 +31,11 @@
 //
 //	make simulate FAMILY=queues SEEDS=100
 //
+// Sick runs (SickPlan) are the sixth family. One long fault leaves a node alive but sick, or affects all nodes equally.
+// While it lasts, the run checks that writes make progress, where the leaders are, and which node the status names.
+//
+//	make simulate FAMILY=sick SEEDS=100
+//
 // Scripts (script_test.go) use the same cluster and checks with a fixed sequence of faults.
 // docs/internals/adr/0015-simulation.md explains what a seed does and does not determine.
 package simulation

@@ -8,7 +8,7 @@ import (
 )
 
 var mirrorFamily = seedFamily{
-	name: "mirror", share: 0.17, regressions: mirrorRegressionSeeds, checkCoverage: checkMirrorCoverage,
+	name: "mirror", share: 0.13, regressions: mirrorRegressionSeeds, checkCoverage: checkMirrorCoverage,
 	plan: func(seed uint64) fmt.Stringer { return NewMirrorPlan(seed) },
 	run:  func(seed uint64, dir string, trace *Trace) *Result { return RunMirror(NewMirrorPlan(seed), dir, trace) },
 }

@@ -9,7 +9,7 @@ import (
 )
 
 var moveFamily = seedFamily{
-	name: "moves", share: 0.17, regressions: moveRegressionSeeds, checkCoverage: checkMoveCoverage,
+	name: "moves", share: 0.13, regressions: moveRegressionSeeds, checkCoverage: checkMoveCoverage,
 	plan: func(seed uint64) fmt.Stringer { return NewMovePlan(seed) },
 	run:  func(seed uint64, dir string, trace *Trace) *Result { return RunMoves(NewMovePlan(seed), dir, trace) },
 }

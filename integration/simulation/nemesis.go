@@ -77,6 +77,12 @@ func (n *nemesis) inject(ctx context.Context, f *Fault) error {
 		return n.corruptObject(ctx, f)
 	case ChangePolicy:
 		return n.changePolicy(ctx, f)
+	case Flapping:
+		return n.flap(ctx, f)
+	case BlockedLog:
+		resume := n.s.c.Nodes[f.Node].BlockLog()
+		defer resume()
+		return pause.For(ctx, f.For)
 	default:
 		return n.hold(ctx, f)
 	}
@@ -87,6 +93,15 @@ func (n *nemesis) hold(ctx context.Context, f *Fault) error {
 	n.setActive(f, true)
 	defer n.setActive(f, false)
 	return pause.For(ctx, f.For)
+}
+
+// flap isolates a node repeatedly. Each isolation outlasts a leader's lease, but ends before gossip declares the node down.
+func (n *nemesis) flap(ctx context.Context, f *Fault) (err error) {
+	for end := time.Now().Add(f.For); err == nil && time.Now().Before(end); {
+		err = n.hold(ctx, &Fault{Kind: Partition, Node: f.Node, For: min(f.millis(1500, 2500), time.Until(end))})
+		err = errors.Join(err, pause.For(ctx, min(time.Second, time.Until(end))))
+	}
+	return err
 }
 
 // changePolicy turns compaction off for the fault's duration. It first slows down the object store, so that a pass is
@@ -142,7 +157,7 @@ func (n *nemesis) applyLocked() {
 	}
 	for f := range n.active {
 		applyLinkFault(c, links, f)
-		applyStoreFault(&store, f)
+		applyStoreFault(c, &store, f)
 		applyDiskFault(disks, f)
 	}
 	c.Net.Heal()
@@ -162,6 +177,11 @@ func applyLinkFault(c *cluster.Cluster, links map[[2]string]wire.Link, f *Fault)
 		if f.Kind == SourceUnreachable && (nd.IP == node || f.Random%2 == 0) {
 			for i := range nodes {
 				links[[2]string{cluster.SourceIP(i), nd.IP}] = cut // the responses arrive late
+			}
+		}
+		for _, to := range c.Nodes {
+			if l, ok := degradedLink(f); ok && nd != to && (f.Kind == AllLinksSlow || nd.IP == node || to.IP == node) {
+				links[[2]string{nd.IP, to.IP}] = l
 			}
 		}
 		if nd.IP == node {
@@ -192,11 +212,37 @@ func applyLinkFault(c *cluster.Cluster, links map[[2]string]wire.Link, f *Fault)
 	}
 }
 
-func applyStoreFault(behavior *bucket.Behavior, f *Fault) {
+// degradedLink returns the behavior of the links that a fault degrades in both directions, if it is of such a kind.
+func degradedLink(f *Fault) (wire.Link, bool) {
+	l := cluster.HealthyLink
+	switch f.Kind {
+	case SmallWrites:
+		l.MaxBytes = f.between(600, 1400)
+	case LongDelay:
+		l.Latency = f.millis(150, 600)
+	case AllLinksSlow:
+		l.Latency = f.millis(30, 120) // a round trip must fit into Raft's lease
+	case NarrowLink:
+		l.BytesPerSecond = f.between(4<<10, 32<<10)
+	case PacketLoss:
+		l.Loss = float64(f.between(15, 35)) / 100
+		l.Retransmit = l.Loss
+	default:
+		return l, false
+	}
+	return l, true
+}
+
+func applyStoreFault(c *cluster.Cluster, behavior *bucket.Behavior, f *Fault) {
 	fraction := 0.2 + float64(f.Random%5)*0.2
 	switch f.Kind {
 	case StoreFails:
 		behavior.Reject = fraction
+	case LostStore, StoreOutage:
+		behavior.Reject, behavior.Hang = float64(f.Random%2), 1 // the requests hang unless they are rejected
+		if f.Kind == LostStore {
+			behavior.Only = c.Nodes[f.Node].ID
+		}
 	case StoreFailsLate:
 		behavior.FailAfter = min(fraction, 0.8)
 	case StoreHangs:
@@ -222,6 +268,18 @@ func applyDiskFault(disks []disk.Behavior, f *Fault) {
 	switch f.Kind {
 	case SlowDisk:
 		behavior.Sync = 20*time.Millisecond + time.Duration(f.Random%300)*time.Millisecond
+	case CrawlingDisk:
+		behavior.Sync = f.millis(80, 800)
+	case FrozenDisk:
+		behavior.Frozen = true
+	case AllDisksSlow:
+		for i := range disks {
+			disks[i].Sync = f.millis(60, 150)
+		}
+	case AllDisksFrozen:
+		for i := range disks {
+			disks[i].Frozen = true
+		}
 	case DiskFails:
 		behavior.Err = disk.ErrIO
 		if f.Random%3 == 0 {

@@ -83,6 +83,14 @@ type Fault struct {
 	Random uint64
 }
 
+// between returns the number from low to high that the fault's random number selects.
+func (f Fault) between(low, high int) int { return low + int(f.Random%uint64(high-low+1)) }
+
+// millis is like between, for milliseconds.
+func (f Fault) millis(low, high int) time.Duration {
+	return time.Duration(f.between(low, high)) * time.Millisecond
+}
+
 // String returns a one-line description of the fault.
 func (f Fault) String() string {
 	return fmt.Sprintf("%6.2fs for %5.2fs: %s of n%d (n%d)", f.At.Seconds(), f.For.Seconds(), f.Kind, f.Node+1, f.Other+1)

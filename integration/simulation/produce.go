@@ -97,11 +97,15 @@ func (s *sim) produceWithoutID(ctx context.Context, nc *nodeClient, host int) {
 
 // produceOnce sends a single request that writes a batch without a producer id through one node.
 func (s *sim) produceOnce(ctx context.Context, nc *nodeClient, name string, partition int32, values []string, timeout time.Duration) error {
-	req := &streamhousev1.ProduceBatchRequest{Topic: topic, Partition: &partition}
+	return s.sendBatch(ctx, nc, name, &streamhousev1.ProduceBatchRequest{Topic: topic, Partition: &partition}, values, timeout)
+}
+
+// sendBatch adds values to a request, sends it once, and records the outcome.
+func (s *sim) sendBatch(ctx context.Context, nc *nodeClient, name string, req *streamhousev1.ProduceBatchRequest, values []string, timeout time.Duration) error {
 	for _, v := range values {
 		req.Records = append(req.Records, &streamhousev1.Record{Value: []byte(v)})
 	}
-	op := s.h.Produce(name, topicPartition(partition), values...)
+	op := s.h.Produce(name, topicPartition(req.GetPartition()), values...)
 	reqCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	resp, err := nc.ProduceBatch(reqCtx, req)

@@ -8,7 +8,7 @@ import (
 )
 
 var queueFamily = seedFamily{
-	name: "queues", share: 0.17, regressions: queueRegressionSeeds, checkCoverage: checkQueueCoverage,
+	name: "queues", share: 0.13, regressions: queueRegressionSeeds, checkCoverage: checkQueueCoverage,
 	plan: func(seed uint64) fmt.Stringer { return NewQueuePlan(seed) },
 	run:  func(seed uint64, dir string, trace *Trace) *Result { return RunQueues(NewQueuePlan(seed), dir, trace) },
 }

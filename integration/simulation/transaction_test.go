@@ -8,7 +8,7 @@ import (
 )
 
 var transactionFamily = seedFamily{
-	name: "transactions", share: 0.17, regressions: transactionRegressionSeeds, checkCoverage: checkTransactionCoverage,
+	name: "transactions", share: 0.13, regressions: transactionRegressionSeeds, checkCoverage: checkTransactionCoverage,
 	plan: func(seed uint64) fmt.Stringer { return NewTransactionPlan(seed) },
 	run: func(seed uint64, dir string, trace *Trace) *Result {
 		return RunTransactions(NewTransactionPlan(seed), dir, trace)

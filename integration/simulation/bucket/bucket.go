@@ -43,10 +43,18 @@ type Behavior struct {
 	Truncate float64
 	// DenyDeletes denies all deletions.
 	DenyDeletes bool
+	// Only, if set, restricts the faults to the requests of one node, except for those of a gateway. See Bucket.For.
+	Only string
 }
 
 // Bucket implements object.Bucket. It is safe for concurrent use.
 type Bucket struct {
+	*store
+	node string
+}
+
+// store is the state that all nodes share.
+type store struct {
 	inner *object.Memory
 
 	mu       sync.Mutex
@@ -62,8 +70,11 @@ var _ object.Bucket = (*Bucket)(nil)
 
 // New returns an empty store.
 func New(seed uint64, behavior Behavior) *Bucket {
-	return &Bucket{inner: object.NewMemory(), rand: rand.New(rand.NewPCG(seed, 3)), behavior: behavior, reset: make(chan struct{})}
+	return &Bucket{store: &store{inner: object.NewMemory(), rand: rand.New(rand.NewPCG(seed, 3)), behavior: behavior, reset: make(chan struct{})}}
 }
+
+// For returns the same store as a node sees it.
+func (b *Bucket) For(node string) *Bucket { return &Bucket{store: b.store, node: node} }
 
 // Set changes the behavior for subsequent requests.
 func (b *Bucket) Set(behavior Behavior) {
@@ -167,6 +178,7 @@ func (b *Bucket) chooseOutcome(m method) (outcome, time.Duration, time.Duration)
 		wait += time.Duration(b.rand.Int64N(int64(wait)))
 	}
 	switch x := b.rand.Float64(); {
+	case behavior.Only != "" && behavior.Only != b.node:
 	case x < behavior.Reject:
 		return reject, wait, 0
 	case x < behavior.Reject+behavior.FailAfter:

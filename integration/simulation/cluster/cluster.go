@@ -74,6 +74,7 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 		if cfg.SourceOf != nil {
 			c.Net, n.ID, n.IP = cfg.SourceOf.Net, fmt.Sprint(SourcePrefix, i+1), SourceIP(i)
 		}
+		n.log.w = cfg.Logs(n.ID)
 		c.Nodes = append(c.Nodes, n)
 	}
 	for _, n := range c.Nodes {

@@ -19,6 +19,7 @@ type Node struct {
 	ID, IP string
 
 	c        *Cluster
+	log      logOutput
 	current  *incarnation // guarded by c.mu; nil while the node is down
 	last     *incarnation // guarded by c.mu; the latest incarnation, running or not
 	dir      string       // guarded by c.mu; the data directory for the next start
@@ -87,7 +88,7 @@ func (n *Node) Start(ctx context.Context) error {
 		return err
 	}
 	inc.node, err = node.NewWithEnv(cfg, node.Env{
-		Listen: inc.host.Listen, Dial: inc.host.Dial, Gossip: inc.host.Gossip, Bucket: n.c.Bucket, Disk: inc.disk, Logs: n.c.cfg.Logs(n.ID),
+		Listen: inc.host.Listen, Dial: inc.host.Dial, Gossip: inc.host.Gossip, Bucket: n.c.Bucket.For(n.ID), Disk: inc.disk, Logs: &n.log,
 		Intercept: n.c.cfg.Intercept, SchedulerWaits: n.schedulerWaits,
 	})
 	if err != nil {

@@ -32,6 +32,7 @@ func (d *Disk) Crash(to string, loss Loss) (int, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.off = true
+	d.wakeLocked()
 	if err := copyTree(d.dir, to); err != nil {
 		return 0, fmt.Errorf("copy %s: %w", d.dir, err)
 	}

@@ -25,6 +25,8 @@ type Behavior struct {
 	// Stall, if not zero, is the duration of an fsync of any file whose path contains StallIn.
 	Stall   time.Duration
 	StallIn string
+	// Frozen blocks all syncs until a behavior without it is set.
+	Frozen bool
 }
 
 // Disk is the disk of one incarnation of a node. It is safe for concurrent use.
@@ -34,6 +36,7 @@ type Disk struct {
 	mu          sync.Mutex
 	rand        *rand.Rand
 	behavior    Behavior
+	changed     chan struct{} // closed and replaced by wakeLocked
 	off         bool
 	files       map[string]*fileState // by path
 	ignoreSyncs bool                  // syncs are no-ops; see IgnoreSyncs
@@ -93,7 +96,7 @@ var ErrOff = errors.New("the disk is off")
 
 // New returns the disk that holds a node's directory.
 func New(dir string, seed uint64, behavior Behavior) *Disk {
-	return &Disk{dir: dir, rand: rand.New(rand.NewPCG(seed, 2)), behavior: behavior, files: make(map[string]*fileState)}
+	return &Disk{dir: dir, rand: rand.New(rand.NewPCG(seed, 2)), behavior: behavior, changed: make(chan struct{}), files: make(map[string]*fileState)}
 }
 
 // Inherit takes over the unsynced writes from the disk of the node's previous incarnation, unless the power was cut.
@@ -121,6 +124,13 @@ func (d *Disk) Set(behavior Behavior) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.behavior = behavior
+	d.wakeLocked()
+}
+
+// wakeLocked makes the frozen syncs check the disk again.
+func (d *Disk) wakeLocked() {
+	close(d.changed)
+	d.changed = make(chan struct{})
 }
 
 // IgnoreSyncs turns all later syncs into no-ops, as on a disk with a volatile write cache. No system can survive a
@@ -134,6 +144,12 @@ func (d *Disk) IgnoreSyncs() {
 // simulateSync waits for the duration of a sync, and then returns the injected error, if any.
 func (d *Disk) simulateSync(path string) error {
 	d.mu.Lock()
+	for d.behavior.Frozen && !d.off {
+		changed := d.changed
+		d.mu.Unlock()
+		<-changed
+		d.mu.Lock()
+	}
 	if d.off {
 		d.mu.Unlock()
 		return ErrOff

@@ -78,6 +78,8 @@ func (c *conn) SetWriteDeadline(t time.Time) error { c.out.setWriteDeadline(t); 
 type segment struct {
 	data []byte
 	at   time.Time // earliest delivery time; a cut link delays delivery further
+	// transmitted is set if the segment is a single packet whose delivery time includes its wait for the link.
+	transmitted bool
 }
 
 // pipe is one direction of a connection.
@@ -181,16 +183,19 @@ func (p *pipe) read(b []byte) (int, error) {
 		wakeAt := time.Time{}
 		if len(p.queue) > 0 || p.writerClosed {
 			l, _ := p.n.link(p.from, p.to)
-			at := p.lastArrival
+			at, bytes := p.lastArrival, 0
 			if len(p.queue) > 0 {
-				at = p.queue[0].at
+				at, bytes = p.queue[0].at, len(p.queue[0].data)
 			}
 			switch {
-			case l.Cut: // wait until Set or Heal wakes the reader
+			case l.drops(bytes): // wait until Set or Heal wakes the reader
 			case at.After(time.Now()):
 				wakeAt = at
 			case len(p.queue) == 0:
 				return 0, io.EOF
+			case l.delaysPackets() && !p.queue[0].transmitted:
+				p.transmitLocked(l)
+				continue
 			default:
 				return p.takeLocked(b), nil
 			}
@@ -235,7 +240,7 @@ func (p *pipe) write(b []byte) (int, error) {
 		at = p.lastArrival
 	}
 	p.lastArrival = at
-	p.queue = append(p.queue, segment{append([]byte(nil), b...), at})
+	p.queue = append(p.queue, segment{data: append([]byte(nil), b...), at: at})
 	p.queuedBytes += len(b)
 	p.wakeLocked()
 	return len(b), nil

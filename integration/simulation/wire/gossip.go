@@ -51,7 +51,7 @@ func (p *gossipTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	copies := 1
-	if l, _ := n.linkLocked(p.h.ip, to); l.Cut || n.rand.Float64() < l.Loss {
+	if l, _ := n.linkLocked(p.h.ip, to); l.drops(len(b)) || n.rand.Float64() < l.Loss {
 		return now, nil
 	} else if n.rand.Float64() < l.Duplicate {
 		copies = 2

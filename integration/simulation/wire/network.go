@@ -23,15 +23,23 @@ type Link struct {
 	Latency, Jitter time.Duration
 	// Loss and Duplicate are the fractions of datagrams, from 0 to 1, that are lost and that are delivered twice.
 	Loss, Duplicate float64
+	// Retransmit is the fraction of a connection's packets that are lost. Each loss stalls the connection.
+	Retransmit float64
+	// MaxBytes, if not zero, is the size of the largest write or datagram that passes, as on a path with a wrong MTU. A
+	// larger write blocks its connection until the link is healed.
+	MaxBytes int
+	// BytesPerSecond, if not zero, is the capacity that the link's connections share.
+	BytesPerSecond int
 }
 
 // Network connects hosts by their IP addresses. It is safe for concurrent use.
 type Network struct {
 	mu          sync.Mutex
-	rand        *rand.Rand         // guarded by mu
-	defaultLink Link               // guarded by mu
-	links       map[[2]string]Link // guarded by mu; by source and destination
-	down        map[string]bool    // guarded by mu; hosts without power
+	rand        *rand.Rand              // guarded by mu
+	defaultLink Link                    // guarded by mu
+	links       map[[2]string]Link      // guarded by mu; by source and destination
+	busyUntil   map[[2]string]time.Time // guarded by mu; when a narrow link has sent its packets
+	down        map[string]bool         // guarded by mu; hosts without power
 	listeners   map[string]*listener
 	transports  map[string]*gossipTransport
 	conns       map[*conn]struct{} // guarded by mu; contains both ends of each connection
@@ -43,6 +51,7 @@ func New(seed uint64, defaultLink Link) *Network {
 	return &Network{
 		rand: rand.New(rand.NewPCG(seed, 1)), defaultLink: defaultLink, links: make(map[[2]string]Link), down: make(map[string]bool),
 		listeners: make(map[string]*listener), transports: make(map[string]*gossipTransport), conns: make(map[*conn]struct{}), dialCount: 40000,
+		busyUntil: make(map[[2]string]time.Time),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -158,5 +159,46 @@ func TestDatagrams(t *testing.T) {
 		require.NoError(t, from.Shutdown())
 		require.NoError(t, to.Shutdown())
 		require.NoError(t, to.Shutdown())
+	})
+}
+
+func TestLargeWriteBlocksItsConnectionUntilHealed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New(1, link)
+		near, far := pair(t, n)
+		n.Set(a, b, Link{MaxBytes: 3})
+		time.AfterFunc(time.Minute, n.Heal)
+		begin := time.Now()
+		for _, text := range []string{"one", "large", "two"} {
+			send(t, near, text)
+		}
+		require.Equal(t, "one", receive(t, far, 3))
+		require.Zero(t, time.Since(begin))
+		require.Equal(t, "largetwo", receive(t, far, 8))
+		require.Equal(t, time.Minute, time.Since(begin))
+	})
+}
+
+func TestConnectionsShareANarrowLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New(1, Link{BytesPerSecond: packetBytes})
+		near, far := pair(t, n)
+		otherNear, otherFar := pair(t, n)
+		begin, text := time.Now(), strings.Repeat("abcde", packetBytes)
+		send(t, near, text)
+		send(t, otherNear, text[:packetBytes])
+		go func() { _, _ = otherFar.Read(make([]byte, packetBytes)) }()
+		require.Equal(t, text, receive(t, far, len(text)))
+		require.Equal(t, 6*time.Second, time.Since(begin))
+	})
+}
+
+func TestLostPacketsStallAConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := pair(t, New(1, Link{Retransmit: 0.1}))
+		begin, text := time.Now(), strings.Repeat("abcde", 100*packetBytes)
+		send(t, near, text)
+		require.Equal(t, text, receive(t, far, len(text)))
+		require.InDelta(t, 60, float64(time.Since(begin)/minRetransmitTimeout), 30, "about one of ten packets must wait")
 	})
 }
