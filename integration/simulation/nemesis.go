@@ -269,7 +269,7 @@ func applyDiskFault(disks []disk.Behavior, f *Fault) {
 	case SlowDisk:
 		behavior.Sync = 20*time.Millisecond + time.Duration(f.Random%300)*time.Millisecond
 	case CrawlingDisk:
-		behavior.Sync = f.millis(80, 800)
+		behavior.Sync = f.millis(80, 300) // a write with several fsyncs must not count as stalled
 	case FrozenDisk:
 		behavior.Frozen = true
 	case AllDisksSlow:

@@ -79,7 +79,7 @@ type SickPlan struct {
 	sickness
 	// AtMetadataLeader aims the fault at the leader of the metadata group. Every node leads a shard.
 	AtMetadataLeader bool
-	// Busy runs the clients of the log family until the fault has ended. Otherwise, only the probes write.
+	// Busy runs the clients of the log family while the fault sets in. Otherwise, only the probes write.
 	Busy bool
 }
 

@@ -74,10 +74,9 @@ func (x *sickRun) runFault(ctx context.Context) error {
 	clients.run("status", func() error { return x.watchStatus(ctx) })
 	if x.plan.Busy {
 		clients.run("workload", x.startClients(ctx))
+		time.AfterFunc(x.fault.At+resumeLimit, func() { x.stop.Store(true) }) // these clients take most of the CPU time
 	}
-	err := errors.Join(newNemesis(x.sim).run(ctx, []Fault{x.fault}), pause.For(ctx, time.Second))
-	x.stop.Store(true)
-	err = errors.Join(err, pause.For(ctx, aftermath))
+	err := errors.Join(newNemesis(x.sim).run(ctx, []Fault{x.fault}), pause.For(ctx, aftermath))
 	if _, balanceErr := x.awaitBalance(ctx, x.end.Add(returnLimit)); balanceErr != nil {
 		err = errors.Join(err, fmt.Errorf("the leaders did not return within %s: %w", returnLimit, balanceErr))
 	}
