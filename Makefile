@@ -50,7 +50,11 @@ PARALLEL     ?= 4
 DEV_ARGS     ?=
 # Restricts make bench-compare to one part: Sustained, JetStream, Kafka, Alone, Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
+# Those of make bench-sick-node are Recovery, Throughput, Stability and Saturation.
 PART         ?=
+# A regular expression that selects rows of make sick-node and bench-sick-node, and further flags for their go test.
+ROWS         ?=
+SICK_ARGS    ?=
 # If empty, make bench-compare, bench-mirror, bench-queue and bench-scaling leave the published results unchanged.
 PUBLISH      ?= -update-docs
 
@@ -65,7 +69,7 @@ export PATH := $(BIN):$(PATH)
 # By default, the race detector delays the exit of every process by a second, and the tests run hundreds of CLI commands.
 export GORACE ?= atexit_sleep_ms=0
 
-.PHONY: help build dev observe simulate test servers-timed test-unit-timed test-unit main-job test-race lint lint-go lint-others vulncheck generate verify fuzz bench bench-smoke bench-compare bench-merge bench-mirror bench-queue bench-release bench-scaling integration kafka combined openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
+.PHONY: help build dev observe simulate test servers-timed test-unit-timed test-unit main-job test-race lint lint-go lint-others vulncheck generate verify fuzz bench bench-smoke bench-compare bench-merge bench-mirror bench-queue bench-release bench-scaling bench-sick-node integration kafka combined sick-node openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -159,7 +163,7 @@ verify: ## Check that generated files are up to date, and that the go.mod files 
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 	@tools/fuzz.sh $(FUZZTIME)
 
-bench: $(SERVERS) ## Run the cluster benchmarks, except those of bench-compare, bench-merge, bench-mirror, bench-queue, bench-release and bench-scaling
+bench: $(SERVERS) ## Run the cluster benchmarks, except those of bench-compare, bench-merge, bench-mirror, bench-queue, bench-release, bench-scaling and bench-sick-node
 	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Mirror|Queue|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
 # A published table must come from one run of this version, so other runs only print their results. Sustained,
@@ -186,6 +190,11 @@ bench-release: $(SERVERS) $(RELEASED) ## Compare the performance of this version
 bench-scaling: $(SERVERS) ## Measure moves, the balancer and a growing cluster, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn
 	cd integration && $(GO) test -vet=off -run '^$$' -bench '^BenchmarkScaling$$/($(value PART))' -benchtime 1x -timeout 60m -v ./benchmarks $(if $(STREAMHOUSE_BINARY),,$(PUBLISH))
+
+bench-sick-node: $(SERVERS) $(BIN)/released/cf2cc1a4/streamhouse ## Measure recovery, throughput and leader changes with a sick node; PART and ROWS select some
+	@tools/kafkaclients.sh python3
+	cd integration && tag=$$(../tools/faults.sh) && $(GO) test -vet=off -tags "$(BUILD_TAG) $$tag" -run '^$$' \
+	-bench '^BenchmarkSickNode$$/($(value PART))' -benchtime 1x -timeout 90m -v ./sicknode $(SICK_ARGS) $${tag:+'-rows=$(value ROWS)'}
 
 bench-smoke: $(SERVERS) $(BIN)/nats-server $(RELEASED) ## Run each benchmark briefly to check that it still works
 	@dirs=$$(grep -rl --include='*_test.go' --exclude-dir=integration '^func Benchmark' . | xargs -r -n1 dirname | sort -u); \
@@ -218,6 +227,11 @@ kafka: $(SERVERS) ## Test Kafka clients in six languages, compare responses with
 combined: $(SERVERS) ## Run three Kafka clients together under moves and faults; set STREAMHOUSE_COMBINED_DURATION for a longer run
 	@tools/kafkaclients.sh java mvn python3
 	cd integration && tag=$$(../tools/faults.sh) && $(SERVER_TEST) -v -tags "$(BUILD_TAG) $$tag" -timeout 24h ./combined
+
+sick-node: $(SERVERS) $(BIN)/prometheus ## Make one node of three sick, and check the clients, the status and the alerts; ROWS selects some faults
+	@tools/kafkaclients.sh python3
+	cd integration && tag=$$(../tools/faults.sh) && $(SERVER_TEST) -v -tags "$(BUILD_TAG) $$tag" -parallel $(PARALLEL) -timeout 30m \
+	-run '/($(value ROWS))' ./sicknode $(SICK_ARGS)
 
 openapi: $(SERVERS) $(BIN)/schemathesis ## Test the HTTP API with requests that Schemathesis generates from its OpenAPI document
 	cd integration && $(SERVER_TEST) -timeout 1h ./openapi

@@ -4,13 +4,14 @@
 #
 # Stages never overlap. A compiler or the race detector beside a real cluster starves its nodes, and the test then fails
 # without a bug. The stages that need the CPU come first, because they report the most common mistakes soonest.
-LONG_STAGES := test-race:30m:2m simulate-briefly:15m:2m integration:45m:12m kafka:40m:4m combined:15m:90s dashboards-and-browser:25m:3m
+LONG_STAGES := test-race:30m:2m simulate-briefly:15m:2m integration:45m:12m kafka:40m:4m combined:15m:90s sick-node-briefly:15m:1m \
+	dashboards-and-browser:25m:3m
 CI_STAGES   := test:20m:3m verify:15m:1m lint:30m:1m $(LONG_STAGES)
 
 NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
 	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
 	nightly-mirror:2h nightly-queue:1h applications:2h bench-smoke:30m bench:1h bench-compare:2h bench-merge:1h bench-mirror:30m \
-	bench-queue:45m bench-release:1h bench-scaling:1h browser:20m
+	bench-queue:45m bench-release:1h bench-scaling:1h sick-node:40m bench-sick-node:2h browser:20m
 
 # Restricts make ci or make nightly to the named stages, as in STAGES="chart mutants".
 STAGES ?=
@@ -20,7 +21,7 @@ selected = $(if $(STAGES),$(foreach s,$(STAGES),$(or $(filter $(s):%,$(1)),$(err
 # Runs the long versions of the tests.
 NIGHTLY_TEST = tag=$$(../tools/faults.sh) && STREAMHOUSE_NIGHTLY=1 $(SERVER_TEST) -v -tags "$(BUILD_TAG) nightly $$tag" -p 1 -timeout 115m
 
-.PHONY: ci test-long simulate-briefly dashboards-and-browser browser-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
+.PHONY: ci test-long simulate-briefly sick-node-briefly dashboards-and-browser browser-briefly nightly $(filter nightly-%,$(subst :, ,$(NIGHTLY_STAGES)))
 
 # No test result may come from Go's cache.
 ci: ## Run what CI runs: test, verify, lint and test-long; STAGES selects some
@@ -34,6 +35,9 @@ test-long: ## Run the race detector, simulated clusters, and the tests with real
 simulate-briefly:
 	cd integration/simulation && $(TEST) $$($(GO) run ./seeded $(BIN)/seeded | sed 's/ -seeded$$//') -skip '^TestSimulation$$' ./...
 	@$(MAKE) simulate BUDGET=80s
+
+sick-node-briefly:
+	@$(MAKE) sick-node ROWS='large-packets|frozen-disk|unread-log'
 
 # Both mostly wait for scrapes and pages. Their tools are installed first, so that the two neither compete for them nor
 # compile while the other's cluster runs.

@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [test, verify, lint, test-race, simulate-briefly, integration, kafka, combined, dashboards-and-browser]
+        stage: [test, verify, lint, test-race, simulate-briefly, integration, kafka, combined, sick-node-briefly, dashboards-and-browser]
     steps:
       - uses: actions/checkout@v5
         with:

@@ -452,7 +452,7 @@ func (c *Cluster) ListenKafka() []string {
 	addrs := make([]string, len(c.Nodes))
 	for i, n := range c.Nodes {
 		addrs[i] = FreeAddr(c.t)
-		if c.Network != nil { // The node advertises its own loopback address.
+		if c.Network != nil || c.Hosts != nil { // The node advertises an address of its own.
 			addrs[i] = replaceHost(c.t, n.host(), addrs[i])
 		}
 		n.SetFlag("kafka-addr", addrs[i])

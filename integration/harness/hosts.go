@@ -12,8 +12,8 @@ import (
 )
 
 // Hosts runs each node of a cluster in its own network namespace, connected to the others by a bridge. It can drop the
-// packets between two hosts (Raft, gRPC and gossip alike) in both directions, in one direction, or at random. The test
-// process can always reach every host.
+// packets between two hosts (Raft, gRPC and gossip alike) in both directions, in one direction, or at random, and can
+// delay or change them. The test process can always reach every host.
 //
 // Hosts requires root, Linux, ip, nsenter and iptables. It is not safe for concurrent use.
 type Hosts struct {
@@ -23,6 +23,7 @@ type Hosts struct {
 	base       int    // last byte of the first address in this cluster's range
 	namespaces map[string]string
 	hasRules   bool
+	queues     uint16 // number of packet queues ever opened
 }
 
 const (
@@ -148,6 +149,16 @@ func (h *Hosts) Isolate(n *Node, others ...*Node) error {
 // retransmits the packets, so the network becomes slow rather than unusable.
 func (h *Hosts) DropRandomly(to *Node, probability float64) error {
 	return h.addRule(to, "!", "-s", h.Gateway(), "-m", "statistic", "--mode", "random", "--probability", fmt.Sprint(probability), "-j", "DROP")
+}
+
+// DropLarge drops the packets from one node to another that exceed a size, as a link with a wrong MTU does.
+func (h *Hosts) DropLarge(from, to *Node, maxBytes int) error {
+	return h.addRule(to, "-s", from.host(), "-m", "length", "--length", fmt.Sprintf("%d:65535", maxBytes+1), "-j", "DROP")
+}
+
+// RejectPort resets all new and open TCP connections to a port of a node, as a firewall does.
+func (h *Hosts) RejectPort(to *Node, port string) error {
+	return h.addRule(to, "-i", "eth0", "-p", "tcp", "--dport", port, "-j", "REJECT", "--reject-with", "tcp-reset")
 }
 
 // Heal removes all packet filters.

@@ -41,6 +41,7 @@ type Node struct {
 	flags    map[string]string
 	env      []string
 	logDir   string
+	output   *os.File // set by PipeLog
 	starts   int
 	proc     atomic.Pointer[Process] // most recent process; nil before the first start
 }
@@ -172,7 +173,7 @@ func (n *Node) Start() {
 	if n.cluster.Hosts != nil {
 		path, args = n.cluster.Hosts.wrapCommand(n.ID, path, args)
 	}
-	n.proc.Store(Start(n.t, Command{Name: n.ID, Path: path, Args: args, Env: n.env, LogPath: n.logPath(n.starts)}))
+	n.proc.Store(Start(n.t, Command{Name: n.ID, Path: path, Args: args, Env: n.env, LogPath: n.logPath(n.starts), Output: n.output}))
 	if n.cluster.Network != nil {
 		n.cluster.Network.registerPID(n.ID, n.Process().PID())
 	}

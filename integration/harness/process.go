@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,8 @@ type Command struct {
 	Dir string
 	// LogPath is the file to which stdout and stderr are appended.
 	LogPath string
+	// Output, if set, receives stdout and stderr instead. Its reader is expected to copy them to LogPath.
+	Output *os.File
 }
 
 // Start starts a child process, which is killed when the test ends. The test fails if the process has reported a data race.
@@ -66,7 +69,8 @@ func start(c Command) (*Process, error) {
 	defer func() { _ = log.Close() }()
 	// The child is stopped by an explicit signal, never by a context.
 	cmd := exec.CommandContext(context.Background(), c.Path, c.Args...)
-	cmd.Stdout, cmd.Stderr = log, log
+	output := cmp.Or(c.Output, log)
+	cmd.Stdout, cmd.Stderr = output, output
 	cmd.Dir = c.Dir
 	cmd.Env = append(ChildEnv(), c.Env...)
 	cmd.SysProcAttr = childAttributes()

@@ -25,6 +25,8 @@ type ProxyFault struct {
 	Methods []string
 	// Key selects the requests whose path contains this string. If it is empty, all paths match.
 	Key string
+	// From selects the requests of one node, which must have its own host. If it is nil, all senders match.
+	From *Node
 	// Times is the number of requests to affect. Zero means no limit.
 	Times int
 	// Delay is applied first. If none of the following fields is set, the request is then forwarded.
@@ -260,6 +262,9 @@ func (p *Proxy) match(r *http.Request) *activeFault {
 			continue
 		}
 		if !strings.Contains(r.URL.Path, f.Key) || f.remaining == 0 {
+			continue
+		}
+		if f.From != nil && !strings.HasPrefix(r.RemoteAddr, f.From.host()+":") {
 			continue
 		}
 		if f.remaining > 0 {

@@ -17,44 +17,44 @@ import (
 // CachedDir returns the cache directory for the given inputs. If the directory does not exist, CachedDir calls build to
 // fill it. The directory is renamed into place only when it is complete, so an interrupted or concurrent run leaves no
 // partial entry.
-func CachedDir(t *testing.T, name string, inputs []string, build func(dir string)) string {
-	t.Helper()
+func CachedDir(tb testing.TB, name string, inputs []string, build func(dir string)) string {
+	tb.Helper()
 	root, err := os.UserCacheDir()
-	require.NoError(t, err)
+	require.NoError(tb, err)
 	root = filepath.Join(root, "streamhouse", "kafka-matrix")
 	hash := sha256.Sum256([]byte(strings.Join(inputs, "\x00")))
 	dir := filepath.Join(root, fmt.Sprintf("%s-%x", name, hash[:6]))
 	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}
-	require.NoError(t, os.MkdirAll(root, 0o750))
+	require.NoError(tb, os.MkdirAll(root, 0o750))
 	partial, err := os.MkdirTemp(root, "partial-") //nolint:usetesting // it must be on the cache's file system
-	require.NoError(t, err)
+	require.NoError(tb, err)
 	defer func() { _ = os.RemoveAll(partial) }()
 	build(partial)
 	if err := os.Rename(partial, dir); err != nil {
-		require.DirExists(t, dir, "rename failed, and no concurrent run has installed it: %v", err)
+		require.DirExists(tb, dir, "rename failed, and no concurrent run has installed it: %v", err)
 	}
 	return dir
 }
 
 // Run runs a step of an installation in dir, with env added to the environment.
-func Run(t *testing.T, dir string, env []string, command ...string) {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...) //nolint:gosec // The tests choose the command.
+func Run(tb testing.TB, dir string, env []string, command ...string) {
+	tb.Helper()
+	cmd := exec.CommandContext(tb.Context(), command[0], command[1:]...) //nolint:gosec // The tests choose the command.
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s\n%s", strings.Join(command, " "), out)
+	require.NoError(tb, err, "%s\n%s", strings.Join(command, " "), out)
 }
 
 // Pip installs Python packages into a directory of their own. It returns an interpreter, and the directory for
 // PYTHONPATH. All installations share one virtual environment, which contains the codec libraries.
-func Pip(t *testing.T, name string, packages ...string) (python, dir string) {
-	t.Helper()
-	interpreter, python := pythonEnvironment(t)
-	return python, CachedDir(t, name, append([]string{interpreter}, packages...), func(dir string) {
+func Pip(tb testing.TB, name string, packages ...string) (python, dir string) {
+	tb.Helper()
+	interpreter, python := pythonEnvironment(tb)
+	return python, CachedDir(tb, name, append([]string{interpreter}, packages...), func(dir string) {
 		command := []string{python, "-m", "pip", "install", "--quiet", "--no-compile", "--only-binary", ":all:", "--target", dir}
-		Run(t, dir, nil, append(command, packages...)...)
+		Run(tb, dir, nil, append(command, packages...)...)
 	})
 }
 
@@ -66,23 +66,23 @@ var pipMu sync.Mutex
 
 // pythonEnvironment returns a cache key that identifies the system's Python interpreter, and the path of the
 // interpreter in the shared virtual environment.
-func pythonEnvironment(t *testing.T) (interpreter, python string) {
-	t.Helper()
+func pythonEnvironment(tb testing.TB) (interpreter, python string) {
+	tb.Helper()
 	pipMu.Lock()
 	defer pipMu.Unlock()
-	out, err := exec.CommandContext(t.Context(), "python3", "-c", "import sys; print(sys.executable, sys.version)").Output()
-	require.NoError(t, err)
-	venv := CachedDir(t, "python", append([]string{string(out)}, pythonCodecs...), func(dir string) {
-		Run(t, dir, nil, "python3", "-m", "venv", ".")
-		Run(t, dir, nil, append([]string{filepath.Join(dir, "bin", "python"), "-m", "pip", "install", "--quiet"}, pythonCodecs...)...)
+	out, err := exec.CommandContext(tb.Context(), "python3", "-c", "import sys; print(sys.executable, sys.version)").Output()
+	require.NoError(tb, err)
+	venv := CachedDir(tb, "python", append([]string{string(out)}, pythonCodecs...), func(dir string) {
+		Run(tb, dir, nil, "python3", "-m", "venv", ".")
+		Run(tb, dir, nil, append([]string{filepath.Join(dir, "bin", "python"), "-m", "pip", "install", "--quiet"}, pythonCodecs...)...)
 	})
 	return string(out), filepath.Join(venv, "bin", "python")
 }
 
 // Npm installs Node.js packages into a directory of their own, and returns the directory for NODE_PATH.
-func Npm(t *testing.T, name string, packages ...string) string {
-	t.Helper()
-	return filepath.Join(CachedDir(t, name, packages, func(dir string) {
-		Run(t, dir, nil, append([]string{"npm", "install", "--prefix", ".", "--no-audit", "--no-fund", "--ignore-scripts"}, packages...)...)
+func Npm(tb testing.TB, name string, packages ...string) string {
+	tb.Helper()
+	return filepath.Join(CachedDir(tb, name, packages, func(dir string) {
+		Run(tb, dir, nil, append([]string{"npm", "install", "--prefix", ".", "--no-audit", "--no-fund", "--ignore-scripts"}, packages...)...)
 	}), "node_modules")
 }
