@@ -54,14 +54,17 @@ func (a *Cluster) judgeGroup(ctx context.Context, g transport.Group, statuses ma
 	return out
 }
 
-// keepsRejecting polls a leader that does not serve, and reports whether that lasts for servingTimeout.
-func (a *Cluster) keepsRejecting(ctx context.Context, g transport.Group, leader *replica.Status) bool {
+// keepsRejecting polls a leader that does not serve, and reports whether that lasts for servingTimeout. The leader
+// must confirm it at least once, because it may only have been shutting down.
+func (a *Cluster) keepsRejecting(ctx context.Context, g transport.Group, leader *replica.Status) (confirmed bool) {
 	for start := time.Now(); time.Since(start) < servingTimeout && pause.For(ctx, servingPollInterval) == nil; {
-		if s := a.replicaStatus(ctx, fsm.NodeOf(leader.ReplicaID), g); s != nil && (!s.NotServing || s.Term != leader.Term) {
+		s := a.replicaStatus(ctx, fsm.NodeOf(leader.ReplicaID), g)
+		if s != nil && (!s.NotServing || s.Term != leader.Term) {
 			return false
 		}
+		confirmed = confirmed || s != nil
 	}
-	return true
+	return confirmed
 }
 
 // metadataStatus queries the local replica of the metadata group and its leader. If this node knows no leader, it

@@ -162,8 +162,8 @@ func (s *Shard) TransferLeadership(ctx context.Context, replicaID string) error 
 	return s.replica.TransferTo(ctx, replicaID)
 }
 
-// Serves reports whether this replica passes the check of leadership that requests must pass.
-func (s *Shard) Serves() bool { return s.checkLeader() == nil }
+// Serves reports whether requests can expect to pass the check of leadership. It does not block.
+func (s *Shard) Serves() bool { return s.checkLeaderWith(s.replica.RenewsLease) == nil }
 
 // checkLeader returns an error unless this replica is the leader, holds the leader lease, and has applied the entries
 // of previous leaders. If the lease has just expired, it waits briefly for the renewal.

@@ -100,7 +100,7 @@ func (m *transactionMetrics) leaders() []*Shard {
 	m.mu.Lock()
 	shards := slices.Collect(maps.Keys(m.led))
 	m.mu.Unlock()
-	return slices.DeleteFunc(shards, func(s *Shard) bool { return s.checkLeader() != nil })
+	return slices.DeleteFunc(shards, func(s *Shard) bool { return !s.Serves() })
 }
 
 // Describe implements prometheus.Collector.

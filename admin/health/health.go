@@ -173,11 +173,19 @@ func currentVoters(c client.Cluster, except string) int {
 			continue
 		}
 		current++
-		if f := c.Fitness[n.ID]; f.State == client.FitnessUnfit && slices.Contains(f.Causes, fitness.PeerUnreachable.String()) {
+		if faultsOf(c, n.ID).Has(fitness.PeerUnreachable) {
 			linkEnds++
 		}
 	}
 	return current - linkEnds/2
+}
+
+// faultsOf returns the causes for which a node is unfit now.
+func faultsOf(c client.Cluster, node string) fitness.Causes {
+	f := c.Fitness[node]
+	return fitness.Of(slices.DeleteFunc(fitness.AllCauses.List(), func(cause fitness.Cause) bool {
+		return f.State != client.FitnessUnfit || !slices.Contains(f.Causes, cause.String())
+	})...)
 }
 
 // needs reports whether the node is a voter, and the other current voters are too few for a quorum.
@@ -210,7 +218,7 @@ func lossIfStopped(c client.Cluster, n client.Node, committed Commits, alive map
 	}
 	l.Metadata = m.Leader != "" && m.needs(c, n)
 	for _, s := range c.Shards {
-		if s.Leader != "" && neededForQuorum(s, n.ID, committed[s.Number], alive) {
+		if s.Leader != "" && neededForQuorum(c, s, n.ID, committed[s.Number], alive) {
 			l.Shards = append(l.Shards, s.Number)
 		}
 	}
@@ -219,8 +227,8 @@ func lossIfStopped(c client.Cluster, n client.Node, committed Commits, alive map
 }
 
 // neededForQuorum reports whether the node is a voter of the shard, and the other up-to-date voters are too few for a
-// quorum.
-func neededForQuorum(s client.Shard, node string, committed uint64, alive map[string]bool) bool {
+// quorum. Their faults count too, because the voters of an idle shard stay up to date even if they can store nothing.
+func neededForQuorum(c client.Cluster, s client.Shard, node string, committed uint64, alive map[string]bool) bool {
 	voters, remaining, isVoter := 0, 0, false
 	for _, r := range s.Replicas {
 		if r.Role != client.RoleVoter {
@@ -229,7 +237,7 @@ func neededForQuorum(s client.Shard, node string, committed uint64, alive map[st
 		voters++
 		if r.Node == node {
 			isVoter = true
-		} else if upToDate(r, committed, alive) {
+		} else if upToDate(r, committed, alive) && !faultsOf(c, r.Node).DisruptsReplication() {
 			remaining++
 		}
 	}

@@ -113,7 +113,7 @@ func reasonToStay(c client.Cluster, committed Commits) string {
 	}
 	var shards []uint32
 	for _, s := range withoutStartingShards(c).Shards {
-		if neededForQuorum(s, c.AskedNode, committed[s.Number], alive) {
+		if neededForQuorum(c, s, c.AskedNode, committed[s.Number], alive) {
 			shards = append(shards, s.Number)
 		}
 	}

@@ -49,7 +49,7 @@ func TestAwaitStop(t *testing.T) {
 		"another node is down":              {cluster: cluster(nodeDown(2)), wantErr: "the metadata group and shards 0"},
 		"in an election":                    {cluster: cluster(nodeDown(2), noLeaders), wantErr: "the metadata group and shards 0"},
 		"the node itself is sick":           {cluster: cluster(withFrozenDisk(0), func(c *client.Cluster) { c.Outdated = true }), wantReason: "no Raft group needs it"},
-		"another node is sick":              {cluster: cluster(withFrozenDisk(2)), wantErr: ": the metadata group would lose quorum"},
+		"another node is sick":              {cluster: cluster(withFrozenDisk(2)), wantErr: "the metadata group and shards 0"},
 		"sick while another node is down":   {cluster: cluster(withFrozenDisk(0), nodeDown(2)), wantErr: "the metadata group and shards 0"},
 		"just started":                      {wantErr: "lost contact with the metadata group"},
 		"outdated":                          {cluster: cluster(func(c *client.Cluster) { c.Outdated = true }), wantErr: "lost contact with the metadata group"},

@@ -30,7 +30,8 @@ const (
 	scrapeDiskTimeout = time.Second
 )
 
-// scrapedReplica is the part of *shard.Shard that a scrape needs. Only AppliedIndex can block.
+// scrapedReplica is the part of *shard.Shard that a scrape needs. LeaderBounds can wait briefly for the lease, and
+// AppliedIndex can block.
 type scrapedReplica interface {
 	// Leader returns the replica id of the shard's leader.
 	Leader() (replicaID string, ok bool)

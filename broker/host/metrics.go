@@ -101,7 +101,7 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 		if sh.Replica().IsLeader() {
 			leads = 1
 		}
-		if sh.LedTerm() != 0 && sh.Replica().HoldsLease() {
+		if sh.Serves() {
 			serves = 1
 			partitions += lookup.view.ShardPartitions(sh.Number())
 		}

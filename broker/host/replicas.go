@@ -53,7 +53,7 @@ func (r *Replicas) Status(g transport.Group) (*replica.Status, error) {
 		return nil, err
 	}
 	s := rep.Status()
-	serves := rep.IsLeader() && rep.HoldsLease()
+	serves := rep.IsLeader() && rep.RenewsLease()
 	if sh != nil {
 		s.UploadBacklogBytes, serves = sh.PendingBytes(), sh.Serves()
 	}

@@ -36,6 +36,10 @@ func (r *Replica) AwaitLease() bool {
 	return false
 }
 
+// RenewsLease is like HoldsLease, but ignores the gaps that AwaitLease waits out. It is for reports, and never for serving
+// a request.
+func (r *Replica) RenewsLease() bool { return r.leaseAge() < 2*r.cfg.Timeouts.Lease }
+
 // leaseAge returns the age of the lease. It looks for a renewal only once the cached lease has expired.
 func (r *Replica) leaseAge() time.Duration {
 	term := r.raft.CurrentTerm()
