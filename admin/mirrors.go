@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/mirror"
@@ -25,7 +26,7 @@ type mirrorChange interface {
 func changeMirror[Request mirrorChange, Response any](ctx context.Context, a *Mirrors, r Request,
 	serve func(context.Context, Request) (*Response, error), action, details string,
 ) (*Response, error) {
-	if err := a.auth.Authorize(ctx, access.Alter, access.Cluster); err != nil {
+	if err := a.auth.Authorize(auth.WithDryRun(ctx, r.GetDryRun()), access.Alter, access.Cluster); err != nil {
 		return nil, err
 	}
 	res, err := serve(ctx, r)

@@ -178,7 +178,7 @@ func (a *Queues) checkDeadLetterTopic(ctx context.Context, view *fsm.View, name 
 
 // commitChange commits and audits an operator's change to a queue.
 func (a *Queues) commitChange(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup, format string, args ...any) error {
-	if err := a.auth.CheckAudit(); err != nil {
+	if err := a.auth.CheckAudit(ctx); err != nil {
 		return err
 	}
 	return a.auth.AuditChange(ctx, a.queues.Change(ctx, view, c), format, args...)

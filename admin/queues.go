@@ -61,7 +61,7 @@ func (a *Queues) RedriveQueue(ctx context.Context, r *streamhousev1.RedriveQueue
 	if _, _, err := a.findQueue(ctx, access.Read, r.GetName()); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckAudit(); err != nil {
+	if err := a.auth.CheckAudit(ctx); err != nil {
 		return nil, err
 	}
 	res, err := a.queues.Redrive(ctx, r)

@@ -159,6 +159,12 @@ func (r *topicRequest) create(ctx context.Context, i int, t NewTopic, planned ma
 	if planned[t.Name] {
 		return nil, topicExists(t.Name)
 	}
+	if err := r.a.auth.CheckAudit(ctx); err != nil && !r.ValidateOnly {
+		if _, findErr := r.Find(ctx, locate.TopicRef{Name: &t.Name}); findErr == nil {
+			return nil, topicExists(t.Name)
+		}
+		return nil, err
+	}
 	id, err := uuid.NewRandom() // all attempts share this id, so a retry recognizes an attempt whose response was lost
 	if err != nil {
 		return nil, err

@@ -84,7 +84,7 @@ func (a *Transactions) AbortInPartition(ctx context.Context, topic string, numbe
 	if err != nil {
 		return err
 	}
-	if err := a.auth.CheckAudit(); err != nil {
+	if err := a.auth.CheckAudit(ctx); err != nil {
 		return err
 	}
 	_, err = a.router.RunTransaction(ctx, coordinator, shard.TransactionRequest{Command: txn.Command{Op: txn.OpAbort, Ref: open}})

@@ -127,7 +127,7 @@ func (a *Transactions) AbortTransaction(ctx context.Context, r *streamhousev1.Ab
 	if err := a.authorizeAny(ctx, needs); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckAudit(); err != nil {
+	if err := a.auth.CheckAudit(ctx); err != nil {
 		return nil, err
 	}
 	cmd := txn.Command{Op: txn.OpAbort, Ref: txn.Ref{ID: id, Name: txn.Name{Producer: producer, Number: txn.AnyNumber}}}

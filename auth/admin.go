@@ -58,7 +58,7 @@ func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.Chan
 	if _, err := s.Apply(c); err != nil { // validate the command first, to keep invalid commands out of the Raft log
 		return err
 	}
-	if err := m.a.audit.checkWritable(); err != nil {
+	if err := m.a.audit.checkWritable(ctx); err != nil {
 		return err
 	}
 	_, err = m.a.cfg.Metadata.Propose(ctx, fsm.NewCommand(c))

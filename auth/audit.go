@@ -39,9 +39,17 @@ func newAudit(cfg Config) *audit {
 
 var errAuditBlocked = errors.New("the node rejects changes because it cannot write its audit log")
 
-// checkWritable returns an error if the line about a change could not be written now.
-func (a *audit) checkWritable() error {
-	if a.outputErr == nil {
+type dryRunKey struct{}
+
+// WithDryRun records whether a request only validates a change. Such a request passes CheckAudit.
+func WithDryRun(ctx context.Context, dryRun bool) context.Context {
+	return context.WithValue(ctx, dryRunKey{}, dryRun)
+}
+
+// checkWritable returns an error if the line about a change could not be written now. The admin socket is exempt, so
+// that an operator can still repair the cluster.
+func (a *audit) checkWritable(ctx context.Context) error {
+	if dryRun, _ := ctx.Value(dryRunKey{}).(bool); dryRun || a.outputErr == nil || callOf(ctx).socket {
 		return nil
 	}
 	if err := a.outputErr(); err != nil {
@@ -114,11 +122,11 @@ func (a *Authorizer) AuditHandshake(ctx context.Context, port string, from net.A
 }
 
 // CheckAudit returns an error if AuditChange could not record a change now. The caller must then not make the change.
-func (a *Authorizer) CheckAudit() error {
+func (a *Authorizer) CheckAudit(ctx context.Context) error {
 	if a.Mode() == access.Off {
 		return nil
 	}
-	return a.audit.checkWritable()
+	return a.audit.checkWritable(ctx)
 }
 
 // AuditChange audits a change to topics, groups or nodes, unless the security mode is off. err is the result of the

@@ -166,16 +166,18 @@ func TestChangesNeedAWritableAuditLog(t *testing.T) {
 	f := newFixture(t)
 	blocked := func() error { return io.ErrClosedPipe }
 	f.audit.outputErr = blocked
-	for _, op := range []access.Operation{access.Create, access.Delete, access.Alter, access.AlterConfigs} {
+	for _, op := range []access.Operation{access.Delete, access.Alter, access.AlterConfigs} {
 		require.ErrorContains(t, f.Authorize(f.root(), op, access.Topic("t")), "closed pipe")
+		require.NoError(t, f.Authorize(WithDryRun(f.root(), true), op, access.Topic("t")))
+		require.NoError(t, f.Authorize(f.as(SocketCaller()), op, access.Topic("t")))
 	}
-	require.ErrorIs(t, f.AuditChange(f.root(), f.CheckAudit(), "a change"), errAuditBlocked)
+	require.ErrorIs(t, f.AuditChange(f.root(), f.CheckAudit(f.root()), "a change"), errAuditBlocked)
 	require.Empty(t, f.log.String(), "retries must not fill the buffer")
 	require.Equal(t, reason.None, f.write(certificateCaller("alice")))
 
 	f.audit.outputErr = nil
 	require.NoError(t, f.Admin().SetMode(f.root(), access.Off))
 	f.audit.outputErr = blocked
-	require.NoError(t, f.Authorize(f.root(), access.Create, access.Topic("t")))
+	require.NoError(t, f.CheckAudit(f.root()))
 	require.ErrorIs(t, f.Admin().CreateUser(f.root(), "bob", false), errAuditBlocked, "changes to users are audited in every mode")
 }

@@ -47,7 +47,7 @@ type Config struct {
 	// RequireCredentials rejects callers without valid credentials even if the cluster does not enforce ACLs.
 	RequireCredentials bool
 	OIDC               OIDC
-	// Audit receives the audit log. It must neither sample lines nor block.
+	// Audit receives the audit log. It must neither sample lines nor block indefinitely.
 	Audit *slog.Logger
 	// AuditChanges replaces Audit for the lines about changes, which must not be dropped. It may be nil.
 	AuditChanges *slog.Logger
@@ -165,11 +165,11 @@ func (a *Authorizer) reportDenial(ctx context.Context, c *call, d *denial) error
 }
 
 // Authorize returns nil if the caller may perform op on r. Denials are audited. Authorize may wait for the metadata
-// leader. For the operations that only changes need, it includes CheckAudit.
+// leader. It includes CheckAudit for Delete, Alter and AlterConfigs, but not for Create, because the resource may exist.
 func (a *Authorizer) Authorize(ctx context.Context, op access.Operation, r access.Resource) error {
 	err := a.authorize(ctx, accessCheck{op: op, resource: r})
-	if err == nil && (op == access.Create || op == access.Delete || op == access.Alter || op == access.AlterConfigs) {
-		return a.CheckAudit()
+	if err == nil && (op == access.Delete || op == access.Alter || op == access.AlterConfigs) {
+		return a.CheckAudit(ctx)
 	}
 	return err
 }

@@ -17,7 +17,7 @@ var redactedMessages = map[reason.Reason]string{
 	reason.NoLeader:               "no leader is available; nothing was written",
 	reason.OutcomeUnknown:         "the write may or may not have happened",
 	reason.DiskFull:               "a disk in the cluster is full; nothing was written",
-	reason.LogFull:                "a local log in the cluster is full; nothing was written",
+	reason.LogFull:                "a local log in the cluster is full, or the audit log is blocked; nothing was written",
 }
 
 // Redact removes internal details from a server-side error, unless the caller may describe the cluster.

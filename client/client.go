@@ -11,11 +11,13 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/streamhouse/streamhouse/client/internal/secure"
 	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 // Client holds the connections to a cluster and a cache of topic metadata. Its producers, consumers and admins share
@@ -34,13 +36,14 @@ type Client struct {
 	mu           sync.Mutex
 	closed       bool
 	conns        map[string]*conn        // by address
-	connOrder    []*conn                 // the values of conns, in creation order
+	connOrder    []*conn                 // the values of conns that requests may use, in the order of addition
 	current      int                     // index in connOrder of the node used for requests that any node can serve
 	addrs        map[string]string       // addresses by node ID
 	topics       map[string]*topicMeta   // cached metadata; the values are immutable
 	refreshes    map[string]*refreshCall // metadata requests in flight, by topic
 	leaders      map[uint32]string       // node IDs by shard
 	failingSince time.Time               // start of the current run of failures; zero if the last request succeeded
+	lastProbe    time.Time               // when addReadyNodesLocked last started to connect
 	lastWarning  time.Time               // when the failures were last logged
 }
 
@@ -88,7 +91,7 @@ func (c *Client) Close() error {
 		return nil
 	}
 	c.closed = true
-	conns := c.connOrder
+	conns := slices.Collect(maps.Values(c.conns))
 	c.mu.Unlock()
 	c.cancel()
 	c.wg.Wait()
@@ -103,6 +106,15 @@ func (c *Client) Close() error {
 // connLocked returns the connection to addr, creating it if necessary. The caller must hold c.mu unless c is not shared
 // yet.
 func (c *Client) connLocked(addr string) (*conn, error) {
+	n, err := c.standbyConnLocked(addr)
+	if err == nil && !slices.Contains(c.connOrder, n) {
+		c.connOrder = append(c.connOrder, n)
+	}
+	return n, err
+}
+
+// standbyConnLocked is like connLocked, but does not let requests fail over to the connection.
+func (c *Client) standbyConnLocked(addr string) (*conn, error) {
 	if c.closed {
 		return nil, ErrClosed
 	}
@@ -114,7 +126,6 @@ func (c *Client) connLocked(addr string) (*conn, error) {
 		return nil, err
 	}
 	c.conns[addr] = n
-	c.connOrder = append(c.connOrder, n)
 	return n, nil
 }
 
@@ -122,6 +133,21 @@ func (c *Client) connLocked(addr string) (*conn, error) {
 func (c *Client) addKnownNodesLocked() {
 	for _, addr := range slices.Sorted(maps.Values(c.addrs)) {
 		_, _ = c.connLocked(addr) // skip invalid addresses
+	}
+}
+
+// addReadyNodesLocked starts to connect to the discovered nodes, and lets requests fail over to those that are ready.
+// Behind a proxy or NAT, their addresses may be unreachable. The caller must hold c.mu.
+func (c *Client) addReadyNodesLocked() {
+	for _, addr := range slices.Sorted(maps.Values(c.addrs)) {
+		switch n, err := c.standbyConnLocked(addr); {
+		case err != nil: // skip invalid addresses
+		case n.grpc.GetState() == connectivity.Ready:
+			_, _ = c.connLocked(addr) // cannot fail, because the connection exists
+		case n.grpc.GetState() == connectivity.Idle:
+			n.grpc.Connect()
+			c.lastProbe = time.Now()
+		}
 	}
 }
 
@@ -135,7 +161,7 @@ func (c *Client) anyNode() (*conn, error) {
 	return c.connOrder[c.current], nil
 }
 
-// nodeCount returns the number of nodes that the client has a connection for.
+// nodeCount returns the number of nodes that requests can fail over to.
 func (c *Client) nodeCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -152,8 +178,10 @@ const (
 func (c *Client) recordFailure(n *conn, err error) {
 	c.metrics.retries.Inc()
 	c.mu.Lock()
-	if e, ok := errors.AsType[*Error](err); ok && (e.NotSent || e.Code == codes.DeadlineExceeded || e.Reason == ErrNoLeader || n.unfit.Load()) {
+	if e, ok := errors.AsType[*Error](err); ok && e.NotSent {
 		c.addKnownNodesLocked() // n may be the only node with a connection
+	} else if ok && (e.Code == codes.DeadlineExceeded || e.Reason == ErrNoLeader || n.unfit.Load()) {
+		c.addReadyNodesLocked()
 	}
 	c.rotateFromLocked(n)
 	now := time.Now()
@@ -177,20 +205,39 @@ func (c *Client) rotateFromLocked(n *conn) {
 	}
 }
 
-// rotateFrom switches to another known node if n is the current one. Since n has not failed, the client stays with it
-// rather than switch to a node that it could not dial.
+const (
+	// rotateFrom polls a new connection every probeInterval, for at most probeTimeout.
+	probeInterval = 10 * time.Millisecond
+	probeTimeout  = 250 * time.Millisecond
+)
+
+// rotateFrom switches to another node if n is the current one. Since n has not failed, the other node must be configured
+// or have a ready connection. It waits briefly for new connections, so that the next request does not hang at n.
 func (c *Client) rotateFrom(n *conn) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.connOrder[c.current] != n {
-		return
-	}
-	c.addKnownNodesLocked()
-	for range c.connOrder {
-		if c.current = (c.current + 1) % len(c.connOrder); c.connOrder[c.current].lastDialErr() == nil {
+	for range probeTimeout / probeInterval {
+		if c.tryRotateFrom(n) || pause.For(c.ctx, probeInterval) != nil {
 			return
 		}
 	}
+}
+
+// tryRotateFrom returns false if n remains the current node, but a new connection may soon be ready.
+func (c *Client) tryRotateFrom(n *conn) (done bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.connOrder[c.current] != n {
+		return true
+	}
+	c.addReadyNodesLocked()
+	for step := 1; step < len(c.connOrder); step++ {
+		i := (c.current + step) % len(c.connOrder)
+		next := c.connOrder[i]
+		if next.grpc.GetState() == connectivity.Ready || slices.Contains(c.cfg.Addrs, next.addr) && next.lastDialErr() == nil {
+			c.current = i
+			return true
+		}
+	}
+	return time.Since(c.lastProbe) >= probeTimeout
 }
 
 // recordSuccess records that a request succeeded.

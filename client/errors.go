@@ -49,8 +49,8 @@ const (
 	ErrNoLeader Reason = "NO_LEADER"
 	// ErrOutcomeUnknown means that the write may or may not have been applied.
 	ErrOutcomeUnknown Reason = "OUTCOME_UNKNOWN"
-	// ErrLogFull means that a node's local log is full because uploads to the object store are failing. Nothing was
-	// written.
+	// ErrLogFull means that a node's local log is full because uploads to the object store are failing, or that the
+	// node cannot audit a change because its audit log is blocked. Nothing was written.
 	ErrLogFull Reason = "LOG_FULL"
 	// ErrDiskFull means that a node's disk is full. Nothing was written.
 	ErrDiskFull Reason = "DISK_FULL"

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -56,4 +57,33 @@ func TestClientLeavesSickNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestClientStaysWithSickNodeIfOthersAreUnreachable(t *testing.T) {
+	f := startNodes(t)
+	synctest.Test(t, func(t *testing.T) {
+		f.dial = serveInMemory(t, f.nodes[:], func(int) grpc.ServerOption {
+			return grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+				if err := grpc.SetTrailer(ctx, metadata.Pairs(streamhousev1.UnfitTrailer, "true")); err != nil {
+					return nil, err
+				}
+				return handler(ctx, req)
+			})
+		})
+		f.Client = newClient(t, client.Config{Addrs: []string{f.nodes[0].Addr()}, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+			if addr != f.nodes[0].Addr() {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return f.dial(ctx, addr)
+		}})
+		f.createTopic(t, "t", 1)
+		start := time.Now()
+		requireIdle(t, f.consumer(t, client.ConsumerConfig{Topics: []string{"t"}}), time.Second) // discovers the other node
+		for range 10 {
+			_, err := client.NewAdmin(f.Client).ListTopics(t.Context())
+			require.NoError(t, err)
+		}
+		require.Less(t, time.Since(start), 2*time.Second)
+	})
 }

@@ -44,6 +44,15 @@ func (f fallbackWriter) Write(line []byte) (int, error) {
 	return f.secondary.Reserve().Write(line)
 }
 
+// auditErr returns an error while the audit log's output hangs. Failed writes do not count, because a node may run with
+// a closed stderr permanently.
+func (n *Node) auditErr() error {
+	if err := n.audit.Output.Stalled(); err != nil || n.audit.Output.Err() == nil {
+		return err
+	}
+	return n.logger.Output.Stalled() // the fallback of the audit file
+}
+
 // logOutputBlocked reports whether the node cannot write its log or its audit file.
 func (n *Node) logOutputBlocked() bool {
 	return n.logger.Output.Err() != nil || n.audit.Output.Err() != nil

@@ -47,9 +47,14 @@ func TestBlockedLogRejectsOnlyAuditedChanges(t *testing.T) {
 	output.Lock()
 	r.produce("a")
 	requireBlocked(1)
+	require.True(t, waitFor(func() bool { return node.auditErr() != nil }))
 	deletion := &streamhousev1.DeleteTopicRequest{Name: testTopic}
 	_, err = r.client().DeleteTopic(r.callContext(), deletion)
-	require.ErrorContains(t, err, "cannot write its audit log: a line has waited")
+	require.ErrorContains(t, err, "cannot write its audit log: a write has been in flight")
+	_, err = r.client().CreateTopic(r.callContext(), &streamhousev1.CreateTopicRequest{Name: testTopic, Partitions: 1})
+	require.ErrorContains(t, err, "already exists")
+	_, err = r.client().CreateTopic(r.callContext(), &streamhousev1.CreateTopicRequest{Name: "another", Partitions: 1})
+	require.ErrorContains(t, err, "cannot write its audit log")
 	r.produce("b")
 
 	output.Unlock()

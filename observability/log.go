@@ -24,8 +24,9 @@ type Logger struct {
 	// Output is the logger's buffer. It is nil unless NewBufferedLogger has created the logger.
 	Output *Output
 
-	handler  *handler
-	reserved *handler // writes to the reserve of Output
+	handler      *handler
+	halfReserved *handler // writes to the first half of the reserve of Output
+	reserved     *handler // writes to the reserve of Output
 }
 
 // NewLogger returns a logger that writes lines of the given level and above in the format "text" or "json". Every line
@@ -49,7 +50,7 @@ func NewLogger(w io.Writer, format, level, nodeID string) (*Logger, error) {
 		return nil, fmt.Errorf("log format %q: must be text or json", format)
 	}
 	sampling := newHandler(h, nodeID)
-	return &Logger{Logger: slog.New(sampling), Level: minLevel, handler: sampling, reserved: sampling}, nil
+	return &Logger{Logger: slog.New(sampling), Level: minLevel, handler: sampling, halfReserved: sampling, reserved: sampling}, nil
 }
 
 // NewBufferedLogger is like NewLogger, but writes through an Output, so that w cannot block the logger's callers.
@@ -63,22 +64,30 @@ func NewBufferedLogger(w io.Writer, format, level, nodeID string) (*Logger, erro
 	if err != nil {
 		return nil, err
 	}
+	half, err := NewLogger(reserveWriter{out, outputReserveBytes / 2}, format, level, nodeID)
+	if err != nil {
+		return nil, err
+	}
 	notices := reserve.Unsampled() // This copy does not wait for its lines, because the goroutine that writes them calls it.
 	out.onResume = func(dropped uint64) {
 		notices.Warn("dropped log lines because the output was blocked", "count", dropped)
 	}
-	l.Output, l.reserved = out, reserve.handler
+	half.handler.pacer, reserve.handler.pacer = out, out
+	l.Output, l.halfReserved, l.reserved = out, half.handler, reserve.handler
 	return l, nil
 }
 
 // AwaitLines makes the callers of a buffered logger wait briefly for their lines, so that the lines survive a crash of
 // the process. Call it before the logger is used.
-func (l *Logger) AwaitLines() { l.handler.output, l.reserved.output = l.Output, l.Output }
+func (l *Logger) AwaitLines() {
+	l.handler.output, l.halfReserved.output, l.reserved.output = l.Output, l.Output, l.Output
+}
 
-// Unsampled returns a logger that writes every line, of any level.
-func (l *Logger) Unsampled() *slog.Logger { return l.handler.unsampled() }
+// Unsampled returns a logger that writes every line, of any level. Its lines may use half of the reserve of the Output,
+// and its callers wait for a slow output while the buffer is full.
+func (l *Logger) Unsampled() *slog.Logger { return l.halfReserved.unsampled() }
 
-// Reserved is like Unsampled, but its lines use the reserve of the Output.
+// Reserved is like Unsampled, but its lines may use the whole reserve of the Output.
 func (l *Logger) Reserved() *slog.Logger { return l.reserved.unsampled() }
 
 func (h *handler) unsampled() *slog.Logger {
@@ -151,6 +160,7 @@ type handler struct {
 	hash    uint64      // hash of name and bound
 	sampler *sampler    // nil disables sampling
 	output  *Output     // nil unless callers wait for their lines
+	pacer   *Output     // nil unless callers wait for capacity
 }
 
 var _ slog.Handler = (*handler)(nil)
@@ -181,6 +191,9 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 	if sc := trace.SpanContextFromContext(ctx); sc.IsValid() {
 		r = r.Clone()
 		r.AddAttrs(slog.String("trace_id", sc.TraceID().String()), slog.String("span_id", sc.SpanID().String()))
+	}
+	if h.pacer != nil {
+		h.pacer.awaitCapacity()
 	}
 	if h.output != nil {
 		defer h.output.awaitBriefly() // not in Write, during which slog holds a lock

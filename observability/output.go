@@ -15,6 +15,8 @@ const (
 	outputReserveBytes = 12 << 20
 	// outputBlockedAfter is how long a line must have waited before its output counts as blocked.
 	outputBlockedAfter = 2 * time.Second
+	// capacityPollInterval is the time between two checks of a full buffer.
+	capacityPollInterval = 10 * time.Millisecond
 	// outputFlushTimeout limits Flush.
 	outputFlushTimeout = 2 * time.Second
 	// callerWaitPerSecond limits the time that callers spend waiting for their lines.
@@ -35,6 +37,7 @@ type Output struct {
 	bytes      int           // size of lines
 	drained    chan struct{} // closed when the goroutine ends; nil if there is none
 	writeErr   error         // result of the last write
+	writeStart time.Time     // zero unless a write is in flight
 	dropped    uint64
 	reported   uint64        // the part of dropped that onResume has received
 	waited     time.Duration // the callers' total wait since waitsSince
@@ -56,14 +59,17 @@ func (o *Output) Write(line []byte) (int, error) {
 }
 
 // Reserve returns a writer whose lines are still queued while others are dropped. The reserve is limited too, so the
-// caller must stop producing such lines while Err returns an error.
-func (o *Output) Reserve() io.Writer { return reserveWriter{o} }
+// caller must stop producing such lines while Stalled returns an error.
+func (o *Output) Reserve() io.Writer { return reserveWriter{o, outputReserveBytes} }
 
-type reserveWriter struct{ output *Output }
+type reserveWriter struct {
+	output       *Output
+	reserveBytes int
+}
 
 // Write implements io.Writer.
 func (r reserveWriter) Write(line []byte) (int, error) {
-	r.output.enqueue(line, outputBufferBytes+outputReserveBytes)
+	r.output.enqueue(line, outputBufferBytes+r.reserveBytes)
 	return len(line), nil
 }
 
@@ -93,9 +99,11 @@ func (o *Output) drain() {
 	defer o.mu.Unlock()
 	for len(o.lines) > 0 {
 		text := o.lines[0].text
+		o.writeStart = time.Now()
 		o.mu.Unlock()
 		n, err := o.w.Write(text)
 		o.mu.Lock()
+		o.writeStart = time.Time{}
 		if o.writeErr = err; err != nil {
 			o.lines[0].text, o.bytes = text[n:], o.bytes-n
 			break
@@ -111,6 +119,19 @@ func (o *Output) drain() {
 	}
 	close(o.drained)
 	o.drained = nil
+}
+
+// awaitCapacity paces a burst to the speed of a working output. It waits while the reserve is in use, but no longer than
+// outputBlockedAfter, and not for an output that fails or is stalled.
+func (o *Output) awaitCapacity() {
+	for start := time.Now(); time.Since(start) < outputBlockedAfter; <-time.After(capacityPollInterval) {
+		o.mu.Lock()
+		full := o.bytes > outputBufferBytes && o.writeErr == nil
+		o.mu.Unlock()
+		if !full || o.Stalled() != nil {
+			return
+		}
+	}
 }
 
 // awaitBriefly waits until the queued lines are written, as long as that is cheap. Nothing can flush the buffer after a
@@ -167,6 +188,16 @@ func (o *Output) Err() error {
 		return fmt.Errorf("a line has waited %s to be written", delay.Round(time.Second))
 	}
 	return o.writeErr
+}
+
+// Stalled returns an error while a write hangs. Unlike Err, it returns nil for an output that is slow or fails.
+func (o *Output) Stalled() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if delay := time.Since(o.writeStart); !o.writeStart.IsZero() && delay >= outputBlockedAfter {
+		return fmt.Errorf("a write has been in flight for %s", delay.Round(time.Second))
+	}
+	return nil
 }
 
 // Dropped returns the total number of lines that did not fit in the buffer.

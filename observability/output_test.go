@@ -72,6 +72,7 @@ func TestBlockedOutputDropsLinesAndReportsThem(t *testing.T) {
 		l.Info("later")
 		require.Equal(t, callerWaitPerSecond+outputFlushTimeout, time.Since(start))
 		require.EqualError(t, l.Output.Err(), "a line has waited 2s to be written")
+		require.EqualError(t, l.Output.Stalled(), "a write has been in flight for 2s")
 
 		close(resume)
 		l.Output.Flush()
@@ -112,8 +113,23 @@ func TestFailedWriteIsCompletedLater(t *testing.T) {
 		l.Info("first")
 		l.Info("second")
 		require.ErrorIs(t, l.Output.Err(), syscall.ENOSPC)
+		require.NoError(t, l.Output.Stalled())
 		<-time.After(samplePeriod + time.Second)
 		require.NoError(t, l.Output.Err())
 		require.Regexp(t, `^time=\S+ level=INFO msg=first .*\ntime=\S+ level=INFO msg=second .*\n$`, w.String())
+	})
+}
+
+func TestBurstOfAuditLinesWaitsForSlowOutput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := newFaultyLogger(t, func() error { <-time.After(time.Second); return nil })
+		large := strings.Repeat("x", outputBufferBytes/4)
+		for range 10 {
+			l.Unsampled().Info("access", "text", large)
+			l.Reserved().Info("change", "text", large)
+			require.NoError(t, l.Output.Stalled())
+		}
+		<-time.After(time.Minute) // lets the buffer drain
+		require.Zero(t, l.Output.Dropped())
 	})
 }

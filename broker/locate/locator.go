@@ -48,9 +48,9 @@ func (l *Locator) Avoided(nodeID string) bool { return l.router.Avoided(nodeID) 
 // SelfAvoided reports whether this node is avoided.
 func (l *Locator) SelfAvoided() bool { return l.Avoided(l.nodeID) }
 
-// Dispensable reports whether a node is avoided and leads no shard, so that no client needs it.
+// Dispensable reports whether a node is avoided, may leave requests hanging, and leads no shard.
 func (l *Locator) Dispensable(nodeID string) bool {
-	return l.Avoided(nodeID) && !l.router.MayLead(nodeID)
+	return l.Avoided(nodeID) && l.router.MayHang(nodeID) && !l.router.MayLead(nodeID)
 }
 
 // IsHidden reports whether a resource must be omitted from lists for this caller.

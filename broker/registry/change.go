@@ -81,7 +81,7 @@ func (r *Registry) tryChange(ctx context.Context, subject Subject, plan planner)
 		return nil, err
 	}
 	if c.GetMirrorId() == "" { // A mirror's copies are not audited.
-		if err := r.auth.CheckAudit(); err != nil {
+		if err := r.auth.CheckAudit(ctx); err != nil {
 			return nil, err
 		}
 	}

@@ -30,6 +30,11 @@ func (r *Router) Avoided(nodeID string) bool {
 	return 2*healthy > len(nodes)
 }
 
+// MayHang reports whether a node has a fault with which it may not respond to a request at all.
+func (r *Router) MayHang(nodeID string) bool {
+	return r.cfg.Fitness(nodeID).Faults.DisruptsReplication()
+}
+
 // MayLead reports whether a node is the presumed leader of a shard, or has a replica of one whose leader is unknown.
 func (r *Router) MayLead(nodeID string) bool {
 	view := r.cfg.View()

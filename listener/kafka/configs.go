@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -63,6 +64,7 @@ func mergeRepeatedResources(resources []kmsg.DescribeConfigsRequestResource) []k
 //   - A null value in a topic config is treated as unset.
 //   - The deviations of incrementalAlterConfigs also apply.
 func (c *requestContext) alterConfigs(ctx context.Context, r *kmsg.AlterConfigsRequest) (kmsg.Response, error) {
+	ctx = auth.WithDryRun(ctx, r.ValidateOnly)
 	changes := make([]*configChange, len(r.Resources))
 	for i := range r.Resources {
 		changes[i] = newReplaceChange(&r.Resources[i], r.ValidateOnly)
@@ -80,6 +82,7 @@ func (c *requestContext) alterConfigs(ctx context.Context, r *kmsg.AlterConfigsR
 //   - A topic or a topic config may be listed twice. The entries apply in order.
 //   - Broker configs and client metrics subscriptions cannot be set.
 func (c *requestContext) incrementalAlterConfigs(ctx context.Context, r *kmsg.IncrementalAlterConfigsRequest) (kmsg.Response, error) {
+	ctx = auth.WithDryRun(ctx, r.ValidateOnly)
 	changes := make([]*configChange, len(r.Resources))
 	for i, requested := range r.Resources {
 		changes[i] = &configChange{kind: requested.ResourceType, name: requested.ResourceName, ops: requested.Configs, validateOnly: r.ValidateOnly}

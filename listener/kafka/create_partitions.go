@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/streamhouse/streamhouse/admin"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/fsm/access"
 )
@@ -14,6 +15,7 @@ import (
 //
 // Unlike Kafka, it accepts a topic that is listed twice, and applies the entries in order.
 func (c *requestContext) createPartitions(ctx context.Context, r *kmsg.CreatePartitionsRequest) (kmsg.Response, error) {
+	ctx = auth.WithDryRun(ctx, r.ValidateOnly)
 	ctx, cancel := withAdminTimeout(ctx, r.TimeoutMillis)
 	defer cancel()
 	refs := make([]locate.TopicRef, len(r.Topics))

@@ -24,6 +24,8 @@ func TestMetadataAvoidsSickNode(t *testing.T) {
 	f.SetFaults("n2", fitness.DiskStalled)
 	check(1, 3, "most nodes are sick")
 	f.SetFaults("n2")
+	f.SetFaults("n1", fitness.DiskSlow, fitness.CommitsSlow, fitness.PeerUnreachable, fitness.StoreUnavailable)
+	check(2, 3, "n1 still responds")
 	f.SetFaults("n1", fitness.WritesRejected)
 	check(1, 3, "a node with a full disk still forwards requests")
 }
