@@ -66,7 +66,8 @@ const (
 	ErrorReason_ERROR_REASON_SHUTTING_DOWN ErrorReason = 17
 	// UNAVAILABLE: the write may or may not have been applied.
 	ErrorReason_ERROR_REASON_OUTCOME_UNKNOWN ErrorReason = 18
-	// RESOURCE_EXHAUSTED: the node's local log is full because uploads are failing. Retry after the delay in RetryInfo.
+	// RESOURCE_EXHAUSTED: the node's local log is full because uploads are failing, or the node cannot audit a change
+	// because its audit log is blocked. Retry after the delay in RetryInfo.
 	ErrorReason_ERROR_REASON_LOG_FULL ErrorReason = 19
 	// RESOURCE_EXHAUSTED: the node's disk is full. Retry after the delay in RetryInfo.
 	ErrorReason_ERROR_REASON_DISK_FULL ErrorReason = 20
