@@ -13,7 +13,7 @@ func consumer() Dashboard {
 				query{lagByPartition(lagLabels), "{{topic}}-{{partition}} / {{consumer_group}}"})),
 		withHelp("The age of the oldest unread record of each group and topic. It grows by one second per second while no consumer commits, even on a quiet topic. A group that keeps up stays below its commit interval."+lagLimitHelp,
 			withWidth(gridWidth, c.panel(lagGraph, "lag-in-seconds", style{steps: greenThen(threshold(60, "orange"), threshold(300, "red"))},
-				query{highestAge("max by (topic, consumer_group) (streamhouse_consumer_lag_seconds" + lagLabels + ")"), "{{topic}} / {{consumer_group}}"}))),
+				query{lagInSeconds(lagLabels), "{{topic}} / {{consumer_group}}"}))),
 		c.panel(gauge, "max-lag", style{steps: lagSteps, noValue: "A leader is missing, no group has offsets", max: new(20000.0)},
 			query{ifLagKnown("max(streamhouse_consumer_lag" + lagLabels + ")"), "records"}),
 		withWidth(18, c.panel(graph, "rebalances", style{steps: greenThen(threshold(5, "orange"), threshold(20, "red"))},

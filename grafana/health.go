@@ -10,6 +10,11 @@ import (
 // targets has a series for each node that Prometheus tries to scrape.
 const targets = `max by (node) (up{job="streamhouse"})`
 
+// replicatingNodes counts the ready nodes that have no fault that keeps them from acknowledging entries.
+const replicatingNodes = `sum(streamhouse_ready
+unless on (node) streamhouse_node_unfit{cause=~"disk_stalled|starved|network|commits_stalled"} == 1
+or 0 * streamhouse_ready)`
+
 // healthPanels returns the first line of every dashboard. It also explains the gaps in the graphs below it.
 func healthPanels() []Panel {
 	return []Panel{
@@ -20,8 +25,8 @@ func healthPanels() []Panel {
 				`label_replace(0 * (max(streamhouse_nodes_registered) > count(`+targets+`)), "node", "(no target)", "", "")`,
 			), "{{node}}"},
 			MappingResult{"Down", "red"}, MappingResult{"Not ready", "orange"}, MappingResult{"Ready", "green"})),
-		withWidth(4, states("Quorum", "Whether the metadata group has a leader. Reduced means that it has one, but that not all nodes are ready.",
-			query{"sgn(max(streamhouse_metadata_leader) + max(streamhouse_ready)) * (1 + (sum(streamhouse_ready) >= bool max(streamhouse_nodes_registered)))", "metadata group"},
+		withWidth(4, states("Quorum", "Whether the metadata group has a leader. Reduced means that it has one, but that a node is not ready, is starved, or has a stalled disk, stalled commits or a network fault.",
+			query{"sgn(max(streamhouse_metadata_leader) + max(streamhouse_ready)) * (1 + (" + replicatingNodes + " >= bool max(streamhouse_nodes_registered)))", "metadata group"},
 			MappingResult{"Lost", "red"}, MappingResult{"Reduced", "orange"}, MappingResult{"Full", "green"})),
 		withWidth(4, tiles("Shards without a leader", "Shards that no node reports serving. Their partitions reject writes, and figures that only their leaders know, such as lag, are missing.",
 			style{unit: count, steps: greenThen(threshold(1, "red"))},
@@ -49,9 +54,9 @@ func diagnosisPanels() []Panel {
 		nodeTiles("Free disk", "Space that each node has left above --disk-min-free. At 0, the node rejects writes. It is unknown while the node is down or its disk is unresponsive.",
 			style{unit: bytesUnit, steps: []Step{{Color: "red"}, threshold(1, "orange"), threshold(1<<30, "green")}},
 			"clamp_min(min by (node) (streamhouse_disk_free_bytes - streamhouse_disk_min_free_bytes), 0)"),
-		nodeTiles("Upload backlog", "Age of the oldest record that each node has yet to upload. It normally stays below --upload-interval, and the colors assume the default. It is unknown while a shard has no leader.",
+		nodeTiles("Upload backlog", "Age of the oldest record that each node has yet to upload. It normally stays below --upload-interval, and the colors assume the default. While a shard has no leader, a node without a backlog shows Unknown.",
 			style{unit: seconds, steps: greenThen(threshold(130, "orange"), threshold(610, "red"))},
-			ifAllShardsServed("max by (node) (streamhouse_shard_upload_backlog_seconds or 0 * streamhouse_ready)")),
+			highestAge("max by (node) (streamhouse_shard_upload_backlog_seconds or 0 * streamhouse_ready)")),
 		// The recording rule proves that Prometheus evaluates the alerts.
 		withWidth(gridWidth, tiles("Firing alerts", "The alerts that are firing, with their node if they name one. Each alert has a runbook of the same name.",
 			style{unit: count, steps: greenThen(threshold(1, "red")), noValue: "The rules are not loaded"},

@@ -28,6 +28,12 @@ func lagByGroup(labels string) string {
 	return ifLagKnown("sum by (topic, consumer_group) (" + firstOf(lagByPartition(labels), omitted) + ")")
 }
 
+// lagInSeconds returns an expression for the highest age of each group and topic, which is 0 only if all ages are known.
+func lagInSeconds(labels string) string {
+	return highestAge("max by (topic, consumer_group) (streamhouse_consumer_lag_seconds"+labels+")") +
+		"\nunless on () " + `streamhouse_consumer_lag_omitted_series{unit="seconds", cause="unknown"} > 0`
+}
+
 // ifLagKnown restricts an aggregate of lags to the times at which no partition is missing from it.
 func ifLagKnown(expr string) string {
 	return ifAllShardsServed(expr) + "\nunless on () " + `streamhouse_consumer_lag_omitted_series{unit="records", cause="unknown"} > 0`

@@ -65,6 +65,39 @@ func TestHealthPanelsNameTheNodeAndTheCause(t *testing.T) {
 		})
 }
 
+func TestQuorumIsReducedByANodeThatCannotReplicate(t *testing.T) {
+	const series = `
+		nodes_registered 2
+		metadata_leader{node="a"} 1
+		ready{node="a"} 1
+		ready{node="b"} 1
+		node_unfit{node="a",cause="starved"} %d
+		node_unfit{node="b",cause=%q} 1`
+	for cause, want := range map[string]float64{"disk_stalled": 1, "starved": 1, "network": 1, "commits_stalled": 1, "store_unavailable": 2} {
+		requirePanels(t, fmt.Sprintf(series, 0, cause), map[string]samples{"Quorum": {"": want}})
+	}
+	requirePanels(t, fmt.Sprintf(series, 1, "starved"), map[string]samples{"Quorum": {"": 1}})
+}
+
+func TestShardWithoutLeaderHidesNoOtherBacklog(t *testing.T) {
+	requirePanels(t, `
+		up{node="a"} 1
+		shards 2
+		shard_serving{node="a",shard="0"} 1
+		shard_upload_backlog_seconds{node="a",shard="0"} 900`,
+		map[string]samples{"Upload backlog": {`node="a"`: 900}})
+}
+
+func TestUnknownLagInSecondsIsNotZero(t *testing.T) {
+	requirePanels(t, `
+		shards 1
+		shard_serving{shard="0"} 1
+		consumer_lag_seconds{consumer_group="late"} 400
+		consumer_lag_seconds{consumer_group="incomplete"} 0
+		consumer_lag_omitted_series{unit="seconds",cause="unknown"} 1`,
+		map[string]samples{"Lag in seconds": {`consumer_group="late"`: 400}})
+}
+
 func TestFiguresAreUnknownWithoutTheirLeaders(t *testing.T) {
 	const series = `
 		up{node="a"} 1

@@ -1,9 +1,10 @@
 # Every alert has a runbook in docs/runbooks/. A critical alert needs immediate attention, and a warning needs attention
 # the same day. integration/alerts_test.go triggers each alert by injecting the corresponding fault.
 #
-# An alert must not resolve because its input has become unknown. A clause that selects ALERTS keeps an alert firing,
-# with the value NaN, while the node or the leader that reports the input is missing. The alert's own range must bridge
-# the time until the recording rule notices a missing leader.
+# An alert must not resolve because its input has vanished with a leader. A clause that selects ALERTS keeps it firing,
+# with the value -1, until that input is back. The clause also checks why the input is absent, so that deleting a group,
+# queue, mirror or shard resolves the alert. The alert's own range must bridge the time until the recording rule notices
+# a missing leader. Alerts on a node need no such clause, because NodeDown replaces them.
 groups:
   - name: streamhouse-consumers
     rules:
@@ -12,7 +13,7 @@ groups:
         expr: |
           max by (job, topic, partition, consumer_group) (last_over_time(streamhouse_consumer_lag[1m])) > 1000
           or
-          NaN * max by (job, topic, partition, consumer_group) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
+          -1 * max by (job, topic, partition, consumer_group) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
             and on (job) (
               min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
               or streamhouse_consumer_lag_omitted_series{unit="records",cause="unknown"} > 0
@@ -23,32 +24,29 @@ groups:
           severity: warning
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} is lagging on topic {{ $labels.topic }}"
-          description: "Group {{ $labels.consumer_group }} has a lag of {{ $value | humanize }} records on partition {{ $labels.partition }} of topic {{ $labels.topic }}. The lag has been above 1000 for 5 minutes."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}Group {{ $labels.consumer_group }} has a lag of {{ $value | humanize }} records on partition {{ $labels.partition }} of topic {{ $labels.topic }}. The lag has been above 1000 for 5 minutes.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagHigh.md
       # Unlike ConsumerLagHigh, this alert also detects a consumer that has stopped on a quiet topic.
       - alert: ConsumerLagSecondsHigh
         expr: |
           max by (job, topic, consumer_group) (last_over_time(streamhouse_consumer_lag_seconds[1m])) > 300
           or
-          NaN * max by (job, topic, consumer_group) (ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"})
+          -1 * max by (job, topic, consumer_group) (ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"})
             and on (job) (
               min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
               or streamhouse_consumer_lag_omitted_series{unit="seconds",cause="unknown"} > 0
             )
+            unless on (job, topic, consumer_group) streamhouse_consumer_lag_seconds
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} is late on topic {{ $labels.topic }}"
-          description: "The oldest record of topic {{ $labels.topic }} that group {{ $labels.consumer_group }} has not read is {{ $value | humanizeDuration }} old. The age has been above 5 minutes for 5 minutes."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}The oldest record of topic {{ $labels.topic }} that group {{ $labels.consumer_group }} has not read is {{ $value | humanizeDuration }} old. The age has been above 5 minutes for 5 minutes.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerLagSecondsHigh.md
       # This is a rate rather than a ratio, because no metric counts successful requests.
       - alert: ConsumeErrorsHigh
-        expr: |
-          job:streamhouse_consumer_failures:rate2m > 0.5
-          or
-          NaN * max by (job) (ALERTS{alertname="ConsumeErrorsHigh",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+        expr: job:streamhouse_consumer_failures:rate2m > 0.5
         for: 5m
         labels:
           severity: warning
@@ -78,11 +76,7 @@ groups:
           description: "Group {{ $labels.consumer_group }} rebalanced {{ $value | humanize }} times in the last 5 minutes. The count has been above 10 for 15 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConsumerRebalancesHigh.md
       - alert: ObjectDamaged
-        expr: |
-          streamhouse_scrub_damaged_objects > 0
-          or on (job, instance)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="ObjectDamaged",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
+        expr: streamhouse_scrub_damaged_objects > 0
         labels:
           severity: critical
         annotations:
@@ -106,11 +100,7 @@ groups:
   - name: streamhouse-producers
     rules:
       - alert: ProduceErrorRatioHigh
-        expr: |
-          job:streamhouse_producer_failures:ratio_rate2m > 0.05
-          or
-          NaN * max by (job) (ALERTS{alertname="ProduceErrorRatioHigh",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+        expr: job:streamhouse_producer_failures:ratio_rate2m > 0.05
         for: 5m
         labels:
           severity: critical
@@ -121,11 +111,7 @@ groups:
       # Latency thresholds are histogram bucket boundaries, because a quantile between two boundaries is only an
       # estimate.
       - alert: ProduceLatencyHigh
-        expr: |
-          job:streamhouse_producer_latency_seconds:p99_rate5m > 1.024
-          or
-          NaN * max by (job) (ALERTS{alertname="ProduceLatencyHigh",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+        expr: job:streamhouse_producer_latency_seconds:p99_rate5m > 1.024
         for: 5m
         labels:
           severity: warning
@@ -191,15 +177,12 @@ groups:
             or
             0 * max by (job) (streamhouse_shards)
           ) > 0
-          or
-          NaN * max by (job) (ALERTS{alertname="ShardWithoutLeader",alertstate="firing"})
-            and on (job) max by (job) (up{job="streamhouse"}) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "Shards without a leader: {{ $value | humanize }}"
-          description: "For 1 minute, no reachable node has led {{ $value | humanize }} of the cluster's shards{{ with printf `max by (shard) (streamhouse_shard_leader{job='%[1]s'} or 0 * last_over_time(streamhouse_shard_leader{job='%[1]s'}[1h])) == 0` $labels.job | query }} (known ids:{{ range sortByLabel `shard` . }} {{ .Labels.shard }}{{ end }}){{ end }}. Unless the leader is a node that Prometheus cannot reach, their partitions reject writes and their consumer groups are stalled."
+          description: "For 1 minute, no reachable node has led {{ $value | humanize }} of the cluster's shards{{ with printf `max by (shard) (streamhouse_shard_serving{job='%[1]s'} or streamhouse_shard_leader{job='%[1]s'} or 0 * last_over_time(streamhouse_shard_leader{job='%[1]s'}[1h])) == 0` $labels.job | query }} (known ids:{{ range sortByLabel `shard` . }} {{ .Labels.shard }}{{ end }}){{ end }}. Unless the leader is a node that Prometheus cannot reach, their partitions reject writes and their consumer groups are stalled."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ShardWithoutLeader.md
       # The cluster size comes from the metadata, because the target of a node that is down may disappear.
       - alert: ShardUnderReplicated
@@ -207,9 +190,6 @@ groups:
           count by (job, shard) (streamhouse_shard_leader)
             < on (job) group_left ()
           clamp_max(max by (job) (streamhouse_nodes_registered) or count by (job) (up{job="streamhouse"}), 3)
-          or
-          NaN * max by (job, shard) (ALERTS{alertname="ShardUnderReplicated",alertstate="firing"})
-            and on (job) max by (job) (up{job="streamhouse"}) == 0
         for: 15m
         labels:
           severity: warning
@@ -225,12 +205,6 @@ groups:
               - on (job, shard) group_right ()
             streamhouse_shard_applied_index
           ) > 0
-          or on (job, instance, shard)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="ReplicaBehind",alertstate="firing"})
-            and on (job, instance) (
-              min_over_time(up{job="streamhouse"}[1m]) == 0
-              or (streamhouse_shard_leader unless streamhouse_shard_applied_index)
-            )
         for: 5m
         labels:
           severity: warning
@@ -245,9 +219,6 @@ groups:
               - on (job) group_right ()
             streamhouse_metadata_applied_index
           ) > 0
-          or on (job, instance)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="MetadataBehind",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -257,11 +228,7 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MetadataBehind.md
       # A replica that disagrees with a majority is rebuilt within minutes, which resolves the difference.
       - alert: ReplicasDiffer
-        expr: |
-          streamhouse_scrub_diverged_replicas > 0
-          or on (job, instance)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="ReplicasDiffer",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
+        expr: streamhouse_scrub_diverged_replicas > 0
         for: 5m
         labels:
           severity: critical
@@ -307,14 +274,15 @@ groups:
           description: "For 5 minutes, the number of live nodes that node {{ $labels.node }} sees in gossip has differed from the cluster size by {{ $value | humanize }}. Nodes that are down do not explain the difference."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/GossipSplit.md
       # The controller retries a failed step after about 10 seconds. Transfers to a node that has just died fail only until
-      # gossip notices, so the alert requires failures that are at least a minute apart.
+      # gossip notices, so the alert requires both old and recent failures. The last range is shorter than "for", which
+      # ignores the separate bursts of a rolling restart.
       - alert: ControllerFailing
         expr: |
           sum by (job, action) (increase(streamhouse_controller_failures_total[10m])) > 2
             and
           sum by (job, action) (increase(streamhouse_controller_failures_total[10m] offset 6m)) > 0
             and
-          sum by (job, action) (increase(streamhouse_controller_failures_total[5m])) > 0
+          sum by (job, action) (increase(streamhouse_controller_failures_total[2m])) > 0
         for: 5m
         labels:
           severity: warning
@@ -339,9 +307,6 @@ groups:
           min by (job, state) (streamhouse_shards_by_state{state=~"starting|draining"}) > 0
             unless on (job)
           changes(streamhouse_shards[5m]) > 0
-          or
-          NaN * max by (job, state) (ALERTS{alertname="ShardChangeStuck",alertstate="firing"})
-            and on (job) max by (job) (up{job="streamhouse"}) == 0
         for: 30m
         labels:
           severity: warning
@@ -352,18 +317,16 @@ groups:
 
   - name: streamhouse-fitness
     rules:
-      # The first range is shorter than "for", so one brief fault does not fire the alert. The second expression covers
-      # a fault that comes and goes, and the third a starved node that misses scrapes.
+      # The first range is shorter than "for", so one brief fault does not fire the alert. last_over_time covers a
+      # starved node that misses scrapes, and the sum ignores a single sample from a node that then dies. The last
+      # expression covers a fault that comes and goes.
       - alert: NodeUnfit
         expr: |
-          max_over_time(streamhouse_node_unfit[30s]) == 1
+          (max_over_time(streamhouse_node_unfit[30s]) == 1 or last_over_time(streamhouse_node_unfit[5m]) == 1)
+            and
+          sum_over_time(streamhouse_node_unfit[5m]) >= 2
           or
           changes(streamhouse_node_unfit[5m]) > 2
-          or
-          last_over_time(streamhouse_node_unfit[5m]) == 1
-          or on (job, instance, cause)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="NodeUnfit",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 1m
         labels:
           severity: warning
@@ -385,11 +348,7 @@ groups:
       # A stalled leader steps down, so a lasting stall moves from node to node. The alert therefore covers the whole
       # cluster, and the range bridges the elections.
       - alert: CommitsStalled
-        expr: |
-          max by (job) (max_over_time(streamhouse_raft_groups_stalled[30s])) > 0
-          or
-          NaN * max by (job) (ALERTS{alertname="CommitsStalled",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+        expr: max by (job) (max_over_time(streamhouse_raft_groups_stalled[30s])) > 0
         for: 1m
         labels:
           severity: critical
@@ -402,9 +361,6 @@ groups:
           streamhouse_log_output_blocked == 1
           or
           increase(streamhouse_log_lines_dropped_total[5m]) > 0
-          or on (job, instance)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="LogOutputBlocked",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 1m
         labels:
           severity: warning
@@ -454,35 +410,32 @@ groups:
             > on (job) group_left ()
           10 * max by (job) (streamhouse_upload_interval_seconds) + 10
           or
-          NaN * max by (job, shard) (ALERTS{alertname="UploadBacklogHigh",alertstate="firing"})
+          -1 * max by (job, shard) (ALERTS{alertname="UploadBacklogHigh",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, shard) (streamhouse_shard_serving or streamhouse_shard_leader) == 1
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Uploads of shard {{ $labels.shard }} are falling behind"
-          description: "The oldest pending record of shard {{ $labels.shard }} has waited {{ $value | humanizeDuration }} for its upload, which is more than ten upload intervals."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}The oldest pending record of shard {{ $labels.shard }} has waited {{ $value | humanizeDuration }} for its upload, which is more than ten upload intervals.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/UploadBacklogHigh.md
       # A new leader of the metadata group restarts the timer when it is elected. max_over_time bridges the reset.
       - alert: MetadataCheckpointLate
         expr: |
           max by (job) (max_over_time(streamhouse_metadata_checkpoint_pending_seconds[3m])) > 60
           or
-          NaN * max by (job) (ALERTS{alertname="MetadataCheckpointLate",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+          -1 * max by (job) (ALERTS{alertname="MetadataCheckpointLate",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "The metadata backup is out of date"
-          description: "A topic change has waited {{ $value | humanizeDuration }} to be backed up to the object store. The delay has been above a minute for 10 minutes. A cluster recovered from the object store would not have this change."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}A topic change has waited {{ $value | humanizeDuration }} to be backed up to the object store. The delay has been above a minute for 10 minutes. A cluster recovered from the object store would not have this change.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MetadataCheckpointLate.md
       - alert: LogFilling
-        expr: |
-          node:streamhouse_shard_log_bytes:ratio > 0.8
-          or on (job, instance)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="LogFilling",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
+        expr: node:streamhouse_shard_log_bytes:ratio > 0.8
         for: 5m
         labels:
           severity: warning
@@ -495,9 +448,6 @@ groups:
           streamhouse_shard_log_oldest_record_seconds
             > on (job, instance) group_left ()
           (streamhouse_log_retain_age_seconds > 0) + 10
-          or on (job, instance, shard)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="LogExpiryLate",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 10m
         labels:
           severity: warning
@@ -506,11 +456,7 @@ groups:
           description: "The oldest record of shard {{ $labels.shard }} on node {{ $labels.node }} is {{ $value | humanizeDuration }} old, which is more than --log-retain-age. Deleted records may still be on that node's disk."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/LogExpiryLate.md
       - alert: DiskFilling
-        expr: |
-          streamhouse_disk_free_bytes < 2 * streamhouse_disk_min_free_bytes
-          or on (job, instance)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="DiskFilling",alertstate="firing"})
-            and on (job, instance) (up{job="streamhouse"} unless streamhouse_disk_free_bytes)
+        expr: streamhouse_disk_free_bytes < 2 * streamhouse_disk_min_free_bytes
         for: 5m
         labels:
           severity: warning
@@ -524,9 +470,6 @@ groups:
           node:streamhouse_log_write_seconds:p99_rate5m > 0.512
           or
           max by (job, instance, node) (streamhouse_log_write_oldest_seconds) > 10
-          or on (job, instance)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="LogWriteSlow",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
         for: 10m
         labels:
           severity: warning
@@ -544,27 +487,29 @@ groups:
         expr: |
           max by (job, shard, reason) (max_over_time(streamhouse_merge_due_seconds{reason!="deadline"}[5m])) > 3600
           or
-          NaN * max by (job, shard, reason) (ALERTS{alertname="MergesBehind",alertstate="firing"})
+          -1 * max by (job, shard, reason) (ALERTS{alertname="MergesBehind",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, shard) streamhouse_merge_due_seconds
         for: 5h
         labels:
           severity: warning
         annotations:
           summary: "Merges or compaction in shard {{ $labels.shard }} are behind"
-          description: "Work of type {{ $labels.reason }} in shard {{ $labels.shard }} has been due for {{ $value | humanizeDuration }}. The bucket, the metadata or a compacted topic is larger than it should be."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}Work of type {{ $labels.reason }} in shard {{ $labels.shard }} has been due for {{ $value | humanizeDuration }}. The bucket, the metadata or a compacted topic is larger than it should be.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MergesBehind.md
       - alert: PurgeLate
         expr: |
           max by (job, shard) (max_over_time(streamhouse_merge_due_seconds{reason="deadline"}[5m])) > 3600
           or
-          NaN * max by (job, shard) (ALERTS{alertname="PurgeLate",alertstate="firing"})
+          -1 * max by (job, shard) (ALERTS{alertname="PurgeLate",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, shard) streamhouse_merge_due_seconds
         for: 5h
         labels:
           severity: warning
         annotations:
           summary: "Deleted records of shard {{ $labels.shard }} are still in the bucket"
-          description: "An object of shard {{ $labels.shard }} has held deleted records for {{ $value | humanizeDuration }} longer than --purge-within."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}An object of shard {{ $labels.shard }} has held deleted records for {{ $value | humanizeDuration }} longer than --purge-within.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/PurgeLate.md
       # A leader retries a failing object or partition at least every 10 minutes.
       - alert: MergesFailing
@@ -580,14 +525,14 @@ groups:
         expr: |
           max by (job) (max_over_time(streamhouse_janitor_deletion_overdue_seconds[5m])) > 3600
           or
-          NaN * max by (job) (ALERTS{alertname="ObjectDeletionLate",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+          -1 * max by (job) (ALERTS{alertname="ObjectDeletionLate",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: "Unused objects are not being deleted"
-          description: "An object should have been deleted {{ $value | humanizeDuration }} ago. The object store rejects deletes, or metadata backups fail."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}An object should have been deleted {{ $value | humanizeDuration }} ago. The object store rejects deletes, or metadata backups fail.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ObjectDeletionLate.md
 
   - name: streamhouse-transactions
@@ -597,26 +542,28 @@ groups:
         expr: |
           max by (job, shard) (max_over_time(streamhouse_transaction_undelivered_seconds[1m])) > 60
           or
-          NaN * max by (job, shard) (ALERTS{alertname="TransactionMarkersUndelivered",alertstate="firing"})
+          -1 * max by (job, shard) (ALERTS{alertname="TransactionMarkersUndelivered",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, shard) streamhouse_transaction_undelivered_seconds
         labels:
           severity: critical
         annotations:
           summary: "Shard {{ $labels.shard }} cannot complete its transactions"
-          description: "A transaction that shard {{ $labels.shard }} decided {{ $value | humanizeDuration }} ago has not reached all of its partitions and groups. Committed reads of those partitions are blocked."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}A transaction that shard {{ $labels.shard }} decided {{ $value | humanizeDuration }} ago has not reached all of its partitions and groups. Committed reads of those partitions are blocked.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionMarkersUndelivered.md
       # The gauge counts from each transaction's own timeout, so a Flink transaction may stay open for its whole hour.
       - alert: TransactionOverdue
         expr: |
           max by (job, shard) (max_over_time(streamhouse_transaction_overdue_seconds[1m])) > 60
           or
-          NaN * max by (job, shard) (ALERTS{alertname="TransactionOverdue",alertstate="firing"})
+          -1 * max by (job, shard) (ALERTS{alertname="TransactionOverdue",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, shard) streamhouse_transaction_overdue_seconds
         labels:
           severity: critical
         annotations:
           summary: "A transaction in shard {{ $labels.shard }} is not timing out"
-          description: "A transaction in shard {{ $labels.shard }} has been past its timeout, or without a coordinator, for {{ $value | humanizeDuration }}. Committed reads of its partitions are blocked."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}A transaction in shard {{ $labels.shard }} has been past its timeout, or without a coordinator, for {{ $value | humanizeDuration }}. Committed reads of its partitions are blocked.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionOverdue.md
       # One crash is a single burst, which leaves the window before the alert fires.
       - alert: TransactionTimeoutsHigh
@@ -632,14 +579,15 @@ groups:
         expr: |
           max by (job, shard, limit) (max_over_time(streamhouse_transaction_limit_usage_ratio{limit!="ids"}[1m])) > 0.8
           or
-          NaN * max by (job, shard, limit) (ALERTS{alertname="TransactionLimitNear",alertstate="firing"})
+          -1 * max by (job, shard, limit) (ALERTS{alertname="TransactionLimitNear",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, shard) streamhouse_transaction_limit_usage_ratio
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Shard {{ $labels.shard }} is near a limit on transactions"
-          description: "Shard {{ $labels.shard }} uses {{ $value | humanizePercentage }} of its limit on {{ $labels.limit }}. At the limit, it rejects new transactions."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}Shard {{ $labels.shard }} uses {{ $value | humanizePercentage }} of its limit on {{ $labels.limit }}. At the limit, it rejects new transactions.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionLimitNear.md
 
   - name: streamhouse-schemas
@@ -649,23 +597,20 @@ groups:
         expr: |
           max by (job) (max_over_time(streamhouse_schema_unsaved_seconds[1m])) > 30
           or
-          NaN * max by (job) (ALERTS{alertname="SchemasUnsaved",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+          -1 * max by (job) (ALERTS{alertname="SchemasUnsaved",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
         for: 2m
         labels:
           severity: warning
         annotations:
           summary: "Schemas are not being saved to the object store"
-          description: "A change to the schema registry has waited {{ $value | humanizeDuration }} for its backup. Uploads of records and writes with acks=durable wait for it."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}A change to the schema registry has waited {{ $value | humanizeDuration }} for its backup. Uploads of records and writes with acks=durable wait for it.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/SchemasUnsaved.md
       - alert: SchemaRegistryNearlyFull
         expr: |
           label_replace(max by (job) (streamhouse_schema_versions) / 100000, "limit", "versions", "", "") > 0.8
           or
           label_replace(max by (job) (streamhouse_schema_stored_bytes) / 67108864, "limit", "bytes", "", "") > 0.8
-          or
-          NaN * max by (job, limit) (ALERTS{alertname="SchemaRegistryNearlyFull",alertstate="firing"})
-            and on (job) max by (job) (up{job="streamhouse"}) == 0
         for: 5m
         labels:
           severity: warning
@@ -677,11 +622,7 @@ groups:
   - name: streamhouse-tls
     rules:
       - alert: CertificateExpiring
-        expr: |
-          streamhouse_certificate_expires_seconds < 14 * 86400
-          or on (job, instance, file)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="CertificateExpiring",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
+        expr: streamhouse_certificate_expires_seconds < 14 * 86400
         labels:
           severity: warning
         annotations:
@@ -689,11 +630,7 @@ groups:
           description: "A certificate in --{{ $labels.file }} on node {{ $labels.node }} expires in {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/CertificateExpiring.md
       - alert: CertificateAboutToExpire
-        expr: |
-          streamhouse_certificate_expires_seconds < 2 * 86400
-          or on (job, instance, file)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="CertificateAboutToExpire",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
+        expr: streamhouse_certificate_expires_seconds < 2 * 86400
         labels:
           severity: critical
         annotations:
@@ -711,11 +648,7 @@ groups:
           description: "Node {{ $labels.node }} is still using the last valid files. With the files that are now on disk, it would fail to restart."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/CertificateReloadFailing.md
       - alert: CertificateLacksHost
-        expr: |
-          streamhouse_certificate_missing_hosts > 0
-          or on (job, instance)
-          NaN * max without (alertname, alertstate, severity) (ALERTS{alertname="CertificateLacksHost",alertstate="firing"})
-            and on (job, instance) min_over_time(up{job="streamhouse"}[1m]) == 0
+        expr: streamhouse_certificate_missing_hosts > 0
         for: 1m
         labels:
           severity: critical
@@ -741,34 +674,34 @@ groups:
         expr: |
           max by (job, mirror, state) (last_over_time(streamhouse_mirror_topics{state=~"diverged|gap|stale|orphaned|bad_batch"}[45s])) > 0
           or
-          NaN * max by (job, mirror, state) (ALERTS{alertname="MirrorTopicStopped",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+          -1 * max by (job, mirror, state) (ALERTS{alertname="MirrorTopicStopped",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "Mirror {{ $labels.mirror }} has stopped copying topics"
-          description: "{{ $value | humanize }} topics of mirror {{ $labels.mirror }} are in the state {{ $labels.state }}. They are not copied until an operator acts."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}{{ $value | humanize }} topics of mirror {{ $labels.mirror }} are in the state {{ $labels.state }}. They are not copied until an operator acts.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorTopicStopped.md
       - alert: MirrorStrayWrites
         expr: |
           max by (job, mirror) (last_over_time(streamhouse_mirror_stray_records[45s])) > 0
           or
-          NaN * max by (job, mirror) (ALERTS{alertname="MirrorStrayWrites",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+          -1 * max by (job, mirror) (ALERTS{alertname="MirrorStrayWrites",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
         for: 1m
         labels:
           severity: critical
         annotations:
           summary: "Producers still write to the source of mirror {{ $labels.mirror }}"
-          description: "{{ $value | humanize }} records were written at the source after their topics were promoted. Consumers of this cluster do not get them."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}{{ $value | humanize }} records were written at the source after their topics were promoted. Consumers of this cluster do not get them.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorStrayWrites.md
       - alert: MirrorSourceDown
         expr: |
           max by (job, mirror) (last_over_time(streamhouse_mirror_source_up[45s])) == 0
           or
-          NaN * max by (job, mirror) (ALERTS{alertname="MirrorSourceDown",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+          -1 * max by (job, mirror) (ALERTS{alertname="MirrorSourceDown",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -783,24 +716,25 @@ groups:
             unless
           max by (job, mirror) (last_over_time(streamhouse_mirror_lag_records[45s])) < 0.999 * max by (job, mirror) (streamhouse_mirror_lag_records offset 5m)
           or
-          NaN * max by (job, mirror) (ALERTS{alertname="MirrorLagHigh",alertstate="firing"})
+          -1 * max by (job, mirror) (ALERTS{alertname="MirrorLagHigh",alertstate="firing"})
             and on (job) (
-              min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+              min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
               or (streamhouse_mirror_source_up unless streamhouse_mirror_lag_seconds)
             )
+            unless on (job, mirror) streamhouse_mirror_lag_seconds
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "Mirror {{ $labels.mirror }} is behind and is not catching up"
-          description: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source, and its backlog has not shrunk for 10 minutes."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source, and its backlog has not shrunk for 10 minutes.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorLagHigh.md
       - alert: MirrorSyncFailing
         expr: |
           max by (job, mirror, part) (last_over_time(streamhouse_mirror_sync_failing[45s])) > 0 unless on (job, mirror) last_over_time(streamhouse_mirror_source_up[45s]) == 0
           or
-          NaN * max by (job, mirror, part) (ALERTS{alertname="MirrorSyncFailing",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+          -1 * max by (job, mirror, part) (ALERTS{alertname="MirrorSyncFailing",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
         for: 5m
         labels:
           severity: warning
@@ -812,14 +746,14 @@ groups:
         expr: |
           max by (job, mirror) (last_over_time(streamhouse_mirror_groups_waiting[45s])) > 0
           or
-          NaN * max by (job, mirror) (ALERTS{alertname="MirrorGroupWaiting",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+          -1 * max by (job, mirror) (ALERTS{alertname="MirrorGroupWaiting",alertstate="firing"})
+            and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: "Consumers wait for mirror {{ $labels.mirror }} to take over their group"
-          description: "{{ $value | humanize }} consumer groups wait for their takeover. Their consumers in this cluster get no records."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}{{ $value | humanize }} consumer groups wait for their takeover. Their consumers in this cluster get no records.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorGroupWaiting.md
 
   - name: streamhouse-queues
@@ -836,21 +770,18 @@ groups:
         expr: |
           max by (job, queue) (max_over_time(streamhouse_queue_oldest_due_age_seconds[45s])) > 900
           or
-          NaN * max by (job, queue) (ALERTS{alertname="QueueBacklogOld",alertstate="firing"})
+          -1 * max by (job, queue) (ALERTS{alertname="QueueBacklogOld",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, queue) streamhouse_queue_oldest_due_age_seconds
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "Queue {{ $labels.queue }} has records that no worker takes"
-          description: "The oldest ready record has been due for {{ $value | humanizeDuration }}."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}The oldest ready record has been due for {{ $value | humanizeDuration }}.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueBacklogOld.md
       - alert: QueueDeadLettersStuck
-        expr: |
-          sum by (job, queue) (increase(streamhouse_queue_dead_letter_errors_total[2m])) > 0
-          or
-          NaN * max by (job, queue) (ALERTS{alertname="QueueDeadLettersStuck",alertstate="firing"})
-            and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+        expr: sum by (job, queue) (increase(streamhouse_queue_dead_letter_errors_total[2m])) > 0
         for: 5m
         labels:
           severity: warning
@@ -858,18 +789,20 @@ groups:
           summary: "Queue {{ $labels.queue }} cannot store its dead letters"
           description: "Writes to the dead-letter topic of queue {{ $labels.queue }} have failed for 5 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueDeadLettersStuck.md
+      # A sum would count a partition on both its old and its new leader.
       - alert: QueueFull
         expr: |
-          sum by (job, queue) (max_over_time(streamhouse_queue_full_partitions[45s])) > 0
+          max by (job, queue) (max_over_time(streamhouse_queue_full_partitions[45s])) > 0
           or
-          NaN * max by (job, queue) (ALERTS{alertname="QueueFull",alertstate="firing"})
+          -1 * max by (job, queue) (ALERTS{alertname="QueueFull",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            unless on (job, queue) streamhouse_queue_full_partitions
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Queue {{ $labels.queue }} has too many unsettled records"
-          description: "{{ $value | humanize }} partitions of the queue read no further records."
+          description: "{{ if lt $value 0.0 }}The current value is unknown.{{ else }}At least {{ $value | humanize }} of the queue's partitions read no further records.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueFull.md
       - alert: QueueRecordsFailing
         expr: sum by (job, queue) (increase(streamhouse_queue_dropped_records_total{reason="failed"}[10m])) > 0

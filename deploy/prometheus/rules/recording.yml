@@ -72,6 +72,12 @@ groups:
             / on (job, instance, node)
           streamhouse_log_limit_bytes
 
+      # 1 if the leader of the metadata group is scraped, and otherwise 0.
+      - record: job:streamhouse_metadata_leader:max
+        expr: |
+          max by (job) (streamhouse_metadata_leader)
+          or
+          0 * max by (job) (last_over_time(up{job="streamhouse"}[6h]))
       # 1 if the leaders of the metadata group and of all shards are scraped. Otherwise, the gauges that only leaders
       # report are incomplete. Older releases do not export streamhouse_shard_serving.
       - record: job:streamhouse_leaders_known:bool
@@ -82,4 +88,4 @@ groups:
             max by (job) (streamhouse_shards)
           )
           or
-          0 * max by (job) (last_over_time(up{job="streamhouse"}[6h]))
+          0 * job:streamhouse_metadata_leader:max

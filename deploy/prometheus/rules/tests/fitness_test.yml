@@ -13,10 +13,13 @@ tests:
       - series: 'streamhouse_node_unfit{job="streamhouse",instance="n1:8080",node="n1",cause="network"}'
         values: '0x28'
     promql_expr_test:
-      - eval_time: 105s
+      - eval_time: 75s
+        expr: count by (alertname) (ALERTS{alertname="NodeUnfit",alertstate="pending"})
+        exp_samples: [{labels: '{alertname="NodeUnfit"}', value: 1}]
+      - eval_time: 2m
         expr: count by (alertname) (ALERTS{alertname="NodeUnfit",alertstate="firing"})
         exp_samples: []
-      - eval_time: 2m
+      - eval_time: 135s
         expr: count by (alertname, node, cause) (ALERTS{alertname="NodeUnfit",alertstate="firing"})
         exp_samples: [{labels: '{alertname="NodeUnfit",node="n1",cause="starved"}', value: 1}]
       - eval_time: 5m
@@ -31,6 +34,16 @@ tests:
     promql_expr_test:
       - eval_time: 5m
         expr: count_over_time(ALERTS{alertname="NodeUnfit",alertstate="firing"}[5m])
+        exp_samples: []
+
+  - name: a node reports a fault once and dies
+    interval: 15s
+    input_series:
+      - series: 'streamhouse_node_unfit{job="streamhouse",instance="n1:8080",node="n1",cause="starved"}'
+        values: '0x3 1 stale'
+    promql_expr_test:
+      - eval_time: 7m
+        expr: count_over_time(ALERTS{alertname="NodeUnfit"}[7m])
         exp_samples: []
 
   - name: a fault comes and goes
@@ -57,7 +70,7 @@ tests:
     promql_expr_test:
       - eval_time: 2m
         expr: count by (alertname) (ALERTS{alertname="NodeUnfit",alertstate="firing"})
-        exp_samples: [{labels: '{alertname="NodeUnfit"}', value: 1}]
+        exp_samples: []
       - eval_time: 4m
         expr: count by (alertname) (ALERTS{alertname="NodeUnfit",alertstate="firing"})
         exp_samples: [{labels: '{alertname="NodeUnfit"}', value: 1}]
@@ -115,6 +128,29 @@ tests:
               summary: "Raft groups have a leader but commit nothing"
               description: "For 1 minute, leaders have been unable to commit (nodes: n1 n2). Writes to their Raft groups time out."
               runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/CommitsStalled.md
+
+  - name: a leader does not serve its shard
+    interval: 15s
+    input_series:
+      - series: 'streamhouse_shards{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '2x8'
+      - series: 'streamhouse_shard_leader{job="streamhouse",instance="n1:8080",node="n1",shard="0"}'
+        values: '1x8'
+      - series: 'streamhouse_shard_leader{job="streamhouse",instance="n1:8080",node="n1",shard="1"}'
+        values: '1x8'
+      - series: 'streamhouse_shard_serving{job="streamhouse",instance="n1:8080",node="n1",shard="0"}'
+        values: '1x8'
+      - series: 'streamhouse_shard_serving{job="streamhouse",instance="n1:8080",node="n1",shard="1"}'
+        values: '0x8'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ShardWithoutLeader
+        exp_alerts:
+          - exp_labels: {job: streamhouse, severity: critical}
+            exp_annotations:
+              summary: "Shards without a leader: 1"
+              description: "For 1 minute, no reachable node has led 1 of the cluster's shards (known ids: 1). Unless the leader is a node that Prometheus cannot reach, their partitions reject writes and their consumer groups are stalled."
+              runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ShardWithoutLeader.md
 
   - name: one log output is blocked, and another drops lines
     interval: 15s

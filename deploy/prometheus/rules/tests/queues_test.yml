@@ -70,6 +70,23 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="QueueFull",alertstate="firing"})
         exp_samples: []
 
+  - name: QueueFull counts a partition once when its leader moves
+    interval: 15s
+    input_series:
+      - series: 'streamhouse_queue_full_partitions{job="streamhouse",instance="n1:8080",node="n1",queue="mailer"}'
+        values: '1x23 stale'
+      - series: 'streamhouse_queue_full_partitions{job="streamhouse",instance="n2:8080",node="n2",queue="mailer"}'
+        values: '_x24 1x4'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: QueueFull
+        exp_alerts:
+          - exp_labels: {job: streamhouse, severity: warning, queue: mailer}
+            exp_annotations:
+              summary: "Queue mailer has too many unsettled records"
+              description: "At least 1 of the queue's partitions read no further records."
+              runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueFull.md
+
   - name: QueueRecordsFailing fires and resolves
     interval: 1m
     input_series:
