@@ -43,7 +43,7 @@ func (n *Node) startKafka(ctx context.Context, st *stack) error {
 		Broker: n.broker, Admin: n.admin, NodeID: n.cfg.NodeID, MaxInflightBytes: n.cfg.MaxInflightBytes, MaxRequestBytes: n.cfg.MaxRequestBytes,
 		AutoCreatePartitions: int32(n.cfg.KafkaPartitions), GroupRetention: n.cfg.GroupOffsetsRetention, Logger: n.log, //nolint:gosec // the setting is at most 100000
 		MaxTransactionTimeout: n.cfg.TransactionMaxTimeout, DisableConnectionRule: !n.cfg.TransactionConnectionRule,
-		TransactionalIDRetention: n.cfg.TransactionalIDRetention, LogLevel: n.logger.Level, Registerer: n.reg,
+		TransactionalIDRetention: n.cfg.TransactionalIDRetention, LogLevel: n.logger.Level, Registerer: n.reg, Isolated: n.vitals.Isolated,
 	})
 	if err != nil || len(n.kafka) == 0 { // a node without a Kafka listener still exports the metrics
 		return err

@@ -29,6 +29,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/peer"
 	"github.com/streamhouse/streamhouse/cluster/recovery"
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/internal/events"
@@ -77,6 +78,7 @@ type Node struct {
 	// The remaining fields are the node's components. They are set during startup and do not change afterwards.
 	reg            *charts.Registry
 	sampler        *charts.Sampler
+	vitals         *vitals.Monitor
 	raftLogMetrics raftlog.Metrics
 	tracing        *observability.Tracing // nil if tracing is disabled
 	objectMetrics  *object.Metrics

@@ -11,7 +11,7 @@ import (
 
 // startVitals starts measuring this node and announcing its fitness to lead.
 func (n *Node) startVitals(ctx context.Context, st *stack) error {
-	m := vitals.New(vitals.Config{
+	n.vitals = vitals.New(vitals.Config{
 		NodeID: n.cfg.NodeID, Gossip: n.gossip, Transport: n.transport, Lease: n.cfg.Raft.Lease,
 		Bucket: n.bucketNoRetry, StoreFailing: n.store.Failing,
 		Replicas: func() []*replica.Replica {
@@ -21,10 +21,22 @@ func (n *Node) startVitals(ctx context.Context, st *stack) error {
 			}
 			return replicas
 		},
+		HasLeader: func() bool {
+			_, ok := n.group.Leader()
+			return ok
+		},
+		OtherAddrs: func() (addrs []string) {
+			for _, other := range n.group.View().Nodes() {
+				if other.ID != n.cfg.NodeID {
+					addrs = append(addrs, other.RaftAddr)
+				}
+			}
+			return addrs
+		},
 		Cordoned: func() bool { return n.group.View().Cordoned(n.cfg.NodeID) },
 		Logger:   n.log.With("logger", "node"), Events: &n.events, Registerer: n.reg,
 	})
-	st.push("vitals", serve(ctx, "vitals", n.fatal, m.Run).stop)
+	st.push("vitals", serve(ctx, "vitals", n.fatal, n.vitals.Run).stop)
 	return nil
 }
 

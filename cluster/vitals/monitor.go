@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,6 +27,10 @@ type Config struct {
 	Transport *transport.Transport
 	// Replicas returns the node's running replicas, including that of the metadata group.
 	Replicas func() []*replica.Replica
+	// HasLeader reports whether the node knows a metadata leader, and OtherAddrs returns the Raft addresses of the other
+	// registered nodes.
+	HasLeader  func() bool
+	OtherAddrs func() []string
 	// Lease is Raft's leader lease.
 	Lease time.Duration
 	// Bucket is the object store without retries, and StoreFailing is object.Monitor.Failing.
@@ -41,7 +46,8 @@ type Config struct {
 
 // Monitor assesses the node once in each fitness.Tick.
 type Monitor struct {
-	cfg Config
+	cfg      Config
+	isolated atomic.Bool
 
 	mu          sync.Mutex
 	links       fitness.Figures // guarded by mu; the echoes since the last tick
@@ -61,6 +67,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	defer wg.Wait()
 	wg.Go(func() { m.probeLinks(ctx) })
 	wg.Go(func() { m.probeStore(ctx) })
+	wg.Go(func() { m.probeIsolation(ctx) })
 	assessor := fitness.NewAssessor(m.cfg.Lease)
 	var last fitness.State
 	for due := time.Now(); ctx.Err() == nil; {

@@ -141,9 +141,10 @@ func flipHeartbeatBit(c *cluster) {
 	var flipped atomic.Bool
 	require.NoError(c.tb, c.Hosts.Shape(c.n2, c.n1, harness.EditTCP(func(payload []byte) {
 		// A request is a MessagePack map, and only a heartbeat has neither of these indexes.
-		heartbeat := bytes.Contains(payload, []byte("PrevLogEntry\x00")) && bytes.Contains(payload, []byte("LeaderCommitIndex\x00"))
-		if _, term, _ := bytes.Cut(payload, []byte("\xa4Term")); heartbeat && len(term) > 0 && !flipped.Swap(true) {
-			term[0] ^= 64
+		const zero = "\xcf\x00\x00\x00\x00\x00\x00\x00\x00"
+		heartbeat := bytes.Contains(payload, []byte("PrevLogEntry"+zero)) && bytes.Contains(payload, []byte("LeaderCommitIndex"+zero))
+		if _, term, _ := bytes.Cut(payload, []byte("\xa4Term")); heartbeat && len(term) >= len(zero) && !flipped.Swap(true) {
+			term[len(zero)-1] ^= 64
 		}
 	})))
 	require.Eventually(c.tb, flipped.Load, timeout, 50*time.Millisecond, "no heartbeat was recognized")

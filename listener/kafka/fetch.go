@@ -159,7 +159,7 @@ func (c *requestContext) fillResponse(req *kmsg.FetchRequest, res *fetchResponse
 			}
 		}
 		partition.CurrentLeader.LeaderID, partition.CurrentLeader.LeaderEpoch = leaders.leader(c, r.LeaderHint)
-		if err := cmp.Or(r.Err, r.Stalled); err != nil {
+		if err := cmp.Or(r.Err, r.Stalled); err != nil && !c.redirects(r.LeaderHint) {
 			c.broker.CountConsumeError(r.Topic, "", err)
 		}
 	}

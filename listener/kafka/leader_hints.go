@@ -24,3 +24,9 @@ func (h *leaderHints) leader(c *requestContext, next locate.LeaderHint) (id, epo
 	h.reported[next.LeaderID] = e
 	return e.number, next.LeaderEpoch
 }
+
+// redirects reports whether an error only sends the client to another node that is confirmed as the leader. That follows
+// every planned transfer, and is no failure of the cluster.
+func (c *requestContext) redirects(hint locate.LeaderHint) bool {
+	return hint.LeaderID != "" && hint.LeaderID != c.cfg.NodeID
+}

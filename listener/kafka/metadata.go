@@ -43,6 +43,7 @@ func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) 
 	}
 	if slices.ContainsFunc(res.Topics, lacksLeader) {
 		c.leaderless.Inc() // The client now sends nothing to that partition, so no other request fails.
+		c.disconnectIfIsolated()
 	}
 	res.ClusterID, res.ControllerID = new(view.ClusterID()), nodes[c.controller(nodes)].number
 	res.Brokers = c.brokers(nodes, res)
@@ -50,6 +51,16 @@ func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) 
 		res.AuthorizedOperations = c.authorizedOperations(ctx, access.Cluster)
 	}
 	return res, nil
+}
+
+// disconnectIfIsolated closes the connection after the response if other nodes may know the leaders that this one does not.
+// librdkafka requests metadata on the connection that it has used last, and would never ask them. If the others are down,
+// the connection stays open, because programs such as kcat exit when they lose their last one.
+func (c *requestContext) disconnectIfIsolated() {
+	if c.conn != nil && c.cfg.Isolated != nil && c.cfg.Isolated() {
+		c.lookupConnections.Inc()
+		c.conn.drain()
+	}
 }
 
 func lacksLeader(t kmsg.MetadataResponseTopic) bool {

@@ -74,7 +74,7 @@ func newStaleConnectionCounter(reg prometheus.Registerer) prometheus.Counter {
 func newLookupConnectionCounter(reg prometheus.Registerer) prometheus.Counter {
 	return promauto.With(reg).NewCounter(prometheus.CounterOpts{
 		Name: "streamhouse_kafka_lookup_connections_closed_total",
-		Help: "Total number of Kafka connections closed so that librdkafka looks for a group's coordinator again.",
+		Help: "Total number of Kafka connections closed so that the client looks for a coordinator or a leader again.",
 	})
 }
 

@@ -53,7 +53,9 @@ func (c *requestContext) produce(ctx context.Context, r *kmsg.ProduceRequest) fu
 			} else {
 				out.ErrorMessage = message(w.Err)
 				setProduceError(out, r, w, b.follows)
-				c.broker.CountProduceError(w.Topic, w.Err)
+				if !c.redirects(w.LeaderHint) {
+					c.broker.CountProduceError(w.Topic, w.Err)
+				}
 			}
 			if out.ErrorCode == codeUnknownProducerID && w.Rules == shard.TrackedRules {
 				c.gaps.noteWaiting(b.position, c.mayHoldBatches(w.Topic, w.Partition))

@@ -46,6 +46,8 @@ type Config struct {
 	// DisableConnectionRule executes transactional requests regardless of the connection on which they arrive; see
 	// txn.ErrStaleConnection.
 	DisableConnectionRule bool
+	// Isolated reports whether the cluster may be working without this node. It may be nil.
+	Isolated func() bool
 	// Logger receives the server's log. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	// LogLevel is the level of the node's log, which administrators may change. If it is nil, the node has no loggers

@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"io"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -28,4 +30,20 @@ func TestMetadataAvoidsSickNode(t *testing.T) {
 	check(2, 3, "n1 still responds")
 	f.SetFaults("n1", fitness.WritesRejected)
 	check(1, 3, "a node with a full disk still forwards requests")
+}
+
+func TestIsolatedNodeDisconnectsClientWithoutLeader(t *testing.T) {
+	f := newAdminFixture(t)
+	var isolated atomic.Bool
+	f.cfg.Isolated = isolated.Load
+	for _, s := range f.Shards {
+		s.Set(func() { s.LeaderID = "" })
+	}
+	c := f.dial(t)
+	for _, cutOff := range []bool{false, true} {
+		isolated.Store(cutOff)
+		require.True(t, lacksLeader(roundTrip(t, c, &kmsg.MetadataRequest{Version: 9}, &kmsg.MetadataResponse{}).Topics[0]))
+	}
+	_, err := c.Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF)
 }
