@@ -18,8 +18,12 @@ const (
 	flagStuck   = 1 << 1
 )
 
-// SetFitness broadcasts this node's fitness. It does nothing if that has not changed.
+// SetFitness broadcasts this node's fitness. It repeats an unchanged state only if that has figures, because the node
+// that needs them for a comparison is likely to lose messages.
 func (g *Gossip) SetFitness(s fitness.State) error {
+	if s.Figures != (fitness.Figures{}) && s == g.Self().fitness {
+		g.broadcastSelf()
+	}
 	return g.updateSelf(func(m *Member) { m.fitness = s })
 }
 

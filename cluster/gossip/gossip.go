@@ -204,10 +204,14 @@ func (g *Gossip) updateSelf(f func(*Member)) error {
 	if err != nil || !changed {
 		return err
 	}
+	g.broadcastSelf()
+	return nil
+}
+
+func (g *Gossip) broadcastSelf() {
 	if err := g.list.UpdateNode(updateTimeout); err != nil {
 		g.cfg.Logger.Debug("metadata update is still queued for broadcast", "error", err)
 	}
-	return nil
 }
 
 // Leave broadcasts that this node is leaving, waits up to timeout for the broadcast, and closes gossip.

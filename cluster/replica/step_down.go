@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// abstainTimeouts is for how many election timeouts a replica does not campaign after StepDown.
+// abstainTimeouts is for how many election timeouts a replica leaves the election to the others.
 const abstainTimeouts = 5
 
 // StepDown makes the other voters elect a leader among themselves. Unlike a transfer, it needs neither Raft's main loop
@@ -33,10 +33,32 @@ func (r *Replica) StepDown(ctx context.Context) error {
 	}
 	// The successor cannot count on this replica's vote, so it needs the longest log among the others.
 	slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(r.lagOf(a.ID), r.lagOf(b.ID)) })
-	r.abstainUntil.Store(new(time.Now().Add(abstainTimeouts * r.cfg.Timeouts.Election)))
+	r.abstain()
 	return r.Await(ctx, func(*raft.Raft) raft.Future {
 		return future(func() error { return r.tryEachVoter(ctx, others, r.sendTimeoutNow) })
 	})
+}
+
+// abstainIfRecovering is called when this replica has lost its leadership. After a brief outage, it would usually win the
+// election, and lose it again with the next outage. A node that has already had a fault therefore abstains, provided that
+// the others have a quorum.
+func (r *Replica) abstainIfRecovering() {
+	others, err := r.otherVoters()
+	if err != nil || r.cfg.Fitness == nil || r.cfg.Fitness(nodeOf(raft.ServerID(r.cfg.ID))).Fit() {
+		return
+	}
+	quorum := (len(others)+1)/2 + 1
+	others = slices.DeleteFunc(others, func(s raft.Server) bool {
+		state := r.cfg.Fitness(nodeOf(s.ID))
+		return !state.Known || !state.Fit()
+	})
+	if len(others) >= quorum {
+		r.abstain()
+	}
+}
+
+func (r *Replica) abstain() {
+	r.abstainUntil.Store(new(time.Now().Add(abstainTimeouts * r.cfg.Timeouts.Election)))
 }
 
 // RequestPreVote implements raft.WithPreVote. A replica that has stepped down has the longest log, and would win again if

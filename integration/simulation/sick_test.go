@@ -14,7 +14,9 @@ var sickFamily = seedFamily{
 }
 
 // sickRegressionSeeds is like regressionSeeds, for sick runs.
-var sickRegressionSeeds = map[uint64]string{}
+var sickRegressionSeeds = map[uint64]string{
+	14: "a node with brief outages won every election that it had caused",
+}
 
 func checkSickCoverage(t *testing.T, total Coverage, seedsRun int) {
 	t.Helper()

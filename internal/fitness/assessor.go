@@ -118,8 +118,8 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	}
 	state := State{Known: true, Faults: a.rootCauses(a.faults | evident)}
 	setbacks := a.rootCauses(a.faults)
-	// A node that gossips poorly may never get the figures for a comparison. Its wait starts once the symptom has ended.
-	unwell := a.history[BestLink].typical() >= a.limits[BestLink] || a.history[Pause].typical() >= a.limits[Pause]
+	// A symptom that comes and goes may never be confirmed as a fault. The wait starts once the symptom has ended.
+	unwell := a.history[BestLink].repeated() >= a.limits[BestLink] || a.history[Pause].repeated() >= a.limits[Pause]
 	if setbacks == 0 && (s.LostLeadership || unwell && now.Before(a.recovery.waitUntil())) {
 		setbacks = Of(LostLeadership)
 	}
