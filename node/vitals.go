@@ -46,5 +46,10 @@ func (n *Node) metadataSuccessorRank(replicaID string) int {
 	if group == nil || !n.alive(id) {
 		return math.MaxInt
 	}
-	return group.View().MetadataLeaderHandicap(id, n.gossip.Fitness(id).Faults)
+	state := n.gossip.Fitness(id)
+	rank := 2 * group.View().MetadataLeaderHandicap(id, state.Faults)
+	if !state.Fit() {
+		rank++ // A recovering node comes after the others with its handicap.
+	}
+	return rank
 }

@@ -75,7 +75,9 @@ func (h *Host) isBetter(nodeID string, handicap handicapFunc) bool {
 	if other.Relapses > 0 && own.Severity() <= fitness.Slows {
 		other.Faults |= other.RecoversFrom // A leader that works does not cut another node's recovery short.
 	}
-	return nodeID != h.cfg.NodeID && h.cfg.Alive(nodeID) && !other.Stuck && handicap(nodeID, other.Faults) < handicap(h.cfg.NodeID, own)
+	// A node that is stuck may be about to report the same fault. Its access to the store, however, has been probed.
+	mayShare := other.Stuck && !own.Has(fitness.StoreUnavailable)
+	return nodeID != h.cfg.NodeID && h.cfg.Alive(nodeID) && !mayShare && handicap(nodeID, other.Faults) < handicap(h.cfg.NodeID, own)
 }
 
 // yieldAll transfers the leaderships for which there is a better node, and returns false if a transfer failed.

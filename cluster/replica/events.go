@@ -35,6 +35,9 @@ func (r *Replica) watchElections() {
 		switch data := o.Data.(type) {
 		case raft.LeaderObservation:
 			e.leaderChanged(data.LeaderID, o.Raft.CurrentTerm(), o.Raft.LastContact())
+			if data.LeaderID != "" {
+				r.abstainUntil.Store(nil) // The next election may need this replica.
+			}
 		case raft.RaftState:
 			r.stateChanged(data, o.Raft.CurrentTerm())
 		case raft.RequestVoteRequest:

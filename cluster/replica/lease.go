@@ -40,7 +40,7 @@ func (r *Replica) AwaitLease() bool {
 // a request.
 func (r *Replica) RenewsLease() bool { return r.leaseAge() < 2*r.cfg.Timeouts.Lease }
 
-// leaseAge returns the age of the lease. It looks for a renewal only once the cached lease has expired.
+// leaseAge returns the age of the lease. It checks for a renewal only once the cached lease has expired.
 func (r *Replica) leaseAge() time.Duration {
 	term := r.raft.CurrentTerm()
 	if l := r.lease.Load(); l != nil && l.term == term {

@@ -52,6 +52,7 @@ type Replica struct {
 	transfersInFlight atomic.Int32   // number of leader transfers in progress
 	transfersMu       sync.Mutex
 	transfers         map[raft.ServerID]uint64 // guarded by transfersMu; see recordTransfer
+	transferredAt     time.Time                // guarded by transfersMu; the start of the latest transfer
 	closing           chan struct{}            // closed when Close starts
 	watchers          sync.WaitGroup
 	closeOnce         sync.Once

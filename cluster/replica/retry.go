@@ -31,7 +31,7 @@ func (r *Replica) appendWithRetries(id raft.ServerID, target raft.ServerAddress,
 		if !r.replicatesTo(id, target, args.Term) {
 			return err
 		}
-		if time.Since(warnedAt) >= appendWarningInterval {
+		if !isExpected(err) && time.Since(warnedAt) >= appendWarningInterval {
 			warnedAt = time.Now()
 			r.log.Warn("failed to send entries to a follower; retrying", "follower", string(id), "error", err)
 		}

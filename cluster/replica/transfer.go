@@ -102,6 +102,7 @@ func (r *Replica) recordTransfer(to raft.ServerID) bool {
 	term := r.raft.CurrentTerm()
 	r.transfersMu.Lock()
 	defer r.transfersMu.Unlock()
+	r.transferredAt = time.Now()
 	if last, ok := r.transfers[to]; ok && last == term {
 		return false
 	}
@@ -112,11 +113,14 @@ func (r *Replica) recordTransfer(to raft.ServerID) bool {
 	return true
 }
 
-// transferredIn reports whether this replica has started a transfer in a term.
+// lateTransferWindow is how long a transfer that has timed out may still take effect, on a slow or paused target.
+const lateTransferWindow = 30 * time.Second
+
+// transferredIn reports whether this replica has recently started a transfer in a term.
 func (r *Replica) transferredIn(term uint64) bool {
 	r.transfersMu.Lock()
 	defer r.transfersMu.Unlock()
-	return slices.Contains(slices.Collect(maps.Values(r.transfers)), term)
+	return time.Since(r.transferredAt) < lateTransferWindow && slices.Contains(slices.Collect(maps.Values(r.transfers)), term)
 }
 
 // callElection tells another server to start an election, and waits until this replica is no longer the leader. Unlike

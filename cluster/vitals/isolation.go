@@ -13,22 +13,22 @@ import (
 )
 
 // Isolated reports whether the cluster may be working without this node: it knows no metadata leader, and most nodes are
-// silent. A node that refuses connections is not running, so it does not count as silent.
+// unresponsive. A node that refuses connections is not running, so it does not count.
 func (m *Monitor) Isolated() bool { return m.isolated.Load() }
 
 // probeIsolation updates Isolated until ctx is done. Gossip cannot tell an unreachable node from a dead one.
 func (m *Monitor) probeIsolation(ctx context.Context) {
 	for pause.For(ctx, pause.Aligned(fitness.Tick)) == nil {
-		m.isolated.Store(!m.cfg.HasLeader() && m.mostAreSilent(ctx))
+		m.isolated.Store(!m.cfg.HasLeader() && m.mostAreUnresponsive(ctx))
 	}
 }
 
-func (m *Monitor) mostAreSilent(ctx context.Context) bool {
+func (m *Monitor) mostAreUnresponsive(ctx context.Context) bool {
 	deadline := time.Now().Add(fitness.EchoTimeout(m.cfg.Lease))
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	addrs := m.cfg.OtherAddrs()
-	var silent atomic.Int64
+	var unresponsive atomic.Int64
 	var wg sync.WaitGroup
 	for _, addr := range addrs {
 		wg.Go(func() {
@@ -36,10 +36,10 @@ func (m *Monitor) mostAreSilent(ctx context.Context) bool {
 			defer echo.Close()
 			_, err := echo.RoundTrip(ctx)
 			if !time.Now().Before(deadline) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH) {
-				silent.Add(1)
+				unresponsive.Add(1)
 			}
 		})
 	}
 	wg.Wait()
-	return 2*int(silent.Load()) > len(addrs)+1
+	return 2*int(unresponsive.Load()) > len(addrs)+1
 }

@@ -32,7 +32,8 @@ func (m *Monitor) probeLinks(ctx context.Context) {
 		due = time.Now().Add(pause.Aligned(fitness.Tick))
 		peers := m.peers()
 		worried := slow || m.anyNode(func(s fitness.State) bool { return s.Worried })
-		if skipped++; len(peers) == 0 || !worried && skipped <= len(peers) {
+		waiting := m.cfg.Gossip.Fitness(m.cfg.NodeID).Phase == fitness.Waiting // Rare echoes would miss brief outages.
+		if skipped++; len(peers) == 0 || !worried && !waiting && skipped <= len(peers) {
 			continue
 		}
 		count := 1

@@ -96,7 +96,7 @@ func (m *Monitor) sample(late time.Duration) (s fitness.Sample, peers []fitness.
 	s.Add(fitness.Sample{Figures: m.store})
 	m.links = fitness.Figures{}
 	for _, p := range members {
-		peers = append(peers, fitness.Peer{State: p.Fitness(), Unreachable: m.unreachable[p.NodeID]})
+		peers = append(peers, fitness.Peer{State: p.Fitness(), Unreachable: m.unreachable[p.NodeID], Started: time.UnixMilli(int64(p.StartedMs))})
 	}
 	return s, peers
 }

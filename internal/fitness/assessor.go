@@ -66,6 +66,8 @@ type Peer struct {
 	State
 	// Unreachable means that this node's last echo to the peer failed.
 	Unreachable bool
+	// Started is when the peer's process started.
+	Started time.Time
 }
 
 // Assessor derives a node's State from its samples. It is not safe for concurrent use.
@@ -118,10 +120,13 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	}
 	state := State{Known: true, Faults: a.rootCauses(a.faults | evident)}
 	setbacks := a.rootCauses(a.faults)
-	// A symptom that comes and goes may never be confirmed as a fault. The wait starts once the symptom has ended.
-	unwell := a.history[BestLink].repeated() >= a.limits[BestLink] || a.history[Pause].repeated() >= a.limits[Pause]
-	if setbacks == 0 && (s.LostLeadership || unwell && now.Before(a.recovery.waitUntil())) {
+	if setbacks == 0 && s.LostLeadership {
 		setbacks = Of(LostLeadership)
+	}
+	for _, sign := range []Sign{Pause, BestLink} { // A symptom that comes and goes may never be confirmed as a fault.
+		if others, _ := worst(peers, sign); s.Figures[sign] >= max(a.limits[sign], margin*others) {
+			a.recovery.prolong(now)
+		}
 	}
 	a.recovery.update(now, setbacks, peers, &state)
 	a.describe(&state, peers)

@@ -17,7 +17,8 @@ type model struct {
 	// cut holds the pairs of nodes that cannot reach each other, the lower number first.
 	cut [][2]int
 	// frozen, if positive, is a node that has crashed, but that gossip still lists.
-	frozen int
+	frozen  int
+	started [3]time.Time
 	// blamed holds every fault that a node has ever had.
 	blamed [3]Causes
 }
@@ -60,7 +61,7 @@ func (m *model) run(ticks int, symptoms func(node int) Sample) {
 					s.Figures[WorstLink] = 1000
 				}
 				if j != i {
-					peers = append(peers, Peer{State: state, Unreachable: cut})
+					peers = append(peers, Peer{State: state, Unreachable: cut, Started: m.started[j]})
 				}
 			}
 			m.states[i] = a.Assess(m.now, s, peers)
@@ -208,4 +209,25 @@ func TestOnlyAComparableFaultKeepsAStalledLeader(t *testing.T) {
 		require.Equal(t, want, m.states[0].SharesStall(time.Minute), "%v", figures)
 		require.False(t, m.states[1].SharesStall(StalledAfter))
 	}
+}
+
+func TestCrashOfFollowersIsNoRelapse(t *testing.T) {
+	m := newModel()
+	for range 4 {
+		m.run(1, only(0, Sample{LostLeadership: true}))
+		m.started[2] = m.now
+		require.Equal(t, waits[0], m.until(t, OnTrial))
+	}
+}
+
+func TestOnlyOwnSymptomsProlongTheWait(t *testing.T) {
+	m, paused := newModel(), Sample{Figures: Figures{Pause: 800}}
+	m.run(1, only(0, Sample{LostLeadership: true}))
+	for range 6 {
+		m.run(1, only(0, paused))
+		m.run(9, healthy)
+		require.Equal(t, Waiting, m.states[0].Phase)
+	}
+	m.run(20, func(int) Sample { return paused })
+	require.Equal(t, OnTrial, m.states[0].Phase)
 }

@@ -2,6 +2,7 @@ package fitness
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
@@ -30,6 +31,13 @@ func (r *recovery) waitUntil() time.Time {
 	return r.lastFault.Add(waits[min(int(r.relapses), len(waits)-1)])
 }
 
+// prolong makes a wait that is in progress last for at least the shortest wait from now.
+func (r *recovery) prolong(now time.Time) {
+	if left := r.waitUntil().Sub(now); left > 0 && left < waits[0] {
+		r.lastFault = r.lastFault.Add(waits[0] - left)
+	}
+}
+
 // update records the faults of one tick, and fills in the state's fields for the recovery.
 func (r *recovery) update(now time.Time, setbacks Causes, peers []Peer, state *State) {
 	if now.Sub(r.waitUntil()) >= forgetAfter {
@@ -45,7 +53,9 @@ func (r *recovery) update(now time.Time, setbacks Causes, peers []Peer, state *S
 		}
 		r.lastFault = now
 	}
-	if r.from == Of(LostLeadership) && now.Sub(r.lastFault) < waits[1] && lossIsShared(peers) {
+	// A healthy leader also loses its leaderships if its followers crash.
+	peerRestarted := slices.ContainsFunc(peers, func(p Peer) bool { return p.Started.After(r.lastFault.Add(-StalledAfter)) })
+	if r.from == Of(LostLeadership) && (peerRestarted || now.Sub(r.lastFault) < waits[1] && lossIsShared(peers)) {
 		r.relapses = 0
 	}
 	state.Relapses = r.relapses

@@ -54,8 +54,8 @@ func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) 
 }
 
 // disconnectIfIsolated closes the connection after the response if other nodes may know the leaders that this one does not.
-// librdkafka requests metadata on the connection that it has used last, and would never ask them. If the others are down,
-// the connection stays open, because programs such as kcat exit when they lose their last one.
+// librdkafka requests metadata on the connection that it has used last, and would never query them. If the others refuse
+// connections, this one stays open, because programs such as kcat exit when they lose their last one.
 func (c *requestContext) disconnectIfIsolated() {
 	if c.conn != nil && c.cfg.Isolated != nil && c.cfg.Isolated() {
 		c.lookupConnections.Inc()
