@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"os"
@@ -35,22 +36,22 @@ type fallbackWriter struct {
 	secondary *observability.Output
 }
 
-// Write implements io.Writer. It fails if secondary is blocked too.
+// Write implements io.Writer. It fails if secondary is blocked or full, so that secondary never drops the line.
 func (f fallbackWriter) Write(line []byte) (int, error) {
 	n, err := f.primary.Write(line)
-	if err == nil || f.secondary.Err() != nil {
+	if err == nil || f.secondary.Err() != nil || f.secondary.Full() {
 		return n, err
 	}
 	return f.secondary.Reserve().Write(line)
 }
 
-// auditErr returns an error while the audit log's output hangs. Failed writes do not count, because a node may run with
-// a closed stderr permanently.
+// auditErr returns an error while the audit log's output hangs, or neither the audit file nor its fallback accepts
+// lines. Without an audit file, failed writes do not count, because a node may run with a closed stderr permanently.
 func (n *Node) auditErr() error {
-	if err := n.audit.Output.Stalled(); err != nil || n.audit.Output.Err() == nil {
-		return err
+	if n.audit == n.logger {
+		return n.audit.Output.Stalled()
 	}
-	return n.logger.Output.Stalled() // the fallback of the audit file
+	return cmp.Or(n.audit.Output.Stalled(), n.audit.Output.Failed())
 }
 
 // logOutputBlocked reports whether the node cannot write its log or its audit file.

@@ -63,6 +63,17 @@ func TestBlockedLogRejectsOnlyAuditedChanges(t *testing.T) {
 	require.NoError(t, err)
 }
 
+func TestFailedWritesRejectChangesOnlyWithAuditFile(t *testing.T) {
+	_, closed := io.Pipe()
+	require.NoError(t, closed.Close())
+	failing, err := observability.NewBufferedLogger(closed, "json", "info", "n1")
+	require.NoError(t, err)
+	failing.Info("change")
+	failing.Output.Flush()
+	require.NoError(t, (&Node{logger: failing, audit: failing}).auditErr())
+	require.ErrorIs(t, (&Node{logger: new(observability.Logger), audit: failing}).auditErr(), io.ErrClosedPipe)
+}
+
 func TestAuditFileFailsOnceItsFallbackHasFailed(t *testing.T) {
 	_, closed := io.Pipe()
 	require.NoError(t, closed.Close())

@@ -72,7 +72,7 @@ func NewBufferedLogger(w io.Writer, format, level, nodeID string) (*Logger, erro
 	out.onResume = func(dropped uint64) {
 		notices.Warn("dropped log lines because the output was blocked", "count", dropped)
 	}
-	half.handler.pacer, reserve.handler.pacer = out, out
+	reserve.handler.pacer = out
 	l.Output, l.halfReserved, l.reserved = out, half.handler, reserve.handler
 	return l, nil
 }
@@ -83,11 +83,11 @@ func (l *Logger) AwaitLines() {
 	l.handler.output, l.halfReserved.output, l.reserved.output = l.Output, l.Output, l.Output
 }
 
-// Unsampled returns a logger that writes every line, of any level. Its lines may use half of the reserve of the Output,
-// and its callers wait for a slow output while the buffer is full.
+// Unsampled returns a logger that writes every line, of any level. Its lines may use half of the reserve of the Output.
 func (l *Logger) Unsampled() *slog.Logger { return l.halfReserved.unsampled() }
 
-// Reserved is like Unsampled, but its lines may use the whole reserve of the Output.
+// Reserved is like Unsampled, but its lines may use the whole reserve of the Output, and its callers wait for a slow
+// output while the buffer is full.
 func (l *Logger) Reserved() *slog.Logger { return l.reserved.unsampled() }
 
 func (h *handler) unsampled() *slog.Logger {

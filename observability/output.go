@@ -125,10 +125,7 @@ func (o *Output) drain() {
 // outputBlockedAfter, and not for an output that fails or is stalled.
 func (o *Output) awaitCapacity() {
 	for start := time.Now(); time.Since(start) < outputBlockedAfter; <-time.After(capacityPollInterval) {
-		o.mu.Lock()
-		full := o.bytes > outputBufferBytes && o.writeErr == nil
-		o.mu.Unlock()
-		if !full || o.Stalled() != nil {
+		if !o.Full() || o.Failed() != nil || o.Stalled() != nil {
 			return
 		}
 	}
@@ -198,6 +195,20 @@ func (o *Output) Stalled() error {
 		return fmt.Errorf("a write has been in flight for %s", delay.Round(time.Second))
 	}
 	return nil
+}
+
+// Failed returns the error of the last write.
+func (o *Output) Failed() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.writeErr
+}
+
+// Full reports whether the reserve is in use.
+func (o *Output) Full() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.bytes > outputBufferBytes
 }
 
 // Dropped returns the total number of lines that did not fit in the buffer.

@@ -120,12 +120,14 @@ func TestFailedWriteIsCompletedLater(t *testing.T) {
 	})
 }
 
-func TestBurstOfAuditLinesWaitsForSlowOutput(t *testing.T) {
+func TestOnlyReservedLinesWaitForSlowOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := newFaultyLogger(t, func() error { <-time.After(time.Second); return nil })
 		large := strings.Repeat("x", outputBufferBytes/4)
 		for range 10 {
+			start := time.Now()
 			l.Unsampled().Info("access", "text", large)
+			require.LessOrEqual(t, time.Since(start), callerWaitPerSecond)
 			l.Reserved().Info("change", "text", large)
 			require.NoError(t, l.Output.Stalled())
 		}
