@@ -11,6 +11,11 @@ const badges: Record<Fitness["state"], [Tone, string]> = {
   unknown: ["neutral", "Fitness unknown"],
 };
 
+/** fitnessOf is unknown if an older node omits the field, or if a node that last announced "fit" does not respond. */
+export function fitnessOf({ fitness, responsive }: { fitness?: Fitness; responsive: boolean }): Fitness {
+  return fitness && (responsive || fitness.state !== "fit") ? fitness : { state: "unknown", causes: [], relapses: 0 };
+}
+
 export function FitnessBadge({ fitness }: { fitness: Fitness }): VNode {
   const [tone, label] = badges[fitness.state];
   return <Badge tone={tone}>{label}</Badge>;
@@ -29,7 +34,9 @@ export function LeadershipLimits({ nodes }: { nodes: Node[] }): VNode {
   );
 }
 
-function limitsOf({ id, cordoned, fitness: f }: Node): string[] {
+function limitsOf(node: Node): string[] {
+  const { id, cordoned } = node;
+  const f = fitnessOf(node);
   const limits = cordoned ? [`${id} is cordoned, so leaders are kept off it.`] : [];
   if (f.state === "waiting" || f.state === "on_trial") {
     const receives = f.state === "waiting" || cordoned ? "no leaderships yet" : "one leadership at a time";

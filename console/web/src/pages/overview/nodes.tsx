@@ -6,7 +6,7 @@ import { Card, Meter } from "../../components/layout";
 import { Badge, Text } from "../../components/text";
 import { bytes, numbered, plural, recent, sentence } from "../../format";
 import { useCan } from "../../session";
-import { FitnessBadge } from "./fitness";
+import { FitnessBadge, fitnessOf } from "./fitness";
 
 const shownRoles = ["leader", "follower", "lagging", "stalled", "down"] as const;
 
@@ -64,7 +64,8 @@ function describeRoles(node: Node, shards: Shard[]): string {
 
 function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; onChange: () => void }): VNode {
   const canAlter = useCan("alter_cluster");
-  const unfit = node.fitness.state === "unfit";
+  const fitness = fitnessOf(node);
+  const unfit = fitness.state === "unfit";
   const facts = [
     node.zone && `zone ${node.zone}`,
     isUp(node)
@@ -83,7 +84,7 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
         ) : (
           <Badge tone="bad">{node.alive ? "Not responding" : "Down"}</Badge>
         )}
-        {node.alive && <FitnessBadge fitness={node.fitness} />}
+        {node.alive && <FitnessBadge fitness={fitness} />}
         {node.cordoned && <Badge tone="warning">Cordoned</Badge>}
         {node.state !== "active" && <Badge tone="warning">{node.state}</Badge>}
       </div>
@@ -92,7 +93,7 @@ function NodeBox({ node, cluster, onChange }: { node: Node; cluster: Cluster; on
       </p>
       {unfit && (
         <p class="fault">
-          <Text>{sentence(node.fitness.description ?? "")}</Text>
+          <Text>{sentence(fitness.description ?? "")}</Text>
         </p>
       )}
       {node.log_output_blocked && <p class="fault">It cannot write its log output or its audit file.</p>}
@@ -133,7 +134,7 @@ function Disk({ disk }: { disk: DiskUsage }): VNode {
 
 function Impact({ node, state }: { node: Node; state: Cluster["state"] }): VNode | null {
   if (!isUp(node)) {
-    if (node.alive && node.fitness.state === "unfit") return null;
+    if (node.alive && fitnessOf(node).state === "unfit") return null;
     return (
       <p class="impact bad">
         {node.down_since_ms ? `Down since ${recent(node.down_since_ms)}.` : "It may have stopped."}

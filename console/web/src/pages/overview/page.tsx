@@ -13,7 +13,7 @@ import { useCan } from "../../session";
 import { GroupTable } from "../groups/list";
 import { MirrorProblems } from "../mirrors/list";
 import { Events } from "./events";
-import { LeadershipLimits } from "./fitness";
+import { fitnessOf, LeadershipLimits } from "./fitness";
 import { isUp, Nodes } from "./nodes";
 
 export function OverviewPage(): VNode {
@@ -96,7 +96,7 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
       }
     : last;
   const since = c.outdated_since_ms;
-  const withFitness = (state: Fitness["state"]): number => c.nodes.filter((n) => n.fitness.state === state).length;
+  const withFitness = (state: Fitness["state"]): number => c.nodes.filter((n) => fitnessOf(n).state === state).length;
   const unassessed = withFitness("unknown");
   return (
     <section class={`card verdict ${verdict.tone}`} aria-label="Cluster status">
@@ -131,6 +131,9 @@ function Verdict({ cluster: c, stale }: { cluster: Cluster; stale: boolean }): V
         </Stat>
         <Stat label="Fit to lead" note={unassessed > 0 ? `${unassessed} unknown` : undefined}>
           {unassessed === c.nodes.length ? unknown : `${withFitness("fit")} of ${c.nodes.length}`}
+        </Stat>
+        <Stat label="Metadata voters" note={`Quorum is ${c.metadata.quorum}`}>
+          {count(c.metadata.current)} in sync
         </Stat>
         <Stat label="Topics">
           <a href={href(["topics"])}>{count(c.topics)}</a>

@@ -6,7 +6,7 @@ import { Action } from "../../components/dialog";
 import { oneOf } from "../../components/form";
 import { Page, Stat, Stats, Tabs } from "../../components/layout";
 import { Loaded } from "../../components/states";
-import { count, unknown } from "../../format";
+import { count } from "../../format";
 import { href, navigate } from "../../router";
 import { lagTime } from "../groups/badges";
 import { Configs } from "./configs";
@@ -14,7 +14,7 @@ import { DeadLetters } from "./letters";
 import { Overview, Problems } from "./overview";
 import { Redrive } from "./redrive";
 import { Reset } from "./reset";
-import { stateNames, states } from "./states";
+import { known, stateNames, states } from "./states";
 import { Unsettled } from "./unsettled";
 
 const tabs = { overview: "Overview", unsettled: "Unsettled", letters: "Dead letters", configs: "Configs" };
@@ -75,12 +75,11 @@ export function QueuePage(props: { name: string; tab?: string; query: URLSearchP
 }
 
 function Counts({ queue: q }: { queue: Queue }): VNode {
-  const known = q.unavailable_partitions === 0 || q.partitions.some((p) => p.counts);
   return (
     <Stats>
       {stateNames.map((state) => (
         <Stat key={state} label={states[state].label} note={states[state].note}>
-          {known ? <a href={href(["queues", q.name, "unsettled"], { state })}>{count(q.counts[state])}</a> : unknown}
+          <a href={href(["queues", q.name, "unsettled"], { state })}>{count(known(q, q.counts[state]))}</a>
         </Stat>
       ))}
       {q.dead_letter_topic && (
@@ -89,7 +88,7 @@ function Counts({ queue: q }: { queue: Queue }): VNode {
         </Stat>
       )}
       <Stat label="Longest wait" note="Of a ready record">
-        {known ? lagTime(q.oldest_due_age_ms / 1000) : unknown}
+        {lagTime(known(q, q.oldest_due_age_ms / 1000))}
       </Stat>
     </Stats>
   );

@@ -25,7 +25,8 @@ interface Counted {
 }
 
 /** known discards a zero that omits unavailable partitions, because those may hold records. */
-const known = (row: Counted, n?: number): number | undefined => (n === 0 && row.unavailable_partitions ? undefined : n);
+export const known = (row: Counted, n?: number): number | undefined =>
+  n === 0 && row.unavailable_partitions ? undefined : n;
 
 /** countColumns are the columns that queues and their partitions share. */
 export const countColumns: Column<Counted>[] = [
