@@ -92,3 +92,25 @@ func TestIdleLeaderStaysAndTransferIsNoLoss(t *testing.T) {
 		require.False(t, sampleOf(l).LostLeadership)
 	})
 }
+
+func TestAbstainingReplicaCampaignsLater(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		members := newStableGroup(1<<20).grow(t, 3, WAL)
+		apply(t, members, "a")
+		old := leader(t, members)
+		rest := without(members, old)
+		for _, m := range rest {
+			requireEntries(t, m, "a")
+			m.replica.abstain()
+		}
+		term, election := old.replica.LedTerm(), old.replica.cfg.Timeouts.Election
+		old.close()
+		advanceClock((abstainTimeouts - 1) * election)
+		for _, m := range rest {
+			require.Equal(t, raft.Candidate, m.replica.Raft().State())
+			require.Equal(t, term, m.replica.Raft().CurrentTerm())
+		}
+		apply(t, rest, "b")
+	})
+}
