@@ -99,8 +99,11 @@ func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus
 	wg.Go(func() { meta = a.metadataStatus(ctx, nodes) })
 	s.Shards = a.shardStatus(ctx, view)
 	wg.Wait()
-	s.MetadataLeader, s.MetadataStalled = meta.leader, meta.stalled
 	metaRoles := roles(meta.best)
+	// A removed node can still query the group, but must not look like a part of it.
+	if self, ok := view.Node(a.cfg.NodeID); meta.stalled || ok && metaRoles[self.MetadataReplicaID] != "" {
+		s.MetadataLeader, s.MetadataStalled = meta.leader, meta.stalled
+	}
 	for _, role := range metaRoles {
 		if role == client.RoleVoter {
 			s.MetadataVoters++
