@@ -36,7 +36,9 @@ func waitTruncated(t *testing.T, c *harness.Cluster, bytes float64) {
 // Records that were truncated from the local log are read from S3, and later reads are served from the cache.
 func TestTruncatedRecordsAreReadFromS3(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, harness.Options{Flags: earlyTruncationFlags()})
+	flags := earlyTruncationFlags()
+	flags["merge-bytes-per-second"], flags["scrub-bytes-per-second"] = "0", "0" // The proxy would count their reads too.
+	c := harness.StartCluster(t, harness.Options{Flags: flags})
 	c.CreateTopic("orders", 3, nil)
 	ledger := harness.NewLedger("orders")
 	c.ProduceN(ledger, harness.ProducerConfig{Name: "p", Partitions: 3, RecordBytes: 8 << 10}, 100) // 8 MB per partition

@@ -95,7 +95,7 @@ func TestMetricsExistBeforeBootstrap(t *testing.T) {
 		series[c.name] = len(m.Select(c.name, nil))
 	}
 	require.Equal(t, map[string]int{
-		"streamhouse_producer_errors_total": 11, "streamhouse_consumer_records_total": 1, "streamhouse_consumer_errors_total": 12,
+		"streamhouse_producer_errors_total": 12, "streamhouse_consumer_records_total": 1, "streamhouse_consumer_errors_total": 13,
 		"streamhouse_s3_requests_total": len(s3Operations), "streamhouse_s3_errors_total": 2 * len(s3Operations),
 		"streamhouse_s3_latency_seconds": len(s3Operations),
 		"streamhouse_cache_hits_total":   1, "streamhouse_cache_misses_total": 1, "streamhouse_cache_size_bytes": 1,
