@@ -163,7 +163,7 @@ func (r *Consumer) fetch(ctx context.Context, p *partition) {
 			}
 			continue
 		}
-		node, err := r.read(attempt, p, avoid, maxBytes)
+		node, err := r.read(attempt, p, avoid, maxBytes) //nolint:contextcheck // the attempt has a context that is derived from ctx
 		attempt.cancel()
 		if err == nil {
 			tries, avoid = 0, nil

@@ -19,8 +19,8 @@ const (
 	capacityPollInterval = 10 * time.Millisecond
 	// outputFlushTimeout limits Flush.
 	outputFlushTimeout = 2 * time.Second
-	// callerWaitPerSecond limits the time that callers spend waiting for their lines.
-	callerWaitPerSecond = 10 * time.Millisecond
+	// callerWaitBudget limits the time that callers spend waiting for their lines in each second.
+	callerWaitBudget = 10 * time.Millisecond
 )
 
 // Output is a limited buffer in front of a writer that can block or fail, such as stderr. It is safe for concurrent use.
@@ -139,7 +139,7 @@ func (o *Output) awaitBriefly() {
 	if start.Sub(o.waitsSince) >= time.Second {
 		o.waitsSince, o.waited = start, 0
 	}
-	drained, limit := o.drained, callerWaitPerSecond-max(o.waited, o.delayLocked())
+	drained, limit := o.drained, callerWaitBudget-max(o.waited, o.delayLocked())
 	o.mu.Unlock()
 	if limit <= 0 {
 		return

@@ -64,13 +64,13 @@ func TestBlockedOutputDropsLinesAndReportsThem(t *testing.T) {
 			l.Debug("ordinary", "text", large)
 		}
 		l.Reserved().Info("essential", "text", large)
-		require.Equal(t, callerWaitPerSecond, time.Since(start))
+		require.Equal(t, callerWaitBudget, time.Since(start))
 		require.EqualValues(t, 3, l.Output.Dropped())
 		require.NoError(t, l.Output.Err())
 
 		l.Output.Flush()
 		l.Info("later")
-		require.Equal(t, callerWaitPerSecond+outputFlushTimeout, time.Since(start))
+		require.Equal(t, callerWaitBudget+outputFlushTimeout, time.Since(start))
 		require.EqualError(t, l.Output.Err(), "a line has waited 2s to be written")
 		require.EqualError(t, l.Output.Stalled(), "a write has been in flight for 2s")
 
@@ -88,7 +88,7 @@ func TestSlowOutputDoesNotPaceCallersAndIsFlushedAtExit(t *testing.T) {
 		for i := range 100 {
 			l.Debug("line", "count", i)
 		}
-		require.Equal(t, callerWaitPerSecond, time.Since(start))
+		require.Equal(t, callerWaitBudget, time.Since(start))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		require.NoError(t, l.Run(ctx))
@@ -127,7 +127,7 @@ func TestOnlyReservedLinesWaitForSlowOutput(t *testing.T) {
 		for range 10 {
 			start := time.Now()
 			l.Unsampled().Info("access", "text", large)
-			require.LessOrEqual(t, time.Since(start), callerWaitPerSecond)
+			require.LessOrEqual(t, time.Since(start), callerWaitBudget)
 			l.Reserved().Info("change", "text", large)
 			require.NoError(t, l.Output.Stalled())
 		}

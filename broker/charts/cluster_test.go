@@ -174,7 +174,7 @@ func TestKafkaGroupsAreCountedOnce(t *testing.T) {
 			c.n1.count(servedRecords, orders, 25)
 			c.n3.count(committedRecords, sampling.Key{Topic: "orders", Group: "kafka"}, 9000)
 		})
-		require.EqualValues(t, 25, c.latest("consumer", byGroup, Request{})["orders / kafka"], "skipped offsets were not read")
+		require.InDelta(t, 25, c.latest("consumer", byGroup, Request{})["orders / kafka"], 0, "skipped offsets were not read")
 	})
 }
 
@@ -214,7 +214,7 @@ func TestQuantilesComeFromSummedBuckets(t *testing.T) {
 		c.run(windowTicks, func() {})
 		require.Equal(t, last{"p50": 0, "p95": 0, "p99": 0, "average": 0}, c.latest("producer", "batch-sizes", Request{}))
 		c.run(1, func() { c.n1.set(batchSizes, orders, 30, 0, 0, 0, 0, 0, 0, 0, 0, 0) })
-		require.EqualValues(t, 1, c.latest("producer", "batch-sizes", Request{})["p50"], "a batch has at least one record")
+		require.InDelta(t, 1, c.latest("producer", "batch-sizes", Request{})["p50"], 0, "a batch has at least one record")
 	})
 }
 

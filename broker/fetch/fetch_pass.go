@@ -311,7 +311,7 @@ func (p *readPass) readRecords(ctx context.Context, local routing.Replica, r *Pa
 		if reason.IsOutage(err) {
 			r.Stalled = err
 		}
-		return nil //nolint:nilerr // the read timed out, and the client retries
+		return nil // the read timed out, and the client retries
 	case p.bytes == 0 || found.Bytes <= limit: // otherwise the batch is left for a later response
 		r.Records = found
 		if found.Bytes > 0 {

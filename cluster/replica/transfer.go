@@ -145,7 +145,7 @@ func (r *Replica) sendTimeoutNow(ctx context.Context, to raft.Server) (err error
 		return raft.ErrNotLeader
 	}
 	sent := make(chan error, 1)
-	r.calls.Go(func() {
+	r.calls.Go(func() { //nolint:contextcheck // Raft's transport interface takes no context
 		sent <- r.transport.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.cfg.ID),
 			Addr: r.transport.EncodePeer(raft.ServerID(r.cfg.ID), raft.ServerAddress(r.cfg.Addr)),

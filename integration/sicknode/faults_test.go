@@ -74,12 +74,14 @@ func stopStore(c *cluster) { c.onHeal(c.Proxy.Down()) }
 func starve(c *cluster) {
 	p := c.n1.Process()
 	c.onHeal(c.background(func(ctx context.Context) {
-		for ctx.Err() == nil {
-			assert.NoError(c.tb, p.Pause())
+		var err error
+		for ctx.Err() == nil && err == nil {
+			err = p.Pause()
 			wait(ctx, 2700*time.Millisecond)
-			assert.NoError(c.tb, p.Resume())
+			err = errors.Join(err, p.Resume())
 			wait(ctx, 300*time.Millisecond)
 		}
+		assert.NoError(c.tb, err)
 	}))
 }
 
