@@ -84,17 +84,18 @@ func measureRecovery(b *testing.B, r row) {
 	report(b, took <= target, "%.1f s (%s); at most %v", took.Seconds(), clients, target)
 }
 
-// compareWithDeadNode measures one cluster and one client twice: with n1 sick, and after n1 was killed.
+// compareWithDeadNode measures one cluster and one client with n1 healthy, sick and killed. The healthy rate shows what a
+// third replica costs on a shared machine.
 func compareWithDeadNode(b *testing.B, r row) {
 	b.Helper()
 	c := startCluster(b, r)
 	c.startWriters(500 * time.Millisecond)
 	l := newLoad(c, nil, *loadWriters, 8)
-	l.run(time.Second)
 	measure := func() (float64, time.Duration) {
 		l.run(*measureTime / 5) // The client finds the new leaders.
 		return l.run(*measureTime)
 	}
+	healthyRate, _ := measure()
 	c.inject()
 	c.waitRecovered()
 	sickRate, sickP99 := measure()
@@ -107,7 +108,7 @@ func compareWithDeadNode(b *testing.B, r row) {
 	rate, p99 := sickRate/deadRate, sickP99.Seconds()/deadP99.Seconds()
 	b.ReportMetric(rate, "throughput-ratio")
 	b.ReportMetric(p99, "p99-ratio")
-	report(b, rate >= 0.9, "throughput %.2f (%.0f against %.0f records/s); at least 0.9", rate, sickRate, deadRate)
+	report(b, rate >= 0.9, "throughput %.2f (%.0f against %.0f records/s; healthy %.0f); at least 0.9", rate, sickRate, deadRate, healthyRate)
 	report(b, p99 <= 1.5, "p99 %.2f (%v against %v); at most 1.5", p99, sickP99, deadP99)
 }
 
