@@ -137,7 +137,7 @@ func call[T any](ctx context.Context, c *Client, policy retryPolicy, fn func(con
 			c.recordSuccess()
 			// A node that is sick, cut off or decommissioned keeps responding, so no failure makes the client leave it.
 			if res, ok := any(out).(interface{ GetOutdated() bool }); ok && res.GetOutdated() || node.unfit.Load() {
-				c.tryRotateFrom(node) // if no other connection is ready yet, a later call switches
+				c.rotateFrom(node)
 			}
 			return out, nil
 		}
