@@ -120,6 +120,9 @@ func runSeeds(t *testing.T, f seedFamily, chosen iter.Seq[uint64]) (reports []se
 	return reports, replayed
 }
 
+// minNewSeeds is how many new seeds a family runs even if regression seeds have used up its share of the budget.
+const minNewSeeds = 2
+
 // chosenSeeds yields the seeds that the flags select, starting with the regression seeds.
 func chosenSeeds(regressions map[uint64]string, deadline time.Time) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
@@ -132,7 +135,7 @@ func chosenSeeds(regressions map[uint64]string, deadline time.Time) iter.Seq[uin
 				return
 			}
 		}
-		for seed, n := *firstSeed, 0; *seeds == 0 && time.Now().Before(deadline) || n < *seeds; seed, n = seed+1, n+1 {
+		for seed, n := *firstSeed, 0; *seeds == 0 && (n < minNewSeeds || time.Now().Before(deadline)) || n < *seeds; seed, n = seed+1, n+1 {
 			if _, alreadyRun := regressions[seed]; !alreadyRun && !yield(seed) {
 				return
 			}
