@@ -83,7 +83,7 @@ groups:
           summary: "Objects in the object store are corrupt or missing"
           description: "The scrubber on node {{ $labels.node }} found {{ $value }} corrupt or missing objects. Their records cannot be read."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ObjectDamaged.md
-      # The ratio is 1 while there are no reads. A few misses do no harm, whatever their share.
+      # The ratio is 1 while there are no reads. The minimum miss rate prevents alerts under low traffic.
       - alert: CacheHitRateLow
         expr: |
           job:streamhouse_cache_hits:ratio_rate5m < 0.7
