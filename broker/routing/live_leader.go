@@ -71,7 +71,7 @@ func (r *Router) awaitConfirmation(ctx context.Context, shard uint32) LeaderInfo
 			if leader := r.localLeaderInfo(shard); leader.NodeID != "" {
 				return leader
 			}
-			if !responded && time.Since(started) >= QueryTimeout && r.Avoided(r.cfg.NodeID) {
+			if !responded && time.Since(started) >= QueryTimeout && r.Avoided(r.cfg.NodeID) && r.MayHang(r.cfg.NodeID) {
 				// The fault is this node's own, and heartbeats can pass a link that queries do not.
 				if nodeID := fsm.NodeOf(r.knownLeader(shard)); r.Healthy(nodeID) {
 					return LeaderInfo{NodeID: nodeID}

@@ -61,6 +61,8 @@ func TestSickNodeNamesLeaderOfItsReplica(t *testing.T) {
 		f := brokertest.NewCluster(t, true)
 		f.Peers["n2"].Stalled, f.Peers["n3"].Stalled = true, true
 		require.Empty(t, f.Router.LiveLeader(t.Context(), 1).NodeID)
+		f.SetFaults("n1", fitness.DiskSlow)
+		require.Empty(t, f.Router.LiveLeader(t.Context(), 1).NodeID, "a slow disk does not explain the missing responses")
 		f.SetFaults("n1", fitness.Network)
 		require.Equal(t, routing.LeaderInfo{NodeID: "n2"}, f.Router.LiveLeader(t.Context(), 1))
 	})
