@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
@@ -34,7 +33,7 @@ type groupStatus struct {
 // lags reports whether a quorum cannot rely on a voter. The faults of its node count too, because the voters of an idle
 // group stay in sync even if they cannot store another entry.
 func (s groupStatus) lags(replicaID string, faults fitness.Causes) bool {
-	return faults.DisruptsReplication() || len(s.best.InSync) > 0 && !slices.Contains(s.best.InSync, replicaID)
+	return faults.DisruptsReplication() || s.best.Lags(replicaID)
 }
 
 // judgeGroup finds the leader of a Raft group, and checks that it makes progress. The status of a replica that did not

@@ -174,8 +174,7 @@ func (ob *observer) observeGroup(ctx context.Context, view *fsm.View, o *Observa
 	g := &Group{Leader: leader.ReplicaID, Index: leader.ConfigurationIndex}
 	var toCheck []string
 	for _, s := range leader.Servers {
-		lagging := len(leader.InSync) > 0 && !slices.Contains(leader.InSync, s.ReplicaID)
-		g.Servers = append(g.Servers, Server{ReplicaID: s.ReplicaID, Voter: s.Voter, Lagging: lagging})
+		g.Servers = append(g.Servers, Server{ReplicaID: s.ReplicaID, Voter: s.Voter, Lagging: leader.Lags(s.ReplicaID)})
 		if id != Metadata && !s.Voter {
 			toCheck = append(toCheck, s.ReplicaID)
 		}

@@ -43,6 +43,11 @@ func (s *Status) Leads() bool {
 	return s != nil && s.ReplicaID != "" && s.ReplicaID == s.LeaderReplicaID
 }
 
+// Lags reports whether the status is that of a leader that does not list a replica as in sync.
+func (s *Status) Lags(replicaID string) bool {
+	return len(s.InSync) > 0 && !slices.Contains(s.InSync, replicaID)
+}
+
 // Server is one server of a group's Raft configuration.
 type Server struct {
 	ReplicaID string

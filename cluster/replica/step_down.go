@@ -19,16 +19,15 @@ const abstainTimeouts = 5
 // It returns ErrNoSuccessor unless the other voters have a quorum that responds and is not stuck too, because the election
 // would then only add to the outage.
 func (r *Replica) StepDown(ctx context.Context) error {
-	others, err := r.otherVoters()
+	others, err := r.successors()
 	if err != nil {
 		return err
 	}
-	quorum := (len(others)+1)/2 + 1
-	others = slices.DeleteFunc(others, func(s raft.Server) bool {
+	others, ok := quorumWithout(others, func(s raft.Server) bool {
 		return time.Since(r.transport.FollowedAt(s.ID)) > 2*r.cfg.Timeouts.Heartbeat ||
 			r.cfg.Fitness != nil && r.cfg.Fitness(nodeOf(s.ID)).SharesStall(r.stalledFor())
 	})
-	if len(others) < quorum {
+	if !ok {
 		return fmt.Errorf("%s: %w", r.cfg.Group, ErrNoSuccessor)
 	}
 	// The successor cannot count on this replica's vote, so it needs the longest log among the others.
@@ -47,14 +46,20 @@ func (r *Replica) abstainIfRecovering() {
 	if err != nil || r.cfg.Fitness == nil || r.cfg.Fitness(nodeOf(raft.ServerID(r.cfg.ID))).Fit() {
 		return
 	}
-	quorum := (len(others)+1)/2 + 1
-	others = slices.DeleteFunc(others, func(s raft.Server) bool {
+	_, ok := quorumWithout(others, func(s raft.Server) bool {
 		state := r.cfg.Fitness(nodeOf(s.ID))
 		return !state.Known || !state.Fit()
 	})
-	if len(others) >= quorum {
+	if ok {
 		r.abstain()
 	}
+}
+
+// quorumWithout removes the excluded voters from others, and reports whether the rest is a quorum without this replica.
+func quorumWithout(others []raft.Server, excluded func(raft.Server) bool) (rest []raft.Server, ok bool) {
+	voters := len(others) + 1
+	rest = slices.DeleteFunc(others, excluded)
+	return rest, len(rest) > voters/2
 }
 
 func (r *Replica) abstain() {

@@ -38,7 +38,7 @@ func (r *Replica) HandOver(ctx context.Context) error {
 	if !r.IsLeader() {
 		return nil
 	}
-	others, err := r.otherVoters()
+	others, err := r.successors()
 	if err != nil {
 		return err
 	}
@@ -59,15 +59,23 @@ func (r *Replica) tryEachVoter(ctx context.Context, others []raft.Server, try fu
 	return err
 }
 
-// otherVoters returns the voters other than this replica, ordered by Config.SuccessorRank and then by their lag.
+// otherVoters returns the voters other than this replica.
 func (r *Replica) otherVoters() ([]raft.Server, error) {
 	conf := r.raft.GetConfiguration()
 	if err := conf.Error(); err != nil {
 		return nil, fromRaft(err)
 	}
-	others := slices.DeleteFunc(slices.Clone(conf.Configuration().Servers), func(s raft.Server) bool {
+	return slices.DeleteFunc(slices.Clone(conf.Configuration().Servers), func(s raft.Server) bool {
 		return s.Suffrage != raft.Voter || string(s.ID) == r.cfg.ID
-	})
+	}), nil
+}
+
+// successors returns the other voters, ordered by Config.SuccessorRank and then by their lag.
+func (r *Replica) successors() ([]raft.Server, error) {
+	others, err := r.otherVoters()
+	if err != nil {
+		return nil, err
+	}
 	slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(r.lagOf(a.ID), r.lagOf(b.ID)) })
 	if rank := r.cfg.SuccessorRank; rank != nil {
 		slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(rank(string(a.ID)), rank(string(b.ID))) })
