@@ -147,6 +147,9 @@ func (s *Shard) ledPartitions() []ledPartition {
 // Leader returns the replica id of the shard's leader.
 func (s *Shard) Leader() (replicaID string, ok bool) { return s.replica.Leader() }
 
+// HeardLeader returns the replica id and the term of the leader whose heartbeats this replica receives, or "" and 0.
+func (s *Shard) HeardLeader() (replicaID string, term uint64) { return s.replica.HeardLeader() }
+
 // LedTerm returns the current term if this replica is the leader and is ready to serve requests. Otherwise it returns
 // 0.
 func (s *Shard) LedTerm() uint64 {

@@ -28,6 +28,14 @@ func (r *Replica) Leader() (string, bool) {
 	return r.LeaderID, r.LeaderID != ""
 }
 
+// HeardLeader implements routing.Replica.
+func (r *Replica) HeardLeader() (string, uint64) {
+	if id, ok := r.Leader(); ok && fsm.NodeOf(id) != r.Node {
+		return id, max(r.Term, 1)
+	}
+	return "", 0
+}
+
 // LedTerm implements routing.Replica.
 func (r *Replica) LedTerm() uint64 {
 	if id, _ := r.Leader(); fsm.NodeOf(id) != r.Node {

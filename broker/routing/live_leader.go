@@ -15,7 +15,7 @@ import (
 type LeaderInfo struct {
 	// NodeID is "" if the leader is unknown.
 	NodeID string
-	// Term is 0 if the leader could not be queried.
+	// Term is 0 if the leader is unknown.
 	Term uint64
 	// InSync lists the ids of the replicas that the leader considers in sync. It is empty if the leader runs an older
 	// release or could not be queried.
@@ -50,6 +50,17 @@ func (r *Router) localLeaderInfo(shard uint32) LeaderInfo {
 	return LeaderInfo{}
 }
 
+// heardLeaderInfo returns the leader whose heartbeats the local replica receives, or the zero value. It includes the term,
+// because Kafka clients ignore a leader whose epoch is lower than one that they have seen.
+func (r *Router) heardLeaderInfo(shard uint32) LeaderInfo {
+	local, ok := r.cfg.Replicas.Local(shard)
+	if !ok {
+		return LeaderInfo{}
+	}
+	id, term := local.HeardLeader()
+	return LeaderInfo{NodeID: fsm.NodeOf(id), Term: term}
+}
+
 func (r *Router) awaitConfirmation(ctx context.Context, shard uint32) LeaderInfo {
 	started, leaderless := time.Now(), r.leaders.lastWaitTimedOut(shard)
 	q := &leaderQueries{router: r, shard: shard, inFlight: make(map[leaderQuery]bool), responses: make(chan leaderResponse)}
@@ -73,8 +84,8 @@ func (r *Router) awaitConfirmation(ctx context.Context, shard uint32) LeaderInfo
 			}
 			if !responded && time.Since(started) >= QueryTimeout && r.Avoided(r.cfg.NodeID) && r.MayHang(r.cfg.NodeID) {
 				// The fault is this node's own, and heartbeats can pass a link that queries do not.
-				if nodeID := fsm.NodeOf(r.knownLeader(shard)); r.Healthy(nodeID) {
-					return LeaderInfo{NodeID: nodeID}
+				if leader := r.heardLeaderInfo(shard); r.Healthy(leader.NodeID) {
+					return leader
 				}
 			} else if leaderless && time.Since(started) >= shortElectionWait && (responded || len(awaited) == 0) {
 				return LeaderInfo{}

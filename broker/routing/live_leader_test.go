@@ -64,7 +64,7 @@ func TestSickNodeNamesLeaderOfItsReplica(t *testing.T) {
 		f.SetFaults("n1", fitness.DiskSlow)
 		require.Empty(t, f.Router.LiveLeader(t.Context(), 1).NodeID, "a slow disk does not explain the missing responses")
 		f.SetFaults("n1", fitness.Network)
-		require.Equal(t, routing.LeaderInfo{NodeID: "n2"}, f.Router.LiveLeader(t.Context(), 1))
+		require.Equal(t, routing.LeaderInfo{NodeID: "n2", Term: 1}, f.Router.LiveLeader(t.Context(), 1))
 	})
 }
 

@@ -62,6 +62,8 @@ type Replica interface {
 	HandOver(ctx context.Context, entry []byte) (term uint64, err error)
 	// AppliedIndex returns the last Raft index that this replica has applied.
 	AppliedIndex() uint64
+	// HeardLeader returns the replica id and the term of the leader whose heartbeats this replica receives, or "" and 0.
+	HeardLeader() (replicaID string, term uint64)
 	// InSync returns the ids of the in-sync replicas, including this one. It returns nil on a follower.
 	InSync() []string
 	// Producers returns the idempotent producers of partitions from this replica's applied state. It also works on

@@ -84,7 +84,7 @@ func Open(cfg Config) (*Replica, error) {
 	tr, err := cfg.Transport.Raft(transport.RaftConfig{
 		Group: cfg.Group, ReplicaID: cfg.ID, Addr: cfg.Addr, Log: r.store, Logger: newHCLog(log), BeforePreVote: r.delayPreVote,
 		OnDisconnect: r.connectionLost, OnTimeoutNow: r.askedToLead, RepeatInterval: cfg.Timeouts.repeatInterval(),
-		NewerLeaderTimeout: 2 * cfg.Timeouts.Heartbeat, VerifySnapshot: cfg.VerifySnapshot,
+		HeardLeaderTimeout: 2 * cfg.Timeouts.Heartbeat, VerifySnapshot: cfg.VerifySnapshot,
 	})
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -218,8 +218,15 @@ func (r *Replica) Leader() (replicaID string, ok bool) {
 	return string(id), id != ""
 }
 
+// HeardLeader returns the id and the term of another replica whose heartbeats this one receives, or "" and 0. Both come
+// from the same request, so they belong together.
+func (r *Replica) HeardLeader() (replicaID string, term uint64) {
+	l, _ := r.transport.HeardLeader()
+	return string(l.ID), l.Term
+}
+
 // LedTerm returns the term in which this replica is the leader, or 0 if it is not the leader or is transferring
-// leadership. A follower cannot report its leader's term reliably, because Raft may accept a heartbeat from the old
+// leadership. A follower's own term may not be that of its leader, because Raft may accept a heartbeat from the old
 // leader while it votes in the next term.
 func (r *Replica) LedTerm() uint64 {
 	term := r.raft.CurrentTerm()

@@ -92,11 +92,11 @@ func (r *RaftTransport) interceptHeartbeat(rpc raft.RPC) *raft.AppendEntriesResp
 	}
 	m := *r.member.Load()
 	term, state := m.CurrentTerm(), m.State()
+	if _, superseded := r.NewerLeader(); req.Term > term || req.Term == term && !superseded {
+		r.heardLeader.Store(&Leader{ID: raft.ServerID(req.ID), Term: req.Term, heardAt: time.Now()})
+	}
 	if req.Term < term || req.Term == term && state == raft.Follower {
 		return nil
-	}
-	if req.Term > term {
-		r.newerLeader.Store(&Leader{ID: raft.ServerID(req.ID), Term: req.Term, heardAt: time.Now()})
 	}
 	return &raft.AppendEntriesResponse{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: req.ProtocolVersion, ID: []byte(r.stream.replicaID), Addr: []byte(r.localAddr)},
@@ -104,15 +104,23 @@ func (r *RaftTransport) interceptHeartbeat(rpc raft.RPC) *raft.AppendEntriesResp
 	}
 }
 
-// NewerLeader returns the sender of a heartbeat whose term is newer than the replica's. Raft learns of that leader from
-// the next AppendEntries request, unless its main loop is blocked on a stalled disk. The result expires unless the
-// heartbeats continue, because Raft never reaches a term that was corrupted in transit.
-func (r *RaftTransport) NewerLeader() (id raft.ServerID, ok bool) {
-	l := r.newerLeader.Load()
-	if l == nil || l.Term <= r.currentTerm() || time.Since(l.heardAt) >= r.cfg.NewerLeaderTimeout {
-		return "", false
+// HeardLeader returns the sender of the latest heartbeat, unless the replica has reached a later term. The result expires
+// unless the heartbeats continue, because Raft never reaches a term that was corrupted in transit.
+func (r *RaftTransport) HeardLeader() (Leader, bool) {
+	l := r.heardLeader.Load()
+	if l == nil || l.Term < r.currentTerm() || time.Since(l.heardAt) >= r.cfg.HeardLeaderTimeout {
+		return Leader{}, false
 	}
-	return l.ID, true
+	return *l, true
+}
+
+// NewerLeader returns HeardLeader if its term is newer than the replica's. Raft learns of that leader from the next
+// AppendEntries request, unless its main loop is blocked on a stalled disk.
+func (r *RaftTransport) NewerLeader() (id raft.ServerID, ok bool) {
+	if l, ok := r.HeardLeader(); ok && l.Term > r.currentTerm() {
+		return l.ID, true
+	}
+	return "", false
 }
 
 // followerResponse summarizes a follower's response to an AppendEntries request or a heartbeat.

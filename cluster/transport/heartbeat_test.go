@@ -24,7 +24,7 @@ func (m *fakeMember) AppliedIndex() uint64  { return 0 }
 func TestHeartbeatInterception(t *testing.T) {
 	r := &addresses{}
 	a, b := listen(t, r, "C"), listen(t, r, "C")
-	follower, err := b.Raft(RaftConfig{Group: Shard(1), ReplicaID: "n2/B", Addr: b.Addr().String(), Log: syncedLog{}, NewerLeaderTimeout: time.Hour})
+	follower, err := b.Raft(RaftConfig{Group: Shard(1), ReplicaID: "n2/B", Addr: b.Addr().String(), Log: syncedLog{}, HeardLeaderTimeout: time.Hour})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, follower.Close()) })
 	handled := 0
@@ -61,6 +61,19 @@ func TestHeartbeatInterception(t *testing.T) {
 		if newer {
 			require.EqualValues(t, "n1/A", id)
 		}
+		heard, ok := follower.HeardLeader()
+		require.Equal(t, tt.term <= 5, ok, "%s in term %d", tt.state, tt.term)
+		if ok {
+			require.Equal(t, []any{raft.ServerID("n1/A"), uint64(5)}, []any{heard.ID, heard.Term})
+		}
+	}
+
+	follower.Serve(&fakeMember{raft.Follower, 3})
+	for _, term := range []uint64{5, 3} {
+		_, err = sendHeartbeat(term)
+		require.NoError(t, err)
+		heard, _ := follower.HeardLeader()
+		require.EqualValues(t, 5, heard.Term, "a deposed leader must not hide its successor")
 	}
 }
 

@@ -62,8 +62,8 @@ type RaftConfig struct {
 	Log Log
 	// RepeatInterval is how long a pipeline drops the requests that only repeat its last one.
 	RepeatInterval time.Duration
-	// NewerLeaderTimeout is how long NewerLeader reports the sender of a heartbeat.
-	NewerLeaderTimeout time.Duration
+	// HeardLeaderTimeout is how long HeardLeader reports the sender of a heartbeat.
+	HeardLeaderTimeout time.Duration
 	// VerifySnapshot reads the data of a received snapshot, and returns an error if it must not be stored. It may be nil.
 	VerifySnapshot func(io.Reader) error
 	// BeforePreVote is called before Raft gets a request for a pre-vote, and can delay it. It may be nil.
@@ -121,7 +121,7 @@ type RaftTransport struct {
 
 	member      atomic.Pointer[Member]
 	served      chan struct{}          // closed when member is set
-	newerLeader atomic.Pointer[Leader] // see NewerLeader
+	heardLeader atomic.Pointer[Leader] // see HeardLeader
 
 	mu        sync.Mutex
 	responses map[raft.ServerID]followerResponse // guarded by mu; the last response of each follower
