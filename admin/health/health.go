@@ -164,20 +164,27 @@ func assessMetadata(c client.Cluster) Metadata {
 	return m
 }
 
-// currentVoters counts the voters on which the metadata group can rely for its quorum, except for one node. The two
-// ends of a broken link count as one, because neither can follow the other.
+// currentVoters counts the voters on which the metadata group can rely for its quorum, except for one node.
 func currentVoters(c client.Cluster, except string) int {
-	current, linkEnds := 0, 0
+	var current []string
 	for _, n := range c.Nodes {
-		if n.ID == except || n.MetadataRole != client.RoleVoter || !n.Alive || n.MetadataLagging || isSilent(c, n) {
-			continue
+		if n.ID != except && n.MetadataRole == client.RoleVoter && n.Alive && !n.MetadataLagging && !isSilent(c, n) {
+			current = append(current, n.ID)
 		}
-		current++
-		if faultsOf(c, n.ID).Has(fitness.PeerUnreachable) {
+	}
+	return countConnected(c, current)
+}
+
+// countConnected returns how many of the nodes can be part of one quorum. The two ends of a broken link count as one,
+// because neither can follow the other.
+func countConnected(c client.Cluster, nodes []string) int {
+	linkEnds := 0
+	for _, node := range nodes {
+		if faultsOf(c, node).Has(fitness.PeerUnreachable) {
 			linkEnds++
 		}
 	}
-	return current - linkEnds/2
+	return len(nodes) - linkEnds/2
 }
 
 // faultsOf returns the causes for which a node is unfit now.
@@ -229,7 +236,8 @@ func lossIfStopped(c client.Cluster, n client.Node, committed Commits, alive map
 // neededForQuorum reports whether the node is a voter of the shard, and the other up-to-date voters are too few for a
 // quorum. Their faults count too, because the voters of an idle shard stay up to date even if they can store nothing.
 func neededForQuorum(c client.Cluster, s client.Shard, node string, committed uint64, alive map[string]bool) bool {
-	voters, remaining, isVoter := 0, 0, false
+	var remaining []string
+	voters, isVoter := 0, false
 	for _, r := range s.Replicas {
 		if r.Role != client.RoleVoter {
 			continue
@@ -238,8 +246,8 @@ func neededForQuorum(c client.Cluster, s client.Shard, node string, committed ui
 		if r.Node == node {
 			isVoter = true
 		} else if upToDate(r, committed, alive) && !faultsOf(c, r.Node).DisruptsReplication() {
-			remaining++
+			remaining = append(remaining, r.Node)
 		}
 	}
-	return isVoter && remaining < quorum(voters)
+	return isVoter && countConnected(c, remaining) < quorum(voters)
 }

@@ -38,6 +38,15 @@ func TestRecoveryAndCordonAreNoProblem(t *testing.T) {
 	require.Equal(t, health.OK, health.Assess(c, health.CommitsOf(c)).State)
 }
 
+func TestShardNeedsTheThirdNodeOfABrokenLink(t *testing.T) {
+	c, end := cluster(), client.Fitness{State: client.FitnessUnfit, Causes: []string{"peer_unreachable"}}
+	c.Nodes = append(c.Nodes, client.Node{ID: "n4", Alive: true, MetadataRole: "voter"}, client.Node{ID: "n5", Alive: true, MetadataRole: "voter"})
+	c.Shards[1].Replicas[1].Node = "n4" // Shard 1 has only one end of the link.
+	c.Fitness = map[string]client.Fitness{"n1": end, "n2": end}
+	require.Equal(t, map[string]health.StopImpact{"n1": {}, "n2": {}, "n3": {Shards: []uint32{0}}, "n4": {}, "n5": {}},
+		health.Assess(c, health.CommitsOf(c)).StopImpacts)
+}
+
 func TestThirdNodeOfABrokenLinkCannotStop(t *testing.T) {
 	c, end := cluster(), client.Fitness{State: client.FitnessUnfit, Causes: []string{"peer_unreachable"}}
 	c.Fitness = map[string]client.Fitness{"n1": end, "n2": end}
