@@ -84,16 +84,20 @@ func (k Checker) checkKafka(ctx context.Context, dial dialFunc, c client.Cluster
 	if err != nil {
 		return fmt.Errorf("request Metadata: %w", err)
 	}
-	return checkResponder(res, c.ID, r.Addr)
+	return checkResponder(res, c, r)
 }
 
-// checkResponder relies on each node naming itself as the controller.
-func checkResponder(res *kmsg.MetadataResponse, clusterID, addr string) error {
-	if res.ClusterID != nil && *res.ClusterID != clusterID {
+// checkResponder relies on a node naming itself as the controller. An unfit node may name a healthy one instead, so only
+// its cluster can be checked.
+func checkResponder(res *kmsg.MetadataResponse, c client.Cluster, r Result) error {
+	if res.ClusterID != nil && *res.ClusterID != c.ID {
 		return fmt.Errorf("it leads to another cluster, whose id is %q", *res.ClusterID)
 	}
+	if c.Fitness[r.Node].State == client.FitnessUnfit {
+		return nil
+	}
 	for _, b := range res.Brokers {
-		if own := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))); b.NodeID == res.ControllerID && own != addr {
+		if own := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))); b.NodeID == res.ControllerID && own != r.Addr {
 			return fmt.Errorf("it leads to another node or listener, which advertises %s", own)
 		}
 	}

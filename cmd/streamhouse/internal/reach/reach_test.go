@@ -51,11 +51,20 @@ func TestKafkaAddressMustLeadToItsNode(t *testing.T) {
 	res := &kmsg.MetadataResponse{
 		ClusterID: new("C"), ControllerID: 2, Brokers: []kmsg.MetadataResponseBroker{{NodeID: 1, Host: "a", Port: 1}, {NodeID: 2, Host: "::1", Port: 2}},
 	}
-	require.NoError(t, checkResponder(res, "C", "[::1]:2"))
-	require.ErrorContains(t, checkResponder(res, "C", "a:1"), "which advertises [::1]:2")
-	require.ErrorContains(t, checkResponder(res, "D", "[::1]:2"), "another cluster")
+	require.NoError(t, checkResponder(res, client.Cluster{ID: "C"}, Result{Addr: "[::1]:2"}))
+	require.ErrorContains(t, checkResponder(res, client.Cluster{ID: "C"}, Result{Addr: "a:1"}), "which advertises [::1]:2")
+	require.ErrorContains(t, checkResponder(res, client.Cluster{ID: "D"}, Result{Addr: "[::1]:2"}), "another cluster")
 
 	c := nodeAt("a:1")
 	c.Nodes[0].Alive = true
 	require.ErrorContains(t, Checker{}.checkKafka(t.Context(), nil, c, Result{Node: "n2", Listener: "kafka/out", Addr: "a:1"}), "n1 advertises the same")
+}
+
+func TestUnfitNodeMayNameAnotherController(t *testing.T) {
+	res := &kmsg.MetadataResponse{ClusterID: new("C"), ControllerID: 2, Brokers: []kmsg.MetadataResponseBroker{{NodeID: 2, Host: "b", Port: 2}}}
+	c := client.Cluster{ID: "C", Fitness: map[string]client.Fitness{"n1": {State: client.FitnessUnfit}, "n3": {State: client.FitnessWaiting}}}
+	require.NoError(t, checkResponder(res, c, Result{Node: "n1", Addr: "a:1"}))
+	require.ErrorContains(t, checkResponder(res, c, Result{Node: "n3", Addr: "c:3"}), "another node")
+	c.ID = "D"
+	require.ErrorContains(t, checkResponder(res, c, Result{Node: "n1", Addr: "a:1"}), "another cluster")
 }
