@@ -5,13 +5,16 @@
 # with the value -1, until that input is back. The clause also checks why the input is absent, so that deleting a group,
 # queue, mirror or shard resolves the alert. The alert's own range must bridge the time until the recording rule notices
 # a missing leader. Alerts on a node need no such clause, because NodeDown replaces them.
+#
+# With Prometheus's default scrape interval, a range of up to a minute is empty at times, which would reset "for". Such a
+# range therefore falls back to the latest sample, as in "last_over_time(X[45s]) or X".
 groups:
   - name: streamhouse-consumers
     rules:
       # The series disappears briefly when the group's coordinator changes. last_over_time bridges the gap.
       - alert: ConsumerLagHigh
         expr: |
-          max by (job, topic, partition, consumer_group) (last_over_time(streamhouse_consumer_lag[1m])) > 1000
+          max by (job, topic, partition, consumer_group) (last_over_time(streamhouse_consumer_lag[1m]) or streamhouse_consumer_lag) > 1000
           or
           -1 * max by (job, topic, partition, consumer_group) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
             and on (job) (
@@ -29,7 +32,7 @@ groups:
       # Unlike ConsumerLagHigh, this alert also detects a consumer that has stopped on a quiet topic.
       - alert: ConsumerLagSecondsHigh
         expr: |
-          max by (job, topic, consumer_group) (last_over_time(streamhouse_consumer_lag_seconds[1m])) > 300
+          max by (job, topic, consumer_group) (last_over_time(streamhouse_consumer_lag_seconds[1m]) or streamhouse_consumer_lag_seconds) > 300
           or
           -1 * max by (job, topic, consumer_group) (ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"})
             and on (job) (
@@ -336,9 +339,12 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/NodeUnfit.md
       - alert: NodeRelapsing
         expr: |
-          last_over_time(streamhouse_node_relapses[1m]) >= 2
+          (last_over_time(streamhouse_node_relapses[1m]) or streamhouse_node_relapses) >= 2
             and on (job, instance)
-          (max_over_time(streamhouse_node_recovering[1m]) == 1 or max_over_time(streamhouse_node_unfit[1m]) == 1)
+          (
+            (max_over_time(streamhouse_node_recovering[1m]) or streamhouse_node_recovering) == 1
+            or (max_over_time(streamhouse_node_unfit[1m]) or streamhouse_node_unfit) == 1
+          )
         labels:
           severity: warning
         annotations:
@@ -348,7 +354,7 @@ groups:
       # A stalled leader steps down, so a lasting stall moves from node to node. The alert therefore covers the whole
       # cluster, and the range bridges the elections.
       - alert: CommitsStalled
-        expr: max by (job) (max_over_time(streamhouse_raft_groups_stalled[30s])) > 0
+        expr: max by (job) (max_over_time(streamhouse_raft_groups_stalled[30s]) or streamhouse_raft_groups_stalled) > 0
         for: 1m
         labels:
           severity: critical
@@ -406,7 +412,7 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/S3LatencyHigh.md
       - alert: UploadBacklogHigh
         expr: |
-          max by (job, shard) (max_over_time(streamhouse_shard_upload_backlog_seconds[1m]))
+          max by (job, shard) (max_over_time(streamhouse_shard_upload_backlog_seconds[1m]) or streamhouse_shard_upload_backlog_seconds)
             > on (job) group_left ()
           10 * max by (job) (streamhouse_upload_interval_seconds) + 10
           or
@@ -540,7 +546,7 @@ groups:
       # The gauges move with a shard's leader, and max_over_time bridges the gap.
       - alert: TransactionMarkersUndelivered
         expr: |
-          max by (job, shard) (max_over_time(streamhouse_transaction_undelivered_seconds[1m])) > 60
+          max by (job, shard) (max_over_time(streamhouse_transaction_undelivered_seconds[1m]) or streamhouse_transaction_undelivered_seconds) > 60
           or
           -1 * max by (job, shard) (ALERTS{alertname="TransactionMarkersUndelivered",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
@@ -554,7 +560,7 @@ groups:
       # The gauge counts from each transaction's own timeout, so a Flink transaction may stay open for its whole hour.
       - alert: TransactionOverdue
         expr: |
-          max by (job, shard) (max_over_time(streamhouse_transaction_overdue_seconds[1m])) > 60
+          max by (job, shard) (max_over_time(streamhouse_transaction_overdue_seconds[1m]) or streamhouse_transaction_overdue_seconds) > 60
           or
           -1 * max by (job, shard) (ALERTS{alertname="TransactionOverdue",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
@@ -577,7 +583,10 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/TransactionTimeoutsHigh.md
       - alert: TransactionLimitNear
         expr: |
-          max by (job, shard, limit) (max_over_time(streamhouse_transaction_limit_usage_ratio{limit!="ids"}[1m])) > 0.8
+          max by (job, shard, limit) (
+            max_over_time(streamhouse_transaction_limit_usage_ratio{limit!="ids"}[1m])
+            or streamhouse_transaction_limit_usage_ratio{limit!="ids"}
+          ) > 0.8
           or
           -1 * max by (job, shard, limit) (ALERTS{alertname="TransactionLimitNear",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
@@ -595,7 +604,7 @@ groups:
       # Only the metadata leader reports the time, and a new leader starts at 0. The range bridges that gap.
       - alert: SchemasUnsaved
         expr: |
-          max by (job) (max_over_time(streamhouse_schema_unsaved_seconds[1m])) > 30
+          max by (job) (max_over_time(streamhouse_schema_unsaved_seconds[1m]) or streamhouse_schema_unsaved_seconds) > 30
           or
           -1 * max by (job) (ALERTS{alertname="SchemasUnsaved",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
@@ -672,7 +681,10 @@ groups:
       # Only the metadata leader exports these gauges. The maximum keeps an alert's labels the same when the leader changes.
       - alert: MirrorTopicStopped
         expr: |
-          max by (job, mirror, state) (last_over_time(streamhouse_mirror_topics{state=~"diverged|gap|stale|orphaned|bad_batch"}[45s])) > 0
+          max by (job, mirror, state) (
+            last_over_time(streamhouse_mirror_topics{state=~"diverged|gap|stale|orphaned|bad_batch"}[45s])
+            or streamhouse_mirror_topics{state=~"diverged|gap|stale|orphaned|bad_batch"}
+          ) > 0
           or
           -1 * max by (job, mirror, state) (ALERTS{alertname="MirrorTopicStopped",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
@@ -685,7 +697,7 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorTopicStopped.md
       - alert: MirrorStrayWrites
         expr: |
-          max by (job, mirror) (last_over_time(streamhouse_mirror_stray_records[45s])) > 0
+          max by (job, mirror) (last_over_time(streamhouse_mirror_stray_records[45s]) or streamhouse_mirror_stray_records) > 0
           or
           -1 * max by (job, mirror) (ALERTS{alertname="MirrorStrayWrites",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
@@ -698,7 +710,7 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorStrayWrites.md
       - alert: MirrorSourceDown
         expr: |
-          max by (job, mirror) (last_over_time(streamhouse_mirror_source_up[45s])) == 0
+          max by (job, mirror) (last_over_time(streamhouse_mirror_source_up[45s]) or streamhouse_mirror_source_up) == 0
           or
           -1 * max by (job, mirror) (ALERTS{alertname="MirrorSourceDown",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
@@ -712,9 +724,10 @@ groups:
       # The first copy of a long history can take days, and is healthy while its backlog shrinks.
       - alert: MirrorLagHigh
         expr: |
-          max by (job, mirror) (last_over_time(streamhouse_mirror_lag_seconds[45s])) > 60
+          max by (job, mirror) (last_over_time(streamhouse_mirror_lag_seconds[45s]) or streamhouse_mirror_lag_seconds) > 60
             unless
-          max by (job, mirror) (last_over_time(streamhouse_mirror_lag_records[45s])) < 0.999 * max by (job, mirror) (streamhouse_mirror_lag_records offset 5m)
+          max by (job, mirror) (last_over_time(streamhouse_mirror_lag_records[45s]) or streamhouse_mirror_lag_records)
+            < 0.999 * max by (job, mirror) (streamhouse_mirror_lag_records offset 5m)
           or
           -1 * max by (job, mirror) (ALERTS{alertname="MirrorLagHigh",alertstate="firing"})
             and on (job) (
@@ -731,7 +744,8 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorLagHigh.md
       - alert: MirrorSyncFailing
         expr: |
-          max by (job, mirror, part) (last_over_time(streamhouse_mirror_sync_failing[45s])) > 0 unless on (job, mirror) last_over_time(streamhouse_mirror_source_up[45s]) == 0
+          max by (job, mirror, part) (last_over_time(streamhouse_mirror_sync_failing[45s]) or streamhouse_mirror_sync_failing) > 0
+            unless on (job, mirror) (last_over_time(streamhouse_mirror_source_up[45s]) or streamhouse_mirror_source_up) == 0
           or
           -1 * max by (job, mirror, part) (ALERTS{alertname="MirrorSyncFailing",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
@@ -744,7 +758,7 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/MirrorSyncFailing.md
       - alert: MirrorGroupWaiting
         expr: |
-          max by (job, mirror) (last_over_time(streamhouse_mirror_groups_waiting[45s])) > 0
+          max by (job, mirror) (last_over_time(streamhouse_mirror_groups_waiting[45s]) or streamhouse_mirror_groups_waiting) > 0
           or
           -1 * max by (job, mirror) (ALERTS{alertname="MirrorGroupWaiting",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_metadata_leader:max[1m]) == 0
@@ -768,7 +782,7 @@ groups:
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/QueueRecordsDeleted.md
       - alert: QueueBacklogOld
         expr: |
-          max by (job, queue) (max_over_time(streamhouse_queue_oldest_due_age_seconds[45s])) > 900
+          max by (job, queue) (max_over_time(streamhouse_queue_oldest_due_age_seconds[45s]) or streamhouse_queue_oldest_due_age_seconds) > 900
           or
           -1 * max by (job, queue) (ALERTS{alertname="QueueBacklogOld",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
@@ -792,7 +806,7 @@ groups:
       # A sum would count a partition on both its old and its new leader.
       - alert: QueueFull
         expr: |
-          max by (job, queue) (max_over_time(streamhouse_queue_full_partitions[45s])) > 0
+          max by (job, queue) (max_over_time(streamhouse_queue_full_partitions[45s]) or streamhouse_queue_full_partitions) > 0
           or
           -1 * max by (job, queue) (ALERTS{alertname="QueueFull",alertstate="firing"})
             and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
