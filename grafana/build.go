@@ -51,7 +51,8 @@ func (d *Dashboard) Encode() ([]byte, error) {
 // dashboard builds a dashboard that shows the cluster's health, followed by the given panels.
 func dashboard(name, title, help string, vars []Variable, panels ...Panel) Dashboard {
 	panels = append(healthPanels(), panels...)
-	layOut(panels, 0, 1)
+	layOut(panels, 0)
+	numberPanels(panels, releasedPanels[name], len(releasedPanels[name])+1)
 	return Dashboard{
 		UID: tag + "-" + name, Title: "StreamHouse / " + title, Description: help, Tags: []string{tag},
 		Editable: true, GraphTooltip: 1, SchemaVersion: 41, Refresh: "10s", Timezone: "browser",

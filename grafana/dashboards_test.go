@@ -158,6 +158,36 @@ func TestDashboardsHaveRequiredPanels(t *testing.T) {
 	require.Len(t, uids, len(requiredPanels)+1)
 }
 
+// Saved links and embedded panels contain the id of a panel.
+func TestPanelIDsAreUniqueAndStable(t *testing.T) {
+	lastReleased := map[string]struct {
+		id    int
+		title string
+	}{
+		"streamhouse-overview":  {7, "Average batch size"},
+		"streamhouse-producer":  {10, "Transaction limits"},
+		"streamhouse-consumer":  {12, "Dead letters"},
+		"streamhouse-storage":   {16, "Mirror lag"},
+		"streamhouse-cache":     {8, "Hedged requests"},
+		"streamhouse-internals": {48, "Go: garbage collection"},
+	}
+	for _, d := range grafana.All() {
+		titles := make(map[int]string)
+		for _, top := range d.Panels {
+			for _, p := range append([]grafana.Panel{top}, top.Panels...) {
+				require.Positive(t, p.ID, p.Title)
+				require.NotContains(t, titles, p.ID, "%s: %s has the id of another panel", d.UID, p.Title)
+				titles[p.ID] = p.Title
+			}
+		}
+		last := lastReleased[d.UID]
+		require.Equal(t, last.title, titles[last.id], d.UID)
+		for id := 1; id <= last.id; id++ {
+			require.Contains(t, titles, id, "%s: a released panel was removed or renamed", d.UID)
+		}
+	}
+}
+
 // units lists the allowed Grafana units. Grafana silently displays an unknown unit as a suffix.
 var units = []string{"recps", "Bps", "ops", "reqps", "cpm", "s", "bytes", "short", "percentunit"}
 
@@ -165,13 +195,9 @@ func TestPanelsFollowConventions(t *testing.T) {
 	for _, d := range flatDashboards() {
 		require.Equal(t, "10s", d.Refresh, d.UID)
 		require.NotEmpty(t, d.Description, d.UID)
-		ids := make(map[int]bool)
 		for _, p := range d.Panels {
 			name := d.UID + ": " + p.Title
 			require.NotEmpty(t, p.Title, d.UID)
-			require.Positive(t, p.ID, name)
-			require.False(t, ids[p.ID], "%s has the id of another panel", name)
-			ids[p.ID] = true
 			require.Contains(t, []string{"timeseries", "gauge", "stat"}, p.Type, name)
 			require.Regexp(t, `(?s)^[A-Z0-9].{15,}\.$`, p.Description, "the description of %s must be a full sentence", name)
 			require.Contains(t, units, p.FieldConfig.Defaults.Unit, name)

@@ -12,20 +12,19 @@ func row(title string, panels ...Panel) Panel {
 	return Panel{Title: title, Type: "row", GridPos: GridPos{W: gridWidth, H: 1}, Collapsed: true, Panels: panels}
 }
 
-// layOut places panels from left to right, starting at the height top. It numbers them from id, and returns the next
-// unused id. The panels of a row get the positions that they have when only that row is open.
-func layOut(panels []Panel, top, id int) int {
+// layOut places panels from left to right, starting at the height top. The panels of a row get the positions that they
+// have when only that row is open.
+func layOut(panels []Panel, top int) {
 	x, bottom := 0, top
 	for i := range panels {
 		p := &panels[i]
 		if x+p.GridPos.W > gridWidth {
 			x, top = 0, bottom
 		}
-		p.ID, p.GridPos.X, p.GridPos.Y = id, x, top
+		p.GridPos.X, p.GridPos.Y = x, top
 		x, bottom = x+p.GridPos.W, max(bottom, top+p.GridPos.H)
-		id = layOut(p.Panels, bottom, id+1)
+		layOut(p.Panels, bottom)
 	}
-	return id
 }
 
 func withWidth(width int, p Panel) Panel {
