@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -125,6 +126,31 @@ func TestFailedStartOfAProducerCounts(t *testing.T) {
 	_, _, err := f.InitProducer(t.Context(), 0, 0)
 	require.Error(t, err)
 	require.InDelta(t, 1, testutil.ToFloat64(f.metrics.producerErrors.WithLabelValues("", typeUnavailable)), 0)
+}
+
+func TestAbandonedWaitForProducerIDsIsUnavailableOnlyInAnOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		leader string
+		wait   time.Duration
+		want   string
+	}{
+		"an impatient client": {"n2", time.Millisecond, typeCanceled},
+		"no leader":           {"", time.Millisecond, typeUnavailable},
+		"a stalled leader":    {"n2", routing.StallTime, typeUnavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				f.Meta.LeaderID = c.leader
+				f.ids.allocating <- struct{}{} // Another request is allocating a block.
+				ctx, cancel := context.WithCancel(t.Context())
+				time.AfterFunc(c.wait, cancel)
+				_, _, err := f.InitProducer(ctx, 0, 0)
+				require.ErrorIs(t, err, context.Canceled)
+				require.InDelta(t, 1, testutil.ToFloat64(f.metrics.producerErrors.WithLabelValues("", c.want)), 0)
+			})
+		})
+	}
 }
 
 func TestNewValidatesConfig(t *testing.T) {

@@ -2,10 +2,12 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"sync"
 	"time"
 
+	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
@@ -123,10 +125,8 @@ func (b *Broker) newProducerID(ctx context.Context) (int64, error) {
 		if id, ok := p.pop(fresh); ok {
 			return id, nil
 		}
-		select {
-		case p.allocating <- struct{}{}:
-		case <-ctx.Done():
-			return 0, ctx.Err()
+		if err := b.lockAllocation(ctx); err != nil {
+			return 0, err
 		}
 		id, ok := p.pop(fresh) // another request may have allocated a block in the meantime
 		var err error
@@ -138,4 +138,19 @@ func (b *Broker) newProducerID(ctx context.Context) (int64, error) {
 			return id, err
 		}
 	}
+}
+
+// lockAllocation waits until no other request is allocating producer ids. If ctx ends during an outage of the metadata
+// group, the error reports the outage, as that of the other request will.
+func (b *Broker) lockAllocation(ctx context.Context) error {
+	start := time.Now()
+	select {
+	case b.ids.allocating <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+	}
+	if _, known := b.meta.Leader(); known && time.Since(start) < routing.StallTime {
+		return ctx.Err()
+	}
+	return reason.Outage(fmt.Errorf("wait for a block of producer ids: %w: %w", metadata.ErrNoLeader, ctx.Err()))
 }
