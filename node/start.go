@@ -86,6 +86,7 @@ func (n *Node) startFiles(_ context.Context, st *stack) error {
 		return err
 	}
 	st.push("lock", lock.Close)
+	st.push("run file", n.recordShutdown)
 	n.identity, err = bootstrap.OpenIdentity(n.cfg.DataDir, n.cfg.NodeID, n.cfg.ClusterName)
 	return err
 }

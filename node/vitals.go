@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"math"
+	"path/filepath"
 
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/vitals"
@@ -13,7 +14,7 @@ import (
 func (n *Node) startVitals(ctx context.Context, st *stack) error {
 	n.vitals = vitals.New(vitals.Config{
 		NodeID: n.cfg.NodeID, Gossip: n.gossip, Transport: n.transport, Lease: n.cfg.Raft.Lease,
-		Bucket: n.bucketNoRetry, StoreFailing: n.store.Failing,
+		Bucket: n.bucketNoRetry, StoreFailing: n.store.Failing, RunFile: n.runFile(),
 		Replicas: func() []*replica.Replica {
 			replicas := []*replica.Replica{n.group.Replica()}
 			for _, sh := range n.shards.All() {
@@ -37,6 +38,19 @@ func (n *Node) startVitals(ctx context.Context, st *stack) error {
 		Logger:   n.log.With("logger", "node"), Events: &n.events, Registerer: n.reg,
 	})
 	st.push("vitals", serve(ctx, "vitals", n.fatal, n.vitals.Run).stop)
+	return nil
+}
+
+func (n *Node) runFile() string { return filepath.Join(n.cfg.DataDir, "running.json") }
+
+// recordShutdown runs after all other components have stopped. An exit with a fatal error counts as a crash.
+func (n *Node) recordShutdown() error {
+	if n.failed.Load() {
+		return nil
+	}
+	if err := vitals.RecordShutdown(n.runFile()); err != nil {
+		n.log.Warn("failed to record the shutdown; the next start will count it as a crash", "error", err)
+	}
 	return nil
 }
 

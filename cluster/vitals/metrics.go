@@ -11,7 +11,7 @@ import (
 func registerMetrics(cfg *Config) {
 	f := promauto.With(cfg.Registerer)
 	state := func() fitness.State { return cfg.Gossip.Fitness(cfg.NodeID) }
-	for _, cause := range (fitness.AllCauses &^ fitness.Of(fitness.LostLeadership)).List() {
+	for _, cause := range (fitness.AllCauses &^ fitness.Events).List() {
 		f.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "streamhouse_node_unfit", Help: "Whether the node is unfit to lead for this cause (1) or not (0).",
 			ConstLabels: prometheus.Labels{"cause": cause.String()},

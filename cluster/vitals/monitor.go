@@ -31,6 +31,8 @@ type Config struct {
 	// registered nodes.
 	HasLeader  func() bool
 	OtherAddrs func() []string
+	// RunFile is the path of the file that tells a crash from a graceful shutdown. See RecordShutdown.
+	RunFile string
 	// Lease is Raft's leader lease.
 	Lease time.Duration
 	// Bucket is the object store without retries, and StoreFailing is object.Monitor.Failing.
@@ -47,6 +49,7 @@ type Config struct {
 // Monitor assesses the node once in each fitness.Tick.
 type Monitor struct {
 	cfg      Config
+	crashes  []time.Time
 	isolated atomic.Bool
 
 	mu          sync.Mutex
@@ -55,10 +58,14 @@ type Monitor struct {
 	store       fitness.Figures // guarded by mu; the last probe, for as long as the store is being probed
 }
 
-// New returns a monitor; Run starts it.
+// New records the node's start in Config.RunFile, and returns a monitor; Run starts it.
 func New(cfg Config) *Monitor {
 	registerMetrics(&cfg)
-	return &Monitor{cfg: cfg}
+	crashes, err := recordStart(cfg.RunFile)
+	if err != nil { // A node with a full disk must still start.
+		cfg.Logger.Warn("failed to record the start; a crash may not delay the return of leaders", "error", err)
+	}
+	return &Monitor{cfg: cfg, crashes: crashes}
 }
 
 // Run measures and announces until ctx is done, then waits for its goroutines and returns nil.
@@ -68,7 +75,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	wg.Go(func() { m.probeLinks(ctx) })
 	wg.Go(func() { m.probeStore(ctx) })
 	wg.Go(func() { m.probeIsolation(ctx) })
-	assessor := fitness.NewAssessor(m.cfg.Lease)
+	assessor := fitness.NewAssessor(m.cfg.Lease, m.crashes)
 	var last fitness.State
 	for due := time.Now(); ctx.Err() == nil; {
 		sample, peers := m.sample(time.Since(due))

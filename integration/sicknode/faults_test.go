@@ -85,6 +85,19 @@ func starve(c *cluster) {
 	}))
 }
 
+// crashRepeatedly lets n1 run long enough between its crashes for a scrape, and for the controller to give it leaders.
+func crashRepeatedly(c *cluster) {
+	for i := range 3 {
+		if i > 0 {
+			wait(c.tb.Context(), 10*time.Second)
+		}
+		c.faultTime = time.Now()
+		c.n1.Kill()
+		c.n1.Start()
+		c.WaitInSync(timeout)
+	}
+}
+
 func freezeDisk(c *cluster) func() {
 	disk := harness.NewDisk(c.tb, 2<<30)
 	c.n1.Dir = disk.Dir

@@ -31,6 +31,8 @@ type row struct {
 	// problems must be in the status, which is queried with statusFlags. Without any, the status must be ok.
 	problems    []problem
 	statusFlags []string
+	// recoversFrom must be named by the status as the reason why n1 gets no leaderships.
+	recoversFrom fitness.Causes
 	// alerts must be active while the situation lasts. Those in tolerated may be, depending on timing, and no others.
 	alerts    []alert
 	tolerated []string
@@ -106,6 +108,11 @@ var rows = []row{
 		name: "lost-store", situation: "The object store rejects n1, and a schema is registered.", inject: loseStore, durable: true,
 		alerts: []alert{{name: "S3UploadFailed", node: "n1"}}, tolerated: storeAlerts,
 	}.makesUnfit(fitness.StoreUnavailable, "n1"),
+	{
+		name: "crash-loop", situation: "n1 keeps crashing, and is restarted each time.", inject: crashRepeatedly,
+		yields: []string{"n1"}, recoversFrom: fitness.Of(fitness.Crashed),
+		alerts: []alert{{name: "NodeRestarting", node: "n1"}}, tolerated: slices.Concat(restartAlerts, failoverAlerts, []string{"NodeRelapsing"}),
+	},
 	{
 		name: "unread-log", situation: "Nothing reads the log output of n1, and n2 restarts.", prepare: stallLog,
 		problems: []problem{{start: "n1 cannot write its log output"}},

@@ -21,6 +21,10 @@ type status struct {
 		State    string
 		Problems []string
 	}
+	Nodes []struct {
+		ID      string
+		Fitness struct{ Causes []string }
+	}
 	Shards []struct {
 		Shard  uint32
 		Leader string
@@ -38,6 +42,15 @@ func (s status) shardsOf(leader string) (shards []uint32) {
 		}
 	}
 	return shards
+}
+
+func (s status) causesOf(node string) []string {
+	for _, n := range s.Nodes {
+		if n.ID == node {
+			return n.Fitness.Causes
+		}
+	}
+	return nil
 }
 
 func (s status) checkOK() error {
@@ -62,8 +75,11 @@ func (s status) has(p problem) bool {
 
 // checkStatus returns nil if the status names the row's fault, blames no healthy node, and shows the expected leaders.
 func (r row) checkStatus(s status) error {
-	if len(r.problems) == 0 {
-		return s.checkOK()
+	if causes := strings.Join(s.causesOf("n1"), ","); r.recoversFrom != 0 && causes != r.recoversFrom.String() {
+		return fmt.Errorf("n1 has the causes %q; expected %q", causes, r.recoversFrom)
+	}
+	if err := s.checkOK(); len(r.problems) == 0 && err != nil {
+		return err
 	}
 	for _, p := range r.problems {
 		if !s.has(p) || s.Health.State != "degraded" {

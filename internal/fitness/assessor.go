@@ -80,7 +80,9 @@ type Assessor struct {
 	outlying [causeCount]int
 	// inherited is set while commits are slow under the work that made another node slow before.
 	inherited bool
-	recovery  recovery
+	// crashes holds the restarts after a crash, until a peer has been compared with them.
+	crashes  []time.Time
+	recovery recovery
 }
 
 // SlowDelay returns the delay that counts as slow. It grows with Raft's lease, which operators raise for slow networks.
@@ -89,10 +91,11 @@ func SlowDelay(lease time.Duration) time.Duration { return max(minSlowDelay, lea
 // EchoTimeout returns the time after which an echo has failed.
 func EchoTimeout(lease time.Duration) time.Duration { return 5 * SlowDelay(lease) }
 
-// NewAssessor returns the assessor of a node that has just started.
-func NewAssessor(lease time.Duration) *Assessor {
+// NewAssessor returns the assessor of a node that has just started. crashes holds the times at which the node has started
+// after a crash since its last graceful shutdown.
+func NewAssessor(lease time.Duration, crashes []time.Time) *Assessor {
 	slow := millis(SlowDelay(lease))
-	return &Assessor{limits: Figures{
+	return &Assessor{crashes: crashes, limits: Figures{
 		Pause: slow, DiskWrite: millis(slowWrite), BestLink: slow, WorstLink: millis(EchoTimeout(lease)), StoreProbe: millis(StoreTimeout), Commit: slow,
 	}}
 }
@@ -127,6 +130,9 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 		if others, _ := worst(peers, sign); s.Figures[sign] >= max(a.limits[sign], margin*others) {
 			a.recovery.prolong(now)
 		}
+	}
+	if a.recovery.resume(now, a.crashes, peers) {
+		a.crashes = nil
 	}
 	a.recovery.update(now, setbacks, peers, &state)
 	a.describe(&state, peers)

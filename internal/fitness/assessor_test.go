@@ -26,7 +26,7 @@ type model struct {
 func newModel() *model {
 	m := &model{now: time.Unix(1e9, 0)}
 	for i := range m.assessors {
-		m.assessors[i] = NewAssessor(500 * time.Millisecond)
+		m.assessors[i] = NewAssessor(500*time.Millisecond, nil)
 	}
 	m.run(historyTicks, healthy)
 	return m
@@ -190,6 +190,42 @@ func TestWaitGrowsWithEachRelapse(t *testing.T) {
 	m.run(int(forgetAfter/Tick), healthy)
 	m.run(1, lost)
 	require.Equal(t, waits[0], m.until(t, OnTrial))
+}
+
+// crash restarts some nodes after a crash, and returns their history with it.
+func (m *model) crash(history []time.Time, nodes ...int) []time.Time {
+	history = append(history, m.now)
+	for _, i := range nodes {
+		m.assessors[i], m.states[i], m.started[i] = NewAssessor(500*time.Millisecond, history), State{}, m.now
+	}
+	m.run(1, healthy)
+	return history
+}
+
+func TestWaitGrowsWithEachCrash(t *testing.T) {
+	m := newModel()
+	history := m.crash(nil, 0)
+	require.True(t, m.states[0].Fit(), "one crash does not predict another")
+	for i, want := range []time.Duration{time.Minute, 8 * time.Minute, 16 * time.Minute} {
+		history = m.crash(history, 0)
+		require.Equal(t, State{Known: true, Phase: Waiting, RecoversFrom: Of(Crashed), Relapses: uint8(i + 1)}, m.states[0])
+		require.Equal(t, want, m.until(t, OnTrial))
+	}
+	m.run(int(forgetAfter/Tick), healthy)
+	m.crash(history, 0)
+	require.True(t, m.states[0].Fit(), "old crashes are forgotten")
+}
+
+func TestCrashOfAllNodesIsNoRelapse(t *testing.T) {
+	m := newModel()
+	var history []time.Time
+	for range 4 {
+		history = m.crash(history, 0, 1, 2)
+		m.run(10, healthy)
+		require.True(t, m.states[0].Fit())
+	}
+	m.crash(history, 0)
+	require.True(t, m.states[0].Fit(), "this is the node's first crash of its own")
 }
 
 func TestSharedLossIsNoRelapse(t *testing.T) {

@@ -16,8 +16,8 @@ const (
 	PeerUnreachable
 	CommitsStalled
 	CommitsSlow
-	// LostLeadership is never among the faults of a node, because it is an event. It only starts a recovery.
 	LostLeadership
+	Crashed
 	causeCount
 )
 
@@ -52,6 +52,7 @@ var causes = [causeCount]struct {
 	CommitsStalled:   {"commits_stalled", Stalls, "one of its Raft groups makes no progress"},
 	CommitsSlow:      {"commits_slow", Slows, "it commits much more slowly than the other nodes"},
 	LostLeadership:   {"lost_leadership", Harmless, "it lost a leadership that it did not transfer"},
+	Crashed:          {"crashed", Harmless, "it has crashed repeatedly"},
 }
 
 // String returns the name that metrics, logs and the API use.
@@ -65,6 +66,9 @@ type Causes uint16
 
 // AllCauses holds every cause that this version knows.
 const AllCauses Causes = 1<<causeCount - 1
+
+// Events holds the causes that are never among the faults of a node, because they do not last. They only start a recovery.
+const Events Causes = 1<<LostLeadership | 1<<Crashed
 
 // Of returns the set of the given causes.
 func Of(list ...Cause) (set Causes) {

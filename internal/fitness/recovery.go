@@ -38,6 +38,24 @@ func (r *recovery) prolong(now time.Time) {
 	}
 }
 
+// resume starts the recovery of a node that keeps crashing, and reports whether it did. Only the crashes that a peer has
+// outlived count, so that a power cut of the whole cluster blames no node. A single crash causes no wait, because it does
+// not predict another one.
+func (r *recovery) resume(now time.Time, crashes []time.Time, peers []Peer) bool {
+	own := 0
+	for _, at := range crashes {
+		outlived := slices.ContainsFunc(peers, func(p Peer) bool { return p.Started.Before(at.Add(-StalledAfter)) })
+		if outlived && now.Sub(at) < forgetAfter {
+			own++
+		}
+	}
+	if own < 2 {
+		return false
+	}
+	*r = recovery{from: Of(Crashed), relapses: uint8(min(own-1, math.MaxUint8)), lastFault: now}
+	return true
+}
+
 // update records the faults of one tick, and fills in the state's fields for the recovery.
 func (r *recovery) update(now time.Time, setbacks Causes, peers []Peer, state *State) {
 	if now.Sub(r.waitUntil()) >= forgetAfter {
