@@ -24,6 +24,7 @@ type proxyNetwork struct {
 	isolated   map[string]bool // by node
 	blackholed map[string]bool // by node
 	smallOnly  string          // the node whose links discard large writes
+	cut        [2]string       // the nodes whose link discards everything
 	closed     bool
 }
 
@@ -68,6 +69,13 @@ func (w *proxyNetwork) dropLarge(m *member) {
 	w.smallOnly = m.node()
 }
 
+// cutLink discards the bytes between two members.
+func (w *proxyNetwork) cutLink(a, b *member) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.cut = [2]string{a.node(), b.node()}
+}
+
 func (w *proxyNetwork) closeLocked(m *member) {
 	for c, ends := range w.conns {
 		if ends[0] == m.node() || ends[1] == m.node() {
@@ -97,6 +105,7 @@ type proxyConn struct {
 func (c proxyConn) Write(p []byte) (int, error) {
 	c.network.mu.Lock()
 	dropped := c.network.blackholed[c.ends[0]] || c.network.blackholed[c.ends[1]] || len(p) > 1400 && slices.Contains(c.ends[:], c.network.smallOnly)
+	dropped = dropped || c.ends == c.network.cut || c.ends == [2]string{c.network.cut[1], c.network.cut[0]}
 	c.network.mu.Unlock()
 	if dropped {
 		return len(p), nil

@@ -8,34 +8,66 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
-// abstainTimeouts is for how many election timeouts a replica leaves the election to the others.
-const abstainTimeouts = 5
+const (
+	// abstainTimeouts is for how many election timeouts a replica leaves the election to the others.
+	abstainTimeouts = 5
+	// deliveryTimeouts is for how many election timeouts StepDown waits for a voter to receive its request. That can take
+	// four round trips on a new connection.
+	deliveryTimeouts = 3
+	// unreachableVoterStall is the stall after which gossip would have noticed that a voter is dead.
+	unreachableVoterStall = 2 * fitness.StalledAfter
+)
 
 // StepDown makes the other voters elect a leader among themselves. Unlike a transfer, it needs neither Raft's main loop
 // nor the replication of any entry, and it has the effect of a crash on the entries that are not committed.
 //
-// It returns ErrNoSuccessor unless the other voters have a quorum that responds and is not stuck too, because the election
+// It returns ErrNoSuccessor unless the other voters have a quorum that is alive and not stuck too, because the election
 // would then only add to the outage.
 func (r *Replica) StepDown(ctx context.Context) error {
 	others, err := r.successors()
 	if err != nil {
 		return err
 	}
-	others, ok := quorumWithout(others, func(s raft.Server) bool {
-		return time.Since(r.transport.FollowedAt(s.ID)) > 2*r.cfg.Timeouts.Heartbeat ||
-			r.cfg.Fitness != nil && r.cfg.Fitness(nodeOf(s.ID)).SharesStall(r.stalledFor())
-	})
+	others, ok := quorumWithout(others, r.cannotElect)
 	if !ok {
 		return fmt.Errorf("%s: %w", r.cfg.Group, ErrNoSuccessor)
 	}
 	// The successor cannot count on this replica's vote, so it needs the longest log among the others.
 	slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(r.lagOf(a.ID), r.lagOf(b.ID)) })
-	r.abstain()
 	return r.Await(ctx, func(*raft.Raft) raft.Future {
-		return future(func() error { return r.tryEachVoter(ctx, others, r.sendTimeoutNow) })
+		return future(func() error { return r.tryEachVoter(ctx, others, r.yieldTo) })
 	})
+}
+
+// cannotElect reports whether a voter is dead, or stuck like this leader. A voter that only this leader cannot reach can
+// still elect another one.
+func (r *Replica) cannotElect(s raft.Server) bool {
+	var state fitness.State
+	if r.cfg.Fitness != nil {
+		state = r.cfg.Fitness(nodeOf(s.ID))
+	}
+	stall := r.stalledFor()
+	alive := r.follows(s) || state.Known && stall >= unreachableVoterStall
+	return !alive || state.SharesStall(stall)
+}
+
+// follows reports whether a voter has recently accepted this replica as its leader.
+func (r *Replica) follows(s raft.Server) bool {
+	return time.Since(r.transport.FollowedAt(s.ID)) <= 2*r.cfg.Timeouts.Heartbeat
+}
+
+// yieldTo tells a voter to start an election. The request has no term, so it would depose a successor that an earlier
+// request has brought about. yieldTo therefore gives each request time to arrive, and skips a voter that has moved on.
+func (r *Replica) yieldTo(ctx context.Context, s raft.Server) error {
+	if !r.follows(s) {
+		return fmt.Errorf("%s: replica %s does not follow this leader: %w", r.cfg.Group, s.ID, ErrNoSuccessor)
+	}
+	r.abstain()
+	return r.sendTimeoutNow(ctx, s, deliveryTimeouts*r.cfg.Timeouts.Election)
 }
 
 // abstainIfRecovering is called when this replica has lost its leadership. After a brief outage, it would usually win the

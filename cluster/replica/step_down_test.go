@@ -54,6 +54,59 @@ func TestStalledLeaderStaysIfTheOthersAreStuckToo(t *testing.T) {
 	})
 }
 
+// The leader keeps its lease through one follower, and cannot reach the other. Only gossip tells whether that one is alive.
+func TestStalledLeaderCountsVoterThatOnlyGossipReaches(t *testing.T) {
+	t.Parallel()
+	for _, alive := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newStableGroup(1 << 20)
+			g.fitness, g.network = fitness.State{Known: alive}, newProxyNetwork(t, g)
+			members := g.grow(t, 3, WAL)
+			apply(t, members, "a")
+			sick := leader(t, members)
+			rest, term := without(members, sick), sick.replica.LedTerm()
+			g.network.cutLink(sick, rest[0])
+			advanceClock(3 * g.heartbeat)
+			g.network.dropLarge(sick)
+			sick.replica.Raft().Apply([]byte(strings.Repeat("x", 4000)), 0)
+			advanceClock(unreachableVoterStall + 3*watchTick)
+			require.Equal(t, alive, rest[1].replica.IsLeader())
+			require.Equal(t, !alive, sick.replica.LedTerm() == term)
+		})
+	}
+}
+
+// A request to start an election has no term, so a second one would depose the winner of the first.
+func TestStepDownOnSlowLinkCausesOneElection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const timeoutNow = 3 // the first byte of the request
+		k, l, follower := newLinkedGroup(t, 3)
+		k.onWrite.Store(new(func(_ string, b []byte) {
+			if b[0] == timeoutNow {
+				<-time.After(l.replica.cfg.Timeouts.Election * 3 / 2)
+			}
+		}))
+		term := l.replica.LedTerm()
+		require.NoError(t, l.replica.StepDown(t.Context()))
+		advanceClock(10 * time.Second)
+		require.Equal(t, term+1, follower.replica.Raft().CurrentTerm())
+	})
+}
+
+// A request with all waiting entries would take longer on these links than a leader may stand still.
+func TestLeaderStaysIfAllLinksAreNarrow(t *testing.T) {
+	t.Parallel()
+	const entryBytes, bytesPerSecond = 512 << 10, 1 << 20
+	synctest.Test(t, func(t *testing.T) {
+		k, l, _ := newLinkedGroup(t, 3)
+		k.onWrite.Store(new(func(_ string, b []byte) { <-time.After(time.Duration(len(b)) * time.Second / bytesPerSecond) }))
+		term := l.replica.LedTerm()
+		burst(t, l, 32, entryBytes)
+		require.Equal(t, term, l.replica.LedTerm())
+	})
+}
+
 // No entry is pending here, because a main loop that is stuck appends none.
 func TestLeaderWithStuckMainLoopIsReplaced(t *testing.T) {
 	t.Parallel()

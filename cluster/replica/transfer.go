@@ -144,11 +144,12 @@ func (r *Replica) callElection(ctx context.Context, rf *raft.Raft, to raft.Serve
 	if err != nil {
 		return fmt.Errorf("replica %s is at index %d and has not caught up to index %d: %w", to.ID, targetIndex, last, err)
 	}
-	return r.sendTimeoutNow(ctx, to)
+	return r.sendTimeoutNow(ctx, to, 0)
 }
 
-// sendTimeoutNow tells another server to start an election, and waits until this replica is no longer the leader.
-func (r *Replica) sendTimeoutNow(ctx context.Context, to raft.Server) (err error) {
+// sendTimeoutNow tells another server to start an election, and waits until this replica is no longer the leader. It
+// allows one election timeout for that, after waiting up to delivery for the response.
+func (r *Replica) sendTimeoutNow(ctx context.Context, to raft.Server, delivery time.Duration) (err error) {
 	if !r.IsLeader() {
 		return raft.ErrNotLeader
 	}
@@ -159,6 +160,7 @@ func (r *Replica) sendTimeoutNow(ctx context.Context, to raft.Server) (err error
 			Addr: r.transport.EncodePeer(raft.ServerID(r.cfg.ID), raft.ServerAddress(r.cfg.Addr)),
 		}}, &raft.TimeoutNowResponse{})
 	})
+	_ = pollFor(ctx, delivery, func() bool { return len(sent) > 0 || !r.IsLeader() }) // The next wait reports the failure.
 	waitErr := r.poll(ctx, func() bool {
 		select {
 		case err = <-sent:
@@ -174,7 +176,11 @@ func (r *Replica) sendTimeoutNow(ctx context.Context, to raft.Server) (err error
 
 // poll waits until fn returns true, for at most an election timeout.
 func (r *Replica) poll(ctx context.Context, fn func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeouts.Election)
+	return pollFor(ctx, r.cfg.Timeouts.Election, fn)
+}
+
+func pollFor(ctx context.Context, timeout time.Duration, fn func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for !fn() {
 		if err := pause.For(ctx, pollInterval); err != nil {

@@ -100,13 +100,18 @@ func (r *RaftTransport) appendOnce(id raft.ServerID, target raft.ServerAddress, 
 		_ = conn.Close()
 		return rest, err
 	}
-	if resp.Success && time.Since(start) < rpcTimeout/10 {
-		conn.appendBytes = min(max(conn.appendBytes, 4*dataBytes(args.Entries)), maxAppendBytes)
+	if resp.Success && time.Since(start) < quickResponse {
+		conn.appendBytes = raiseLimit(conn.appendBytes, args)
 	}
 	if replaced := r.swapIdle(id, conn); replaced != nil {
 		_ = replaced.Close()
 	}
 	return rest, nil
+}
+
+// raiseLimit returns the limit on the size of requests after a follower has accepted one within quickResponse.
+func raiseLimit(limit int, accepted *raft.AppendEntriesRequest) int {
+	return min(max(limit, 4*dataBytes(accepted.Entries)), maxAppendBytes)
 }
 
 // takeConn returns the idle connection to a follower, or a new one. It discards the connections that were last used before

@@ -25,6 +25,7 @@ type pipeline struct {
 	announced   chan struct{} // capacity 1; wakes sendNotices
 	mustRepeat  atomic.Bool   // see repeatCommitIndex
 	failed      atomic.Bool   // a request has failed or was rejected
+	appendBytes atomic.Int64  // limits the size of the next request; see resize
 
 	sent      chan *appendCall
 	completed chan *appendCall
@@ -42,6 +43,7 @@ func (r *RaftTransport) openPipeline(follower raft.ServerID, conn *appendConn) *
 		completed: make(chan *appendCall), responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
 		sent: make(chan *appendCall, maxInflight-2), // The sender and the receiver each hold one more request.
 	}
+	p.appendBytes.Store(backlogBytes)
 	r.mu.Lock()
 	r.pipelines = append(r.pipelines, p)
 	r.mu.Unlock()
@@ -51,9 +53,9 @@ func (r *RaftTransport) openPipeline(follower raft.ServerID, conn *appendConn) *
 	return p
 }
 
-// AppendEntries implements raft.AppendPipeline. It splits entries beyond maxAppendBytes into further requests, each
-// with its own response, and then sends the follower's backlog. Raft would not send either until the next proposal or the
-// commit timeout.
+// AppendEntries implements raft.AppendPipeline. It splits entries beyond appendBytes into further requests, each with
+// its own response, and then sends the follower's backlog. Raft would not send either until the next proposal or the commit
+// timeout.
 //
 // A redundant request is not sent and gets no response, because only the follower can confirm this leader.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
@@ -68,7 +70,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	}
 	end := p.owner.backlogEnd(args)
 	for {
-		first, rest := splitEntries(part.Entries, maxAppendBytes)
+		first, rest := splitEntries(part.Entries, int(p.appendBytes.Load()))
 		sent := part
 		sent.Entries = first
 		p.owner.raiseCommitIndex(&sent)
@@ -134,6 +136,7 @@ func (p *pipeline) receive() {
 		if !c.resp.Success {
 			p.failed.Store(true)
 		}
+		p.resize(c)
 		p.owner.recordGrant(p.follower, c.args.Term, c.start, c.resp)
 		close(c.done)
 		if c.isNotice && c.resp.Success { // Raft needs to know only that the pipeline has failed.
@@ -145,6 +148,16 @@ func (p *pipeline) receive() {
 			return
 		}
 	}
+}
+
+// resize adapts the size of the requests to the response time of the last one. The commit index advances only with whole
+// requests, so large ones on a narrow link would make a busy leader look stalled.
+func (p *pipeline) resize(c *appendCall) {
+	limit := backlogBytes
+	if time.Since(c.start) < quickResponse {
+		limit = raiseLimit(int(p.appendBytes.Load()), c.args)
+	}
+	p.appendBytes.Store(int64(limit))
 }
 
 // forwardResponses passes responses to Raft in order, and buffers those that Raft does not consume. After a rejection,

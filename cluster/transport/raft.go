@@ -28,6 +28,8 @@ const (
 	// rpcTimeout limits the duration of one Raft RPC. For InstallSnapshot, the timeout grows with the size of the
 	// snapshot.
 	rpcTimeout = 10 * time.Second
+	// quickResponse is the longest response time that lets the requests to a follower grow.
+	quickResponse = rpcTimeout / 10
 	// deadPeerWait is how long a heartbeat keeps dialing a peer that refuses connections. The library backs off after a
 	// failure, so failing fast would delay a follower that has just restarted.
 	deadPeerWait   = time.Second
