@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -27,9 +28,10 @@ type pipeFixture struct {
 	*brokertest.Cluster
 	*Server
 
-	log      *lockedBuffer
-	listener pipeListener
-	n3Down   atomic.Bool // whether gossip has lost the node n3
+	log           *lockedBuffer
+	brokerMetrics *prometheus.Registry
+	listener      pipeListener
+	n3Down        atomic.Bool // whether gossip has lost the node n3
 }
 
 const pipeMemoryBytes = 8 << 20
@@ -55,6 +57,7 @@ func newPipeFixture(t *testing.T) *pipeFixture {
 	t.Helper()
 	f := &pipeFixture{
 		Cluster: brokertest.NewCluster(t, true), log: &lockedBuffer{}, listener: pipeListener{make(chan net.Conn), make(chan struct{})},
+		brokerMetrics: prometheus.NewRegistry(),
 	}
 	f.Shards[1].LeaderID = "n1/r"
 	f.Meta.FinishUpgrade(t)
@@ -66,7 +69,7 @@ func newPipeFixture(t *testing.T) *pipeFixture {
 		}}})
 	}
 	b, err := broker.New(broker.Config{
-		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History,
+		NodeID: "n1", Metadata: f.Meta, Commands: f.Meta, Router: f.Router, History: f.History, Metrics: broker.NewMetrics(f.brokerMetrics),
 		Auth:  auth.New(auth.Config{Metadata: f.Meta}),
 		Alive: func(id string) bool { return id != "n3" || !f.n3Down.Load() },
 	})

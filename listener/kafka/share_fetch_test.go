@@ -129,6 +129,36 @@ func TestShareFetchAtAFormerLeader(t *testing.T) {
 	})
 }
 
+func TestShareRedirectsAreNotCountedAsErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newShareFixture(t, nil)
+		f.store("a")
+		a := f.client("a")
+		require.Equal(t, "0-0#1", a.acquire())
+		go func() { _ = f.broker.Run(t.Context()) }() // It creates the series of the queue, and always returns nil.
+		errorsWithLeader := func(leader string) (count float64) {
+			for _, s := range f.Shards {
+				s.Set(func() { s.LeaderID = leader })
+			}
+			require.Equal(t, codeNotLeader, a.fetch().Topics[0].Partitions[0].ErrorCode)
+			require.Equal(t, codeNotLeader, a.accept(0).Topics[0].Partitions[0].ErrorCode)
+			advance(t, time.Minute)
+			families, err := f.brokerMetrics.Gather()
+			require.NoError(t, err)
+			for _, family := range families {
+				if family.GetName() == "streamhouse_consumer_errors_total" {
+					for _, m := range family.GetMetric() {
+						count += m.GetCounter().GetValue()
+					}
+				}
+			}
+			return count
+		}
+		require.Zero(t, errorsWithLeader("n2/r"))
+		require.InDelta(t, 2, errorsWithLeader(""), 0)
+	})
+}
+
 func TestShareFetchFollowsAMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newShareFixture(t, nil)

@@ -130,7 +130,10 @@ func (c *requestContext) runShare(ctx context.Context, turn *shareTurn, r *share
 		if r.rejected[sharePartitionKey{p.TopicID, p.Partition}] {
 			p.AckErr = reason.Invalid("acknowledgements", "a renewal requires IsRenewAck, which exists from version 2")
 		}
-		if err := cmp.Or(p.AckErr, p.Err); err != nil && ctx.Err() == nil {
+		// The hint may belong to the fetch, while the acknowledgements have failed for another reason.
+		err := cmp.Or(p.AckErr, p.Err)
+		redirected := c.redirects(p.LeaderHint) && acknowledgeCode(err) == codeNotLeader
+		if err != nil && !redirected && ctx.Err() == nil {
 			c.broker.CountConsumeError(p.Topic, label, err)
 		}
 	}
