@@ -15,7 +15,7 @@ func consumer() Dashboard {
 			withWidth(gridWidth, c.panel(lagGraph, "lag-in-seconds", style{steps: greenThen(threshold(60, "orange"), threshold(300, "red"))},
 				query{lagInSeconds(lagLabels), "{{topic}} / {{consumer_group}}"}))),
 		c.panel(gauge, "max-lag", style{steps: lagSteps, noValue: "A leader is missing, no group has offsets", max: new(20000.0)},
-			query{ifLagKnown("max(streamhouse_consumer_lag" + lagLabels + ")"), "records"}),
+			query{maxLag(lagLabels), "records"}),
 		withWidth(18, c.panel(graph, "rebalances", style{steps: greenThen(threshold(5, "orange"), threshold(20, "red"))},
 			query{perMinute("consumer_group", `streamhouse_consumer_rebalances_total{consumer_group=~"$group"}`), "{{consumer_group}}"})),
 		withWidth(gridWidth, c.panel(graph, "error-rates", style{steps: greenThen(threshold(0.1, "orange"), threshold(1, "red"))},

@@ -22,19 +22,29 @@ func lagByPartition(labels string) string {
 }
 
 // lagByGroup returns an expression for the lag of each group and topic, including the partitions that
-// --metrics-lag-series omits.
+// --metrics-lag-series omits. It leaves out the groups whose sum may lack a partition.
 func lagByGroup(labels string) string {
-	omitted := "max by (topic, consumer_group) (streamhouse_consumer_lag_omitted_records" + labels + ")"
-	return ifLagKnown("sum by (topic, consumer_group) (" + firstOf(lagByPartition(labels), omitted) + ")")
+	omitted := "streamhouse_consumer_lag_omitted_records" + labels
+	sum := "sum by (topic, consumer_group) (" + firstOf(lagByPartition(labels), "max by (topic, consumer_group) ("+omitted+")") + ")"
+	return ifAllShardsServed(sum) +
+		"\nunless on (consumer_group) " + whereLagUnknown("("+firstOf("streamhouse_consumer_lag"+labels, omitted)+")", "records")
 }
 
 // lagInSeconds returns an expression for the highest age of each group and topic, which is 0 only if all ages are known.
 func lagInSeconds(labels string) string {
-	return highestAge("max by (topic, consumer_group) (streamhouse_consumer_lag_seconds"+labels+")") +
-		"\nunless on () " + `streamhouse_consumer_lag_omitted_series{unit="seconds", cause="unknown"} > 0`
+	ages := "streamhouse_consumer_lag_seconds" + labels
+	return highestAge("max by (topic, consumer_group) ("+ages+")") + "\nunless on (consumer_group) " + whereLagUnknown(ages, "seconds")
 }
 
-// ifLagKnown restricts an aggregate of lags to the times at which no partition is missing from it.
-func ifLagKnown(expr string) string {
-	return ifAllShardsServed(expr) + "\nunless on () " + `streamhouse_consumer_lag_omitted_series{unit="records", cause="unknown"} > 0`
+// maxLag returns an expression for the highest lag, unless that of a selected group may be unknown. Such a group may have
+// no series of lag, but it has one of committed records.
+func maxLag(labels string) string {
+	return ifAllShardsServed("max(streamhouse_consumer_lag"+labels+")") +
+		"\nunless on () " + whereLagUnknown("streamhouse_consumer_committed_records_total"+clusterGroupSelector, "records")
+}
+
+// whereLagUnknown restricts series to the nodes that do not know the lag of some partition. A node does not report which
+// of the groups that it coordinates are affected.
+func whereLagUnknown(series, unit string) string {
+	return fmt.Sprintf(`(%s and on (node) streamhouse_consumer_lag_omitted_series{unit=%q, cause="unknown"} > 0)`, series, unit)
 }

@@ -98,6 +98,27 @@ func TestUnknownLagInSecondsIsNotZero(t *testing.T) {
 		map[string]samples{"Lag in seconds": {`consumer_group="late"`: 400}})
 }
 
+func TestUnknownLagHidesOnlyTheGroupsOfItsCoordinator(t *testing.T) {
+	const series = `
+		shards 1
+		shard_serving{shard="0"} 1
+		consumer_lag_omitted_series{node="a",unit="records",cause="unknown"} 1
+		consumer_lag_omitted_series{node="a",unit="seconds",cause="unknown"} 1
+		consumer_committed_records_total{node="b",consumer_group="complete"} 0
+		consumer_lag{node="b",consumer_group="complete"} 5
+		consumer_lag_seconds{node="b",consumer_group="complete"} 0`
+	want := map[string]samples{
+		"Consumer lag": {`consumer_group="complete"`: 5}, "Lag in seconds": {`consumer_group="complete"`: 0}, "Max lag": {"": 5},
+	}
+	requirePanels(t, series, want) // The variables select no group of node a.
+	want["Max lag"] = nil
+	requirePanels(t, series+`
+		consumer_committed_records_total{node="a",consumer_group="incomplete"} 0
+		consumer_lag{node="a",consumer_group="incomplete"} 1
+		consumer_lag_omitted_records{node="a",consumer_group="incomplete"} 1
+		consumer_lag_seconds{node="a",consumer_group="incomplete"} 0`, want)
+}
+
 func TestFiguresAreUnknownWithoutTheirLeaders(t *testing.T) {
 	const series = `
 		up{node="a"} 1

@@ -11,16 +11,20 @@
 groups:
   - name: streamhouse-consumers
     rules:
-      # The series disappears briefly when the group's coordinator changes. last_over_time bridges the gap.
+      # The series disappears briefly when the group's coordinator changes. last_over_time bridges the gap. The
+      # coordinator exports the committed records of every group and topic that exists, even while their lag is unknown.
       - alert: ConsumerLagHigh
         expr: |
           max by (job, topic, partition, consumer_group) (last_over_time(streamhouse_consumer_lag[1m]) or streamhouse_consumer_lag) > 1000
           or
-          -1 * max by (job, topic, partition, consumer_group) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
-            and on (job) (
-              min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
-              or streamhouse_consumer_lag_omitted_series{unit="records",cause="unknown"} > 0
+          -1 * max by (job, topic, partition, consumer_group) (
+            ALERTS{alertname="ConsumerLagHigh",alertstate="firing"} and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            or
+            ALERTS{alertname="ConsumerLagHigh",alertstate="firing"} and on (job, topic, consumer_group) (
+              streamhouse_consumer_committed_records_total
+                and on (job, instance) streamhouse_consumer_lag_omitted_series{unit="records",cause="unknown"} > 0
             )
+          )
             unless on (job, topic, partition, consumer_group) streamhouse_consumer_lag
         for: 5m
         labels:
@@ -34,11 +38,14 @@ groups:
         expr: |
           max by (job, topic, consumer_group) (last_over_time(streamhouse_consumer_lag_seconds[1m]) or streamhouse_consumer_lag_seconds) > 300
           or
-          -1 * max by (job, topic, consumer_group) (ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"})
-            and on (job) (
-              min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
-              or streamhouse_consumer_lag_omitted_series{unit="seconds",cause="unknown"} > 0
+          -1 * max by (job, topic, consumer_group) (
+            ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"} and on (job) min_over_time(job:streamhouse_leaders_known:bool[1m]) == 0
+            or
+            ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"} and on (job, topic, consumer_group) (
+              streamhouse_consumer_committed_records_total
+                and on (job, instance) streamhouse_consumer_lag_omitted_series{unit="seconds",cause="unknown"} > 0
             )
+          )
             unless on (job, topic, consumer_group) streamhouse_consumer_lag_seconds
         for: 5m
         labels:

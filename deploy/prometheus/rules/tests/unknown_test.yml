@@ -98,6 +98,53 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
         exp_samples: []
 
+  - name: a group and a topic are deleted while the lag of another group is unknown
+    interval: 1m
+    input_series:
+      - series: 'up{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '1x10'
+      - series: 'streamhouse_shards{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '1x10'
+      - series: 'streamhouse_metadata_leader{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '1x10'
+      - series: 'streamhouse_shard_serving{job="streamhouse",instance="n1:8080",node="n1",shard="0"}'
+        values: '1x10'
+      - series: 'streamhouse_consumer_lag_omitted_series{job="streamhouse",instance="n1:8080",node="n1",unit="records",cause="unknown"}'
+        values: '1x10'
+      - series: 'streamhouse_consumer_lag_omitted_series{job="streamhouse",instance="n1:8080",node="n1",unit="seconds",cause="unknown"}'
+        values: '1x10'
+      - series: 'streamhouse_consumer_lag{job="streamhouse",instance="n1:8080",node="n1",topic="t",partition="0",consumer_group="unknown"}'
+        values: '2000x6 stale'
+      - series: 'streamhouse_consumer_lag_seconds{job="streamhouse",instance="n1:8080",node="n1",topic="t",partition="0",consumer_group="unknown"}'
+        values: '400x6 stale'
+      - series: 'streamhouse_consumer_committed_records_total{job="streamhouse",instance="n1:8080",node="n1",topic="t",consumer_group="unknown"}'
+        values: '0x10'
+      - series: 'streamhouse_consumer_lag{job="streamhouse",instance="n1:8080",node="n1",topic="t",partition="0",consumer_group="deleted"}'
+        values: '2000x6 stale'
+      - series: 'streamhouse_consumer_lag_seconds{job="streamhouse",instance="n1:8080",node="n1",topic="t",partition="0",consumer_group="deleted"}'
+        values: '400x6 stale'
+      - series: 'streamhouse_consumer_committed_records_total{job="streamhouse",instance="n1:8080",node="n1",topic="t",consumer_group="deleted"}'
+        values: '0x6 stale'
+      - series: 'streamhouse_consumer_lag{job="streamhouse",instance="n1:8080",node="n1",topic="deleted",partition="0",consumer_group="unknown"}'
+        values: '2000x6 stale'
+      - series: 'streamhouse_consumer_lag_seconds{job="streamhouse",instance="n1:8080",node="n1",topic="deleted",partition="0",consumer_group="unknown"}'
+        values: '400x6 stale'
+      - series: 'streamhouse_consumer_committed_records_total{job="streamhouse",instance="n1:8080",node="n1",topic="deleted",consumer_group="unknown"}'
+        values: '0x6 stale'
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count(ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
+        exp_samples: [{labels: '{}', value: 3}]
+      - eval_time: 10m
+        expr: count by (topic, consumer_group) (ALERTS{alertname="ConsumerLagHigh",alertstate="firing"})
+        exp_samples: [{labels: '{topic="t",consumer_group="unknown"}', value: 1}]
+      - eval_time: 6m
+        expr: count(ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"})
+        exp_samples: [{labels: '{}', value: 3}]
+      - eval_time: 10m
+        expr: count by (topic, consumer_group) (ALERTS{alertname="ConsumerLagSecondsHigh",alertstate="firing"})
+        exp_samples: [{labels: '{topic="t",consumer_group="unknown"}', value: 1}]
+
   - name: the coordinator cannot reach the partition's leader
     interval: 15s
     input_series:
@@ -113,6 +160,8 @@ tests:
         values: '2000x47 stale _x31 0x16'
       - series: 'streamhouse_consumer_lag_omitted_series{job="streamhouse",instance="n1:8080",node="n1",unit="records",cause="unknown"}'
         values: '0x47 1x31 0x16'
+      - series: 'streamhouse_consumer_committed_records_total{job="streamhouse",instance="n1:8080",node="n1",topic="t",consumer_group="g"}'
+        values: '0x96'
     promql_expr_test:
       - eval_time: 19m
         expr: sum(count_over_time(ALERTS{alertname="ConsumerLagHigh",alertstate="firing"}[470s]))
