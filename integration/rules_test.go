@@ -25,7 +25,7 @@ const runbookBaseURL = "https://github.com/streamhouse/streamhouse/blob/main/doc
 // rule is a recording or alerting rule as written in a rule file.
 type rule struct {
 	Record      string            `yaml:"record,omitempty"`
-	Alert       string            `yaml:"alert"`
+	Alert       string            `yaml:"alert,omitempty"`
 	Expr        string            `yaml:"expr"`
 	For         string            `yaml:"for,omitempty"`
 	Labels      map[string]string `yaml:"labels"`
@@ -104,7 +104,7 @@ func TestRulesPassPromtool(t *testing.T) {
 	requireTool(t, "promtool", "check", "config", deployPath(t, "prometheus", "prometheus.yml"))
 	requireTool(t, "promtool", append([]string{"check", "rules"}, rules...)...)
 	for _, path := range tests {
-		requireTool(t, "promtool", "test", "rules", withObservedAlerts(t, path))
+		t.Run(filepath.Base(path), func(t *testing.T) { runRuleTests(t, path) })
 	}
 	requireTool(t, "amtool", "check-config", deployPath(t, "alertmanager", "alertmanager.yml"))
 
@@ -114,27 +114,85 @@ func TestRulesPassPromtool(t *testing.T) {
 	}
 }
 
-// withObservedAlerts returns a promtool test that loads only the alerts that it can observe. promtool evaluates every rule at
-// every step, which takes minutes for all tests. No rule depends on another alert, so the results are
-// the same.
-func withObservedAlerts(t *testing.T, path string) string {
+// runRuleTests runs each test of a promtool file with only the rules that it can observe. promtool evaluates every rule
+// at every step, which takes minutes for all tests.
+func runRuleTests(t *testing.T, path string) {
 	t.Helper()
-	test, err := os.ReadFile(path)
-	require.NoError(t, err)
-	if bytes.Count(test, []byte("ALERTS")) != bytes.Count(test, []byte(`ALERTS{alertname="`)) {
-		return path // It selects alerts without naming them.
+	var recording, alerts ruleFile
+	decodeStrictly(t, deployPath(t, "prometheus", "rules", "recording.yml"), &recording)
+	decodeStrictly(t, deployPath(t, "prometheus", "rules", "alerts.yml"), &alerts)
+	all := ruleFile{Groups: slices.Concat(recording.Groups, alerts.Groups)}
+	var f struct {
+		RuleFiles []string         `yaml:"rule_files"`
+		Interval  string           `yaml:"evaluation_interval"`
+		Tests     []map[string]any `yaml:"tests"`
 	}
+	decodeStrictly(t, path, &f)
+	require.NotEmpty(t, f.Tests, path)
 	dir := t.TempDir()
-	require.NoError(t, os.CopyFS(dir, os.DirFS(deployPath(t, "prometheus", "rules"))))
-	var f ruleFile
-	decodeStrictly(t, filepath.Join(dir, "alerts.yml"), &f)
-	for i, g := range f.Groups {
-		f.Groups[i].Rules = slices.DeleteFunc(g.Rules, func(r rule) bool { return !bytes.Contains(test, []byte(r.Alert)) })
+	write := func(name string, content any) string {
+		data, err := yaml.Marshal(content)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
+		return string(data)
 	}
-	alerts, err := yaml.Marshal(f)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), alerts, 0o600))
-	return filepath.Join(dir, "tests", filepath.Base(path))
+	for _, test := range f.Tests {
+		single := f
+		single.RuleFiles, single.Tests = []string{"rules.yml"}, []map[string]any{test}
+		write("rules.yml", observedRules(all, write("test.yml", single)))
+		out, err := runTool(t, nil, "promtool", "test", "rules", filepath.Join(dir, "test.yml"))
+		require.NoError(t, err, "%s: %s\n%s", filepath.Base(path), test["name"], out)
+	}
+}
+
+// alertSelector matches a selector of alerts, and captures the name or the pattern if it starts with one.
+var alertSelector = regexp.MustCompile(`ALERTS(?:\{alertname=~?"([^"]+)")?`)
+
+// observedRules returns the rules that a test names or selects, and the rules that those use.
+func observedRules(all ruleFile, test string) ruleFile {
+	var selectors []*regexp.Regexp
+	for _, m := range alertSelector.FindAllStringSubmatch(test, -1) {
+		selectors = append(selectors, regexp.MustCompile(m[1])) // Without a name, it matches every alert.
+	}
+	observed := make(map[string]bool)
+	for text, grown := test, true; grown; {
+		grown = false
+		for _, g := range all.Groups {
+			for _, r := range g.Rules {
+				name := r.Record + r.Alert
+				selected := r.Alert != "" && slices.ContainsFunc(selectors, func(s *regexp.Regexp) bool { return s.MatchString(name) })
+				if !observed[name] && (selected || strings.Contains(text, name)) {
+					observed[name], grown = true, true
+					text += r.Expr + r.Annotations["summary"] + r.Annotations["description"] // An annotation can run a query.
+				}
+			}
+		}
+	}
+	out := ruleFile{Groups: slices.Clone(all.Groups)}
+	for i, g := range out.Groups {
+		out.Groups[i].Rules = slices.DeleteFunc(slices.Clone(g.Rules), func(r rule) bool { return !observed[r.Record+r.Alert] })
+	}
+	return out
+}
+
+// A test that expects no alert would pass if the alert were not loaded.
+func TestObservedRulesAreLoaded(t *testing.T) {
+	t.Parallel()
+	var all ruleFile
+	require.NoError(t, yaml.Unmarshal([]byte(`groups: [{rules: [
+		{record: "job:a", expr: up}, {record: "job:b", expr: "job:a"}, {alert: NodeDown, expr: "job:b"}, {alert: QueueFull, expr: up}]}]`), &all))
+	for test, want := range map[string][]string{
+		`job:b`:                           {"job:a", "job:b"},
+		`alertname: NodeDown`:             {"job:a", "job:b", "NodeDown"},
+		`ALERTS{alertname=~"Queue.*"}`:    {"QueueFull"},
+		`ALERTS{alertstate="firing"}[1m]`: {"job:a", "job:b", "NodeDown", "QueueFull"},
+	} {
+		var loaded []string
+		for _, r := range observedRules(all, test).Groups[0].Rules {
+			loaded = append(loaded, r.Record+r.Alert)
+		}
+		require.Equal(t, want, loaded, test)
+	}
 }
 
 // alertname matches an alert's name in an expression or in labels.
