@@ -37,6 +37,7 @@ func (r *Replica) watchElections() {
 			e.leaderChanged(data.LeaderID, o.Raft.CurrentTerm(), o.Raft.LastContact())
 			if data.LeaderID != "" {
 				r.abstainUntil.Store(nil) // The next election may need this replica.
+				r.abstainIfUnfitUntil.Store(nil)
 			}
 		case raft.RaftState:
 			r.stateChanged(data, o.Raft.CurrentTerm())

@@ -30,7 +30,9 @@ type Replica struct {
 	heartbeats   *heartbeatGate
 	elections    electionRecorder
 	vitals       vitals
-	abstainUntil atomic.Pointer[time.Time] // see StepDown
+
+	abstainUntil        atomic.Pointer[time.Time] // see StepDown
+	abstainIfUnfitUntil atomic.Pointer[time.Time] // see leadershipLost
 
 	configuration     atomic.Pointer[configuration] // the newest committed configuration; nil until one is known
 	applied           atomic.Uint64                 // index of the last command that the FSM has applied; see AppliedIndex

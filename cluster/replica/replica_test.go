@@ -138,8 +138,17 @@ type group struct {
 	lease, commit time.Duration
 	// hanging gives each member a hangingDisk.
 	hanging bool
-	// fitness is what every node announces.
+	// fitness is what every node announces, except for the faults of the one that unfit names.
 	fitness fitness.State
+	unfit   atomic.Value
+}
+
+func (g *group) fitnessOf(nodeID string) fitness.State {
+	s := g.fitness
+	if g.unfit.Load() == nodeID {
+		s.Faults = fitness.Of(fitness.Network)
+	}
+	return s
 }
 
 // newStableGroup returns an empty group. Its members open no sockets, so they can run on the virtual clock. On the real
@@ -189,7 +198,7 @@ func (m *member) start() error {
 		Transport: tr, Timeouts: Timeouts{m.group.heartbeat, m.group.heartbeat, cmp.Or(m.group.lease, m.group.heartbeat), cmp.Or(m.group.commit, 50*time.Millisecond)},
 		Fatal: func(err error) { m.t.Errorf("fatal: %v", err) }, RetainBytes: m.group.retainBytes, Disk: m.disk,
 		Reopen:         func(error) { m.reopenRequested.Store(true) },
-		Fitness:        func(string) fitness.State { return m.group.fitness },
+		Fitness:        m.group.fitnessOf,
 		VerifySnapshot: func(r io.Reader) error { return (&listFSM{unreadable: m.unreadable}).Restore(io.NopCloser(r)) },
 		// Open reads the unused part of a segment too.
 		SegmentBytes: 1 << 20,

@@ -46,11 +46,7 @@ func (r *Replica) StepDown(ctx context.Context) error {
 // cannotElect reports whether a voter is dead, or stuck like this leader. A voter that only this leader cannot reach can
 // still elect another one.
 func (r *Replica) cannotElect(s raft.Server) bool {
-	var state fitness.State
-	if r.cfg.Fitness != nil {
-		state = r.cfg.Fitness(nodeOf(s.ID))
-	}
-	stall := r.stalledFor()
+	state, stall := r.fitnessOf(s.ID), r.stalledFor()
 	alive := r.follows(s) || state.Known && stall >= unreachableVoterStall
 	return !alive || state.SharesStall(stall)
 }
@@ -70,21 +66,34 @@ func (r *Replica) yieldTo(ctx context.Context, s raft.Server) error {
 	return r.sendTimeoutNow(ctx, s, deliveryTimeouts*r.cfg.Timeouts.Election)
 }
 
-// abstainIfRecovering is called when this replica has lost its leadership. After a brief outage, it would usually win the
-// election, and lose it again with the next outage. A node that has already had a fault therefore abstains, provided that
-// the others have a quorum.
-func (r *Replica) abstainIfRecovering() {
+// leadershipLost is called when this replica has lost a leadership that it did not transfer. After a brief outage, it would
+// usually win the election, and lose it again with the next outage. It therefore abstains if its node has already had a
+// fault, or as soon as it is found to have one, provided that the others have a quorum.
+func (r *Replica) leadershipLost() {
 	others, err := r.otherVoters()
-	if err != nil || r.cfg.Fitness == nil || r.cfg.Fitness(nodeOf(raft.ServerID(r.cfg.ID))).Fit() {
+	if err != nil {
 		return
 	}
 	_, ok := quorumWithout(others, func(s raft.Server) bool {
-		state := r.cfg.Fitness(nodeOf(s.ID))
+		state := r.fitnessOf(s.ID)
 		return !state.Known || !state.Fit()
 	})
-	if ok {
+	if !ok {
+		return
+	}
+	if r.fitnessOf(raft.ServerID(r.cfg.ID)).Fit() {
+		r.abstainIfUnfitUntil.Store(r.abstentionEnd())
+	} else {
 		r.abstain()
 	}
+}
+
+// fitnessOf returns what a replica's node has announced.
+func (r *Replica) fitnessOf(id raft.ServerID) fitness.State {
+	if r.cfg.Fitness == nil {
+		return fitness.State{}
+	}
+	return r.cfg.Fitness(nodeOf(id))
 }
 
 // quorumWithout removes the excluded voters from others, and reports whether the rest is a quorum without this replica.
@@ -94,14 +103,21 @@ func quorumWithout(others []raft.Server, excluded func(raft.Server) bool) (rest 
 	return rest, len(rest) > voters/2
 }
 
-func (r *Replica) abstain() {
-	r.abstainUntil.Store(new(time.Now().Add(abstainTimeouts * r.cfg.Timeouts.Election)))
+func (r *Replica) abstain() { r.abstainUntil.Store(r.abstentionEnd()) }
+
+func (r *Replica) abstentionEnd() *time.Time {
+	return new(time.Now().Add(abstainTimeouts * r.cfg.Timeouts.Election))
+}
+
+func (r *Replica) abstains() bool {
+	lasts := func(until *time.Time) bool { return until != nil && time.Now().Before(*until) }
+	return lasts(r.abstainUntil.Load()) || lasts(r.abstainIfUnfitUntil.Load()) && r.fitnessOf(raft.ServerID(r.cfg.ID)).Faults != 0
 }
 
 // RequestPreVote implements raft.WithPreVote. A replica that has stepped down has the longest log, and would win again if
 // the first election fails. For a while, its requests therefore count as rejected.
 func (t alignedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if until := t.replica.abstainUntil.Load(); until != nil && time.Now().Before(*until) {
+	if t.replica.abstains() {
 		*resp = raft.RequestPreVoteResponse{}
 		return nil
 	}

@@ -146,6 +146,32 @@ func TestIdleLeaderStaysAndTransferIsNoLoss(t *testing.T) {
 	})
 }
 
+// The others abstain here, so that only the former leader could win.
+func TestFormerLeaderAbstainsOnceItIsFoundUnfit(t *testing.T) {
+	t.Parallel()
+	for _, unfit := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newStableGroup(1 << 20)
+			g.fitness, g.network = fitness.State{Known: true}, newProxyNetwork(t, g)
+			members := g.grow(t, 3, WAL)
+			apply(t, members, "a")
+			old := leader(t, members)
+			for _, m := range without(members, old) {
+				m.replica.abstainUntil.Store(new(time.Now().Add(time.Hour)))
+			}
+			g.network.isolate(old)
+			require.Eventually(t, func() bool { return !old.replica.IsLeader() }, waitFor, 10*time.Millisecond)
+			if unfit {
+				g.unfit.Store(old.node())
+			}
+			g.network.heal(old)
+			advanceClock((abstainTimeouts - 1) * g.heartbeat)
+			require.Equal(t, !unfit, old.replica.IsLeader())
+			apply(t, members, "b")
+		})
+	}
+}
+
 func TestAbstainingReplicaCampaignsLater(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -49,7 +49,7 @@ func (r *Replica) stateChanged(state raft.RaftState, term uint64) {
 	defer v.mu.Unlock()
 	if v.led != 0 && state != raft.Shutdown && !r.transferredIn(v.led) {
 		v.sample.LostLeadership = true
-		r.abstainIfRecovering()
+		r.leadershipLost()
 	}
 	if v.led = 0; state == raft.Leader {
 		v.led = term
