@@ -44,8 +44,11 @@ func NewPowerDisk(tb testing.TB, bytes int64) *PowerDisk {
 	return d
 }
 
+// attach mounts the image through a new loop device. If any process has created a mount namespace in the meantime, the file
+// system that Cut has shut down lives on in it, and mount's own loop option would return that one.
 func (d *PowerDisk) attach() error {
-	return command("mount", "-t", "xfs", "-o", "loop", d.image, d.mount)
+	const script = `dev=$(losetup --find --show "$1") || exit; mount -t xfs -o nouuid "$dev" "$2"; status=$?; losetup --detach "$dev"; exit $status`
+	return command("sh", "-c", script, "sh", d.image, d.mount) // The device is released with its last mount.
 }
 
 func (d *PowerDisk) detach() error { return command("umount", d.mount) }
