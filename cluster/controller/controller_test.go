@@ -95,7 +95,10 @@ func (f *fakeCluster) IsLeader() bool {
 func (f *fakeCluster) Fitness(nodeID string) fitness.State {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.sim.fitness[nodeID]
+	if state, ok := f.sim.fitness[nodeID]; ok {
+		return state
+	}
+	return fitness.State{Known: true}
 }
 
 func (f *fakeCluster) IncarnationAlive(nodeID, incarnation string) bool {
@@ -352,6 +355,26 @@ func TestUndesiredLeaderIsRemoved(t *testing.T) {
 		advance(time.Minute)
 		f.check(func(s *sim) { s.requireReplicated(3) })
 	})
+}
+
+// Below the feature level, a node that announces no fitness may run an older release, which never will.
+func TestStartingNodeGetsNoLeadersUntilItAnnouncesItsFitness(t *testing.T) {
+	for level, want := range map[uint32]int{fsm.FeatureLevelCordons - 1: 2, fsm.FeatureLevelCordons: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSim(t, 6)
+			s.level, s.fitness = level, map[string]fitness.State{"n3": {}}
+			s.join("n1")
+			f := newFakeCluster(s)
+			startController(t, f, nil)
+			advance(time.Second)
+			f.update(func(s *sim) { s.join("n2"); s.join("n3") })
+			advance(time.Minute)
+			f.check(func(s *sim) { require.Equal(t, want, s.leaderCounts()["n3"], "level %d", level) })
+			f.update(func(s *sim) { clear(s.fitness) })
+			advance(time.Minute)
+			f.check(func(s *sim) { require.Equal(t, 2, s.leaderCounts()["n3"]) })
+		})
+	}
 }
 
 // Leadership is not transferred to a lagging replica, which Raft would have to wait for.

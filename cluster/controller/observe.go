@@ -123,6 +123,16 @@ func (ob *observer) observe(ctx context.Context, view *fsm.View) *Observation {
 	return o
 }
 
+// fitnessOf returns what a live node has announced. Once all nodes assess themselves, one that announces nothing is still
+// starting, and may be about to report that it keeps crashing.
+func (ob *observer) fitnessOf(view *fsm.View, nodeID string) fitness.State {
+	state := ob.cfg.Gossip.Fitness(nodeID)
+	if !state.Known && view.FeatureLevel() >= fsm.FeatureLevelCordons {
+		state.Phase = fitness.Waiting
+	}
+	return state
+}
+
 func (ob *observer) observeNodes(view *fsm.View, o *Observation) {
 	var states []nodeLiveness
 	for _, n := range view.Nodes() {
@@ -133,7 +143,7 @@ func (ob *observer) observeNodes(view *fsm.View, o *Observation) {
 	for s, since := range ob.nodes {
 		if s.alive {
 			o.Alive[s.nodeID], o.AliveFor[s.nodeID] = true, time.Since(since)
-			o.Fitness[s.nodeID] = ob.cfg.Gossip.Fitness(s.nodeID)
+			o.Fitness[s.nodeID] = ob.fitnessOf(view, s.nodeID)
 		} else {
 			o.DeadFor[s.nodeID] = time.Since(since)
 		}
