@@ -56,8 +56,8 @@ func (r *Replica) follows(s raft.Server) bool {
 	return time.Since(r.transport.FollowedAt(s.ID)) <= 2*r.cfg.Timeouts.Heartbeat
 }
 
-// yieldTo tells a voter to start an election. The request has no term, so it would depose a successor that an earlier
-// request has brought about. yieldTo therefore gives each request time to arrive, and skips a voter that has moved on.
+// yieldTo tells a voter to start an election. The request has no term, so it would depose the winner of an earlier
+// one. yieldTo therefore gives each request time to arrive, and skips a voter that no longer follows this leader.
 func (r *Replica) yieldTo(ctx context.Context, s raft.Server) error {
 	if !r.follows(s) {
 		return fmt.Errorf("%s: replica %s does not follow this leader: %w", r.cfg.Group, s.ID, ErrNoSuccessor)

@@ -150,7 +150,7 @@ func (p *pipeline) receive() {
 	}
 }
 
-// resize adapts the size of the requests to the response time of the last one. The commit index advances only with whole
+// resize adapts the size of the requests to the response time of the last one. The commit index advances only with complete
 // requests, so large ones on a narrow link would make a busy leader look stalled.
 func (p *pipeline) resize(c *appendCall) {
 	limit := backlogBytes

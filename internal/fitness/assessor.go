@@ -131,7 +131,7 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 			a.recovery.prolong(now)
 		}
 	}
-	if a.recovery.resume(now, a.crashes, peers) {
+	if a.recovery.resume(a.crashes, peers) {
 		a.crashes = nil
 	}
 	a.recovery.update(now, setbacks, peers, &state)

@@ -206,10 +206,10 @@ func TestWaitGrowsWithEachCrash(t *testing.T) {
 	m := newModel()
 	history := m.crash(nil, 0)
 	require.True(t, m.states[0].Fit(), "one crash does not predict another")
-	for i, want := range []time.Duration{time.Minute, 8 * time.Minute, 16 * time.Minute} {
+	for i, want := range []time.Duration{time.Minute, 8 * time.Minute, 16 * time.Minute, 16 * time.Minute, 16 * time.Minute} {
 		history = m.crash(history, 0)
 		require.Equal(t, State{Known: true, Phase: Waiting, RecoversFrom: Of(Crashed), Relapses: uint8(i + 1)}, m.states[0])
-		require.Equal(t, want, m.until(t, OnTrial))
+		require.Equal(t, want-Tick, m.until(t, OnTrial))
 	}
 	m.run(int(forgetAfter/Tick), healthy)
 	m.crash(history, 0)

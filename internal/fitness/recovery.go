@@ -38,21 +38,26 @@ func (r *recovery) prolong(now time.Time) {
 	}
 }
 
-// resume starts the recovery of a node that keeps crashing, and reports whether it did. Only the crashes that a peer has
-// outlived count, so that a power cut of the whole cluster blames no node. A single crash causes no wait, because it does
-// not predict another one.
-func (r *recovery) resume(now time.Time, crashes []time.Time, peers []Peer) bool {
-	own := 0
+// resume continues the recovery of a node that keeps crashing, and reports whether it did. A crash counts only if a peer has
+// been running since well before the restart, so that repeated power cuts of the whole cluster blame no node. A single
+// crash causes no wait, because it does not predict another one.
+func (r *recovery) resume(crashes []time.Time, peers []Peer) bool {
+	var past recovery
 	for _, at := range crashes {
-		outlived := slices.ContainsFunc(peers, func(p Peer) bool { return p.Started.Before(at.Add(-StalledAfter)) })
-		if outlived && now.Sub(at) < forgetAfter {
-			own++
+		if !slices.ContainsFunc(peers, func(p Peer) bool { return p.Started.Before(at.Add(-StalledAfter)) }) {
+			continue
 		}
+		if at.Sub(past.waitUntil()) >= forgetAfter {
+			past = recovery{from: Of(Crashed)}
+		} else if past.relapses < math.MaxUint8 {
+			past.relapses++
+		}
+		past.lastFault = at
 	}
-	if own < 2 {
+	if past.relapses == 0 {
 		return false
 	}
-	*r = recovery{from: Of(Crashed), relapses: uint8(min(own-1, math.MaxUint8)), lastFault: now}
+	*r = past
 	return true
 }
 
