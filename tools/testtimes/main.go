@@ -62,6 +62,8 @@ func convert(events io.Reader, out, times io.Writer, verbose bool) error {
 	held := make(map[string][]event)
 	// The duration of a test excludes its parallel subtests, so a test counts as long as its slowest part.
 	slowest := make(map[string]float64)
+	// The panic of a timeout can be attributed to a test that has just passed.
+	panicked := make(map[string]bool)
 	lines := bufio.NewScanner(events)
 	lines.Buffer(nil, 1<<30)
 	for lines.Scan() {
@@ -78,6 +80,7 @@ func convert(events io.Reader, out, times io.Writer, verbose bool) error {
 			_, _ = io.WriteString(out, e.Output)
 		case e.Output != "" && e.Output != "PASS\n":
 			e.Test = test
+			panicked[name] = panicked[name] || strings.HasPrefix(e.Output, "panic: ")
 			held[e.Package] = append(held[e.Package], e)
 		case ended && test == "":
 			for _, h := range held[e.Package] {
@@ -85,7 +88,7 @@ func convert(events io.Reader, out, times io.Writer, verbose bool) error {
 			}
 			delete(held, e.Package)
 		case ended && !isSubtest:
-			if e.Action != "fail" {
+			if e.Action != "fail" && !panicked[name] {
 				held[e.Package] = slices.DeleteFunc(held[e.Package], func(h event) bool { return h.Test == test })
 			}
 			if _, err := fmt.Fprintf(times, "%.2f %s\n", slowest[name], name); err != nil {

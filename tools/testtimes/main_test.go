@@ -27,6 +27,17 @@ func TestOnlyTheOutputOfPassingTestsIsOmitted(t *testing.T) {
 	require.Equal(t, "1.50 p TestPasses\n2.25 p TestFails\n", times.String())
 }
 
+func TestPanicOfPassedTestIsKept(t *testing.T) {
+	const events = `{"Action":"output","Package":"p","Test":"TestPasses","Output":"panic: test timed out\n"}
+{"Action":"output","Package":"p","Test":"TestPasses","Output":"goroutine 1\n"}
+{"Action":"pass","Package":"p","Test":"TestPasses"}
+{"Action":"fail","Package":"p"}
+`
+	var out, times strings.Builder
+	require.NoError(t, convert(strings.NewReader(events), &out, &times, false))
+	require.Equal(t, "panic: test timed out\ngoroutine 1\n", out.String())
+}
+
 func TestVerboseOutputIsComplete(t *testing.T) {
 	var out, times strings.Builder
 	require.NoError(t, convert(strings.NewReader(events), &out, &times, true))
