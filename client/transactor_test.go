@@ -226,6 +226,9 @@ func TestTransactorsCopyOnceWhileMembersComeAndGo(t *testing.T) {
 				}
 				if ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
 					errs[i] = err
+				} else {
+					// A canceled join can arrive after its member has left. A real node would expire that session.
+					p.cluster.Expire("g")
 				}
 				cancel()
 				errs[i] = errors.Join(errs[i], tr.Close(t.Context()))
