@@ -215,7 +215,7 @@ func (f *fixture) stats(id uint64) share.Stats {
 	f.t.Helper()
 	synctest.Wait()
 	p, _ := f.Meta.View().Partition(id)
-	stats, err := f.Shards[p.Shard].Queues().Stats(f.t.Context(), share.Key{Group: "q", PartitionID: id})
+	stats, err := f.Shards[p.Shard].Queues().Stats(f.t.Context(), share.Key{Group: "q", PartitionID: id}, 0)
 	require.NoError(f.t, err)
 	return stats
 }

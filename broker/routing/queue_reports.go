@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -34,13 +35,27 @@ type queueReport struct {
 // QueuePartitions describes share partitions of view, in the order of the keys. Those whose leaders do not respond in time
 // are marked as unavailable, and have their saved start offsets and drops.
 func (r *Router) QueuePartitions(ctx context.Context, view *fsm.View, keys []share.Key) []*streamhousev1.QueuePartition {
+	return r.queuePartitions(ctx, view, keys, make([]int64, len(keys)))
+}
+
+// QueuePartitionsForReset is like QueuePartitions, for the restarts of a command. The drops that a leader reports include
+// what the restart would add.
+func (r *Router) QueuePartitionsForReset(ctx context.Context, view *fsm.View, c *metav1.ChangeShareGroup) []*streamhousev1.QueuePartition {
+	keys, offsets := make([]share.Key, len(c.GetRestart())), make([]int64, len(c.GetRestart()))
+	for i, o := range c.GetRestart() {
+		keys[i], offsets[i] = share.Key{Group: c.GetGroup(), PartitionID: o.GetPartitionId()}, o.GetOffset()
+	}
+	return r.queuePartitions(ctx, view, keys, offsets)
+}
+
+func (r *Router) queuePartitions(ctx context.Context, view *fsm.View, keys []share.Key, resetOffsets []int64) []*streamhousev1.QueuePartition {
 	ctx, cancel := context.WithTimeout(ctx, QueueReportTimeout)
 	defer cancel()
 	reports := make([]*queueReport, len(keys))
 	for i, key := range keys {
 		start, _ := view.ShareStart(key.Group, key.PartitionID)
 		reports[i] = &queueReport{
-			key: &nodev1.QueuePartitionKey{Group: key.Group, PartitionId: key.PartitionID, Generation: start.Generation},
+			key: &nodev1.QueuePartitionKey{Group: key.Group, PartitionId: key.PartitionID, Generation: start.Generation, ResetOffset: resetOffsets[i]},
 			result: &streamhousev1.QueuePartition{
 				Unavailable: true, StartOffset: start.Offset, Dropped: queueDrops(start.Drops), UnusableDueTimes: start.Drops.UnusableDueTimes,
 			},
@@ -135,7 +150,7 @@ func (s *service) GetQueuePartitions(ctx context.Context, req *nodev1.GetQueuePa
 	eg.SetLimit(reportConcurrency)
 	for i, key := range req.GetKeys() {
 		eg.Go(func() error {
-			st, err := leader.Stats(ctx, share.Key{Group: key.GetGroup(), PartitionID: key.GetPartitionId()})
+			st, err := leader.Stats(ctx, share.Key{Group: key.GetGroup(), PartitionID: key.GetPartitionId()}, key.GetResetOffset())
 			res.Partitions[i] = &streamhousev1.QueuePartition{
 				Unavailable: err != nil, StartOffset: st.StartOffset, EndOffset: st.EndOffset, OldestDueAgeMs: st.OldestDueAge.Milliseconds(),
 				Counts: &streamhousev1.QueueCounts{Ready: st.Ready, Locked: st.Locked, Delayed: st.Delayed, Blocked: st.Blocked, Dead: st.Dead},

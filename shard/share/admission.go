@@ -2,7 +2,6 @@ package share
 
 import (
 	"math"
-	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -21,7 +20,7 @@ type admission struct {
 	// inherited has the offsets that an earlier generation has settled.
 	inherited offsetset.Set
 	manifest  *fsm.Partition
-	// compactedFrom is the offset from which a missing record counts as dropped by compaction.
+	// compactedFrom is the result of compactedFromLocked.
 	compactedFrom int64
 	// capacity is how many more records may be admitted. The admission also ends with the batch in which it has found
 	// wanted due records. If wanted is 0, it ends before the first due record.
@@ -58,15 +57,19 @@ func (q *queue) rulesLocked() admissionRules {
 func (q *queue) admissibleLocked() bool { return q.draft.next < q.end && q.capacityLocked() > 0 }
 
 func (q *queue) newAdmissionLocked(wanted int) *admission {
-	a := &admission{
+	return &admission{
 		admissionRules: q.rulesLocked(), from: q.draft.next, to: q.draft.next, nowMs: q.now.UnixMilli(),
-		inherited: q.inherited.From(q.draft.next), compactedFrom: math.MaxInt64, capacity: q.capacityLocked(), wanted: wanted,
+		inherited: q.inherited.From(q.draft.next), compactedFrom: q.compactedFromLocked(), capacity: q.capacityLocked(), wanted: wanted,
 		manifest: q.manifest,
 	}
+}
+
+// compactedFromLocked returns the offset from which a missing record counts as dropped by compaction, or math.MaxInt64.
+func (q *queue) compactedFromLocked() int64 {
 	if p := q.manifest; p != nil && q.accounts() && (q.topic.Compacted || p.CompactedEnd > 0) {
-		a.compactedFrom = max(q.saved.CompactedEnd, q.view.MirroredEnd(p)) // A mirror also omits aborted records.
+		return max(q.saved.CompactedEnd, q.view.MirroredEnd(p)) // A mirror also omits aborted records.
 	}
-	return a
+	return math.MaxInt64
 }
 
 // admitLocked queues the step of an admission, unless another one has overtaken it, or a redrive has revived a record that
@@ -189,14 +192,14 @@ func (a *admission) addRecord(r *record.Record, s status, redriven bool) {
 }
 
 func (a *admission) isForAnotherQueue(r *record.Record) bool {
-	name, ok := lastHeader(r, RedriveHeader)
+	name, ok := r.LastHeader(RedriveHeader)
 	return ok && string(name) != a.group
 }
 
 // schedule applies the due time of a record to its status. The record is scheduled even if that time has passed, so that
 // retention treats it alike whether it is read before or after it. A redrive overrules a malformed due time.
 func (a *admission) schedule(r *record.Record, s status, redriven bool) (_ status, usable bool) {
-	value, ok := lastHeader(r, DeliverAtHeader)
+	value, ok := r.LastHeader(DeliverAtHeader)
 	if !ok {
 		return s, true
 	}
@@ -242,13 +245,4 @@ func (a *admission) add(all chunk, s status) bool {
 		a.spans = append(a.spans, &metav1.ShareSpan{Page: c.page, Mask: c.mask, State: s.state, DueMs: s.dueMs})
 	}
 	return !a.stopped
-}
-
-func lastHeader(r *record.Record, key string) (value []byte, ok bool) {
-	for _, h := range slices.Backward(r.Headers) {
-		if h.Key == key {
-			return h.Value, true
-		}
-	}
-	return nil, false
 }

@@ -468,7 +468,7 @@ func (f *fixture) requeue(offsets ...int64) Requeued {
 }
 
 func (f *fixture) stats() Stats {
-	s, err := f.leader.Stats(f.tb.Context(), f.key)
+	s, err := f.leader.Stats(f.tb.Context(), f.key, 0)
 	require.NoError(f.tb, err)
 	return s
 }

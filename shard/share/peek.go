@@ -22,7 +22,7 @@ func (t *term) runPeeks(ctx context.Context) {
 	for visited := 0; pause.For(ctx, tickAfter(visited)) == nil; {
 		queues, failed := t.all(), false
 		for _, q := range queues {
-			failed = !q.peekWithin(ctx, taskTimeout, surveyReadsPerTick) || failed
+			failed = !q.peekWithin(ctx, taskTimeout) || failed
 		}
 		t.peeksFail.Store(failed)
 		visited = len(queues)
@@ -31,7 +31,7 @@ func (t *term) runPeeks(ctx context.Context) {
 
 // peekWithin finds the head of the share partition and extends its survey, and reports whether it ended in time. Other errors
 // only leave the statistics as they were, and the next fetch reports them.
-func (q *queue) peekWithin(ctx context.Context, timeout time.Duration, surveyReads int) bool {
+func (q *queue) peekWithin(ctx context.Context, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for i := 0; i < maxPeekReads && ctx.Err() == nil; i++ {
@@ -39,7 +39,7 @@ func (q *queue) peekWithin(ctx context.Context, timeout time.Duration, surveyRea
 			break
 		}
 	}
-	for i := 0; i < surveyReads && ctx.Err() == nil; i++ {
+	for i := 0; i < surveyReadsPerTick && ctx.Err() == nil; i++ {
 		if done, err := q.extendSurvey(ctx); done || err != nil {
 			break
 		}

@@ -19,9 +19,15 @@ func (c *Counts) add(other Counts) {
 	c.Dead += other.Dead
 }
 
-// Stats describes a share partition, even if nobody has consumed it yet.
-func (l *Leader) Stats(ctx context.Context, key Key) (stats Stats, err error) {
-	err = l.inspect(ctx, key, func(q *queue) { stats = q.statsLocked() })
+// Stats describes a share partition, even if nobody has consumed it yet. The drops include what a reset to resetOffset would
+// add, which is nothing for 0. Both come from one observation, so that no record is counted twice or not at all.
+func (l *Leader) Stats(ctx context.Context, key Key, resetOffset int64) (stats Stats, err error) {
+	err = l.inspect(ctx, key, func(q *queue) {
+		stats = q.statsLocked()
+		if d, passed := &stats.Drops, q.passedLocked(resetOffset); passed.Total() > 0 {
+			d.Skipped, d.Compacted, d.LastMs = d.Skipped+passed.Skipped, d.Compacted+passed.Compacted, q.now.UnixMilli()
+		}
+	})
 	return stats, err
 }
 
@@ -31,7 +37,7 @@ func (l *Leader) inspect(ctx context.Context, key Key, f func(*queue)) error {
 	if err != nil {
 		return err
 	}
-	if !q.term.peeksFail.Load() && !q.peekWithin(ctx, statsPeekTimeout, surveyReadsPerTick) {
+	if !q.term.peeksFail.Load() && !q.peekWithin(ctx, statsPeekTimeout) {
 		q.term.peeksFail.Store(true)
 	}
 	var last *commit

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/groupconfig"
 	"github.com/streamhouse/streamhouse/storage/record"
 )
@@ -60,5 +61,21 @@ func TestRecordsBehindAnOpenTransactionAreCounted(t *testing.T) {
 		f.set(func() { f.undecided = 501 })
 		require.Equal(t, Counts{Ready: 2, Blocked: 501}, f.stats().Counts)
 		require.EqualValues(t, 501, f.stats().BehindTransaction)
+	})
+}
+
+func TestResetCountsTheUnreadRecordsThatCompactionHasRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, groupconfig.Ordering, "key")
+		f.configureTopic(fsm.ConfigCleanupPolicy, "compact")
+		f.produce(keyed("ab")...)
+		f.settle(f.receive("0-1"), Accept, 1)
+		f.produce(keyed("cdeded")...)
+		f.compact(3, 4, 5)
+		for offset, want := range map[int64][2]int64{0: {0, 0}, 2: {1, 0}, 5: {2, 2}, 8: {4, 3}} {
+			s, err := f.leader.Stats(t.Context(), f.key, offset)
+			require.NoError(t, err)
+			require.Equal(t, want, [2]int64{s.Drops.Skipped, s.Drops.Compacted}, "offset %d", offset)
+		}
 	})
 }

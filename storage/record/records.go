@@ -3,6 +3,7 @@ package record
 import (
 	"iter"
 	"math"
+	"slices"
 )
 
 // Header is a key-value pair that is attached to a record. A nil value is null.
@@ -16,6 +17,16 @@ type Record struct {
 	Offset, TimestampMs int64
 	Key, Value          []byte
 	Headers             []Header
+}
+
+// LastHeader returns the value of the last header with a key. As in Kafka, a later header overrides an earlier one.
+func (r *Record) LastHeader(key string) (value []byte, ok bool) {
+	for _, h := range slices.Backward(r.Headers) {
+		if h.Key == key {
+			return h.Value, true
+		}
+	}
+	return nil, false
 }
 
 // recordView is a record that is read in place.

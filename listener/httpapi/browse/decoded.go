@@ -3,7 +3,6 @@ package browse
 import (
 	"bytes"
 	"context"
-	"slices"
 
 	"github.com/streamhouse/streamhouse/broker/registry"
 	"github.com/streamhouse/streamhouse/schema"
@@ -18,7 +17,8 @@ func (s *scope) decodeKey(ctx context.Context, r *record.Record) *registry.Decod
 	if s.schemas == nil {
 		return nil
 	}
-	return s.schemas.Key(ctx, r.Key, lastHeader(r, schema.KeyHeader))
+	header, _ := r.LastHeader(schema.KeyHeader)
+	return s.schemas.Key(ctx, r.Key, header)
 }
 
 // decodeValue is like decodeKey, but decodes the value.
@@ -29,16 +29,8 @@ func (s *scope) decodeValue(ctx context.Context, r *record.Record) *registry.Dec
 	if s.schemas == nil {
 		return nil
 	}
-	return s.schemas.Value(ctx, r.Value, lastHeader(r, schema.ValueHeader))
-}
-
-func lastHeader(r *record.Record, name string) []byte {
-	for _, h := range slices.Backward(r.Headers) {
-		if h.Key == name {
-			return h.Value
-		}
-	}
-	return nil
+	header, _ := r.LastHeader(schema.ValueHeader)
+	return s.schemas.Value(ctx, r.Value, header)
 }
 
 // export returns the copy of a record that the client gets. It decodes the record before it truncates it.

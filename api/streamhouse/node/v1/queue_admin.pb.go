@@ -225,7 +225,9 @@ type QueuePartitionKey struct {
 	Group       string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	PartitionId uint64                 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// The generation that the caller knows. A leader with older metadata cannot describe the share partition yet.
-	Generation    uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	// For GetQueuePartitions: the reported drops include what a reset to this offset would add.
+	ResetOffset   int64 `protobuf:"varint,4,opt,name=reset_offset,json=resetOffset,proto3" json:"reset_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +279,13 @@ func (x *QueuePartitionKey) GetPartitionId() uint64 {
 func (x *QueuePartitionKey) GetGeneration() uint64 {
 	if x != nil {
 		return x.Generation
+	}
+	return 0
+}
+
+func (x *QueuePartitionKey) GetResetOffset() int64 {
+	if x != nil {
+		return x.ResetOffset
 	}
 	return 0
 }
@@ -515,13 +524,14 @@ const file_streamhouse_node_v1_queue_admin_proto_rawDesc = "" +
 	"\x05group\x18\x02 \x01(\tR\x05group\"|\n" +
 	"\x17GetQueueMembersResponse\x125\n" +
 	"\amembers\x18\x01 \x03(\v2\x1b.streamhouse.v1.QueueMemberR\amembers\x12*\n" +
-	"\x11incomplete_for_ms\x18\x02 \x01(\x03R\x0fincompleteForMs\"l\n" +
+	"\x11incomplete_for_ms\x18\x02 \x01(\x03R\x0fincompleteForMs\"\x8f\x01\n" +
 	"\x11QueuePartitionKey\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x04R\vpartitionId\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"m\n" +
+	"generation\x12!\n" +
+	"\freset_offset\x18\x04 \x01(\x03R\vresetOffset\"m\n" +
 	"\x19GetQueuePartitionsRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12:\n" +
 	"\x04keys\x18\x02 \x03(\v2&.streamhouse.node.v1.QueuePartitionKeyR\x04keys\"\\\n" +
