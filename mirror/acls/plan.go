@@ -80,6 +80,7 @@ func newPlan(view *fsm.View, m *fsm.Mirror, listed []kmsg.CreateACLsRequestCreat
 		p.notices.Addf(kindACL, "", "the source has no ACL of the mapped principal %.300q; its spelling must be exact", principal)
 	}
 	p.noteForeign(state, m)
+	p.noteUncovered(view, m)
 	p.notices = append(p.notices, details...)
 	p.noteUsers(state)
 	return p
