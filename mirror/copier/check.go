@@ -218,19 +218,45 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 		}
 		return err
 	}
-	start := max(p.DataEnd()-1, end-maxTailOffsets)
+	start, removed := max(p.DataEnd()-1, end-maxTailOffsets), false
 	for width := int64(1); end > floor; width *= windowGrowth {
 		res, err := c.Compare(ctx, max(start, floor), end)
 		if res.Difference != "" {
 			return faultf(fsm.FaultDiverged, "%s", res.Difference)
 		}
-		if err != nil || res.Equal > 0 || width > maxWindowOffsets {
+		if err != nil {
 			return err
+		}
+		if removed = removed || res.Removed > 0; res.Equal > 0 || width > maxWindowOffsets {
+			break
 		}
 		end = min(start, p.DataEnd())
 		start = end - width
 	}
-	return nil
+	if start = max(start, floor, recentFrom(own.topic, p)); !removed || start >= p.DataEnd() {
+		return nil
+	}
+	// A source that has lost these records looks the same once it has compacted those that took their offsets.
+	lost, err := c.FindLost(ctx, start, p.NextBase())
+	if lost >= 0 {
+		return faultf(fsm.FaultDiverged, "at offset %d, the source has no record, although no later record has the same key", lost)
+	}
+	return err
+}
+
+// recentFrom returns the offset from which the records were copied so recently that the source must still have any tombstone
+// for them. It keeps a tombstone for delete.retention.ms after it has removed the record.
+func recentFrom(t *fsm.Topic, p *fsm.Partition) int64 {
+	config, _ := t.CompactionConfig()
+	// A record is fetched before its upload, which may be delayed, so only half of that time is certain.
+	from, sinceMs := p.NextBase(), time.Now().UnixMilli()-config.DeleteRetentionMs/2
+	for i := len(p.Segments) - 1; i >= 0 && config.DeleteRetentionMs >= MinStaleLag.Milliseconds(); i-- {
+		if firstMs, _ := p.Segments[i].UploadTimes(); firstMs <= sinceMs {
+			break
+		}
+		from = p.Segments[i].BaseOffset
+	}
+	return from
 }
 
 // readableFrom returns the offset from which the bucket has all of a partition's segments.

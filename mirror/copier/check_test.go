@@ -2,6 +2,7 @@ package copier
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/mirror/source/sourcetest"
+	"github.com/streamhouse/streamhouse/storage/record"
 )
 
 // copyAndChange copies records at the offsets 0 to 9 and a commit marker for the one at offset 8. It then changes the
@@ -187,6 +189,48 @@ func TestDetectsAReplacedSource(t *testing.T) {
 				f.awaitFault("a", want, "")
 				p := f.partition("a", 0)
 				require.Equal(f.t, []int64{0, 5}, []int64{p.LogStart, p.NextBase()})
+			})
+		})
+	}
+}
+
+func TestCompactionHidesNoLoss(t *testing.T) {
+	keyed := func(key string) record.Record {
+		return record.Record{TimestampMs: 1, Key: []byte(key), Value: []byte("v")}
+	}
+	for name, tc := range map[string]struct {
+		// The copy has the keys a to d. The source has then compacted the offsets 2 and 3, and has these keys after them.
+		later   string
+		idle    time.Duration
+		message string
+	}{
+		"both are replaced":          {later: "x d c"},
+		"the newest is lost":         {later: "c x", message: "at offset 3, the source has no record"},
+		"an older one is lost":       {later: "d x", message: "at offset 2, the source has no record"},
+		"a tombstone may be removed": {later: "x", idle: 3 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, options{}, func(f *fixture) {
+				write := func(l *sourcetest.Log, keys string) {
+					for key := range strings.FieldsSeq(keys) {
+						l.Write(-1, keyed(key))
+					}
+				}
+				f.addTopic("compacted", 1, "delete.retention.ms=300000")
+				f.logs.Edit("compacted", func(l *sourcetest.Log) { write(l, "a b c d") })
+				n := f.start()
+				f.awaitCopy("compacted")
+				n.stop()
+				advance(tc.idle)
+				f.logs.Edit("compacted", func(l *sourcetest.Log) {
+					l.Remove(2, 4)
+					write(l, tc.later)
+				})
+				if f.start(); tc.message == "" {
+					f.awaitEnd("compacted")
+				} else {
+					f.awaitFault("compacted", fsm.FaultDiverged, tc.message)
+				}
 			})
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -136,7 +137,7 @@ func (f *fixture) resume(topic string, skipTo map[int32]int64) {
 }
 
 // addTopic creates a topic on both sides. The topic named "compacted" has that policy, and all keep their records forever.
-func (f *fixture) addTopic(name string, partitions int) {
+func (f *fixture) addTopic(name string, partitions int, configs ...string) {
 	f.serial++
 	id := [16]byte{1, byte(f.serial), byte(f.serial >> 8)}
 	add := &metav1.ChangeMirror_AddTopic{Name: name, Uuid: id[:], Partitions: uint32(partitions), SourceTopicId: id[:]}
@@ -146,6 +147,10 @@ func (f *fixture) addTopic(name string, partitions int) {
 	}
 	if add.Config = map[string]string{"retention.ms": "-1"}; name == "compacted" {
 		add.Config["cleanup.policy"] = "compact"
+	}
+	for _, config := range configs {
+		key, value, _ := strings.Cut(config, "=")
+		add.Config[key] = value
 	}
 	f.change(&metav1.ChangeMirror{Change: &metav1.ChangeMirror_AddTopic_{AddTopic: add}})
 }

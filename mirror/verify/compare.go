@@ -72,7 +72,8 @@ type run struct {
 	*Comparison
 	Result
 
-	end          int64
+	start, end   int64
+	equalEnd     int64 // the offset after the newest record that both sides have
 	ours, theirs side
 	manifest     *fsm.Partition
 	sourceEnd    int64 // the source's high watermark
@@ -94,14 +95,27 @@ type removal struct {
 // offset. If the source's last stable offset is below end, Compare fails unless the source's log itself ends below end,
 // which is a difference. After an error, the result covers the offsets before it. ctx must have a deadline.
 func (c *Comparison) Compare(ctx context.Context, start, end int64) (Result, error) {
-	r := run{Comparison: c, Result: Result{Next: min(start, end)}, end: end, readBytes: c.FetchBytes, removed: make(map[string]removal)}
-	for r.Next < end && r.Difference == "" {
+	r := c.newRun(start, end)
+	err := r.compareAll(ctx)
+	if err == nil && r.Next == end && r.Difference == "" {
+		r.checkRemoved()
+	}
+	return r.Result, err
+}
+
+func (c *Comparison) newRun(start, end int64) *run {
+	return &run{Comparison: c, Result: Result{Next: min(start, end)}, start: start, end: end, readBytes: c.FetchBytes, removed: make(map[string]removal)}
+}
+
+// compareAll reads and compares both sides until the end, a difference, or Enough.
+func (r *run) compareAll(ctx context.Context) error {
+	for r.Next < r.end && r.Difference == "" {
 		var err error
 		switch {
 		case min(r.theirs.end, r.ours.end) > r.Next:
-			r.compareBelow(min(r.theirs.end, r.ours.end, end))
-		case r.Next > start && c.Enough != nil && c.Enough(r.fetchedBytes):
-			return r.Result, nil
+			r.compareBelow(min(r.theirs.end, r.ours.end, r.end))
+		case r.Next > r.start && r.Enough != nil && r.Enough(r.fetchedBytes):
+			return nil
 		case r.theirs.end <= r.Next:
 			err = r.readSource(ctx)
 		default:
@@ -110,13 +124,10 @@ func (c *Comparison) Compare(ctx context.Context, start, end int64) (Result, err
 		if errors.Is(err, ErrSourceEndsEarlier) {
 			r.Difference = err.Error()
 		} else if err != nil {
-			return r.Result, err
+			return err
 		}
 	}
-	if r.Difference == "" {
-		r.checkRemoved()
-	}
-	return r.Result, nil
+	return nil
 }
 
 // skipTo skips the offsets that one side has deleted.
@@ -148,7 +159,7 @@ func (r *run) compare(ours, theirs entry) string {
 		if field := differingField(&ours.Record, &theirs.Record); field != "" {
 			return "the records have different " + field
 		}
-		r.Equal++
+		r.Equal, r.equalEnd = r.Equal+1, r.Next+1
 		delete(r.removed, string(ours.Key))
 	case ours.kind == marker && theirs.kind == marker:
 		if differingField(&ours.Record, &theirs.Record) != "" {

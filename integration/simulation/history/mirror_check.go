@@ -45,7 +45,7 @@ func (c *copyChecker) checkSeen(reads []mirrorRead) {
 }
 
 // checkDivergence reports whether the copy has continued after the recovery of its source. It must not have if it holds a
-// record that the source has lost.
+// record that the source has lost, unless compaction replaces that record anyway.
 func (c *copyChecker) checkDivergence() (continued bool) {
 	var lost, later *MirrorWrite
 	for _, w := range c.writes {
@@ -53,7 +53,7 @@ func (c *copyChecker) checkDivergence() (continued bool) {
 		case !seen || w.Local:
 		case w.epoch > 0:
 			later = w
-		case offset >= c.m.sourceEnds[c.p]:
+		case offset >= c.m.sourceEnds[c.p] && !c.mayBeReplaced(w, offset):
 			lost = w
 		}
 	}
