@@ -15,6 +15,7 @@ var queueFamily = seedFamily{
 
 // queueRegressionSeeds is like regressionSeeds, for queue runs.
 var queueRegressionSeeds = map[uint64]string{
+	39:  "a reset passed over unread records that compaction had removed, without counting them as dropped",
 	51:  "a reset exempted the unread records that compaction had removed from the count of drops",
 	225: "a recovery forgot a topic that was recreated after the backup, so the queue never added it again",
 	136: "a waiting fetch repeated a rejected admission without a pause, for as long as a leader transfer took",

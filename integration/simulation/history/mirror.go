@@ -27,6 +27,8 @@ type mirrorRead struct {
 	partition  Partition
 	from, next int64
 	records    []Record
+	// sent is the number of writes that had been sent when the read ended.
+	sent int
 }
 
 // CopyEnds describes a partition of the copy at the end of a recovery epoch.
@@ -91,7 +93,7 @@ func (m *Mirror) Read(p Partition, from, next int64, records []Record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	e := m.epochs[len(m.epochs)-1]
-	e.reads = append(e.reads, mirrorRead{p, from, next, records})
+	e.reads = append(e.reads, mirrorRead{p, from, next, records, len(m.writes)})
 }
 
 // CommittedEnd returns the offset after the last committed write to a partition of the source, or of the copy in its current
@@ -133,7 +135,7 @@ func (m *Mirror) Check() []Violation {
 			pc.writes = slices.DeleteFunc(slices.Clone(m.writes), func(w *MirrorWrite) bool { return w.Partition != p })
 			reads := slices.DeleteFunc(slices.Clone(e.reads), func(r mirrorRead) bool { return r.partition != p })
 			pc.checkSeen(reads)
-			pc.checkComplete(reads, pc.checkDivergence())
+			pc.checkComplete(reads, pc.checkDivergence(reads))
 		}
 	}
 	return c.violations

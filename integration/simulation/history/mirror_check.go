@@ -45,15 +45,15 @@ func (c *copyChecker) checkSeen(reads []mirrorRead) {
 }
 
 // checkDivergence reports whether the copy has continued after the recovery of its source. It must not have if it holds a
-// record that the source has lost, unless compaction replaces that record anyway.
-func (c *copyChecker) checkDivergence() (continued bool) {
+// record that the source has lost, unless a write had already replaced that record.
+func (c *copyChecker) checkDivergence(reads []mirrorRead) (continued bool) {
 	var lost, later *MirrorWrite
 	for _, w := range c.writes {
 		switch offset, seen := c.seen[w]; {
 		case !seen || w.Local:
 		case w.epoch > 0:
 			later = w
-		case offset >= c.m.sourceEnds[c.p] && !c.mayBeReplaced(w, offset):
+		case offset >= c.m.sourceEnds[c.p] && !c.replacedInTime(w, reads):
 			lost = w
 		}
 	}
@@ -61,6 +61,24 @@ func (c *copyChecker) checkDivergence() (continued bool) {
 		c.report(Changed, c.p, "the source lost %s at offset %d, but the copy continues with %s", lost.Value, c.seen[lost], later.Value)
 	}
 	return later != nil
+}
+
+// replacedInTime reports whether a compacted topic of the recovered source had been sent the key of a write by the first read
+// that found the copy continued. A mirror that finds such a record cannot tell a loss from compaction.
+func (c *copyChecker) replacedInTime(w *MirrorWrite, reads []mirrorRead) bool {
+	if c.p.Topic != c.m.compactedTopic {
+		return false
+	}
+	recovered := make(map[string]bool)
+	for _, other := range c.writes {
+		recovered[other.Value] = !other.Local && other.epoch > 0 && !other.invalid
+	}
+	first := slices.IndexFunc(reads, func(read mirrorRead) bool {
+		return slices.ContainsFunc(read.records, func(r Record) bool { return recovered[r.Value] })
+	})
+	return first >= 0 && slices.ContainsFunc(c.m.writes[:reads[first].sent], func(later *MirrorWrite) bool {
+		return later.Key == w.Key && recovered[later.Value]
+	})
 }
 
 // checkComplete checks that no read omits a record that it must have, or that another read has found.
