@@ -70,6 +70,14 @@ func (s Set) Missing(from, to int64) iter.Seq[Range] {
 	}
 }
 
+// Count returns the number of offsets in the set.
+func (s Set) Count() (n int64) {
+	for _, r := range s {
+		n += r.To - r.From
+	}
+	return n
+}
+
 // CountMissing returns the number of offsets in [from, to) that are not in the set.
 func (s Set) CountMissing(from, to int64) (n int64) {
 	for r := range s.Missing(from, to) {

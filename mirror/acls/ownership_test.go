@@ -215,11 +215,11 @@ func TestTopicsWithoutAnACLGetANotice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, false)
 		f.promoteOrders()
-		require.Contains(t, notices(f.mustSync(allow("alice", "out"))), "no ACL covers 1 of the topics, such as outbox")
+		require.Contains(t, notices(f.mustSync(allow("alice", "out"))), "no ACL for 1 of the mirrored topics, such as outbox")
 		byPrefix := allow("alice", "out")
 		byPrefix.Prefix = true
 		for _, a := range []access.ACL{allow("alice", "outbox"), byPrefix, allow("alice", access.Wildcard)} {
-			require.NotContains(t, notices(f.mustSync(a)), "no ACL covers", a)
+			require.NotContains(t, notices(f.mustSync(a)), "no ACL for", a)
 		}
 	})
 }

@@ -29,7 +29,7 @@ func (p *plan) noteUncovered(view *fsm.View, m *fsm.Mirror) {
 		}
 	}
 	if len(uncovered) > 0 {
-		p.notices.Addf(kindACL, "", "no ACL covers %d of the topics, such as %s; add ACLs here for the clients that "+
+		p.notices.Addf(kindACL, "", "there is no ACL for %d of the mirrored topics, such as %s; add ACLs here for the clients that "+
 			"allow.everyone.if.no.acl.found or super.users admits at the source", len(uncovered), slices.Min(uncovered))
 	}
 }

@@ -237,14 +237,19 @@ func (s *stream) compareNewest(ctx context.Context, src *source.Client, own *par
 		return nil
 	}
 	// A source that has lost these records looks the same once it has compacted those that took their offsets.
-	lost, err := c.FindLost(ctx, start, p.NextBase())
-	if lost >= 0 {
-		return faultf(fsm.FaultDiverged, "at offset %d, the source has no record, although no later record has the same key", lost)
+	difference, err := c.FindLost(ctx, start, p.NextBase())
+	if difference != "" {
+		return faultf(fsm.FaultDiverged, "%s; the source has lost records, or has removed a tombstone that was not copied", difference)
+	}
+	if errors.Is(err, verify.ErrInconclusive) {
+		s.log.WarnContext(ctx, "continuing without proof that compaction has removed the newest copied records at the source",
+			"topic", own.topic.Name, "partition", own.number, "offset", p.NextBase(), "error", err)
+		return nil
 	}
 	return err
 }
 
-// recentFrom returns the offset from which the records were copied so recently that the source must still have any tombstone
+// recentFrom returns the offset from which the records were copied so recently that the source should still have any tombstone
 // for them. It keeps a tombstone for delete.retention.ms after it has removed the record.
 func recentFrom(t *fsm.Topic, p *fsm.Partition) int64 {
 	config, _ := t.CompactionConfig()

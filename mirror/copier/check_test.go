@@ -207,6 +207,7 @@ func TestCompactionHidesNoLoss(t *testing.T) {
 		"both are replaced":          {later: "x d c"},
 		"the newest is lost":         {later: "c x", message: "at offset 3, the source has no record"},
 		"an older one is lost":       {later: "d x", message: "at offset 2, the source has no record"},
+		"the backlog is too long":    {later: strings.Repeat(strings.Repeat("x", 100<<10)+" ", 170)},
 		"a tombstone may be removed": {later: "x", idle: 3 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {

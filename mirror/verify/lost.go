@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"time"
 )
@@ -12,46 +13,47 @@ const (
 	maxSearchTime  = 5 * time.Second
 )
 
-// FindLost examines the copy's records from start up to end, where the copy ends, that follow the newest record of both
-// sides. Compaction explains their absence at the source only if the source has later records with their keys. FindLost
-// returns the offset of the first one for which it has none, or -1 if it has found no proof of a loss. The source must
-// not have removed a tombstone since the records were copied.
-func (c Comparison) FindLost(ctx context.Context, start, end int64) (int64, error) {
+// ErrInconclusive means that a search has ended before it could prove or rule out a loss.
+var ErrInconclusive = errors.New("the search for later records with the same keys did not reach the end of the source")
+
+// FindLost checks the copy's records in [start, end) that follow the newest record of both sides, and returns a difference
+// or "". Compaction explains their absence at the source only if it has later records with their keys, unless it has since
+// removed a tombstone. The copy must have no records after end.
+func (c Comparison) FindLost(ctx context.Context, start, end int64) (difference string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, maxSearchTime)
 	defer cancel()
 	c.CheckKeys = true
-	r, complete := c.newRun(start, end), false
+	r := c.newRun(start, end)
 	err := r.compareAll(ctx)
 	if err == nil && r.Difference == "" {
 		maps.DeleteFunc(r.removed, func(_ string, m removal) bool { return m.byCopy || m.offset < r.equalEnd })
-		complete, err = r.forgetReplaced(ctx)
+		if err = r.forgetReplaced(ctx); err == nil {
+			r.sourceEnd = end // The remaining keys have no later records.
+			r.checkRemoved()
+		}
 	}
 	if err != nil && isSlow(ctx, err) {
-		return -1, nil
+		err = ErrInconclusive
 	}
-	first := int64(-1)
-	for _, m := range r.removed {
-		if complete && (first < 0 || m.offset < first) {
-			first = m.offset
-		}
-	}
-	return first, err
+	return r.Difference, err
 }
 
-// forgetReplaced reads the source beyond the end of the comparison, and deletes the keys that it finds from removed. It
-// reports whether it has reached the last stable offset, above which nothing is compacted.
-func (r *run) forgetReplaced(ctx context.Context) (complete bool, _ error) {
-	for offset, bytes := r.end, 0; len(r.removed) > 0 && bytes < maxSearchBytes; {
+// forgetReplaced reads the source from the end of the comparison up to its last stable offset, above which nothing is
+// compacted, and deletes the keys that it finds from removed.
+func (r *run) forgetReplaced(ctx context.Context) error {
+	for offset, bytes := r.end, 0; len(r.removed) > 0; {
 		p, _, err := r.fetch(ctx, offset, r.FetchBytes)
-		if p == nil {
-			return false, err
-		}
-		if offset >= p.LastStableOffset {
-			return true, nil
+		switch {
+		case err != nil:
+			return err
+		case p == nil || bytes >= maxSearchBytes:
+			return ErrInconclusive
+		case offset >= p.LastStableOffset:
+			return nil
 		}
 		later, err := decode(p, offset, r.FetchBytes*maxExpansion)
 		if err != nil {
-			return false, nil //nolint:nilerr // The copier reports a bad batch when it gets there.
+			return ErrInconclusive // The copier reports the bad batch when it gets there.
 		}
 		for _, e := range later.entries {
 			if e.kind == committed {
@@ -60,5 +62,5 @@ func (r *run) forgetReplaced(ctx context.Context) (complete bool, _ error) {
 		}
 		offset, bytes = later.end, bytes+len(p.RecordBatches)
 	}
-	return false, nil
+	return nil
 }

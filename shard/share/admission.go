@@ -20,7 +20,7 @@ type admission struct {
 	// inherited has the offsets that an earlier generation has settled.
 	inherited offsetset.Set
 	manifest  *fsm.Partition
-	// compactedFrom is the result of compactedFromLocked.
+	// compactedFrom is the offset from which a missing record counts as dropped by compaction.
 	compactedFrom int64
 	// capacity is how many more records may be admitted. The admission also ends with the batch in which it has found
 	// wanted due records. If wanted is 0, it ends before the first due record.
@@ -28,10 +28,11 @@ type admission struct {
 	due              int
 	stopped          bool
 
-	spans               []*metav1.ShareSpan
-	keyed               offsetSet
-	hashes              []uint64
-	unusable, compacted int64
+	spans     []*metav1.ShareSpan
+	keyed     offsetSet
+	hashes    []uint64
+	unusable  int64
+	compacted offsetset.Set
 	// lastDueMs is the due time of the last record that was seen, even if it was not admitted.
 	lastDueMs int64
 }
@@ -57,19 +58,15 @@ func (q *queue) rulesLocked() admissionRules {
 func (q *queue) admissibleLocked() bool { return q.draft.next < q.end && q.capacityLocked() > 0 }
 
 func (q *queue) newAdmissionLocked(wanted int) *admission {
-	return &admission{
+	a := &admission{
 		admissionRules: q.rulesLocked(), from: q.draft.next, to: q.draft.next, nowMs: q.now.UnixMilli(),
-		inherited: q.inherited.From(q.draft.next), compactedFrom: q.compactedFromLocked(), capacity: q.capacityLocked(), wanted: wanted,
+		inherited: q.inherited.From(q.draft.next), compactedFrom: math.MaxInt64, capacity: q.capacityLocked(), wanted: wanted,
 		manifest: q.manifest,
 	}
-}
-
-// compactedFromLocked returns the offset from which a missing record counts as dropped by compaction, or math.MaxInt64.
-func (q *queue) compactedFromLocked() int64 {
 	if p := q.manifest; p != nil && q.accounts() && (q.topic.Compacted || p.CompactedEnd > 0) {
-		return max(q.saved.CompactedEnd, q.view.MirroredEnd(p)) // A mirror also omits aborted records.
+		a.compactedFrom = max(q.saved.CompactedEnd, q.view.MirroredEnd(p)) // A mirror also omits aborted records.
 	}
-	return math.MaxInt64
+	return a
 }
 
 // admitLocked queues the step of an admission, unless another one has overtaken it, or a redrive has revived a record that
@@ -79,7 +76,7 @@ func (q *queue) admitLocked(a *admission) error {
 		return nil
 	}
 	if a.to > a.from {
-		admit := &metav1.ShareAdmit{FromOffset: a.from, ToOffset: a.to, Records: a.records(), Compacted: a.compacted}
+		admit := &metav1.ShareAdmit{FromOffset: a.from, ToOffset: a.to, Records: a.records(), Compacted: a.compacted.Count()}
 		if q.accounts() {
 			admit.UnusableDueTimes = a.unusable
 		}
@@ -131,7 +128,9 @@ func (a *admission) scan(r *reading) {
 // passMissing advances over offsets that have no record.
 func (a *admission) passMissing(to int64) {
 	if to > a.to {
-		a.compacted += a.inherited.CountMissing(max(a.to, a.compactedFrom), to)
+		for r := range a.inherited.Missing(max(a.to, a.compactedFrom), to) {
+			a.compacted.Add(r.From, r.To)
+		}
 		a.to = to
 	}
 }

@@ -24,11 +24,28 @@ func (c *Counts) add(other Counts) {
 func (l *Leader) Stats(ctx context.Context, key Key, resetOffset int64) (stats Stats, err error) {
 	err = l.inspect(ctx, key, func(q *queue) {
 		stats = q.statsLocked()
-		if d, passed := &stats.Drops, q.passedLocked(resetOffset); passed.Total() > 0 {
-			d.Skipped, d.Compacted, d.LastMs = d.Skipped+passed.Skipped, d.Compacted+passed.Compacted, q.now.UnixMilli()
+		if n := q.countPassedLocked(resetOffset); n > 0 {
+			stats.Drops.Skipped, stats.Drops.LastMs = stats.Drops.Skipped+n, q.now.UnixMilli()
 		}
 	})
 	return stats, err
+}
+
+// countPassedLocked counts the records that a reset to an offset would drop. Beyond the survey, each offset counts as a record.
+// So do the unread ones that compaction has removed, because only their admission would count them otherwise.
+func (q *queue) countPassedLocked(offset int64) int64 {
+	n := q.draft.countUnsettledBelow(offset) + q.inherited.CountMissing(q.surveyEndLocked(), offset)
+	if sv := q.currentSurveyLocked(); sv != nil {
+		n += sv.countUnsettledBelow(offset) + sv.compacted.Within(max(q.draft.next, q.logStart), offset).Count()
+	}
+	return n
+}
+
+func (p *partition) countUnsettledBelow(offset int64) (n int64) {
+	for pg := range p.pagesIn(p.order, 0, offset) {
+		n += int64(chunk{pg.number, pg.unsettled}.within(0, offset).size())
+	}
+	return n
 }
 
 // inspect calls f under the lock of a queue, and waits until the state that f has seen is committed.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"math"
 	"math/bits"
+
+	"github.com/streamhouse/streamhouse/internal/offsetset"
 )
 
 // surveyReadsPerTick limits what a survey costs while workers drain a backlog faster than it can follow.
@@ -17,6 +19,8 @@ type survey struct {
 	*partition
 
 	rules admissionRules
+	// compacted has the offsets that their admission will count as dropped by compaction.
+	compacted offsetset.Set
 }
 
 // needsSurveyLocked reports whether an unread offset may be something else than a ready record.
@@ -45,6 +49,7 @@ func (q *queue) currentSurveyLocked() *survey {
 		sv.settle(chunk{pg.number, pg.unsettled}.within(0, from))
 	}
 	q.term.surveyed.Add(int64(sv.unsettled - before))
+	sv.compacted = sv.compacted.From(from)
 	sv.reindex(q.now.UnixMilli())
 	return sv
 }
@@ -92,6 +97,9 @@ func (q *queue) extendSurvey(ctx context.Context) (done bool, err error) {
 		}
 		before := sv.unsettled
 		sv.insertRecords(a.records())
+		for _, r := range a.compacted {
+			sv.compacted.Add(r.From, r.To)
+		}
 		sv.next = a.to
 		q.term.surveyed.Add(int64(sv.unsettled - before))
 		return nil

@@ -72,10 +72,10 @@ func TestResetCountsTheUnreadRecordsThatCompactionHasRemoved(t *testing.T) {
 		f.settle(f.receive("0-1"), Accept, 1)
 		f.produce(keyed("cdeded")...)
 		f.compact(3, 4, 5)
-		for offset, want := range map[int64][2]int64{0: {0, 0}, 2: {1, 0}, 5: {2, 2}, 8: {4, 3}} {
+		for offset, want := range map[int64]int64{0: 0, 2: 1, 5: 4, 8: 7} {
 			s, err := f.leader.Stats(t.Context(), f.key, offset)
 			require.NoError(t, err)
-			require.Equal(t, want, [2]int64{s.Drops.Skipped, s.Drops.Compacted}, "offset %d", offset)
+			require.Equal(t, want, s.Drops.Skipped, "offset %d", offset)
 		}
 	})
 }
