@@ -83,7 +83,7 @@ func TestMirrorMetricsHaveTheirTrueValues(t *testing.T) {
 	brokers.Restart(1)
 	c.awaitMirrorMetric("source_up", old, 1)
 
-	c.promote("old")
+	c.promote("old", "--accept-incomplete") // The ACLs are unknown.
 	c.awaitMirrorMetric("topics", harness.Labels{"state": "promoted"}, 2)
 	c.awaitMirrorMetric("sync_failing", old, 0)
 	c.write(topic, 0, 50)

@@ -294,7 +294,8 @@ func checkCopiedACLs(t *testing.T, c secureTarget, src *side, addr string) {
 	c.awaitMirrorMetric("sync_failing", harness.Labels{"mirror": "acls", "part": "acls"}, 0)
 	status := c.status("acls")
 	t.Log(c.run("mirror", "status", "acls"))
-	require.EqualValues(t, 5, status.GetAcls())
+	// One topic of this source is promoted, so the two ACLs on all topics are copied for each of the other six.
+	require.EqualValues(t, 3+2*6, status.GetAcls())
 	require.True(t, slices.ContainsFunc(status.GetNotices(), func(n *streamhousev1.MirrorNotice) bool {
 		return n.GetKind() == "user" && n.GetName() == kafka.User
 	}), "%v", status)
