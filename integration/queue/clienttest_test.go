@@ -28,6 +28,7 @@ func TestClienttestAgreesWithServer(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			want, got := newQueueUser(t, server.native, seed), newQueueUser(t, fake, seed)
+			got.start = want.start
 			for range 150 {
 				step := want.step()
 				t.Log(step)
@@ -47,12 +48,13 @@ type queueUser struct {
 	producer   *client.Producer
 	name       string
 	rng        *rand.Rand
+	start      time.Time // Due times are relative to it, because letters include them.
 	deliveries []client.Delivery
 }
 
 func newQueueUser(t *testing.T, c *client.Client, seed uint64) *queueUser {
 	t.Helper()
-	u := &queueUser{t: t, c: c, admin: client.NewAdmin(c), name: fmt.Sprint("q", seed), rng: rand.New(rand.NewPCG(seed, 0))}
+	u := &queueUser{t: t, c: c, admin: client.NewAdmin(c), name: fmt.Sprint("q", seed), rng: rand.New(rand.NewPCG(seed, 0)), start: time.Now()}
 	_, err := u.admin.CreateTopic(t.Context(), u.name, 1, nil)
 	require.NoError(t, err)
 	_, err = u.admin.CreateTopic(t.Context(), u.name+"-dead", 1, map[string]string{fsm.ConfigDeadLetters: "true"})
@@ -91,7 +93,7 @@ func (u *queueUser) change() string {
 	case n < 30 || len(u.deliveries) == 0:
 		r := &client.Record{Topic: u.name, Key: [][]byte{nil, nil, {}, {'a'}, {'b'}, {'c'}}[u.rng.IntN(6)], Value: fmt.Append(nil, n)}
 		if n < 6 {
-			r.Headers = []client.Header{client.DeliverAt(time.Now().Add(time.Duration(2*n-7) * time.Hour))}
+			r.Headers = []client.Header{client.DeliverAt(u.start.Add(time.Duration(2*n-7) * time.Hour))}
 		}
 		require.NoError(u.t, u.producer.ProduceSync(ctx, r))
 		return fmt.Sprintf("produce key %#v at %d", r.Key, r.Offset)
