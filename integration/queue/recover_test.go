@@ -18,7 +18,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
-// After all disks are lost, a queue restarts at its first unsettled record, keeps its dead letters, and skips no record
+// After all disks are lost, a queue repeats only its unsettled record, keeps its dead letters, and skips no record
 // that replaces a lost one.
 func TestRecoveryFromBucket(t *testing.T) {
 	const jobs, rejected, firstUnsettled, lost = 100, 10, 40, 20
@@ -53,11 +53,10 @@ func TestRecoveryFromBucket(t *testing.T) {
 	require.Equal(t, configs, c.describe("jobs").Configs)
 	_, err := c.admin.DescribeQueue(callContext(t), "deleted")
 	require.ErrorIs(t, err, client.ErrGroupNotFound)
-	again := c.receive("jobs", jobs-firstUnsettled)
-	for i, d := range again {
-		require.Equal(t, old[firstUnsettled+i].Key, d.Key)
-		require.Equal(t, 1, d.DeliveryCount)
-	}
+	require.EqualValues(t, 1, c.describe("jobs").Counts.Ready)
+	again := c.receive("jobs", 1)
+	require.Equal(t, old[firstUnsettled].Key, again[0].Key)
+	require.Equal(t, 1, again[0].DeliveryCount)
 	require.ErrorIs(t, c.settle("jobs", client.SettleAccept, old[firstUnsettled]), client.ErrLockLost, "a receipt of the lost cluster")
 	require.NoError(t, c.settle("jobs", client.SettleAccept, again...))
 
