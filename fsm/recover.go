@@ -45,6 +45,8 @@ type Recovery struct {
 	// readable or not, or empty if there is none.
 	Base     *View
 	BaseName string
+	// BaseOutdated means that a newer backup than Base exists, but cannot be read.
+	BaseOutdated bool
 	// ClusterID, ClusterName, Shards and CreatedMs describe the cluster as it was created. Base must belong to the same
 	// cluster, and may have more shards.
 	ClusterID, ClusterName string
@@ -140,6 +142,9 @@ type rebuild struct {
 	released, inDoubt map[string]bool
 	rejected          map[string]string
 	featureLevel      uint32
+	// mayLackUploads means that a committed upload may be missing from both the backup and found, because its footer is
+	// unreadable, or because the janitor has deleted it after a newer backup.
+	mayLackUploads bool
 	// fresh holds the partitions that are newer than the backup, by topic UUID.
 	fresh           map[[16]byte]*freshTopic
 	nextPartitionID uint64 // the next partition id to allocate
@@ -166,6 +171,7 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		partitions: make(map[uint64]*Partition), found: make(map[uint64][]*candidate), fresh: make(map[[16]byte]*freshTopic),
 		listedRecords: make(map[listedKey]int64), released: make(map[string]bool), inDoubt: make(map[string]bool),
 		rejected: make(map[string]string), promotedEnds: make(map[uint64]int64), result: &RecoveryReport{RecoveryID: r.ID},
+		mayLackUploads: r.Base == nil || r.BaseOutdated,
 	}
 	if rb.base == nil {
 		rb.base = emptyView()
@@ -212,6 +218,7 @@ func (rb *rebuild) addObject(o *FoundObject) {
 	}
 	if o.Footer == nil || o.Footer.GetClusterId() != rb.in.ClusterID {
 		rb.result.skip(o, "it is not in the metadata backup, and its footer is unreadable or belongs to another cluster")
+		rb.mayLackUploads = true
 		return
 	}
 	if o.RecoveryID < rb.base.recoveryID {
@@ -252,7 +259,7 @@ func (rb *rebuild) addObject(o *FoundObject) {
 		}
 		rb.found[id] = append(rb.found[id], &candidate{
 			Segment: seg, epoch: o.RecoveryID, records: s.GetRecords(), logStart: s.GetLogStartOffset(), compactedMs: s.GetCompactedMs(),
-			mirrored: s.GetEntry().GetMirrored(),
+			mirrored: s.GetEntry().GetMirrored(), uncommitted: max(min(s.GetUncommittedOffsets(), seg.BaseOffset), 0),
 		})
 	}
 }

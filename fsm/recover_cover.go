@@ -14,6 +14,8 @@ type candidate struct {
 	epoch string
 	// records, logStart and compactedMs come from the footer. Without a footer, records is the number of offsets.
 	records, logStart, compactedMs int64
+	// uncommitted is the number of offsets before the segment that were still being uploaded when it was written.
+	uncommitted int64
 	// listed means that the backup lists the segment, or the segment of which this one is a copy.
 	listed bool
 	// missing means that the segment cannot be read. It stays in the manifest unless another one has its records.

@@ -27,7 +27,7 @@ func (rb *rebuild) promotedAt(p *Partition, found []*candidate) (offset int64, o
 	offset = math.MaxInt64
 	for _, s := range found {
 		if !s.mirrored && !s.Merged() {
-			offset, ok = min(offset, s.BaseOffset), true
+			offset, ok = min(offset, s.committedEnd()), true
 		}
 	}
 	return offset, ok

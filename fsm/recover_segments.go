@@ -34,7 +34,7 @@ func (rb *rebuild) rebuildPartition(p *Partition, found []*candidate) error {
 	listed := rb.listedCandidates(p)
 	usable, corrupt := adoptRepairs(listed, found, rb.base.recoveryID)
 	all := slices.Concat(listed, usable, corrupt)
-	usable = dropLostRaces(usable, p.NextBase())
+	usable = rb.dropStranded(p, dropLostRaces(usable, p.NextBase()))
 
 	if _, known := rb.base.Partition(p.ID); !known && len(usable) > 0 {
 		// There is no way to tell whether earlier records were lost or deleted by retention.
@@ -135,7 +135,7 @@ func resumedBetween(later []*candidate, epoch string, epochs []string) (earliest
 	for _, s := range later {
 		switch {
 		case !s.Merged() || s.FirstUploadMs >= nextMs:
-			earliest, latest = min(earliest, s.BaseOffset), min(latest, s.BaseOffset)
+			earliest, latest = min(earliest, s.BaseOffset-s.uncommitted), min(latest, s.BaseOffset-s.uncommitted)
 		case s.LastUploadMs >= nextMs:
 			earliest, latest = min(earliest, s.BaseOffset), min(latest, s.EndOffset-1)
 		}

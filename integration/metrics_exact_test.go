@@ -132,6 +132,10 @@ func (w *workload) expectations() []expectation {
 		expectSums("streamhouse_shard_serving", map[string]float64{`shard="0"`: 1}),
 		expectSums("streamhouse_segment_writes_total", w.writes),
 		expectSums("streamhouse_segment_flushes_total", w.flushes),
+		// This workload fills no upload. The simulation counts parallel ones.
+		expectSums("streamhouse_upload_parallel_objects_total", map[string]float64{"": 0}),
+		expectSums("streamhouse_upload_memory_bytes", map[string]float64{"": 0}),
+		[]expectation{onAllNodes("streamhouse_upload_connections_limit", ">= 1 <= 8")},
 		expectSums("streamhouse_s3_errors_total", map[string]float64{
 			`operation="PUT",error_type="retry"`: w.retries, `operation="PUT",error_type="failed"`: w.failures,
 		}),

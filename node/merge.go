@@ -30,6 +30,7 @@ func (n *Node) newMerger() {
 		},
 		MustSlowDown:  (&contention{sample: n.sampleWorkload}).delaysWrites,
 		CheckClock:    func(ctx context.Context) error { return n.controller.CheckClock(ctx) },
+		Connections:   n.uploadConnections(),
 		MetricsTopics: n.cfg.MetricsTopics, Logger: n.log, Registerer: n.reg,
 	})
 }
@@ -65,7 +66,5 @@ func (n *Node) ledShards() (numbers []uint32) {
 
 // uploadsNeedStore reports whether the object store is throttling this node, or a shard's uploads are falling behind.
 func (n *Node) uploadsNeedStore() bool {
-	return n.store.ThrottledWithin(throttlePause) || slices.ContainsFunc(n.shards.All(), func(sh *shard.Shard) bool {
-		return sh.LedTerm() != 0 && sh.PendingBytes() > 2*n.cfg.UploadBytes
-	})
+	return n.store.ThrottledWithin(throttlePause) || slices.ContainsFunc(n.shards.All(), (*shard.Shard).UploadsLag)
 }

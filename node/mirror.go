@@ -21,7 +21,7 @@ func (n *Node) newMirrorSources(_ context.Context, st *stack) error {
 // them.
 func (n *Node) newMirrors(router *routing.Router) {
 	n.copier = copier.New(copier.Config{
-		NodeID: n.cfg.NodeID, Metadata: n.group, Bucket: n.bucket, Sources: n.sources, LedShards: n.ledShards,
+		NodeID: n.cfg.NodeID, Metadata: n.group, Bucket: n.bucket, Sources: n.sources, LedShards: n.ledShards, Connections: n.store.Connections,
 		MemoryBytes: n.cfg.MirrorMemory, MaxBatchBytes: n.cfg.MaxRequestBytes, CountIn: n.meter.CountIn, Logger: n.log, Registerer: n.reg,
 	})
 	n.mirrors = mirror.New(mirror.Config{

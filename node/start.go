@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -206,6 +207,15 @@ func (n *Node) startStore(ctx context.Context, st *stack) error {
 	n.bucket = object.WithRetry(n.bucketNoRetry, object.RetryConfig{Metrics: n.objectMetrics})
 	st.push("store check", serve(ctx, "object store", n.fatal, storeChecker.Run).stop)
 	return nil
+}
+
+// uploadConnections returns the limit for the parallel uploads of a shard or the merger, or nil if the object store is a
+// directory. A disk has no limit for each connection, and parallel writes would only take memory and delay the log's fsyncs.
+func (n *Node) uploadConnections() func() int {
+	if strings.HasPrefix(n.cfg.ObjectStore, "file:") {
+		return nil
+	}
+	return n.store.Connections
 }
 
 func (n *Node) openStore(ctx context.Context) (object.Bucket, error) {

@@ -153,7 +153,7 @@ func (s *Shard) pin(ctx context.Context, l *local, sn *snapshot) error {
 		ends[p.GetPartitionId()] = p.GetNextOffset()
 	}
 	s.fsm.mu.RLock()
-	unpinned, err := s.unpinnedLocked(sn.index, func(id uint64, p *partition) int64 {
+	unpinned, err := s.unpinnedLocked(sn.index, nil, func(id uint64, p *partition) int64 {
 		if p.restartedAt > sn.index {
 			return 0
 		}
@@ -195,15 +195,15 @@ type pendingLog struct {
 }
 
 // unpinnedLocked locates the batches that are neither uploaded nor pinned, up to and including the given Raft index.
-// end must return each partition's end offset at that index.
-func (s *Shard) unpinnedLocked(lastIndex uint64, end func(partitionID uint64, p *partition) int64) (pendingLog, error) {
+// end must return each partition's end offset at that index. The batches below a partition's offset in from are omitted.
+func (s *Shard) unpinnedLocked(lastIndex uint64, from map[uint64]int64, end func(partitionID uint64, p *partition) int64) (pendingLog, error) {
 	p := pendingLog{
 		logRange: logRange{local: s.fsm.local, to: lastIndex},
 		cursors:  make(map[uint64]*cursor), startOffsets: make(map[uint64]int64), endOffsets: make(map[uint64]int64),
 	}
 	first := s.replica.FirstIndex()
 	for id, part := range s.fsm.state.partitions {
-		base, next := s.fsm.local.pinned[id].end(part.uploaded), end(id, part)
+		base, next := max(s.fsm.local.pinned[id].end(part.uploaded), from[id]), end(id, part)
 		if base >= next {
 			continue
 		}

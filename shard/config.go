@@ -23,6 +23,8 @@ type Settings struct {
 	// The leader starts an upload when UploadBytes are pending or a record has waited for UploadInterval.
 	UploadBytes    int64
 	UploadInterval time.Duration
+	// UploadMemoryBytes is the size of the node's UploadMemory.
+	UploadMemoryBytes int64
 	// GroupOffsetsRetention is how long a consumer group without members is kept. Zero means forever.
 	GroupOffsetsRetention time.Duration
 	// TransactionalIDRetention is how long an idle transactional id is kept. Zero means txn.DefaultIDRetention.
@@ -54,6 +56,11 @@ type Config struct {
 	Metadata Metadata
 	// Uploads writes objects to the object store.
 	Uploads Uploader
+	// UploadConnections returns how many objects the shard may have in flight, which is at least 1. It must not block. If
+	// it is nil, the shard writes one object at a time.
+	UploadConnections func() int
+	// UploadMemory is shared by the shards of the node. With the zero value, an upload waits for the previous one.
+	UploadMemory UploadMemory
 	// Groups backs up committed offsets to the object store. If it is nil, they are not backed up.
 	Groups GroupBackups
 	// GroupSource checks mirrored consumer groups at their source. It may be nil.

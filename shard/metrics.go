@@ -30,6 +30,9 @@ type Metrics struct {
 	queues       *share.Metrics
 	movePause    prometheus.Histogram
 	onAppend     func(partitionID uint64, bytes int) // may be nil
+
+	parallelUploads prometheus.Counter
+	uploadMemory    prometheus.Gauge
 }
 
 // topicMetrics caches the series of one topic, which avoids a label lookup for each batch.
@@ -51,6 +54,12 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}, []string{"topic"}),
 		segments: newSegmentCollector(),
 		queues:   share.NewMetrics(reg),
+		parallelUploads: f.NewCounter(prometheus.CounterOpts{
+			Name: "streamhouse_upload_parallel_objects_total", Help: "Objects whose upload started while another object of their shard was in flight.",
+		}),
+		uploadMemory: f.NewGauge(prometheus.GaugeOpts{
+			Name: "streamhouse_upload_memory_bytes", Help: "Bytes of --upload-memory that parallel uploads have reserved.",
+		}),
 		movePause: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "streamhouse_move_pause_seconds", Help: "Time for which a move stopped the writes at its source shard, in seconds.",
 			Buckets: prometheus.ExponentialBuckets(0.004, 2, 13),

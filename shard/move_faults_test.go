@@ -92,13 +92,13 @@ func TestBatchesWithoutTheirAbortedRangesAreNotUploaded(t *testing.T) {
 		n.shard.fsm.mu.Lock()
 		n.shard.fsm.state.partitions[moving].txns = &partitionTransactions{completeFrom: 1, dataEnd: 2}
 		n.shard.fsm.mu.Unlock()
-		next, err := n.shard.collectPending(t.Context())
+		next, err := n.shard.collectPending(t.Context(), nil)
 		require.NoError(t, err)
 		require.Empty(t, next.runs)
 		require.Equal(t, []uint64{moving}, next.outdated)
 
 		require.NoError(t, n.shard.logUploaded(t.Context(), []uploadedEnd{{moving, 1}}))
-		next, err = n.shard.collectPending(t.Context())
+		next, err = n.shard.collectPending(t.Context(), nil)
 		require.NoError(t, err)
 		require.Len(t, next.runs[moving], 1)
 	})

@@ -11,7 +11,7 @@ import (
 // buildObject builds an object from the pending batches of the partitions in ids. It returns a nil object if all of
 // these partitions have been deleted.
 func (s *Shard) buildObject(
-	ids []uint64, runs map[uint64]memRun, transactions func(*fsm.Partition) *segment.Transactions,
+	ids []uint64, runs map[uint64]memRun, uncommitted map[uint64]int64, transactions func(*fsm.Partition) *segment.Transactions,
 ) (name string, obj *segment.Object, err error) {
 	view := s.cfg.Metadata.View()
 	name, w := upload.NewObject(view, s.cfg.NodeID, s.cfg.Shard)
@@ -23,7 +23,7 @@ func (s *Shard) buildObject(
 		}
 		hasSegments = true
 		sp := upload.Describe(view, p)
-		sp.Merge, sp.Transactions = mergeOf(p, runs[pid]), transactions(p)
+		sp.Merge, sp.Transactions, sp.UncommittedOffsets = mergeOf(p, runs[pid]), transactions(p), uncommitted[pid]
 		w.Begin(sp)
 		for _, m := range runs[pid] {
 			w.Append(m.data, m.base)

@@ -74,7 +74,7 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	if ids = slices.DeleteFunc(ids, func(id uint64) bool { _, ok := transactions[id]; return !ok }); len(ids) == 0 && len(runs) > 0 {
 		return 0, ErrTransactionsUnreadable
 	}
-	replacement, obj, err := s.buildObject(ids, runs, func(p *fsm.Partition) *segment.Transactions { return transactions[p.ID] })
+	replacement, obj, err := s.buildObject(ids, runs, nil, func(p *fsm.Partition) *segment.Transactions { return transactions[p.ID] })
 	if err != nil || obj == nil {
 		return 0, err
 	}

@@ -41,6 +41,7 @@ type Shard struct {
 	readyTerm      atomic.Uint64
 	durableWaiters atomic.Int64
 	uploadNow      chan struct{}
+	uploadSlots    atomic.Int64 // the slots of Config.UploadMemory that the uploader holds
 	backups        groupBackupState
 	// adopted is set when a move has brought records that the next upload must not delay.
 	adopted       atomic.Bool

@@ -2,20 +2,17 @@ package shard
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
 
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/pause"
-	"github.com/streamhouse/streamhouse/internal/tracing"
 	"github.com/streamhouse/streamhouse/shard/upload"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/segment"
@@ -51,6 +48,12 @@ type cut struct {
 	transactions map[uint64]*segment.Transactions
 	// outdated lists the partitions that were skipped because their uploaded ends must catch up with the manifest.
 	outdated []uint64
+	// uncommitted holds the number of offsets between a partition's uploaded end and its run, which earlier uploads have.
+	uncommitted map[uint64]int64
+	bytes       int64
+	// links refer to the acks=durable requests that started waiting since the previous upload. This may include a request
+	// that arrived just after the batches were collected. If the upload fails, the next one inherits the links.
+	links []trace.Link
 }
 
 // plannedObject lists the partitions whose pending batches will share one object.
@@ -62,10 +65,12 @@ type plannedObject struct {
 // runUploader uploads committed records while this replica is the leader. It runs until ctx is done, but fails early if
 // it cannot log the uploads of the previous leader. Each upload has these steps:
 //
-//  1. Collect the pending batches of every partition, starting at its uploaded end.
+//  1. Collect the pending batches of every partition that no upload in flight has.
 //  2. Wait until the bucket holds their schemas, and write them to one or more objects.
 //  3. Commit the segments of each object to the manifest in the metadata group.
 //  4. Log an Uploaded entry, which advances the uploaded ends on all replicas.
+//
+// Step 2 runs concurrently for several objects, which take steps 3 and 4 in order; see uploadPipeline.
 //
 // Invariant: an uploaded end never exceeds the partition's end in the manifest. A leader that fails between steps 3 and
 // 4 leaves the uploaded end too low, so every new leader first catches up with adoptManifest.
@@ -77,46 +82,56 @@ func (s *Shard) runUploader(ctx context.Context) error {
 	ticker := time.NewTicker(uploadTick)
 	defer ticker.Stop()
 	// Records inherited from the previous leader or from another shard are uploaded immediately, because a write with
-	// acks=durable may still be waiting for them on that node.
-	inherited := true
-	intervalStart := time.Now() // start of the current upload interval
+	// acks=durable may still be waiting for them on that node. So are the records of an upload that has failed.
+	urgent := true
 	backoff := pause.Backoff{Min: minUploadBackoff, Max: maxUploadBackoff}
-	for {
+	pipeline := uploadPipeline{s: s}
+	defer pipeline.abandon()
+	for ctx.Err() == nil {
+		pipeline.start(ctx)
+		uploadNow := s.uploadNow
+		if pipeline.busy() {
+			uploadNow = nil // the writes that arrive during an upload share the next one
+		}
+		var err error
+		mayBeDue := !pipeline.busy()
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-ticker.C:
 			ticker.Reset(pause.Aligned(uploadTick))
-		case <-s.uploadNow:
+		case <-uploadNow:
 			if err := pause.For(ctx, durableDelay); err != nil {
 				return err
 			}
 		case <-s.fsm.wake:
+		case pipeline.nextSlot() <- struct{}{}:
+			err = pipeline.addWithSlot(ctx)
+		case <-pipeline.oldestDone():
+			if err = pipeline.finishOldest(); err == nil {
+				backoff.Reset()
+			}
 		}
-		inherited = s.adopted.Swap(false) || inherited
-		pending := s.uploadableBytes()
-		if pending == 0 {
-			intervalStart, inherited = time.Now(), false
-			continue
+		if mayBeDue {
+			urgent = s.adopted.Swap(false) || urgent
+			switch pending := s.uploadableBytes(); {
+			case pending == 0:
+				pipeline.intervalStart, urgent = time.Now(), false
+			case urgent, pending >= s.uploadThreshold(), time.Since(pipeline.intervalStart) >= s.cfg.UploadInterval, s.durableWaiters.Load() > 0:
+				urgent = urgent && pending >= s.cfg.UploadBytes
+				err = pipeline.add(ctx)
+			}
 		}
-		if !inherited && pending < s.uploadThreshold() && time.Since(intervalStart) < s.cfg.UploadInterval && s.durableWaiters.Load() == 0 {
-			continue
-		}
-		start := time.Now()
-		switch err := s.uploadOnce(ctx); {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case err != nil:
+		if err != nil && ctx.Err() == nil {
+			urgent = true
 			delay := backoff.Next()
-			s.log.WarnContext(ctx, "failed to upload records; retrying", "error", err, "retry_in", delay.String(), "backlog_bytes", pending)
+			s.log.WarnContext(ctx, "failed to upload records; retrying", "error", err, "retry_in", delay.String(), "backlog_bytes", s.uploadableBytes())
 			if err := pause.For(ctx, delay/2+rand.N(delay/2)); err != nil {
 				return err
 			}
-		default:
-			backoff.Reset()
-			intervalStart, inherited = start, inherited && pending >= s.cfg.UploadBytes
 		}
 	}
+	return ctx.Err()
 }
 
 // uploadableBytes is like PendingBytes, but omits arriving partitions. No upload can reduce their backlog, so it would
@@ -195,36 +210,10 @@ func (s *Shard) logUploaded(ctx context.Context, ends []uploadedEnd) error {
 	return err
 }
 
-// uploadOnce uploads the oldest pending records, up to about UploadBytes.
-//
-// The span of each object links to the acks=durable requests that started waiting since the previous upload. This may
-// include a request that arrived just after the batches were collected. If the upload fails, the next upload inherits
-// the links, because it contains the same records.
-func (s *Shard) uploadOnce(ctx context.Context) error {
-	c, err := s.collectPending(ctx)
-	if err == nil && len(c.outdated) > 0 {
-		s.adopted.Store(true) // their remaining batches must not wait for the upload interval
-		err = s.logUploaded(ctx, s.manifestEnds(c.outdated))
-	}
-	if err != nil || len(c.runs) == 0 {
-		return err
-	}
-	if err := s.awaitSchemas(ctx); err != nil {
-		return err
-	}
-	links := s.durableTraces.take()
-	for _, o := range planObjects(c.runs) {
-		if err := s.uploadObject(ctx, o, c, links); err != nil {
-			s.durableTraces.putBack(links)
-			return err
-		}
-	}
-	return nil
-}
-
 // collectPending returns the batches for the next upload. It takes the pinned batches first and then reads the log in
-// order, so that each run is contiguous and starts at its partition's uploaded end.
-func (s *Shard) collectPending(ctx context.Context) (cut, error) {
+// order, so that each run is contiguous. A run starts at its partition's uploaded end, or at its offset in queuedEnds if
+// that is higher.
+func (s *Shard) collectPending(ctx context.Context, queuedEnds map[uint64]int64) (cut, error) {
 	view := s.cfg.Metadata.View()
 	known := func(id uint64) bool { // the manifest would reject the segments of a partition that has moved
 		p, ok := view.Partition(id)
@@ -237,10 +226,12 @@ func (s *Shard) collectPending(ctx context.Context) (cut, error) {
 		}
 		return p.next
 	}
-	runs, bytes := make(map[uint64]memRun), int64(0)
-	c := cut{runs: runs, transactions: make(map[uint64]*segment.Transactions)}
+	c := cut{runs: make(map[uint64]memRun), transactions: make(map[uint64]*segment.Transactions), uncommitted: make(map[uint64]int64)}
 	s.fsm.mu.RLock()
 	for id, p := range s.fsm.state.partitions {
+		if end := queuedEnds[id]; end > p.uploaded {
+			c.uncommitted[id] = end - p.uploaded
+		}
 		if p.lacksAbortedRanges() {
 			c.outdated = append(c.outdated, id)
 		} else if p.txns != nil && p.uploaded < p.next {
@@ -248,19 +239,22 @@ func (s *Shard) collectPending(ctx context.Context) (cut, error) {
 		}
 	}
 	for id, run := range s.fsm.local.pinned {
-		if known(id) {
-			runs[id] = slices.Clone(run)
-			bytes += run.bytes()
+		if c.uncommitted[id] > 0 {
+			run, _ = run.from(queuedEnds[id])
+		}
+		if known(id) && len(run) > 0 {
+			c.runs[id] = slices.Clone(run)
+			c.bytes += run.bytes()
 		}
 	}
-	unpinned, err := s.unpinnedLocked(s.fsm.index, endOffset)
+	unpinned, err := s.unpinnedLocked(s.fsm.index, queuedEnds, endOffset)
 	s.fsm.mu.RUnlock()
-	if err != nil || bytes >= s.cfg.UploadBytes {
+	if err != nil || c.bytes >= s.cfg.UploadBytes {
 		return c, err
 	}
 	err = s.scanPending(ctx, unpinned, func(id uint64, m memBatch) error {
-		runs[id] = append(runs[id], m)
-		if bytes += int64(len(m.data)); bytes >= s.cfg.UploadBytes {
+		c.runs[id] = append(c.runs[id], m)
+		if c.bytes += int64(len(m.data)); c.bytes >= s.cfg.UploadBytes {
 			return errStopScan
 		}
 		return nil
@@ -292,50 +286,16 @@ func planObjects(runs map[uint64]memRun) []plannedObject {
 	return objects
 }
 
-// uploadObject calls writeObject in a new trace.
-func (s *Shard) uploadObject(ctx context.Context, o plannedObject, c cut, links []trace.Link) error {
-	ctx, span := s.tracer.Root(ctx, "upload", links...)
-	if span.IsRecording() {
-		span.SetAttributes(attribute.Int64("streamhouse.shard", int64(s.cfg.Shard)), attribute.Int("streamhouse.partitions", len(o.ids)),
-			attribute.Int64("streamhouse.bytes", o.bytes))
-	}
-	err := s.writeObject(ctx, o, c)
-	tracing.End(span, err)
-	return err
-}
-
-// writeObject uploads one object, commits its segments to the manifest, and logs the new uploaded ends.
-func (s *Shard) writeObject(ctx context.Context, o plannedObject, c cut) error {
-	name, obj, err := s.buildObject(o.ids, c.runs, func(p *fsm.Partition) *segment.Transactions {
-		return transactionsOf(c.transactions[p.ID], p, c.runs[p.ID])
-	})
-	if err != nil || obj == nil {
-		return err
-	}
-	for _, e := range obj.Segments {
-		s.cfg.Metrics.countSegments(s.cfg.Metadata.View(), e.GetPartitionId(), 1, 0)
-	}
-	if err := s.cfg.Uploads.Put(ctx, name, obj.Body(), obj.SizeBytes); err != nil {
-		return fmt.Errorf("put object %s: %w", name, err)
-	}
-	ends, err := s.commitSegments(ctx, name, obj)
-	if err != nil {
-		return err
-	}
-	return s.logUploaded(ctx, ends)
-}
-
-// commitSegments commits the object's segments to the manifest and returns the new uploaded ends. The command is
-// idempotent, so it is safe to retry after a timeout leaves its outcome unknown.
-func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Object) ([]uploadedEnd, error) {
+// commitSegments commits the object's segments to the manifest. It returns the new uploaded ends, and whether the manifest
+// has accepted all segments. The command is idempotent, so it is safe to retry after a timeout leaves its outcome unknown.
+func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Object) (ends []uploadedEnd, accepted bool, err error) {
 	cmd := fsm.NewCommand(&metav1.CommitSegments{
 		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: s.cfg.Shard, Segments: obj.Segments, TimeMs: s.nowMs(),
 	})
 	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, name, cmd)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	var ends []uploadedEnd
 	var stale []uint64
 	for i, outcome := range res.GetSegments() {
 		seg := obj.Segments[i]
@@ -350,11 +310,12 @@ func (s *Shard) commitSegments(ctx context.Context, name string, obj *segment.Ob
 		default: // the partition was deleted or has moved
 		}
 	}
+	accepted = len(ends) == len(obj.Segments)
 	if len(stale) > 0 {
 		if err := s.cfg.Metadata.Barrier(ctx); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 		ends = append(ends, s.manifestEnds(stale)...)
 	}
-	return ends, nil
+	return ends, accepted, nil
 }

@@ -63,6 +63,8 @@ type Config struct {
 	// Transport carries the Raft groups of this node.
 	Transport *transport.Transport
 	Uploads   shard.Uploader
+	// UploadConnections is passed to each shard; see shard.Config. It may be nil.
+	UploadConnections func() int
 	// Timeouts are the Raft timeouts of the shards.
 	Timeouts replica.Timeouts
 	shard.Settings
@@ -100,6 +102,7 @@ type Host struct {
 	cfg     Config
 	log     *slog.Logger
 	budget  *shard.Budget
+	uploads shard.UploadMemory
 	metrics *shard.Metrics
 	// leaders carries the requests that shards send to each other for transactions. Run sets it.
 	leaders shard.Leaders
@@ -130,6 +133,7 @@ func New(cfg Config) *Host {
 		cfg:     cfg,
 		log:     log.With("logger", "shards"),
 		budget:  shard.NewBudget(cfg.Dir, cfg.LogMaxBytes, cfg.DiskMinFree),
+		uploads: shard.NewUploadMemory(cfg.Settings),
 		metrics: shard.NewMetrics(cfg.Registerer).WithTopics(cfg.MetricsTopics).OnAppend(cfg.OnAppend),
 		running: make(map[uint32]*runningReplica),
 		reopen:  make(map[uint32]string),
@@ -290,6 +294,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events, SuccessorRank: h.successorRank, Fitness: h.cfg.Fitness,
 		},
 		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,
+		UploadConnections: h.cfg.UploadConnections, UploadMemory: h.uploads,
 		Settings: settings, Events: h.cfg.Events, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,
 	}
 }

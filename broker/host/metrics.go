@@ -23,6 +23,7 @@ type shardsCollector struct {
 	leader      *prometheus.Desc
 	backlog     *prometheus.Desc
 	backlogAge  *prometheus.Desc
+	connections *prometheus.Desc
 	log         *prometheus.Desc
 	oldest      *prometheus.Desc
 	applied     *prometheus.Desc
@@ -54,6 +55,8 @@ func newShardsCollector(h *Host) *shardsCollector {
 			"Size of the committed batches that are not uploaded to the object store yet, in bytes.", byShard, nil),
 		backlogAge: prometheus.NewDesc("streamhouse_shard_upload_backlog_seconds",
 			"Age of the oldest record that is not uploaded to the object store yet, in seconds. Always 0 on followers.", byShard, nil),
+		connections: prometheus.NewDesc("streamhouse_upload_connections_limit",
+			"Number of objects that each shard may currently have in flight. It falls when the object store throttles uploads.", nil, nil),
 		log: prometheus.NewDesc("streamhouse_shard_log_bytes",
 			"Size of the shard's local log, in bytes.", byShard, nil),
 		oldest: prometheus.NewDesc("streamhouse_shard_log_oldest_record_seconds",
@@ -77,7 +80,7 @@ func newShardsCollector(h *Host) *shardsCollector {
 func (c *shardsCollector) Describe(ch chan<- *prometheus.Desc) {
 	c.lag.Describe(ch)
 	for _, d := range []*prometheus.Desc{
-		c.omittedLag, c.partitions, c.serving,
+		c.omittedLag, c.partitions, c.serving, c.connections,
 		c.leader, c.backlog, c.backlogAge, c.log, c.oldest, c.applied, c.commit, c.term, c.followerLag, c.rebalances, c.committed,
 	} {
 		ch <- d
@@ -90,6 +93,11 @@ func (c *shardsCollector) Collect(ch chan<- prometheus.Metric) {
 	defer cancel()
 	c.watermarks.Sync(c.host.cfg.Metadata.View)
 	lookup := newWatermarkLookup(c.host, c.watermarks)
+	connections := 1
+	if limit := c.host.cfg.UploadConnections; limit != nil {
+		connections = limit()
+	}
+	ch <- prometheus.MustNewConstMetric(c.connections, prometheus.GaugeValue, float64(connections))
 	var coordinated []group.Progress
 	partitions := 0
 	for _, sh := range c.host.All() {

@@ -96,6 +96,7 @@ func NewPlan(ctx context.Context, b object.Bucket, c Cluster) (*Plan, error) {
 	r := &fsm.Recovery{
 		ID: id.String(), TimeMs: int64(id.Time()), Base: base, BaseName: p.plannedListing.base, ClusterID: c.ID, ClusterName: c.Name,
 		Shards: c.Shards, CreatedMs: c.CreatedMs, ObjectStore: c.ObjectStore, Objects: objects, Epochs: recoveries.allClaimed,
+		BaseOutdated: len(p.Corrupt) > 0,
 	}
 	if err := p.readSchemas(ctx, b, r, recoveries.claimed); err != nil {
 		return nil, err

@@ -39,6 +39,7 @@ func logCoverage(t *testing.T, seed uint64, result *Result) Coverage {
 	return Coverage{
 		merges: r.Merges, purges: r.Purges, compactions: r.Compactions, passes: r.Passes, recoveries: len(result.Earlier),
 		removedTombstones: result.History.RemovedTombstones(), workloadMillis: int(NewPlan(seed).Duration.Milliseconds()),
+		parallelUploads: r.ParallelUploads,
 	}
 }
 
@@ -48,6 +49,9 @@ func checkLogCoverage(t *testing.T, total Coverage, seeds int) {
 	objects, seconds := float64(total[merges]+total[purges]+total[compactions]), float64(total[workloadMillis])/1000
 	fmt.Printf("log: %d merges, %d purges and %d compactions (%.1f per second of workload), %d passes, %d removed tombstones, %d recoveries\n",
 		total[merges], total[purges], total[compactions], objects/seconds, total[passes], total[removedTombstones], total[recoveries])
+	limits := coverageLimits{{parallelUploads, 2}}
+	fmt.Println("log:", limits.format(total))
+	require.Empty(t, limits.tooRare(total, seeds), "these events were too rare")
 	if seeds < len(regressionSeeds) {
 		return // too few for an average
 	}

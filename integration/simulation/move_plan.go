@@ -47,6 +47,7 @@ func NewMovePlan(seed uint64) MovePlan {
 	between := func(low, high time.Duration) time.Duration { return low + time.Duration(r.Int64N(int64(high-low))) }
 	p := MovePlan{Transactional: r.IntN(2) == 0, Shards: 2, Disturbed: []float64{0.05, 0.2, 0.4}[r.IntN(3)], LeaveDown: r.IntN(4) == 0}
 	p.Plan = Plan{Seed: seed, Duration: moveDuration, PurgeWithin: time.Second}
+	p.chooseUploadSize()
 	if p.Transactional {
 		p.Duration, p.Late, p.TruncateLogs = transactionDuration, 0.04, r.IntN(2) == 0
 		p.Pipeline = [][]kafka.Protocol{{kafka.V1, kafka.V2}, {kafka.V2, kafka.V1}, nil}[r.IntN(3)]

@@ -91,7 +91,7 @@ func RunMoves(plan MovePlan, dir string, trace *Trace) *Result {
 		m = newMover(s, plan, []string{topic, compactedTopic.name, expiringTopic.name}, func() []string { return []string{s.inEpoch(group)} })
 		result = s.executeLogRun(dir)
 		r := result.Rewrites
-		result.Coverage = Coverage{merges: r.Merges + r.Purges, compactions: r.Compactions}
+		result.Coverage = Coverage{merges: r.Merges + r.Purges, compactions: r.Compactions, parallelUploads: r.ParallelUploads}
 	}
 	maps.Copy(result.Coverage, m.coverage)
 	return result

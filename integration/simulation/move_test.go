@@ -37,6 +37,7 @@ var minMoveCoverage = coverageLimits{
 	{commits, 4},
 	{merges, 1},
 	{compactions, 0.4},
+	{parallelUploads, 0.4},
 }
 
 // minSeedsForCrashes is the number of seeds from which every role must have crashed after every step.

@@ -13,6 +13,8 @@ import (
 
 const (
 	segmentSuffix = ".seg"
+	// parallelUploads is the event in Coverage for Rewrites.ParallelUploads.
+	parallelUploads = "parallel uploads"
 	// objectGrace is the grace period in the runs of a seed.
 	objectGrace = 2 * time.Second
 	// unlistedLimit is how long a healthy cluster may keep an object that its manifest does not list. An orphan waits for
@@ -23,7 +25,11 @@ const (
 
 // mergeFlags returns flags that make the nodes merge, purge or compact about once per second.
 func mergeFlags(plan Plan) map[string]string {
-	return map[string]string{"upload-interval": "400ms", "object-grace": objectGrace.String(), "purge-within": plan.PurgeWithin.String()}
+	flags := map[string]string{"upload-interval": "400ms", "object-grace": objectGrace.String(), "purge-within": plan.PurgeWithin.String()}
+	if plan.SmallUploads {
+		flags["upload-bytes"], flags["upload-memory"] = "1KiB", "6KiB"
+	}
+	return flags
 }
 
 // keepForOperator exempts objects from the rule that the janitor deletes all unlisted objects.
@@ -76,12 +82,14 @@ func listedObjects(view *fsm.View) map[string]bool {
 	return listed
 }
 
-// Rewrites counts how often the nodes rewrote uploaded records.
+// Rewrites counts how often the nodes rewrote uploaded records, and how often their uploads overlapped.
 type Rewrites struct {
 	// Merges, Purges and Compactions count the written objects.
 	Merges, Purges, Compactions int
 	// Passes counts the finished compaction passes over a partition.
 	Passes int
+	// ParallelUploads counts the objects that a shard started while an earlier one was in flight.
+	ParallelUploads int
 }
 
 // awaitRewrites waits until the nodes have merged or purged an object, and have finished a compaction pass. Faults can
@@ -107,6 +115,8 @@ func (s *sim) countRewrites() (r Rewrites, _ error) {
 			switch f.GetName() {
 			case "streamhouse_compaction_passes_total":
 				r.Passes += n
+			case "streamhouse_upload_parallel_objects_total":
+				r.ParallelUploads += n
 			case "streamhouse_merge_objects_total":
 				switch m.GetLabel()[0].GetValue() {
 				case "merge":

@@ -108,6 +108,8 @@ type Plan struct {
 	LogRetainAge time.Duration
 	// PurgeWithin is how long an object may hold dead bytes. A short time favors purges, and a long time favors merges.
 	PurgeWithin time.Duration
+	// SmallUploads makes the workload fill uploads so fast that they overlap.
+	SmallUploads bool
 	// RecoverAt is when all nodes lose their disks and the cluster is recovered from the bucket, or 0 if that does not
 	// happen. The faults that are active at that time end, and the later ones affect the recovered cluster.
 	RecoverAt time.Duration
@@ -155,8 +157,12 @@ func NewPlan(seed uint64) Plan {
 	p.addMergeFaults()
 	p.addGatewayFaults()
 	p.addRecovery()
+	p.chooseUploadSize()
 	return p
 }
+
+// chooseUploadSize sets SmallUploads in one plan in five. It draws no random number, so a seed keeps its faults.
+func (p *Plan) chooseUploadSize() { p.SmallUploads = p.Seed%5 == 0 }
 
 // addMergeFaults selects PurgeWithin, and adds two or three of mergeKinds to one plan in two. Like addObjectCorruption, it
 // uses a separate random number generator.
@@ -263,6 +269,9 @@ func (p Plan) String() string {
 	}
 	if p.PurgeWithin > 0 {
 		fmt.Fprintf(&b, ", purge within %s", p.PurgeWithin)
+	}
+	if p.SmallUploads {
+		b.WriteString(", small uploads")
 	}
 	if p.RecoverAt > 0 {
 		fmt.Fprintf(&b, ", recovery from the bucket at %.2fs", p.RecoverAt.Seconds())

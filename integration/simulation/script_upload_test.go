@@ -58,6 +58,33 @@ func TestManifestRejectsStaleLeaderUpload(t *testing.T) {
 	})
 }
 
+// All nodes are lost while one upload is still on its way and the next ones have arrived. The recovered partition must have
+// no gap, and a second recovery must not bring back the records whose offsets were reused.
+func TestRecoveryIgnoresStrandedUploads(t *testing.T) {
+	runScriptWithFlags(t, map[string]string{"shards": "1", "upload-bytes": "1KiB"}, func(ctx context.Context, s *scenario) {
+		s.must(pause.For(ctx, 10*time.Second)) // a metadata backup has the topic
+		for range 2 {
+			r := s.assignRoles(ctx)
+			write := func(store bucket.Behavior) {
+				s.c.Bucket.Set(store)
+				s.write(ctx, r.shardLeader, 5, 500)
+				s.must(pause.For(ctx, 500*time.Millisecond))
+			}
+			write(cluster.HealthyBucket)
+			write(cluster.HealthyBucket)
+			before := s.countSegments(ctx)
+			write(bucket.Behavior{Latency: time.Minute})
+			write(cluster.HealthyBucket)
+			write(cluster.HealthyBucket)
+			if stranded := s.countSegments(ctx) - before; stranded != 2 {
+				s.must(fmt.Errorf("%d objects have overtaken the slow one; expected 2", stranded))
+			}
+			s.must(s.nemesis.crashAll(disk.LoseNone))
+			s.must(s.recoverFromBucket(ctx, uploadedEnds(s.c.Metadata())))
+		}
+	})
+}
+
 // Corrupt and missing objects are repaired from the local logs, even if the object store fails, the leadership moves,
 // or the leader that detected the corruption crashes. The logs are then truncated, and all records are read from the
 // object store.

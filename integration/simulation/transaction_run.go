@@ -109,7 +109,7 @@ func (x *transactionRun) execute(dir string, script func(context.Context) error)
 	if result.Coverage = c; result.Err == nil {
 		var r Rewrites
 		r, result.Err = x.countRewrites()
-		c[merges], c[compactions] = r.Merges+r.Purges, r.Compactions
+		c[merges], c[compactions], c[parallelUploads] = r.Merges+r.Purges, r.Compactions, r.ParallelUploads
 	}
 	return result
 }

@@ -53,6 +53,9 @@ type Config struct {
 	Sources  *source.Pool
 	// LedShards returns the numbers of the shards that this node leads.
 	LedShards func() []uint32
+	// Connections returns how many uploads the object store currently allows a stream, which is at least 1. It must be
+	// safe for concurrent use, and may be nil.
+	Connections func() int
 	// MemoryBytes limits the batches that are being fetched or uploaded.
 	MemoryBytes int64
 	// MaxBatchBytes limits the size of a batch, both compressed and decompressed. A larger one stops its topic.

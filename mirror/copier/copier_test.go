@@ -286,6 +286,21 @@ func TestBacklogStaysWithinMemoryAndDoesNotWaitForTheInterval(t *testing.T) {
 	}
 }
 
+func TestUploadsFollowTheConnectionLimit(t *testing.T) {
+	for _, connections := range []int{1, 4} {
+		withFixture(t, options{connections: connections, interval: time.Second}, func(f *fixture) {
+			f.addTopic("a", 1)
+			f.putTime.Store(int64(time.Minute))
+			f.start()
+			for range 10 {
+				f.write("a", 1)
+				advance(2 * time.Second)
+			}
+			require.EqualValues(f.t, connections, f.puts.Load())
+		})
+	}
+}
+
 func TestCopiesBatchesThatExceedTheMemory(t *testing.T) {
 	withFixture(t, options{shards: 3, memoryBytes: 256 << 10}, func(f *fixture) {
 		f.addTopic("a", 6)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"strings"
 	"sync"
@@ -51,6 +52,7 @@ type options struct {
 	shards            uint32
 	memoryBytes, rate int64
 	interval          time.Duration
+	connections       int
 	keep, withoutIDs  bool
 	clusterID         string
 	groups            []string
@@ -201,7 +203,8 @@ func (f *fixture) start(shards ...uint32) *node {
 	n, pool := &node{registry: prometheus.NewRegistry()}, source.NewPool(source.Dialer{Dial: f.dial})
 	n.Copier = New(Config{
 		NodeID: "n", Metadata: f, Bucket: f, Sources: pool, MemoryBytes: cmp.Or(f.memoryBytes, 256<<20), MaxBatchBytes: 1 << 20, Registerer: n.registry,
-		CountIn: func(_ uint64, bytes int) { f.metered.Add(int64(bytes)) },
+		CountIn:     func(_ uint64, bytes int) { f.metered.Add(int64(bytes)) },
+		Connections: func() int { return cmp.Or(f.connections, math.MaxInt) },
 		LedShards: func() []uint32 {
 			if n.deposed.Load() {
 				return nil

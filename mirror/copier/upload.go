@@ -88,7 +88,11 @@ func (s *stream) uploadIfDue(ctx context.Context, now time.Time) {
 			urgent = true
 		}
 	}
-	if s.uploads < maxUploads && (urgent || s.due(now, since.Add(s.interval))) {
+	limit := maxUploads
+	if s.cfg.Connections != nil {
+		limit = min(limit, s.cfg.Connections())
+	}
+	if s.uploads < limit && (urgent || s.due(now, since.Add(s.interval))) {
 		s.startUpload(ctx)
 	}
 }

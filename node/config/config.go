@@ -183,6 +183,7 @@ func (c *Config) settings() []setting {
 
 		{"upload-bytes", size(&c.UploadBytes, kib, 4*gib), "64MiB", "upload a shard's records to the object store once this many bytes are pending"},
 		{"upload-interval", duration(&c.UploadInterval, 10*time.Millisecond, 24*time.Hour), "1m", "upload a shard's records once the oldest pending record is this old"},
+		{"upload-memory", size(&c.UploadMemoryBytes, 0, tib), "320MiB", "memory for the parallel uploads of all shards; each upload beyond a shard's first takes --upload-bytes of it"},
 		{"group-offsets-retention", duration(&c.GroupOffsetsRetention, time.Second, 10*365*24*time.Hour), "7d", "delete the committed offsets that a consumer group has not used for this long, unless a Kafka commit sets its own retention"},
 
 		{"checkpoint-bytes", size(&c.CheckpointBytes, kib, tib), "256MiB", "truncate a shard's local log once it exceeds this size"},

@@ -10,8 +10,8 @@
 //
 //   - The planner is pure. [Policy.Survey] computes from the metadata what each shard stores and what is due, and
 //     [Shard.Job] selects the runs of the next job.
-//   - The [Merger] executes one job at a time for the shards that its node leads. Leadership only avoids duplicate work.
-//     Safety comes from the checks of the MergeSegments command.
+//   - The [Merger] executes the jobs of the shards that its node leads in turn, but their uploads may overlap. Leadership
+//     only avoids duplicate work. Safety comes from the checks of the MergeSegments command.
 //
 // docs/internals/adr/0040-merges.md gives the reasons for the policy.
 package merge

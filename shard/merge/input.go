@@ -151,12 +151,15 @@ func (in *input) isAbandoned(name string) bool {
 	return in.abandoned[name]
 }
 
+// bufferBytes returns the size of a new buffer for a job. The next job, which reuses it, is often slightly larger.
+func bufferBytes(job *Job) int64 { return job.bytes + job.bytes/8 }
+
 // load reads the input of a job, which is valid until the next call. If an object is unreadable, the runs in that object
 // fail later, and the others are not affected. load returns an error only if the whole object store is failing.
 func (m *Merger) load(ctx context.Context, job *Job) (*input, error) {
 	if int64(cap(m.buffer)) < job.bytes {
-		m.buffer = nil                                 // Let the collector free the old buffer first.
-		m.buffer = make([]byte, job.bytes+job.bytes/8) // The next job is often slightly larger.
+		m.buffer = nil // Let the collector free the old buffer first.
+		m.buffer = make([]byte, bufferBytes(job))
 	}
 	in := newInput(job, m.buffer)
 	eg, ctx := errgroup.WithContext(ctx)

@@ -58,6 +58,8 @@ type Config struct {
 	Policy   Policy
 	// BytesPerSecond limits the sum of the bytes that are read and written. If it is 0, the Merger only reports metrics.
 	BytesPerSecond int64
+	// Connections returns how many uploads may be in flight. If it is nil, each job waits for its upload.
+	Connections func() int
 	// LedShards returns the numbers of the shards that this node leads.
 	LedShards func() []uint32
 	// MustYield reports whether jobs should wait, because uploads need the object store.
@@ -90,7 +92,8 @@ type turn struct {
 	reason Reason
 }
 
-// Merger executes the jobs that are due in the shards that its node leads, one at a time.
+// Merger executes the jobs that are due in the shards that its node leads. It reads for one job at a time, but the
+// uploads of earlier jobs may still be in flight.
 type Merger struct {
 	cfg     Config
 	log     *slog.Logger
@@ -111,6 +114,7 @@ type Merger struct {
 	objectDelays    *delays[string]
 	partitionDelays *delays[uint64]
 	heldLogged      bool
+	writes          []*backgroundWrite // oldest first
 
 	mu       sync.Mutex
 	failures map[uint32]Failure // the last failure in each shard
@@ -139,13 +143,19 @@ func (m *Merger) Failures() map[uint32]Failure {
 // Run executes jobs until ctx is done, and then returns nil.
 func (m *Merger) Run(ctx context.Context) error {
 	defer m.endPass()
+	defer m.awaitWrites(ctx, 0)
 	for {
+		m.awaitWrites(ctx, len(m.writes))
 		view, start := m.cfg.Metadata.View(), time.Now()
 		m.reportHeld(view)
 		shards := m.survey(view)
 		surveyTime := time.Since(start)
 		wait := busySurveyPauses * surveyTime
-		if !m.runNext(ctx, view, shards) {
+		switch {
+		case m.runNext(ctx, view, shards):
+		case len(m.writes) > 0: // Their partitions may have more work.
+			m.awaitWrites(ctx, len(m.writes)-1)
+		default:
 			m.buffer = nil
 			wait = pause.Aligned(max(idleInterval, min(idleSurveyPauses*surveyTime, time.Minute)))
 		}
@@ -170,11 +180,11 @@ func (m *Merger) survey(view *fsm.View) []*Shard {
 	m.objectDelays.prune()
 	m.partitionDelays.prune()
 
-	compacting := m.pass.partitions()
+	busy := m.busyPartitions()
 	shards := m.cfg.Policy.Survey(view, time.Now(), Scope{
 		Shard:         func(number uint32) bool { return led[number] },
 		SkipObject:    m.objectDelays.active,
-		SkipPartition: func(id uint64) bool { return compacting[id] || m.partitionDelays.active(id) },
+		SkipPartition: func(id uint64) bool { return busy[id] || m.partitionDelays.active(id) },
 		Failing:       m.partitionDelays.has,
 	})
 	m.metrics.setSurvey(shards)
@@ -258,6 +268,7 @@ func (m *Merger) runJob(ctx context.Context, view *fsm.View, s *Shard, reason Re
 		if len(due) == 0 {
 			return false, nil
 		}
+		m.awaitWrites(ctx, 0) // The keys need their memory.
 		if err := m.startPass(s.Number, due); err != nil {
 			return true, err
 		}

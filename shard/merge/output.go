@@ -50,6 +50,7 @@ func newOutput(ctx context.Context, in *input, run Run, inputs [][]record.Batch)
 
 // copyRuns executes a job that keeps all live records.
 func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
+	m.awaitCapacity(ctx, job)
 	in, err := m.load(ctx, job)
 	if err != nil {
 		return err
@@ -71,17 +72,49 @@ func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
 	if len(outputs) == 0 {
 		return errNoReadableRun
 	}
-	_, err = m.write(ctx, view, job, outputs)
-	return err
+	return m.writeCopy(ctx, view, job, outputs)
 }
 
 // write uploads the outputs as one object and commits it. It returns the segments that the manifest now lists, by
 // partition id. A segment is missing if its run has changed since it was read. After an error, the outcome is unknown.
 func (m *Merger) write(ctx context.Context, view *fsm.View, job *Job, outputs []output) (map[uint64]*fsm.Segment, error) {
-	committed := make(map[uint64]*fsm.Segment)
 	if len(outputs) == 0 {
-		return committed, nil
+		return map[uint64]*fsm.Segment{}, nil
 	}
+	if err := m.pace(ctx, outputBytes(outputs)); err != nil {
+		return nil, err
+	}
+	committed, err := m.store(ctx, view, job, outputs)
+	if err != nil {
+		m.buffer = nil // An abandoned request may still be reading from it.
+		return nil, err
+	}
+	m.delayOvertaken(outputs, committed)
+	return committed, nil
+}
+
+func outputBytes(outputs []output) (bytes int64) {
+	for i := range outputs {
+		for _, b := range outputs[i].batches {
+			bytes += int64(len(b))
+		}
+	}
+	return bytes
+}
+
+// delayOvertaken postpones the partitions in which retention or another leader came first. The delay prevents a loop if
+// that keeps happening.
+func (m *Merger) delayOvertaken(outputs []output, committed map[uint64]*fsm.Segment) {
+	for i := range outputs {
+		if id := outputs[i].run.ID; committed[id] == nil {
+			m.partitionDelays.fail(id)
+		}
+	}
+}
+
+// store is the part of write that is safe for concurrent use.
+func (m *Merger) store(ctx context.Context, view *fsm.View, job *Job, outputs []output) (map[uint64]*fsm.Segment, error) {
+	committed := make(map[uint64]*fsm.Segment)
 	name, obj, err := m.put(ctx, view, job, outputs)
 	if err != nil {
 		return nil, err
@@ -106,9 +139,6 @@ func (m *Merger) write(ctx context.Context, view *fsm.View, job *Job, outputs []
 		}
 		if s, ok := p.FindSegment(e.GetEndOffset() - 1); ok && s.Object == name {
 			committed[p.ID] = s
-		} else {
-			// Retention or another leader came first. The delay prevents a loop if that keeps happening.
-			m.partitionDelays.fail(p.ID)
 		}
 	}
 	m.metrics.objects.WithLabelValues(job.Reason.String()).Inc()
@@ -118,15 +148,6 @@ func (m *Merger) write(ctx context.Context, view *fsm.View, job *Job, outputs []
 }
 
 func (m *Merger) put(ctx context.Context, view *fsm.View, job *Job, outputs []output) (string, *segment.Object, error) {
-	var bytes int64
-	for i := range outputs {
-		for _, b := range outputs[i].batches {
-			bytes += int64(len(b))
-		}
-	}
-	if err := m.pace(ctx, bytes); err != nil {
-		return "", nil, err
-	}
 	name, w := upload.NewObject(view, m.cfg.NodeID, job.Shard)
 	for i := range outputs {
 		run := &outputs[i].run
@@ -145,7 +166,6 @@ func (m *Merger) put(ctx context.Context, view *fsm.View, job *Job, outputs []ou
 	ctx, cancel := context.WithTimeout(ctx, putTimeout)
 	defer cancel()
 	if err := m.cfg.Bucket.Put(ctx, name, obj.Body(), obj.SizeBytes); err != nil {
-		m.buffer = nil // The abandoned request may still be reading from it.
 		return "", nil, fmt.Errorf("put object %s: %w", name, err)
 	}
 	m.metrics.bytes.WithLabelValues(job.Reason.String(), "written").Add(float64(obj.SizeBytes))

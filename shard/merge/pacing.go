@@ -68,6 +68,13 @@ func (p *pacer) wait(ctx context.Context, bytes, bytesPerSecond int64) error {
 	return pause.For(ctx, delay)
 }
 
+// delay returns how long the next request would wait.
+func (p *pacer) delay() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Until(p.next)
+}
+
 // delays postpones the work on whatever has failed, for twice as long after each failure. Nothing is skipped permanently,
 // because an operator may have fixed the cause.
 type delays[K comparable] struct {

@@ -62,7 +62,7 @@ type Policy struct {
 	PurgeWithin time.Duration
 	// ObjectGrace is how long a replaced object stays in the bucket.
 	ObjectGrace time.Duration
-	// MemoryBytes limits the memory of a job.
+	// MemoryBytes limits the memory of the jobs in flight.
 	MemoryBytes int64
 }
 

@@ -9,8 +9,8 @@ import (
 
 const (
 	connectTimeout = 5 * time.Second
-	// idleConns is the number of connections that are kept for reuse. It exceeds the number of parallel reads during a
-	// replay, so that a read does not start with a TLS handshake. The number of open connections is not limited.
+	// idleConns is the number of connections that are kept for reuse. It exceeds the number of parallel reads and
+	// uploads, so that a request does not start with a TLS handshake. The number of open connections is not limited.
 	idleConns = 128
 )
 
@@ -21,9 +21,6 @@ func newHTTPClient(o options, verify func(*http.Request, *http.Response) error) 
 
 // newTransport returns a transport for Google Cloud Storage and Azure. It has no response timeout, because WithRetry
 // aborts idle attempts.
-//
-// It uses only HTTP/1.1. HTTP/2 would multiplex all requests on one TCP connection, so parallel reads would share the
-// bandwidth of that connection, and a hedged request would queue behind the request that it is meant to overtake.
 func newTransport(o options) *http.Transport {
 	t := &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
@@ -33,10 +30,21 @@ func newTransport(o options) *http.Transport {
 		ExpectContinueTimeout: time.Second,
 		IdleConnTimeout:       90 * time.Second,
 		MaxIdleConnsPerHost:   idleConns,
-		Protocols:             new(http.Protocols),
 	}
-	t.Protocols.SetHTTP1(true)
+	useHTTP1(t)
 	return t
+}
+
+// useHTTP1 restricts t to HTTP/1.1. HTTP/2 would multiplex all requests on one TCP connection, so parallel reads and
+// uploads would share the bandwidth of that connection, and a hedged request would queue behind the request that it is
+// meant to overtake.
+func useHTTP1(t *http.Transport) {
+	t.Protocols = new(http.Protocols)
+	t.Protocols.SetHTTP1(true)
+	if t.TLSClientConfig != nil { // the clone of a transport may already offer HTTP/2 in the handshake
+		t.TLSClientConfig = t.TLSClientConfig.Clone()
+		t.TLSClientConfig.NextProtos = nil
+	}
 }
 
 // rangeHeader returns the value of the Range header for the arguments of Bucket.Get, or "" for the whole object. length

@@ -15,9 +15,8 @@ import (
 type Option func(*options)
 
 type options struct {
-	log         *slog.Logger
-	pingTimeout time.Duration
-	tls         *tls.Config // nil except in tests, which trust their own servers
+	log *slog.Logger
+	tls *tls.Config // nil except in tests, which trust their own servers
 
 	tokenTimeout   time.Duration
 	tokenTransport http.RoundTripper // nil except in tests, which stand in for the metadata services
@@ -28,7 +27,7 @@ type options struct {
 func WithLogger(l *slog.Logger) Option { return func(o *options) { o.log = l } }
 
 func newOptions(opts []Option) options {
-	o := options{log: slog.New(slog.DiscardHandler), pingTimeout: s3PingTimeout, tokenTimeout: tokenTimeout}
+	o := options{log: slog.New(slog.DiscardHandler), tokenTimeout: tokenTimeout}
 	for _, opt := range opts {
 		opt(&o)
 	}

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
@@ -37,19 +36,14 @@ type s3Bucket struct {
 
 var _ Bucket = (*s3Bucket)(nil)
 
-const (
-	// sseS3 and sseKMS are the valid values of the sse parameter.
-	sseS3, sseKMS = "AES256", "aws:kms"
-	// s3PingTimeout is how long an HTTP/2 connection may be idle before it is pinged, and also the timeout of the ping.
-	// Without pings, a connection that a router has dropped would be reused indefinitely.
-	s3PingTimeout = 15 * time.Second
-)
+// sseS3 and sseKMS are the valid values of the sse parameter.
+const sseS3, sseKMS = "AES256", "aws:kms"
 
-func s3HTTPClient(pingTimeout time.Duration) *awshttp.BuildableClient {
+func s3HTTPClient() *awshttp.BuildableClient {
 	return awshttp.NewBuildableClient().WithTransportOptions(func(t *http.Transport) {
 		t.MaxIdleConns, t.MaxIdleConnsPerHost = idleConns, idleConns
 		t.ResponseHeaderTimeout = 0 // WithRetry aborts idle attempts
-		t.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingTimeout, PingTimeout: pingTimeout}
+		useHTTP1(t)
 	}).WithDialerOptions(func(d *net.Dialer) { d.Timeout = connectTimeout })
 }
 
@@ -89,7 +83,7 @@ func openS3(ctx context.Context, l location, o options) (Bucket, error) {
 	}
 	log := o.log.With("logger", "aws")
 	opts := []func(*config.LoadOptions) error{
-		config.WithHTTPClient(s3HTTPClient(o.pingTimeout)), config.WithLogger(sdkLogger(log)), watchAWSTokenRequests(o.tokenTimeout),
+		config.WithHTTPClient(s3HTTPClient()), config.WithLogger(sdkLogger(log)), watchAWSTokenRequests(o.tokenTimeout),
 		config.WithCredentialsCacheOptions(func(c *aws.CredentialsCacheOptions) { c.ExpiryWindow = 0 }), // tokenSource needs the true expiry
 	}
 	if region := l.params["region"]; region != "" {

@@ -8,6 +8,6 @@ import (
 
 // The connect timeout is shorter than the idle timeout, so that an unreachable address is retried.
 func TestS3ConnectTimeout(t *testing.T) {
-	require.Equal(t, connectTimeout, s3HTTPClient(s3PingTimeout).GetDialer().Timeout)
+	require.Equal(t, connectTimeout, s3HTTPClient().GetDialer().Timeout)
 	require.Less(t, connectTimeout, RetryConfig{}.withDefaults().IdleTimeout)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/streamhouse/streamhouse/storage/object/s3test"
 )
 
-// The suite runs with and without TLS, because over TLS the AWS SDK uses HTTP/2 and does not sign the body.
+// The suite runs with and without TLS, because over TLS the AWS SDK does not sign the body.
 func TestS3Buckets(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) *s3test.Server{"http": s3test.Start, "tls": s3test.StartTLS} {
 		t.Run(name, func(t *testing.T) {

@@ -6,8 +6,16 @@ import (
 	"time"
 )
 
-// maxThrottledReads limits the number of throttled reads that are remembered.
-const maxThrottledReads = 1024
+const (
+	// maxThrottledReads limits the number of throttled reads that are remembered.
+	maxThrottledReads = 1024
+	// maxConnections is the number of uploads that one writer may have in flight while the store does not throttle.
+	maxConnections = 8
+	// halvingInterval is the least time between two reductions, so that requests that are throttled together count once.
+	halvingInterval = time.Second
+	// regrowthInterval is the time without a throttled upload for which writers regain one connection.
+	regrowthInterval = 5 * time.Second
+)
 
 // throttling tracks when the object store last throttled this node. It is safe for concurrent use.
 //
@@ -17,6 +25,9 @@ type throttling struct {
 	mu    sync.Mutex
 	last  time.Time
 	reads map[requestKey]time.Time // when each read that has not succeeded since was throttled
+	// withheld is the number of connections that writers had to do without at halvedAt.
+	withheld int
+	halvedAt time.Time
 }
 
 // requestKey identifies the attempts of one request.
@@ -31,6 +42,9 @@ func (t *throttling) record(key requestKey, err error) {
 	switch throttled := errors.Is(err, ErrThrottled); {
 	case throttled && key.op == opPut:
 		t.last = time.Now()
+		if time.Since(t.halvedAt) >= halvingInterval {
+			t.withheld, t.halvedAt = maxConnections-max(t.connectionsLocked()/2, 1), t.last
+		}
 	case throttled:
 		if t.reads == nil || len(t.reads) == maxThrottledReads {
 			t.reads = make(map[requestKey]time.Time)
@@ -50,4 +64,16 @@ func (m *Monitor) ThrottledWithin(d time.Duration) bool {
 	m.throttling.mu.Lock()
 	defer m.throttling.mu.Unlock()
 	return !m.throttling.last.IsZero() && time.Since(m.throttling.last) < d
+}
+
+func (t *throttling) connectionsLocked() int {
+	return maxConnections - max(t.withheld-int(time.Since(t.halvedAt)/regrowthInterval), 0)
+}
+
+// Connections returns how many uploads one writer should have in flight, which is at least 1. The number halves when the
+// store throttles an upload of this node, even if a retry succeeds, and then grows back linearly.
+func (m *Monitor) Connections() int {
+	m.throttling.mu.Lock()
+	defer m.throttling.mu.Unlock()
+	return m.throttling.connectionsLocked()
 }

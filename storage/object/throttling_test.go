@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -30,4 +31,23 @@ func TestUnreadableObjectsAreNotThrottling(t *testing.T) {
 	failing = opPut
 	require.ErrorIs(t, b.Put(t.Context(), "d", strings.NewReader("x"), 1), ErrThrottled)
 	require.True(t, m.ThrottledWithin(time.Hour))
+}
+
+func TestThrottlingReducesConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, m := NewMemory(), NewMonitor(slog.New(slog.DiscardHandler), nil)
+		store.Before = func(context.Context, string, string) error { return ErrThrottled }
+		require.Equal(t, 8, m.Connections())
+		for _, want := range []int{4, 2, 1, 1} {
+			<-time.After(halvingInterval)
+			for range 3 {
+				require.ErrorIs(t, WithMonitor(store, m).Put(t.Context(), "o", strings.NewReader("x"), 1), ErrThrottled)
+			}
+			require.Equal(t, want, m.Connections())
+		}
+		for _, want := range []int{2, 3, 4, 5, 6, 7, 8, 8} {
+			<-time.After(regrowthInterval)
+			require.Equal(t, want, m.Connections())
+		}
+	})
 }

@@ -40,6 +40,8 @@ type Partition struct {
 	Transactions *Transactions
 	// Mirrored is set if a mirror has copied the records from another cluster.
 	Mirrored bool
+	// UncommittedOffsets is the number of offsets directly before the segment whose uploads are still in flight.
+	UncommittedOffsets int64
 }
 
 // Merge describes the origin of a segment that is written from other segments. A recovery relies on all of its fields.
@@ -298,5 +300,6 @@ func (s *openSegment) footer(entry *metav1.SegmentEntry) *metav1.FooterSegment {
 		Entry: entry, Topic: s.partition.Topic, TopicUuid: s.partition.TopicUUID[:],
 		Partition: uint32(s.partition.Number), Records: s.records, Crc32C: s.crc,
 		LogStartOffset: s.partition.Merge.LogStart, CompactedMs: s.partition.Merge.CompactedMs,
+		UncommittedOffsets: s.partition.UncommittedOffsets,
 	}
 }

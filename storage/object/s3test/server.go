@@ -49,7 +49,7 @@ func Start(t *testing.T) *Server {
 	})
 }
 
-// StartTLS is like Start, but serves HTTP/2 over TLS with a certificate that the AWS SDK trusts.
+// StartTLS is like Start, but offers HTTP/2 over TLS with a certificate that the AWS SDK trusts.
 func StartTLS(t *testing.T) *Server {
 	t.Helper()
 	return start(t, func(srv *httptest.Server) string {

@@ -1926,13 +1926,16 @@ type FooterSegment struct {
 	Records   int64                  `protobuf:"varint,5,opt,name=records,proto3" json:"records,omitempty"`
 	// The CRC32C of the segment's bytes.
 	Crc32C uint32 `protobuf:"varint,6,opt,name=crc32c,proto3" json:"crc32c,omitempty"`
-	// The remaining fields are set only for a segment that a merge wrote. They describe the partition in the version of
+	// The next two fields are set only for a segment that a merge wrote. They describe the partition in the version of
 	// the metadata from which the merge took its sources: the log start offset, and when the last compaction pass had
 	// finished.
 	LogStartOffset int64 `protobuf:"varint,7,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	CompactedMs    int64 `protobuf:"varint,8,opt,name=compacted_ms,json=compactedMs,proto3" json:"compacted_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The number of offsets directly before the segment whose uploads were still in flight when a shard started this one.
+	// The manifest had listed all earlier offsets.
+	UncommittedOffsets int64 `protobuf:"varint,9,opt,name=uncommitted_offsets,json=uncommittedOffsets,proto3" json:"uncommitted_offsets,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *FooterSegment) Reset() {
@@ -2017,6 +2020,13 @@ func (x *FooterSegment) GetLogStartOffset() int64 {
 func (x *FooterSegment) GetCompactedMs() int64 {
 	if x != nil {
 		return x.CompactedMs
+	}
+	return 0
+}
+
+func (x *FooterSegment) GetUncommittedOffsets() int64 {
+	if x != nil {
+		return x.UncommittedOffsets
 	}
 	return 0
 }
@@ -2203,7 +2213,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\bsegments\x18\x06 \x03(\v2\".streamhouse.meta.v1.FooterSegmentR\bsegments\x12$\n" +
 	"\vrecovery_id\x18\a \x01(\tH\x00R\n" +
 	"recoveryId\x88\x01\x01B\x0e\n" +
-	"\f_recovery_id\"\x9a\x02\n" +
+	"\f_recovery_id\"\xcb\x02\n" +
 	"\rFooterSegment\x127\n" +
 	"\x05entry\x18\x01 \x01(\v2!.streamhouse.meta.v1.SegmentEntryR\x05entry\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1d\n" +
@@ -2213,7 +2223,8 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\arecords\x18\x05 \x01(\x03R\arecords\x12\x16\n" +
 	"\x06crc32c\x18\x06 \x01(\rR\x06crc32c\x12(\n" +
 	"\x10log_start_offset\x18\a \x01(\x03R\x0elogStartOffset\x12!\n" +
-	"\fcompacted_ms\x18\b \x01(\x03R\vcompactedMs*w\n" +
+	"\fcompacted_ms\x18\b \x01(\x03R\vcompactedMs\x12/\n" +
+	"\x13uncommitted_offsets\x18\t \x01(\x03R\x12uncommittedOffsets*w\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_STATE_ACTIVE\x10\x01\x12\x17\n" +

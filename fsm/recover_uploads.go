@@ -1,0 +1,44 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// committedEnd returns an offset up to which the manifest had listed the partition when the segment was written.
+func (s *candidate) committedEnd() int64 {
+	if s.Merged() {
+		return s.EndOffset
+	}
+	return s.BaseOffset - s.uncommitted
+}
+
+// dropStranded removes the uploads that reached the bucket although an earlier one did not. A shard commits its uploads
+// in order, so such a segment was never listed, and no write in it was acknowledged as durable. Adopting it would leave
+// a permanent gap, which could also hide the outcome of a transaction.
+//
+// A gap below an offset that is known to have been committed is a loss, and the segments after it stay. dropStranded
+// raises p.UploadedEnd to that offset, so that the loss is reported even if only a stranded segment proves it.
+func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
+	committed := p.NextBase()
+	for _, s := range found {
+		committed = max(committed, s.committedEnd())
+	}
+	end, reached := committed, map[int64]bool{committed: true}
+	stranded := make(map[*candidate]bool)
+	for _, s := range slices.SortedStableFunc(slices.Values(found), func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }) {
+		switch {
+		case s.EndOffset <= committed:
+		case reached[s.BaseOffset], rb.mayLackUploads && s.BaseOffset > end:
+			reached[s.EndOffset], end = true, max(end, s.EndOffset)
+		case s.uncommitted > 0:
+			stranded[s], p.UploadedEnd = true, max(p.UploadedEnd, s.committedEnd())
+		}
+	}
+	for s := range stranded {
+		if s.EndOffset > end { // Otherwise, another upload has its records.
+			rb.reject(s, "it was uploaded in parallel with earlier records that are not in the bucket")
+		}
+	}
+	return slices.DeleteFunc(found, func(s *candidate) bool { return stranded[s] })
+}

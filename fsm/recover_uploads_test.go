@@ -1,0 +1,107 @@
+package fsm
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
+)
+
+// putAhead writes an object whose upload started when the manifest ended at committed. It does not commit the object.
+func (p *lostCluster) putAhead(name string, committed, base, end int64) {
+	p.put(name, "orders", 0, base, end)
+	p.objects[len(p.objects)-1].Footer.Segments[0].UncommittedOffsets = base - committed
+}
+
+func TestRecoveryOfParallelUploads(t *testing.T) {
+	type uploads []struct {
+		name                 string
+		committed, base, end int64
+	}
+	for name, tt := range map[string]struct {
+		uploads                 uploads
+		outdated, corruptFooter bool
+		end, lost               int64
+		skipped                 []string
+	}{
+		"all arrived":                            {uploads: uploads{{"a", 0, 0, 10}, {"b", 0, 10, 20}, {"c", 0, 20, 30}}, end: 30},
+		"the first is missing":                   {uploads: uploads{{"b", 0, 10, 20}, {"c", 0, 20, 30}}, skipped: []string{"b", "c"}},
+		"the second is missing":                  {uploads: uploads{{"a", 0, 0, 10}, {"c", 0, 20, 30}}, end: 10, skipped: []string{"c"}},
+		"a committed one is lost":                {uploads: uploads{{"b", 0, 10, 20}, {"c", 10, 20, 30}}, end: 30, lost: 10},
+		"only a stranded one proves a loss":      {uploads: uploads{{"c", 10, 20, 30}}, end: 10, lost: 10, skipped: []string{"c"}},
+		"the next leader has ended inside it":    {uploads: uploads{{"b", 0, 10, 20}, {"n", 0, 0, 15}}, end: 15, skipped: []string{"b"}},
+		"the next leader has passed it":          {uploads: uploads{{"b", 0, 10, 20}, {"n", 0, 0, 25}}, end: 25},
+		"the janitor may have deleted the first": {uploads: uploads{{"b", 0, 10, 20}, {"c", 0, 20, 30}}, outdated: true, end: 30, lost: 10},
+		"a deposed leader and an outdated backup": {
+			uploads: uploads{{"b", 0, 10, 20}, {"n", 0, 0, 15}}, outdated: true, end: 15, skipped: []string{"b"},
+		},
+		"the first may be corrupt": {uploads: uploads{{"b", 0, 10, 20}}, corruptFooter: true, end: 20, lost: 10, skipped: []string{"a"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newLostCluster(t)
+			p.create("orders", 1)
+			for _, u := range tt.uploads {
+				p.putAhead(u.name, u.committed, u.base, u.end)
+			}
+			if tt.corruptFooter {
+				p.objects = append(p.objects, FoundObject{Name: "a", Err: errors.New("corrupt")})
+			}
+			v, report, err := Recover(&Recovery{
+				ID: "R1", TimeMs: recoveredMs, Base: p.state.View(), BaseOutdated: tt.outdated, ClusterID: "C1", ClusterName: "test", Shards: 3, Objects: p.objects,
+			})
+			require.NoError(t, err)
+			require.Equal(t, tt.end, partitionOf(t, v, "orders", 0).NextBase())
+			require.Equal(t, tt.lost, report.LostRecords())
+			var skipped []string
+			for _, o := range report.Skipped {
+				skipped = append(skipped, o.Name)
+				require.False(t, v.ObjectKnown(o.Name), "the janitor must leave the object to the operator")
+			}
+			require.Equal(t, tt.skipped, skipped)
+		})
+	}
+}
+
+func TestRecoveryKeepsAParallelUploadAfterATrim(t *testing.T) {
+	p := newLostCluster(t)
+	p.create("orders", 1)
+	p.upload("a", "orders", 0, 0, 10)
+	p.putAhead("b", 0, 10, 20)
+	p.mustApply(NewCommand(&metav1.TrimPartition{PartitionId: 1, LogStartOffset: 10}))
+	p.lose("a")
+	v, _ := p.runRecovery(p.state.View())
+	require.Equal(t, []string{"b"}, objectsOf(partitionOf(t, v, "orders", 0).Segments))
+}
+
+// The first recovery has resumed at offset 10. The second one has only the first epoch's backup, and must not combine the
+// objects of the two epochs although their offsets are adjacent.
+func TestSecondRecoveryIgnoresStrandedUploads(t *testing.T) {
+	p := newLostCluster(t)
+	p.create("orders", 1)
+	p.upload("a", "orders", 0, 0, 10)
+	p.putAhead("late", 10, 10, 20)
+	p.putAhead("stranded", 10, 20, 30)
+	p.epoch = "R0"
+	p.putAhead("new second", 10, 20, 25)
+	v, _ := p.runRecovery(p.state.View())
+	require.Equal(t, []string{"a"}, objectsOf(partitionOf(t, v, "orders", 0).Segments))
+
+	p.lose("new second")
+	p.putAhead("new first", 10, 10, 20)
+	v, _ = p.runRecovery(p.state.View())
+	require.Equal(t, []string{"a", "new first"}, objectsOf(partitionOf(t, v, "orders", 0).Segments))
+}
+
+func TestStrandedUploadRevealsWhereATopicWasPromoted(t *testing.T) {
+	p := newMirroringCluster(t, "")
+	backup := p.state.View()
+	require.True(t, p.extend("a", true, 0, 5))
+	p.mustApply(changeOld(t, forceOrders))
+	require.False(t, p.extend("orphan", true, 5, 7))
+	p.putAhead("stranded", 5, 7, 9)
+	v, _ := p.runRecovery(backup)
+	require.Equal(t, []string{"a"}, objectsOf(partitionOf(t, v, "orders", 0).Segments))
+	require.Equal(t, "promoted", ordersState(v))
+}
