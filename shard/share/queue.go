@@ -75,6 +75,7 @@ type draft struct {
 	timers   map[uint64]*lockTimer
 	head     head
 	survey   survey
+	cache    settledCache
 }
 
 // accounts reports whether steps and saves may use what fsm.FeatureLevelQueueAccounting has added.
@@ -246,6 +247,9 @@ func (q *queue) catchUp(ctx context.Context) error {
 
 // inheritsLocked reports whether an earlier generation has settled records that are not admitted yet.
 func (q *queue) inheritsLocked() bool { return len(q.inherited.From(q.draft.next)) > 0 }
+
+// firstUnreadLocked returns the first offset that is neither admitted nor deleted.
+func (q *queue) firstUnreadLocked() int64 { return max(q.draft.next, q.logStart) }
 
 // capacityLocked returns how many more records may become unsettled.
 func (q *queue) capacityLocked() int {

@@ -63,7 +63,7 @@ func (l *Leader) Requeue(ctx context.Context, key Key, offsets []int64, keyHashe
 				stored, lowered.retainFrom = append(stored, offset), min(lowered.retainFrom, offset)
 			}
 		}
-		lowered.settled = lowered.settled.Intersect(q.saved.Settled()).Without(setOf(stored...).ranges())
+		lowered.settled = newSettledOffsets(lowered.settled.Intersect(q.saved.Settled()).Without(setOf(stored...).ranges()))
 		return nil
 	})
 	if counts.Requeued = len(stored); err != nil || len(stored) == 0 {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -25,25 +26,55 @@ type progress struct {
 	Key
 
 	generation, letterSequence uint64
-	// settled includes the offsets below the start offset.
-	settled    offsetset.Set
-	retainFrom int64
-	retains    bool
-	drops      fsm.ShareDrops
+	settled                    *settledOffsets
+	retainFrom                 int64
+	retains                    bool
+	drops                      fsm.ShareDrops
 	// accounts is false if only the start offset may be saved.
 	accounts bool
 	// last is the step with which the progress is committed, or nil.
 	last *commit
 }
 
+// settledOffsets is an immutable set of settled offsets, including those below the start offset.
+type settledOffsets struct {
+	offsetset.Set
+
+	// encoded returns the encoding of the offsets above the start offset, which the caller must not modify.
+	encoded func() []byte
+}
+
+func newSettledOffsets(all offsetset.Set) *settledOffsets {
+	return &settledOffsets{all, sync.OnceValue(func() []byte { return all.From(all.Skip(0)).Encode() })}
+}
+
+// settledCache holds the settled offsets of a draft, and what they were derived from. Deriving them visits every unsettled
+// record, and a queue of delayed records can have very many while it is idle.
+type settledCache struct {
+	sequence  uint64
+	inherited offsetset.Set
+	settled   *settledOffsets
+}
+
+// settledLocked returns the same pointer until there is a new step, or the inherited offsets change.
+func (q *queue) settledLocked() *settledOffsets {
+	d := q.draft
+	c, inherited := &d.cache, q.inherited.From(d.next)
+	if c.settled == nil || c.sequence != d.sequence || !slices.Equal(c.inherited, inherited) {
+		var unsettled offsetSet
+		for pg := range d.pagesIn(d.order, 0, d.next) {
+			unsettled.add(chunk{pg.number, pg.unsettled})
+		}
+		all := offsetset.Below(d.next).Without(unsettled.ranges()).Union(inherited.Within(d.next, math.MaxInt64))
+		*c = settledCache{d.sequence, inherited, newSettledOffsets(all)}
+	}
+	return c.settled
+}
+
 func (q *queue) progressLocked() progress {
 	d := q.draft
 	p := progress{Key: q.key, generation: d.generation, letterSequence: d.letterSequence, drops: d.drops, accounts: q.accounts(), last: d.last}
-	var unsettled offsetSet
-	for pg := range d.pagesIn(d.order, 0, d.next) {
-		unsettled.add(chunk{pg.number, pg.unsettled})
-	}
-	p.settled = offsetset.Below(d.next).Without(unsettled.ranges()).Union(q.inherited.Within(d.next, math.MaxInt64))
+	p.settled = q.settledLocked()
 	p.retainFrom, p.retains = q.retainFromLocked()
 	return p
 }
@@ -51,7 +82,7 @@ func (q *queue) progressLocked() progress {
 func (p *progress) proto() *metav1.ShareOffset {
 	o := &metav1.ShareOffset{PartitionId: p.PartitionID, Generation: p.generation, Offset: p.settled.Skip(0)}
 	if p.accounts {
-		if o.Settled, o.Drops = p.settled.From(o.GetOffset()).Encode(), p.drops.Proto(); p.retains {
+		if o.Settled, o.Drops = p.settled.encoded(), p.drops.Proto(); p.retains {
 			o.RetainFrom = new(p.retainFrom)
 		}
 	}
@@ -138,7 +169,9 @@ func (t *term) save(ctx context.Context, all []progress) error {
 		var now progress
 		err := t.with(was.Key, func(q *queue) error { now = q.progressLocked(); return nil })
 		if err == nil && now.generation == was.generation { // Otherwise it was deleted or reset, or another shard saves it now.
-			now.settled = now.settled.Intersect(was.settled)
+			if now.settled != was.settled {
+				now.settled = newSettledOffsets(now.settled.Intersect(was.settled.Set))
+			}
 			changed = append(changed, now)
 		}
 	}

@@ -50,6 +50,28 @@ func TestRecoveryRepeatsNothingThatWasSavedAsSettled(t *testing.T) {
 	})
 }
 
+func TestProgressIsEncodedOnceUntilItChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newScheduler(t, fsm.FeatureLevel)
+		encoded := func() (data []byte) {
+			require.NoError(t, f.leader.with(f.key, func(q *queue) error {
+				data = new(q.progressLocked()).proto().GetSettled()
+				return nil
+			}))
+			return data
+		}
+		first := encoded()
+		f.pass(time.Minute)
+		require.Equal(t, string(first), f.saved().EncodedSettled())
+		require.Same(t, &first[0], &encoded()[0])
+
+		f.produce(plain(1)...)
+		f.settle(f.receive("403"), Accept)
+		f.pass(time.Minute)
+		require.EqualValues(t, 404, f.saved().Settled().Skip(403))
+	})
+}
+
 func TestOnlyTheStartOffsetIsSavedBeforeTheUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newScheduler(t, fsm.FeatureLevelQueues)

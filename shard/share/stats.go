@@ -23,7 +23,9 @@ func (c *Counts) add(other Counts) {
 // add, which is nothing for 0. Both come from one observation, so that no record is counted twice or not at all.
 func (l *Leader) Stats(ctx context.Context, key Key, resetOffset int64) (stats Stats, err error) {
 	err = l.inspect(ctx, key, func(q *queue) {
-		stats = q.statsLocked()
+		if stats = q.statsLocked(); resetOffset == 0 {
+			return
+		}
 		if n := q.countPassedLocked(resetOffset); n > 0 {
 			stats.Drops.Skipped, stats.Drops.LastMs = stats.Drops.Skipped+n, q.now.UnixMilli()
 		}
@@ -36,7 +38,7 @@ func (l *Leader) Stats(ctx context.Context, key Key, resetOffset int64) (stats S
 func (q *queue) countPassedLocked(offset int64) int64 {
 	n := q.draft.countUnsettledBelow(offset) + q.inherited.CountMissing(q.surveyEndLocked(), offset)
 	if sv := q.currentSurveyLocked(); sv != nil {
-		n += sv.countUnsettledBelow(offset) + sv.compacted.Within(max(q.draft.next, q.logStart), offset).Count()
+		n += sv.countUnsettledBelow(offset) + sv.compacted.Within(q.firstUnreadLocked(), offset).Count()
 	}
 	return n
 }
@@ -68,7 +70,7 @@ func (l *Leader) inspect(ctx context.Context, key Key, f func(*queue)) error {
 
 func (q *queue) statsLocked() Stats {
 	d, nowMs := q.draft, q.now.UnixMilli()
-	next := max(d.next, q.logStart)
+	next := q.firstUnreadLocked()
 	s := Stats{
 		Counts: d.index.counts, Generation: d.generation, StartOffset: q.inherited.Skip(next), EndOffset: max(q.end, next),
 		Full: next < q.end && q.capacityLocked() == 0, DeadLetterError: q.letters.failure, Drops: d.drops.Max(q.saved.Drops),

@@ -38,7 +38,7 @@ func (q *queue) resetSurveyLocked() {
 
 // currentSurveyLocked removes the records that have been admitted or deleted since, and returns the survey or nil.
 func (q *queue) currentSurveyLocked() *survey {
-	sv, from := &q.draft.survey, max(q.draft.next, q.logStart)
+	sv, from := &q.draft.survey, q.firstUnreadLocked()
 	if sv.partition == nil || sv.next <= from || sv.rules != q.rulesLocked() {
 		q.resetSurveyLocked()
 		return nil
@@ -59,7 +59,7 @@ func (q *queue) surveyEndLocked() int64 {
 	if sv := q.currentSurveyLocked(); sv != nil {
 		return sv.next
 	}
-	return max(q.draft.next, q.logStart)
+	return q.firstUnreadLocked()
 }
 
 // extendSurvey makes at most one read, and reports whether the survey is as long as it can be.
