@@ -30,6 +30,9 @@ var (
 // maxMessageBytes limits a message between nodes. It fits the largest client request plus overhead.
 const maxMessageBytes = 64 << 20
 
+// unusedConnAge is how long after its last use a connection may be closed. It is far longer than any RPC.
+const unusedConnAge = time.Hour
+
 // Config configures a Pool.
 type Config struct {
 	// Transport opens the connections. Required.
@@ -45,16 +48,23 @@ type Pool struct {
 	cfg Config
 
 	mu     sync.Mutex
-	conns  map[string]*grpc.ClientConn // by address
+	conns  map[string]*pooledConn // by address
 	closed bool
+}
+
+type pooledConn struct {
+	*grpc.ClientConn
+
+	usedAt time.Time
 }
 
 // New returns an empty pool.
 func New(cfg Config) *Pool {
-	return &Pool{cfg: cfg, conns: make(map[string]*grpc.ClientConn)}
+	return &Pool{cfg: cfg, conns: make(map[string]*pooledConn)}
 }
 
-// Client returns a client for a node. It does not block, because the first RPC opens the connection.
+// Client returns a client for a node. It does not block, because the first RPC opens the connection. The caller
+// must get a new client for each operation, because the pool closes the connections that nobody asks for.
 func (p *Pool) Client(nodeID string) (nodev1.NodeServiceClient, error) {
 	addr, ok := p.cfg.Resolver.RaftAddr(nodeID)
 	if !ok {
@@ -65,6 +75,12 @@ func (p *Pool) Client(nodeID string) (nodev1.NodeServiceClient, error) {
 
 // ClientAt returns a client for the node with the given Raft address.
 func (p *Pool) ClientAt(addr string) (nodev1.NodeServiceClient, error) {
+	var unused []*pooledConn
+	defer func() { // Close waits for gRPC's goroutines, so it runs without the lock.
+		for _, c := range unused {
+			_ = c.Close()
+		}
+	}()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -72,13 +88,25 @@ func (p *Pool) ClientAt(addr string) (nodev1.NodeServiceClient, error) {
 	}
 	conn := p.conns[addr]
 	if conn == nil {
-		var err error
-		if conn, err = p.dial(addr); err != nil {
+		cc, err := p.dial(addr)
+		if err != nil {
 			return nil, fmt.Errorf("node at %s: %w", addr, err)
 		}
+		conn, unused = &pooledConn{ClientConn: cc}, p.takeUnusedLocked() // A new address often replaces an old one.
 		p.conns[addr] = conn
 	}
-	return nodev1.NewNodeServiceClient(conn), nil
+	conn.usedAt = time.Now()
+	return nodev1.NewNodeServiceClient(conn.ClientConn), nil
+}
+
+func (p *Pool) takeUnusedLocked() (unused []*pooledConn) {
+	for addr, c := range p.conns {
+		if time.Since(c.usedAt) > unusedConnAge {
+			unused = append(unused, c)
+			delete(p.conns, addr)
+		}
+	}
+	return unused
 }
 
 func (p *Pool) dial(addr string) (*grpc.ClientConn, error) {

@@ -7,12 +7,14 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	nodev1 "github.com/streamhouse/streamhouse/api/streamhouse/node/v1"
@@ -207,4 +209,24 @@ func TestClosedPool(t *testing.T) {
 	require.Equal(t, codes.Canceled, status.Code(err))
 	_, err = p.Client(remoteID)
 	require.ErrorIs(t, err, ErrClosed)
+}
+
+func TestConnectionsToFormerAddressesAreClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(Config{}) // It makes no RPC, and so never dials.
+		defer func() { require.NoError(t, p.Close()) }()
+		use := func(addr string) *pooledConn {
+			_, err := p.ClientAt(addr)
+			require.NoError(t, err)
+			return p.conns[addr]
+		}
+		stable, former := use("stable"), use("former")
+		for i := range 10 {
+			<-time.After(unusedConnAge * 2 / 3)
+			use(fmt.Sprint("restarted-", i))
+			require.Same(t, stable, use("stable"))
+		}
+		require.Len(t, p.conns, 3)
+		require.Equal(t, connectivity.Shutdown, former.GetState())
+	})
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -46,4 +48,19 @@ func fromRaft(err error) error {
 		return errors.Join(ErrNotLeader, err)
 	}
 	return err
+}
+
+// forgetFormerMembers releases what this replica holds for those that are in neither the newest nor the committed
+// configuration. It must run periodically, because a leader still sends requests to a replica just after its removal.
+func (r *Replica) forgetFormerMembers() {
+	members := slices.Concat(r.committedConfiguration().servers, r.raft.GetConfiguration().Configuration().Servers)
+	hasLeft := func(id raft.ServerID) bool {
+		return !slices.ContainsFunc(members, func(s raft.Server) bool { return s.ID == id })
+	}
+	r.transport.ForgetPeers(hasLeft)
+	r.transfersMu.Lock()
+	defer r.transfersMu.Unlock()
+	if time.Since(r.transferredAt) >= lateTransferWindow {
+		maps.DeleteFunc(r.transfers, func(_ raft.ServerID, term uint64) bool { return term < r.raft.CurrentTerm() })
+	}
 }

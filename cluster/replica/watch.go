@@ -27,6 +27,7 @@ func (r *Replica) watch() {
 	var at position
 	retry := false
 	for pause.For(ctx, pause.Aligned(watchTick)) == nil {
+		r.forgetFormerMembers()
 		at = r.checkProgress(ctx, at)
 		stalled := r.Stalled()
 		if stalled {
