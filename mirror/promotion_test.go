@@ -141,6 +141,16 @@ func TestStrayWritesAreReportedForADay(t *testing.T) {
 		f.wait(time.Minute)
 		require.Zero(t, f.gauge("stray_records"))
 		require.EqualValues(t, 5, f.topic("a").GetStrayRecords(), "the status outlasts the alert")
+
+		f.group.DeleteTopic(t, "a")
+		f.group.DeleteTopic(t, "failed-back")
+		f.wait(time.Minute)
+		f.mu.Lock()
+		s := f.supervisors[f.mirror().ID].supervisor
+		f.mu.Unlock()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		require.Empty(t, s.strays, "the counts do not outlast their topics")
 	})
 }
 

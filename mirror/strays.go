@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
@@ -24,6 +25,9 @@ func isWatchedForStrays(t *fsm.Topic) bool {
 // watchStrays counts the offsets that the source has beyond the ends of promoted copies. It logs no errors, because a
 // source is expected to shut down after a promotion.
 func (s *supervisor) watchStrays(ctx context.Context, all selection) time.Duration {
+	s.mu.Lock()
+	maps.DeleteFunc(s.strays, func(id [16]byte, _ int64) bool { _, exists := all.view.TopicByUUID(id); return !exists })
+	s.mu.Unlock()
 	watched := all.where(isWatchedForStrays)
 	if len(watched.topics) == 0 {
 		return strayInterval

@@ -218,6 +218,9 @@ func (f *replicaFSM) wakeWatchers() {
 
 // changedLocked returns a channel that is closed when the partition's high watermark or uploaded end moves.
 func (f *replicaFSM) changedLocked(id uint64) <-chan struct{} {
+	if f.state.isDropped(id) {
+		return nil // It never changes again, so nothing would remove its channel.
+	}
 	ch := f.waiters[id]
 	if ch == nil {
 		ch = make(chan struct{})

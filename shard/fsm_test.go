@@ -2,6 +2,7 @@ package shard
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"io"
@@ -101,6 +102,19 @@ func TestDropPartition(t *testing.T) {
 
 	m.append(3+droppedRetentionMs+60_000, 8, batchConfig{n: 1, id: -1})
 	require.Empty(t, m.fsm.state.dropped, "the record of the dropped partition must expire")
+}
+
+func TestDroppedPartitionLeavesNoWaiter(t *testing.T) {
+	m := newTestFSM(t)
+	s := &Shard{fsm: m.fsm}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	never := func(Bounds) bool { return false }
+	require.ErrorIs(t, s.WaitBounds(ctx, 7, never), context.Canceled)
+	require.Len(t, m.fsm.waiters, 1)
+	m.apply(encodeDrop(1, []uint64{7})) // It wakes the reader, which then waits again.
+	require.ErrorIs(t, s.WaitBounds(ctx, 7, never), context.Canceled)
+	require.Empty(t, m.fsm.waiters)
 }
 
 func TestStateClockIsMonotonic(t *testing.T) {

@@ -56,6 +56,7 @@ type tail struct {
 	bytes    int64
 	order    []uint64 // partition ids of the batches, oldest first
 	runs     map[uint64]memRun
+	dropped  int // batches that were dropped since order was last cleaned
 }
 
 func newTail(maxBytes int64) *tail {
@@ -93,7 +94,12 @@ func (t *tail) evict() {
 
 func (t *tail) drop(partitionID uint64) {
 	t.bytes -= t.runs[partitionID].bytes()
+	t.dropped += len(t.runs[partitionID])
 	delete(t.runs, partitionID)
+	// Evictions do not clean order if topics are deleted before they fill the tail.
+	if t.dropped > len(t.order)/2 {
+		t.order, t.dropped = slices.DeleteFunc(t.order, func(id uint64) bool { return len(t.runs[id]) == 0 }), 0
+	}
 }
 
 // point is an element of the sparse index. index is the index of a Raft entry, and base is the base offset of the

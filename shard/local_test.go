@@ -45,6 +45,18 @@ func TestTailIsBounded(t *testing.T) {
 	require.Equal(t, tl.runs[1].bytes(), tl.bytes, "the byte count must match the contents")
 }
 
+func TestTailForgetsDroppedPartitions(t *testing.T) {
+	l, batch := newLocal(1<<20), memBatch{data: make([]byte, 100)}
+	l.tail.add(1, batch)
+	for id := uint64(2); id < 1000; id++ {
+		l.tail.add(id, batch)
+		l.drop(id)
+	}
+	require.Less(t, len(l.tail.order), 3)
+	l.tail.evict()
+	require.Zero(t, l.tail.bytes, "the batch of the remaining partition can still be evicted")
+}
+
 func TestPointIndex(t *testing.T) {
 	x := &pointIndex{}
 	for i := range uint64(200) {

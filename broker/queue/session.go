@@ -83,8 +83,13 @@ func (se *Session) Close(ctx context.Context, lost bool) {
 func (se *Session) remember(parts []*PartitionFetch) (open bool) {
 	se.mu.Lock()
 	defer se.mu.Unlock()
+	known := len(se.leaders)
 	for _, p := range parts {
 		se.leaders[p.claim.Key.PartitionID] = p.claim.Leader
+	}
+	if len(se.leaders) > known { // A session can outlive any number of topics.
+		view := se.s.meta.View()
+		maps.DeleteFunc(se.leaders, func(id uint64, _ *share.Leader) bool { return view.PartitionDeleted(id) })
 	}
 	return !se.closed
 }

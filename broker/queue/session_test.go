@@ -74,6 +74,20 @@ func TestFetchLimitsApplyToAllPartitions(t *testing.T) {
 	})
 }
 
+func TestSessionForgetsDeletedTopics(t *testing.T) {
+	onLeader(t, func(t *testing.T, f *fixture) {
+		next := f.Meta.CreateTopic(t, "next", 1, nil)
+		f.Meta.CreateQueue(t, "q", nil, "jobs", "next")
+		se := f.NewSession(member)
+		defer se.Close(f.ctx(), false)
+		f.fetchJobs(f.ctx(), se, upTo(1))
+		require.Len(t, se.leaders, 2)
+		f.Meta.DeleteTopic(t, "jobs")
+		se.Fetch(f.ctx(), []PartitionFetch{{TopicID: next.UUID, Acquire: true}}, upTo(1))
+		require.Len(t, se.leaders, 1)
+	})
+}
+
 func TestWaitingFetchGetsANewSubscription(t *testing.T) {
 	onLeader(t, func(t *testing.T, f *fixture) {
 		f.storeMany(f.ids[0], 1)
