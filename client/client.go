@@ -39,6 +39,8 @@ type Client struct {
 	connOrder    []*conn                 // the values of conns that requests may use, in the order of addition
 	current      int                     // index in connOrder of the node used for requests that any node can serve
 	addrs        map[string]string       // addresses by node ID
+	listed       map[string]bool         // IDs of the nodes that metadata has listed since evictedAt
+	evictedAt    time.Time               // see evictIfDue
 	topics       map[string]*topicMeta   // cached metadata; the values are immutable
 	refreshes    map[string]*refreshCall // metadata requests in flight, by topic
 	leaders      map[uint32]string       // node IDs by shard
@@ -73,6 +75,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{
 		cfg: cfg, creds: creds, metrics: m, ctx: ctx, cancel: cancel, conns: make(map[string]*conn), addrs: make(map[string]string),
 		topics: make(map[string]*topicMeta), leaders: make(map[uint32]string), refreshes: make(map[string]*refreshCall),
+		listed: make(map[string]bool), evictedAt: time.Now(),
 	}
 	for _, addr := range cfg.Addrs {
 		if _, err := c.connLocked(addr); err != nil {

@@ -84,7 +84,7 @@ func (c *Client) ProduceConditional(ctx context.Context, w ConditionalWrite) (ne
 		}
 	}
 	if err != nil {
-		c.metrics.produceErrors.WithLabelValues(w.Topic).Add(float64(len(w.Records)))
+		c.metrics.produceErrors.of(w.Topic).Add(float64(len(w.Records)))
 		return 0, err
 	}
 	bytes := 0
@@ -92,8 +92,8 @@ func (c *Client) ProduceConditional(ctx context.Context, w ConditionalWrite) (ne
 		r.Topic, r.Partition, r.Offset = w.Topic, w.Partition, w.ExpectedOffset+int64(i)
 		bytes += r.payloadBytes()
 	}
-	c.metrics.produced.WithLabelValues(w.Topic).Add(float64(len(w.Records)))
-	c.metrics.producedBytes.WithLabelValues(w.Topic).Add(float64(bytes))
+	c.metrics.produced.of(w.Topic).Add(float64(len(w.Records)))
+	c.metrics.producedBytes.of(w.Topic).Add(float64(bytes))
 	return w.ExpectedOffset + int64(len(w.Records)), nil
 }
 

@@ -441,6 +441,6 @@ func (r *Consumer) markDeliveredLocked(p *partition, records []Record) {
 	for i := range records {
 		bytes += records[i].payloadBytes()
 	}
-	r.c.metrics.consumed.WithLabelValues(p.Topic).Add(float64(len(records)))
-	r.c.metrics.consumedBytes.WithLabelValues(p.Topic).Add(float64(bytes))
+	r.c.metrics.consumed.of(p.Topic).Add(float64(len(records)))
+	r.c.metrics.consumedBytes.of(p.Topic).Add(float64(bytes))
 }

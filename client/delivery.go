@@ -110,8 +110,8 @@ func (c *Client) Receive(ctx context.Context, queue string, opts ReceiveOptions)
 	out := make([]Delivery, len(res.GetDeliveries()))
 	for i, d := range res.GetDeliveries() {
 		out[i] = deliveryFrom(d)
-		c.metrics.consumed.WithLabelValues(d.GetTopic()).Inc()
-		c.metrics.consumedBytes.WithLabelValues(d.GetTopic()).Add(float64(out[i].payloadBytes()))
+		c.metrics.consumed.of(d.GetTopic()).Inc()
+		c.metrics.consumedBytes.of(d.GetTopic()).Add(float64(out[i].payloadBytes()))
 	}
 	return out, nil
 }

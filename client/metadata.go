@@ -117,6 +117,9 @@ func (c *Client) fetchMetadata(name string, r *refreshCall) {
 		return res, err
 	})
 	c.metrics.refreshes.Inc()
+	if err == nil {
+		defer c.evictIfDue()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.refreshes, name)
@@ -132,7 +135,7 @@ func (c *Client) recordAddrs(nodes []*streamhousev1.NodeAddress) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range nodes {
-		c.addrs[n.GetNodeId()] = n.GetGrpcAddr()
+		c.addrs[n.GetNodeId()], c.listed[n.GetNodeId()] = n.GetGrpcAddr(), true
 	}
 }
 

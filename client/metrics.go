@@ -15,19 +15,32 @@ type metrics struct {
 
 	retries       prometheus.Counter
 	refreshes     prometheus.Counter
-	produced      *prometheus.CounterVec
-	producedBytes *prometheus.CounterVec
-	produceErrors *prometheus.CounterVec
+	produced      topicCounters
+	producedBytes topicCounters
+	produceErrors topicCounters
 	batchRecords  prometheus.Histogram
 	ackSeconds    prometheus.Histogram
 	bufferedBytes prometheus.Gauge
-	consumed      *prometheus.CounterVec
-	consumedBytes *prometheus.CounterVec
+	consumed      topicCounters
+	consumedBytes topicCounters
 	prefetched    prometheus.Gauge
 	fetchErrors   prometheus.Counter
 	commits       *prometheus.CounterVec
 	rebalances    prometheus.Counter
 	lost          prometheus.Counter
+}
+
+// topicCounters has a counter for each topic. If nobody can read them, all topics share one, so that they take no memory.
+type topicCounters struct {
+	vec      *prometheus.CounterVec
+	exported bool
+}
+
+func (c topicCounters) of(topic string) prometheus.Counter {
+	if !c.exported {
+		topic = ""
+	}
+	return c.vec.WithLabelValues(topic)
 }
 
 func newMetrics(r prometheus.Registerer) (*metrics, error) {
@@ -39,6 +52,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	counters := func(label, name, help string) *prometheus.CounterVec {
 		return f.NewCounterVec(prometheus.CounterOpts{Name: "streamhouse_client_" + name, Help: help}, []string{label})
 	}
+	byTopic := func(name, help string) topicCounters { return topicCounters{counters("topic", name, help), r != nil} }
 	gauge := func(name, help string) prometheus.Gauge {
 		return f.NewGauge(prometheus.GaugeOpts{Name: "streamhouse_client_" + name, Help: help})
 	}
@@ -47,9 +61,9 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		all:           all,
 		retries:       counter("retries_total", "Total number of failed requests that were retried."),
 		refreshes:     counter("metadata_refreshes_total", "Total number of requests for topic metadata."),
-		produced:      counters("topic", "produced_records_total", "Total number of records acknowledged by the cluster."),
-		producedBytes: counters("topic", "produced_bytes_total", "Total size of the keys, values and headers of acknowledged records, in bytes."),
-		produceErrors: counters("topic", "produce_errors_total", "Total number of records that failed or whose outcome is unknown."),
+		produced:      byTopic("produced_records_total", "Total number of records acknowledged by the cluster."),
+		producedBytes: byTopic("produced_bytes_total", "Total size of the keys, values and headers of acknowledged records, in bytes."),
+		produceErrors: byTopic("produce_errors_total", "Total number of records that failed or whose outcome is unknown."),
 		batchRecords: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "streamhouse_client_produce_batch_records", Help: "Number of records per acknowledged batch.",
 			Buckets: prometheus.ExponentialBuckets(1, 4, 8),
@@ -59,8 +73,8 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
 		}),
 		bufferedBytes: gauge("produce_buffered_bytes", "Size of the records waiting for acknowledgement, in bytes."),
-		consumed:      counters("topic", "consumed_records_total", "Total number of records returned by Poll or received from queues."),
-		consumedBytes: counters("topic", "consumed_bytes_total", "Total size of the keys, values and headers of consumed records, in bytes."),
+		consumed:      byTopic("consumed_records_total", "Total number of records returned by Poll or received from queues."),
+		consumedBytes: byTopic("consumed_bytes_total", "Total size of the keys, values and headers of consumed records, in bytes."),
 		prefetched:    gauge("prefetched_bytes", "Size of the record batches fetched ahead of Poll, in bytes."),
 		fetchErrors:   counter("fetch_errors_total", "Total number of failed fetches."),
 		commits:       counters("result", "commits_total", "Total number of offset commits, by result."),

@@ -51,9 +51,10 @@ type Producer struct {
 	failedRecords int   // number of records that failed since the last Flush
 	firstErr      error // error of the first failed record
 	lastBatchID   uint64
-	// producerID is the first producer ID that the cluster assigned, or negative if it has assigned none. All
-	// partitions start with this ID, but each has its own sequence numbers.
+	// producerID is the ID with which partitions start, or negative if the cluster must assign a new one. Each
+	// partition has its own sequence numbers.
 	producerID int64
+	evictedAt  time.Time // see evictIfDueLocked
 }
 
 // producerTopic is the producer's state for one topic. Producer.mu guards it.
@@ -61,6 +62,7 @@ type producerTopic struct {
 	meta   *topicMeta
 	queues []*queue // by partition
 	sticky int32    // current partition for unassigned records; negative if none is chosen
+	used   bool     // it has had records since Producer.evictedAt
 }
 
 // NewProducer returns a producer, or an error if cfg is invalid. Call [Producer.Close] to flush and stop it.
@@ -228,10 +230,11 @@ func (p *Producer) appendLocked(ctx context.Context, meta *topicMeta, q *queue, 
 func (p *Producer) topicLocked(meta *topicMeta) *producerTopic {
 	t := p.topics[meta.name]
 	if t == nil {
+		p.evictIfDueLocked()
 		t = &producerTopic{sticky: Unassigned}
 		p.topics[meta.name] = t
 	}
-	if t.meta == meta {
+	if t.used = true; t.meta == meta {
 		return t
 	}
 	t.meta = meta

@@ -36,8 +36,8 @@ func (s *sender) initProducer(q *queue, req *streamhousev1.InitProducerRequest) 
 		return
 	}
 	q.initFailures = 0
-	q.startEpoch(res.GetProducerId(), res.GetProducerEpoch())
-	if s.p.producerID < 0 {
+	if s.p.producerID < 0 && q.producerID < 0 { // An evicted topic may have used the ID that q already had.
 		s.p.producerID = res.GetProducerId()
 	}
+	q.startEpoch(res.GetProducerId(), res.GetProducerEpoch())
 }

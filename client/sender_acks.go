@@ -250,12 +250,12 @@ func (p *Producer) finish(r result) {
 		}
 	}
 	if r.err == nil {
-		m.produced.WithLabelValues(topic).Add(float64(len(b.pending)))
-		m.producedBytes.WithLabelValues(topic).Add(float64(b.payloadBytes))
+		m.produced.of(topic).Add(float64(len(b.pending)))
+		m.producedBytes.of(topic).Add(float64(b.payloadBytes))
 		m.batchRecords.Observe(float64(len(b.pending)))
 		tracing.Observe(m.ackSeconds, time.Since(b.createdAt).Seconds(), b.trace.context())
 	} else {
-		m.produceErrors.WithLabelValues(topic).Add(float64(len(b.pending)))
+		m.produceErrors.of(topic).Add(float64(len(b.pending)))
 	}
 	m.bufferedBytes.Sub(float64(b.bytes))
 	p.bufferSpace.Release(int64(b.bytes))

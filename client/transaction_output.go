@@ -130,11 +130,11 @@ func (c *Client) finishTransaction(records []*Record, err error) {
 	}
 	for topic, t := range totals {
 		if err != nil {
-			c.metrics.produceErrors.WithLabelValues(topic).Add(float64(t.records))
+			c.metrics.produceErrors.of(topic).Add(float64(t.records))
 			c.startRefresh(topic)
 			continue
 		}
-		c.metrics.produced.WithLabelValues(topic).Add(float64(t.records))
-		c.metrics.producedBytes.WithLabelValues(topic).Add(float64(t.bytes))
+		c.metrics.produced.of(topic).Add(float64(t.records))
+		c.metrics.producedBytes.of(topic).Add(float64(t.bytes))
 	}
 }
