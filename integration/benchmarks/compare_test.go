@@ -37,6 +37,7 @@ func BenchmarkCompare(b *testing.B) {
 	if ok := b.Run("Sustained", measureSustained); ok && pages != nil {
 		pages.publish(b, sustainedSection, report.results[firstSustained:], apacheKafka)
 	}
+	b.Run("Failover", compareFailover)
 	first := len(report.results)
 	b.Run("JetStream/sync=always", func(b *testing.B) { compareWithJetStream(b, "always") })
 	b.Run("JetStream/sync=default", func(b *testing.B) { compareWithJetStream(b, "") })

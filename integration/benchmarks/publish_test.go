@@ -81,7 +81,7 @@ func newPublisher(b *testing.B) *publisher {
 	}
 	require.False(b, testing.Short(), "the results of -short cannot be published")
 	require.Empty(b, os.Getenv(harness.EnvBinary), "the results of %s cannot be published", harness.EnvBinary)
-	for _, name := range []string{"sustained-gb", "warm-up-limit", "dataset-mib", "round-time"} {
+	for _, name := range []string{"sustained-gb", "warm-up-limit", "dataset-mib", "round-time", "failover-kills"} {
 		f := flag.Lookup(name)
 		require.Equal(b, f.DefValue, f.Value.String(), "the results of -%s cannot be published", name)
 	}

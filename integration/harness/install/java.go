@@ -32,20 +32,20 @@ var mavenMu sync.Mutex
 
 // Java downloads a release of kafka-clients and its codec libraries, and compiles a program of one file against them. It
 // returns the command that runs the program. source must be an absolute path.
-func Java(t *testing.T, version, source string) []string {
-	t.Helper()
+func Java(tb testing.TB, version, source string) []string {
+	tb.Helper()
 	project := fmt.Sprintf(pom, version)
-	jars := filepath.Join(CachedDir(t, "java-"+version, []string{project}, func(dir string) {
+	jars := filepath.Join(CachedDir(tb, "java-"+version, []string{project}, func(dir string) {
 		mavenMu.Lock()
 		defer mavenMu.Unlock()
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "pom.xml"), []byte(project), 0o600))
-		Run(t, dir, []string{"MAVEN_OPTS=" + jvmQuickCompiler + " " + jvmSerialGC + " " + os.Getenv("MAVEN_OPTS")},
+		require.NoError(tb, os.WriteFile(filepath.Join(dir, "pom.xml"), []byte(project), 0o600))
+		Run(tb, dir, []string{"MAVEN_OPTS=" + jvmQuickCompiler + " " + jvmSerialGC + " " + os.Getenv("MAVEN_OPTS")},
 			"mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=.", "-DincludeScope=runtime")
 	}), "*")
 	text, err := os.ReadFile(source)
-	require.NoError(t, err)
-	classes := CachedDir(t, "java-driver-"+version, []string{string(text)}, func(dir string) {
-		Run(t, dir, nil, "javac", "-J"+jvmQuickCompiler, "-J"+jvmSerialGC, "--release", "17", "-cp", jars, "-d", ".", source)
+	require.NoError(tb, err)
+	classes := CachedDir(tb, "java-driver-"+version, []string{string(text)}, func(dir string) {
+		Run(tb, dir, nil, "javac", "-J"+jvmQuickCompiler, "-J"+jvmSerialGC, "--release", "17", "-cp", jars, "-d", ".", source)
 	})
 	return []string{
 		"java", jvmQuickCompiler, jvmSerialGC, "-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",

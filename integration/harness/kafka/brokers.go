@@ -40,6 +40,8 @@ type Options struct {
 	Old bool
 	// FullSpeed gives the JVMs their optimizing compiler and more memory, at the cost of a slower start.
 	FullSpeed bool
+	// KeepDefaults leaves out the settings that speed up tests, such as a shorter session timeout for brokers.
+	KeepDefaults bool
 	// PluginDir is a directory with classes that the settings name. It is optional.
 	PluginDir string
 }

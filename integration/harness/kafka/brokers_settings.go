@@ -74,7 +74,10 @@ func (b *Brokers) settings(id int) []string {
 	if b.opts.Secure {
 		lines = slices.Concat(lines, certificateSettings(b.tb), loginSettings())
 	}
-	return slices.Concat(lines, quickSettings, b.opts.Settings)
+	if !b.opts.KeepDefaults {
+		lines = append(lines, quickSettings...)
+	}
+	return slices.Concat(lines, b.opts.Settings)
 }
 
 func loginSettings() []string {
