@@ -22,6 +22,15 @@ type LeaderInfo struct {
 	InSync []string
 }
 
+type pollingClientKey struct{}
+
+// ForPollingClient returns a context in which LiveLeader does not wait for an election, because the client will soon
+// repeat its request. LiveLeader still waits for shortElectionWait, which covers a leader transfer, and for a query to each
+// replica, so that a slow link hides no leader.
+func ForPollingClient(ctx context.Context) context.Context {
+	return context.WithValue(ctx, pollingClientKey{}, true)
+}
+
 // LiveLeader returns a shard's leader after confirming that the leader is up and still leads. Use it when a client will
 // connect to the returned node, because a client that is sent to a dead node can take seconds to refresh its metadata.
 // LiveLeader waits up to electionWait for an election to finish.
@@ -70,6 +79,7 @@ func (r *Router) awaitConfirmation(ctx context.Context, shard uint32) LeaderInfo
 	tick := time.NewTicker(leaderPollInterval)
 	defer tick.Stop()
 	awaited, responded := r.otherNodes(shard), false
+	polling := ctx.Value(pollingClientKey{}) != nil
 	for q.poll(ctx); ; {
 		select {
 		case res := <-q.responses:
@@ -82,12 +92,17 @@ func (r *Router) awaitConfirmation(ctx context.Context, shard uint32) LeaderInfo
 			if leader := r.localLeaderInfo(shard); leader.NodeID != "" {
 				return leader
 			}
-			if !responded && time.Since(started) >= QueryTimeout && r.Avoided(r.cfg.NodeID) && r.MayHang(r.cfg.NodeID) {
+			waited := time.Since(started)
+			// If a query has timed out, the wait must run out too. Only then do later calls stop waiting for that replica.
+			if polling && len(awaited) == 0 && waited >= shortElectionWait && waited < QueryTimeout {
+				return LeaderInfo{}
+			}
+			if !responded && waited >= QueryTimeout && r.Avoided(r.cfg.NodeID) && r.MayHang(r.cfg.NodeID) {
 				// The fault is this node's own, and heartbeats can pass a link that queries do not.
 				if leader := r.heardLeaderInfo(shard); r.Healthy(leader.NodeID) {
 					return leader
 				}
-			} else if leaderless && time.Since(started) >= shortElectionWait && (responded || len(awaited) == 0) {
+			} else if leaderless && waited >= shortElectionWait && (responded || len(awaited) == 0) {
 				return LeaderInfo{}
 			}
 			q.poll(ctx)

@@ -56,6 +56,36 @@ func TestLiveLeaderRecoversOnSlowLink(t *testing.T) {
 	})
 }
 
+func TestPollingClientWaitsOnlyForQueriesAndTransfers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := brokertest.NewCluster(t, true)
+		s, polling := f.Shards[1], routing.ForPollingClient(t.Context())
+		f.Peers["n2"].Delay = 600 * time.Millisecond
+		require.Equal(t, "n2", f.Router.LiveLeader(polling, 1).NodeID, "a slow link")
+
+		f.Peers["n2"].Delay = 0
+		s.Set(func() { s.LeaderID = "" })
+		time.AfterFunc(30*time.Millisecond, func() { s.Set(func() { s.LeaderID = "n2/r" }) })
+		require.Equal(t, "n2", f.Router.LiveLeader(polling, 1).NodeID, "a leader transfer")
+
+		f.Peers["n2"].Down = true
+		time.AfterFunc(700*time.Millisecond, func() { s.Set(func() { s.LeaderID = "n3/r" }) })
+		require.Empty(t, f.Router.LiveLeader(polling, 1).NodeID)
+		require.Equal(t, "n3", f.Router.LiveLeader(t.Context(), 1).NodeID, "other clients still wait for the election")
+	})
+}
+
+func TestPollingClientWaitsOnceForUnresponsiveReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, polling := brokertest.NewCluster(t, true), routing.ForPollingClient(t.Context())
+		f.Peers["n2"].Frozen.Store(true)
+		require.Empty(t, f.Router.LiveLeader(polling, 1).NodeID)
+		started := time.Now()
+		require.Empty(t, f.Router.LiveLeader(polling, 1).NodeID)
+		require.Less(t, time.Since(started), routing.QueryTimeout/2)
+	})
+}
+
 func TestSickNodeNamesLeaderOfItsReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := brokertest.NewCluster(t, true)

@@ -58,6 +58,7 @@ type conn struct {
 
 	unresolved unresolvedBatches
 	lookups    failedLookups
+	elections  electionWait
 	// shareSessions holds the sessions that end with this connection. It is guarded by shareSessions.mu of the server.
 	shareSessions map[*shareSession]struct{}
 

@@ -15,6 +15,7 @@ import (
 //
 // Deviations from Apache Kafka:
 //   - A healthy node reports itself as the controller, because any node accepts administrative requests.
+//   - The response waits for an election in progress. See electionWait.
 //   - Topic ids are also accepted in v10 and v11, and a request may mix names and ids.
 func (c *requestContext) metadata(ctx context.Context, r *kmsg.MetadataRequest) (kmsg.Response, error) {
 	res := kmsg.NewPtrMetadataResponse()
