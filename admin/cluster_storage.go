@@ -54,7 +54,7 @@ func describeStorage(sh *merge.Shard, leader string, progress mergeProgress) *st
 	return out
 }
 
-// countReleased counts the objects that await their deletion. The metadata keeps an object's mark for days after the
+// countReleased counts the objects that await their deletion. The metadata may keep an object's mark after the
 // deletion, so an object counts as deleted after its grace period, unless the janitor is stuck at an older or equal
 // mark.
 func countReleased(view *fsm.View, graceStart time.Time, oldestOverdueMarkMs int64) (objects, oldestMarkedMs int64) {

@@ -13,7 +13,7 @@ func init() {
 
 // FeatureLevel is the highest feature level that this binary supports. A level defines the commands of the metadata
 // group and of the shards. A command is proposed only after the whole cluster has switched to its level.
-const FeatureLevel = 17
+const FeatureLevel = 18
 
 // FeatureLevelGroups is the first level at which shards replicate the members of consumer groups.
 const FeatureLevelGroups = 2
@@ -81,6 +81,10 @@ const FeatureLevelMirrorChanges = 17
 // start offsets are settled. docs/reference/compatibility.md lists what else changes at this level.
 const FeatureLevelQueueAccounting = 17
 
+// FeatureLevelFloors is the first level at which the metadata replaces the names of deleted objects with the commit floor,
+// and those of deleted topics with the epoch floor.
+const FeatureLevelFloors = 18
+
 // checkFeatureLevel rejects metadata of an unsupported level. This binary would silently drop the fields that it does
 // not know.
 func checkFeatureLevel(level uint32) error {
@@ -119,6 +123,9 @@ func (m *mutation) setFeatureLevel(c *metav1.SetFeatureLevel) *Rejection {
 	}
 	if m.featureLevel < FeatureLevelSafeguards && level >= FeatureLevelSafeguards {
 		m.exemptExistingProducers()
+	}
+	if m.featureLevel < FeatureLevelFloors && level >= FeatureLevelFloors {
+		m.floorsSinceIndex = m.index
 	}
 	m.featureLevel = level
 	m.numberNodes()

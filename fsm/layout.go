@@ -30,8 +30,8 @@ const (
 type shardInfo struct {
 	state      ShardState
 	partitions int
-	// finalTerm is the last Raft term of a retired shard.
-	finalTerm uint64
+	// term is the last Raft term of a retired shard. For another shard, it is the highest term that PurgeTopic has reported.
+	term uint64
 }
 
 // layout says which shards exist and where the slots are. Its slices are copied on write.
@@ -212,7 +212,7 @@ func (m *mutation) retireShard(number uint32, term uint64) *Rejection {
 	if i := slices.IndexFunc(m.moves.open, func(mv *Move) bool { return mv.To == number }); i >= 0 {
 		return cannotMove("shard %d is the destination of move %d", number, m.moves.open[i].ID)
 	}
-	m.layout.edit()[number] = shardInfo{state: ShardRetired, finalTerm: term}
+	m.layout.edit()[number] = shardInfo{state: ShardRetired, term: term}
 	m.shards = slices.Clone(m.shards)
 	m.shards[number] = nil
 	for _, t := range m.DeletedTopics() {
@@ -224,7 +224,7 @@ func (m *mutation) retireShard(number uint32, term uint64) *Rejection {
 func (v *View) layoutItem() *metav1.LayoutItem {
 	item := &metav1.LayoutItem{Slots: v.layout.slots, LastMove: v.moves.last}
 	for _, s := range v.layout.shards {
-		item.States, item.FinalTerms = append(item.States, s.state), append(item.FinalTerms, s.finalTerm)
+		item.States, item.FinalTerms = append(item.States, s.state), append(item.FinalTerms, s.term)
 	}
 	return item
 }
@@ -237,7 +237,7 @@ func (b *viewBuilder) layout(item *metav1.LayoutItem) error {
 	}
 	b.v.layout.slots, b.v.moves.last = item.GetSlots(), item.GetLastMove()
 	for i := range n {
-		b.v.layout.shards[i] = shardInfo{state: item.GetStates()[i], finalTerm: item.GetFinalTerms()[i]}
+		b.v.layout.shards[i] = shardInfo{state: item.GetStates()[i], term: item.GetFinalTerms()[i]}
 	}
 	return nil
 }

@@ -9,7 +9,6 @@ func init() {
 	declare((*mutation).commitSegments, commandRules{})
 	declare((*mutation).trimPartition, commandRules{})
 	declare((*mutation).dropObjects, commandRules{})
-	declare((*mutation).forgetObjects, commandRules{})
 }
 
 // maxSegmentBytes limits the size of a segment so that sums of sizes cannot overflow. It is far above the size of any
@@ -47,25 +46,32 @@ func validateSegments(segments []*metav1.SegmentEntry, objectBytes uint64) *Reje
 // commitSegments adds the segments of an object to the manifest. Each segment has its own outcome. A segment that does
 // not start at its partition's NextBase is rejected without affecting the others.
 func (m *mutation) commitSegments(c *metav1.CommitSegments) *Rejection {
-	return m.commitObject("object", c.GetObject(), c.GetObjectBytes(), c.GetSegments(), c.GetTimeMs(), func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
+	return m.commitObject("object", c.GetObject(), c.GetObjectBytes(), c, c.GetTimeMs(), func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
 		return m.commitSegment(c.GetObject(), c.GetShard(), e)
 	})
+}
+
+// objectCommit is a command that adds an object to the manifest.
+type objectCommit interface {
+	GetSegments() []*metav1.SegmentEntry
+	GetCheckedIndex() uint64
 }
 
 // commitObject validates an object and its segments, calls commit for each segment, and records the object with a
 // reference for each segment that was committed.
 func (m *mutation) commitObject(
-	field, name string, bytes uint64, segments []*metav1.SegmentEntry, nowMs int64,
+	field, name string, bytes uint64, c objectCommit, nowMs int64,
 	commit func(*metav1.SegmentEntry) metav1.SegmentOutcome,
 ) *Rejection {
 	if r := validateString(field, name, true); r != nil {
 		return r
 	}
+	segments := c.GetSegments()
 	if r := validateSegments(segments, bytes); r != nil {
 		return r
 	}
-	if _, ok := m.dropped.Get(name); ok {
-		return invalid(field, "object %s is marked for deletion", name)
+	if r := m.checkNeverMarked(field, name, c.GetCheckedIndex()); r != nil {
+		return r
 	}
 	o, _ := m.objects.Get(name)
 	o.bytes = max(o.bytes, bytes)
@@ -191,16 +197,9 @@ func (m *mutation) dropObjects(c *metav1.DropObjects) *Rejection {
 			}
 		}
 		if _, ok := m.dropped.Get(name); !ok {
-			m.dropped = m.dropped.Set(name, c.GetTimeMs())
+			m.dropped = m.dropped.Set(name, m.newMarker(c.GetTimeMs()))
 		}
 		m.result.Dropped = append(m.result.Dropped, name)
-	}
-	return nil
-}
-
-func (m *mutation) forgetObjects(c *metav1.ForgetObjects) *Rejection {
-	for _, name := range c.GetObjects() {
-		m.dropped = m.dropped.Delete(name)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func (m *mutation) mergeSegments(c *metav1.MergeSegments) *Rejection {
 			return invalid("segments", "segment %d has the invalid upload times %d to %d", i, e.GetFirstUploadMs(), e.GetLastUploadMs())
 		}
 	}
-	return m.commitObject("object", c.GetObject(), c.GetObjectBytes(), c.GetSegments(), c.GetTimeMs(), func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
+	return m.commitObject("object", c.GetObject(), c.GetObjectBytes(), c, c.GetTimeMs(), func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
 		return m.mergeRun(c, e)
 	})
 }

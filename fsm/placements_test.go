@@ -8,6 +8,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+
+	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 )
 
 // shardsOf returns the shard of each partition of the topic named "t".
@@ -47,12 +49,12 @@ func TestPlacementsRequireFeatureLevel(t *testing.T) {
 func TestOldestPlacementsAreEvicted(t *testing.T) {
 	ps := newPlacements()
 	for i := range maxPlacementPartitions/MaxPartitions + 1 {
-		ps.add(fmt.Sprint("large-", i), make([]home, MaxPartitions), 0)
+		ps.add(fmt.Sprint("large-", i), make([]home, MaxPartitions), 0, 0)
 	}
 	require.Nil(t, ps.shards("large-0"))
 	require.Len(t, ps.shards("large-1"), MaxPartitions)
 	for i := range maxPlacements + 1 {
-		ps.add(fmt.Sprint("small-", i), []home{{shard: 1}}, int64(70+i))
+		ps.add(fmt.Sprint("small-", i), []home{{shard: 1}}, int64(70+i), 0)
 	}
 	require.Nil(t, ps.shards("small-0"))
 	require.Len(t, ps.shards("small-1"), 1)
@@ -66,5 +68,55 @@ func TestLeaderEpochDoesNotOverflow(t *testing.T) {
 		require.Positive(t, v.LeaderEpoch(&Partition{}, 2), year)
 		require.Greater(t, v.LeaderEpoch(&Partition{}, 3), v.LeaderEpoch(&Partition{}, 2), year)
 		require.EqualValues(t, math.MaxInt32, v.LeaderEpoch(&Partition{}, 1<<40), year)
+	}
+}
+
+// churn creates a topic, deletes it at the given time, and lets each shard purge it in its term.
+func (m *machine) churn(name string, at time.Duration, terms ...uint64) {
+	m.tb.Helper()
+	m.mustApply(createTopic(1, name, 1, nil))
+	m.mustApply(NewCommand(&metav1.DeleteTopic{Name: name, Uuid: uuidOf(1), TimeMs: at.Milliseconds()}))
+	for shard, term := range terms {
+		m.mustApply(NewCommand(&metav1.PurgeTopic{Uuid: uuidOf(1), Shard: uint32(shard), Term: term}))
+	}
+}
+
+func TestPlacementsExpire(t *testing.T) {
+	m := newMachine(t, initCluster(1), setLevel(FeatureLevelFloors-1))
+	for day := range time.Duration(3) {
+		m.churn(fmt.Sprintf("old-%d", day), day*24*time.Hour, 2)
+	}
+	require.Equal(t, 3, m.state.View().NumPlacements())
+	require.Zero(t, m.state.View().shardInfo(0).term)
+
+	m.mustApply(setLevel(FeatureLevelFloors))
+	m.churn("no-term", 100*time.Hour, 0)
+	require.Equal(t, 4, m.state.View().NumPlacements(), "the floor needs the shard's term")
+	m.churn("wrong-clock", 100_000*time.Hour, 2)
+	for hour := range time.Duration(24) {
+		m.churn(fmt.Sprintf("new-%d", hour), (100+hour)*time.Hour, 2)
+		m.restart()
+	}
+	require.EqualValues(t, placementRetention/time.Hour, m.state.View().NumPlacements())
+}
+
+func TestLeaderEpochRisesAfterPlacementExpires(t *testing.T) {
+	terms := []uint64{2, 5000, 2}
+	m := newMachine(t, initCluster(3), setLevel(FeatureLevelFloors), allocateIDs(10))
+	m.churn("t", 0, terms...)
+	require.Equal(t, []home{{shard: 1}}, m.state.View().placements.shards("t"))
+	m.churn("other", placementRetention, terms...)
+	m.restart()
+	recovered, _, err := Recover(&Recovery{ID: ulid.MustNew(1, nil).String(), Base: m.state.View(), ClusterID: "C1", Shards: 3})
+	require.NoError(t, err)
+
+	for _, v := range []*View{m.state.View(), recovered} {
+		m.state = &State{view: v}
+		require.Nil(t, v.placements.shards("t"))
+		m.mustApply(createTopic(2, "t", 1, nil))
+		topic, _ := m.state.View().Topic("t")
+		p, _ := m.state.View().Partition(topic.PartitionIDs[0])
+		require.Greater(t, v.LeaderEpoch(p, 2), int32(5000))
+		require.Zero(t, topic.FirstProducerID, "the first sequences of all producers are still checked")
 	}
 }

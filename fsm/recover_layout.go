@@ -61,6 +61,9 @@ func (rb *rebuild) skipMissedMoves(b *viewBuilder) {
 		for i := range homes {
 			homes[i].epochOffset = raise(homes[i].epochOffset)
 		}
-		b.placements.add(p.topic, homes, p.firstProducerID)
+		b.placements.add(p.topic, homes, p.firstProducerID, p.deletedMs)
+	}
+	if floor := rb.base.placements.epochFloor; floor > 0 {
+		b.placements.epochFloor = raise(floor)
 	}
 }

@@ -119,6 +119,6 @@ func (rb *rebuild) addObjects(b *viewBuilder, live map[string]uint32) {
 		}
 	}
 	for d := range rb.base.DroppedObjects() {
-		b.dropped.Set(d.Name, d.DroppedMs)
+		b.dropped.Set(d.Name, marker{timeMs: d.DroppedMs}) // An index of the old log would put the floor above all writers.
 	}
 }

@@ -25,7 +25,7 @@ func (m *mutation) replaceSegments(c *metav1.ReplaceSegments) *Rejection {
 		return invalid("replacement", "object %s cannot replace itself", name)
 	}
 	var replaced []Segment
-	r := m.commitObject("replacement", name, c.GetReplacementBytes(), c.GetSegments(), 0, func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
+	r := m.commitObject("replacement", name, c.GetReplacementBytes(), c, 0, func(e *metav1.SegmentEntry) metav1.SegmentOutcome {
 		old, outcome := m.replaceSegment(c.GetObject(), name, c.GetShard(), e)
 		if outcome == metav1.SegmentOutcome_SEGMENT_OUTCOME_COMMITTED {
 			replaced = append(replaced, old)

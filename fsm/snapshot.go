@@ -136,6 +136,10 @@ func (sw *snapshotWriter) header(v *View) {
 
 		FreshProducerId:        v.freshProducerID,
 		EvictedFirstProducerId: v.placements.evictedProducerID,
+
+		CommitFloor:      v.commitFloor,
+		FloorsSinceIndex: v.floorsSinceIndex,
+		EpochFloor:       v.placements.epochFloor,
 	})
 }
 
@@ -254,9 +258,9 @@ func (sw *snapshotWriter) objects(v *View) {
 			Object: name, ObjectBytes: o.bytes, LiveSegments: o.live, DeadSinceMs: o.deadSinceMs, InDoubt: o.inDoubt,
 		}}})
 	}
-	for d := range v.DroppedObjects() {
+	for name, d := range v.dropped.All() {
 		sw.message(&metav1.SnapshotItem{Item: &metav1.SnapshotItem_DroppedObject{DroppedObject: &metav1.DroppedObjectItem{
-			Object: d.Name, DroppedMs: d.DroppedMs,
+			Object: name, DroppedMs: d.timeMs, Index: d.index,
 		}}})
 	}
 }

@@ -86,7 +86,7 @@ func (m *mutation) addPartitions(t *Topic, n int) *Rejection {
 	for i := 0; len(ids) < n; i++ {
 		id := m.nextPartition
 		m.nextPartition++
-		h := home{shard: order[i%len(order)]}
+		h := home{shard: order[i%len(order)], epochOffset: m.placements.epochFloor}
 		if len(ids) < len(previous) {
 			h = m.inherit(previous[len(ids)], h.shard)
 		}
@@ -187,8 +187,10 @@ func (m *mutation) removeTopic(t *Topic, nowMs int64) {
 	if m.featureLevel >= FeatureLevelSafeguards {
 		m.freshProducerID = m.nextProducerID
 	}
-	if m.featureLevel >= FeatureLevelKafkaRules {
-		m.placements.add(t.Name, homes, m.freshProducerID)
+	if m.featureLevel >= FeatureLevelFloors {
+		m.placements.add(t.Name, homes, m.freshProducerID, nowMs)
+	} else if m.featureLevel >= FeatureLevelKafkaRules {
+		m.placements.add(t.Name, homes, m.freshProducerID, 0)
 	}
 	m.pruneMoves(nowMs)
 	m.unsubscribeAll(t)
@@ -217,6 +219,9 @@ func (m *mutation) purgeTopic(c *metav1.PurgeTopic) *Rejection {
 		}
 		return nil
 	}
+	if n := c.GetShard(); m.featureLevel >= FeatureLevelFloors && n < m.NumShards() && c.GetTerm() > m.shardInfo(n).term {
+		m.layout.edit()[n].term = c.GetTerm()
+	}
 	m.notePurged(known, c.GetShard())
 	return nil
 }
@@ -227,6 +232,9 @@ func (m *mutation) notePurged(known *DeletedTopic, shard uint32) {
 	t.PendingShards = slices.DeleteFunc(slices.Clone(known.PendingShards), func(n uint32) bool { return n == shard })
 	if len(t.PendingShards) == 0 {
 		m.deleted = m.deleted.Delete(string(t.UUID[:]))
+		if m.featureLevel >= FeatureLevelFloors {
+			m.expirePlacements(t.DeletedMs)
+		}
 		return
 	}
 	m.deleted = m.deleted.Set(string(t.UUID[:]), &t)

@@ -47,7 +47,10 @@ type View struct {
 
 	objects persistent.SortedMap[string, object]
 	unused  persistent.SortedMap[string, struct{}] // objects without live segments
-	dropped persistent.SortedMap[string, int64]    // objects marked for deletion, with the time of marking in Unix milliseconds
+	dropped persistent.SortedMap[string, marker]   // objects marked for deletion
+	// commitFloor is the highest index of a marker that was removed. floorsSinceIndex is the index of the switch to
+	// FeatureLevelFloors, and stands in for the indexes of older markers. A recovery starts a new log, and resets both.
+	commitFloor, floorsSinceIndex uint64
 
 	access  *access.State
 	schemas *schemas.State
@@ -195,8 +198,8 @@ func (v *View) DeletedTopics() []*DeletedTopic {
 // DroppedObjects iterates over the objects that are marked for deletion, in order of their names.
 func (v *View) DroppedObjects() iter.Seq[DroppedObject] {
 	return func(yield func(DroppedObject) bool) {
-		for name, ms := range v.dropped.All() {
-			if !yield(DroppedObject{Name: name, DroppedMs: ms}) {
+		for name, d := range v.dropped.All() {
+			if !yield(DroppedObject{Name: name, DroppedMs: d.timeMs}) {
 				return
 			}
 		}

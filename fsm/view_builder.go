@@ -21,7 +21,7 @@ type viewBuilder struct {
 	deleted      *immutable.SortedMapBuilder[string, *DeletedTopic]
 	objects      *immutable.SortedMapBuilder[string, object]
 	unused       *immutable.SortedMapBuilder[string, struct{}]
-	dropped      *immutable.SortedMapBuilder[string, int64]
+	dropped      *immutable.SortedMapBuilder[string, marker]
 	placements   placements
 	access       *access.State
 	schemas      *schemas.State
@@ -40,7 +40,7 @@ func newViewBuilder() *viewBuilder {
 		deleted:      immutable.NewSortedMapBuilder[string, *DeletedTopic](nil),
 		objects:      immutable.NewSortedMapBuilder[string, object](nil),
 		unused:       immutable.NewSortedMapBuilder[string, struct{}](nil),
-		dropped:      immutable.NewSortedMapBuilder[string, int64](nil),
+		dropped:      immutable.NewSortedMapBuilder[string, marker](nil),
 		placements:   newPlacements(),
 		names:        make(map[string]string),
 		access:       access.New(),
@@ -96,10 +96,12 @@ func (b *viewBuilder) header(h *metav1.SnapshotHeader) error {
 		shareGeneration: h.GetShareGeneration(),
 
 		securityModeUnknown: h.GetSecurityModeUnknown(),
+		commitFloor:         h.GetCommitFloor(),
+		floorsSinceIndex:    h.GetFloorsSinceIndex(),
 		layout:              newLayout(h.GetShards()),
 		scaling:             Scaling{}.with(h.GetScaling()),
 	}
-	b.placements.evictedProducerID = h.GetEvictedFirstProducerId()
+	b.placements.evictedProducerID, b.placements.epochFloor = h.GetEvictedFirstProducerId(), h.GetEpochFloor()
 	if h.GetShards() > 0 {
 		b.v.shards = make([]*Shard, h.GetShards())
 	}
@@ -127,7 +129,7 @@ func (b *viewBuilder) item(item *metav1.SnapshotItem) (err error) {
 		b.move(it.Move)
 		return nil
 	case *metav1.SnapshotItem_DroppedObject:
-		b.dropped.Set(it.DroppedObject.GetObject(), it.DroppedObject.GetDroppedMs())
+		b.dropped.Set(it.DroppedObject.GetObject(), marker{timeMs: it.DroppedObject.GetDroppedMs(), index: it.DroppedObject.GetIndex()})
 		return nil
 	case *metav1.SnapshotItem_Object:
 		name := b.intern(it.Object.GetObject())

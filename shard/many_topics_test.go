@@ -63,5 +63,11 @@ func TestDeletedTopicsArePurgedTogether(t *testing.T) {
 		n.metadata.do(t, &metav1.Command{Command: &metav1.Command_Batch{Batch: batch}})
 		require.Eventually(t, func() bool { return len(n.metadata.View().DeletedTopics()) == 0 }, time.Minute, 10*time.Millisecond)
 		require.Equal(t, before+2, n.metadata.View().Index(), "expected one command for the batch and one for the purge")
+
+		// The placements can expire only if the shard reports its term.
+		id := []byte("uuid-of-topic-99")
+		n.metadata.do(t, fsm.NewCommand(&metav1.CreateTopic{Name: "later", Uuid: id, Partitions: 1}))
+		n.metadata.do(t, fsm.NewCommand(&metav1.DeleteTopic{Name: "later", Uuid: id, TimeMs: (24 * time.Hour).Milliseconds()}))
+		require.Eventually(t, func() bool { return n.metadata.View().NumPlacements() == 1 }, time.Minute, 10*time.Millisecond)
 	})
 }

@@ -81,7 +81,10 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	if err := checkSegmentsMatch(obj.Segments, listed); err != nil {
 		return 0, fmt.Errorf("cannot repair object %s: %w", name, err)
 	}
-	if err := s.cfg.Uploads.Put(ctx, replacement, obj.Body(), obj.SizeBytes); err != nil {
+	checkedIndex, err := upload.Watch(s.cfg.Metadata, replacement, func() error {
+		return s.cfg.Uploads.Put(ctx, replacement, obj.Body(), obj.SizeBytes)
+	})
+	if err != nil {
 		return 0, fmt.Errorf("put object %s: %w", replacement, err)
 	}
 	owner := s.cfg.Shard
@@ -90,6 +93,7 @@ func (s *Shard) RepairObject(ctx context.Context, name string, listed []*metav1.
 	}
 	res, err := upload.Commit(ctx, s.cfg.Metadata, s.log, replacement, fsm.NewCommand(&metav1.ReplaceSegments{
 		Object: name, Replacement: replacement, ReplacementBytes: uint64(obj.SizeBytes), Shard: owner, Segments: obj.Segments,
+		CheckedIndex: checkedIndex,
 	}))
 	if err != nil {
 		return 0, err

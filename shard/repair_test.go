@@ -240,3 +240,17 @@ func TestRepairRequiresFeatureLevel(t *testing.T) {
 		require.Empty(t, n.objects())
 	})
 }
+
+func TestUploadAndRepairPassTheCommitFloor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2, uploadOnDemand)
+		n.metadata.do(t, fsm.NewCommand(&metav1.SetFeatureLevel{Level: fsm.FeatureLevelFloors}))
+		n.metadata.do(t, fsm.NewCommand(&metav1.DropObjects{Objects: []string{"other"}}))
+		n.metadata.do(t, fsm.NewCommand(&metav1.ForgetObjects{Objects: []string{"other"}}))
+		name := n.uploadAndLoseObject()
+		segments, err := n.shard.RepairObject(t.Context(), name, n.listedIn(name))
+		require.NoError(t, err)
+		require.Equal(t, 2, segments)
+	})
+}

@@ -42,7 +42,7 @@ func (s *Shard) sweepDeleted(ctx context.Context) error {
 func (s *Shard) reportPurged(ctx context.Context, topics []*fsm.DeletedTopic) error {
 	commands := make([]*metav1.Command, len(topics))
 	for i, t := range topics {
-		commands[i] = fsm.NewCommand(&metav1.PurgeTopic{Uuid: t.UUID[:], Shard: s.cfg.Shard})
+		commands[i] = fsm.NewCommand(&metav1.PurgeTopic{Uuid: t.UUID[:], Shard: s.cfg.Shard, Term: s.replica.Raft().CurrentTerm()})
 	}
 	for cmd := range fsm.Batches(s.cfg.Metadata.View().FeatureLevel(), commands) {
 		attemptCtx, cancel := context.WithTimeout(ctx, commitTimeout)

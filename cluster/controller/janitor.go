@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// forgetAfter is how long the metadata keeps rejecting the name of a deleted object. It is longer than any upload
-	// can hang.
+	// forgetAfter is how long the metadata keeps the name of a deleted object below fsm.FeatureLevelFloors, where nothing
+	// else rejects a late commit. It is longer than any upload can hang.
 	forgetAfter = 7 * 24 * time.Hour
 	// namesPerCommand limits the number of object names in one command.
 	namesPerCommand = 500
@@ -157,9 +157,14 @@ func (j *janitor) overdueSeconds() float64 {
 	return max(time.Since(time.UnixMilli(dueMs)).Seconds(), 0)
 }
 
-// forget removes the names of deleted objects from the metadata once forgetAfter has elapsed.
+// forget removes the names of deleted objects from the metadata. Even if an object was never written, its marker stays
+// for the grace period, so that the commit floor stays behind the commits that are in flight.
 func (j *janitor) forget(ctx context.Context) error {
-	cutoff := time.Now().Add(-max(forgetAfter, j.cfg.ObjectGrace)).UnixMilli()
+	keep := j.cfg.ObjectGrace
+	if j.cfg.Metadata.View().FeatureLevel() < fsm.FeatureLevelFloors {
+		keep = max(keep, forgetAfter)
+	}
+	cutoff := time.Now().Add(-keep).UnixMilli()
 	var names []string
 	deleted := make(map[string]bool)
 	for d := range j.cfg.Metadata.View().DroppedObjects() {

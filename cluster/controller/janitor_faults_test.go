@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
 
@@ -114,5 +115,39 @@ func TestNewLeaderDoesNotRepeatDeletes(t *testing.T) {
 		advance(8 * 24 * hour)
 		require.EqualValues(t, 40, deletes.Load())
 		require.Empty(t, slices.Collect(s.View().DroppedObjects()))
+	})
+}
+
+func TestNamesOfDeletedObjectsAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newJanitorFixture(t, nil)
+		s.uploadRecords(1, "v")
+		name := s.uploadRecords(2, "v")
+		s.trim(1, 10)
+		advance(24 * hour)
+		require.Equal(t, []string{name}, s.names())
+		require.Equal(t, 1, s.View().NumDroppedObjects(), "only the marker rejects a late commit below the feature level")
+
+		s.update(func(sim *sim) {
+			sim.level = fsm.FeatureLevelFloors
+			sim.join("n1")
+			sim.apply(sim.view().FeatureLevelCommand(sim.level))
+		})
+		advance(2 * time.Minute)
+		require.Zero(t, s.View().NumDroppedObjects())
+
+		s.trim(2, 10)
+		s.storeDown.Store(true)
+		advance(3 * hour)
+		require.True(t, s.View().ObjectDropped(name), "the object is not deleted yet")
+		s.storeDown.Store(false)
+		advance(2 * time.Minute)
+		require.Empty(t, s.names())
+		require.Zero(t, s.View().NumDroppedObjects())
+
+		s.putSegment(name, 2, 0) // A PUT that had timed out takes effect.
+		advance(4 * hour)
+		require.Empty(t, s.names())
+		require.Zero(t, s.View().NumDroppedObjects())
 	})
 }

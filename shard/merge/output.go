@@ -115,7 +115,11 @@ func (m *Merger) delayOvertaken(outputs []output, committed map[uint64]*fsm.Segm
 // store is the part of write that is safe for concurrent use.
 func (m *Merger) store(ctx context.Context, view *fsm.View, job *Job, outputs []output) (map[uint64]*fsm.Segment, error) {
 	committed := make(map[uint64]*fsm.Segment)
-	name, obj, err := m.put(ctx, view, job, outputs)
+	name, obj, err := m.build(view, job, outputs)
+	if err != nil {
+		return nil, err
+	}
+	checkedIndex, err := upload.Watch(m.cfg.Metadata, name, func() error { return m.put(ctx, job, name, obj) })
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +127,7 @@ func (m *Merger) store(ctx context.Context, view *fsm.View, job *Job, outputs []
 	defer cancel()
 	_, err = upload.Commit(ctx, m.cfg.Metadata, m.log, name, fsm.NewCommand(&metav1.MergeSegments{
 		Object: name, ObjectBytes: uint64(obj.SizeBytes), Shard: job.Shard, Sources: job.Sources, Segments: obj.Segments,
-		Compacted: job.Reason == Compact, TimeMs: time.Now().UnixMilli(),
+		Compacted: job.Reason == Compact, TimeMs: time.Now().UnixMilli(), CheckedIndex: checkedIndex,
 	}))
 	if err == nil {
 		err = m.cfg.Metadata.Barrier(ctx) // The next plan must see this job's result.
@@ -147,7 +151,7 @@ func (m *Merger) store(ctx context.Context, view *fsm.View, job *Job, outputs []
 	return committed, nil
 }
 
-func (m *Merger) put(ctx context.Context, view *fsm.View, job *Job, outputs []output) (string, *segment.Object, error) {
+func (m *Merger) build(view *fsm.View, job *Job, outputs []output) (string, *segment.Object, error) {
 	name, w := upload.NewObject(view, m.cfg.NodeID, job.Shard)
 	for i := range outputs {
 		run := &outputs[i].run
@@ -163,11 +167,15 @@ func (m *Merger) put(ctx context.Context, view *fsm.View, job *Job, outputs []ou
 	if err != nil {
 		return "", nil, fmt.Errorf("build object %s: %w", name, err)
 	}
+	return name, obj, nil
+}
+
+func (m *Merger) put(ctx context.Context, job *Job, name string, obj *segment.Object) error {
 	ctx, cancel := context.WithTimeout(ctx, putTimeout)
 	defer cancel()
 	if err := m.cfg.Bucket.Put(ctx, name, obj.Body(), obj.SizeBytes); err != nil {
-		return "", nil, fmt.Errorf("put object %s: %w", name, err)
+		return fmt.Errorf("put object %s: %w", name, err)
 	}
 	m.metrics.bytes.WithLabelValues(job.Reason.String(), "written").Add(float64(obj.SizeBytes))
-	return name, obj, nil
+	return nil
 }

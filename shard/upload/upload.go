@@ -42,6 +42,13 @@ func Describe(view *fsm.View, p *fsm.Partition) segment.Partition {
 	return sp
 }
 
+// Metadata is a writer's interface to the metadata group. It must be safe for concurrent use.
+type Metadata interface {
+	Proposer
+	// View returns the state that this node has applied. It never blocks.
+	View() *fsm.View
+}
+
 // Proposer proposes commands to the metadata group.
 type Proposer interface {
 	// Propose returns a *fsm.Rejection if the command was rejected. After any other error, the outcome is unknown.
@@ -50,7 +57,13 @@ type Proposer interface {
 
 // Commit proposes a command that adds the named object to the manifest. Such commands are idempotent, so Commit retries
 // until the command is applied or rejected, or until ctx is done.
-func Commit(ctx context.Context, meta Proposer, log *slog.Logger, name string, cmd *metav1.Command) (*metav1.Result, error) {
+//
+// Commit sets the checked index of CommitSegments, and so must be called only once for each object. New records need no
+// Watch: the janitor marks an orphan only after the manifest has passed its offsets, and no commit of it can then succeed.
+func Commit(ctx context.Context, meta Metadata, log *slog.Logger, name string, cmd *metav1.Command) (*metav1.Result, error) {
+	if c := cmd.GetCommitSegments(); c != nil {
+		c.CheckedIndex = meta.View().Index()
+	}
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		res, err := meta.Propose(attemptCtx, cmd)

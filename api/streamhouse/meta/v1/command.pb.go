@@ -1619,9 +1619,11 @@ func (x *DeleteTopic) GetTimeMs() int64 {
 
 // PurgeTopic records that a shard has dropped its partitions of a deleted topic.
 type PurgeTopic struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Uuid          []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	Shard         uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Uuid  []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Shard uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The shard's Raft term. It is ignored below feature level 18.
+	Term          uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1670,14 +1672,24 @@ func (x *PurgeTopic) GetShard() uint32 {
 	return 0
 }
 
+func (x *PurgeTopic) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
 // CommitSegments adds the segments of one uploaded object to the manifest.
 type CommitSegments struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Object        string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
-	ObjectBytes   uint64                 `protobuf:"varint,2,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
-	Shard         uint32                 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
-	Segments      []*SegmentEntry        `protobuf:"bytes,4,rep,name=segments,proto3" json:"segments,omitempty"`
-	TimeMs        int64                  `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Object      string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	ObjectBytes uint64                 `protobuf:"varint,2,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
+	Shard       uint32                 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
+	Segments    []*SegmentEntry        `protobuf:"bytes,4,rep,name=segments,proto3" json:"segments,omitempty"`
+	TimeMs      int64                  `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// The writer's metadata index before it first proposed the command. From feature level 18, the command is rejected
+	// if that is below the commit floor.
+	CheckedIndex  uint64 `protobuf:"varint,6,opt,name=checked_index,json=checkedIndex,proto3" json:"checked_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1747,6 +1759,13 @@ func (x *CommitSegments) GetTimeMs() int64 {
 	return 0
 }
 
+func (x *CommitSegments) GetCheckedIndex() uint64 {
+	if x != nil {
+		return x.CheckedIndex
+	}
+	return 0
+}
+
 // ReplaceSegments updates the manifest to refer to a new object instead of a corrupt one. The new object's segments
 // have the same offsets and bytes as the segments that they replace. It requires feature level 4.
 type ReplaceSegments struct {
@@ -1758,7 +1777,9 @@ type ReplaceSegments struct {
 	ReplacementBytes uint64 `protobuf:"varint,3,opt,name=replacement_bytes,json=replacementBytes,proto3" json:"replacement_bytes,omitempty"`
 	Shard            uint32 `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`
 	// The segments of the new object.
-	Segments      []*SegmentEntry `protobuf:"bytes,5,rep,name=segments,proto3" json:"segments,omitempty"`
+	Segments []*SegmentEntry `protobuf:"bytes,5,rep,name=segments,proto3" json:"segments,omitempty"`
+	// See MergeSegments.checked_index.
+	CheckedIndex  uint64 `protobuf:"varint,6,opt,name=checked_index,json=checkedIndex,proto3" json:"checked_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1828,6 +1849,13 @@ func (x *ReplaceSegments) GetSegments() []*SegmentEntry {
 	return nil
 }
 
+func (x *ReplaceSegments) GetCheckedIndex() uint64 {
+	if x != nil {
+		return x.CheckedIndex
+	}
+	return 0
+}
+
 // MergeSegments replaces runs of adjacent segments with the segments of a new object. Each run is a separate
 // compare-and-swap. It requires feature level 9.
 type MergeSegments struct {
@@ -1841,8 +1869,11 @@ type MergeSegments struct {
 	Segments []*SegmentEntry `protobuf:"bytes,5,rep,name=segments,proto3" json:"segments,omitempty"`
 	// True if compaction has removed records from the runs. Otherwise the new segments have all records of their runs,
 	// except those below the log start offset.
-	Compacted     bool  `protobuf:"varint,6,opt,name=compacted,proto3" json:"compacted,omitempty"`
-	TimeMs        int64 `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	Compacted bool  `protobuf:"varint,6,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	TimeMs    int64 `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// A metadata index up to which the new object was never marked for deletion. From feature level 18, the command is
+	// rejected if that is below the commit floor.
+	CheckedIndex  uint64 `protobuf:"varint,8,opt,name=checked_index,json=checkedIndex,proto3" json:"checked_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1922,6 +1953,13 @@ func (x *MergeSegments) GetCompacted() bool {
 func (x *MergeSegments) GetTimeMs() int64 {
 	if x != nil {
 		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *MergeSegments) GetCheckedIndex() uint64 {
+	if x != nil {
+		return x.CheckedIndex
 	}
 	return 0
 }
@@ -2186,7 +2224,7 @@ func (x *DropObjects) GetTimeMs() int64 {
 	return 0
 }
 
-// ForgetObjects removes the deletion markers of objects that were deleted long ago.
+// ForgetObjects removes the deletion markers of deleted objects. From feature level 18, it raises the commit floor.
 type ForgetObjects struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Objects       []string               `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
@@ -2766,23 +2804,26 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\vDeleteTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12\x17\n" +
-	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\"6\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\"J\n" +
 	"\n" +
 	"PurgeTopic\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x14\n" +
-	"\x05shard\x18\x02 \x01(\rR\x05shard\"\xb9\x01\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x12\n" +
+	"\x04term\x18\x03 \x01(\x04R\x04term\"\xde\x01\n" +
 	"\x0eCommitSegments\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12!\n" +
 	"\fobject_bytes\x18\x02 \x01(\x04R\vobjectBytes\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\rR\x05shard\x12=\n" +
 	"\bsegments\x18\x04 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\x12\x17\n" +
-	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\"\xcd\x01\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12#\n" +
+	"\rchecked_index\x18\x06 \x01(\x04R\fcheckedIndex\"\xf2\x01\n" +
 	"\x0fReplaceSegments\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12 \n" +
 	"\vreplacement\x18\x02 \x01(\tR\vreplacement\x12+\n" +
 	"\x11replacement_bytes\x18\x03 \x01(\x04R\x10replacementBytes\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\rR\x05shard\x12=\n" +
-	"\bsegments\x18\x05 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\"\xf0\x01\n" +
+	"\bsegments\x18\x05 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\x12#\n" +
+	"\rchecked_index\x18\x06 \x01(\x04R\fcheckedIndex\"\x95\x02\n" +
 	"\rMergeSegments\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12!\n" +
 	"\fobject_bytes\x18\x02 \x01(\x04R\vobjectBytes\x12\x14\n" +
@@ -2790,7 +2831,8 @@ const file_streamhouse_meta_v1_command_proto_rawDesc = "" +
 	"\asources\x18\x04 \x03(\tR\asources\x12=\n" +
 	"\bsegments\x18\x05 \x03(\v2!.streamhouse.meta.v1.SegmentEntryR\bsegments\x12\x1c\n" +
 	"\tcompacted\x18\x06 \x01(\bR\tcompacted\x12\x17\n" +
-	"\atime_ms\x18\a \x01(\x03R\x06timeMs\"\xd7\x01\n" +
+	"\atime_ms\x18\a \x01(\x03R\x06timeMs\x12#\n" +
+	"\rchecked_index\x18\b \x01(\x04R\fcheckedIndex\"\xd7\x01\n" +
 	"\x0eNoteCompaction\x12!\n" +
 	"\fpartition_id\x18\x01 \x01(\x04R\vpartitionId\x12\x1d\n" +
 	"\n" +

@@ -824,7 +824,8 @@ type LayoutItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Indexed by shard number.
 	States []ShardState `protobuf:"varint,1,rep,packed,name=states,proto3,enum=streamhouse.meta.v1.ShardState" json:"states,omitempty"`
-	// Indexed by shard number. The last Raft term of a retired shard, and 0 for the others.
+	// Indexed by shard number. The last Raft term of a retired shard. For another shard, it is the highest term that
+	// PurgeTopic has reported from feature level 18 on, or 0.
 	FinalTerms []uint64 `protobuf:"varint,2,rep,packed,name=final_terms,json=finalTerms,proto3" json:"final_terms,omitempty"`
 	// The shard of each slot.
 	Slots         []uint32 `protobuf:"varint,3,rep,packed,name=slots,proto3" json:"slots,omitempty"`

@@ -465,8 +465,14 @@ type SnapshotHeader struct {
 	EvictedFirstProducerId int64 `protobuf:"varint,18,opt,name=evicted_first_producer_id,json=evictedFirstProducerId,proto3" json:"evicted_first_producer_id,omitempty"`
 	// The last generation that a share partition was given.
 	ShareGeneration uint64 `protobuf:"varint,19,opt,name=share_generation,json=shareGeneration,proto3" json:"share_generation,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The highest log index of a deletion marker that was removed. This field and the next two require feature level 18.
+	CommitFloor uint64 `protobuf:"varint,21,opt,name=commit_floor,json=commitFloor,proto3" json:"commit_floor,omitempty"`
+	// The log index of the switch to feature level 18, or 0 if that happened in an earlier recovery epoch.
+	FloorsSinceIndex uint64 `protobuf:"varint,22,opt,name=floors_since_index,json=floorsSinceIndex,proto3" json:"floors_since_index,omitempty"`
+	// The epoch offset of a new partition without a known predecessor.
+	EpochFloor    int32 `protobuf:"varint,23,opt,name=epoch_floor,json=epochFloor,proto3" json:"epoch_floor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -635,6 +641,27 @@ func (x *SnapshotHeader) GetEvictedFirstProducerId() int64 {
 func (x *SnapshotHeader) GetShareGeneration() uint64 {
 	if x != nil {
 		return x.ShareGeneration
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetCommitFloor() uint64 {
+	if x != nil {
+		return x.CommitFloor
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetFloorsSinceIndex() uint64 {
+	if x != nil {
+		return x.FloorsSinceIndex
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetEpochFloor() int32 {
+	if x != nil {
+		return x.EpochFloor
 	}
 	return 0
 }
@@ -1624,8 +1651,10 @@ type PlacementItem struct {
 	EpochOffsets []int32 `protobuf:"zigzag32,3,rep,packed,name=epoch_offsets,json=epochOffsets,proto3" json:"epoch_offsets,omitempty"`
 	// The next producer ID when the topic was deleted, or 0 if that happened below feature level 13.
 	FirstProducerId int64 `protobuf:"varint,4,opt,name=first_producer_id,json=firstProducerId,proto3" json:"first_producer_id,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// When the topic was deleted, or 0 if that happened below feature level 18.
+	DeletedMs     int64 `protobuf:"varint,5,opt,name=deleted_ms,json=deletedMs,proto3" json:"deleted_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlacementItem) Reset() {
@@ -1686,11 +1715,21 @@ func (x *PlacementItem) GetFirstProducerId() int64 {
 	return 0
 }
 
+func (x *PlacementItem) GetDeletedMs() int64 {
+	if x != nil {
+		return x.DeletedMs
+	}
+	return 0
+}
+
 // DroppedObjectItem is an object that is marked for deletion.
 type DroppedObjectItem struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Object        string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
-	DroppedMs     int64                  `protobuf:"varint,2,opt,name=dropped_ms,json=droppedMs,proto3" json:"dropped_ms,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Object    string                 `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	DroppedMs int64                  `protobuf:"varint,2,opt,name=dropped_ms,json=droppedMs,proto3" json:"dropped_ms,omitempty"`
+	// The log index at which the object was marked, or 0 if that happened below feature level 18 or in an earlier
+	// recovery epoch.
+	Index         uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1735,6 +1774,13 @@ func (x *DroppedObjectItem) GetObject() string {
 func (x *DroppedObjectItem) GetDroppedMs() int64 {
 	if x != nil {
 		return x.DroppedMs
+	}
+	return 0
+}
+
+func (x *DroppedObjectItem) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
 	}
 	return 0
 }
@@ -2067,7 +2113,7 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\bdata_end\x18\x03 \x01(\x03R\adataEnd\x12\x1c\n" +
 	"\tabandoned\x18\x04 \x01(\bR\tabandonedB\x10\n" +
 	"\x0e_unstable_fromB\x0f\n" +
-	"\r_aborted_from\"\x99\x06\n" +
+	"\r_aborted_from\"\x8b\a\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2092,7 +2138,11 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\fbackup_index\x18\x14 \x01(\x04R\vbackupIndex\x12*\n" +
 	"\x11fresh_producer_id\x18\x11 \x01(\x03R\x0ffreshProducerId\x129\n" +
 	"\x19evicted_first_producer_id\x18\x12 \x01(\x03R\x16evictedFirstProducerId\x12)\n" +
-	"\x10share_generation\x18\x13 \x01(\x04R\x0fshareGeneration\"\xd3\a\n" +
+	"\x10share_generation\x18\x13 \x01(\x04R\x0fshareGeneration\x12!\n" +
+	"\fcommit_floor\x18\x15 \x01(\x04R\vcommitFloor\x12,\n" +
+	"\x12floors_since_index\x18\x16 \x01(\x04R\x10floorsSinceIndex\x12\x1f\n" +
+	"\vepoch_floor\x18\x17 \x01(\x05R\n" +
+	"epochFloor\"\xd3\a\n" +
 	"\fSnapshotItem\x123\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.streamhouse.meta.v1.NodeItemH\x00R\x04node\x126\n" +
 	"\x05shard\x18\x02 \x01(\v2\x1e.streamhouse.meta.v1.ShardItemH\x00R\x05shard\x126\n" +
@@ -2185,16 +2235,19 @@ const file_streamhouse_meta_v1_state_proto_rawDesc = "" +
 	"\x06config\x18\x02 \x03(\v20.streamhouse.meta.v1.GroupConfigItem.ConfigEntryR\x06config\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xad\x01\n" +
 	"\rPlacementItem\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\rR\x06shards\x12#\n" +
 	"\repoch_offsets\x18\x03 \x03(\x11R\fepochOffsets\x12*\n" +
-	"\x11first_producer_id\x18\x04 \x01(\x03R\x0ffirstProducerId\"J\n" +
+	"\x11first_producer_id\x18\x04 \x01(\x03R\x0ffirstProducerId\x12\x1d\n" +
+	"\n" +
+	"deleted_ms\x18\x05 \x01(\x03R\tdeletedMs\"`\n" +
 	"\x11DroppedObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12\x1d\n" +
 	"\n" +
-	"dropped_ms\x18\x02 \x01(\x03R\tdroppedMs\"\xab\x01\n" +
+	"dropped_ms\x18\x02 \x01(\x03R\tdroppedMs\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xab\x01\n" +
 	"\n" +
 	"ObjectItem\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\tR\x06object\x12!\n" +
