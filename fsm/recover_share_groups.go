@@ -26,8 +26,8 @@ func (rb *rebuild) recoverShareGroups(v *View) {
 			for _, id := range t.PartitionIDs {
 				if start, ok := known.starts.Get(id); ok {
 					p, _ := v.Partition(id)
-					restarted := v.inheritShare(start, p, start.Settled().Within(0, p.NextBase()))
-					restarted.CompactedEnd = start.CompactedEnd // The queue still has the same records.
+					// The queue still has the same records, so its CompactedEnd stays.
+					restarted := v.inheritShare(start, p, start.Settled().Within(0, p.NextBase()), start.CompactedEnd)
 					g.starts = g.starts.Set(id, restarted)
 				}
 			}

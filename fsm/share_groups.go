@@ -250,11 +250,11 @@ func (m *mutation) restartSharePartitions(g *ShareGroup, offsets []*metav1.Share
 func (m *mutation) startAt(g *ShareGroup, p *Partition, o *metav1.ShareOffset) {
 	start, _ := g.Start(p)
 	start.Drops = start.Drops.Max(ShareDropsOf(o.GetDrops()))
-	next := m.restartShare(start, p, offsetset.Below(o.GetOffset()))
+	compactedEnd := p.CompactedEnd
 	if g.topics[p.TopicUUID] != m.shareGeneration { // After a reset, the removed records that were still unsettled count as dropped.
-		next.CompactedEnd = max(start.CompactedEnd, min(next.CompactedEnd, start.Offset))
+		compactedEnd = max(start.CompactedEnd, min(compactedEnd, start.Offset))
 	}
-	g.starts = g.starts.Set(p.ID, next)
+	g.starts = g.starts.Set(p.ID, m.restartShare(start, offsetset.Below(o.GetOffset()), compactedEnd))
 }
 
 func (v *View) partitionOf(o *metav1.ShareOffset) (*Partition, *Rejection) {

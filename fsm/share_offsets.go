@@ -95,7 +95,7 @@ func (m *mutation) copyShareOffsets(c *metav1.CopyShareOffsets) *Rejection {
 			theirs = theirs.Union(ours.Within(m.MirroredEnd(p), math.MaxInt64))
 		}
 		if !slices.Equal(ours, theirs) && (o.GetOffset() >= start.Offset || !advanced) {
-			start = m.inheritShare(start, p, theirs)
+			start = m.inheritShare(start, p, theirs, p.CompactedEnd)
 		}
 		start.sourceOffset, start.sourceChecksum, start.copied = o.GetOffset(), crc32.ChecksumIEEE(o.GetSettled()), true
 		g.starts = g.starts.Set(p.ID, start)

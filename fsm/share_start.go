@@ -54,17 +54,17 @@ func settledOf(o *metav1.ShareOffset) offsetset.Set {
 }
 
 // restartShare returns the start of a new generation in a partition.
-func (v *View) restartShare(s ShareStart, p *Partition, settled offsetset.Set) ShareStart {
+func (v *View) restartShare(s ShareStart, settled offsetset.Set, compactedEnd int64) ShareStart {
 	s.Generation, s.RetainFrom, s.Retains, s.InheritedEnd = v.shareGeneration, 0, false, 0
 	if s.setSettled(settled); v.featureLevel >= FeatureLevelQueueAccounting {
-		s.CompactedEnd = p.CompactedEnd
+		s.CompactedEnd = compactedEnd
 	}
 	return s
 }
 
 // inheritShare is like restartShare, for a generation that continues the work of an earlier one or of a mirror's source.
-func (v *View) inheritShare(s ShareStart, p *Partition, settled offsetset.Set) ShareStart {
-	next := v.restartShare(s, p, settled)
+func (v *View) inheritShare(s ShareStart, p *Partition, settled offsetset.Set, compactedEnd int64) ShareStart {
+	next := v.restartShare(s, settled, compactedEnd)
 	if v.featureLevel >= FeatureLevelQueueAccounting {
 		next.InheritedEnd = p.NextBase()
 	}
