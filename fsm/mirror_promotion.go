@@ -120,8 +120,14 @@ func (m *mutation) finishIfPromoted(name string) {
 
 // allPromoted reports whether a mirror has topics, and none of them is still mirrored.
 func (v *View) allPromoted(mirror string) bool {
-	topics := slices.Collect(v.MirrorTopics(mirror))
-	return len(topics) > 0 && !slices.ContainsFunc(topics, (*Topic).Mirrored)
+	found := false
+	for t := range v.MirrorTopics(mirror) {
+		if t.Mirrored() {
+			return false
+		}
+		found = true
+	}
+	return found
 }
 
 // finishMirror makes the schema registry writable again. If a promotion was forced, copied records may use schemas that

@@ -318,5 +318,7 @@ func (m *mutation) forgetMirroredTopic(t *Topic) {
 		newest := mr.DeletedTopics[max(0, len(mr.DeletedTopics)-maxMirrorDeletedTopics+1):]
 		mr.DeletedTopics = append(slices.Clip(newest), t.Name)
 	})
-	m.finishIfPromoted(t.Mirror.GetMirror())
+	if mr, _ := m.Mirror(t.Mirror.GetMirror()); !mr.Finished { // The check would visit every topic of a finished mirror.
+		m.finishIfPromoted(mr.Name)
+	}
 }
