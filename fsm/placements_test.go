@@ -120,3 +120,14 @@ func TestLeaderEpochRisesAfterPlacementExpires(t *testing.T) {
 		require.Zero(t, topic.FirstProducerID, "the first sequences of all producers are still checked")
 	}
 }
+
+func TestRecoveredTopicWithoutBackupKeepsTheEpochFloor(t *testing.T) {
+	p := newLostCluster(t)
+	base := *p.state.View()
+	base.placements.epochFloor = 5 * recoveryEpochGap
+	p.mustApply(createTopic(9, "fresh", 1, nil))
+	p.put("a", "fresh", 0, 0, 5)
+	v, _, err := Recover(&Recovery{ID: ulid.MustNew(1, nil).String(), Base: &base, ClusterID: "C1", Shards: base.NumShards(), Objects: p.objects})
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, partitionOf(t, v, "fresh", 0).epochOffset, base.placements.epochFloor)
+}

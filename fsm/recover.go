@@ -339,7 +339,7 @@ func (rb *rebuild) addFreshPartitions(t *Topic, f *freshTopic) {
 			rb.nextPartitionID++
 		}
 		t.PartitionIDs[i] = p.id
-		rb.partitions[p.id] = &Partition{ID: p.id, TopicUUID: t.UUID, Shard: p.shard, Number: int32(i)}
+		rb.partitions[p.id] = &Partition{ID: p.id, TopicUUID: t.UUID, Shard: p.shard, Number: int32(i), epochOffset: rb.base.placements.epochFloor}
 	}
 }
 
