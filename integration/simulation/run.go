@@ -218,6 +218,9 @@ func (s *sim) stopping(ctx context.Context) bool { return s.stop.Load() || ctx.E
 
 func (s *sim) run(dir string, script func(context.Context) error) (err error) {
 	cfg := cluster.Config{Dir: dir, Nodes: s.nodes, Seed: s.plan.Seed, Logs: s.trace.logs, Flags: s.flags, Kafka: s.withTransactions, SourceOf: s.sourceOf}
+	if s.plan.SmallUploads && s.withTransactions {
+		cfg.UploadJitter = time.Second // these clients write too little to outpace a fast store
+	}
 	var interceptors []grpc.UnaryClientInterceptor
 	if s.mover != nil {
 		cfg.Kafka, cfg.Intercept, interceptors = true, s.mover.intercept, append(interceptors, s.inspectResponse)

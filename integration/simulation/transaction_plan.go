@@ -44,8 +44,9 @@ func NewTransactionPlan(seed uint64) TransactionPlan {
 		UploadInterval: []time.Duration{250 * time.Millisecond, 500 * time.Millisecond, time.Second}[r.IntN(3)],
 		TruncateLogs:   r.IntN(3) > 0,
 	}
-	p.chooseUploadSize()
-	p.AbortBurst = r.IntN(25) == 0
+	if p.AbortBurst = r.IntN(25) == 0; !p.AbortBurst { // a burst would take too long in small uploads
+		p.chooseUploadSize()
+	}
 	if r.IntN(5) == 0 {
 		p.RecoverAt = between(2*time.Second, p.Duration-500*time.Millisecond)
 	}

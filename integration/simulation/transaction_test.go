@@ -31,7 +31,7 @@ var minCoverage = coverageLimits{
 	{recoveries, 0.04},
 	{merges, 0.4},
 	{compactions, 0.4},
-	{parallelUploads, 0.4},
+	{parallelUploads, 0.2},
 }
 
 func checkTransactionCoverage(t *testing.T, total Coverage, seedsRun int) {

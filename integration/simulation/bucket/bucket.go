@@ -60,6 +60,8 @@ type store struct {
 	mu       sync.Mutex
 	rand     *rand.Rand // guarded by mu
 	behavior Behavior   // guarded by mu
+	// uploadJitter is the longest extra time that the upload of a segment object takes.
+	uploadJitter time.Duration // guarded by mu
 	// reset is closed to end the hanging requests.
 	reset chan struct{} // guarded by mu
 	// pending holds a channel for each hanging or delayed request, which is closed when the request has ended.
@@ -81,6 +83,22 @@ func (b *Bucket) Set(behavior Behavior) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.behavior = behavior
+}
+
+// DelayUploads makes each later upload of a segment object take a random extra time up to limit, whatever the Behavior is.
+func (b *Bucket) DelayUploads(limit time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.uploadJitter = limit
+}
+
+func (b *Bucket) uploadDelay(name string) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.uploadJitter == 0 || !strings.HasSuffix(name, segment.NameSuffix) {
+		return 0
+	}
+	return time.Duration(b.rand.Int64N(int64(b.uploadJitter)))
 }
 
 // Names returns the object names that end in suffix, sorted. It is not subject to faults.
@@ -244,6 +262,9 @@ func (b *Bucket) Put(ctx context.Context, name string, body io.ReadSeeker, sizeB
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return err
+	}
+	if delay := b.uploadDelay(name); delay > 0 && pause.For(ctx, delay) != nil {
+		return errors.Join(ctx.Err(), object.ErrUnavailable)
 	}
 	return b.do(ctx, methodPut, func(ctx context.Context) error {
 		return b.target(methodPut).Put(ctx, name, bytes.NewReader(data), sizeBytes)

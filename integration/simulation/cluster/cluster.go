@@ -38,6 +38,8 @@ type Config struct {
 	Logs func(node string) io.Writer
 	// Flags are node flags that extend or override the simulation's defaults.
 	Flags map[string]string
+	// UploadJitter is the longest extra time that the upload of a segment object takes.
+	UploadJitter time.Duration
 	// Kafka gives every node a Kafka listener, and its IP address as its zone. A follower serves only the Kafka
 	// clients that name its zone.
 	Kafka bool
@@ -69,6 +71,7 @@ var (
 // Start starts a cluster, and does not wait for it to become ready.
 func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 	c := &Cluster{Net: wire.New(cfg.Seed, HealthyLink), Bucket: bucket.New(cfg.Seed, HealthyBucket), cfg: cfg}
+	c.Bucket.DelayUploads(cfg.UploadJitter)
 	for i := range cfg.Nodes {
 		n := &Node{ID: fmt.Sprintf("n%d", i+1), IP: fmt.Sprintf("127.0.0.%d", i+1), c: c}
 		if cfg.SourceOf != nil {
