@@ -142,9 +142,8 @@ type rebuild struct {
 	released, inDoubt map[string]bool
 	rejected          map[string]string
 	featureLevel      uint32
-	// mayLackUploads means that a committed upload may be missing from both the backup and found, because its footer is
-	// unreadable, or because the janitor has deleted it after a newer backup.
-	mayLackUploads bool
+	// lacksFooter means that an object that the backup does not list has no usable footer.
+	lacksFooter bool
 	// fresh holds the partitions that are newer than the backup, by topic UUID.
 	fresh           map[[16]byte]*freshTopic
 	nextPartitionID uint64 // the next partition id to allocate
@@ -171,7 +170,6 @@ func newRebuild(r *Recovery) (*rebuild, error) {
 		partitions: make(map[uint64]*Partition), found: make(map[uint64][]*candidate), fresh: make(map[[16]byte]*freshTopic),
 		listedRecords: make(map[listedKey]int64), released: make(map[string]bool), inDoubt: make(map[string]bool),
 		rejected: make(map[string]string), promotedEnds: make(map[uint64]int64), result: &RecoveryReport{RecoveryID: r.ID},
-		mayLackUploads: r.Base == nil || r.BaseOutdated,
 	}
 	if rb.base == nil {
 		rb.base = emptyView()
@@ -218,7 +216,7 @@ func (rb *rebuild) addObject(o *FoundObject) {
 	}
 	if o.Footer == nil || o.Footer.GetClusterId() != rb.in.ClusterID {
 		rb.result.skip(o, "it is not in the metadata backup, and its footer is unreadable or belongs to another cluster")
-		rb.mayLackUploads = true
+		rb.lacksFooter = true
 		return
 	}
 	if o.RecoveryID < rb.base.recoveryID {

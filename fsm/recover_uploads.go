@@ -13,13 +13,17 @@ func (s *candidate) committedEnd() int64 {
 	return s.BaseOffset - s.uncommitted
 }
 
-// dropStranded removes the uploads that reached the bucket although an earlier one did not. A shard commits its uploads
-// in order, so such a segment was never listed, and no write in it was acknowledged as durable. Adopting it would leave
-// a permanent gap, which could also hide the outcome of a transaction.
+// dropStranded removes the uploads that are in the bucket although an earlier one is not. A shard commits its uploads in
+// order, so unless the bucket has lost the earlier one, no write in such a segment was acknowledged as durable. Adopting
+// it would leave a permanent gap, which could also hide the outcome of a transaction.
 //
 // A gap below an offset that is known to have been committed is a loss, and the segments after it stay. dropStranded
 // raises p.UploadedEnd to that offset, so that the loss is reported even if only a stranded segment proves it.
 func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
+	if rb.lacksFooter {
+		return found // That object may be the earlier upload.
+	}
+	mayBeDeleted := rb.in.Base == nil || rb.in.BaseOutdated // A newer backup may have allowed the janitor to delete it.
 	committed := p.NextBase()
 	for _, s := range found {
 		committed = max(committed, s.committedEnd())
@@ -29,7 +33,7 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 	for _, s := range slices.SortedStableFunc(slices.Values(found), func(a, b *candidate) int { return cmp.Compare(a.BaseOffset, b.BaseOffset) }) {
 		switch {
 		case s.EndOffset <= committed:
-		case reached[s.BaseOffset], rb.mayLackUploads && s.BaseOffset > end:
+		case reached[s.BaseOffset], mayBeDeleted && s.BaseOffset > end:
 			reached[s.EndOffset], end = true, max(end, s.EndOffset)
 		case s.uncommitted > 0:
 			stranded[s], p.UploadedEnd = true, max(p.UploadedEnd, s.committedEnd())
@@ -37,7 +41,7 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 	}
 	for s := range stranded {
 		if s.EndOffset > end { // Otherwise, another upload has its records.
-			rb.reject(s, "it was uploaded in parallel with earlier records that are not in the bucket")
+			rb.reject(s, "it was uploaded in parallel with earlier records that are not in the bucket; if their object was deleted, restore it first")
 		}
 	}
 	return slices.DeleteFunc(found, func(s *candidate) bool { return stranded[s] })

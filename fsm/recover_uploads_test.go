@@ -38,6 +38,9 @@ func TestRecoveryOfParallelUploads(t *testing.T) {
 			uploads: uploads{{"b", 0, 10, 20}, {"n", 0, 0, 15}}, outdated: true, end: 15, skipped: []string{"b"},
 		},
 		"the first may be corrupt": {uploads: uploads{{"b", 0, 10, 20}}, corruptFooter: true, end: 20, lost: 10, skipped: []string{"a"}},
+		"a deposed leader and a corrupt footer": {
+			uploads: uploads{{"b", 0, 10, 20}, {"n", 0, 0, 15}}, corruptFooter: true, end: 20, lost: 10, skipped: []string{"a"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newLostCluster(t)
