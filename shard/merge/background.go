@@ -75,6 +75,9 @@ func (m *Merger) awaitWrites(ctx context.Context, limit int) {
 		if err := m.finishWrite(w); err != nil && ctx.Err() == nil {
 			t := turn{w.job.Shard, w.job.Reason}
 			m.turnDelays.fail(t)
+			for i := range w.outputs { // Only these delays grow, because starting a write resets that of its turn.
+				m.partitionDelays.fail(w.outputs[i].run.ID)
+			}
 			m.report(ctx, t, err)
 		}
 		return true
@@ -95,9 +98,9 @@ func (m *Merger) awaitCapacity(ctx context.Context, job *Job) {
 	}
 }
 
-// busyPartitions returns the ids of the partitions that a pass or a write in the background is rewriting.
-func (m *Merger) busyPartitions() map[uint64]bool {
-	ids := m.pass.partitions()
+// writingPartitions returns the ids of the partitions that a write in the background is rewriting.
+func (m *Merger) writingPartitions() map[uint64]bool {
+	ids := make(map[uint64]bool)
 	for _, w := range m.writes {
 		for i := range w.outputs {
 			ids[w.outputs[i].run.ID] = true

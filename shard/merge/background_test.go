@@ -78,3 +78,23 @@ func TestUploadsOfCopiesOverlap(t *testing.T) {
 		})
 	}
 }
+
+func TestSlowFailingCopyStaysDueAndBacksOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		policy := defaultPolicy
+		policy.MemoryBytes = 1 << 20
+		f := newFixture(t, policy)
+		f.merger.cfg.Connections = func() int { return 8 }
+		f.bucket.afterPut = func() error { return cmp.Or(pause.For(t.Context(), time.Second), object.ErrUnavailable) }
+		id := f.createTopic("t", 1)[0]
+		for range fanIn {
+			f.upload(batches{id: sized(1, 15_000)})
+		}
+		require.True(t, f.step(f.merger))
+		require.Equal(t, 1, f.merger.survey(f.meta.View())[0].Due[Merge].Items)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.NoError(t, f.merger.Run(ctx))
+		require.Less(t, f.bucket.puts, int64(8))
+	})
+}

@@ -180,12 +180,13 @@ func (m *Merger) survey(view *fsm.View) []*Shard {
 	m.objectDelays.prune()
 	m.partitionDelays.prune()
 
-	busy := m.busyPartitions()
+	compacting, writing := m.pass.partitions(), m.writingPartitions()
 	shards := m.cfg.Policy.Survey(view, time.Now(), Scope{
 		Shard:         func(number uint32) bool { return led[number] },
 		SkipObject:    m.objectDelays.active,
-		SkipPartition: func(id uint64) bool { return busy[id] || m.partitionDelays.active(id) },
+		SkipPartition: func(id uint64) bool { return compacting[id] || m.partitionDelays.active(id) },
 		Failing:       m.partitionDelays.has,
+		Writing:       func(id uint64) bool { return writing[id] },
 	})
 	m.metrics.setSurvey(shards)
 	m.setRates(shards)

@@ -16,7 +16,7 @@ import (
 // findMerge walks backward through the stretches of small segments that have one level. A stretch includes the segments
 // of lower levels that lie before or between them, which would otherwise never be merged.
 func (s *Shard) findMerge(p partition) (run Run, sinceMs int64, found bool) {
-	if s.scope.skipsPartition(p.ID) {
+	if s.scope.skipsPartition(p.ID) && !s.scope.writes(p.ID) {
 		return Run{}, 0, false
 	}
 	mergeable := func(i int) bool { return isSmall(p.Segments[i]) && !s.scope.skipsObject(p.Segments[i].Object) }

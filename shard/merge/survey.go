@@ -21,13 +21,19 @@ type Scope struct {
 	SkipPartition func(id uint64) bool
 	// Failing reports whether a partition has failed recently. It is compacted after the others.
 	Failing func(id uint64) bool
+	// Writing reports whether a partition's last job is still uploading. Jobs leave it out, but its merge remains due.
+	Writing func(id uint64) bool
 }
 
 func (s *Scope) skipsObject(name string) bool {
 	return fsm.IsLost(name) || s.SkipObject != nil && s.SkipObject(name)
 }
 
-func (s *Scope) skipsPartition(id uint64) bool { return s.SkipPartition != nil && s.SkipPartition(id) }
+func (s *Scope) skipsPartition(id uint64) bool {
+	return s.writes(id) || s.SkipPartition != nil && s.SkipPartition(id)
+}
+
+func (s *Scope) writes(id uint64) bool { return s.Writing != nil && s.Writing(id) }
 
 // Backlog describes the work that is due for one reason.
 type Backlog struct {
@@ -128,7 +134,9 @@ func (s *Shard) addPartition(p partition, nowMs int64) {
 		s.uploadedBytes += int64(seg.SizeBytes)
 	}
 	if run, sinceMs, ok := s.findMerge(p); ok {
-		s.merges = append(s.merges, run)
+		if !s.scope.writes(p.ID) {
+			s.merges = append(s.merges, run)
+		}
 		s.Due[Merge].add(sinceMs)
 	}
 }
