@@ -167,10 +167,10 @@ bench: $(SERVERS) ## Run the cluster benchmarks, except those of bench-compare, 
 	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Mirror|Queue|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
 # A published table must come from one run of this version, so other runs only print their results. Sustained,
-# Deployed and Transactions have tables of their own.
+# Failover, Deployed and Transactions have tables of their own.
 bench-compare: $(SERVERS) $(BIN)/nats-server $(RELEASED) ## Compare with JetStream and Kafka, and publish the results; PART selects a part
-	@tools/kafkaclients.sh java mvn
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Sustained Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
+	@tools/kafkaclients.sh java mvn python3
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Sustained Failover Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-merge: $(SERVERS) ## Run the merge policy for weeks on a virtual clock, then merge and compact with real nodes
 	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./shard/merge

@@ -22,7 +22,7 @@ func roundDuration() time.Duration { return fullOrShort(*roundTime, 100*time.Mil
 
 // BenchmarkCompare compares StreamHouse with other systems and with the limits of the machine. It reports missed
 // targets, but fails only if a workload returns an error. With -update-docs, it publishes the results in the manual,
-// where the Sustained, Deployed and Transactions parts have tables of their own.
+// where the Sustained, Failover, Deployed and Transactions parts have tables of their own.
 func BenchmarkCompare(b *testing.B) {
 	if addrs := os.Getenv(envProbe); addrs != "" {
 		serveProbe(b, strings.Split(addrs, ","))
@@ -37,7 +37,10 @@ func BenchmarkCompare(b *testing.B) {
 	if ok := b.Run("Sustained", measureSustained); ok && pages != nil {
 		pages.publish(b, sustainedSection, report.results[firstSustained:], apacheKafka)
 	}
-	b.Run("Failover", compareFailover)
+	firstFailover := len(report.results)
+	if ok := b.Run("Failover", compareFailover); ok && pages != nil {
+		pages.publish(b, failoverSection, report.results[firstFailover:], apacheKafka, "librdkafka "+librdkafkaVersion)
+	}
 	first := len(report.results)
 	b.Run("JetStream/sync=always", func(b *testing.B) { compareWithJetStream(b, "always") })
 	b.Run("JetStream/sync=default", func(b *testing.B) { compareWithJetStream(b, "") })

@@ -19,13 +19,9 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness/kafka"
 )
 
-const (
-	// failoverWriteInterval is the time between two records of a producer for one partition.
-	failoverWriteInterval = 20 * time.Millisecond
-	// quietBeforeKill exceeds franz-go's MetadataMinAge of 5 s. If a kill followed the previous leader change sooner, that
-	// client's pause would measure the schedule of the kills.
-	quietBeforeKill = 6 * time.Second
-)
+// quietBeforeKill exceeds franz-go's MetadataMinAge of 5 s. If a kill followed the previous leader change sooner, that
+// client's pause would measure the schedule of the kills.
+const quietBeforeKill = 6 * time.Second
 
 var failoverKills = flag.Int("failover-kills", 9, "how often the Failover part kills a leader; Apache Kafka gets a third as many kills")
 
@@ -42,17 +38,20 @@ type failoverTimes struct {
 type failoverCluster struct {
 	addrs   []string
 	clients map[string]startFunc
+	// interval is the time between two records of a producer for one partition.
+	interval time.Duration
 	// kill and restart take an index of addrs.
 	kill, restart func(node int)
 	// spread is called repeatedly until every node leads a partition.
 	spread func(ctx context.Context) error
 }
 
-func failoverLabel(clientName string) string { return clientName + ": failover, median" }
-
-func failoverAgainstKafkaLabel(clientName string) string {
-	return clientName + ": failover vs. Apache Kafka"
+// mainFailoverRows are the rows that the performance page shows.
+var mainFailoverRows = []string{
+	failoverLabel(goClientName), failoverLabel(javaName), failoverLabel(librdkafkaName), failoverLabel(franzGoName),
 }
+
+func failoverLabel(clientName string) string { return clientName + ": failover, median" }
 
 // compareFailover measures how long producers with default settings pause after kill -9 of a leader. The systems run one
 // after the other, because timers determine the results, and the start of a JVM would disturb the other system's election.
@@ -72,7 +71,7 @@ func compareFailover(b *testing.B) {
 			addRatio(b, name+": failover with one partition vs. the Go client", "s", atMost(1.5), t.single, ours[goClientName].single)
 		}
 		if reference := theirs[name]; reference != nil {
-			addRatio(b, failoverAgainstKafkaLabel(name), "s", atMost(1), t.lost, reference.lost)
+			addRatio(b, name+": failover vs. Apache Kafka", "s", atMost(1), t.lost, reference.lost)
 			addRatio(b, name+": pause of the other partitions vs. Apache Kafka", "s", nil, t.others, reference.others)
 		}
 	}
@@ -85,7 +84,7 @@ func startOursForFailover(b *testing.B) *failoverCluster {
 	clients := kafkaProducers(b, addrs)
 	clients[goClientName] = goClientProducer(c)
 	return &failoverCluster{
-		addrs: addrs, clients: clients,
+		addrs: addrs, clients: clients, interval: 20 * time.Millisecond,
 		kill: func(node int) { c.Nodes[node].Kill() },
 		restart: func(node int) {
 			n := c.Nodes[node]
@@ -104,8 +103,10 @@ func startKafkaForFailover(b *testing.B) *failoverCluster {
 	brokers := kafka.StartBrokers(b, kafka.Options{Brokers: 3, KeepDefaults: true})
 	cl := kafkaClient(b, brokers.Addrs)
 	createKafkaTopic(b, cl, topicName, transferPartitions)
+	// librdkafka sends a request for each partition, and Kafka handles the requests of a connection one at a time. With a
+	// shorter interval, they could queue up on a small machine.
 	return &failoverCluster{
-		addrs: brokers.Addrs, clients: kafkaProducers(b, brokers.Addrs),
+		addrs: brokers.Addrs, clients: kafkaProducers(b, brokers.Addrs), interval: 100 * time.Millisecond,
 		kill:    func(node int) { brokers.Kill(node + 1) },
 		restart: func(node int) { brokers.Restart(node + 1) },
 		spread: func(ctx context.Context) error {
@@ -121,7 +122,7 @@ func (c *failoverCluster) measure(b *testing.B, kills int) map[string]*failoverT
 	times, wide, single := make(map[string]*failoverTimes), make(map[string]*steadyProducer), make(map[string]*steadyProducer)
 	var producers []*steadyProducer
 	for name, start := range c.clients {
-		times[name], wide[name], single[name] = new(failoverTimes), startSteady(b, start, transferPartitions), startSteady(b, start, 1)
+		times[name], wide[name], single[name] = new(failoverTimes), c.startSteady(b, start, transferPartitions), c.startSteady(b, start, 1)
 		producers = append(producers, wide[name], single[name])
 	}
 	awaitProducers := func() {
@@ -203,14 +204,14 @@ type steadyProducer struct {
 	partitions int
 }
 
-func startSteady(b *testing.B, start startFunc, partitions int) *steadyProducer {
+func (c *failoverCluster) startSteady(b *testing.B, start startFunc, partitions int) *steadyProducer {
 	b.Helper()
 	p := &steadyProducer{partitions: partitions}
 	send := start(b, &p.ackGaps)
 	var wg sync.WaitGroup
 	b.Cleanup(wg.Wait)
 	wg.Go(func() {
-		for tick := time.Tick(failoverWriteInterval); b.Context().Err() == nil; <-tick {
+		for tick := time.Tick(c.interval); b.Context().Err() == nil; <-tick {
 			for partition := range int32(partitions) {
 				if err := send(newLine(partition)); err != nil {
 					p.observe(nil, err)

@@ -29,14 +29,13 @@ type section struct{ page, name, command string }
 var (
 	sustainedSection  = section{performancePage, "sustained", "make bench-compare PART=Sustained"}
 	comparisonSection = section{performancePage, "comparison", "make bench-compare"}
-	pauseSection      = section{performancePage, "scaling-pause", "make bench-scaling PART=Pause"}
+	failoverSection   = section{performancePage, "failover", "make bench-compare PART=Failover"}
 	headlineSection   = section{"README.md", "headlines", "make bench-compare"}
 )
 
 // Labels that the benchmarks assemble from parts.
 const (
 	downloadLabel        = "direct downloads of the same objects: consume from the object store"
-	kafkaFailoverLabel   = "Kafka client: " + pauseFailoverLabel
 	syncedKafkaLabel     = "Apache Kafka, flush.messages=1: produce, 5000 records of 1 KiB in flight"
 	syncedJetStreamLabel = "JetStream, sync_interval: always: produce, 5000 records of 1 KiB in flight"
 )
@@ -45,8 +44,8 @@ const (
 // to the section with the same name on the results page.
 var mainRows = map[string][]string{
 	sustainedSection.name:  {s3Label, diskLabel, againstKafka + singleWritesLabel, readBackLabel, memoryLabel},
-	comparisonSection.name: {syncedKafkaLabel, syncedJetStreamLabel, downloadLabel, idleLabel, goFailoverLabel},
-	pauseSection.name:      {kafkaFailoverLabel},
+	comparisonSection.name: {syncedKafkaLabel, syncedJetStreamLabel, downloadLabel, idleLabel},
+	failoverSection.name:   mainFailoverRows,
 	queueSection.name:      {"Draining a backlog with six consumers, vs. Apache Kafka"},
 }
 
@@ -152,13 +151,14 @@ func headlines(tb testing.TB, root string) string {
 | Bursts of writes, vs. Apache Kafka and NATS JetStream when they also fsync | %s× and %s× the throughput |
 | Reading recent records, vs. Apache Kafka | %s× the throughput |
 | Sustained writes, vs. Apache Kafka | %s× the resident memory |
-| Median failover after a leader is killed | %s for the Go client, %s for a Kafka client |
+| Median failover after a leader is killed | %s for the Go client, %s for Java, %s for librdkafka, %s for franz-go |
 `,
 		resultOf(sustainedSection, s3Label),
 		resultOf(comparisonSection, syncedKafkaLabel), resultOf(comparisonSection, syncedJetStreamLabel),
 		resultOf(sustainedSection, readBackLabel),
 		resultOf(sustainedSection, memoryLabel),
-		resultOf(comparisonSection, goFailoverLabel), resultOf(pauseSection, kafkaFailoverLabel))
+		resultOf(failoverSection, failoverLabel(goClientName)), resultOf(failoverSection, failoverLabel(javaName)),
+		resultOf(failoverSection, failoverLabel(librdkafkaName)), resultOf(failoverSection, failoverLabel(franzGoName)))
 }
 
 // readTable is the inverse of writing one table.
@@ -222,11 +222,13 @@ func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 			{label: "other", value: 9},
 			{label: syncedJetStreamLabel, value: 3},
 			{label: syncedKafkaLabel, value: 2},
-			{label: goFailoverLabel, value: 6, unit: "s"},
 			{label: idleLabel},
 			{label: downloadLabel},
 		},
-		pauseSection: {{label: kafkaFailoverLabel, value: 7, unit: "s"}, {label: "other", value: 9}},
+		failoverSection: {{label: "other", value: 9}},
+	}
+	for i, label := range mainFailoverRows {
+		runs[failoverSection] = append(runs[failoverSection], result{label: label, value: float64(10 + i), unit: "s"})
 	}
 	var markers strings.Builder
 	for s := range runs {
@@ -243,7 +245,8 @@ func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 		require.Equal(t, []result{{label: "other", value: 9}}, rest)
 		require.ElementsMatch(t, results, slices.Concat(main, rest))
 	}
-	require.Regexp(t, `(?s)S3 server.* 1×.*Kafka and NATS.* 2× and 3×.*Reading.* 4×.* 5× the resident.* 6 s for the Go client, 7 s for a Kafka`, headlines(t, root))
+	require.Regexp(t, `(?s)S3 server.* 1×.*Kafka and NATS.* 2× and 3×.*Reading.* 4×.* 5× the resident`, headlines(t, root))
+	require.Contains(t, headlines(t, root), "10 s for the Go client, 11 s for Java, 12 s for librdkafka, 13 s for franz-go")
 }
 
 func writePage(t *testing.T, root, page, text string) {

@@ -23,8 +23,6 @@ const (
 	pausePartitions
 )
 
-const pauseFailoverLabel = "failover after kill -9 of a leader at 1000 records/s, median of 5"
-
 // pauses holds one pause in milliseconds for each event, by partition.
 type pauses [pausePartitions][]float64
 
@@ -67,7 +65,6 @@ func measureMovePauses(b *testing.B) {
 		addResult(result{label: name + ": pause during a move, p50", value: median(moves[partition]), unit: "ms"})
 		addResult(result{label: name + ": pause during a move, p99", value: p99, unit: "ms", target: atMost(200)})
 		failover := median(failovers[partition])
-		addResult(result{label: name + ": " + pauseFailoverLabel, value: failover / 1e3, unit: "s"})
 		addResult(result{label: name + ": p99 of a move vs. p50 of a failover", value: p99 / failover, target: atMost(0.3)})
 		addQuotient(name+": each PUT 5 s late vs. on time, p50", "ms", atMost(1.2), median(slowMoves[partition]), median(moves[partition]))
 		addQuotient(name+": each PUT 5 s late vs. on time, p99", "ms", atMost(1.2), percentile(slowMoves[partition], 99), p99)
