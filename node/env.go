@@ -32,6 +32,8 @@ type Env struct {
 	Intercept grpc.UnaryServerInterceptor
 	// SchedulerWaits counts the waits of goroutines for a CPU since the process started, and the long ones among them.
 	SchedulerWaits func() (all, long uint64)
+	// MetadataCacheBytes, if not 0, replaces the size of the metadata log's cache, which a simulation would never fill.
+	MetadataCacheBytes int64
 }
 
 // interceptOptions returns the server options that install Intercept, if it is set.
@@ -51,6 +53,9 @@ func (e *Env) setDefaults() {
 	}
 	if e.SchedulerWaits == nil {
 		e.SchedulerWaits = schedulerWaits
+	}
+	if e.MetadataCacheBytes == 0 {
+		e.MetadataCacheBytes = metaCacheBytes
 	}
 	if e.Logs == nil {
 		e.Logs = os.Stderr

@@ -328,7 +328,7 @@ func (n *Node) metadataConfig(replicaID, dir string) metadata.Config {
 		Replica: replica.Config{
 			Dir: dir, Group: transport.Metadata, ID: replicaID,
 			Addr: n.gossip.Self().RaftAddr, Store: replica.Bolt, Transport: n.transport, Timeouts: n.timeouts(metadataCommitTimeout),
-			Logger: n.log, LogCacheBytes: metaCacheBytes, Writes: n.raftLogMetrics.Metadata, Disk: n.env.Disk, Events: &n.events,
+			Logger: n.log, LogCacheBytes: n.env.MetadataCacheBytes, Writes: n.raftLogMetrics.Metadata, Disk: n.env.Disk, Events: &n.events,
 			Fitness: n.gossip.Fitness, SuccessorRank: n.metadataSuccessorRank,
 		},
 		Peers: n.peers, Fatal: n.fatal, Logger: n.log,

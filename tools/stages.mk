@@ -11,7 +11,8 @@ CI_STAGES   := test:20m:3m verify:15m:1m lint:30m:1m $(LONG_STAGES)
 NIGHTLY_STAGES := packages:20m chart:30m nightly-stores:30m nightly-openapi:1h nightly-unit:1h nightly-simulation:1h \
 	mutants:90m nightly-fuzz:1h nightly-combined:1h nightly-integration:2h faults:3h nightly-race:1h nightly-kafka:2h \
 	nightly-mirror:2h nightly-queue:1h applications:2h bench-smoke:30m bench:1h bench-compare:2h bench-merge:1h bench-mirror:30m \
-	bench-queue:45m bench-release:1h bench-scaling:1h sick-node:40m bench-sick-node:2h browser:20m
+	bench-queue:45m bench-release:1h bench-scaling:1h sick-node:40m bench-sick-node:2h browser:20m \
+	nightly-aging-simulated:1h nightly-aging:90m
 
 # Restricts make ci or make nightly to the named stages, as in STAGES="chart mutants".
 STAGES ?=
@@ -33,7 +34,7 @@ test-long: ## Run the race detector, simulated clusters, and the tests with real
 # Both commands use the patched runtime, because with another one they would compile every package twice. Only
 # TestSimulation knows the flag that follows the overlay.
 simulate-briefly:
-	cd integration/simulation && $(TEST) $$($(GO) run ./seeded $(BIN)/seeded | sed 's/ -seeded$$//') -skip '^TestSimulation$$' ./...
+	cd integration/simulation && $(TEST) $$($(GO) run ./seeded $(BIN)/seeded | sed 's/ -seeded$$//') -skip '^TestSimulation$$' ../aging ./...
 	@$(MAKE) simulate BUDGET=80s
 
 sick-node-briefly:
@@ -68,6 +69,15 @@ nightly-simulation:
 	$(MAKE) simulate BUDGET=15m REPLAYS=100
 	$(MAKE) simulate BUDGET=10m SEEDED=
 	cd integration && $(TEST) -race -cpu 1 -count=1 -timeout 35m ./simulation/...
+
+# 112 shifts are four a day. As in make simulate, the report is the output of a passing test, which $(TEST) would hold back.
+AGING_TEST = cd integration/aging && $(GO) test -vet=off -count=1 -v
+nightly-aging-simulated:
+	$(AGING_TEST) -timeout 55m -run '^TestSimulated' -shifts 112 -rounds 200
+
+AGING_DURATION ?= 1h
+nightly-aging: $(SERVERS)
+	$(AGING_TEST) -timeout 0 -tags "$(BUILD_TAG) nightly" -run '^TestRealProcesses$$' -duration $(AGING_DURATION)
 
 nightly-fuzz:
 	$(MAKE) fuzz FUZZTIME=20s

@@ -112,6 +112,15 @@ func (b *Bucket) Names(ctx context.Context, suffix string) (names []string, err 
 	return names, err
 }
 
+// Sizes returns the size of each object in bytes, by name. It is not subject to faults.
+func (b *Bucket) Sizes(ctx context.Context) (map[string]int64, error) {
+	sizes := make(map[string]int64)
+	return sizes, object.Walk(ctx, b.inner, "", func(a object.Attributes) error {
+		sizes[a.Name] = a.SizeBytes
+		return nil
+	})
+}
+
 // Remove deletes an object directly, to simulate its loss. It is not subject to faults.
 func (b *Bucket) Remove(ctx context.Context, name string) error { return b.inner.Delete(ctx, name) }
 

@@ -45,6 +45,8 @@ type Config struct {
 	Kafka bool
 	// Intercept, if set, wraps the RPCs that the nodes serve for each other.
 	Intercept grpc.UnaryServerInterceptor
+	// MetadataCacheBytes is passed to node.Env.
+	MetadataCacheBytes int64
 	// SourceOf, if set, is the cluster that will mirror this one. The nodes join its network, with the ids s1, s2 and so on.
 	SourceOf *Cluster
 }
@@ -170,6 +172,21 @@ func (c *Cluster) AwaitExits() {
 	for _, inc := range c.allIncarnations() {
 		<-inc.done
 	}
+}
+
+// ForgetExited releases the memory of the incarnations that have exited. Metadata and Metrics no longer include them.
+func (c *Cluster) ForgetExited() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var running []*incarnation
+	for _, inc := range c.incarnations {
+		select {
+		case <-inc.done:
+		default:
+			running = append(running, inc)
+		}
+	}
+	c.incarnations = running
 }
 
 // Metadata returns the newest metadata that any incarnation has applied, or nil if none has finished starting.

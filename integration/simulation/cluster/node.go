@@ -89,7 +89,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	inc.node, err = node.NewWithEnv(cfg, node.Env{
 		Listen: inc.host.Listen, Dial: inc.host.Dial, Gossip: inc.host.Gossip, Bucket: n.c.Bucket.For(n.ID), Disk: inc.disk, Logs: &n.log,
-		Intercept: n.c.cfg.Intercept, SchedulerWaits: n.schedulerWaits,
+		Intercept: n.c.cfg.Intercept, SchedulerWaits: n.schedulerWaits, MetadataCacheBytes: n.c.cfg.MetadataCacheBytes,
 	})
 	if err != nil {
 		return err

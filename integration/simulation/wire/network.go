@@ -90,6 +90,13 @@ func (n *Network) connsOf(match func(*conn) bool) (list []*conn) {
 	return list
 }
 
+// OpenConns returns the number of open ends of connections. Each would be a file descriptor on a real host.
+func (n *Network) OpenConns() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.conns)
+}
+
 // link returns the current link between two hosts, and a random delay for it.
 func (n *Network) link(from, to string) (Link, time.Duration) {
 	n.mu.Lock()
