@@ -48,7 +48,7 @@ FIRST        ?= $(shell commit=$$(git rev-parse HEAD 2>/dev/null || echo 0) && e
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
 PARALLEL     ?= 4
 DEV_ARGS     ?=
-# Restricts make bench-compare to one part: Sustained, JetStream, Kafka, Alone, Deployed or Transactions.
+# Restricts make bench-compare to one part: Everyday, Sustained, Failover, JetStream, Kafka, Alone, Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 # Those of make bench-sick-node are Recovery, Throughput, Stability and Saturation.
 PART         ?=

@@ -33,6 +33,7 @@ func BenchmarkCompare(b *testing.B) {
 	if pages != nil {
 		sustainedSection.read(b, pages.root) // Report missing markers before the measurements.
 	}
+	b.Run("Everyday", measureEveryday)
 	firstSustained := len(report.results)
 	if ok := b.Run("Sustained", measureSustained); ok && pages != nil {
 		pages.publish(b, sustainedSection, report.results[firstSustained:], apacheKafka)

@@ -56,6 +56,9 @@ func BenchmarkRelease(b *testing.B) {
 		compare("kafka", byKafka, func(b *testing.B, s side) float64 { b.Helper(); return kafkaConsume(b, s.kafka, comparedRecords()) })
 		compare("grpc", byGRPC, func(b *testing.B, s side) float64 { b.Helper(); return consumeRate(b, s.grpc) })
 	})
+	b.Run("everyday", func(b *testing.B) {
+		compareEveryday(b, "baseline: ", startStreamHouse(b, setup{}).warm(b), startStreamHouse(b, setup{binary: baseline}).warm(b))
+	})
 	b.Run("produce", func(b *testing.B) {
 		ours, theirs, byKafka, byGRPC := pair(b, nil)
 		warmUp(b, byKafka.ours, fullOrShort(10*time.Second, 0))

@@ -94,8 +94,8 @@ func startApacheKafka(b *testing.B, with setup) *system {
 	return &system{name: "Apache Kafka", addrs: c.Addrs, transport: with.transport(), pids: c.PIDs, apache: c}
 }
 
-func (s *system) writers(topic string) writerFactory {
-	return kafkaWriters(s.addrs, slices.Concat(s.transport, []kgo.Opt{kgo.DefaultProduceTopic(topic)})...)
+func (s *system) writers(topic string, opts ...kgo.Opt) writerFactory {
+	return kafkaWriters(s.addrs, slices.Concat(s.transport, opts, []kgo.Opt{kgo.DefaultProduceTopic(topic)})...)
 }
 
 // newTopic creates a topic and writes the first record of a dataset to each partition. The returned function deletes

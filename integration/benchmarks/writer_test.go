@@ -40,6 +40,8 @@ type options struct {
 	window int
 	// recordBytes is the size of each value.
 	recordBytes int
+	// values, if set, are what fill writes in turn instead of random bytes.
+	values [][]byte
 	// timed indicates that each value starts with its scheduled send time.
 	timed bool
 }
@@ -91,9 +93,12 @@ func (w *writer) saturate(duration time.Duration) float64 {
 // fill writes the given number of records and waits for their acknowledgements.
 func (w *writer) fill(records int) {
 	w.b.Helper()
-	value := randomBytes(w.recordBytes)
-	for range records {
-		w.submit(value)
+	values := w.values
+	if values == nil {
+		values = [][]byte{randomBytes(w.recordBytes)}
+	}
+	for i := range records {
+		w.submit(values[i%len(values)])
 	}
 	require.NoError(w.b, w.flush())
 }

@@ -1,0 +1,108 @@
+package benchmarks
+
+import (
+	"bytes"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/streamhouse/streamhouse/integration/harness/samplelogs"
+)
+
+// everydayRounds is even, so that each of two systems runs first equally often.
+const everydayRounds = 8
+
+// everydayLoad is a workload whose cost lies in its requests and their validation, and not in the disk's bandwidth.
+type everydayLoad struct {
+	workload
+	name, label string
+	values      [][]byte // nil for random bytes
+	opts        []kgo.Opt
+	// maxCPU is the target for the nodes' CPU time, relative to Apache Kafka's.
+	maxCPU float64
+}
+
+func everydayLoads(b *testing.B) []everydayLoad {
+	b.Helper()
+	var lines [][]byte
+	for _, path := range samplelogs.Write(b) {
+		text, err := os.ReadFile(path)
+		require.NoError(b, err)
+		lines = append(lines, bytes.Split(text, []byte("\n"))...)
+	}
+	logs := workload{1, 20_000, len(bytes.Join(lines, nil)) / len(lines), roundBytes() / 10}
+	lz4, zstd := kgo.ProducerBatchCompression(kgo.Lz4Compression()), kgo.ProducerBatchCompression(kgo.ZstdCompression())
+	return []everydayLoad{
+		{workload{100, 1, 1 << 10, roundBytes() / 60}, "producers=100", "100 producers with one record of 1 KiB in flight each", nil, []kgo.Opt{noLinger}, 0.75},
+		{logs, "batch=16KiB", "log lines with lz4 in batches of 16 KiB", lines, []kgo.Opt{noLinger, lz4, kgo.ProducerBatchMaxBytes(16 << 10)}, 0.6},
+		{logs, "lz4", "log lines with lz4", lines, []kgo.Opt{noLinger, lz4}, 0.85},
+		{logs, "zstd", "log lines with zstd", lines, []kgo.Opt{noLinger, zstd}, 0.95},
+	}
+}
+
+// connect creates a topic and its producers. Each call of round measures their writes, including the uploads.
+func (l *everydayLoad) connect(b *testing.B, s *system) (round func() sample, stop func()) {
+	b.Helper()
+	topic, remove := s.newTopic(b)
+	write, disconnect := l.start(b, func(b *testing.B, o options) *writer {
+		b.Helper()
+		o.values = l.values
+		return s.writers(topic, l.opts...)(b, o)
+	})
+	round = func() sample {
+		quiesce(b)
+		return s.measure(b, l.bytes, func() {
+			write()
+			s.finishUploads(b, topic)
+		})
+	}
+	return round, func() {
+		disconnect()
+		remove()
+	}
+}
+
+// perRecord returns the nodes' CPU time in microseconds for each record, and the records per second.
+func (l *everydayLoad) perRecord(rounds samples) (micros, rates []float64) {
+	for _, m := range rounds {
+		micros = append(micros, m[nodeCPU]*float64(l.recordBytes)/1e3)
+		rates = append(rates, m[mbPerSecond]*1e6/float64(l.recordBytes))
+	}
+	return micros, rates
+}
+
+// measureEveryday is the Everyday part of BenchmarkCompare.
+func measureEveryday(b *testing.B) {
+	compareEveryday(b, againstKafka, startStreamHouse(b, setup{}).warm(b), startApacheKafka(b, setup{}))
+}
+
+// compareEveryday runs the everyday loads against two systems. Apache Kafka warms up with each load before its row.
+func compareEveryday(b *testing.B, baseline string, ours, theirs *system) {
+	b.Helper()
+	for _, l := range everydayLoads(b) {
+		b.Run(l.name, func(b *testing.B) {
+			theirRound, stopTheirs := l.connect(b, theirs)
+			var want *target
+			if theirs.apache != nil {
+				want = atMost(l.maxCPU)
+				warmUntilSteady(b, *warmUpLimit/2, theirRound)
+			}
+			ourRound, stopOurs := l.connect(b, ours)
+			sides := interleave(b, everydayRounds, ourRound, theirRound)
+			stopOurs()
+			stopTheirs()
+
+			our, their, label := samples(sides[0]), samples(sides[1]), baseline+l.label
+			ourMicros, ourRates := l.perRecord(our)
+			theirMicros, theirRates := l.perRecord(their)
+			addRatio(b, label+": CPU time of the nodes", "µs/record", want, ourMicros, theirMicros)
+			addRatio(b, label+": throughput", "records/s", nil, ourRates, theirRates)
+			addRatio(b, label+": resident memory of the nodes", "MB", nil, our.of(nodeMemory), their.of(nodeMemory))
+			if theirs.apache != nil {
+				addResult(result{label: label + ": share of the JIT compilers in Kafka's CPU time", value: their.compilerPercent(), unit: "%", target: atMost(10)})
+			}
+		})
+	}
+}
