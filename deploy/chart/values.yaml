@@ -95,7 +95,7 @@ resources:
   requests: {cpu: "1", memory: 2Gi}
   # The memory limit must be in Mi or Gi. GOMEMLIMIT is set to 90% of it. It must cover cache-bytes, merge-memory and the
   # other settings in docs/operating/sizing.md.
-  limits: {memory: 2Gi}
+  limits: {memory: 3Gi}
 
 # Maximum time that a terminating pod waits until the cluster can tolerate its loss. After that, it stops anyway.
 mayStopSeconds: 300
