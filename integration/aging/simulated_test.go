@@ -87,6 +87,8 @@ func simulate(t *testing.T, flags map[string]string, run func(context.Context, *
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		s.t = t
+		// The virtual clock stops after the last cleanup, but memberlist's shutdown does not wait for its probes to time out.
+		t.Cleanup(func() { <-time.After(time.Minute) })
 		s.target, s.cluster = startSimulated(t, cfg)
 		cfg.Nodes, cfg.SourceOf = 1, s.target
 		s.origin, s.source = startSimulated(t, cfg)
