@@ -41,7 +41,8 @@ func (rb *rebuild) dropStranded(p *Partition, found []*candidate) []*candidate {
 	}
 	for s := range stranded {
 		if s.EndOffset > end { // Otherwise, another upload has its records.
-			rb.reject(s, "it was uploaded in parallel with earlier records that are not in the bucket; if their object was deleted, restore it first")
+			rb.reject(s, "it was uploaded in parallel with earlier records that are not in the bucket, and its offsets will be reused; "+
+				"if their object was deleted, both may hold writes that were acknowledged as durable, so restore it before the recovery")
 		}
 	}
 	return slices.DeleteFunc(found, func(s *candidate) bool { return stranded[s] })

@@ -67,6 +67,20 @@ func TestRecoveryOfParallelUploads(t *testing.T) {
 	}
 }
 
+// The bucket looks the same as if the first upload had never arrived, so the recovery can only warn.
+func TestRecoveryWarnsThatAStrandedUploadMayBeDurable(t *testing.T) {
+	p := newLostCluster(t)
+	p.create("orders", 1)
+	backup := p.state.View()
+	p.upload("a", "orders", 0, 0, 10)
+	p.putAhead("b", 0, 10, 20)
+	p.lose("a")
+	_, report := p.runRecovery(backup)
+	require.Empty(t, report.Missing(), "an ordinary disaster must not require --accept-loss")
+	require.Len(t, report.Skipped, 1)
+	require.Regexp(t, "offsets will be reused.*acknowledged as durable", report.Skipped[0].Reason)
+}
+
 func TestRecoveryKeepsAParallelUploadAfterATrim(t *testing.T) {
 	p := newLostCluster(t)
 	p.create("orders", 1)
