@@ -98,3 +98,26 @@ func TestSlowFailingCopyStaysDueAndBacksOff(t *testing.T) {
 		require.Less(t, f.bucket.puts, int64(8))
 	})
 }
+
+func TestHangingUploadDoesNotDelayTheSurvey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		policy := defaultPolicy
+		policy.MemoryBytes = 1 << 20
+		f := newFixture(t, policy)
+		store := &slowUploads{Bucket: f.store, putTime: time.Hour}
+		f.merger.cfg.Bucket, f.merger.cfg.Connections = store, func() int { return 8 }
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		done := make(chan error, 1)
+		go func() { done <- f.merger.Run(ctx) }()
+		for _, id := range f.createTopic("t", 2) {
+			for range fanIn {
+				f.upload(batches{id: sized(1, 15_000)})
+			}
+			f.advance(5 * idleInterval)
+		}
+		cancel()
+		require.NoError(t, <-done)
+		require.Equal(t, 2, store.peak, "the second merge became due while the first was hanging")
+	})
+}

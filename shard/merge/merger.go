@@ -151,13 +151,17 @@ func (m *Merger) Run(ctx context.Context) error {
 		shards := m.survey(view)
 		surveyTime := time.Since(start)
 		wait := busySurveyPauses * surveyTime
+		idle := max(idleInterval, min(idleSurveyPauses*surveyTime, time.Minute))
 		switch {
 		case m.runNext(ctx, view, shards):
-		case len(m.writes) > 0: // Their partitions may have more work.
-			m.awaitWrites(ctx, len(m.writes)-1)
+		case len(m.writes) > 0:
+			select {
+			case <-m.writes[0].done: // Its partitions may have more work.
+			case <-time.After(pause.Aligned(idle)):
+			}
 		default:
 			m.buffer = nil
-			wait = pause.Aligned(max(idleInterval, min(idleSurveyPauses*surveyTime, time.Minute)))
+			wait = pause.Aligned(idle)
 		}
 		if pause.For(ctx, wait) != nil {
 			return nil
