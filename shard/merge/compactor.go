@@ -16,7 +16,7 @@ import (
 // map that Kafka builds while it reads forward. The keys below the partition's CompactedEnd are unique, so they are only
 // looked up, and the set needs room only for the keys that were written since the last pass.
 //
-// The partition is read in chunks, each of which is a run that one job replaces. Chunks can be committed one by one,
+// The partition is read in chunks, each of which is a run that one job replaces. Chunks can be committed in any order,
 // because a record is removed only if a newer record of its key is stored. Expired tombstones are the exception, and an
 // earlier pass has removed the older records of their keys.
 //
@@ -38,6 +38,11 @@ type compactor struct {
 	round round
 	// next is the following round. Its end is 0 unless the set has filled up in this round.
 	next round
+
+	// pending counts the chunks that were visited, but whose jobs have not finished.
+	pending int
+	// scanned is set once the last round has ended, and failed once a chunk could not be committed.
+	scanned, failed bool
 }
 
 // round is one backward scan of the partition.
@@ -76,7 +81,7 @@ func (c *compactor) chunk(logStart, objectBytes int64) (run Run, last bool) {
 	}
 	p := *c.Partition
 	p.LogStart = logStart
-	return Run{partition: partition{&p, c.rules}, Inputs: c.segments[from:to]}, from <= first
+	return Run{partition: partition{&p, c.rules}, Inputs: slices.Clone(c.segments[from:to])}, from <= first
 }
 
 // entry is what the compactor needs to know about a record.

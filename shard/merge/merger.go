@@ -273,7 +273,6 @@ func (m *Merger) runJob(ctx context.Context, view *fsm.View, s *Shard, reason Re
 		if len(due) == 0 {
 			return false, nil
 		}
-		m.awaitWrites(ctx, 0) // The keys need their memory.
 		if err := m.startPass(s.Number, due); err != nil {
 			return true, err
 		}

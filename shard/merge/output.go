@@ -72,25 +72,7 @@ func (m *Merger) copyRuns(ctx context.Context, view *fsm.View, job *Job) error {
 	if len(outputs) == 0 {
 		return errNoReadableRun
 	}
-	return m.writeCopy(ctx, view, job, outputs)
-}
-
-// write uploads the outputs as one object and commits it. It returns the segments that the manifest now lists, by
-// partition id. A segment is missing if its run has changed since it was read. After an error, the outcome is unknown.
-func (m *Merger) write(ctx context.Context, view *fsm.View, job *Job, outputs []output) (map[uint64]*fsm.Segment, error) {
-	if len(outputs) == 0 {
-		return map[uint64]*fsm.Segment{}, nil
-	}
-	if err := m.pace(ctx, outputBytes(outputs)); err != nil {
-		return nil, err
-	}
-	committed, err := m.store(ctx, view, job, outputs)
-	if err != nil {
-		m.buffer = nil // An abandoned request may still be reading from it.
-		return nil, err
-	}
-	m.delayOvertaken(outputs, committed)
-	return committed, nil
+	return m.write(ctx, view, job, outputs, nil)
 }
 
 func outputBytes(outputs []output) (bytes int64) {
@@ -112,7 +94,8 @@ func (m *Merger) delayOvertaken(outputs []output, committed map[uint64]*fsm.Segm
 	}
 }
 
-// store is the part of write that is safe for concurrent use.
+// store is the part of write that is safe for concurrent use. It returns the segments that the manifest now lists, by
+// partition id. A segment is missing if its run has changed since it was read. After an error, the outcome is unknown.
 func (m *Merger) store(ctx context.Context, view *fsm.View, job *Job, outputs []output) (map[uint64]*fsm.Segment, error) {
 	committed := make(map[uint64]*fsm.Segment)
 	name, obj, err := m.build(view, job, outputs)

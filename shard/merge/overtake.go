@@ -25,6 +25,7 @@ func (m *Merger) overtake(ctx context.Context, s *Shard) (ran bool, err error) {
 	if len(due) == 0 {
 		return false, nil
 	}
+	m.awaitWrites(ctx, 0) // awaitCapacity counts the keys of only one pass.
 	m.pass = nil
 	for err = m.startPass(s.Number, due); err == nil && m.pass != nil; {
 		err = m.continuePass(ctx)

@@ -95,14 +95,15 @@ func (c *compactor) isCurrent(view *fsm.View) bool {
 type chunk struct {
 	*compactor
 
-	run  Run
-	last bool // whether the partition's round ends with this chunk
+	run     Run
+	last    bool // whether the partition's round ends with this chunk
+	written bool // whether the job replaces the run
 }
 
 // nextChunks returns the next chunk of the first partition, and of the following ones while rounds end and the job has
 // room. The job has the runs that are not empty.
 func (p *pass) nextChunks(view *fsm.View, objectBytes int64) ([]chunk, *Job) {
-	p.queue = slices.DeleteFunc(p.queue, func(c *compactor) bool { return !c.isCurrent(view) })
+	p.queue = slices.DeleteFunc(p.queue, func(c *compactor) bool { return c.failed || !c.isCurrent(view) })
 	var chunks []chunk
 	job := &Job{Shard: p.shard, Reason: Compact}
 	for _, c := range p.queue {
@@ -111,14 +112,14 @@ func (p *pass) nextChunks(view *fsm.View, objectBytes int64) ([]chunk, *Job) {
 		if len(run.Inputs) > 0 && !job.add(run, objectBytes) {
 			break
 		}
-		if chunks = append(chunks, chunk{c, run, last}); !last {
+		if chunks = append(chunks, chunk{compactor: c, run: run, last: last}); !last {
 			break
 		}
 	}
 	return chunks, job
 }
 
-// continuePass runs the next job of the pass, and ends the pass if that was its last.
+// continuePass runs the next job of the pass, and ends the pass if that was its last. Its writes may outlast it.
 //
 // A partition leaves the pass if one of its chunks cannot be committed, and the next pass starts over. The chunks that
 // are committed already remain. Only a partition whose chunks were all committed is noted as compacted, because its
@@ -126,11 +127,12 @@ func (p *pass) nextChunks(view *fsm.View, objectBytes int64) ([]chunk, *Job) {
 func (m *Merger) continuePass(ctx context.Context) error {
 	p, view := m.pass, m.cfg.Metadata.View()
 	defer func() {
-		if len(p.queue) == 0 {
+		if p.queue = slices.DeleteFunc(p.queue, func(c *compactor) bool { return c.failed }); len(p.queue) == 0 {
 			m.endPass()
 		}
 	}()
 	chunks, job := p.nextChunks(view, m.cfg.Policy.chunkBytes())
+	m.awaitCapacity(ctx, job) // The keys of a new pass use no memory before its first visit.
 	in, err := m.load(ctx, job)
 	if err != nil {
 		return err // No chunk was visited, so the job can be repeated.
@@ -145,38 +147,63 @@ func (m *Merger) continuePass(ctx context.Context) error {
 	p.loadFailures = 0
 	p.queue = p.queue[len(chunks):]
 	var outputs []output
-	written := make(map[uint64]bool)
-	chunks = slices.DeleteFunc(chunks, func(c chunk) bool {
+	var visited []chunk
+	for _, c := range chunks {
 		out, err := m.compactChunk(ctx, in, &c)
 		if err != nil {
 			m.failRun(ctx, job, &c.run, err)
-		} else if out != nil {
-			outputs, written[c.ID] = append(outputs, *out), true
+			continue
 		}
-		return err != nil
-	})
-	committed, err := m.write(ctx, view, job, outputs)
-	if err != nil {
-		if !object.MayRetry(err) && !errors.Is(err, object.ErrDenied) {
-			for id := range written { // The cause may be their records, so other partitions go first.
-				m.partitionDelays.fail(id)
+		if c.written = out != nil; c.written {
+			outputs = append(outputs, *out)
+		}
+		visited = append(visited, c)
+	}
+	newRound := p.requeue(visited)
+	err = m.write(ctx, view, job, outputs, visited)
+	if newRound {
+		m.awaitWrites(ctx, 0) // The next round reads what this one has written.
+	}
+	return err
+}
+
+// requeue counts the visited chunks as pending, and returns their partitions to the queue if they have more. It reports
+// whether any of them starts another round.
+func (p *pass) requeue(visited []chunk) (newRound bool) {
+	for _, c := range visited {
+		c.pending++
+		switch {
+		case !c.last:
+			p.queue = slices.Insert(p.queue, 0, c.compactor)
+		case c.startNextRound():
+			p.queue, newRound = append(p.queue, c.compactor), true
+		default:
+			c.scanned = true
+		}
+	}
+	return newRound
+}
+
+// finishChunks applies the result of a job's write to its chunks, and notes the partitions that are now compacted. It
+// returns writeErr if that is not nil.
+func (m *Merger) finishChunks(ctx context.Context, chunks []chunk, committed map[uint64]*fsm.Segment, writeErr error) error {
+	if writeErr != nil {
+		for _, c := range chunks {
+			c.failed = true
+			if c.written && !object.MayRetry(writeErr) && !errors.Is(writeErr, object.ErrDenied) {
+				m.partitionDelays.fail(c.ID) // The cause may be its records, so other partitions go first.
 			}
 		}
-		return err
+		return writeErr
 	}
 	var finished []*compactor
 	for _, c := range chunks {
 		if s := committed[c.ID]; s != nil {
 			c.replace(s)
-		} else if written[c.ID] {
-			continue
+		} else if c.written {
+			c.failed = true
 		}
-		switch {
-		case !c.last:
-			p.queue = slices.Insert(p.queue, 0, c.compactor)
-		case c.startNextRound():
-			p.queue = append(p.queue, c.compactor)
-		default:
+		if c.pending--; c.scanned && c.pending == 0 && !c.failed {
 			m.partitionDelays.reset(c.ID)
 			finished = append(finished, c.compactor)
 		}

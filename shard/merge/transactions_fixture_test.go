@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -219,8 +220,16 @@ func (h *history) pass(check func()) {
 		h.expireTombstones(h.id)
 	}
 	h.advance(time.Minute)
-	for jobs := 0; h.step(h.merger); jobs++ {
+	for jobs := 0; ; jobs++ {
 		require.Less(h.t, jobs, 5000, "the merger never finishes")
+		if !h.step(h.merger) {
+			if len(h.merger.writes) == 0 {
+				break
+			}
+			h.advance(time.Second)
+			synctest.Wait()
+			h.merger.awaitWrites(h.t.Context(), len(h.merger.writes))
+		}
 		check()
 	}
 	require.Empty(h.t, h.merger.failures)

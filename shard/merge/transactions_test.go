@@ -143,7 +143,10 @@ func runTransactionModel(t *testing.T, seed uint64) {
 	const producers = 4
 	rnd, compacted := rand.New(rand.NewPCG(seed, 0)), seed%4 != 0
 	h := newHistory(t, map[bool]string{false: "delete", true: "compact,delete"}[compacted])
-	check := func() { h.requireModel(rnd, compacted) }
+	if seed%3 == 0 {
+		h.shuffleUploads()
+	}
+	check := func() { synctest.Wait(); h.requireModel(rnd, compacted) }
 	for range 300 {
 		switch roll, p := rnd.IntN(100), h.partition(h.id); {
 		case roll < 45:
