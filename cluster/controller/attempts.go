@@ -4,14 +4,11 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 )
 
 const (
-	// parallelAttempts is the number of objects on which the janitor works concurrently.
+	// parallelAttempts is the number of objects on which the janitor works concurrently by default.
 	parallelAttempts = 16
 	// maxFailures is the number of failed retries after which the other retries wait for the next run.
 	maxFailures = 16
@@ -24,6 +21,8 @@ const (
 type attempts struct {
 	// retryTimeout limits the retries of one run together.
 	retryTimeout time.Duration
+	// connections returns how many requests may be in flight, which is at least 1.
+	connections func() int
 
 	runs uint64
 	// failedIn holds the last run in which each object has failed.
@@ -55,40 +54,44 @@ func (a *attempts) run(ctx context.Context, names []string, do func(ctx context.
 		delete(failedIn, name)
 		done = append(done, name)
 	}
-	attemptEach(ctx, fresh, callTimeout, do, record)
+	a.each(ctx, fresh, callTimeout, do, record)
 	ctx, cancel := context.WithTimeout(ctx, a.retryTimeout)
 	defer cancel()
-	attemptEach(ctx, retries, 0, do, record)
+	a.each(ctx, retries, 0, do, record)
 	return done, firstErr
 }
 
-// attemptEach passes the result of do for each name to record, which it does not call concurrently. It stops early once
+// each passes the result of do for each name to record, which it does not call concurrently. It stops early once
 // there were maxFailures and minDuration has passed, because the whole object store may be failing.
-func attemptEach(ctx context.Context, names []string, minDuration time.Duration, do func(context.Context, string) error, record func(string, error)) {
-	var eg errgroup.Group
-	eg.SetLimit(parallelAttempts)
-	var mu sync.Mutex
-	failures, start := 0, time.Now()
-	stopped := func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return ctx.Err() != nil || failures >= maxFailures && time.Since(start) >= minDuration
+func (a *attempts) each(ctx context.Context, names []string, minDuration time.Duration, do func(context.Context, string) error, record func(string, error)) {
+	type result struct {
+		name string
+		err  error
+	}
+	results := make(chan result)
+	inFlight, failures, start := 0, 0, time.Now()
+	awaitOne := func() {
+		r := <-results
+		inFlight--
+		if record(r.name, r.err); r.err != nil {
+			failures++
+		}
 	}
 	for _, name := range names {
-		eg.Go(func() error {
-			if stopped() {
-				return nil
-			}
+		for inFlight >= a.connections() {
+			awaitOne()
+		}
+		if ctx.Err() != nil || failures >= maxFailures && time.Since(start) >= minDuration {
+			break
+		}
+		inFlight++
+		go func() { // joined by awaitOne
 			attemptCtx, cancel := context.WithTimeout(ctx, callTimeout)
 			defer cancel()
-			err := do(attemptCtx, name)
-			mu.Lock()
-			defer mu.Unlock()
-			if record(name, err); err != nil {
-				failures++
-			}
-			return nil
-		})
+			results <- result{name, do(attemptCtx, name)}
+		}()
 	}
-	_ = eg.Wait() // The errors were recorded.
+	for inFlight > 0 {
+		awaitOne()
+	}
 }

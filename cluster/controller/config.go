@@ -65,6 +65,8 @@ type Config struct {
 	Gossip   Gossip
 	Peers    Peers
 	Bucket   Bucket
+	// DeleteConnections returns how many deletions may be in flight, which is at least 1. May be nil.
+	DeleteConnections func() int
 	// LastBackup returns the metadata in a backup that is known to be in the bucket, or nil if there is none. It must
 	// be safe for concurrent use and must not block.
 	LastBackup func() *fsm.View

@@ -50,8 +50,12 @@ func janitorInterval(objectGrace time.Duration) time.Duration {
 }
 
 func newJanitor(cfg *Config, m *metrics) *janitor {
-	a := attempts{retryTimeout: max(janitorInterval(cfg.ObjectGrace)/2, minRetryTimeout)}
-	return &janitor{cfg: cfg, metrics: m, deleted: make(map[string]bool), deletes: a, orphanReads: a}
+	a := attempts{retryTimeout: max(janitorInterval(cfg.ObjectGrace)/2, minRetryTimeout), connections: func() int { return parallelAttempts }}
+	j := &janitor{cfg: cfg, metrics: m, deleted: make(map[string]bool), deletes: a, orphanReads: a}
+	if cfg.DeleteConnections != nil {
+		j.deletes.connections = cfg.DeleteConnections
+	}
+	return j
 }
 
 // round runs each step once. A failed step is logged and retried in the next round.

@@ -89,6 +89,25 @@ func TestFailingObjectsDelayOnlyThemselves(t *testing.T) {
 	}
 }
 
+func TestDeletionsFollowTheConnectionLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, limits := time.Now(), []int{16, 2, 4}
+		second := func() int { return min(int(time.Since(start)/time.Second), len(limits)-1) }
+		j := newJanitor(&Config{DeleteConnections: func() int { return limits[second()] }}, nil)
+		var started [3]atomic.Int32
+		deleted, err := j.deletes.run(t.Context(), make([]string, 22), func(context.Context, string) error {
+			started[second()].Add(1)
+			<-time.After(time.Second)
+			return nil
+		})
+		require.NoError(t, err)
+		require.Len(t, deleted, 22)
+		for i, limit := range limits {
+			require.EqualValues(t, limit, started[i].Load(), "second %d", i)
+		}
+	})
+}
+
 func TestNewLeaderDoesNotRepeatDeletes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newJanitorFixture(t, nil)

@@ -32,7 +32,7 @@ type Monitor struct {
 	log    *slog.Logger
 	events *events.Log
 
-	throttling throttling
+	throttling, deleteThrottling throttling
 
 	mu             sync.Mutex
 	lastResponse   time.Time // time of the last successful response
@@ -246,6 +246,7 @@ func (b *monitoredBucket) List(ctx context.Context, prefix, token string) (page 
 // Delete implements Bucket.
 func (b *monitoredBucket) Delete(ctx context.Context, name string) error {
 	err := b.Bucket.Delete(ctx, name)
+	b.m.deleteThrottling.record(requestKey{op: opDelete, name: name}, err)
 	b.m.record(ctx, opDelete, err)
 	return err
 }

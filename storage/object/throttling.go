@@ -11,6 +11,8 @@ const (
 	maxThrottledReads = 1024
 	// maxConnections is the number of uploads that one writer may have in flight while the store does not throttle.
 	maxConnections = 8
+	// maxDeleteConnections is the same limit for deletions.
+	maxDeleteConnections = 16
 	// halvingInterval is the least time between two reductions, so that requests that are throttled together count once.
 	halvingInterval = time.Second
 	// regrowthInterval is the time without a throttled upload for which writers regain one connection.
@@ -40,7 +42,7 @@ func (t *throttling) record(key requestKey, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch throttled := errors.Is(err, ErrThrottled); {
-	case throttled && key.op == opPut:
+	case throttled && (key.op == opPut || key.op == opDelete):
 		t.last = time.Now()
 		if time.Since(t.halvedAt) >= halvingInterval {
 			t.withheld, t.halvedAt = maxConnections-max(t.connectionsLocked()/2, 1), t.last
@@ -76,4 +78,13 @@ func (m *Monitor) Connections() int {
 	m.throttling.mu.Lock()
 	defer m.throttling.mu.Unlock()
 	return m.throttling.connectionsLocked()
+}
+
+// DeleteConnections returns how many deletions should be in flight. It shrinks like Connections when the store throttles
+// an upload or a deletion. Deletions are tracked apart, so that an object that always fails cannot slow down uploads.
+func (m *Monitor) DeleteConnections() int {
+	uploads := m.Connections()
+	m.deleteThrottling.mu.Lock()
+	defer m.deleteThrottling.mu.Unlock()
+	return min(uploads, m.deleteThrottling.connectionsLocked()) * maxDeleteConnections / maxConnections
 }

@@ -44,10 +44,27 @@ func TestThrottlingReducesConnections(t *testing.T) {
 				require.ErrorIs(t, WithMonitor(store, m).Put(t.Context(), "o", strings.NewReader("x"), 1), ErrThrottled)
 			}
 			require.Equal(t, want, m.Connections())
+			require.Equal(t, 2*want, m.DeleteConnections())
 		}
 		for _, want := range []int{2, 3, 4, 5, 6, 7, 8, 8} {
 			<-time.After(regrowthInterval)
 			require.Equal(t, want, m.Connections())
 		}
+	})
+}
+
+func TestThrottledDeletionsSlowDownOnlyDeletions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, m := NewMemory(), NewMonitor(slog.New(slog.DiscardHandler), nil)
+		store.Before = func(context.Context, string, string) error { return ErrThrottled }
+		for _, want := range []int{8, 4, 2, 2} {
+			<-time.After(halvingInterval)
+			require.ErrorIs(t, WithMonitor(store, m).Delete(t.Context(), "o"), ErrThrottled)
+			require.Equal(t, want, m.DeleteConnections())
+		}
+		require.Equal(t, maxConnections, m.Connections())
+		require.False(t, m.ThrottledWithin(time.Hour))
+		<-time.After(maxConnections * regrowthInterval)
+		require.Equal(t, 16, m.DeleteConnections())
 	})
 }
