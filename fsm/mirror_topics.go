@@ -316,7 +316,7 @@ func shortMessage(s string) string { return strings.ToValidUTF8(s[:min(len(s), m
 func (m *mutation) forgetMirroredTopic(t *Topic) {
 	m.editMirror(t.Mirror.GetMirror(), func(mr *Mirror) {
 		newest := mr.DeletedTopics[max(0, len(mr.DeletedTopics)-maxMirrorDeletedTopics+1):]
-		mr.DeletedTopics = append(slices.Clip(newest), t.Name)
+		mr.DeletedTopics = append(newest, t.Name) //nolint:gocritic // Views share the array; see mutation.
 	})
 	if mr, _ := m.Mirror(t.Mirror.GetMirror()); !mr.Finished { // The check would visit every topic of a finished mirror.
 		m.finishIfPromoted(mr.Name)

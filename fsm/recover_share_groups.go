@@ -22,7 +22,7 @@ func (rb *rebuild) recoverShareGroups(v *View) {
 			}
 		}
 		for _, t := range v.ShareTopics(known) {
-			g.topics[t.UUID] = v.shareGeneration
+			g.addTopic(t.UUID, v.shareGeneration)
 			for _, id := range t.PartitionIDs {
 				if start, ok := known.starts.Get(id); ok {
 					p, _ := v.Partition(id)

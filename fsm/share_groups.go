@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"iter"
-	"maps"
 	"slices"
 	"strings"
 
@@ -36,34 +35,39 @@ type ShareGroup struct {
 	// changeID identifies the last ChangeShareGroup that was applied.
 	changeID uint64
 	// topics maps the UUID of each topic to the generation of its subscription.
-	topics map[[16]byte]uint64
+	topics persistent.SortedMap[string, uint64]
 	// starts is keyed by partition id. A partition without an entry starts at 0, in the generation of its topic.
 	starts persistent.Map[uint64, ShareStart]
 }
 
 func newShareGroup(name string) *ShareGroup {
-	return &ShareGroup{Name: name, topics: make(map[[16]byte]uint64), starts: persistent.NewMap[uint64, ShareStart]()}
+	return &ShareGroup{Name: name, topics: persistent.NewSortedMap[string, uint64](), starts: persistent.NewMap[uint64, ShareStart]()}
 }
 
-func (g *ShareGroup) clone() *ShareGroup {
-	out := *g
-	out.topics = maps.Clone(g.topics)
-	return &out
+// generation returns the generation in which the group has added a topic, or 0 if it does not consume the topic.
+func (g *ShareGroup) generation(uuid [16]byte) uint64 {
+	generation, _ := g.topics.Get(string(uuid[:]))
+	return generation
+}
+
+func (g *ShareGroup) addTopic(uuid [16]byte, generation uint64) {
+	g.topics = g.topics.Set(string(uuid[:]), generation)
 }
 
 // HasTopic reports whether the group consumes a topic.
-func (g *ShareGroup) HasTopic(uuid [16]byte) bool { return g.topics[uuid] != 0 }
+func (g *ShareGroup) HasTopic(uuid [16]byte) bool { return g.generation(uuid) != 0 }
 
 // Start returns where the group starts in a partition. ok is false unless the group consumes the partition's topic.
 func (g *ShareGroup) Start(p *Partition) (start ShareStart, ok bool) {
 	if start, ok = g.starts.Get(p.ID); ok {
 		return start, true
 	}
-	return ShareStart{Generation: g.topics[p.TopicUUID]}, g.HasTopic(p.TopicUUID)
+	generation := g.generation(p.TopicUUID)
+	return ShareStart{Generation: generation}, generation != 0
 }
 
 func (g *ShareGroup) removeTopic(t *Topic) {
-	delete(g.topics, t.UUID)
+	g.topics = g.topics.Delete(string(t.UUID[:]))
 	for _, id := range t.PartitionIDs {
 		g.starts = g.starts.Delete(id)
 	}
@@ -93,9 +97,9 @@ func (v *View) NumShareGroups() int { return v.shareGroups.Len() }
 
 // ShareTopics returns the topics of a share group, sorted by name.
 func (v *View) ShareTopics(g *ShareGroup) []*Topic {
-	topics := make([]*Topic, 0, len(g.topics))
-	for uuid := range g.topics {
-		if t, ok := v.TopicByUUID(uuid); ok {
+	topics := make([]*Topic, 0, g.topics.Len())
+	for uuid := range g.topics.All() {
+		if t, ok := v.TopicByUUID([16]byte([]byte(uuid))); ok {
 			topics = append(topics, t)
 		}
 	}
@@ -123,7 +127,7 @@ func (v *View) SameShareGroups(other *View) bool {
 		return true
 	}
 	for name, g := range v.shareGroups.All() {
-		if o, ok := other.ShareGroup(name); !ok || o.changeID != g.changeID || len(o.topics) != len(g.topics) {
+		if o, ok := other.ShareGroup(name); !ok || o.changeID != g.changeID || o.topics.Len() != g.topics.Len() {
 			return false
 		}
 	}
@@ -203,7 +207,7 @@ func (m *mutation) editShareGroup(name string) (*ShareGroup, *Rejection) {
 		}
 		g = newShareGroup(name)
 	}
-	g = g.clone()
+	g = new(*g)
 	m.shareGroups = m.shareGroups.Set(name, g)
 	m.shareGeneration++
 	return g, nil
@@ -211,20 +215,20 @@ func (m *mutation) editShareGroup(name string) (*ShareGroup, *Rejection) {
 
 // subscribe adds topics to a group. Members race to add the same topic, and only the first may choose the offsets.
 func (m *mutation) subscribe(g *ShareGroup, offsets []*metav1.ShareOffset) *Rejection {
-	before := len(g.topics)
+	before := g.topics.Len()
 	for _, o := range offsets {
 		p, r := m.partitionOf(o)
 		if r != nil {
 			return r
 		}
-		if !g.HasTopic(p.TopicUUID) || g.topics[p.TopicUUID] == m.shareGeneration {
-			g.topics[p.TopicUUID] = m.shareGeneration
+		if !g.HasTopic(p.TopicUUID) || g.generation(p.TopicUUID) == m.shareGeneration {
+			g.addTopic(p.TopicUUID, m.shareGeneration)
 			m.startAt(g, p, o)
 			t, _ := m.TopicByUUID(p.TopicUUID)
 			g.forgetDeletedTopics(t.Name)
 		}
 	}
-	if len(g.topics) == before {
+	if g.topics.Len() == before {
 		return nil
 	}
 	if n := m.countSharePartitions(); n > maxSharePartitions {
@@ -251,7 +255,7 @@ func (m *mutation) startAt(g *ShareGroup, p *Partition, o *metav1.ShareOffset) {
 	start, _ := g.Start(p)
 	start.Drops = start.Drops.Max(ShareDropsOf(o.GetDrops()))
 	compactedEnd := p.CompactedEnd
-	if g.topics[p.TopicUUID] != m.shareGeneration { // After a reset, the removed records that were still unsettled count as dropped.
+	if g.generation(p.TopicUUID) != m.shareGeneration { // After a reset, the removed records that were still unsettled count as dropped.
 		compactedEnd = max(start.CompactedEnd, min(compactedEnd, start.Offset))
 	}
 	g.starts = g.starts.Set(p.ID, m.restartShare(start, offsetset.Below(o.GetOffset()), compactedEnd))
@@ -270,8 +274,8 @@ func (v *View) partitionOf(o *metav1.ShareOffset) (*Partition, *Rejection) {
 
 func (v *View) countSharePartitions() (n int) {
 	for _, g := range v.shareGroups.All() {
-		for uuid := range g.topics {
-			t, _ := v.TopicByUUID(uuid)
+		for uuid := range g.topics.All() {
+			t, _ := v.TopicByUUID([16]byte([]byte(uuid)))
 			n += t.NumPartitions()
 		}
 	}
@@ -282,7 +286,7 @@ func (v *View) countSharePartitions() (n int) {
 func (m *mutation) unsubscribeAll(t *Topic) {
 	for name, g := range m.shareGroups.All() {
 		if g.HasTopic(t.UUID) {
-			g = g.clone()
+			g = new(*g)
 			if g.removeTopic(t); m.featureLevel >= FeatureLevelQueueAccounting {
 				g.noteDeletedTopic(t.Name)
 			}

@@ -90,7 +90,7 @@ func TestDeletedSharePartitionsNeverReuseAGeneration(t *testing.T) {
 	}
 	p.delete("jobs")
 	g, _ := p.state.View().ShareGroup("q")
-	require.Empty(t, g.topics)
+	require.Zero(t, g.topics.Len())
 	require.Zero(t, g.starts.Len())
 }
 

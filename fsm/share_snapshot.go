@@ -21,7 +21,7 @@ func (sw *snapshotWriter) shareGroups(v *View) {
 		for _, t := range v.ShareTopics(g) {
 			for ids := range slices.Chunk(t.PartitionIDs, maxItemOffsets) {
 				for offsets := range g.offsetsOf(ids) {
-					write(&metav1.ShareGroupItem{Group: name, TopicUuid: t.UUID[:], Generation: g.topics[t.UUID], Offsets: offsets})
+					write(&metav1.ShareGroupItem{Group: name, TopicUuid: t.UUID[:], Generation: g.generation(t.UUID), Offsets: offsets})
 				}
 			}
 		}
@@ -77,7 +77,7 @@ func (b *viewBuilder) shareGroup(item *metav1.ShareGroupItem) error {
 	if !ok || !issued(item.GetGeneration()) {
 		return fmt.Errorf("share group %q: unknown topic %x or generation %d", g.Name, item.GetTopicUuid(), item.GetGeneration())
 	}
-	g.topics[t.UUID] = item.GetGeneration()
+	g.addTopic(t.UUID, item.GetGeneration())
 	for _, o := range item.GetOffsets() {
 		if p, ok := b.partitions.Get(o.GetPartitionId()); !ok || p.TopicUUID != t.UUID || o.GetOffset() < 0 || !issued(o.GetGeneration()) {
 			return fmt.Errorf("share group %q: invalid start in topic %s: %v", g.Name, t.Name, o)

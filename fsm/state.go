@@ -48,8 +48,8 @@ func applyTo(v *View, cmd *metav1.Command) (*metav1.Result, error) {
 
 // mutation builds the next View from the current one.
 //
-// Views share their segment slices and the journal. Appending to them is safe, because only the newest View appends,
-// and older Views never read past their own length.
+// Views share their segment slices, the journal and the deleted topics of mirrors. Appending to them is safe, because
+// only the newest View appends, and older Views never read past their own length.
 type mutation struct {
 	*View
 	result *metav1.Result
