@@ -46,7 +46,17 @@ func everydayLoads(b *testing.B) []everydayLoad {
 func (l *everydayLoad) connect(b *testing.B, s *system) (round func() sample, stop func()) {
 	b.Helper()
 	topic, remove := s.newTopic(b)
-	write, disconnect := l.start(b, func(b *testing.B, o options) *writer {
+	round, disconnect := l.connectTo(b, s, topic)
+	return round, func() {
+		disconnect()
+		remove()
+	}
+}
+
+// connectTo is like connect for an existing topic.
+func (l *everydayLoad) connectTo(b *testing.B, s *system, topic string) (round func() sample, stop func()) {
+	b.Helper()
+	write, stop := l.start(b, func(b *testing.B, o options) *writer {
 		b.Helper()
 		o.values = l.values
 		return s.writers(topic, l.opts...)(b, o)
@@ -58,10 +68,7 @@ func (l *everydayLoad) connect(b *testing.B, s *system) (round func() sample, st
 			s.finishUploads(b, topic)
 		})
 	}
-	return round, func() {
-		disconnect()
-		remove()
-	}
+	return round, stop
 }
 
 // perRecord returns the nodes' CPU time in microseconds for each record, and the records per second.
@@ -78,16 +85,41 @@ func measureEveryday(b *testing.B) {
 	compareEveryday(b, againstKafka, startStreamHouse(b, setup{}).warm(b), startApacheKafka(b, setup{}))
 }
 
-// compareEveryday runs the everyday loads against two systems. Apache Kafka warms up with each load before its row.
+// warmWithAll runs the loads in turn, so that a JVM compiles code that suits all of them.
+func (s *system) warmWithAll(b *testing.B, topic string, loads []everydayLoad) {
+	b.Helper()
+	rounds, stops := make([]func() sample, len(loads)), make([]func(), len(loads))
+	for i := range loads {
+		rounds[i], stops[i] = loads[i].connectTo(b, s, topic)
+	}
+	warmUntilCompiled(b, *warmUpLimit*3/2, rounds...)
+	for _, stop := range stops {
+		stop()
+	}
+}
+
+// compareEveryday runs the everyday loads against two systems.
 func compareEveryday(b *testing.B, baseline string, ours, theirs *system) {
 	b.Helper()
-	for _, l := range everydayLoads(b) {
+	loads := everydayLoads(b)
+	// Apache Kafka keeps one topic until it stops. Replacing the topic would give its JIT compilers new work, and further
+	// topics would add to the cost of its followers' fetches.
+	var kafkaTopic string
+	if theirs.apache != nil {
+		kafkaTopic, _ = theirs.newTopic(b)
+		theirs.warmWithAll(b, kafkaTopic, loads)
+	}
+	for _, l := range loads {
 		b.Run(l.name, func(b *testing.B) {
-			theirRound, stopTheirs := l.connect(b, theirs)
+			var theirRound func() sample
+			var stopTheirs func()
 			var want *target
 			if theirs.apache != nil {
 				want = atMost(l.maxCPU)
-				warmUntilSteady(b, *warmUpLimit/2, theirRound)
+				theirRound, stopTheirs = l.connectTo(b, theirs, kafkaTopic)
+				warmUntilCompiled(b, *warmUpLimit/4, theirRound)
+			} else {
+				theirRound, stopTheirs = l.connect(b, theirs)
 			}
 			ourRound, stopOurs := l.connect(b, ours)
 			sides := interleave(b, everydayRounds, ourRound, theirRound)
@@ -101,7 +133,7 @@ func compareEveryday(b *testing.B, baseline string, ours, theirs *system) {
 			addRatio(b, label+": throughput", "records/s", nil, ourRates, theirRates)
 			addRatio(b, label+": resident memory of the nodes", "MB", nil, our.of(nodeMemory), their.of(nodeMemory))
 			if theirs.apache != nil {
-				addResult(result{label: label + ": share of the JIT compilers in Kafka's CPU time", value: their.compilerPercent(), unit: "%", target: atMost(10)})
+				addResult(result{label: label + ": share of the JIT compilers in Kafka's CPU time", value: their.compilerPercent(), unit: "%", target: atMost(maxCompilerPercent)})
 			}
 		})
 	}

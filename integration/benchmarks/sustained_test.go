@@ -103,7 +103,7 @@ func addCosts(b *testing.B, work string, ours, theirs samples) {
 	b.Helper()
 	addRatio(b, againstKafka+"CPU time of the nodes for "+work, "s/GB", nil, ours.of(nodeCPU), theirs.of(nodeCPU))
 	addRatio(b, againstKafka+"CPU time of the client for "+work, "s/GB", nil, ours.of(clientCPU), theirs.of(clientCPU))
-	addResult(result{label: againstKafka + "share of the JIT compilers in its CPU time for " + work, value: theirs.compilerPercent(), unit: "%", target: atMost(10)})
+	addResult(result{label: againstKafka + "share of the JIT compilers in its CPU time for " + work, value: theirs.compilerPercent(), unit: "%", target: atMost(maxCompilerPercent)})
 	// A warm JVM may have no page faults, so the result is not a ratio.
 	addResult(result{
 		label: againstKafka + "page faults of the nodes for " + work, value: median(ours.of(nodeFaults)), unit: "per GB",

@@ -8,7 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var warmUpLimit = flag.Duration("warm-up-limit", 4*time.Minute, "longest warm-up of Apache Kafka with sustained writes; other workloads get half of it")
+var warmUpLimit = flag.Duration("warm-up-limit", 4*time.Minute, "longest warm-up of Apache Kafka with sustained writes; the limits of other warm-ups are proportional to it")
+
+// maxCompilerPercent is the largest share of the JIT compilers in the CPU time of a warm JVM.
+const maxCompilerPercent = 10
 
 // warm brings a new system into its steady state, and returns it. StreamHouse needs a fixed volume until it reuses its
 // log files, whereas Apache Kafka needs as long as its JIT compilers do.
@@ -62,7 +65,47 @@ func warmUntilSteady(b *testing.B, limit time.Duration, step func() sample) {
 // JIT compilers are almost idle. The rate alone can stay flat for a minute while they work through their queues.
 func (s samples) steady() bool {
 	n, rates := len(s), s.of(mbPerSecond)
-	return n >= 6 && median(rates[n-3:]) <= 1.03*median(rates[n-6:n-3]) && s[n-3:].compilerPercent() <= 10
+	return n >= 6 && median(rates[n-3:]) <= 1.03*median(rates[n-6:n-3]) && s[n-3:].compilerPercent() <= maxCompilerPercent
+}
+
+// warmUntilCompiled runs the steps in turn until the JIT compilers are almost idle in each of them.
+func warmUntilCompiled(b *testing.B, limit time.Duration, steps ...func() sample) {
+	b.Helper()
+	start, percents := time.Now(), make([][]float64, len(steps))
+	for !compiled(percents) && time.Since(start) < limit {
+		var latest []float64
+		for i, step := range steps {
+			percent := samples{step()}.compilerPercent()
+			percents[i], latest = append(percents[i], percent), append(latest, percent)
+		}
+		b.Logf("warm-up of %.0f s, warm: %t; the JIT compilers used %.0f%%", time.Since(start).Seconds(), compiled(percents), latest)
+	}
+}
+
+// compiled reports whether the JIT compilers were almost idle in two of the last three rounds of every workload, given
+// their shares by workload. They work in bursts, so one round proves nothing either way.
+func compiled(percents [][]float64) bool {
+	for _, rounds := range percents {
+		idle := 0
+		for _, percent := range rounds[max(len(rounds)-3, 0):] {
+			if percent <= maxCompilerPercent {
+				idle++
+			}
+		}
+		if idle < 2 {
+			return false
+		}
+	}
+	return true
+}
+
+func TestWarmUpLastsUntilEveryWorkloadIsCompiled(t *testing.T) {
+	require.False(t, compiled([][]float64{nil}), "no rounds")
+	require.False(t, compiled([][]float64{{40, 30, 5}}), "one idle round")
+	require.False(t, compiled([][]float64{{5, 5, 30, 30}}), "busy again")
+	require.False(t, compiled([][]float64{{5, 5}, {30, 30}}), "one cold workload")
+	require.True(t, compiled([][]float64{{5, 5}}), "warm from the start")
+	require.True(t, compiled([][]float64{{40, 5, 30, 5}, {40, 30, 5, 5}}), "one burst")
 }
 
 func TestWarmUpLastsWhileTheRateRisesOrTheCompilersWork(t *testing.T) {
