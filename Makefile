@@ -48,7 +48,8 @@ FIRST        ?= $(shell commit=$$(git rev-parse HEAD 2>/dev/null || echo 0) && e
 # The number of integration tests that run in parallel. They mostly wait for timers in their servers.
 PARALLEL     ?= 4
 DEV_ARGS     ?=
-# Restricts make bench-compare to one part: Everyday, Sustained, Failover, JetStream, Kafka, Alone, Deployed or Transactions.
+# Restricts make bench-compare to some parts, separated by |: Everyday, Sustained, Failover, JetStream, Kafka, Alone,
+# Deployed or Transactions.
 # The parts of make bench-scaling are Pause, History, Growth, Quiet and Idle.
 # Those of make bench-sick-node are Recovery, Throughput, Stability and Saturation.
 PART         ?=
@@ -166,11 +167,12 @@ fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 bench: $(SERVERS) ## Run the cluster benchmarks, except those of bench-compare, bench-merge, bench-mirror, bench-queue, bench-release, bench-scaling and bench-sick-node
 	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Mirror|Queue|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
-# A published table must come from one run of this version, so other runs only print their results. Sustained,
-# Failover, Deployed and Transactions have tables of their own.
+# A published table must come from one run of this version, so other runs only print their results. Everyday, Sustained,
+# Failover, Deployed and Transactions have tables of their own. Each level of the pattern gets parentheses, because go test
+# would start a new pattern at a bare |.
 bench-compare: $(SERVERS) $(BIN)/nats-server $(RELEASED) ## Compare with JetStream and Kafka, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn python3
-	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/$(value PART)' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Sustained Failover Deployed Transactions,$(PART))$(STREAMHOUSE_BINARY),,$(PUBLISH))
+	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Everyday Sustained Failover Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 
 bench-merge: $(SERVERS) ## Run the merge policy for weeks on a virtual clock, then merge and compact with real nodes
 	$(GO) test -run '^$$' -bench '^BenchmarkPolicy$$' -benchtime 1x -timeout 60m ./shard/merge

@@ -22,7 +22,7 @@ func roundDuration() time.Duration { return fullOrShort(*roundTime, 100*time.Mil
 
 // BenchmarkCompare compares StreamHouse with other systems and with the limits of the machine. It reports missed
 // targets, but fails only if a workload returns an error. With -update-docs, it publishes the results in the manual,
-// where the Sustained, Failover, Deployed and Transactions parts have tables of their own.
+// where the Everyday, Sustained, Failover, Deployed and Transactions parts have tables of their own.
 func BenchmarkCompare(b *testing.B) {
 	if addrs := os.Getenv(envProbe); addrs != "" {
 		serveProbe(b, strings.Split(addrs, ","))
@@ -31,9 +31,13 @@ func BenchmarkCompare(b *testing.B) {
 	pages := newPublisher(b)
 	apacheKafka := "Apache Kafka " + kafka.Version()
 	if pages != nil {
-		sustainedSection.read(b, pages.root) // Report missing markers before the measurements.
+		everydaySection.read(b, pages.root) // Report missing markers before the measurements.
+		sustainedSection.read(b, pages.root)
 	}
-	b.Run("Everyday", measureEveryday)
+	firstEveryday := len(report.results)
+	if ok := b.Run("Everyday", measureEveryday); ok && pages != nil {
+		pages.publish(b, everydaySection, report.results[firstEveryday:], apacheKafka)
+	}
 	firstSustained := len(report.results)
 	if ok := b.Run("Sustained", measureSustained); ok && pages != nil {
 		pages.publish(b, sustainedSection, report.results[firstSustained:], apacheKafka)

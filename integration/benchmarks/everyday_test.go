@@ -14,6 +14,27 @@ import (
 // everydayRounds is even, so that each of two systems runs first equally often.
 const everydayRounds = 8
 
+// The label of a row consists of the baseline, a load and a suffix.
+const (
+	lz4Load           = "log lines with lz4"
+	zstdLoad          = "log lines with zstd"
+	smallBatchesLoad  = "log lines with lz4 in batches of 16 KiB"
+	manyProducersLoad = "100 producers with one record of 1 KiB in flight each"
+
+	cpuSuffix        = ": CPU time of the nodes"
+	throughputSuffix = ": throughput"
+)
+
+// mainEverydayRows returns the rows that the performance page shows.
+func mainEverydayRows() (labels []string) {
+	for _, suffix := range []string{cpuSuffix, throughputSuffix} {
+		for _, load := range []string{lz4Load, zstdLoad, smallBatchesLoad, manyProducersLoad} {
+			labels = append(labels, againstKafka+load+suffix)
+		}
+	}
+	return labels
+}
+
 // everydayLoad is a workload whose cost lies in its requests and their validation, and not in the disk's bandwidth.
 type everydayLoad struct {
 	workload
@@ -35,10 +56,10 @@ func everydayLoads(b *testing.B) []everydayLoad {
 	logs := workload{1, 20_000, len(bytes.Join(lines, nil)) / len(lines), roundBytes() / 10}
 	lz4, zstd := kgo.ProducerBatchCompression(kgo.Lz4Compression()), kgo.ProducerBatchCompression(kgo.ZstdCompression())
 	return []everydayLoad{
-		{workload{100, 1, 1 << 10, roundBytes() / 60}, "producers=100", "100 producers with one record of 1 KiB in flight each", nil, []kgo.Opt{noLinger}, 0.75},
-		{logs, "batch=16KiB", "log lines with lz4 in batches of 16 KiB", lines, []kgo.Opt{noLinger, lz4, kgo.ProducerBatchMaxBytes(16 << 10)}, 0.6},
-		{logs, "lz4", "log lines with lz4", lines, []kgo.Opt{noLinger, lz4}, 0.85},
-		{logs, "zstd", "log lines with zstd", lines, []kgo.Opt{noLinger, zstd}, 0.95},
+		{workload{100, 1, 1 << 10, roundBytes() / 60}, "producers=100", manyProducersLoad, nil, []kgo.Opt{noLinger}, 0.75},
+		{logs, "batch=16KiB", smallBatchesLoad, lines, []kgo.Opt{noLinger, lz4, kgo.ProducerBatchMaxBytes(16 << 10)}, 0.6},
+		{logs, "lz4", lz4Load, lines, []kgo.Opt{noLinger, lz4}, 0.85},
+		{logs, "zstd", zstdLoad, lines, []kgo.Opt{noLinger, zstd}, 0.95},
 	}
 }
 
@@ -129,8 +150,8 @@ func compareEveryday(b *testing.B, baseline string, ours, theirs *system) {
 			our, their, label := samples(sides[0]), samples(sides[1]), baseline+l.label
 			ourMicros, ourRates := l.perRecord(our)
 			theirMicros, theirRates := l.perRecord(their)
-			addRatio(b, label+": CPU time of the nodes", "µs/record", want, ourMicros, theirMicros)
-			addRatio(b, label+": throughput", "records/s", nil, ourRates, theirRates)
+			addRatio(b, label+cpuSuffix, "µs/record", want, ourMicros, theirMicros)
+			addRatio(b, label+throughputSuffix, "records/s", nil, ourRates, theirRates)
 			addRatio(b, label+": resident memory of the nodes", "MB", nil, our.of(nodeMemory), their.of(nodeMemory))
 			if theirs.apache != nil {
 				addResult(result{label: label + ": share of the JIT compilers in Kafka's CPU time", value: their.compilerPercent(), unit: "%", target: atMost(maxCompilerPercent)})

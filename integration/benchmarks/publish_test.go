@@ -27,6 +27,7 @@ var updateDocs = flag.Bool("update-docs", false, "publish the results of Benchma
 type section struct{ page, name, command string }
 
 var (
+	everydaySection   = section{performancePage, "everyday", "make bench-compare PART=Everyday"}
 	sustainedSection  = section{performancePage, "sustained", "make bench-compare PART=Sustained"}
 	comparisonSection = section{performancePage, "comparison", "make bench-compare"}
 	failoverSection   = section{performancePage, "failover", "make bench-compare PART=Failover"}
@@ -43,6 +44,7 @@ const (
 // mainRows has the labels of the rows that the performance page shows, by the name of their section. All other rows go
 // to the section with the same name on the results page.
 var mainRows = map[string][]string{
+	everydaySection.name:   mainEverydayRows(),
 	sustainedSection.name:  {s3Label, diskLabel, againstKafka + singleWritesLabel, readBackLabel, memoryLabel},
 	comparisonSection.name: {syncedKafkaLabel, syncedJetStreamLabel, downloadLabel, idleLabel},
 	failoverSection.name:   mainFailoverRows,
@@ -145,14 +147,20 @@ func headlines(tb testing.TB, root string) string {
 		require.True(tb, ok, "the table has no row %q", label)
 		return strings.TrimSpace(strings.Split(row, "|")[1])
 	}
+	cpu := func(load string) string { return resultOf(everydaySection, againstKafka+load+cpuSuffix) }
+	throughput := func(load string) string { return resultOf(everydaySection, againstKafka+load+throughputSuffix) }
 	return fmt.Sprintf(`| Workload | Result |
 | --- | --- |
+| Log lines with lz4 and with zstd, vs. Apache Kafka's defaults | %s× and %s× the CPU time per record, %s× and %s× the throughput |
+| 100 producers that wait for each record, vs. Apache Kafka's defaults | %s× the CPU time per record, %s× the throughput |
 | Sustained writes with fsync and uploads to an S3 server, vs. Apache Kafka's defaults with neither | %s× the throughput |
 | Bursts of writes, vs. Apache Kafka and NATS JetStream when they also fsync | %s× and %s× the throughput |
 | Reading recent records, vs. Apache Kafka | %s× the throughput |
 | Sustained writes, vs. Apache Kafka | %s× the resident memory |
 | Median failover after a leader is killed | %s for the Go client, %s for Java, %s for librdkafka, %s for franz-go |
 `,
+		cpu(lz4Load), cpu(zstdLoad), throughput(lz4Load), throughput(zstdLoad),
+		cpu(manyProducersLoad), throughput(manyProducersLoad),
 		resultOf(sustainedSection, s3Label),
 		resultOf(comparisonSection, syncedKafkaLabel), resultOf(comparisonSection, syncedJetStreamLabel),
 		resultOf(sustainedSection, readBackLabel),
@@ -165,6 +173,7 @@ func headlines(tb testing.TB, root string) string {
 func (s section) readTable(t *testing.T, root string) (origin string, results []result) {
 	t.Helper()
 	_, text, _ := s.read(t, root)
+	require.NotEmpty(t, text, "%s has no results in the section %s; run %s", s.page, s.name, s.command)
 	origin, table, _ := strings.Cut(text, "\n\n")
 	for _, row := range strings.Split(strings.TrimSpace(table), "\n")[2:] {
 		cells := strings.Split(strings.TrimSuffix(strings.TrimPrefix(row, "| "), " |"), " | ")
@@ -226,6 +235,10 @@ func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 			{label: downloadLabel},
 		},
 		failoverSection: {{label: "other", value: 9}},
+		everydaySection: {{label: "other", value: 9}},
+	}
+	for i, label := range mainEverydayRows() {
+		runs[everydaySection] = append(runs[everydaySection], result{label: label, value: float64(20 + i)})
 	}
 	for i, label := range mainFailoverRows {
 		runs[failoverSection] = append(runs[failoverSection], result{label: label, value: float64(10 + i), unit: "s"})
@@ -246,6 +259,7 @@ func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 		require.ElementsMatch(t, results, slices.Concat(main, rest))
 	}
 	require.Regexp(t, `(?s)S3 server.* 1×.*Kafka and NATS.* 2× and 3×.*Reading.* 4×.* 5× the resident`, headlines(t, root))
+	require.Regexp(t, `lz4 and with zstd.* 20× and 21× the CPU.* 24× and 25× the throughput.*\n.*100 producers.* 23× the CPU.* 27× the`, headlines(t, root))
 	require.Contains(t, headlines(t, root), "10 s for the Go client, 11 s for Java, 12 s for librdkafka, 13 s for franz-go")
 }
 
