@@ -103,6 +103,9 @@ func (l *everydayLoad) perRecord(rounds samples) (micros, rates []float64) {
 
 // measureEveryday is the Everyday part of BenchmarkCompare.
 func measureEveryday(b *testing.B) {
+	if !b.Run("upload", func(b *testing.B) { addResult(measureUpload(b)) }) {
+		return // The table cannot be published anymore.
+	}
 	compareEveryday(b, againstKafka, startStreamHouse(b, setup{}).warm(b), startApacheKafka(b, setup{}))
 }
 
