@@ -101,12 +101,15 @@ func startOursForFailover(b *testing.B) *failoverCluster {
 func startKafkaForFailover(b *testing.B) *failoverCluster {
 	b.Helper()
 	brokers := kafka.StartBrokers(b, kafka.Options{Brokers: 3, KeepDefaults: true})
-	cl := kafkaClient(b, brokers.Addrs)
+	first := dataset{topic: topicName, partitions: transferPartitions}
+	cl := first.producer(b, brokers.Addrs)
 	createKafkaTopic(b, cl, topicName, transferPartitions)
-	// librdkafka sends a request for each partition, and Kafka handles the requests of a connection one at a time. With a
-	// shorter interval, they could queue up on a small machine.
+	// Kafka responds before its brokers serve the partitions, and a producer with default settings may not wait for them.
+	first.write(b, cl, 0, transferPartitions)
+	// librdkafka sends a request for each partition, and Kafka handles the requests of a connection one at a time. They
+	// queue up during a failover, and with a shorter interval, working them off would prolong the pause on a small machine.
 	return &failoverCluster{
-		addrs: brokers.Addrs, clients: kafkaProducers(b, brokers.Addrs), interval: 100 * time.Millisecond,
+		addrs: brokers.Addrs, clients: kafkaProducers(b, brokers.Addrs), interval: 200 * time.Millisecond,
 		kill:    func(node int) { brokers.Kill(node + 1) },
 		restart: func(node int) { brokers.Restart(node + 1) },
 		spread: func(ctx context.Context) error {
