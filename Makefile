@@ -167,10 +167,13 @@ fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 bench: $(SERVERS) ## Run the cluster benchmarks, except those of bench-compare, bench-merge, bench-mirror, bench-queue, bench-release, bench-scaling and bench-sick-node
 	@cd integration && $(GO) test -run '^$$' -bench . -skip '^Benchmark(Compare|Merge|Mirror|Queue|Release|Scaling)$$' -benchtime 1x -timeout 60m -v ./benchmarks
 
+# Building the NATS server and the releases takes minutes, and Everyday and Failover need neither.
+COMPARED_SERVERS = $(if $(filter-out Everyday Failover,$(or $(subst |, ,$(PART)),all)),$(BIN)/nats-server $(RELEASED))
+
 # A published table must come from one run of this version, so other runs only print their results. Everyday, Sustained,
 # Failover, Deployed and Transactions have tables of their own. Each level of the pattern gets parentheses, because go test
 # would start a new pattern at a bare |.
-bench-compare: $(SERVERS) $(BIN)/nats-server $(RELEASED) ## Compare with JetStream and Kafka, and publish the results; PART selects a part
+bench-compare: $(SERVERS) $(COMPARED_SERVERS) ## Compare with JetStream and Kafka, and publish the results; PART selects a part
 	@tools/kafkaclients.sh java mvn python3
 	cd integration && $(GO) test -run '^$$' -bench '^BenchmarkCompare$$/(${subst /,)/(,${value PART}})' -benchtime 1x -timeout 2h -v ./benchmarks $(if $(filter-out Everyday Sustained Failover Deployed Transactions,$(subst |, ,$(PART)))$(STREAMHOUSE_BINARY),,$(PUBLISH))
 

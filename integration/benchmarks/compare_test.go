@@ -64,7 +64,7 @@ func BenchmarkCompare(b *testing.B) {
 	b.Run("Transactions/plain-writes", compareWithPlainWrites)
 	b.Run("Transactions/isolation", compareIsolationLevels)
 	b.Run("Transactions/release", compareWithoutTransactions)
-	if pages != nil && !b.Failed() {
+	if pages != nil && !b.Failed() && len(report.results) > first {
 		natsServer := "NATS server " + strings.TrimPrefix(commandOutput(b, harness.ToolPath(b, "nats-server"), "--version"), "nats-server: v")
 		pages.publish(b, section{resultsPage, "deployed", "make bench-compare PART=Deployed"}, report.results[firstDeployed:firstTransactions], apacheKafka)
 		pages.publish(b, section{resultsPage, "transactions", "make bench-compare PART=Transactions"}, report.results[firstTransactions:], apacheKafka)
