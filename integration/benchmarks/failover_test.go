@@ -49,9 +49,12 @@ type failoverCluster struct {
 // mainFailoverRows are the rows that the performance page shows.
 var mainFailoverRows = []string{
 	failoverLabel(goClientName), failoverLabel(javaName), failoverLabel(librdkafkaName), failoverLabel(franzGoName),
+	kafkaFailoverLabel(javaName), kafkaFailoverLabel(librdkafkaName), kafkaFailoverLabel(franzGoName),
 }
 
 func failoverLabel(clientName string) string { return clientName + ": failover, median" }
+
+func kafkaFailoverLabel(clientName string) string { return clientName + ": failover vs. Apache Kafka" }
 
 // compareFailover measures how long producers with default settings pause after kill -9 of a leader. The systems run one
 // after the other, because timers determine the results, and the start of a JVM would disturb the other system's election.
@@ -71,7 +74,7 @@ func compareFailover(b *testing.B) {
 			addRatio(b, name+": failover with one partition vs. the Go client", "s", atMost(1.5), t.single, ours[goClientName].single)
 		}
 		if reference := theirs[name]; reference != nil {
-			addRatio(b, name+": failover vs. Apache Kafka", "s", atMost(1), t.lost, reference.lost)
+			addRatio(b, kafkaFailoverLabel(name), "s", atMost(1), t.lost, reference.lost)
 			addRatio(b, name+": pause of the other partitions vs. Apache Kafka", "s", nil, t.others, reference.others)
 		}
 	}
