@@ -58,8 +58,9 @@ func (m *Merger) write(ctx context.Context, view *fsm.View, job *Job, outputs []
 
 // finishWrite waits for a write, and returns its error.
 func (m *Merger) finishWrite(ctx context.Context, w *backgroundWrite) error {
+	// The buffer is not reused after an error, because an abandoned request may still be reading from it.
 	if <-w.done; w.err == nil {
-		m.buffer = w.buffer // After an error, an abandoned request may still be reading from it.
+		m.buffer = w.buffer
 		m.delayOvertaken(w.outputs, w.committed)
 	}
 	return m.finishChunks(ctx, w.chunks, w.committed, w.err)
@@ -80,12 +81,19 @@ func (m *Merger) awaitWrites(ctx context.Context, limit int) {
 			t := turn{w.job.Shard, w.job.Reason}
 			m.turnDelays.fail(t)
 			for i := range w.outputs { // Only these delays grow, because starting a write resets that of its turn.
-				m.partitionDelays.fail(w.outputs[i].run.ID)
+				m.delayAfterWrite(w.outputs[i].run.ID)
 			}
 			m.report(ctx, t, err)
 		}
 		return true
 	})
+}
+
+// delayAfterWrite delays a partition whose write has failed. Overlapping writes that fail together count once.
+func (m *Merger) delayAfterWrite(id uint64) {
+	if !m.partitionDelays.active(id) {
+		m.partitionDelays.fail(id)
+	}
 }
 
 // awaitCapacity waits until the writes in the background leave a connection and enough memory for a job.

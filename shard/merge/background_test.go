@@ -3,6 +3,7 @@ package merge
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -187,6 +188,34 @@ func TestPassIsNotedOnlyAfterAllOfItsUploads(t *testing.T) {
 			require.EqualValues(t, 6, f.partition(ids[0]).CompactedEnd)
 		})
 	}
+}
+
+func TestPassIsNotNotedAfterTheClockHasJumped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := new(slowUploads)
+		f, ids := newSlowCompaction(t, store, 1, 1, 2)
+		store.putTime = clockCheckInterval + time.Second
+		jumpAt := time.Now().Add(clockCheckInterval / 2)
+		f.merger.cfg.CheckClock = func(context.Context) error {
+			if time.Now().After(jumpAt) {
+				return errors.New("the clock jumped")
+			}
+			return nil
+		}
+		f.runFor(2 * clockCheckInterval)
+		require.Len(t, f.stored(ids[0]), 1)
+		require.Zero(t, f.partition(ids[0]).CompactedEnd)
+	})
+}
+
+func TestFailedChunkEndsThePassAndCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &slowUploads{failing: 1}
+		f, ids := newSlowCompaction(t, store, 1, 6, 2)
+		f.runFor(store.putTime * 3 / 2)
+		require.Equal(t, 3, store.puts, "only the chunks that were in flight")
+		require.Equal(t, f.merger.partitionDelays.shortest, f.merger.partitionDelays.entries[ids[0]].length)
+	})
 }
 
 // shuffledUploads is a bucket whose uploads end in another order than they start.

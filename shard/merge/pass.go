@@ -133,6 +133,9 @@ func (m *Merger) continuePass(ctx context.Context) error {
 	}()
 	chunks, job := p.nextChunks(view, m.cfg.Policy.chunkBytes())
 	m.awaitCapacity(ctx, job) // The keys of a new pass use no memory before its first visit.
+	if slices.ContainsFunc(chunks, func(c chunk) bool { return c.failed }) {
+		return nil
+	}
 	in, err := m.load(ctx, job)
 	if err != nil {
 		return err // No chunk was visited, so the job can be repeated.
@@ -191,7 +194,7 @@ func (m *Merger) finishChunks(ctx context.Context, chunks []chunk, committed map
 		for _, c := range chunks {
 			c.failed = true
 			if c.written && !object.MayRetry(writeErr) && !errors.Is(writeErr, object.ErrDenied) {
-				m.partitionDelays.fail(c.ID) // The cause may be its records, so other partitions go first.
+				m.delayAfterWrite(c.ID) // The cause may be its records, so other partitions go first.
 			}
 		}
 		return writeErr
@@ -247,6 +250,9 @@ func (m *Merger) compactChunk(ctx context.Context, in *input, c *chunk) (*output
 func (m *Merger) noteCompactions(ctx context.Context, finished []*compactor) error {
 	if len(finished) == 0 {
 		return nil
+	}
+	if err := m.checkClock(ctx); err != nil { // It may have jumped during the upload.
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
