@@ -3,6 +3,7 @@ package observability
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	metrics "github.com/hashicorp/go-metrics/compat"
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,7 +17,7 @@ import (
 // aggregates all Raft groups in the process.
 type raftSink struct {
 	slots   [raftSlots]*raftMetric // indexed by raftSlot
-	commits *exemplarHistogram
+	commits *timer
 }
 
 // raftMetric is the destination of one library metric. Either counter or observer is set.
@@ -54,18 +55,11 @@ var raftTimers = []struct {
 func newRaftSink(reg prometheus.Registerer) *raftSink {
 	s := &raftSink{}
 	for _, t := range raftTimers {
-		opts := prometheus.HistogramOpts{
-			Name:    "streamhouse_raft_" + t.name + "_seconds",
-			Help:    t.help,
-			Buckets: prometheus.ExponentialBuckets(0.000250, 2, 16),
-		}
-		h := prometheus.NewHistogram(opts)
+		h := &timer{desc: prometheus.NewDesc("streamhouse_raft_"+t.name+"_seconds", t.help, nil, nil), created: time.Now()}
 		s.add(t.key, &raftMetric{observer: h, factor: 1e-3})
+		reg.MustRegister(h)
 		if t.name == raftCommit {
-			s.commits = newExemplarHistogram(h, opts.Buckets)
-			reg.MustRegister(s.commits)
-		} else {
-			reg.MustRegister(h)
+			s.commits = h
 		}
 	}
 	factory := promauto.With(reg)
@@ -161,7 +155,7 @@ func (s *raftSink) AddSample(parts []string, val float32) {
 // traced commit, and only adds an exemplar to the commit histogram.
 func (s *raftSink) AddSampleWithLabels(parts []string, val float32, labels []metrics.Label) {
 	if len(parts) == 1 && parts[0] == tracing.CommitKey && len(labels) == 1 {
-		s.commits.add(float64(val), labels[0].Value)
+		s.commits.addExemplar(float64(val), labels[0].Value)
 		return
 	}
 	s.AddSample(parts, val)
