@@ -132,6 +132,8 @@ func (w *workload) expectations() []expectation {
 		expectSums("streamhouse_shard_serving", map[string]float64{`shard="0"`: 1}),
 		expectSums("streamhouse_segment_writes_total", w.writes),
 		expectSums("streamhouse_segment_flushes_total", w.flushes),
+		// The delay expires a second after the last bulk write.
+		expectSums("streamhouse_commit_delay_seconds", map[string]float64{"": 0}),
 		// This workload fills no upload. The simulation counts parallel ones.
 		expectSums("streamhouse_upload_parallel_objects_total", map[string]float64{"": 0}),
 		expectSums("streamhouse_upload_memory_bytes", map[string]float64{"": 0}),

@@ -32,6 +32,8 @@ type Env struct {
 	Intercept grpc.UnaryServerInterceptor
 	// SchedulerWaits counts the waits of goroutines for a CPU since the process started, and the long ones among them.
 	SchedulerWaits func() (all, long uint64)
+	// CPUUsage returns the fraction of the available CPU time that was used since its previous call.
+	CPUUsage func() float64
 	// MetadataCacheBytes, if not 0, replaces the size of the metadata log's cache, which a simulation would never fill.
 	MetadataCacheBytes int64
 }
@@ -53,6 +55,9 @@ func (e *Env) setDefaults() {
 	}
 	if e.SchedulerWaits == nil {
 		e.SchedulerWaits = schedulerWaits
+	}
+	if e.CPUUsage == nil {
+		e.CPUUsage = newCPUUsage()
 	}
 	if e.MetadataCacheBytes == 0 {
 		e.MetadataCacheBytes = metaCacheBytes

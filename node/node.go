@@ -40,6 +40,7 @@ import (
 	"github.com/streamhouse/streamhouse/mirror/source"
 	"github.com/streamhouse/streamhouse/node/config"
 	"github.com/streamhouse/streamhouse/observability"
+	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/shard/merge"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -101,6 +102,7 @@ type Node struct {
 	kafka          map[string]net.Listener // Kafka listeners, by listener name
 	grpc           net.Listener
 	transport      *transport.Transport
+	commitDelay    *shard.CommitDelay
 	resolver       *bootstrap.Resolver
 	gossip         *gossip.Gossip
 	liveness       *changes.Liveness

@@ -22,6 +22,7 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/observability"
+	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/cache"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
@@ -239,9 +240,10 @@ func (n *Node) startNetwork(ctx context.Context, st *stack) error {
 	if err := n.listenKafka(ctx, st); err != nil {
 		return err
 	}
+	n.commitDelay = shard.NewCommitDelay(n.cfg.MaxCommitDelay, n.env.CPUUsage, n.reg)
 	n.transport, err = transport.Listen(ctx, transport.Config{
 		Addr: n.cfg.RaftAddr, Resolver: n.resolver, Listen: n.env.Listen, Dial: n.env.Dial, TLS: n.ports.raft, Logger: n.log,
-		Registerer: n.reg,
+		Registerer: n.reg, CommitDelay: n.commitDelay.Current,
 	})
 	if err != nil {
 		return fmt.Errorf("--raft-addr: %w", err)

@@ -25,6 +25,8 @@ type Settings struct {
 	UploadInterval time.Duration
 	// UploadMemoryBytes is the size of the node's UploadMemory.
 	UploadMemoryBytes int64
+	// MaxCommitDelay is the limit of the node's CommitDelay.
+	MaxCommitDelay time.Duration
 	// GroupOffsetsRetention is how long a consumer group without members is kept. Zero means forever.
 	GroupOffsetsRetention time.Duration
 	// TransactionalIDRetention is how long an idle transactional id is kept. Zero means txn.DefaultIDRetention.
@@ -61,6 +63,8 @@ type Config struct {
 	UploadConnections func() int
 	// UploadMemory is shared by the shards of the node. With the zero value, an upload waits for the previous one.
 	UploadMemory UploadMemory
+	// CommitDelay is shared by the shards of the node. It may be nil.
+	CommitDelay *CommitDelay
 	// Groups backs up committed offsets to the object store. If it is nil, they are not backed up.
 	Groups GroupBackups
 	// GroupSource checks mirrored consumer groups at their source. It may be nil.

@@ -162,6 +162,7 @@ func (s *Shard) LedTerm() uint64 {
 
 // TransferLeadership transfers leadership to another replica. It must be called on the leader.
 func (s *Shard) TransferLeadership(ctx context.Context, replicaID string) error {
+	signal(s.proposer.wake) // Raft would reject the delayed requests during the transfer.
 	return s.replica.TransferTo(ctx, replicaID)
 }
 

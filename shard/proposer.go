@@ -74,18 +74,26 @@ func (r *request) finish(results []AppendResult, err error) {
 // exactly one entry. A queued request can be withdrawn with the guarantee that nothing was written. Once take has
 // removed it, a caller that stops waiting gets ErrUnknownOutcome.
 //
-// There is no linger timer. An idle proposer proposes a request immediately, and entries grow only under load.
+// An idle proposer proposes a request immediately, and entries grow only under load. Step 2 waits for more requests only
+// while the CPUs are saturated; see CommitDelay.
 type proposer struct {
 	apply func(data []byte, timeout time.Duration) raft.ApplyFuture
 	nowMs func() int64
 	// metrics counts every stored batch, even if its caller has stopped waiting.
 	metrics *Metrics
 	tracer  tracing.Tracer
+	delay   *CommitDelay // may be nil
+	// weight is the average weight of the recent entries, and entriesLeft counts down from maxUnsharedEntries. Only run
+	// uses them.
+	weight      float64
+	entriesLeft int
 
 	mu     sync.Mutex
 	queue  []*request
 	closed bool
 	wake   chan struct{}
+	// room is positive while run holds the queue back. Appends then wake it only when they have added this many bytes.
+	room int
 	// deposed is shared by the requests since the last call of abandon, and is nil if there are none.
 	deposed chan struct{}
 	// holds has the partitions whose batches are not queued, because they are moving. holding is set if it has any.
@@ -175,7 +183,8 @@ func (p *proposer) enqueue(r *request, writes []AppendBatch) error {
 	}
 	r.deposed = p.deposed
 	p.queue = append(p.queue, r)
-	if r.onFinish == nil {
+	p.room -= r.bytes
+	if r.onFinish == nil && (p.room <= 0 || !r.isAppend()) {
 		signal(p.wake)
 	}
 	return nil
@@ -197,6 +206,7 @@ func (p *proposer) withdraw(r *request) bool {
 func (p *proposer) take() (data []byte, reqs []*request, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.room = 0
 	if len(p.queue) > 0 && p.queue[0].entry != nil {
 		reqs, p.queue = p.queue[:1:1], p.queue[1:]
 		return reqs[0].entry, reqs, nil
@@ -220,6 +230,7 @@ func (p *proposer) take() (data []byte, reqs []*request, err error) {
 		}
 		batches = append(batches, r.batches...)
 	}
+	p.weighLocked(n, batches)
 	data, err = encodeEntry(p.nowMs(), steps, batches)
 	return data, reqs, err
 }
@@ -250,7 +261,12 @@ func (p *proposer) run(ctx context.Context) {
 			return
 		case <-p.wake:
 		}
-		for data, reqs, err := p.take(); reqs != nil; data, reqs, err = p.take() {
+		for {
+			p.awaitCommitDelay(ctx)
+			data, reqs, err := p.take()
+			if reqs == nil {
+				break
+			}
 			if err != nil {
 				for _, r := range reqs {
 					r.finish(nil, err)

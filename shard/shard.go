@@ -99,6 +99,7 @@ func Open(cfg Config) (*Shard, error) {
 	s.replica = rep
 	s.checkpointBytes.Store(cfg.CheckpointBytes)
 	s.proposer = newProposer(rep.Raft().Apply, s.nowMs, cfg.Metrics, s.tracer)
+	s.proposer.delay = cfg.CommitDelay
 	cfg.Budget.register(cfg.Shard, rep.LogBytes)
 	return s, nil
 }

@@ -63,8 +63,9 @@ type Config struct {
 	// Transport carries the Raft groups of this node.
 	Transport *transport.Transport
 	Uploads   shard.Uploader
-	// UploadConnections is passed to each shard; see shard.Config. It may be nil.
+	// UploadConnections and CommitDelay are passed to each shard; see shard.Config. They may be nil.
 	UploadConnections func() int
+	CommitDelay       *shard.CommitDelay
 	// Timeouts are the Raft timeouts of the shards.
 	Timeouts replica.Timeouts
 	shard.Settings
@@ -294,7 +295,7 @@ func (h *Host) shardConfig(view *fsm.View, number uint32, replicaID string) shar
 			Writes: h.cfg.LogWrites, Disk: h.cfg.Disk, Events: h.cfg.Events, SuccessorRank: h.successorRank, Fitness: h.cfg.Fitness,
 		},
 		Metadata: h.cfg.Metadata, Uploads: h.cfg.Uploads, Budget: h.budget, Metrics: h.metrics,
-		UploadConnections: h.cfg.UploadConnections, UploadMemory: h.uploads,
+		UploadConnections: h.cfg.UploadConnections, UploadMemory: h.uploads, CommitDelay: h.cfg.CommitDelay,
 		Settings: settings, Events: h.cfg.Events, Logger: h.cfg.Logger, TracerProvider: h.cfg.TracerProvider,
 	}
 }

@@ -54,7 +54,7 @@ func (p *pipeline) sendNotices() {
 		index, _ := p.owner.lastAnnounced()
 		if p.owner.cfg.Group != Metadata {
 			select {
-			case <-time.After(shardNoticeDelay):
+			case <-time.After(p.owner.noticeDelay()):
 			case <-p.closed:
 				return
 			}
@@ -66,6 +66,15 @@ func (p *pipeline) sendNotices() {
 			return
 		}
 	}
+}
+
+// noticeDelay returns shardNoticeDelay. A leader that holds back its entries also waits for its next two chances to propose
+// one, because each of them would otherwise be followed by a notice.
+func (r *RaftTransport) noticeDelay() time.Duration {
+	if r.commitDelay == nil {
+		return shardNoticeDelay
+	}
+	return shardNoticeDelay + 2*r.commitDelay()
 }
 
 // sendNotice sends a request without entries, unless the follower has been told that the entry at index is committed.

@@ -131,6 +131,20 @@ func TestShardNoticeWaitsForNextEntry(t *testing.T) {
 	})
 }
 
+func TestShardNoticeWaitsForDelayedEntry(t *testing.T) {
+	withPipeline(t, Shard(1), func(_ *testing.T, f *pipelineFixture) {
+		const delay = 16 * time.Millisecond
+		synctest.Wait()
+		f.owner.commitDelay = func() time.Duration { return delay }
+		f.submit(span{10, 1, 10})
+		f.owner.AnnounceCommit(11, pipelineTerm)
+		<-time.After(2 * delay)
+		f.requireReceived(span{10, 1, 10})
+		<-time.After(shardNoticeDelay)
+		f.requireReceived(span{11, 0, 11})
+	})
+}
+
 func TestRedundantRequestsAreDropped(t *testing.T) {
 	withPipeline(t, Shard(1), func(_ *testing.T, f *pipelineFixture) {
 		idle := span{11, 0, 11}

@@ -98,6 +98,7 @@ func (t *Transport) Raft(cfg RaftConfig) (*RaftTransport, error) {
 		stream: s, cfg: cfg, localAddr: ServerAddress(cfg.ReplicaID, cfg.Addr), requests: make(chan raft.RPC), appendMu: iomutex.New(),
 		served: make(chan struct{}), responses: make(map[raft.ServerID]followerResponse), progress: make(map[raft.ServerID]progress),
 		idle: make(map[raft.ServerID]*appendConn), pooled: make(map[raft.ServerID][]*appendConn), queueTimeout: rpcTimeout,
+		commitDelay: t.cfg.CommitDelay,
 	}
 	r.serving.Go(r.accept)
 	return r, nil
@@ -113,6 +114,8 @@ type RaftTransport struct {
 	stream    *stream
 	cfg       RaftConfig
 	localAddr raft.ServerAddress
+	// commitDelay is Config.CommitDelay.
+	commitDelay func() time.Duration
 
 	requests         chan raft.RPC
 	appendMu         iomutex.Mutex  // held while a request is checked against the log and handled by Raft

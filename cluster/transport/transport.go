@@ -66,6 +66,8 @@ type Config struct {
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 	// TLS secures the connections. If it is nil, they are plaintext.
 	TLS *certs.Port
+	// CommitDelay returns how long the shards of this node now hold back their entries. It may be nil.
+	CommitDelay func() time.Duration
 	// Registerer may be nil.
 	Registerer prometheus.Registerer
 	// Logger may be nil.

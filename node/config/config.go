@@ -181,6 +181,7 @@ func (c *Config) settings() []setting {
 		{"rejoin", boolean(&c.Rejoin), "false", "if this node was removed from the cluster, move its files aside and join as a new node; requires --join"},
 		{"shards", number(&c.Shards, 1024), "0", "fixed number of shards in a new cluster; 0 means two per node, but at least 6, and more as nodes join"},
 
+		{"max-commit-delay", duration(&c.MaxCommitDelay, 0, 100*time.Millisecond), "16ms", "longest time for which bulk writes wait to share a commit while the CPUs are saturated; 0 disables the delay"},
 		{"upload-bytes", size(&c.UploadBytes, kib, 4*gib), "64MiB", "upload a shard's records to the object store once this many bytes are pending"},
 		{"upload-interval", duration(&c.UploadInterval, 10*time.Millisecond, 24*time.Hour), "1m", "upload a shard's records once the oldest pending record is this old"},
 		{"upload-memory", size(&c.UploadMemoryBytes, 0, tib), "320MiB", "memory for the parallel uploads of all shards; each upload beyond a shard's first takes --upload-bytes of it"},

@@ -43,7 +43,7 @@ func TestLoadDefaults(t *testing.T) {
 		GRPCAddr: "127.0.0.1:50051", HTTPAddr: "127.0.0.1:8080", RaftAddr: "127.0.0.1:7000", GossipAddr: "127.0.0.1:7946",
 		ObjectStore: "file://" + store, BootstrapExpect: 1, Shards: 6, AutoShards: true, KafkaPartitions: 1, TransactionMaxTimeout: time.Hour, TransactionConnectionRule: true,
 		Settings: shard.Settings{
-			UploadBytes: 64 << 20, UploadMemoryBytes: 320 << 20, UploadInterval: time.Minute, GroupOffsetsRetention: 7 * 24 * time.Hour, TransactionalIDRetention: 7 * 24 * time.Hour,
+			UploadBytes: 64 << 20, UploadMemoryBytes: 320 << 20, MaxCommitDelay: 16 * time.Millisecond, UploadInterval: time.Minute, GroupOffsetsRetention: 7 * 24 * time.Hour, TransactionalIDRetention: 7 * 24 * time.Hour,
 			CheckpointBytes: 256 << 20, LogRetainBytes: 256 << 20, LogRetainAge: 24 * time.Hour, LogMaxBytes: 8 << 30, DiskMinFree: 1 << 30, TailBytes: 256 << 20,
 		},
 		CacheBytes: 256 << 20, MaxInflightBytes: 64 << 20,

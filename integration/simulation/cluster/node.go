@@ -89,7 +89,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	inc.node, err = node.NewWithEnv(cfg, node.Env{
 		Listen: inc.host.Listen, Dial: inc.host.Dial, Gossip: inc.host.Gossip, Bucket: n.c.Bucket.For(n.ID), Disk: inc.disk, Logs: &n.log,
-		Intercept: n.c.cfg.Intercept, SchedulerWaits: n.schedulerWaits, MetadataCacheBytes: n.c.cfg.MetadataCacheBytes,
+		Intercept: n.c.cfg.Intercept, SchedulerWaits: n.schedulerWaits, CPUUsage: n.cpuUsage, MetadataCacheBytes: n.c.cfg.MetadataCacheBytes,
 	})
 	if err != nil {
 		return err
@@ -113,6 +113,9 @@ func (n *Node) schedulerWaits() (all, long uint64) {
 	all = uint64(time.Now().UnixMilli())
 	return all, all * (n.c.cfg.Seed % 2)
 }
+
+// cpuUsage replaces the host's statistics in the same way.
+func (n *Node) cpuUsage() float64 { return float64(n.c.cfg.Seed % 2) }
 
 func (n *Node) nextDirLocked() string {
 	n.dirCount++
