@@ -89,15 +89,20 @@ func (m *Monitor) recordLinks(peers []gossip.Member, times []time.Duration) {
 	defer m.mu.Unlock()
 	m.links.Observe(fitness.BestLink, slices.Min(times))
 	m.links.Observe(fitness.WorstLink, slices.Max(times))
-	m.linkRepeats = int(min(slices.Max(times), fitness.EchoTimeout(m.cfg.Lease))/fitness.Tick) - 1
+	validFor := slices.Max(times)
+	if best := slices.Min(times); best >= fitness.SlowDelay(m.cfg.Lease) {
+		validFor = best // The wait for a dead peer must not turn one slow echo to another peer into a lasting fault.
+	}
+	m.linkRepeats = int(min(validFor, fitness.EchoTimeout(m.cfg.Lease))/fitness.Tick) - 1
 	m.unreachable = make(map[string]bool)
 	for i, p := range peers {
 		m.unreachable[p.NodeID] = times[i] >= fitness.EchoTimeout(m.cfg.Lease)
 	}
 }
 
-// takeLinksLocked returns the echoes of one tick. A round that took several ticks counts for as many, unless the next one
-// ends sooner. With a long lease, the timeouts of a dead link would otherwise be too rare to confirm a fault.
+// takeLinksLocked returns the echoes of one tick. A round whose echoes took several ticks, or failed with such a timeout,
+// counts for as many, unless the next one ends sooner. With a long lease, the timeouts of a dead link would otherwise be
+// too rare to confirm a fault.
 func (m *Monitor) takeLinksLocked() fitness.Figures {
 	if m.links == (fitness.Figures{}) && m.linkRepeats > 0 {
 		m.linkRepeats--

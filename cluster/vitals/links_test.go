@@ -26,3 +26,27 @@ func TestEchoTimeoutCountsForEachTickThatItTook(t *testing.T) {
 	expect(fitness.EchoTimeout(m.cfg.Lease), 1000, 0)
 	expect(5*time.Second, 5000, 0) // Only a pause of the process can exceed the timeout.
 }
+
+func TestDiagnosisOfLinksWithLongLease(t *testing.T) {
+	for _, lease := range []time.Duration{2 * time.Second, 5 * time.Second} {
+		fast, slow, dead := time.Millisecond, fitness.SlowDelay(lease)+100*time.Millisecond, fitness.EchoTimeout(lease)
+		peers := []fitness.Peer{
+			{State: fitness.State{Figures: fitness.Figures{fitness.BestLink: 1, fitness.WorstLink: 1}}},
+			{State: fitness.State{Figures: fitness.Figures{fitness.BestLink: 1, fitness.WorstLink: 60_000}}, Unreachable: true},
+		}
+		// The link to the second peer is dead in every round.
+		diagnose := func(echoesToFirst ...time.Duration) (seen fitness.Causes) {
+			m, assessor, now := &Monitor{cfg: Config{Lease: lease}}, fitness.NewAssessor(lease, nil), time.Now()
+			for _, took := range echoesToFirst {
+				m.recordLinks(nil, []time.Duration{took, dead})
+				for range dead / fitness.Tick {
+					now = now.Add(fitness.Tick)
+					seen |= assessor.Assess(now, fitness.Sample{Figures: m.takeLinksLocked()}, peers).Faults
+				}
+			}
+			return seen
+		}
+		require.Equal(t, fitness.Of(fitness.Network), diagnose(dead, dead, dead), "both links are dead, lease %v", lease)
+		require.Equal(t, fitness.Of(fitness.PeerUnreachable), diagnose(fast, fast, slow, fast, fast), "one slow echo, lease %v", lease)
+	}
+}
