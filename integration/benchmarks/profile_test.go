@@ -3,6 +3,7 @@ package benchmarks
 import (
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -124,21 +125,33 @@ func outermostInstrumentation(sample *profile.Sample) string {
 
 func (s *cpuShare) percent(part int64) float64 { return 100 * float64(part) / float64(max(s.total, 1)) }
 
+// withMargin formats a part's share with two standard deviations. The number of samples in a small part has a Poisson
+// distribution, whose variance equals its mean.
+func (s *cpuShare) withMargin(part int64) string {
+	const samplePeriod = float64(10 * time.Millisecond)
+	deviation := math.Sqrt(float64(part)/samplePeriod) * samplePeriod
+	return fmt.Sprintf("%.2f ± %.2f %%", s.percent(part), s.percent(int64(2*deviation)))
+}
+
 func (s *cpuShare) String() string {
 	var out strings.Builder
-	_, _ = fmt.Fprintf(&out, "%.1f s of CPU, instrumentation %.2f %%", float64(s.total)/1e9, s.percent(s.instrumentation))
+	_, _ = fmt.Fprintf(&out, "%.1f s of CPU, metrics and logs %s, tracing %s",
+		float64(s.total)/1e9, s.withMargin(s.instrumentation-s.tracing), s.withMargin(s.tracing))
 	for _, name := range slices.SortedFunc(maps.Keys(s.byFunction), func(x, y string) int { return int(s.byFunction[y] - s.byFunction[x]) }) {
 		_, _ = fmt.Fprintf(&out, "\n%7.3f %% %s", s.percent(s.byFunction[name]), name)
 	}
 	return out.String()
 }
 
-// profilePath runs a path and collects CPU profiles from all nodes, until it has enough samples or has run 12 rounds.
+// profilePath runs a path and collects CPU profiles from all nodes, until it has enough samples or has run 20 rounds.
 func profilePath(b *testing.B, c *harness.Cluster, p path) (s *cpuShare, batches int64) {
 	b.Helper()
 	seconds, enough := fullOrShort(10, 1), fullOrShort(30*time.Second, 0)
+	if p.name == paths[0].name { // This path is close to its limits, and 1% of 30 seconds is only 30 samples.
+		enough *= 6
+	}
 	s = &cpuShare{byFunction: make(map[string]int64)}
-	for rounds := 0; rounds == 0 || rounds < 12 && s.total < enough.Nanoseconds(); rounds++ {
+	for rounds := 0; rounds == 0 || rounds < 20 && s.total < enough.Nanoseconds(); rounds++ {
 		profiles := startCPUProfiles(b, c, seconds)
 		batches += p.run(b, c, 9, time.Duration(seconds)*time.Second)
 		for _, got := range profiles() {
