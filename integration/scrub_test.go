@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -51,7 +52,7 @@ func TestScrubberRepairsCorruptLog(t *testing.T) {
 	ledger.Verify(t, c.Nodes...)
 
 	// The object store rejects uploads, so the missing object cannot be rewritten. It is reported until its topic is
-	// deleted.
+	// deleted. The test takes the oldest object, because the leader change may have left a later one uncommitted.
 	defer c.Proxy.Inject(harness.ProxyFault{Methods: []string{http.MethodPut}, Key: ".seg", Status: http.StatusServiceUnavailable})()
 	require.NoError(t, c.Gateway.Delete(t.Context(), harness.Bucket, segmentObjects(t, c)[0]))
 	waitCorruptObjects(t, c, 1)
@@ -72,7 +73,8 @@ func segmentObjects(t *testing.T, c *harness.Cluster) []string {
 		}
 	}
 	require.NotEmpty(t, keys)
-	slices.Sort(keys) // within one shard and term, keys sort by their ULIDs
+	// The last part of a key is its ULID. The prefix contains a hash, so whole keys sort in no useful order.
+	slices.SortFunc(keys, func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) })
 	return keys
 }
 
