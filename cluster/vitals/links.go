@@ -46,8 +46,7 @@ func (m *Monitor) probeLinks(ctx context.Context) {
 			wg.Go(func() { times[i] = m.slowestEcho(ctx, e, count) })
 		}
 		wg.Wait()
-		m.recordLinks(peers, times)
-		skipped, slow = 0, slices.Min(times) >= fitness.SlowDelay(m.cfg.Lease)
+		skipped, slow = 0, m.recordLinks(peers, times)
 	}
 }
 
@@ -84,20 +83,23 @@ func (m *Monitor) slowestEcho(ctx context.Context, e *transport.Echo, count int)
 	return slowest
 }
 
-func (m *Monitor) recordLinks(peers []gossip.Member, times []time.Duration) {
+// recordLinks records a round of echoes, and reports whether all links were slow.
+func (m *Monitor) recordLinks(peers []gossip.Member, times []time.Duration) (slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.links.Observe(fitness.BestLink, slices.Min(times))
 	m.links.Observe(fitness.WorstLink, slices.Max(times))
-	validFor := slices.Max(times)
-	if best := slices.Min(times); best >= fitness.SlowDelay(m.cfg.Lease) {
-		validFor = best // The wait for a dead peer must not turn one slow echo to another peer into a lasting fault.
+	m.linkRepeats = int(min(slices.Max(times), fitness.EchoTimeout(m.cfg.Lease))/fitness.Tick) - 1
+	slow = slices.Min(times) >= fitness.SlowDelay(m.cfg.Lease)
+	if slow && !m.linksSlow {
+		m.linkRepeats = 0 // A single round must not confirm a network fault, however long it has waited for a dead peer.
 	}
-	m.linkRepeats = int(min(validFor, fitness.EchoTimeout(m.cfg.Lease))/fitness.Tick) - 1
+	m.linksSlow = slow
 	m.unreachable = make(map[string]bool)
 	for i, p := range peers {
 		m.unreachable[p.NodeID] = times[i] >= fitness.EchoTimeout(m.cfg.Lease)
 	}
+	return slow
 }
 
 // takeLinksLocked returns the echoes of one tick. A round whose echoes took several ticks, or failed with such a timeout,

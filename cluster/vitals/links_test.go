@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/internal/fitness"
@@ -18,6 +19,7 @@ func TestEchoTimeoutCountsForEachTickThatItTook(t *testing.T) {
 			require.Equal(t, want, m.takeLinksLocked()[fitness.BestLink], "tick %d", tick)
 		}
 	}
+	expect(fitness.EchoTimeout(m.cfg.Lease), 4000, 0) // The first slow round counts only once.
 	expect(fitness.EchoTimeout(m.cfg.Lease), 4000, 4000, 4000, 4000, 0)
 	expect(fitness.EchoTimeout(m.cfg.Lease), 4000, 4000)
 	expect(time.Millisecond, 1, 0)
@@ -46,7 +48,9 @@ func TestDiagnosisOfLinksWithLongLease(t *testing.T) {
 			}
 			return seen
 		}
-		require.Equal(t, fitness.Of(fitness.Network), diagnose(dead, dead, dead), "both links are dead, lease %v", lease)
-		require.Equal(t, fitness.Of(fitness.PeerUnreachable), diagnose(fast, fast, slow, fast, fast), "one slow echo, lease %v", lease)
+		assert.Equal(t, fitness.Of(fitness.Network), diagnose(dead, dead, dead), "both links are dead, lease %v", lease)
+		assert.Equal(t, fitness.Of(fitness.Network), diagnose(slow, slow, slow), "the other link stays slow, lease %v", lease)
+		assert.Equal(t, fitness.Of(fitness.PeerUnreachable), diagnose(fast, fast, slow, fast, fast), "one slow echo, lease %v", lease)
+		assert.Equal(t, fitness.Of(fitness.PeerUnreachable), diagnose(fast, fast, dead, fast, fast), "one failed echo, lease %v", lease)
 	}
 }
