@@ -20,8 +20,6 @@ import (
 const (
 	// streamTimeout limits the duration of one connection to a peer, and therefore how long Run takes to stop.
 	streamTimeout = 2 * time.Second
-	// updateTimeout limits the wait for a metadata update to be broadcast. The update stays queued after the timeout.
-	updateTimeout = time.Millisecond
 	// maxProbeTimeout limits the wait for the response to a probe.
 	maxProbeTimeout = 500 * time.Millisecond
 	// pingAttempts is how many pings are sent before a node counts as unresponsive.
@@ -35,7 +33,7 @@ type Gossip struct {
 	list  *memberlist.Memberlist
 	addr  string // this node's address according to memberlist
 
-	announcing sync.WaitGroup // see announce
+	announcing sync.WaitGroup // see broadcastSelf
 	closeOnce  sync.Once
 }
 
@@ -179,25 +177,10 @@ func (g *Gossip) SetRejectsWrites(rejects bool) error {
 }
 
 // SetLeaving broadcasts that this node is shutting down and must not become a leader.
-func (g *Gossip) SetLeaving() error { return g.announce(func(m *Member) { m.Leaving = true }) }
+func (g *Gossip) SetLeaving() error { return g.updateSelf(func(m *Member) { m.Leaving = true }) }
 
 // SetFailed broadcasts that this node is stopping because of a fatal error.
-func (g *Gossip) SetFailed() error { return g.announce(func(m *Member) { m.Failed = true }) }
-
-// announce broadcasts why this node stops. A fast shutdown can end before the next round of gossip, and the other nodes
-// could then not tell it from a crash. announce therefore pings them immediately, because memberlist attaches its
-// pending broadcasts to every ping.
-func (g *Gossip) announce(change func(*Member)) error {
-	if err := g.updateSelf(change); err != nil {
-		return err
-	}
-	for _, e := range g.table.entries() {
-		if addr, err := netip.ParseAddrPort(e.addr); err == nil {
-			g.announcing.Go(func() { _, _ = g.list.Ping(e.name(), net.UDPAddrFromAddrPort(addr)) }) // gossip repeats a lost message
-		}
-	}
-	return nil
-}
+func (g *Gossip) SetFailed() error { return g.updateSelf(func(m *Member) { m.Failed = true }) }
 
 func (g *Gossip) updateSelf(f func(*Member)) error {
 	changed, err := g.table.updateSelf(f)
@@ -208,9 +191,18 @@ func (g *Gossip) updateSelf(f func(*Member)) error {
 	return nil
 }
 
+// broadcastSelf queues this node's metadata and pings the other nodes, because memberlist attaches its pending broadcasts
+// to every ping. An update that waited for the next round of gossip could be lost in two ways:
+//
+//   - A fast shutdown can end before that round, and the other nodes could then not tell it from a crash.
+//   - memberlist reuses the ids in its queue, so a relayed message of the same length can overwrite an unsent update. All
+//     nodes announce their fitness at the same time, so the same node would lose its update in every tick.
 func (g *Gossip) broadcastSelf() {
-	if err := g.list.UpdateNode(updateTimeout); err != nil {
-		g.cfg.Logger.Debug("metadata update is still queued for broadcast", "error", err)
+	_ = g.list.UpdateNode(time.Nanosecond) // The only error is the timeout, after which the update stays queued.
+	for _, e := range g.table.entries() {
+		if addr, err := netip.ParseAddrPort(e.addr); err == nil {
+			g.announcing.Go(func() { _, _ = g.list.Ping(e.name(), net.UDPAddrFromAddrPort(addr)) }) // gossip repeats a lost message
+		}
 	}
 }
 
