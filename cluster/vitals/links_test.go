@@ -41,15 +41,18 @@ func TestDiagnosisOfLinksWithLongLease(t *testing.T) {
 			m, assessor, now := &Monitor{cfg: Config{Lease: lease}}, fitness.NewAssessor(lease, nil), time.Now()
 			for _, took := range echoesToFirst {
 				m.recordLinks(nil, []time.Duration{took, dead})
+				peers[0].Unreachable = took == dead
 				for range dead / fitness.Tick {
 					now = now.Add(fitness.Tick)
-					seen |= assessor.Assess(now, fitness.Sample{Figures: m.takeLinksLocked()}, peers).Faults
+					faults := assessor.Assess(now, fitness.Sample{Figures: m.takeLinksLocked()}, peers).Faults
+					require.False(t, seen != 0 && faults == 0, "the fault has ended although the link is dead, lease %v", lease)
+					seen |= faults
 				}
 			}
 			return seen
 		}
 		assert.Equal(t, fitness.Of(fitness.Network), diagnose(dead, dead, dead), "both links are dead, lease %v", lease)
-		assert.Equal(t, fitness.Of(fitness.Network), diagnose(slow, slow, slow), "the other link stays slow, lease %v", lease)
+		assert.True(t, diagnose(slow, slow, slow).Has(fitness.Network), "the other link stays slow, lease %v", lease)
 		assert.Equal(t, fitness.Of(fitness.PeerUnreachable), diagnose(fast, fast, slow, fast, fast), "one slow echo, lease %v", lease)
 		assert.Equal(t, fitness.Of(fitness.PeerUnreachable), diagnose(fast, fast, dead, fast, fast), "one failed echo, lease %v", lease)
 	}

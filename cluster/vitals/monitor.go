@@ -56,7 +56,7 @@ type Monitor struct {
 	links       fitness.Figures // guarded by mu; the echoes since the last tick
 	lastLinks   fitness.Figures // guarded by mu; the last result of takeLinksLocked
 	linkRepeats int             // guarded by mu; for how many more ticks lastLinks is valid
-	linksSlow   bool            // guarded by mu; whether all links were slow in the last round of echoes
+	slowRounds  int             // guarded by mu; the consecutive rounds of echoes in which all links were slow
 	unreachable map[string]bool // guarded by mu; by node id, as of the last round of echoes
 	store       fitness.Figures // guarded by mu; the last probe, for as long as the store is being probed
 }
