@@ -12,7 +12,7 @@ import (
 
 // An update that replaces a queued one gets the same id in memberlist's queue as the next message, which overwrites it if
 // their lengths are equal. The long probe interval keeps an exchange of the full state from hiding the loss.
-func TestSimultaneousUpdatesArrive(t *testing.T) {
+func TestRepeatedUpdatesDoNotStarve(t *testing.T) {
 	t.Parallel()
 	rareProbes := func(c *Config) { c.ProbeInterval = time.Hour }
 	a := start(t, "a", 1, rareProbes)

@@ -197,11 +197,14 @@ func (g *Gossip) updateSelf(f func(*Member)) error {
 //   - A fast shutdown can end before that round, and the other nodes could then not tell it from a crash.
 //   - memberlist reuses the ids in its queue, so a relayed message of the same length can overwrite an unsent update. All
 //     nodes announce their fitness at the same time, so the same node would lose its update in every tick.
+//
+// The pings make a loss unlikely, but not impossible, and count towards memberlist's limit of retransmissions. The periodic
+// exchange of the full state repairs any loss.
 func (g *Gossip) broadcastSelf() {
-	_ = g.list.UpdateNode(time.Nanosecond) // The only error is the timeout, after which the update stays queued.
+	_ = g.list.UpdateNode(time.Nanosecond) // Zero would mean no timeout. The update stays queued after the timeout.
 	for _, e := range g.table.entries() {
 		if addr, err := netip.ParseAddrPort(e.addr); err == nil {
-			g.announcing.Go(func() { _, _ = g.list.Ping(e.name(), net.UDPAddrFromAddrPort(addr)) }) // gossip repeats a lost message
+			g.announcing.Go(func() { _, _ = g.list.Ping(e.name(), net.UDPAddrFromAddrPort(addr)) }) // Only the broadcast matters.
 		}
 	}
 }
