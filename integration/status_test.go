@@ -143,8 +143,11 @@ func TestStatusReportsRejectedWrites(t *testing.T) {
 				if err := produceAndExpectRejection(ctx); err != nil {
 					return err
 				}
-				if got := strings.Count(n.Logs(), "node is rejecting writes"); got != 1 {
-					return fmt.Errorf("logged %d times", got)
+				// If filling the log again takes long, the node rightly logs that one rejection has ended and another has begun.
+				logs := n.Logs()
+				starts, ends := strings.Count(logs, "node is rejecting writes"), strings.Count(logs, "node is accepting writes again")
+				if starts != ends+1 {
+					return fmt.Errorf("logged %d starts and %d ends", starts, ends)
 				}
 				return nil
 			})
