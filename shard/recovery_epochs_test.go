@@ -47,7 +47,13 @@ func (m *metadata) uploadUpTo(t *testing.T, end int64) {
 // recoverFromBucket simulates the loss of all disks. The cluster starts a new recovery epoch from the manifest.
 func (m *metadata) recoverFromBucket(t *testing.T, bucket *object.Memory) {
 	t.Helper()
-	id := ulid.Make().String()
+	// As in a real recovery, the id must sort after the previous one. ulid.Make does not guarantee that within one
+	// millisecond, because parallel tests call it with other virtual times.
+	ms := ulid.Now()
+	if previous := m.View().RecoveryID(); previous != "" {
+		ms = max(ms, ulid.MustParse(previous).Time()+1)
+	}
+	id := ulid.MustNew(ms, nil).String()
 	v, _, err := fsm.Recover(&fsm.Recovery{ID: id, TimeMs: 1, Base: m.View(), ClusterID: "C1", ClusterName: "c", Shards: 2})
 	require.NoError(t, err)
 	var b bytes.Buffer
