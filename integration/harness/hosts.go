@@ -15,13 +15,14 @@ import (
 // packets between two hosts (Raft, gRPC and gossip alike) in both directions, in one direction, or at random, and can
 // delay or change them. The test process can always reach every host.
 //
-// Hosts requires root, Linux, ip, nsenter and iptables. It is not safe for concurrent use.
+// Hosts requires root, Linux, ip, tc, nsenter and iptables. It is not safe for concurrent use.
 type Hosts struct {
 	tb         testing.TB
 	name       string // name of the bridge, and prefix of the namespace names
 	subnet     [3]int // the first three bytes of all addresses
 	base       int    // last byte of the first address in this cluster's range
 	namespaces map[string]string
+	ports      map[string]string // the bridge's end of each host's link
 	hasRules   bool
 	queues     uint16 // number of packet queues ever opened
 }
@@ -46,6 +47,7 @@ func newHosts(tb testing.TB) *Hosts {
 	h := &Hosts{
 		tb: tb, name: fmt.Sprintf("%s%x-%x", hostsPrefix, pid, number), // Linux limits interface names to 15 characters.
 		namespaces: make(map[string]string),
+		ports:      make(map[string]string),
 		subnet:     [3]int{10, 100 + (pid/256+number/clustersPerSubnet)%100, pid % 256},
 		base:       number % clustersPerSubnet * hostsPerCluster,
 	}
@@ -112,7 +114,7 @@ func (h *Hosts) add(node string) string {
 	ns := fmt.Sprintf("%s-%d", h.name, number)
 	bridgeVeth := fmt.Sprintf("v%d%s", number, strings.TrimPrefix(h.name, hostsPrefix))
 	h.ip("netns", "add", ns)
-	h.namespaces[node] = ns
+	h.namespaces[node], h.ports[node] = ns, bridgeVeth
 	h.ip("link", "add", bridgeVeth, "type", "veth", "peer", "name", "eth0", "netns", ns)
 	h.ip("link", "set", bridgeVeth, "master", h.name, "up")
 	h.ip("-n", ns, "addr", "add", h.address(number)+"/28", "dev", "eth0")
