@@ -70,49 +70,86 @@ func (r *Router) heardLeaderInfo(shard uint32) LeaderInfo {
 	return LeaderInfo{NodeID: fsm.NodeOf(id), Term: term}
 }
 
+// awaitConfirmation queries the replicas until a leader confirms, this node is elected, electionWait has passed, or one
+// of the conditions of leaderWait holds.
 func (r *Router) awaitConfirmation(ctx context.Context, shard uint32) LeaderInfo {
-	started, leaderless := time.Now(), r.leaders.lastWaitTimedOut(shard)
+	w := leaderWait{
+		started: time.Now(), polling: ctx.Value(pollingClientKey{}) != nil,
+		previousTimedOut: r.leaders.lastWaitTimedOut(shard), awaited: r.otherNodes(shard),
+	}
 	q := &leaderQueries{router: r, shard: shard, inFlight: make(map[leaderQuery]bool), responses: make(chan leaderResponse)}
 	defer q.wg.Wait()
 	ctx, cancel := context.WithTimeout(ctx, electionWait)
 	defer cancel() // runs before wg.Wait, to cancel the remaining queries
 	tick := time.NewTicker(leaderPollInterval)
 	defer tick.Stop()
-	awaited, responded := r.otherNodes(shard), false
-	polling := ctx.Value(pollingClientKey{}) != nil
 	for q.poll(ctx); ; {
 		select {
 		case res := <-q.responses:
 			if leader := q.finish(res); leader.NodeID != "" {
 				return leader
 			}
-			awaited = slices.DeleteFunc(awaited, func(nodeID string) bool { return nodeID == res.nodeID })
-			responded = responded || res.status != nil
+			w.record(res)
 		case <-tick.C:
 			if leader := r.localLeaderInfo(shard); leader.NodeID != "" {
 				return leader
 			}
-			waited := time.Since(started)
-			// If a query has timed out, the wait must run out too. Only then do later calls stop waiting for that replica.
-			if polling && len(awaited) == 0 && waited >= shortElectionWait && waited < QueryTimeout {
+			switch {
+			case w.clientWillAskAgain():
 				return LeaderInfo{}
-			}
-			if !responded && waited >= QueryTimeout && r.Avoided(r.cfg.NodeID) && r.MayHang(r.cfg.NodeID) {
-				// The fault is this node's own, and heartbeats can pass a link that queries do not.
+			case w.noReplicaResponds() && r.ownFaultBlocksQueries():
+				// Heartbeats can pass a link that queries do not.
 				if leader := r.heardLeaderInfo(shard); r.Healthy(leader.NodeID) {
 					return leader
 				}
-			} else if leaderless && waited >= shortElectionWait && (responded || len(awaited) == 0) {
+			case w.stillLeaderless():
 				return LeaderInfo{}
 			}
 			q.poll(ctx)
 		case <-ctx.Done():
-			if time.Since(started) >= electionWait {
+			if time.Since(w.started) >= electionWait {
 				r.leaders.recordWait(shard, true)
 			}
 			return LeaderInfo{}
 		}
 	}
+}
+
+// ownFaultBlocksQueries reports whether this node, unlike most others, has a fault that explains missing responses.
+func (r *Router) ownFaultBlocksQueries() bool {
+	return r.Avoided(r.cfg.NodeID) && r.MayHang(r.cfg.NodeID)
+}
+
+// leaderWait holds what one LiveLeader call has learned, and names the conditions that end its wait early.
+type leaderWait struct {
+	started          time.Time
+	polling          bool     // see ForPollingClient
+	previousTimedOut bool     // an earlier call waited for all of electionWait, and none has found a leader since
+	awaited          []string // the nodes whose first query has neither succeeded nor failed
+	responded        bool     // at least one replica has returned its status
+}
+
+func (w *leaderWait) record(res leaderResponse) {
+	w.awaited = slices.DeleteFunc(w.awaited, func(nodeID string) bool { return nodeID == res.nodeID })
+	w.responded = w.responded || res.status != nil
+}
+
+// clientWillAskAgain reports whether a polling client has waited for every replica and for a leader transfer. If a
+// query has timed out, the wait must run out too. Only then do later calls stop waiting for that replica.
+func (w *leaderWait) clientWillAskAgain() bool {
+	waited := time.Since(w.started)
+	return w.polling && len(w.awaited) == 0 && waited >= shortElectionWait && waited < QueryTimeout
+}
+
+// noReplicaResponds reports whether the first queries have had their time, and none has succeeded.
+func (w *leaderWait) noReplicaResponds() bool {
+	return !w.responded && time.Since(w.started) >= QueryTimeout
+}
+
+// stillLeaderless reports whether the shard has already cost a caller a full wait, and the replicas have had their
+// chance to name a leader. See shortElectionWait.
+func (w *leaderWait) stillLeaderless() bool {
+	return w.previousTimedOut && time.Since(w.started) >= shortElectionWait && (w.responded || len(w.awaited) == 0)
 }
 
 // leaderQuery identifies a query for a node's status or, if relay is set, for the status of that node's leader.
