@@ -2,7 +2,7 @@
 # Builds an image that contains the static binary, has no shell, and does not run as root. For health checks, use /live
 # and /ready, or the health command. Build from the repository root, and pass the version, because the build context
 # does not include the Git history:
-#   docker build -f deploy/Dockerfile -t streamhouse --build-arg VERSION="$(git describe --tags --always)" --build-arg REVISION="$(git rev-parse HEAD)" .
+#   docker build -f deploy/Dockerfile -t streamhouse --build-arg VERSION="$(tools/version.sh)" --build-arg REVISION="$(git rev-parse HEAD)" .
 FROM golang:1.26.8-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -15,7 +15,7 @@ RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache
 RUN mkdir -p /out/data
 
 FROM scratch
-ARG VERSION=devel REVISION=unknown
+ARG VERSION=v0.6.0-dev REVISION=unknown
 LABEL org.opencontainers.image.version="$VERSION" org.opencontainers.image.revision="$REVISION"
 LABEL org.opencontainers.image.source="https://github.com/streamhouse/streamhouse" org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt

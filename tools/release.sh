@@ -18,11 +18,7 @@ cd "$(dirname "$0")/.."
 
 REVISION=${REVISION:-$(git rev-parse HEAD)}
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
-if [ -z "${VERSION:-}" ]; then
-  VERSION=$(git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null) ||
-    VERSION=v0.0.0-$(date -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S).g${REVISION:0:7}
-  [ -z "$(git status --porcelain)" ] || VERSION+=-dirty
-fi
+VERSION=$(tools/version.sh)
 [[ $VERSION =~ ^v[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$ ]] || die "VERSION $VERSION: want v1.2.3 or v1.2.3-rc.1"
 export VERSION SOURCE_DATE_EPOCH
 
