@@ -26,7 +26,7 @@ SERVER_TEST := $(TEST) -count=1
 # Runs a step and prints its duration.
 TIMED := $(CURDIR)/tools/timed.sh
 # The releases that this version stays compatible with (docs/reference/compatibility.md), and their binaries.
-RELEASES := ea003af 2072b31 25736e3d cf2cc1a4
+RELEASES := ea003af 2072b31 25736e3d cf2cc1a4 61982bbe
 RELEASED := $(RELEASES:%=$(BIN)/released/%/streamhouse)
 # Separate Go modules, which keep test dependencies out of the product's go.mod.
 SUBMODULES := integration grafana
@@ -208,7 +208,9 @@ bench-smoke: $(SERVERS) $(BIN)/nats-server $(RELEASED) ## Run each benchmark bri
 
 # These slow tests run only in make nightly. CI still checks every alert with promtool, upgrades from the oldest and the
 # newest release, rotates certificates, and covers kills, corruption and moves in TestFaults, shorter tests and the simulation.
-INTEGRATION_NIGHTLY := TestAlerts TestMigrationToTLSAndACLs TestUpgradeFromReleases/2072b31 TestClusterRecoversFromExpiredCertificates \
+MIDDLE_RELEASES     := $(filter-out $(firstword $(RELEASES)) $(lastword $(RELEASES)),$(RELEASES))
+INTEGRATION_NIGHTLY := TestAlerts TestMigrationToTLSAndACLs TestClusterRecoversFromExpiredCertificates \
+	$(MIDDLE_RELEASES:%=TestUpgradeFromReleases/%) \
 	TestKillEveryFiveSeconds TestNemesis TestRollingRestartUnderLoad TestCorruptReplicaNeverVotes/(truncated|missing)_file \
 	TestSlotMovesAndRecovery TestUnusableObjectStorePreventsStartup/unreachable_endpoint TestUnavailableOTLPEndpointCausesNoDelay \
 	TestOverloadIsRejected TestUnknownNamesCreateNoSeries TestObserveScript TestScrapersDoNotAffectProducers \

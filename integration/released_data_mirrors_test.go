@@ -84,6 +84,16 @@ func (c *dataCluster) splitMirror(t *testing.T, admin *client.Admin, name string
 	produceAll(t, c.Client(client.Config{}), &client.Record{Topic: name + "-promoted", Value: []byte("written here")})
 }
 
+// excludeFromMirror alters the mirror of a data set without changing what it copies.
+func excludeFromMirror(t *testing.T, admin *client.Admin, s *dataSet) {
+	t.Helper()
+	s.Excluded = []string{s.Name + "-excluded"}
+	_, err := admin.AlterMirror(callContext(t), s.Name, client.MirrorAlteration{
+		Spec: client.MirrorSpec{ExcludeTopics: s.Excluded}, Fields: []client.MirrorField{client.MirrorExcludeTopics},
+	})
+	require.NoError(t, err)
+}
+
 func waitCopiedOffset(t *testing.T, admin *client.Admin, name string) {
 	t.Helper()
 	harness.Eventually(t, syncTimeout, "the offset of "+name+"-copied is here", func(ctx context.Context) error {
@@ -104,6 +114,7 @@ func (c *dataCluster) requireMirrorContinues(t *testing.T, s dataSet, active cli
 	require.NoError(t, err)
 	require.Equal(t, client.MirrorSpec{
 		Source: c.source.kafka, Topics: []string{s.Name + "-.*"}, Groups: []string{s.Name + "-copied"}, Keep: true, Interval: 200 * time.Millisecond,
+		ExcludeTopics: s.Excluded,
 	}, status.Mirror.Spec)
 	var states []client.MirrorState
 	for _, topic := range status.Topics {

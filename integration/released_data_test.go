@@ -115,6 +115,7 @@ func openReleasedData(t *testing.T, r release, archive []byte, fresh bool) {
 	// Release 2072b31 did not show the topics of classic members.
 	c.requireOutput(t, want.Output, "uploaded_end_offset", "segments", "segment_bytes", "topics")
 	c.requireOutput(t, want.LocalOutput)
+	require.Equal(t, r.hasCordons(), c.Status().GetNodes()[0].GetCordoned())
 	for _, s := range want.Sets {
 		user := newKafkaClient(t, c.kafka, asKafkaUser(s.Name, s.Password, topicsByName())...)
 		c.requireKafkaState(t, user, s)

@@ -54,6 +54,8 @@ type dataSet struct {
 	Schemas   []storedSchema
 	// Receipt belongs to the job that a worker held when the node was killed. It is empty if the release has no queues.
 	Receipt string
+	// Excluded holds the patterns of the topics that the mirror excludes. It is empty if the release cannot alter mirrors.
+	Excluded []string
 }
 
 const dataRecords = 12
@@ -215,6 +217,10 @@ func (c *dataCluster) writeDataSet(t *testing.T, r release, name string) dataSet
 	if r.hasQueues() {
 		c.writeQueue(t, &s)
 		c.splitMirror(t, admin, name)
+	}
+	if r.hasCordons() {
+		require.NoError(t, admin.CordonNode(callContext(t), c.node.ID)) // The only node leads nevertheless.
+		excludeFromMirror(t, admin, &s)
 	}
 	s.LeaderEpochs = leaderEpochs(t, user, name)
 	return s

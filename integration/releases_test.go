@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,16 +17,18 @@ import (
 
 // release is an earlier version that this one stays compatible with.
 type release struct {
+	number       string
 	commit       string
 	featureLevel uint32
 }
 
 // releases lists the releases from oldest to newest. docs/reference/compatibility.md describes how to add one.
 var releases = []release{
-	{commit: "ea003af", featureLevel: 4},
-	{commit: "2072b31", featureLevel: 7},
-	{commit: "25736e3d", featureLevel: 12},
-	{commit: "cf2cc1a4", featureLevel: 15},
+	{number: "0.1.0", commit: "ea003af", featureLevel: 4},
+	{number: "0.2.0", commit: "2072b31", featureLevel: 7},
+	{number: "0.3.0", commit: "25736e3d", featureLevel: 12},
+	{number: "0.4.0", commit: "cf2cc1a4", featureLevel: 15},
+	{number: "0.5.0", commit: "61982bbe", featureLevel: 18},
 }
 
 // servesKafka reports whether the release has Kafka listeners, TLS, users and ACLs.
@@ -36,6 +39,9 @@ func (r release) hasMoves() bool { return r.featureLevel >= fsm.FeatureLevelMove
 
 // hasQueues reports whether the release has queues, and thus mirrors.
 func (r release) hasQueues() bool { return r.featureLevel >= fsm.FeatureLevelQueues }
+
+// hasCordons reports whether the release has cordons, and mirrors that can be altered.
+func (r release) hasCordons() bool { return r.featureLevel >= fsm.FeatureLevelMirrorChanges }
 
 func releasesWith(feature func(release) bool) []release {
 	return slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !feature(r) })
@@ -72,17 +78,35 @@ func (r release) start(t *testing.T, opts harness.Options) *harness.Cluster {
 	return c
 }
 
-// The Makefile, the manual and the CLI tests list the same releases as this package.
+// The Makefile, the manual and the other tests list the same releases as this package, and untagged builds follow them.
 func TestReleasesAreListedEverywhere(t *testing.T) {
-	makefile, err := os.ReadFile("../Makefile")
-	require.NoError(t, err)
-	manual, err := os.ReadFile("../docs/reference/compatibility.md")
-	require.NoError(t, err)
+	read := func(path string) string {
+		text, err := os.ReadFile(filepath.Join("..", path))
+		require.NoError(t, err)
+		return string(text)
+	}
+	requireIn := func(path, format string, args ...any) {
+		want := fmt.Sprintf(format, args...)
+		require.True(t, strings.Contains(read(path), want), "%s must contain %q", path, want)
+	}
+	match := regexp.MustCompile(`const nextRelease = "v(.+)"`).FindStringSubmatch(read("observability/build.go"))
+	require.NotNil(t, match)
+	next := match[1]
+
 	var commits []string
 	for _, r := range releases {
 		commits = append(commits, r.commit)
-		require.Contains(t, string(manual), fmt.Sprintf("| `%s` | %d |", r.commit, r.featureLevel))
+		require.NotEqual(t, next, r.number, "raise nextRelease in observability/build.go")
+		requireIn("docs/reference/compatibility.md", "| %s | `%s` | %d |", r.number, r.commit, r.featureLevel)
+		requireIn("docs/operating/upgrades.md", "\n### From %s\n", r.number)
+		requireIn("CHANGELOG.md", "\n## %s\n", r.number)
 		require.DirExists(t, filepath.Join("../cmd/streamhouse/testdata/released", r.commit))
 	}
-	require.Contains(t, string(makefile), "RELEASES := "+strings.Join(commits, " ")+"\n")
+	requireIn("Makefile", "RELEASES := %s\n", strings.Join(commits, " "))
+	requireIn("integration/benchmarks/release_test.go", "const latestRelease = %q", commits[len(commits)-1])
+
+	requireIn("CHANGELOG.md", "\n## %s (unreleased)\n", next)
+	requireIn("docs/reference/compatibility.md", "The next release is %s,", next)
+	requireIn("deploy/chart/Chart.yaml", "\nversion: %s-dev\n", next)
+	requireIn("deploy/Dockerfile", "ARG VERSION=v%s-dev ", next)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
-// baselineRelease is the commit of the release that BenchmarkRelease uses as its baseline.
-const baselineRelease = "cf2cc1a4"
+// latestRelease is the commit of the release that BenchmarkRelease uses as its baseline.
+const latestRelease = "61982bbe"
 
 var baselineBinary = flag.String("baseline", "", "path of a binary that BenchmarkRelease uses instead of the latest release")
 
@@ -31,7 +31,7 @@ func BenchmarkRelease(b *testing.B) {
 	}
 	baseline := *baselineBinary
 	if baseline == "" {
-		baseline = harness.ToolPath(b, filepath.Join("released", baselineRelease, "streamhouse"))
+		baseline = harness.ToolPath(b, filepath.Join("released", latestRelease, "streamhouse"))
 	}
 	// pair starts both clusters and returns one comparison for each protocol.
 	pair := func(b *testing.B, extraFlags map[string]string) (ours, theirs side, byKafka, byGRPC comparison) {

@@ -192,8 +192,7 @@ func requireDelayed(b *testing.B, s *system, network *harness.Network) {
 // compareLightLoadWithRelease compares idle nodes and single writes with the last release whose idle loops did not
 // share their wake-ups.
 func compareLightLoadWithRelease(b *testing.B) {
-	const release = "25736e3d"
-	const baseline = "release " + release + ": "
+	const release, baseline = "25736e3d", "release 0.3.0: "
 	ours := startStreamHouse(b, setup{})
 	theirs := startStreamHouse(b, setup{binary: harness.ToolPath(b, filepath.Join("released", release, "streamhouse"))})
 	quiesce(b)

@@ -326,7 +326,7 @@ func compareIsolationLevels(b *testing.B) {
 	})
 }
 
-// releaseWithoutTransactions is the commit of the second release, the last one that has no transactions.
+// releaseWithoutTransactions is the commit of release 0.2.0, the last one that has no transactions.
 const releaseWithoutTransactions = "2072b31"
 
 // compareWithoutTransactions checks that records outside transactions are as fast as in releaseWithoutTransactions.
@@ -338,7 +338,7 @@ func compareWithoutTransactions(b *testing.B) {
 	}
 	start := func(b *testing.B, extraFlags map[string]string) (d comparison, addrs [2][]string) {
 		b.Helper()
-		d.baselineName = "no transactions, vs. the second release"
+		d.baselineName = "no transactions, vs. release 0.2.0"
 		for i, binary := range []string{"", harness.ToolPath(b, filepath.Join("released", releaseWithoutTransactions, "streamhouse"))} {
 			var c *harness.Cluster
 			c, addrs[i] = startWithBinary(b, binary, extraFlags)
