@@ -70,7 +70,7 @@ export PATH := $(BIN):$(PATH)
 # By default, the race detector delays the exit of every process by a second, and the tests run hundreds of CLI commands.
 export GORACE ?= atexit_sleep_ms=0
 
-.PHONY: help build dev observe simulate test servers-timed test-unit-timed test-unit main-job test-race lint lint-go lint-others vulncheck generate verify fuzz bench bench-smoke bench-compare bench-merge bench-mirror bench-queue bench-release bench-scaling bench-sick-node integration kafka combined sick-node openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
+.PHONY: help build dev observe simulate test servers-timed test-unit-timed test-unit main-job test-race lint lint-lines lint-go lint-others vulncheck generate verify fuzz bench bench-smoke bench-compare bench-merge bench-mirror bench-queue bench-release bench-scaling bench-sick-node integration kafka combined sick-node openapi applications bench-kafka faults stores stores-suite chart dashboards mutants clean
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
@@ -121,7 +121,11 @@ simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n
 	-family '$(FAMILY)' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET) -replays $(REPLAYS)
 
 lint: ## Run all linters, and check the protobufs for breaking changes since each release
-	@$(MAKE) -j2 --keep-going lint-go lint-others
+	@$(MAKE) -j2 --keep-going lint-lines lint-go lint-others
+
+# The lines that release 0.5.0 already had are exempt, so that no file needs to be reformatted.
+lint-lines: ## Check only the length of new lines of Go, which takes seconds
+	$(GO) run ./tools/linelength 61982bbe
 
 lint-go: $(BIN)/golangci-lint
 	@status=0; for m in . $(SUBMODULES); do echo "golangci-lint run ./... (in $$m)"; \
