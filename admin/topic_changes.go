@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -213,7 +214,7 @@ func (r *topicRequest) checkConfig(field string, input map[string]string) (map[s
 	level := r.a.meta.View().FeatureLevel()
 	for key, value := range config {
 		if need := fsm.ConfigValueLevel(key, value); level < need {
-			return nil, reason.New(reason.FeatureLevelTooLow, "the cluster is at feature level %d, but %s=%.64q requires level %d; upgrade all nodes", level, key, value, need)
+			return nil, fsm.LevelTooLow(fmt.Sprintf("%s=%.64q", key, value), need, level)
 		}
 	}
 	return config, nil
@@ -297,8 +298,7 @@ func (r *topicRequest) alter(ctx context.Context, i int, c TopicChange, orderErr
 // would succeed without the effect that its name promises.
 func (r *topicRequest) checkEnableCompaction(t *fsm.Topic, set map[string]string, unset []string) error {
 	if level := r.a.meta.View().FeatureLevel(); level < fsm.FeatureLevelMerges {
-		return reason.New(reason.FeatureLevelTooLow, "compaction requires feature level %d, but the cluster is at level %d; upgrade all nodes and finish the upgrade",
-			fsm.FeatureLevelMerges, level)
+		return fsm.LevelTooLow("compaction", fsm.FeatureLevelMerges, level)
 	}
 	changed := fsm.Topic{Config: t.Config}
 	if _, ok := set[fsm.ConfigCleanupPolicy]; ok || slices.Contains(unset, fsm.ConfigCleanupPolicy) {

@@ -46,8 +46,7 @@ func (m Admin) change(ctx context.Context, plan func(*access.State, *metav1.Chan
 		return err
 	}
 	if level := m.a.cfg.Metadata.View().FeatureLevel(); level < fsm.FeatureLevelAccess {
-		return reason.New(reason.FeatureLevelTooLow, "users and ACLs require feature level %d, but the cluster is at level %d; upgrade all nodes and finish the upgrade",
-			fsm.FeatureLevelAccess, level)
+		return fsm.LevelTooLow("a change of users, ACLs or quotas", fsm.FeatureLevelAccess, level)
 	}
 	c := &metav1.ChangeAccess{}
 	if err := plan(s, c); err != nil {
@@ -186,8 +185,7 @@ func (m Admin) changeACLs(ctx context.Context, remove, add []access.ACL, checkAd
 		// An older node rejects this resource type in Apply, so its state would diverge.
 		level := m.a.cfg.Metadata.View().FeatureLevel()
 		if level < fsm.FeatureLevelSchemas && slices.ContainsFunc(add, func(a access.ACL) bool { return a.Type == access.Subjects }) {
-			return reason.New(reason.FeatureLevelTooLow, "ACLs on subjects require feature level %d, but the cluster is at level %d; upgrade all nodes and finish the upgrade",
-				fsm.FeatureLevelSchemas, level)
+			return fsm.LevelTooLow("an ACL on subjects", fsm.FeatureLevelSchemas, level)
 		}
 		c.AddAcls = access.ACLsToProto(all[len(remove):])
 		existing := slices.DeleteFunc(all[:len(remove)], func(a access.ACL) bool { return !s.HasACL(a) })

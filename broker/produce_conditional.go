@@ -38,9 +38,7 @@ func (b *Broker) planConditional(ctx context.Context, planned *plannedWrite, w *
 	}
 	// The leader checks the level too, but a leader of an earlier release would ignore the condition.
 	if level := b.meta.View().FeatureLevel(); level < fsm.FeatureLevelTransactions {
-		return reason.New(reason.FeatureLevelTooLow,
-			"conditional appends require feature level %d, but the cluster is at level %d; upgrade all nodes and finish the upgrade",
-			fsm.FeatureLevelTransactions, level)
+		return fsm.LevelTooLow("a conditional append", fsm.FeatureLevelTransactions, level)
 	}
 	write := *w
 	if c.IdempotencyKey != "" {

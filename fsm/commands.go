@@ -7,14 +7,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // commandRules says when a kind of command may be proposed and applied.
 type commandRules struct {
 	// level is the feature level that introduced the command. Below it, the command is neither proposed nor applied.
 	level uint32
-	// tooLow words the rejection for a cluster below level. If it is nil, the rejection names the command.
+	// subject is the noun that LevelTooLow gets for a cluster below level. The default is the name of the command.
+	subject string
+	// tooLow replaces LevelTooLow for the commands that earlier releases reject with another reason.
 	tooLow func(current uint32) *Rejection
 	// appliesBelowLevel marks a command that earlier releases apply without checking the level. Apply must do the same,
 	// so that all replicas agree. A new command does not set it.
@@ -90,7 +91,6 @@ func (k *commandKind) checkLevel(current uint32) *Rejection {
 	case k.tooLow != nil:
 		return k.tooLow(current)
 	default:
-		return reject(reason.FeatureLevelTooLow, "%s requires feature level %d, but the cluster is at level %d; finish the upgrade first",
-			k.field.Message().Name(), k.level, current)
+		return LevelTooLow(cmp.Or(k.subject, string(k.field.Message().Name())), k.level, current)
 	}
 }

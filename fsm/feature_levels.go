@@ -5,6 +5,7 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
+	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 func init() {
@@ -84,6 +85,13 @@ const FeatureLevelQueueAccounting = 17
 // FeatureLevelFloors is the first level at which the metadata replaces the names of deleted objects with the commit floor,
 // and those of deleted topics with the epoch floor.
 const FeatureLevelFloors = 18
+
+// LevelTooLow returns the rejection of a request that needs a higher feature level than the cluster has. The subject is
+// a singular noun, such as "a queue".
+func LevelTooLow(subject string, required, current uint32) *Rejection {
+	return reject(reason.FeatureLevelTooLow, "%s requires feature level %d, but the cluster is at level %d; "+
+		"upgrade or remove the older nodes, and finish the upgrade", subject, required, current)
+}
 
 // checkFeatureLevel rejects metadata of an unsupported level. This binary would silently drop the fields that it does
 // not know.

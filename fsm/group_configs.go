@@ -9,11 +9,10 @@ import (
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/internal/persistent"
-	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 func init() {
-	declare((*mutation).alterGroupConfig, commandRules{level: FeatureLevelKafkaRules, tooLow: groupConfigsTooLow})
+	declare((*mutation).alterGroupConfig, commandRules{level: FeatureLevelKafkaRules, subject: groupConfigsSubject})
 }
 
 // Limits on consumer group configs. A config does not expire with its group, so these limits cap the memory that a
@@ -60,7 +59,7 @@ func (v *View) SameGroupConfigs(other *View) bool { return v.groupConfigs == oth
 // reject the change.
 func (v *View) PreviewGroupConfig(group string, change GroupConfigChange) (map[string]string, error) {
 	if v.featureLevel < FeatureLevelKafkaRules {
-		return nil, groupConfigsTooLow(v.featureLevel)
+		return nil, LevelTooLow(groupConfigsSubject, FeatureLevelKafkaRules, v.featureLevel)
 	}
 	config, r := v.changedGroupConfig(group, change)
 	if r != nil {
@@ -69,10 +68,7 @@ func (v *View) PreviewGroupConfig(group string, change GroupConfigChange) (map[s
 	return config, nil
 }
 
-func groupConfigsTooLow(current uint32) *Rejection {
-	return reject(reason.FeatureLevelTooLow, "group configs require feature level %d, but the cluster is at level %d; finish the upgrade first",
-		FeatureLevelKafkaRules, current)
-}
+const groupConfigsSubject = "a group config"
 
 func (v *View) changedGroupConfig(group string, change GroupConfigChange) (map[string]string, *Rejection) {
 	config := make(map[string]string)

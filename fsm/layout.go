@@ -7,12 +7,11 @@ import (
 	"slices"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 func init() {
-	declare((*mutation).addShard, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
-	declare((*mutation).setShardState, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
+	declare((*mutation).addShard, commandRules{level: FeatureLevelMoves, subject: movesSubject})
+	declare((*mutation).setShardState, commandRules{level: FeatureLevelMoves, subject: movesSubject})
 }
 
 // ShardState is the lifecycle state of a shard number.
@@ -143,15 +142,12 @@ func (v *View) CheckMoves() error { return v.requireMoves().orNil() }
 
 func (v *View) requireMoves() *Rejection {
 	if v.featureLevel < FeatureLevelMoves {
-		return movesTooLow(v.featureLevel)
+		return LevelTooLow(movesSubject, FeatureLevelMoves, v.featureLevel)
 	}
 	return nil
 }
 
-func movesTooLow(current uint32) *Rejection {
-	return reject(reason.FeatureLevelTooLow, "moves and changes to the shards require feature level %d, but the cluster is at level %d; upgrade or remove the older nodes",
-		FeatureLevelMoves, current)
-}
+const movesSubject = "a move or a change of the shards"
 
 // addShard adds the next shard number. The controller then creates its Raft group.
 func (m *mutation) addShard(c *metav1.AddShard) *Rejection {

@@ -4,7 +4,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
-	"github.com/streamhouse/streamhouse/internal/reason"
 )
 
 // checkMirrorChangeLevel rejects the parts of a change that an older node would ignore or fail to apply. c may be nil.
@@ -20,8 +19,7 @@ func (v *View) checkMirrorChangeLevel(c *metav1.ChangeMirror) *Rejection {
 	default:
 		return nil
 	}
-	return reject(reason.FeatureLevelTooLow, "%s requires feature level %d, but the cluster is at level %d; finish the upgrade first",
-		what, FeatureLevelMirrorChanges, v.featureLevel)
+	return LevelTooLow(what, FeatureLevelMirrorChanges, v.featureLevel)
 }
 
 // alterMirror replaces the spec of a mirror. The source's cluster ID stays, so a new address cannot mix two clusters.

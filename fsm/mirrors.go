@@ -14,7 +14,7 @@ import (
 )
 
 func init() {
-	declare((*mutation).changeMirror, commandRules{level: FeatureLevelMirrors, tooLow: mirrorsTooLow})
+	declare((*mutation).changeMirror, commandRules{level: FeatureLevelMirrors, subject: "a mirror"})
 }
 
 const (
@@ -93,11 +93,6 @@ func (v *View) CheckMirrorChange(c *metav1.ChangeMirror) error {
 	scratch := *v
 	scratch.journal = journal{} // Only the newest view may append to the shared journal.
 	return (&mutation{View: &scratch, result: &metav1.Result{}}).apply(NewCommand(c)).orNil()
-}
-
-func mirrorsTooLow(current uint32) *Rejection {
-	return reject(reason.FeatureLevelTooLow, "mirrors require feature level %d, but the cluster is at level %d; finish the upgrade first",
-		FeatureLevelMirrors, current)
 }
 
 func wrongMirrorState(format string, args ...any) *Rejection {

@@ -9,9 +9,9 @@ import (
 )
 
 func init() {
-	declare((*mutation).startMove, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
-	declare((*mutation).finishMove, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow, appliesBelowLevel: true})
-	declare((*mutation).cancelMove, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow, appliesBelowLevel: true})
+	declare((*mutation).startMove, commandRules{level: FeatureLevelMoves, subject: movesSubject})
+	declare((*mutation).finishMove, commandRules{level: FeatureLevelMoves, subject: movesSubject, appliesBelowLevel: true})
+	declare((*mutation).cancelMove, commandRules{level: FeatureLevelMoves, subject: movesSubject, appliesBelowLevel: true})
 }
 
 // The metadata is the only place in which a move is decided. StartMove opens it, and whichever of FinishMove and

@@ -8,8 +8,8 @@ import (
 )
 
 func init() {
-	declare((*mutation).setScaling, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
-	declare((*mutation).pinPartitions, commandRules{level: FeatureLevelMoves, tooLow: movesTooLow})
+	declare((*mutation).setScaling, commandRules{level: FeatureLevelMoves, subject: movesSubject})
+	declare((*mutation).pinPartitions, commandRules{level: FeatureLevelMoves, subject: movesSubject})
 }
 
 // BalanceMode says what the balancer does.

@@ -12,8 +12,8 @@ import (
 )
 
 func init() {
-	declare((*mutation).changeSchemas, commandRules{level: FeatureLevelSchemas, tooLow: schemasTooLow})
-	declare((*mutation).schemasSaved, commandRules{level: FeatureLevelSchemas, tooLow: schemasTooLow})
+	declare((*mutation).changeSchemas, commandRules{level: FeatureLevelSchemas, subject: schemasSubject})
+	declare((*mutation).schemasSaved, commandRules{level: FeatureLevelSchemas, subject: schemasSubject})
 }
 
 // Schemas returns the schema registry. It returns the same pointer for as long as the registry does not change.
@@ -68,9 +68,7 @@ func (m *mutation) schemasSaved(c *metav1.SchemasSaved) *Rejection {
 	return nil
 }
 
-func schemasTooLow(uint32) *Rejection {
-	return reject(reason.FeatureLevelTooLow, "the schema registry requires feature level %d", FeatureLevelSchemas)
-}
+const schemasSubject = "the schema registry"
 
 // schemaBackupMagic starts a schema backup, which has the framing of a snapshot. The format is described in
 // docs/internals/format/schema-backup.md.

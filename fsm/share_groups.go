@@ -12,7 +12,7 @@ import (
 )
 
 func init() {
-	declare((*mutation).changeShareGroup, commandRules{level: FeatureLevelQueues, tooLow: queuesTooLow})
+	declare((*mutation).changeShareGroup, commandRules{level: FeatureLevelQueues, subject: queuesSubject})
 }
 
 // Share groups never expire, so these limits cap the memory that clients can consume on every node.
@@ -137,15 +137,12 @@ func (v *View) SameShareGroups(other *View) bool {
 // CheckQueues returns a *Rejection if the cluster is below the feature level of share groups.
 func (v *View) CheckQueues() error {
 	if v.featureLevel < FeatureLevelQueues {
-		return queuesTooLow(v.featureLevel)
+		return LevelTooLow(queuesSubject, FeatureLevelQueues, v.featureLevel)
 	}
 	return nil
 }
 
-func queuesTooLow(current uint32) *Rejection {
-	return reject(reason.FeatureLevelTooLow, "queues require feature level %d, but the cluster is at level %d; finish the upgrade first",
-		FeatureLevelQueues, current)
-}
+const queuesSubject = "a queue"
 
 // QueueNotFound returns the rejection for a share group that does not exist.
 func QueueNotFound(name string) *Rejection {

@@ -37,7 +37,7 @@ func newQueueCluster(t *testing.T) *lostCluster {
 	p := newLostCluster(t)
 	p.create("jobs", 2)
 	create := p.changeQueue(`must_not_exist: true subscribe {partition_id: 1 offset: 5} subscribe {partition_id: 2 offset: 6}`)
-	p.requireRejected(create, reason.FeatureLevelTooLow, "queues require")
+	p.requireRejected(create, reason.FeatureLevelTooLow, "a queue requires")
 	p.mustApply(setLevel(FeatureLevelQueues))
 	p.mustApply(create)
 	p.mustApply(create) // a retry

@@ -10,7 +10,7 @@ import (
 
 func init() {
 	declare((*mutation).saveShareOffsets, commandRules{level: FeatureLevelQueues})
-	declare((*mutation).copyShareOffsets, commandRules{level: FeatureLevelQueues, tooLow: queuesTooLow})
+	declare((*mutation).copyShareOffsets, commandRules{level: FeatureLevelQueues, subject: queuesSubject})
 }
 
 // saveShareOffsets may lower an offset, because a redrive lowers the start offset of a share partition.

@@ -96,8 +96,7 @@ func (s *Shard) checkTransactionRequest(ctx context.Context, r *TransactionReque
 // CheckTransactionLevel returns an error if the cluster may contain nodes that do not support transactions.
 func CheckTransactionLevel(view *fsm.View) error {
 	if level := view.FeatureLevel(); level < fsm.FeatureLevelTransactions {
-		return reason.New(reason.FeatureLevelTooLow, "transactions require feature level %d, but the cluster is at level %d; upgrade or remove the older nodes",
-			fsm.FeatureLevelTransactions, level)
+		return fsm.LevelTooLow("a transaction", fsm.FeatureLevelTransactions, level)
 	}
 	return nil
 }

@@ -30,8 +30,7 @@ func partitionFor(t *fsm.Topic, j *job) int32 {
 // checkCopies returns an error if a redrive cannot write to a topic, whoever the caller is.
 func checkCopies(view *fsm.View, t *fsm.Topic) error {
 	if level := view.FeatureLevel(); level < fsm.FeatureLevelQueueAccounting { // An older leader would give the copy to every queue.
-		return reason.New(reason.FeatureLevelTooLow, "writing it to the topic again requires feature level %d, but the cluster is at level %d; "+
-			"finish the upgrade first", fsm.FeatureLevelQueueAccounting, level)
+		return fsm.LevelTooLow("writing it to the topic again", fsm.FeatureLevelQueueAccounting, level)
 	}
 	if t.EffectiveConfig().Compacted {
 		return reason.Invalid("name", "the topic is compacted, so a copy could replace a newer record of its key; "+

@@ -39,8 +39,7 @@ type planner func(*schemas.State) (*metav1.ChangeSchemas, error)
 // must have caught up with the leader. The result is nil if there was nothing to do.
 func (r *Registry) change(ctx context.Context, subject Subject, plan planner) (result *metav1.Result, err error) {
 	if level := r.meta.View().FeatureLevel(); level < fsm.FeatureLevelSchemas {
-		return nil, reason.New(reason.FeatureLevelTooLow, "the schema registry requires feature level %d, but the cluster is at level %d; finish the upgrade first",
-			fsm.FeatureLevelSchemas, level)
+		return nil, fsm.LevelTooLow("the schema registry", fsm.FeatureLevelSchemas, level)
 	}
 	err = r.turns.of(subject).do(ctx, func() error {
 		for {

@@ -12,7 +12,6 @@ import (
 	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/fsm/access"
 	"github.com/streamhouse/streamhouse/fsm/schemas"
-	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/schema"
 )
 
@@ -92,8 +91,7 @@ func (c SubjectConfig) checkFeatureLevel(view *fsm.View) error {
 		c.ValidateRules == nil && c.AliasForDeks == nil && mergeRuleSets(c.DefaultRuleSet, c.OverrideRuleSet).EnableAt == "" {
 		return nil
 	}
-	return reason.New(reason.FeatureLevelTooLow,
-		"the fields compatibilityPolicy, validateNewSchemas, validateRules, aliasForDeks and enableAt require feature level %d, but the cluster is at level %d; finish the upgrade first",
+	return fsm.LevelTooLow("a config with compatibilityPolicy, validateNewSchemas, validateRules, aliasForDeks or enableAt",
 		fsm.FeatureLevelSafeguards, view.FeatureLevel())
 }
 
