@@ -3,6 +3,8 @@ package fsm
 import (
 	"regexp"
 	"slices"
+
+	"github.com/streamhouse/streamhouse/internal/pattern"
 )
 
 // maxPatterns limits the patterns of one filter.
@@ -17,17 +19,38 @@ func NewNameFilter(field string, patterns []string) (NameFilter, error) {
 	return f, r.orNil()
 }
 
-func newNameFilter(field string, patterns []string) (f NameFilter, r *Rejection) {
-	if len(patterns) > maxPatterns {
-		return f, invalid(field, "got %d patterns; the limit is %d", len(patterns), maxPatterns)
+// CheckPatterns applies the limits on the patterns of a request without compiling them. Its error is a *Rejection that
+// names the field. NewNameFilter does not limit their cost, because the metadata may hold patterns of earlier releases.
+func CheckPatterns(field string, patterns []string) error {
+	if r := checkPatternLengths(field, patterns); r != nil {
+		return r
 	}
-	for _, pattern := range patterns {
-		if r := validateString(field, pattern, true); r != nil {
-			return f, r
+	if err := pattern.CheckCost(patterns...); err != nil {
+		return invalid(field, "%v", err)
+	}
+	return nil
+}
+
+func checkPatternLengths(field string, patterns []string) *Rejection {
+	if len(patterns) > maxPatterns {
+		return invalid(field, "got %d patterns; the limit is %d", len(patterns), maxPatterns)
+	}
+	for _, p := range patterns {
+		if r := validateString(field, p, true); r != nil {
+			return r
 		}
-		re, err := regexp.Compile(pattern)
+	}
+	return nil
+}
+
+func newNameFilter(field string, patterns []string) (f NameFilter, r *Rejection) {
+	if r := checkPatternLengths(field, patterns); r != nil {
+		return f, r
+	}
+	for _, p := range patterns {
+		re, err := regexp.Compile(p)
 		if err != nil {
-			return f, invalid(field, "%s is not a regular expression such as 'orders.*' or '.*': %q", quoteShort(pattern), err)
+			return f, invalid(field, "%s is not a regular expression such as 'orders.*' or '.*': %q", quoteShort(p), err)
 		}
 		re.Longest()
 		f.patterns = append(f.patterns, re)

@@ -36,6 +36,9 @@ func selectTopics(view *fsm.View, name string, patterns []string) (selection, er
 	if err != nil {
 		return selection{}, err
 	}
+	if err := fsm.CheckPatterns("topics", patterns); err != nil {
+		return selection{}, err
+	}
 	all := selectAll(view, m)
 	filter, err := fsm.NewNameFilter("topics", patterns)
 	if err != nil || len(patterns) == 0 {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strings"
 	"time"
@@ -40,7 +41,8 @@ func parseSpec(in *streamhousev1.MirrorSpec) (*metav1.MirrorSpec, error) {
 		ExcludeTopics: in.GetExcludeTopics(), ExcludeGroups: in.GetExcludeGroups(), MapCommonNames: in.GetMapCommonNames(),
 	}
 	spec.Principals, err = parsePrincipals(in.GetPrincipals())
-	return spec, cmp.Or(source.ValidateSpec(spec), err, checkLookarounds("topics", spec.GetTopics()), checkLookarounds("groups", spec.GetGroups()))
+	return spec, cmp.Or(source.ValidateSpec(spec), err, checkPatterns("topics", spec.GetTopics()), checkPatterns("groups", spec.GetGroups()),
+		fsm.CheckPatterns("exclude_topics", spec.GetExcludeTopics()), fsm.CheckPatterns("exclude_groups", spec.GetExcludeGroups()))
 }
 
 // parsePrincipals accepts the type "User:" on both sides of a mapping, and on neither.
@@ -67,10 +69,14 @@ func parsePrincipals(in map[string]string) (map[string]string, error) {
 
 var lookaround = regexp.MustCompile(`\(\?<?[!=]`)
 
-// checkLookarounds explains the rejection of a pattern that excludes names in the way of Java, which RE2 lacks.
-func checkLookarounds(field string, patterns []string) error {
+// checkPatterns compiles nothing, because the audit log also describes the spec of a request that is denied. It explains
+// the rejection of a pattern that excludes names in the way of Java, which RE2 lacks.
+func checkPatterns(field string, patterns []string) error {
+	if err := fsm.CheckPatterns(field, patterns); err != nil {
+		return err
+	}
 	for _, pattern := range patterns {
-		if _, err := regexp.Compile(pattern); err != nil && lookaround.MatchString(pattern) {
+		if _, err := syntax.Parse(pattern, syntax.Perl); err != nil && lookaround.MatchString(pattern) {
 			return reason.Invalid(field, "%.128q has a lookahead or a lookbehind, which is not supported; leave names out with --exclude-%s", pattern, field)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"regexp"
+	"regexp/syntax"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -54,7 +55,7 @@ func parsePatterns(list string) ([]string, error) {
 		if pattern == "" { // An unset shell variable must not select all topics.
 			return nil, errors.New("a pattern must not be empty; '.*' selects everything")
 		}
-		if _, err := regexp.Compile(pattern); err != nil {
+		if _, err := syntax.Parse(pattern, syntax.Perl); err != nil {
 			if lookaround.MatchString(pattern) {
 				return nil, errors.New("lookaheads and lookbehinds are not supported; a mirror leaves names out with --exclude-topics and --exclude-groups")
 			}
@@ -76,7 +77,7 @@ func cutPattern(list string) (pattern, rest string, found bool) {
 			continue
 		}
 		pattern = expandWildcards(list[:i])
-		if _, err := regexp.Compile(pattern); err == nil {
+		if _, err := syntax.Parse(pattern, syntax.Perl); err == nil {
 			return pattern, list[i+1:], true
 		}
 	}

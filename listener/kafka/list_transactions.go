@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/streamhouse/streamhouse/internal/pattern"
 	"github.com/streamhouse/streamhouse/shard/txn"
 )
 
@@ -75,13 +76,13 @@ func (f *transactionFilter) matches(s *txn.State) bool {
 		(f.minDurationMs < 0 || f.nowMs-sinceMs > f.minDurationMs) && (f.pattern == nil || f.pattern.MatchString(s.ID))
 }
 
-// compileIDPattern returns an expression that matches whole ids, or nil if the pattern is invalid.
-func compileIDPattern(pattern string) *regexp.Regexp {
+// compileIDPattern returns an expression that matches whole ids, or nil if the pattern is invalid or too large.
+func compileIDPattern(text string) *regexp.Regexp {
 	const maxBytes = 32 << 10
-	if len(pattern) > maxBytes {
+	if len(text) > maxBytes || pattern.CheckCost(text) != nil {
 		return nil
 	}
-	parsed, err := syntax.Parse(pattern, syntax.Perl) // separately, because a pattern such as "a)(b" is valid inside a group
+	parsed, err := syntax.Parse(text, syntax.Perl) // separately, because a pattern such as "a)(b" is valid inside a group
 	if err != nil {
 		return nil
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"unicode/utf8"
+
+	patterns "github.com/streamhouse/streamhouse/internal/pattern"
 )
 
 // maxPatternCost limits the patterns of a schema together. The unit is about one instruction of a compiled pattern.
@@ -65,7 +67,7 @@ func compilePattern(source string, budget *int) *pattern {
 		}
 		return p
 	}
-	if *budget -= instructions(tree); *budget < 0 {
+	if *budget -= patterns.Instructions(tree); *budget < 0 {
 		return p
 	}
 	if p.program, err = syntax.Compile(tree.Simplify()); err != nil {
@@ -88,21 +90,6 @@ func isMalformed(code syntax.ErrorCode, source string) bool {
 	}
 	return code == syntax.ErrMissingBracket || code == syntax.ErrMissingParen || code == syntax.ErrUnexpectedParen ||
 		code == syntax.ErrTrailingBackslash
-}
-
-// instructions estimates the size of a compiled pattern.
-func instructions(tree *syntax.Regexp) int {
-	size := 1
-	if tree.Op == syntax.OpLiteral {
-		size = len(tree.Rune)
-	}
-	for _, sub := range tree.Sub {
-		size += instructions(sub)
-	}
-	if tree.Op == syntax.OpRepeat {
-		size *= max(tree.Min, tree.Max, 1)
-	}
-	return min(size, maxPatternCost+1)
 }
 
 func (p *pattern) unusable() error {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/pattern"
 	"github.com/streamhouse/streamhouse/internal/reason"
 	"github.com/streamhouse/streamhouse/shard/group/classic"
 )
@@ -186,13 +187,16 @@ func (c *Coordinator) resolve(s Spec, cached *consumerCache, access TopicAccess)
 }
 
 // matchTopics returns the topics whose entire name matches a pattern in RE2 syntax.
-func matchTopics(view *fsm.View, pattern string) (matches []string, err error) {
-	if len(pattern) > maxPatternBytes {
-		return nil, fmt.Errorf("%w: it has %d bytes; the limit is %d", ErrInvalidPattern, len(pattern), maxPatternBytes)
+func matchTopics(view *fsm.View, text string) (matches []string, err error) {
+	if len(text) > maxPatternBytes {
+		return nil, fmt.Errorf("%w: it has %d bytes; the limit is %d", ErrInvalidPattern, len(text), maxPatternBytes)
+	}
+	if err := pattern.CheckCost(text); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalidPattern, err)
 	}
 	// Wrapping the pattern in anchors would change which patterns are valid: "a)|(b" would compile, and `\Qa` would
 	// not.
-	re, err := regexp.Compile(pattern)
+	re, err := regexp.Compile(text)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %.500s", ErrInvalidPattern, strings.ToValidUTF8(err.Error(), "\uFFFD"))
 	}

@@ -84,6 +84,8 @@ func TestKafkaMemberLimits(t *testing.T) {
 
 	_, err := f.tryHeartbeat(ConsumerHeartbeat{MemberID: "m", Names: []string{strings.Repeat("x", maxKafkaMemberBytes)}})
 	require.ErrorContains(t, err, "the limit is 4194304")
+	_, err = f.tryHeartbeat(ConsumerHeartbeat{MemberID: "m", Pattern: new(strings.Repeat("x{1000}", 1000))})
+	require.ErrorIs(t, err, ErrInvalidPattern)
 	_, err = f.tryHeartbeat(ConsumerHeartbeat{MemberID: "m", Pattern: new(strings.Repeat("x", maxPatternBytes+1))})
 	require.ErrorIs(t, err, ErrInvalidPattern)
 }

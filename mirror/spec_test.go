@@ -1,0 +1,32 @@
+package mirror
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+)
+
+func TestLimitsOnPatternsComeBeforeTheirCompilation(t *testing.T) {
+	for want, patterns := range map[string][]string{
+		"the limit is 1024": {strings.Repeat("a{1000}", 1000)},
+		"got 1001 patterns": slices.Repeat([]string{"a{1000}"}, 1001),
+		"expand too much":   slices.Repeat([]string{"a{1000}"}, 200),
+	} {
+		for _, spec := range []*streamhousev1.MirrorSpec{
+			{Topics: patterns}, {Groups: patterns}, {ExcludeTopics: patterns}, {ExcludeGroups: patterns},
+		} {
+			spec.Source = []string{"kafka:9092"}
+			require.ErrorContains(t, errorOf(parseSpec(spec)), want)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t)
+			f.start("a")
+			require.ErrorContains(t, errorOf(f.Get(t.Context(), &streamhousev1.GetMirrorRequest{Name: "old", Topics: patterns})), want)
+		})
+	}
+}
