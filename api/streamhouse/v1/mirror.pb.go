@@ -639,8 +639,10 @@ type MirrorNotice struct {
 	Name    string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// Something that the mirror selects is missing here, does not work here, or could not be compared. Such a notice fails a
-	// check, and blocks a planned promotion without accept_incomplete.
-	Incomplete    bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// check. Unless it is lossless, it also blocks a planned promotion without accept_incomplete.
+	Incomplete bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// A promotion despite this incomplete notice loses no record, offset, schema or restriction of access.
+	Lossless      bool `protobuf:"varint,5,opt,name=lossless,proto3" json:"lossless,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -699,6 +701,13 @@ func (x *MirrorNotice) GetMessage() string {
 func (x *MirrorNotice) GetIncomplete() bool {
 	if x != nil {
 		return x.Incomplete
+	}
+	return false
+}
+
+func (x *MirrorNotice) GetLossless() bool {
+	if x != nil {
+		return x.Lossless
 	}
 	return false
 }
@@ -1766,7 +1775,7 @@ type PromoteMirrorRequest struct {
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// How long the promotion waits for writes at the source to stop. 0 selects the default of one minute.
 	TimeoutMs int64 `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// Lets the last planned promotion continue despite notices that are marked as incomplete.
+	// Lets the last planned promotion continue despite incomplete notices that are not lossless.
 	AcceptIncomplete bool `protobuf:"varint,6,opt,name=accept_incomplete,json=acceptIncomplete,proto3" json:"accept_incomplete,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -2078,14 +2087,15 @@ const file_streamhouse_v1_mirror_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12%\n" +
-	"\x0esource_members\x18\x04 \x01(\x05R\rsourceMembers\"p\n" +
+	"\x0esource_members\x18\x04 \x01(\x05R\rsourceMembers\"\x8c\x01\n" +
 	"\fMirrorNotice\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x04 \x01(\bR\n" +
-	"incomplete\"r\n" +
+	"incomplete\x12\x1a\n" +
+	"\blossless\x18\x05 \x01(\bR\blossless\"r\n" +
 	"\x13CreateMirrorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.streamhouse.v1.MirrorSpecR\x04spec\x12\x17\n" +

@@ -617,7 +617,7 @@ type QueueCounts struct {
 	Delayed int64 `protobuf:"varint,3,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// Records that wait for another record with the same key, for an open transaction, or for capacity in a full partition.
 	Blocked int64 `protobuf:"varint,4,opt,name=blocked,proto3" json:"blocked,omitempty"`
-	// Records whose dead letters are not stored yet.
+	// Records whose dead letters are not stored yet. QueueSummary.dead_letters counts the stored ones.
 	Dead          int64 `protobuf:"varint,5,opt,name=dead,proto3" json:"dead,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -788,6 +788,9 @@ type QueueSummary struct {
 	UnusableDueTimes int64 `protobuf:"varint,8,opt,name=unusable_due_times,json=unusableDueTimes,proto3" json:"unusable_due_times,omitempty"`
 	// Topics that were deleted while the queue consumed them, together with their unsettled records.
 	DeletedTopics []string `protobuf:"bytes,9,rep,name=deleted_topics,json=deletedTopics,proto3" json:"deleted_topics,omitempty"`
+	// The jobs that have dead letters which no redrive has covered. It is absent if the number is unknown, if the queue has no
+	// dead-letter topic, or if the caller may not describe that topic.
+	DeadLetters   *int64 `protobuf:"varint,10,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -883,6 +886,13 @@ func (x *QueueSummary) GetDeletedTopics() []string {
 		return x.DeletedTopics
 	}
 	return nil
+}
+
+func (x *QueueSummary) GetDeadLetters() int64 {
+	if x != nil && x.DeadLetters != nil {
+		return *x.DeadLetters
+	}
+	return 0
 }
 
 // QueuePartition is the state of a queue in one partition.
@@ -2321,11 +2331,16 @@ type RedriveQueueRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	PageToken string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Covers the letters whose jobs cannot be delivered now, and counts them as skipped. Otherwise they keep waiting, and the
-	// redrive fails with the cause. The letters stay in their topic either way.
+	// Covers the letters whose jobs cannot be delivered now, and counts them as skipped. Otherwise they keep waiting for a
+	// later redrive. The letters stay in their topic either way.
 	SkipUndeliverable bool `protobuf:"varint,3,opt,name=skip_undeliverable,json=skipUndeliverable,proto3" json:"skip_undeliverable,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Fails with the cause if a letter must keep waiting. The letters of a deleted topic then wait too if they have copies.
+	Strict bool `protobuf:"varint,4,opt,name=strict,proto3" json:"strict,omitempty"`
+	// Delivers the copy in a letter that lacks the headers and the timestamp of its job, if the original is gone. Apache Kafka
+	// and release 0.4.0 write such letters.
+	AllowIncomplete bool `protobuf:"varint,5,opt,name=allow_incomplete,json=allowIncomplete,proto3" json:"allow_incomplete,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RedriveQueueRequest) Reset() {
@@ -2379,19 +2394,39 @@ func (x *RedriveQueueRequest) GetSkipUndeliverable() bool {
 	return false
 }
 
+func (x *RedriveQueueRequest) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
+func (x *RedriveQueueRequest) GetAllowIncomplete() bool {
+	if x != nil {
+		return x.AllowIncomplete
+	}
+	return false
+}
+
 // RedriveQueueResponse counts the letters that one request has covered.
 type RedriveQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Letters whose jobs will be delivered again.
 	Requeued int64 `protobuf:"varint,1,opt,name=requeued,proto3" json:"requeued,omitempty"`
-	// Letters of other queues, duplicates, records that are not letters, and the letters that skip_undeliverable covers.
+	// Letters of other queues, duplicates, records that are not letters, the letters that skip_undeliverable covers, and
+	// the waiting letters that do not count as deleted.
 	Skipped int64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	// Letters whose jobs cannot be delivered, because the originals have been deleted and the letters have no copies.
+	// Letters whose jobs were not delivered, because the originals have been deleted and no copy could take their place.
 	Deleted int64 `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// Empty if the redrive is complete.
 	NextPageToken string `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// How many of the requeued jobs were written to their topics again, from the copies in their letters.
-	Copied        int64 `protobuf:"varint,5,opt,name=copied,proto3" json:"copied,omitempty"`
+	Copied int64 `protobuf:"varint,5,opt,name=copied,proto3" json:"copied,omitempty"`
+	// How many of the skipped and deleted letters keep waiting, so that a later redrive tries them again. Only the last
+	// response of a redrive counts them.
+	Waiting int64 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// Why the first of those letters waits.
+	WaitingCause  string `protobuf:"bytes,7,opt,name=waiting_cause,json=waitingCause,proto3" json:"waiting_cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2461,6 +2496,20 @@ func (x *RedriveQueueResponse) GetCopied() int64 {
 	return 0
 }
 
+func (x *RedriveQueueResponse) GetWaiting() int64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *RedriveQueueResponse) GetWaitingCause() string {
+	if x != nil {
+		return x.WaitingCause
+	}
+	return ""
+}
+
 var File_streamhouse_v1_queue_proto protoreflect.FileDescriptor
 
 const file_streamhouse_v1_queue_proto_rawDesc = "" +
@@ -2514,7 +2563,7 @@ const file_streamhouse_v1_queue_proto_rawDesc = "" +
 	"\adeleted\x18\x02 \x01(\x03R\adeleted\x12\x1c\n" +
 	"\tcompacted\x18\x03 \x01(\x03R\tcompacted\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\x03R\askipped\x12\x17\n" +
-	"\alast_ms\x18\x05 \x01(\x03R\x06lastMs\"\x88\x03\n" +
+	"\alast_ms\x18\x05 \x01(\x03R\x06lastMs\"\xc1\x03\n" +
 	"\fQueueSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x123\n" +
@@ -2524,7 +2573,10 @@ const file_streamhouse_v1_queue_proto_rawDesc = "" +
 	"\x11dead_letter_topic\x18\x06 \x01(\tR\x0fdeadLetterTopic\x124\n" +
 	"\adropped\x18\a \x01(\v2\x1a.streamhouse.v1.QueueDropsR\adropped\x12,\n" +
 	"\x12unusable_due_times\x18\b \x01(\x03R\x10unusableDueTimes\x12%\n" +
-	"\x0edeleted_topics\x18\t \x03(\tR\rdeletedTopics\"\xfb\x03\n" +
+	"\x0edeleted_topics\x18\t \x03(\tR\rdeletedTopics\x12&\n" +
+	"\fdead_letters\x18\n" +
+	" \x01(\x03H\x00R\vdeadLetters\x88\x01\x01B\x0f\n" +
+	"\r_dead_letters\"\xfb\x03\n" +
 	"\x0eQueuePartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
@@ -2650,18 +2702,22 @@ const file_streamhouse_v1_queue_proto_rawDesc = "" +
 	"\x05state\x18\x04 \x01(\x0e2\x1e.streamhouse.v1.UnsettledStateR\x05state\x12%\n" +
 	"\x0edelivery_count\x18\x05 \x01(\x05R\rdeliveryCount\x12\x16\n" +
 	"\x06holder\x18\x06 \x01(\tR\x06holder\x12\x15\n" +
-	"\x06due_ms\x18\a \x01(\x03R\x05dueMs\"w\n" +
+	"\x06due_ms\x18\a \x01(\x03R\x05dueMs\"\xba\x01\n" +
 	"\x13RedriveQueueRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12-\n" +
-	"\x12skip_undeliverable\x18\x03 \x01(\bR\x11skipUndeliverable\"\xa6\x01\n" +
+	"\x12skip_undeliverable\x18\x03 \x01(\bR\x11skipUndeliverable\x12\x16\n" +
+	"\x06strict\x18\x04 \x01(\bR\x06strict\x12)\n" +
+	"\x10allow_incomplete\x18\x05 \x01(\bR\x0fallowIncomplete\"\xe5\x01\n" +
 	"\x14RedriveQueueResponse\x12\x1a\n" +
 	"\brequeued\x18\x01 \x01(\x03R\brequeued\x12\x18\n" +
 	"\askipped\x18\x02 \x01(\x03R\askipped\x12\x18\n" +
 	"\adeleted\x18\x03 \x01(\x03R\adeleted\x12&\n" +
 	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12\x16\n" +
-	"\x06copied\x18\x05 \x01(\x03R\x06copied*\x95\x01\n" +
+	"\x06copied\x18\x05 \x01(\x03R\x06copied\x12\x18\n" +
+	"\awaiting\x18\x06 \x01(\x03R\awaiting\x12#\n" +
+	"\rwaiting_cause\x18\a \x01(\tR\fwaitingCause*\x95\x01\n" +
 	"\fSettleAction\x12\x1d\n" +
 	"\x19SETTLE_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14SETTLE_ACTION_ACCEPT\x10\x01\x12\x19\n" +
@@ -2802,6 +2858,7 @@ func file_streamhouse_v1_queue_proto_init() {
 	file_streamhouse_v1_error_proto_init()
 	file_streamhouse_v1_record_proto_init()
 	file_streamhouse_v1_queue_proto_msgTypes[3].OneofWrappers = []any{}
+	file_streamhouse_v1_queue_proto_msgTypes[9].OneofWrappers = []any{}
 	file_streamhouse_v1_queue_proto_msgTypes[19].OneofWrappers = []any{}
 	file_streamhouse_v1_queue_proto_msgTypes[22].OneofWrappers = []any{
 		(*ResetQueueRequest_Earliest)(nil),
