@@ -91,6 +91,7 @@ var NodeStateNames = map[streamhousev1.NodeState]client.NodeState{
 func (s *ClusterStatus) forAssessment() client.Cluster {
 	c := client.Cluster{AskedNode: s.NodeId, MetadataLeader: s.MetadataLeader, Standing: client.Standing{
 		JoiningNodes: s.JoiningNodes, WantedShards: int(s.WantedShards), MetadataVoters: int(s.MetadataVoters), Outdated: s.Outdated,
+		MissingVoters: s.MissingVoters,
 	}}
 	if s.Founding != nil {
 		c.Founding = &client.Founding{WaitsFor: s.Founding.WaitsFor}
@@ -108,9 +109,14 @@ func (s *ClusterStatus) forAssessment() client.Cluster {
 			for _, l := range r.ShardLimits {
 				c.ShardLimits = append(c.ShardLimits, client.ShardLimit{Shard: l.Shard, Name: l.Name, Used: l.Used, Limit: l.Limit})
 			}
+			for _, f := range r.LinkFaults {
+				c.LinkFaults = append(c.LinkFaults, client.LinkFault{
+					Node: n.NodeId, Peer: f.NodeId, Kind: client.LinkFaultKind(f.Kind), Message: f.Message,
+				})
+			}
 			node.Report = client.NodeReport{
 				Version: r.Version, RefusalMessage: r.RefusalMessage, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError,
-				LogOutputBlocked: r.LogOutputBlocked,
+				LogOutputBlocked: r.LogOutputBlocked, ConnectionError: r.ConnectionError, ReplicaError: r.ReplicaError,
 			}
 		}
 		c.Nodes = append(c.Nodes, node)

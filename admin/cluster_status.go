@@ -14,6 +14,7 @@ import (
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -73,16 +74,20 @@ func (a *Cluster) clusterStatus(ctx context.Context) *ClusterStatus {
 		s = a.queryNodes(ctx, view)
 	}
 	s.View, s.NodeId, s.JoiningNodes = view, a.cfg.NodeID, unregistered(fresh, view)
-	s.ClusterId, s.ClusterName = view.ClusterID(), view.ClusterName()
+	membership := a.cfg.Membership()
+	s.ClusterId, s.ClusterName = cmp.Or(view.ClusterID(), membership.ClusterID), cmp.Or(view.ClusterName(), membership.ClusterName)
 	s.FeatureLevel, s.WantedShards = view.FeatureLevel(), uint32(len(view.ShardNumbers()))
 	s.ObjectStore = cmp.Or(a.cfg.ObjectStore, view.ObjectStore())
 	if leader, _ := a.meta.Leader(); leader != "" && !s.MetadataStalled {
 		s.MetadataLeader = leader // An election may have ended during the queries.
 	}
+	if s.MetadataLeader == "" {
+		s.MissingVoters = membership.Missing
+	}
 	if outdated {
 		s.Outdated, s.OutdatedSince = true, a.cfg.CurrentAt()
 	}
-	if view.ClusterID() == "" {
+	if view.ClusterID() == "" && len(membership.Voters) == 0 {
 		s.Founding = &streamhousev1.Founding{WaitsFor: "the first entry of the metadata group"}
 	}
 	return s
@@ -91,7 +96,11 @@ func (a *Cluster) clusterStatus(ctx context.Context) *ClusterStatus {
 // queryNodes returns a status that describes the nodes and shards of a view.
 func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus {
 	s := &ClusterStatus{GetClusterStatusResponse: new(streamhousev1.GetClusterStatusResponse), View: view, DownSince: make(map[string]time.Time)}
-	nodes := view.Nodes()
+	var membership bootstrap.Membership
+	if _, hasLeader := a.meta.Leader(); !hasLeader || view.ClusterID() == "" {
+		membership = a.cfg.Membership()
+	}
+	nodes := withVoters(view.Nodes(), membership)
 	reports := make([]*routing.NodeReport, len(nodes))
 	var meta groupStatus
 	var wg sync.WaitGroup
@@ -103,6 +112,9 @@ func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus
 	// A removed node can still query the group, but must not look like a part of it.
 	if self, ok := view.Node(a.cfg.NodeID); meta.stalled || ok && metaRoles[self.MetadataReplicaID] != "" {
 		s.MetadataLeader, s.MetadataStalled = meta.leader, meta.stalled
+	}
+	if meta.leader == "" && len(membership.Voters) > 0 {
+		metaRoles = loggedRoles(membership)
 	}
 	for _, role := range metaRoles {
 		if role == client.RoleVoter {
@@ -126,9 +138,11 @@ func (a *Cluster) queryNodes(ctx context.Context, view *fsm.View) *ClusterStatus
 			GrpcAddr: n.Listeners[fsm.ListenerGRPC], HttpAddr: n.Listeners[fsm.ListenerHTTP], RaftAddr: n.RaftAddr, Listeners: n.Listeners,
 			Replicas: replicas[n.ID], Leaders: leaders[n.ID], FeatureLevel: n.FeatureLevel, Report: reports[i].Proto(),
 			Fitness: describeFitness(announced), Cordoned: n.Cordoned,
-			MetadataLagging: alive && role == client.RoleVoter && meta.lags(n.MetadataReplicaID, announced.Faults),
+			MetadataLagging: alive && role == client.RoleVoter && (meta.lags(n.MetadataReplicaID, announced.Faults) ||
+				slices.Contains(membership.Missing, n.ID)),
 		})
 	}
+	blameCertificates(s.Nodes)
 	return s
 }
 

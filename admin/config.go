@@ -12,6 +12,7 @@ import (
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/balancer"
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/cluster/metadata"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
@@ -47,6 +48,8 @@ type Config struct {
 	// FreshNodes returns the live nodes that have not joined a cluster yet, as a map from node id to incarnation. It
 	// may be nil.
 	FreshNodes func() map[string]string
+	// Membership returns what this node knows about its cluster without a metadata leader. It may be nil.
+	Membership func() bootstrap.Membership
 	// HoldUpgrade pins the cluster to its current feature level, or releases the hold. If nil, requests to hold an
 	// upgrade fail.
 	HoldUpgrade func(ctx context.Context, hold bool) error
@@ -85,6 +88,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.FreshNodes == nil {
 		c.FreshNodes = func() map[string]string { return nil }
+	}
+	if c.Membership == nil {
+		c.Membership = func() bootstrap.Membership { return bootstrap.Membership{} }
 	}
 	if c.HoldUpgrade == nil {
 		c.HoldUpgrade = func(context.Context, bool) error { return errors.New("this node does not support holding an upgrade") }

@@ -56,6 +56,33 @@ type Cluster struct {
 	Fitness map[string]Fitness
 	// MetadataStalled is true if MetadataLeader makes no progress or does not serve requests.
 	MetadataStalled bool
+	// LinkFaults lists what fails between live nodes, as reported by either end.
+	LinkFaults []LinkFault
+}
+
+// LinkFaultKind says which traffic between two nodes fails.
+type LinkFaultKind string
+
+// The kinds of link fault.
+const (
+	// LinkTLS means that the TLS handshake fails because of a certificate.
+	LinkTLS LinkFaultKind = "tls"
+	// LinkConnect means that new TCP connections fail, although the other node responds to gossip.
+	LinkConnect LinkFaultKind = "connect"
+	// LinkGossipKey means that the other node's gossip packets cannot be decrypted.
+	LinkGossipKey LinkFaultKind = "gossip_key"
+	// LinkGossip means that no gossip packets arrive from the other node, although it accepts TCP connections.
+	LinkGossip LinkFaultKind = "gossip"
+)
+
+// LinkFault is a fault in one kind of traffic between two nodes.
+type LinkFault struct {
+	// Node is the ID of the node that reports the fault, and Peer is the ID of the node at the other end.
+	Node, Peer string
+	// Kind says which traffic fails.
+	Kind LinkFaultKind
+	// Message gives the details in human-readable form.
+	Message string
 }
 
 // ShardLimit is the usage of a limit on the consumer groups or transactions of a shard.
@@ -153,6 +180,11 @@ func (a *Admin) ClusterStatus(ctx context.Context) (Cluster, error) {
 		for _, l := range n.GetReport().GetShardLimits() {
 			c.ShardLimits = append(c.ShardLimits, ShardLimit{Shard: l.GetShard(), Name: l.GetName(), Used: l.GetUsed(), Limit: l.GetLimit()})
 		}
+		for _, f := range n.GetReport().GetLinkFaults() {
+			c.LinkFaults = append(c.LinkFaults, LinkFault{
+				Node: n.GetNodeId(), Peer: f.GetNodeId(), Kind: LinkFaultKind(f.GetKind()), Message: f.GetMessage(),
+			})
+		}
 		c.Nodes = append(c.Nodes, Node{
 			ID: n.GetNodeId(), Zone: n.GetZone(), State: NodeState(strings.ToLower(strings.TrimPrefix(n.GetState().String(), "NODE_STATE_"))),
 			Alive: n.GetAlive(), MetadataRole: n.GetMetadataRole(), GRPCAddr: n.GetGrpcAddr(), HTTPAddr: n.GetHttpAddr(), RaftAddr: n.GetRaftAddr(),
@@ -234,6 +266,9 @@ type Standing struct {
 	MetadataVoters int
 	// Outdated is true if the responding node could not catch up with the metadata group, so the status may be stale.
 	Outdated bool
+	// MissingVoters lists the nodes that are voters in the responding node's log of the metadata group, but are down or
+	// have lost their data. It is set only while no metadata leader is known.
+	MissingVoters []string
 }
 
 // Founding describes a node that is waiting to bootstrap or join a cluster.
@@ -266,12 +301,17 @@ type NodeReport struct {
 	DiskTotalBytes, DiskFreeBytes, LogBytes int64
 	// LogOutputBlocked is true if the node cannot write its log output or its audit file.
 	LogOutputBlocked bool
+	// ConnectionError names the limit at which the node rejects new client connections. It is empty while the node
+	// accepts them.
+	ConnectionError string
+	// ReplicaError says why the node cannot open some of its replicas.
+	ReplicaError string
 }
 
 func standingOf(res *streamhousev1.GetClusterStatusResponse) Standing {
 	s := Standing{
 		FeatureLevel: res.GetFeatureLevel(), JoiningNodes: res.GetJoiningNodes(), WantedShards: int(res.GetWantedShards()),
-		MetadataVoters: int(res.GetMetadataVoters()), Outdated: res.GetOutdated(),
+		MetadataVoters: int(res.GetMetadataVoters()), Outdated: res.GetOutdated(), MissingVoters: res.GetMissingVoters(),
 	}
 	if f := res.GetFounding(); f != nil {
 		s.Founding = &Founding{NodesSeen: int(f.GetNodesSeen()), NodesExpected: int(f.GetNodesExpected()), WaitsFor: f.GetWaitsFor()}
@@ -284,6 +324,7 @@ func reportOf(r *streamhousev1.NodeReport) NodeReport {
 		Version: r.GetVersion(), RefusalMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
 		DiskTotalBytes: r.GetDiskTotalBytes(), DiskFreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes(), LogOutputBlocked: r.GetLogOutputBlocked(),
+		ConnectionError: r.GetConnectionError(), ReplicaError: r.GetReplicaError(),
 	}
 	if r.GetRefusal() != streamhousev1.ErrorReason_ERROR_REASON_UNSPECIFIED {
 		out.Refusal = Reason(r.GetRefusal().Name())

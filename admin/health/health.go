@@ -50,6 +50,8 @@ type Report struct {
 	Stalled []uint32
 	// Unreported lists the shards of which no replica responded, in order. Their figures are unknown.
 	Unreported []uint32
+	// ShardsUnknown means that the responding node knows no shard, but may not have applied the entries that created them.
+	ShardsUnknown bool
 	// Lagging lists the lagging replicas, ordered by shard.
 	Lagging []Replica
 	// UploadBacklogBytes is the amount of committed data that has not been uploaded yet. It omits Unreported.
@@ -115,6 +117,7 @@ func (l StopImpact) None() bool { return !l.Metadata && len(l.Shards) == 0 }
 func Assess(c client.Cluster, committed Commits) Report {
 	c = withoutStartingShards(c)
 	r := Report{Metadata: assessMetadata(c), StopImpacts: make(map[string]StopImpact, len(c.Nodes))}
+	r.ShardsUnknown = len(c.Shards) == 0 && c.Outdated
 	alive := make(map[string]bool, len(c.Nodes))
 	for _, n := range c.Nodes {
 		alive[n.ID] = n.Alive

@@ -33,6 +33,7 @@ func findProblems(c client.Cluster, r *Report, committed Commits, alive map[stri
 		list.add(Unavailable, "%s", BootstrapText(*c.Founding))
 		return list.state, list.problems
 	}
+	list.checkLinks(c)
 	list.checkFitness(c)
 	list.checkNodes(c)
 	list.checkProgress(c)
@@ -58,9 +59,12 @@ func BootstrapText(f client.Founding) string {
 // checkWrites adds the reasons why a shard or the metadata group does not accept writes.
 func (list *problemList) checkWrites(c client.Cluster, r *Report) {
 	if r.Metadata.Leader == "" {
+		list.checkVoters(c, r.Metadata)
 		list.add(Unavailable, "the metadata group has no leader")
 	}
 	switch {
+	case r.ShardsUnknown:
+		list.add(Unavailable, "the shards and topics are unknown until %s has caught up with the metadata group", c.AskedNode)
 	case len(c.Shards) == 0:
 		list.add(Unavailable, "there are no shards yet")
 	case len(c.Shards) < c.WantedShards:
@@ -80,6 +84,21 @@ func (list *problemList) checkWrites(c client.Cluster, r *Report) {
 	}
 }
 
+// checkVoters names the voters that a metadata group without a leader is waiting for.
+func (list *problemList) checkVoters(c client.Cluster, m Metadata) {
+	if len(c.MissingVoters) == 0 {
+		return
+	}
+	var voters []string
+	for _, n := range c.Nodes {
+		if n.MetadataRole == client.RoleVoter || slices.Contains(c.MissingVoters, n.ID) {
+			voters = append(voters, n.ID)
+		}
+	}
+	list.add(Unavailable, "the metadata group needs %d of its voters %s, and is missing %s",
+		m.Quorum, strings.Join(voters, ", "), strings.Join(c.MissingVoters, ", "))
+}
+
 // checkNodes adds the problems of individual nodes.
 func (list *problemList) checkNodes(c client.Cluster) {
 	for _, n := range c.Nodes {
@@ -87,6 +106,12 @@ func (list *problemList) checkNodes(c client.Cluster) {
 			list.add(Degraded, "%s is down", n.ID)
 		} else if isSilent(c, n) {
 			list.add(Degraded, "%s does not respond", n.ID)
+		}
+		if n.Report.ConnectionError != "" {
+			list.add(Degraded, "%s rejects new client connections: %s", n.ID, n.Report.ConnectionError)
+		}
+		if n.Report.ReplicaError != "" {
+			list.add(Degraded, "%s cannot open all of its replicas: %s", n.ID, n.Report.ReplicaError)
 		}
 		if n.Report.ObjectStoreError != "" {
 			list.add(Degraded, "%s cannot use the object store: %s", n.ID, n.Report.ObjectStoreError)

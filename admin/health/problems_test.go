@@ -72,6 +72,14 @@ func TestProblems(t *testing.T) {
 			changeNode(0, func(n *client.Node) { n.Report.LogOutputBlocked = true }), health.Degraded,
 			"n1 cannot write its log output or its audit file",
 		},
+		"a connection limit": {
+			changeNode(1, func(n *client.Node) { n.Report.ConnectionError = "too many open files" }), health.Degraded,
+			"n2 rejects new client connections: too many open files",
+		},
+		"a replica that cannot be opened": {
+			changeNode(1, func(n *client.Node) { n.Report.ReplicaError = "shard 1: permission denied" }), health.Degraded,
+			"n2 cannot open all of its replicas: shard 1: permission denied",
+		},
 		"a lagging replica": {
 			withApplied(1, 2, 7), health.Degraded, "fewer than 3 replicas are up to date in shard 1 (lagging on n3)",
 		},

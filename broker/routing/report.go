@@ -32,6 +32,12 @@ type NodeReport struct {
 	ShardLimits []ShardLimit
 	// LogOutputBlocked means that the node cannot write its log output or its audit file.
 	LogOutputBlocked bool
+	// ConnectionError names the limit at which the node rejects new client connections.
+	ConnectionError string
+	// ReplicaError explains why the node cannot open some of its replicas.
+	ReplicaError string
+	// LinkFaults holds what fails between the node and other live nodes.
+	LinkFaults []*streamhousev1.LinkFault
 }
 
 // DiskUsage describes the disk of a node's data directory. LogBytes is the total size of the shard logs on it.
@@ -98,7 +104,8 @@ func (r *NodeReport) Proto() *streamhousev1.NodeReport {
 		Version: r.Version, Refusal: streamhousev1.ErrorReason(r.RejectReason), RefusalMessage: r.RejectMessage,
 		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError, Merges: r.Merges.proto(),
 		DiskTotalBytes: r.Disk.TotalBytes, DiskFreeBytes: r.Disk.FreeBytes, LogBytes: r.Disk.LogBytes, ShardLimits: shardLimitsToProto(r.ShardLimits),
-		LogOutputBlocked: r.LogOutputBlocked,
+		LogOutputBlocked: r.LogOutputBlocked, ConnectionError: r.ConnectionError, LinkFaults: r.LinkFaults,
+		ReplicaError: strings.ToValidUTF8(r.ReplicaError, "?"), // It contains paths, which can be any bytes.
 	}
 }
 
@@ -107,6 +114,7 @@ func reportFromProto(r *streamhousev1.NodeReport) *NodeReport {
 		Version: r.GetVersion(), RejectReason: reason.Reason(r.GetRefusal()), RejectMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
 		ShardLimits: shardLimitsFromProto(r.GetShardLimits()), LogOutputBlocked: r.GetLogOutputBlocked(),
+		ConnectionError: r.GetConnectionError(), ReplicaError: r.GetReplicaError(), LinkFaults: r.GetLinkFaults(),
 		Merges: mergeReportFromProto(r.GetMerges()),
 		Disk:   DiskUsage{TotalBytes: r.GetDiskTotalBytes(), FreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes()},
 	}

@@ -7,19 +7,27 @@ import (
 
 // statusJSON is the output of -o json. Its field names, and those of the nested types, are stable.
 type statusJSON struct {
-	ClusterID      string      `json:"cluster_id"`
-	ClusterName    string      `json:"cluster_name"`
-	ObjectStore    string      `json:"object_store"`
-	AnsweredBy     string      `json:"answered_by"`
-	MetadataLeader string      `json:"metadata_leader"`
-	FeatureLevel   uint32      `json:"feature_level"`
-	JoiningNodes   []string    `json:"joining_nodes"`
-	Health         healthJSON  `json:"health"`
-	Nodes          []nodeJSON  `json:"nodes"`
-	Shards         []shardJSON `json:"shards"`
-	OpenMoves      []moveJSON  `json:"open_moves"`
+	ClusterID      string          `json:"cluster_id"`
+	ClusterName    string          `json:"cluster_name"`
+	ObjectStore    string          `json:"object_store"`
+	AnsweredBy     string          `json:"answered_by"`
+	MetadataLeader string          `json:"metadata_leader"`
+	FeatureLevel   uint32          `json:"feature_level"`
+	JoiningNodes   []string        `json:"joining_nodes"`
+	Health         healthJSON      `json:"health"`
+	Nodes          []nodeJSON      `json:"nodes"`
+	Shards         []shardJSON     `json:"shards"`
+	OpenMoves      []moveJSON      `json:"open_moves"`
+	LinkFaults     []linkFaultJSON `json:"link_faults"`
 	// Addrs is present only with --check-addrs.
 	Addrs []addrJSON `json:"addrs,omitempty"`
+}
+
+type linkFaultJSON struct {
+	Node    string               `json:"node"`
+	Peer    string               `json:"peer"`
+	Kind    client.LinkFaultKind `json:"kind"`
+	Message string               `json:"message"`
 }
 
 type healthJSON struct {
@@ -44,6 +52,8 @@ type quorumJSON struct {
 	Quorum  int  `json:"quorum"`
 	MayStop int  `json:"may_stop"`
 	Stalled bool `json:"stalled"`
+	// Missing lists the voters that are down or have lost their data, while there is no leader.
+	Missing []string `json:"voters_missing"`
 }
 
 type laggingReplicaJSON struct {
@@ -81,6 +91,8 @@ type nodeJSON struct {
 	DiskFreeBytes    int64  `json:"disk_free_bytes"`
 	LogBytes         int64  `json:"log_bytes"`
 	LogOutputBlocked bool   `json:"log_output_blocked"`
+	ConnectionError  string `json:"connection_error"`
+	ReplicaError     string `json:"replica_error"`
 }
 
 type fitnessJSON struct {
@@ -118,6 +130,11 @@ func newStatusJSON(c client.Cluster, r health.Report, moves []client.Move) statu
 		ClusterID: c.ID, ClusterName: c.Name, ObjectStore: c.ObjectStore, AnsweredBy: c.AskedNode, MetadataLeader: c.MetadataLeader,
 		FeatureLevel: c.FeatureLevel, JoiningNodes: append([]string{}, c.JoiningNodes...),
 		Health: newHealthJSON(r, len(c.Shards)), Nodes: []nodeJSON{}, Shards: []shardJSON{}, OpenMoves: newMovesJSON(moves),
+		LinkFaults: []linkFaultJSON{},
+	}
+	s.Health.Metadata.Missing = append([]string{}, c.MissingVoters...)
+	for _, f := range c.LinkFaults {
+		s.LinkFaults = append(s.LinkFaults, linkFaultJSON(f))
 	}
 	for _, n := range c.Nodes {
 		stop, fitness := r.StopImpacts[n.ID], fitnessJSON(c.Fitness[n.ID])
@@ -130,6 +147,7 @@ func newStatusJSON(c client.Cluster, r health.Report, moves []client.Move) statu
 			ObjectStore: n.Report.ObjectStore, ObjectStoreError: n.Report.ObjectStoreError, CertificateError: n.Report.CertificateError,
 			DiskTotalBytes: n.Report.DiskTotalBytes, DiskFreeBytes: n.Report.DiskFreeBytes, LogBytes: n.Report.LogBytes,
 			Cordoned: n.Cordoned, Fitness: fitness, LogOutputBlocked: n.Report.LogOutputBlocked,
+			ConnectionError: n.Report.ConnectionError, ReplicaError: n.Report.ReplicaError,
 		})
 	}
 	for _, sh := range c.Shards {

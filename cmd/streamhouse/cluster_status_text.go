@@ -26,7 +26,9 @@ func (a *app) writeStatus(c client.Cluster, r health.Report, moves []client.Move
 	addLeadershipLimits(head, c)
 	head.Add("Metadata", a.metadataText(r.Metadata))
 	head.Add("Shards", a.shardsText(c.Shards, r))
-	head.Add("Lagging", a.laggingText(r.Lagging))
+	if !r.ShardsUnknown {
+		head.Add("Lagging", a.laggingText(r.Lagging))
+	}
 	head.Add("Not uploaded", fmt.Sprintf("%s, to %s", backlogText(r), c.ObjectStore))
 	if c.FeatureLevel > 0 {
 		head.Add("Feature level", c.FeatureLevel)
@@ -77,7 +79,7 @@ func (a *app) fitnessText(f client.Fitness) string {
 
 func backlogText(r health.Report) string {
 	switch {
-	case len(r.Unreported) == 0:
+	case len(r.Unreported) == 0 && !r.ShardsUnknown:
 		return output.Bytes(r.UploadBacklogBytes)
 	case r.UploadBacklogBytes == 0:
 		return output.Unknown
@@ -122,6 +124,8 @@ func (a *app) metadataText(m health.Metadata) string {
 func (a *app) shardsText(shards []client.Shard, r health.Report) string {
 	leaders := a.style.Good("all have a leader")
 	switch {
+	case r.ShardsUnknown:
+		return a.style.Bad(output.Unknown)
 	case len(shards) == 0:
 		return a.style.Bad("none yet")
 	case len(r.Leaderless) > 0:

@@ -19,6 +19,13 @@ func TestStatusOfAnUnreportedShardHasNoFigures(t *testing.T) {
 	require.Regexp(t, `4( +unknown){5} +n2 \(unknown\)`, out.String())
 }
 
+func TestStatusWithoutMetadataDoesNotShowAnEmptyCluster(t *testing.T) {
+	var out strings.Builder
+	c := client.Cluster{AskedNode: "n1", Standing: client.Standing{Outdated: true}}
+	require.NoError(t, (&app{stdout: output.Pipe{W: &out}}).writeStatus(c, health.Assess(c, nil), nil))
+	require.Regexp(t, `Shards +unknown\nNot uploaded +unknown`, out.String())
+}
+
 func TestIncompleteQueueIsNotShownAsEmpty(t *testing.T) {
 	q := client.QueueSummary{UnavailablePartitions: 1}
 	require.Equal(t, "an unknown number of unsettled records", unsettledText(q))

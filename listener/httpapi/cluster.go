@@ -157,7 +157,7 @@ func (s *Server) getCluster(ctx context.Context, _ *noInput) (*Cluster, error) {
 	}
 	view, report := h.View, &h.Report
 	return &Cluster{
-		State: string(report.State), Problems: report.Problems, ClusterID: view.ClusterID(), ClusterName: view.ClusterName(),
+		State: string(report.State), Problems: report.Problems, ClusterID: h.ClusterId, ClusterName: h.ClusterName,
 		NodeID: h.NodeId, TimeMs: h.Time.UnixMilli(), Outdated: h.Outdated, OutdatedSinceMs: millisOrZero(h.OutdatedSince),
 		FeatureLevel: view.FeatureLevel(), ObjectStore: h.ObjectStore, Topics: view.NumTopics(), Partitions: view.NumPartitions(),
 		UploadBacklogBytes: report.UploadBacklogBytes, UnreportedShards: report.Unreported,

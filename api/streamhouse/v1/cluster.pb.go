@@ -143,8 +143,11 @@ type GetClusterStatusResponse struct {
 	MetadataVoters uint32 `protobuf:"varint,13,opt,name=metadata_voters,json=metadataVoters,proto3" json:"metadata_voters,omitempty"`
 	// True if the leader of the metadata group is stalled; see ShardStatus.stalled.
 	MetadataStalled bool `protobuf:"varint,14,opt,name=metadata_stalled,json=metadataStalled,proto3" json:"metadata_stalled,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The nodes that are voters in the responding node's log of the metadata group, but are down or have lost their data.
+	// It is set only while no metadata leader is known.
+	MissingVoters []string `protobuf:"bytes,15,rep,name=missing_voters,json=missingVoters,proto3" json:"missing_voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetClusterStatusResponse) Reset() {
@@ -273,6 +276,13 @@ func (x *GetClusterStatusResponse) GetMetadataStalled() bool {
 		return x.MetadataStalled
 	}
 	return false
+}
+
+func (x *GetClusterStatusResponse) GetMissingVoters() []string {
+	if x != nil {
+		return x.MissingVoters
+	}
+	return nil
 }
 
 // Founding describes a node that is waiting to bootstrap or join a cluster.
@@ -525,6 +535,7 @@ type NodeFitness struct {
 	// starting, or is too old to assess itself.
 	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	// Why the node is unfit or recovering, such as "disk_stalled" or "network". The likely root cause comes first.
+	// "certificate" takes the place of "network" if TLS handshakes with the node fail.
 	Causes []string `protobuf:"bytes,2,rep,name=causes,proto3" json:"causes,omitempty"`
 	// A human-readable form of causes.
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
@@ -619,8 +630,14 @@ type NodeReport struct {
 	ShardLimits []*ShardLimit `protobuf:"bytes,11,rep,name=shard_limits,json=shardLimits,proto3" json:"shard_limits,omitempty"`
 	// True if the node cannot write its log output or its audit file.
 	LogOutputBlocked bool `protobuf:"varint,12,opt,name=log_output_blocked,json=logOutputBlocked,proto3" json:"log_output_blocked,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The limit at which the node rejects new client connections, or empty if it accepts them.
+	ConnectionError string `protobuf:"bytes,13,opt,name=connection_error,json=connectionError,proto3" json:"connection_error,omitempty"`
+	// Why the node cannot open some of its replicas, or empty if it can open all.
+	ReplicaError string `protobuf:"bytes,14,opt,name=replica_error,json=replicaError,proto3" json:"replica_error,omitempty"`
+	// What fails between the node and other live nodes, sorted by node ID.
+	LinkFaults    []*LinkFault `protobuf:"bytes,15,rep,name=link_faults,json=linkFaults,proto3" json:"link_faults,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -737,6 +754,92 @@ func (x *NodeReport) GetLogOutputBlocked() bool {
 	return false
 }
 
+func (x *NodeReport) GetConnectionError() string {
+	if x != nil {
+		return x.ConnectionError
+	}
+	return ""
+}
+
+func (x *NodeReport) GetReplicaError() string {
+	if x != nil {
+		return x.ReplicaError
+	}
+	return ""
+}
+
+func (x *NodeReport) GetLinkFaults() []*LinkFault {
+	if x != nil {
+		return x.LinkFaults
+	}
+	return nil
+}
+
+// LinkFault is a fault in one kind of traffic between the reporting node and another node.
+type LinkFault struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the other node.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// "tls" if the TLS handshake fails, "connect" if new TCP connections fail, "gossip_key" if the other node's gossip
+	// packets cannot be decrypted, or "gossip" if they do not arrive.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The human-readable details.
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkFault) Reset() {
+	*x = LinkFault{}
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkFault) ProtoMessage() {}
+
+func (x *LinkFault) ProtoReflect() protoreflect.Message {
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkFault.ProtoReflect.Descriptor instead.
+func (*LinkFault) Descriptor() ([]byte, []int) {
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *LinkFault) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *LinkFault) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *LinkFault) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // ShardLimit is the usage of a limit on the consumer groups or transactions of a shard.
 type ShardLimit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -751,7 +854,7 @@ type ShardLimit struct {
 
 func (x *ShardLimit) Reset() {
 	*x = ShardLimit{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +866,7 @@ func (x *ShardLimit) String() string {
 func (*ShardLimit) ProtoMessage() {}
 
 func (x *ShardLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[6]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +879,7 @@ func (x *ShardLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLimit.ProtoReflect.Descriptor instead.
 func (*ShardLimit) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ShardLimit) GetShard() uint32 {
@@ -825,7 +928,7 @@ type MergeReport struct {
 
 func (x *MergeReport) Reset() {
 	*x = MergeReport{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +940,7 @@ func (x *MergeReport) String() string {
 func (*MergeReport) ProtoMessage() {}
 
 func (x *MergeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[7]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +953,7 @@ func (x *MergeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeReport.ProtoReflect.Descriptor instead.
 func (*MergeReport) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MergeReport) GetDisabled() bool {
@@ -896,7 +999,7 @@ type MergeFailure struct {
 
 func (x *MergeFailure) Reset() {
 	*x = MergeFailure{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +1011,7 @@ func (x *MergeFailure) String() string {
 func (*MergeFailure) ProtoMessage() {}
 
 func (x *MergeFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[8]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +1024,7 @@ func (x *MergeFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeFailure.ProtoReflect.Descriptor instead.
 func (*MergeFailure) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MergeFailure) GetShard() uint32 {
@@ -977,7 +1080,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1092,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[9]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1105,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ShardStatus) GetShard() uint32 {
@@ -1083,7 +1186,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1198,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[10]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1211,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplicaStatus) GetReplicaId() string {
@@ -1150,7 +1253,7 @@ type ListClusterEventsRequest struct {
 
 func (x *ListClusterEventsRequest) Reset() {
 	*x = ListClusterEventsRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1265,7 @@ func (x *ListClusterEventsRequest) String() string {
 func (*ListClusterEventsRequest) ProtoMessage() {}
 
 func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[11]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1278,7 @@ func (x *ListClusterEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListClusterEventsRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListClusterEventsRequest) GetLimit() int32 {
@@ -1198,7 +1301,7 @@ type ListClusterEventsResponse struct {
 
 func (x *ListClusterEventsResponse) Reset() {
 	*x = ListClusterEventsResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1210,7 +1313,7 @@ func (x *ListClusterEventsResponse) String() string {
 func (*ListClusterEventsResponse) ProtoMessage() {}
 
 func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[12]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1223,7 +1326,7 @@ func (x *ListClusterEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListClusterEventsResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListClusterEventsResponse) GetEvents() []*ClusterEvent {
@@ -1261,7 +1364,7 @@ type ClusterEvent struct {
 
 func (x *ClusterEvent) Reset() {
 	*x = ClusterEvent{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1376,7 @@ func (x *ClusterEvent) String() string {
 func (*ClusterEvent) ProtoMessage() {}
 
 func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[13]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1389,7 @@ func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterEvent.ProtoReflect.Descriptor instead.
 func (*ClusterEvent) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClusterEvent) GetTimeMs() int64 {
@@ -1347,7 +1450,7 @@ type GetClusterStorageRequest struct {
 
 func (x *GetClusterStorageRequest) Reset() {
 	*x = GetClusterStorageRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1359,7 +1462,7 @@ func (x *GetClusterStorageRequest) String() string {
 func (*GetClusterStorageRequest) ProtoMessage() {}
 
 func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[14]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1372,7 +1475,7 @@ func (x *GetClusterStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 // GetClusterStorageResponse describes the records in the object store. The responding node computes it from its metadata
@@ -1405,7 +1508,7 @@ type GetClusterStorageResponse struct {
 
 func (x *GetClusterStorageResponse) Reset() {
 	*x = GetClusterStorageResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1520,7 @@ func (x *GetClusterStorageResponse) String() string {
 func (*GetClusterStorageResponse) ProtoMessage() {}
 
 func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[15]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1533,7 @@ func (x *GetClusterStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStorageResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStorageResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetClusterStorageResponse) GetTimeMs() int64 {
@@ -1522,7 +1625,7 @@ type ShardStorage struct {
 
 func (x *ShardStorage) Reset() {
 	*x = ShardStorage{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1637,7 @@ func (x *ShardStorage) String() string {
 func (*ShardStorage) ProtoMessage() {}
 
 func (x *ShardStorage) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[16]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1650,7 @@ func (x *ShardStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStorage.ProtoReflect.Descriptor instead.
 func (*ShardStorage) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ShardStorage) GetShard() uint32 {
@@ -1636,7 +1739,7 @@ type DueWork struct {
 
 func (x *DueWork) Reset() {
 	*x = DueWork{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1751,7 @@ func (x *DueWork) String() string {
 func (*DueWork) ProtoMessage() {}
 
 func (x *DueWork) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[17]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1764,7 @@ func (x *DueWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueWork.ProtoReflect.Descriptor instead.
 func (*DueWork) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DueWork) GetReason() string {
@@ -1695,7 +1798,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1707,7 +1810,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[18]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1720,7 +1823,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DrainNodeRequest) GetNodeId() string {
@@ -1739,7 +1842,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1854,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[19]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1867,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 // UndrainNodeRequest names the node to make active again.
@@ -1777,7 +1880,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1892,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[20]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1905,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UndrainNodeRequest) GetNodeId() string {
@@ -1821,7 +1924,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +1936,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[21]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +1949,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 // CordonNodeRequest names the node to keep leaders off.
@@ -1859,7 +1962,7 @@ type CordonNodeRequest struct {
 
 func (x *CordonNodeRequest) Reset() {
 	*x = CordonNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1871,7 +1974,7 @@ func (x *CordonNodeRequest) String() string {
 func (*CordonNodeRequest) ProtoMessage() {}
 
 func (x *CordonNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[22]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1884,7 +1987,7 @@ func (x *CordonNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonNodeRequest.ProtoReflect.Descriptor instead.
 func (*CordonNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CordonNodeRequest) GetNodeId() string {
@@ -1903,7 +2006,7 @@ type CordonNodeResponse struct {
 
 func (x *CordonNodeResponse) Reset() {
 	*x = CordonNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +2018,7 @@ func (x *CordonNodeResponse) String() string {
 func (*CordonNodeResponse) ProtoMessage() {}
 
 func (x *CordonNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[23]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +2031,7 @@ func (x *CordonNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CordonNodeResponse.ProtoReflect.Descriptor instead.
 func (*CordonNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 // UncordonNodeRequest names the node that may lead again.
@@ -1941,7 +2044,7 @@ type UncordonNodeRequest struct {
 
 func (x *UncordonNodeRequest) Reset() {
 	*x = UncordonNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2056,7 @@ func (x *UncordonNodeRequest) String() string {
 func (*UncordonNodeRequest) ProtoMessage() {}
 
 func (x *UncordonNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[24]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2069,7 @@ func (x *UncordonNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UncordonNodeRequest.ProtoReflect.Descriptor instead.
 func (*UncordonNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UncordonNodeRequest) GetNodeId() string {
@@ -1985,7 +2088,7 @@ type UncordonNodeResponse struct {
 
 func (x *UncordonNodeResponse) Reset() {
 	*x = UncordonNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2100,7 @@ func (x *UncordonNodeResponse) String() string {
 func (*UncordonNodeResponse) ProtoMessage() {}
 
 func (x *UncordonNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[25]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2113,7 @@ func (x *UncordonNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UncordonNodeResponse.ProtoReflect.Descriptor instead.
 func (*UncordonNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 // DecommissionNodeRequest names the node to remove.
@@ -2023,7 +2126,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2138,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[26]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2151,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DecommissionNodeRequest) GetNodeId() string {
@@ -2067,7 +2170,7 @@ type DecommissionNodeResponse struct {
 
 func (x *DecommissionNodeResponse) Reset() {
 	*x = DecommissionNodeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2182,7 @@ func (x *DecommissionNodeResponse) String() string {
 func (*DecommissionNodeResponse) ProtoMessage() {}
 
 func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[27]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2195,7 @@ func (x *DecommissionNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeResponse.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 // TransferLeaderRequest names a shard and the node that should lead it.
@@ -2106,7 +2209,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2221,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[28]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2234,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint32 {
@@ -2157,7 +2260,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2272,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[29]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2285,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 // HoldUpgradeRequest is the request for HoldUpgrade.
@@ -2196,7 +2299,7 @@ type HoldUpgradeRequest struct {
 
 func (x *HoldUpgradeRequest) Reset() {
 	*x = HoldUpgradeRequest{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2311,7 @@ func (x *HoldUpgradeRequest) String() string {
 func (*HoldUpgradeRequest) ProtoMessage() {}
 
 func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[30]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2324,7 @@ func (x *HoldUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HoldUpgradeRequest) GetHold() bool {
@@ -2242,7 +2345,7 @@ type HoldUpgradeResponse struct {
 
 func (x *HoldUpgradeResponse) Reset() {
 	*x = HoldUpgradeResponse{}
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2357,7 @@ func (x *HoldUpgradeResponse) String() string {
 func (*HoldUpgradeResponse) ProtoMessage() {}
 
 func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_streamhouse_v1_cluster_proto_msgTypes[31]
+	mi := &file_streamhouse_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2370,7 @@ func (x *HoldUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*HoldUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_streamhouse_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HoldUpgradeResponse) GetFeatureLevel() uint32 {
@@ -2282,7 +2385,7 @@ var File_streamhouse_v1_cluster_proto protoreflect.FileDescriptor
 const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1cstreamhouse/v1/cluster.proto\x12\x0estreamhouse.v1\x1a\x1astreamhouse/v1/error.proto\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\xbd\x04\n" +
+	"\x17GetClusterStatusRequest\"\xe4\x04\n" +
 	"\x18GetClusterStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
@@ -2299,7 +2402,8 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\rwanted_shards\x18\v \x01(\rR\fwantedShards\x12\x1a\n" +
 	"\boutdated\x18\f \x01(\bR\boutdated\x12'\n" +
 	"\x0fmetadata_voters\x18\r \x01(\rR\x0emetadataVoters\x12)\n" +
-	"\x10metadata_stalled\x18\x0e \x01(\bR\x0fmetadataStalled\"m\n" +
+	"\x10metadata_stalled\x18\x0e \x01(\bR\x0fmetadataStalled\x12%\n" +
+	"\x0emissing_voters\x18\x0f \x03(\tR\rmissingVoters\"m\n" +
 	"\bFounding\x12\x1d\n" +
 	"\n" +
 	"nodes_seen\x18\x01 \x01(\x05R\tnodesSeen\x12%\n" +
@@ -2331,7 +2435,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x16\n" +
 	"\x06causes\x18\x02 \x03(\tR\x06causes\x12 \n" +
 	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
-	"\brelapses\x18\x04 \x01(\rR\brelapses\"\x95\x04\n" +
+	"\brelapses\x18\x04 \x01(\rR\brelapses\"\xa1\x05\n" +
 	"\n" +
 	"NodeReport\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x125\n" +
@@ -2346,7 +2450,15 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\tlog_bytes\x18\n" +
 	" \x01(\x03R\blogBytes\x12=\n" +
 	"\fshard_limits\x18\v \x03(\v2\x1a.streamhouse.v1.ShardLimitR\vshardLimits\x12,\n" +
-	"\x12log_output_blocked\x18\f \x01(\bR\x10logOutputBlocked\"`\n" +
+	"\x12log_output_blocked\x18\f \x01(\bR\x10logOutputBlocked\x12)\n" +
+	"\x10connection_error\x18\r \x01(\tR\x0fconnectionError\x12#\n" +
+	"\rreplica_error\x18\x0e \x01(\tR\freplicaError\x12:\n" +
+	"\vlink_faults\x18\x0f \x03(\v2\x19.streamhouse.v1.LinkFaultR\n" +
+	"linkFaults\"R\n" +
+	"\tLinkFault\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"`\n" +
 	"\n" +
 	"ShardLimit\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x12\n" +
@@ -2464,7 +2576,7 @@ func file_streamhouse_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_streamhouse_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_streamhouse_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                    // 0: streamhouse.v1.NodeState
 	(*GetClusterStatusRequest)(nil),   // 1: streamhouse.v1.GetClusterStatusRequest
@@ -2473,57 +2585,59 @@ var file_streamhouse_v1_cluster_proto_goTypes = []any{
 	(*NodeStatus)(nil),                // 4: streamhouse.v1.NodeStatus
 	(*NodeFitness)(nil),               // 5: streamhouse.v1.NodeFitness
 	(*NodeReport)(nil),                // 6: streamhouse.v1.NodeReport
-	(*ShardLimit)(nil),                // 7: streamhouse.v1.ShardLimit
-	(*MergeReport)(nil),               // 8: streamhouse.v1.MergeReport
-	(*MergeFailure)(nil),              // 9: streamhouse.v1.MergeFailure
-	(*ShardStatus)(nil),               // 10: streamhouse.v1.ShardStatus
-	(*ReplicaStatus)(nil),             // 11: streamhouse.v1.ReplicaStatus
-	(*ListClusterEventsRequest)(nil),  // 12: streamhouse.v1.ListClusterEventsRequest
-	(*ListClusterEventsResponse)(nil), // 13: streamhouse.v1.ListClusterEventsResponse
-	(*ClusterEvent)(nil),              // 14: streamhouse.v1.ClusterEvent
-	(*GetClusterStorageRequest)(nil),  // 15: streamhouse.v1.GetClusterStorageRequest
-	(*GetClusterStorageResponse)(nil), // 16: streamhouse.v1.GetClusterStorageResponse
-	(*ShardStorage)(nil),              // 17: streamhouse.v1.ShardStorage
-	(*DueWork)(nil),                   // 18: streamhouse.v1.DueWork
-	(*DrainNodeRequest)(nil),          // 19: streamhouse.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),         // 20: streamhouse.v1.DrainNodeResponse
-	(*UndrainNodeRequest)(nil),        // 21: streamhouse.v1.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),       // 22: streamhouse.v1.UndrainNodeResponse
-	(*CordonNodeRequest)(nil),         // 23: streamhouse.v1.CordonNodeRequest
-	(*CordonNodeResponse)(nil),        // 24: streamhouse.v1.CordonNodeResponse
-	(*UncordonNodeRequest)(nil),       // 25: streamhouse.v1.UncordonNodeRequest
-	(*UncordonNodeResponse)(nil),      // 26: streamhouse.v1.UncordonNodeResponse
-	(*DecommissionNodeRequest)(nil),   // 27: streamhouse.v1.DecommissionNodeRequest
-	(*DecommissionNodeResponse)(nil),  // 28: streamhouse.v1.DecommissionNodeResponse
-	(*TransferLeaderRequest)(nil),     // 29: streamhouse.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),    // 30: streamhouse.v1.TransferLeaderResponse
-	(*HoldUpgradeRequest)(nil),        // 31: streamhouse.v1.HoldUpgradeRequest
-	(*HoldUpgradeResponse)(nil),       // 32: streamhouse.v1.HoldUpgradeResponse
-	nil,                               // 33: streamhouse.v1.NodeStatus.ListenersEntry
-	(ErrorReason)(0),                  // 34: streamhouse.v1.ErrorReason
+	(*LinkFault)(nil),                 // 7: streamhouse.v1.LinkFault
+	(*ShardLimit)(nil),                // 8: streamhouse.v1.ShardLimit
+	(*MergeReport)(nil),               // 9: streamhouse.v1.MergeReport
+	(*MergeFailure)(nil),              // 10: streamhouse.v1.MergeFailure
+	(*ShardStatus)(nil),               // 11: streamhouse.v1.ShardStatus
+	(*ReplicaStatus)(nil),             // 12: streamhouse.v1.ReplicaStatus
+	(*ListClusterEventsRequest)(nil),  // 13: streamhouse.v1.ListClusterEventsRequest
+	(*ListClusterEventsResponse)(nil), // 14: streamhouse.v1.ListClusterEventsResponse
+	(*ClusterEvent)(nil),              // 15: streamhouse.v1.ClusterEvent
+	(*GetClusterStorageRequest)(nil),  // 16: streamhouse.v1.GetClusterStorageRequest
+	(*GetClusterStorageResponse)(nil), // 17: streamhouse.v1.GetClusterStorageResponse
+	(*ShardStorage)(nil),              // 18: streamhouse.v1.ShardStorage
+	(*DueWork)(nil),                   // 19: streamhouse.v1.DueWork
+	(*DrainNodeRequest)(nil),          // 20: streamhouse.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),         // 21: streamhouse.v1.DrainNodeResponse
+	(*UndrainNodeRequest)(nil),        // 22: streamhouse.v1.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),       // 23: streamhouse.v1.UndrainNodeResponse
+	(*CordonNodeRequest)(nil),         // 24: streamhouse.v1.CordonNodeRequest
+	(*CordonNodeResponse)(nil),        // 25: streamhouse.v1.CordonNodeResponse
+	(*UncordonNodeRequest)(nil),       // 26: streamhouse.v1.UncordonNodeRequest
+	(*UncordonNodeResponse)(nil),      // 27: streamhouse.v1.UncordonNodeResponse
+	(*DecommissionNodeRequest)(nil),   // 28: streamhouse.v1.DecommissionNodeRequest
+	(*DecommissionNodeResponse)(nil),  // 29: streamhouse.v1.DecommissionNodeResponse
+	(*TransferLeaderRequest)(nil),     // 30: streamhouse.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),    // 31: streamhouse.v1.TransferLeaderResponse
+	(*HoldUpgradeRequest)(nil),        // 32: streamhouse.v1.HoldUpgradeRequest
+	(*HoldUpgradeResponse)(nil),       // 33: streamhouse.v1.HoldUpgradeResponse
+	nil,                               // 34: streamhouse.v1.NodeStatus.ListenersEntry
+	(ErrorReason)(0),                  // 35: streamhouse.v1.ErrorReason
 }
 var file_streamhouse_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: streamhouse.v1.GetClusterStatusResponse.nodes:type_name -> streamhouse.v1.NodeStatus
-	10, // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
+	11, // 1: streamhouse.v1.GetClusterStatusResponse.shards:type_name -> streamhouse.v1.ShardStatus
 	3,  // 2: streamhouse.v1.GetClusterStatusResponse.founding:type_name -> streamhouse.v1.Founding
 	0,  // 3: streamhouse.v1.NodeStatus.state:type_name -> streamhouse.v1.NodeState
 	6,  // 4: streamhouse.v1.NodeStatus.report:type_name -> streamhouse.v1.NodeReport
-	33, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
+	34, // 5: streamhouse.v1.NodeStatus.listeners:type_name -> streamhouse.v1.NodeStatus.ListenersEntry
 	5,  // 6: streamhouse.v1.NodeStatus.fitness:type_name -> streamhouse.v1.NodeFitness
-	34, // 7: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
-	8,  // 8: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
-	7,  // 9: streamhouse.v1.NodeReport.shard_limits:type_name -> streamhouse.v1.ShardLimit
-	9,  // 10: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
-	11, // 11: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
-	14, // 12: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
-	17, // 13: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
-	18, // 14: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
-	9,  // 15: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	35, // 7: streamhouse.v1.NodeReport.refusal:type_name -> streamhouse.v1.ErrorReason
+	9,  // 8: streamhouse.v1.NodeReport.merges:type_name -> streamhouse.v1.MergeReport
+	8,  // 9: streamhouse.v1.NodeReport.shard_limits:type_name -> streamhouse.v1.ShardLimit
+	7,  // 10: streamhouse.v1.NodeReport.link_faults:type_name -> streamhouse.v1.LinkFault
+	10, // 11: streamhouse.v1.MergeReport.failures:type_name -> streamhouse.v1.MergeFailure
+	12, // 12: streamhouse.v1.ShardStatus.replicas:type_name -> streamhouse.v1.ReplicaStatus
+	15, // 13: streamhouse.v1.ListClusterEventsResponse.events:type_name -> streamhouse.v1.ClusterEvent
+	18, // 14: streamhouse.v1.GetClusterStorageResponse.shards:type_name -> streamhouse.v1.ShardStorage
+	19, // 15: streamhouse.v1.ShardStorage.due:type_name -> streamhouse.v1.DueWork
+	10, // 16: streamhouse.v1.ShardStorage.last_failure:type_name -> streamhouse.v1.MergeFailure
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_streamhouse_v1_cluster_proto_init() }
@@ -2538,7 +2652,7 @@ func file_streamhouse_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streamhouse_v1_cluster_proto_rawDesc), len(file_streamhouse_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,81 @@
+package admin
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/streamhouse/streamhouse/admin/health"
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/broker/locate"
+	"github.com/streamhouse/streamhouse/broker/routing"
+	"github.com/streamhouse/streamhouse/cluster/bootstrap"
+	"github.com/streamhouse/streamhouse/cluster/replica"
+	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/fitness"
+)
+
+// restartedAlone is the metadata group of a node that has applied nothing but its snapshot, and finds no leader.
+type restartedAlone struct {
+	frozenLeader
+
+	snapshot *fsm.View
+}
+
+func (m restartedAlone) View() *fsm.View      { return m.snapshot }
+func (restartedAlone) Leader() (string, bool) { return "", false }
+
+func TestStatusWithoutLeaderNamesTheVotersInTheLog(t *testing.T) {
+	for name, hasSnapshot := range map[string]bool{"no snapshot": false, "an old snapshot": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				meta := restartedAlone{frozenLeader{f.Meta}, fsm.New().View()}
+				if hasSnapshot {
+					meta.snapshot = f.Meta.View()
+				}
+				f.meta, f.locator = meta, locate.New("n1", meta, f.auth, f.Router, func(id string) bool { return id == "n1" })
+				f.cfg.Status = func(transport.Group) (*replica.Status, error) {
+					return &replica.Status{Servers: []replica.Server{{ReplicaID: "n1/first", Voter: true}}}, nil
+				}
+				f.cfg.Report = func(context.Context) *routing.NodeReport { return &routing.NodeReport{Version: "v"} }
+				f.cfg.Membership = func() bootstrap.Membership {
+					return bootstrap.Membership{
+						ClusterID: "C", ClusterName: "prod", Voters: []string{"n1/m", "n2/rebuilt", "n4/m"}, Missing: []string{"n2", "n4"},
+					}
+				}
+				h, _ := f.timedHealth(t)
+				require.Nil(t, h.Founding)
+				require.NotEmpty(t, h.ClusterId)
+				require.NotEmpty(t, h.ClusterName)
+				require.Equal(t, health.Metadata{Voters: 3, Alive: 1, Current: 1, Quorum: 2}, h.Report.Metadata)
+				require.Equal(t, health.Unavailable, h.Report.State)
+				require.Contains(t, h.Report.Problems, "the metadata group needs 2 of its voters n1, n2, n4, and is missing n2, n4")
+				require.NotContains(t, h.Report.Problems, "there are no shards yet")
+			})
+		})
+	}
+}
+
+func TestStatusBlamesTheCertificateAndNotTheNetwork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.cfg.Fitness = func(id string) fitness.State {
+			if id == "n1" {
+				return fitness.State{Known: true}
+			}
+			return fitness.State{Known: true, Faults: fitness.Of(fitness.Network)}
+		}
+		f.cfg.Report = func(context.Context) *routing.NodeReport {
+			return &routing.NodeReport{LinkFaults: []*streamhousev1.LinkFault{{NodeId: "n3", Kind: "tls", Message: "its certificate expired"}}}
+		}
+		h, _ := f.timedHealth(t)
+		require.Equal(t, "n3 fails the TLS handshake with n1: its certificate expired", h.Report.Problems[0])
+		require.Equal(t, "n3 is unfit to lead: "+certificateDescription, h.Report.Problems[1])
+		require.Equal(t, []string{"certificate"}, h.Nodes[2].Fitness.Causes)
+		require.Equal(t, []string{"network"}, h.Nodes[1].Fitness.Causes, "no handshake with n2 fails")
+	})
+}
