@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/streamhouse/streamhouse/internal/abandon"
 	"github.com/streamhouse/streamhouse/internal/pause"
 	"github.com/streamhouse/streamhouse/internal/reason"
 )
@@ -197,13 +196,7 @@ func (r *Router) attempt(ctx context.Context, call Call, hint string, maybeWritt
 	if t.local != nil { // A deposed replica fails its own requests.
 		return attempt(ctx, t)
 	}
-	before, nodeID := r.presumedLeader(call.Shard), t.NodeID
-	ctx, stop := abandon.When(ctx, func() bool {
-		leader := r.presumedLeader(call.Shard)
-		replaced := leader != "" && leader != before && leader != nodeID
-		// A healthy former leader still reports the outcome, which a request that cannot be retried depends on.
-		return replaced && (call.Idempotent || r.Avoided(nodeID))
-	})
+	ctx, stop := r.untilReplaced(ctx, call, t.NodeID)
 	defer stop()
 	return attempt(ctx, t)
 }

@@ -56,6 +56,7 @@ func (c *Config) Validate() error {
 type Router struct {
 	cfg     Config
 	leaders *leaderCache
+	checks  leaderChecks
 	tracer  tracing.Tracer
 	// service handles the requests for leaders on this node.
 	service *service
