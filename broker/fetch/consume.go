@@ -63,7 +63,7 @@ type ReadResult struct {
 // that it consumed. Any error stops the read; ErrDone stops it successfully.
 type BatchHandler func(f *ReadResult) (next int64, records int, err error)
 
-// Read performs a single read, and waits up to r.Wait if there is no record yet.
+// Read performs a single read, and waits up to r.Wait if there is no record yet. The wait ends before ctx's deadline.
 func (rd *Reader) Read(ctx context.Context, r Read, handle BatchHandler) error {
 	if r.Wait < 0 || r.Wait > MaxWait {
 		return reason.Invalid("max_wait", "got %s; must be between 0 and %s", r.Wait, MaxWait)
@@ -72,7 +72,7 @@ func (rd *Reader) Read(ctx context.Context, r Read, handle BatchHandler) error {
 	if err != nil {
 		return err
 	}
-	_, err = c.next(ctx, r.Wait, handle)
+	_, err = c.next(ctx, routing.FitWait(ctx, r.Wait), handle)
 	if errors.Is(err, ErrDone) {
 		return nil
 	}
@@ -106,6 +106,7 @@ func (rd *Reader) readStream(ctx context.Context, t *streamTrace, r Read, follow
 	if err != nil {
 		return err
 	}
+	c.streaming = true
 	t.setPartition(c)
 	wait := MaxWait
 	if !follow {
@@ -129,12 +130,12 @@ func (rd *Reader) readStream(ctx context.Context, t *streamTrace, r Read, follow
 			return err
 		}
 		if !follow && c.end == math.MaxInt64 && c.offset >= highWatermark {
-			if c.end, err = c.leaderEnd(ctx); err != nil {
+			if c.end, err = c.awaitLeaderEnd(ctx); err != nil {
 				return err
 			}
 		}
 		if rd.polls.Ended() {
-			return reason.New(reason.ShuttingDown, "the node is shutting down; resume at offset %d on another node", c.offset)
+			return c.shuttingDown()
 		}
 		if err := rd.auth.Wait(ctx, rd.auth.Delay(ctx)); err != nil {
 			return err
@@ -154,6 +155,42 @@ func (c *cursor) leaderEnd(ctx context.Context) (int64, error) {
 	return c.isolation.End(ends), err
 }
 
+// awaitLeaderEnd is like leaderEnd, but searches for as long as a stream may.
+func (c *cursor) awaitLeaderEnd(ctx context.Context) (int64, error) {
+	var ends shard.Bounds
+	err := c.searchAgain(ctx, func(ctx context.Context) (err error) {
+		ends, err = c.rd.router.Ends(ctx, c.ref.Partition)
+		return err
+	})
+	return c.isolation.End(ends), err
+}
+
+// searchAgain runs a step of a stream whose first search for a leader has failed after routing.LeaderTimeout. A stream
+// usually has no deadline, so the step gets the rest of the time for which a unary request would search.
+func (c *cursor) searchAgain(ctx context.Context, step func(context.Context) error) error {
+	timeout := routing.DefaultDeadline - routing.LeaderTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = routing.FitWait(ctx, time.Until(deadline))
+	}
+	searchCtx, cancel := c.rd.polls.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := step(searchCtx)
+	if err != nil && c.rd.polls.Ended() {
+		return c.shuttingDown()
+	}
+	return err
+}
+
+// searchEndedEarly reports whether a read has found no leader within routing.LeaderTimeout, and its caller still waits.
+func searchEndedEarly(ctx context.Context, err error) bool {
+	_, hasDeadline := ctx.Deadline()
+	return err != nil && reason.Of(err).Reason == reason.NoLeader && !hasDeadline && ctx.Err() == nil
+}
+
+func (c *cursor) shuttingDown() error {
+	return reason.New(reason.ShuttingDown, "the node is shutting down; resume at offset %d on another node", c.offset)
+}
+
 // cursor reads a partition in order.
 type cursor struct {
 	rd       *Reader
@@ -164,6 +201,7 @@ type cursor struct {
 	group    string
 
 	isolation Isolation
+	streaming bool
 }
 
 func (rd *Reader) newCursor(ctx context.Context, r Read) (*cursor, error) {
@@ -195,7 +233,15 @@ func (rd *Reader) newCursor(ctx context.Context, r Read) (*cursor, error) {
 
 // next reads at the cursor, passes the batches to handle and advances the cursor. It returns the high watermark.
 func (c *cursor) next(ctx context.Context, wait time.Duration, handle BatchHandler) (highWatermark int64, err error) {
-	f, err := c.rd.readVisible(ctx, c.ref, readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation}, c.end)
+	q := readQuery{offset: c.offset, maxBytes: c.maxBytes, wait: wait, isolation: c.isolation}
+	f, err := c.rd.readVisible(ctx, c.ref, q, c.end)
+	if c.streaming && searchEndedEarly(ctx, err) {
+		q.wait = 0 // The timeout of the search must not cut a long poll short.
+		err = c.searchAgain(ctx, func(ctx context.Context) (err error) {
+			f, err = c.rd.readVisible(ctx, c.ref, q, c.end)
+			return err
+		})
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -240,7 +240,7 @@ func (rd *Reader) readRemote(ctx context.Context, p *fsm.Partition, q readQuery,
 		if rd.polls.Ended() {
 			pollTimeout = 0
 		}
-		req := routing.Fetch{PartitionID: p.ID, Offset: q.offset, MaxBytes: q.maxBytes, WaitMs: pollTimeout.Milliseconds(), Committed: q.isolation == ReadCommitted}
+		req := routing.Fetch{PartitionID: p.ID, Offset: q.offset, MaxBytes: q.maxBytes, Committed: q.isolation == ReadCommitted}
 		f, err := rd.fetchLeader(ctx, p, req, pollTimeout)
 		switch {
 		case errors.Is(err, routing.ErrLocalLeader):
@@ -294,10 +294,9 @@ func (rd *Reader) fetchLeader(ctx context.Context, p *fsm.Partition, req routing
 	until := time.Now().Add(wait)
 	var redirectErr error // set if the caller must read from another source
 	err = rd.router.OnLeader(pollCtx, call, func(ctx context.Context, t routing.Target) error {
+		// A new leader or shard continues the wait instead of repeating it. Rounding up saves a second request.
+		req.WaitMs = routing.FitWait(pollCtx, max(time.Until(until), 0)+time.Millisecond-1).Milliseconds()
 		f, err = t.Fetch(ctx, req)
-		if locate.IsMoved(err) {
-			req.WaitMs = max(time.Until(until).Milliseconds(), 0) // the new shard continues the wait instead of repeating it
-		}
 		if errors.Is(err, routing.ErrBelowLocalLogStart) || errors.Is(err, routing.ErrLocalLeader) {
 			redirectErr = err
 			return nil

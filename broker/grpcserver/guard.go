@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/inflight"
@@ -27,6 +28,8 @@ const (
 	maxDeadlineMargin = 250 * time.Millisecond
 	// deadlineMarginDivisor limits that margin to a fraction of the remaining time.
 	deadlineMarginDivisor = 10
+	// pollGrace is the time that a long poll without a deadline has left after its wait, to read the records.
+	pollGrace = 5 * time.Second
 )
 
 // minCountedResponseBytes is the size from which a response counts toward the in-flight limit until the client reads
@@ -42,7 +45,7 @@ type Config struct {
 	MaxInflightBytes int64
 	// MaxRequestBytes limits the size of a request or a stream message.
 	MaxRequestBytes int
-	// Deadline is the timeout of unary RPCs whose caller set no deadline.
+	// Deadline is the timeout of unary RPCs whose caller set no deadline. A long poll gets more if its wait needs it.
 	Deadline time.Duration
 	// LargeResponses lists the methods whose responses count toward the in-flight limit until the client has read them.
 	LargeResponses map[string]bool
@@ -148,7 +151,7 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		return nil, err
 	}
 	defer g.Requests.Release(n)
-	ctx, cancel := g.withDeadline(ctx)
+	ctx, cancel := g.withDeadline(ctx, req)
 	defer cancel()
 	if !g.cfg.LargeResponses[info.FullMethod] {
 		return handler(ctx, req)
@@ -245,11 +248,15 @@ func RecoverPanic(err *error) {
 }
 
 // withDeadline applies the default deadline to an RPC that has none, and otherwise calls BeforeDeadline.
-func (g *Guard) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); !ok {
-		return context.WithTimeout(ctx, g.cfg.Deadline)
+func (g *Guard) withDeadline(ctx context.Context, req any) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return BeforeDeadline(ctx)
 	}
-	return BeforeDeadline(ctx)
+	timeout := g.cfg.Deadline
+	if poll, ok := req.(interface{ GetMaxWait() *durationpb.Duration }); ok {
+		timeout = max(timeout, poll.GetMaxWait().AsDuration()+pollGrace) // The handler rejects a wait that is too long.
+	}
+	return context.WithTimeout(ctx, timeout)
 }
 
 // BeforeDeadline returns a context that expires slightly before ctx, so that the response, including the outcome of a

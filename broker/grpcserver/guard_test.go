@@ -49,14 +49,14 @@ streamhouse_inflight_request_limit_bytes{callers="clients"} 100
 func TestWithDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard(Config{Deadline: 30 * time.Second})
-		ctx, cancel := g.withDeadline(t.Context())
+		ctx, cancel := g.withDeadline(t.Context(), nil)
 		defer cancel()
 		deadline, ok := ctx.Deadline()
 		require.True(t, ok)
 		require.WithinDuration(t, time.Now().Add(30*time.Second), deadline, 5*time.Second)
 		for _, d := range []time.Duration{time.Second, time.Minute} {
 			outer, cancelOuter := context.WithTimeout(t.Context(), d)
-			inner, cancelInner := g.withDeadline(outer)
+			inner, cancelInner := g.withDeadline(outer, nil)
 			a, _ := outer.Deadline()
 			b, _ := inner.Deadline()
 			require.InDelta(t, float64(min(d/deadlineMarginDivisor, maxDeadlineMargin)), float64(a.Sub(b)), float64(20*time.Millisecond))

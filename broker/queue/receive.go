@@ -45,12 +45,13 @@ func (s *Service) Receive(ctx context.Context, req *streamhousev1.ReceiveRequest
 	if err := cmp.Or(s.mayConsume(ctx, "queue", req.GetQueue()), checkReceive(req)); err != nil {
 		return nil, err
 	}
+	wait := time.Duration(min(req.GetMaxWaitMs(), maxReceiveWait.Milliseconds())) * time.Millisecond
 	r := receiver{
 		s: s, queue: req.GetQueue(), worker: req.GetWorker(), failures: make(map[uint32]error),
 		skipIsolated: req.GetSkipIsolated() || req.GetSkipSuspect(), skipSuspect: req.GetSkipSuspect(),
 		maxRecords: min(max(int(req.GetMaxRecords()), 1), maxReceiveRecords),
 		maxBytes:   min(cmp.Or(int(req.GetMaxBytes()), defaultReceiveBytes), s.broker.NodeLimits().RequestBytes),
-		until:      time.Now().Add(time.Duration(min(req.GetMaxWaitMs(), maxReceiveWait.Milliseconds())) * time.Millisecond),
+		until:      time.Now().Add(routing.FitWait(ctx, wait)),
 	}
 	if err := r.findSources(ctx); err != nil {
 		return nil, err

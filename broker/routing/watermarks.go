@@ -15,8 +15,8 @@ const (
 	watermarkTTL = time.Second
 	// watermarkTimeout limits a high watermark query whose result is optional.
 	watermarkTimeout = 500 * time.Millisecond
-	// LeaderTimeout limits the search for a leader if the read has no deadline, as in a stream. It is longer than an
-	// election normally takes.
+	// LeaderTimeout limits one search for a leader if the read has no deadline. It is longer than an election normally
+	// takes.
 	LeaderTimeout = 5 * time.Second
 )
 

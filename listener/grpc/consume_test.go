@@ -2,7 +2,6 @@ package grpc
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -494,7 +493,8 @@ func TestConsumeHonorsDeadline(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		_, err := f.Consume(ctx, &streamhousev1.ConsumeRequest{Topic: "t", MaxWait: durationpb.New(time.Minute)})
-		require.True(t, errors.Is(err, context.DeadlineExceeded) || reason.Of(err).Reason == reason.NoLeader, "%v", err)
+		require.NoError(t, err)
+		require.NoError(t, ctx.Err())
 		_, err = f.Consume(t.Context(), consumeFrom(math.MaxInt64))
 		brokertest.RequireReason(t, reason.OffsetOutOfRange, err)
 	})
