@@ -94,7 +94,8 @@ func (g *avroGenerator) avroType(seed uint64, space string, depth int) (text, va
 		if c.number(2) == 0 {
 			text = strings.TrimPrefix(label, space+".")
 		}
-		return g.orMistake(`"`+text+`"`, `"Missing"`, `{"type":"`+text+`"}`, `".`+text+`"`), "", label
+		// A defined name inside an object is left out, because Parse accepts it and this version of Java does not.
+		return g.orMistake(`"`+text+`"`, `"Missing"`, `{"type":"Missing"}`, `".`+text+`"`), "", label
 	case kind < 12:
 		return c.named("enum", space, func(string) (string, string) {
 			symbols := c.pick(`"A"`, `"A","B"`, `"B","A","C"`, `"A","B","C","É"`)

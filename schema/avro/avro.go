@@ -3,6 +3,7 @@
 // Apache Avro's Java library 1.12 is the specification: Parse accepts what its parser accepts, Canonical prints what
 // Schema.toString prints, and CanRead decides as SchemaCompatibility does. The Go libraries differ from it in all three,
 // so the package has its own model of a schema, and reads and writes payloads with that model.
+// Parse also accepts a type's name inside an object, which Java rejects from 1.12.2 on.
 package avro
 
 import (

@@ -28,6 +28,7 @@ const (
 )
 
 var (
+	complexTypes    = []string{"record", "error", "enum", "fixed", "array", "map"}
 	reservedInType  = []string{"doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"}
 	reservedInEnum  = append(slices.Clone(reservedInType), "default")
 	reservedInField = []string{"default", "doc", "name", "order", "type", "aliases"}
@@ -141,6 +142,10 @@ func (p *parser) parseObject(v *value, space string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if primitives[typ] == nil && !slices.Contains(complexTypes, typ) {
+		// Java accepts a name in this place up to 1.12.1, and drops the other members. Registries hold such schemas.
+		return p.find(typ, space)
+	}
 	reserved := reservedInType
 	if typ == "enum" {
 		reserved = reservedInEnum
@@ -164,11 +169,7 @@ func (p *parser) parseObject(v *value, space string) (*node, error) {
 		n.kind = kindMap
 		n.element, err = p.parseMember(v, "values", "a map", space)
 	default:
-		primitive := primitives[typ]
-		if primitive == nil {
-			return nil, fmt.Errorf(`"type" is %s; expected a primitive type, record, error, enum, fixed, array or map`, quote(typ))
-		}
-		n.kind, n.empty = primitive.kind, primitive.empty
+		n.kind, n.empty = primitives[typ].kind, primitives[typ].empty
 	}
 	if err != nil {
 		return nil, err

@@ -29,6 +29,8 @@ func TestParseNamesTheCauseAndThePlace(t *testing.T) {
 		{text: `7`, want: "7 is not a type"},
 		{text: `{}`, want: `a type has no "type"`},
 		{text: `{"type":{"type":"int"}}`, want: `the "type" of a type is an object`},
+		{text: `{"type":"strng"}`, want: `the type "strng" is not defined`},
+		{text: "[" + enumAB + `,{"type":"E"}]`, want: `a union contains "E" twice`},
 		{text: `{"type":"array"}`, want: `an array has no "items"`},
 		{text: `{"type":"record","name":"R"}`, want: `record "R" has no array of "fields"`},
 		{text: `{"type":"fixed","name":"F","size":-1}`, want: `fixed "F" has no valid "size"`},
@@ -83,6 +85,32 @@ func TestReferences(t *testing.T) {
 
 	_, err = avro.Parse(source(`"a.C"`, c))
 	require.ErrorContains(t, err, `reference "dependency0": field "b": the type "a.B" is not defined`)
+}
+
+func TestNameInAnObjectEqualsTheBareName(t *testing.T) {
+	t.Parallel()
+	dependency := `{"type":"fixed","name":"b.F","size":4}`
+	inRecord := func(typ string, members ...string) string {
+		return record("a.R", field("before", enumAB), field("f", typ, members...), field("after", record("Later")))
+	}
+	for text, names := range map[string][]string{
+		"NAME":                            {"b.F"},
+		inRecord("NAME"):                  {"E", "a.E", "b.F", "Later"},
+		inRecord("NAME", `"default":"A"`): {"E"},
+		inRecord(`["null",NAME]`, `"default":null`):                {"E", "R", "b.F", "Later"},
+		inRecord(`{"type":"array","items":NAME}`):                  {"E", "R"},
+		inRecord(`{"type":"map","values":["null",NAME]}`):          {"a.E", "a.R"},
+		inRecord(record("c.Inner", field("g", `["string",NAME]`))): {"a.E", "Inner"},
+	} {
+		for _, name := range names {
+			want := mustParse(t, strings.Replace(text, "NAME", `"`+name+`"`, 1), dependency)
+			for _, object := range []string{`{"type":%q}`, `{"type":%q,"name":"X","namespace":"x","doc":"d","logicalType":"duration","p":1}`} {
+				got := mustParse(t, strings.Replace(text, "NAME", fmt.Sprintf(object, name), 1), dependency)
+				assert.Equal(t, want.Canonical(), got.Canonical())
+				assert.Equal(t, want.Identity(true), got.Identity(true))
+			}
+		}
+	}
 }
 
 func TestNestingIsLimited(t *testing.T) {
