@@ -111,21 +111,28 @@ func twoNodesDown(t *testing.T, env *alertEnv) func() {
 func crashLoop(t *testing.T, env *alertEnv) func() {
 	t.Helper()
 	n := env.c.Nodes[0]
-	for range 3 {
-		var oldStartTime float64
-		harness.Eventually(t, syncTimeout, "Prometheus has scraped the node's start time", func(ctx context.Context) (err error) {
-			oldStartTime, err = env.p.Value(ctx, `process_start_time_seconds{node="`+n.ID+`"}`)
-			return err
-		})
-		n.Kill()
-		n.Start()
-		harness.Eventually(t, syncTimeout, "Prometheus has seen the restart", func(ctx context.Context) error {
-			newStartTime, err := env.p.Value(ctx, `process_start_time_seconds{node="`+n.ID+`"}`)
-			if err == nil && newStartTime <= oldStartTime {
-				err = fmt.Errorf("the start time is still %v", newStartTime)
+	uptime := `streamhouse_uptime_seconds{node="` + n.ID + `"}`
+	for restarts := 0; restarts < 3; {
+		// A restart shows only if its first sample is lower than the last one before it.
+		var before, after float64
+		harness.Eventually(t, syncTimeout, "Prometheus has scraped the node several times", func(ctx context.Context) (err error) {
+			if before, err = env.p.Value(ctx, uptime); err == nil && before < 3*alertScrapeInterval.Seconds() {
+				err = fmt.Errorf("the uptime is only %v", before)
 			}
 			return err
 		})
+		n.Kill()
+		killedAt := time.Now()
+		n.Start()
+		harness.Eventually(t, syncTimeout, "Prometheus has seen the restart", func(ctx context.Context) (err error) {
+			if after, err = env.p.Value(ctx, uptime); err == nil && after > time.Since(killedAt).Seconds() {
+				err = fmt.Errorf("the uptime is still %v", after)
+			}
+			return err
+		})
+		if after < before {
+			restarts++
+		}
 	}
 	env.c.WaitInSync(syncTimeout)
 	return func() {}

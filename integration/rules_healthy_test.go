@@ -107,10 +107,6 @@ func activeAgents(s scrape) float64 {
 	return float64(alive)
 }
 
-func startTime(s scrape) float64 {
-	return float64(1000 + (s.sinceTestStart-s.sinceNodeStart)*s.test.intervalSeconds)
-}
-
 // consumerLag models a lag that peaks briefly every hour.
 func consumerLag(s scrape) float64 {
 	if int(s.minutes(s.sinceTestStart))%60 < 4 {
@@ -133,7 +129,7 @@ var healthySeries = []struct {
 	name, labels string
 	value        valueAt
 }{
-	{"process_start_time_seconds", "", startTime},
+	{"streamhouse_uptime_seconds", "", perMinute(60)},
 	{"streamhouse_ready", "", constant(1)},
 	{"streamhouse_node_unfit", `cause="network"`, constant(0)},
 	{"streamhouse_node_recovering", "", constant(0)},

@@ -8,6 +8,9 @@
 #
 # With Prometheus's default scrape interval, a range of up to a minute is empty at times, which would reset "for". Such a
 # range therefore falls back to the latest sample, as in "last_over_time(X[45s]) or X".
+#
+# A restart is a reset of streamhouse_uptime_seconds, which follows the monotonic clock. The start time of the process
+# would also change at every step of the wall clock.
 groups:
   - name: streamhouse-consumers
     rules:
@@ -150,7 +153,7 @@ groups:
           description: "{{ if $labels.node }}Prometheus has been unable to scrape node {{ $labels.node }} at {{ $labels.instance }} for 2 minutes.{{ else if query `up{job='streamhouse'}` }}Prometheus has had no target for {{ $value | humanize }} of the cluster's nodes for 2 minutes{{ with query `last_over_time(up{job='streamhouse'}[1h]) unless on (node) up{job='streamhouse'}` }} (targets lost in the last hour:{{ range sortByLabel `node` . }} {{ .Labels.node }}{{ end }}){{ end }}.{{ else }}Prometheus has had no target in job {{ $labels.job }} for 2 minutes.{{ end }}"
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/NodeDown.md
       - alert: NodeRestarting
-        expr: changes(process_start_time_seconds{job="streamhouse"}[20m]) >= 3
+        expr: resets(streamhouse_uptime_seconds{job="streamhouse"}[20m]) >= 3
         labels:
           severity: warning
         annotations:
@@ -392,7 +395,7 @@ groups:
           or
           (streamhouse_s3_errors_total{operation="PUT",error_type="failed"} > 0 unless last_over_time(streamhouse_s3_errors_total{operation="PUT",error_type="failed"}[1h] offset 5m))
           or
-          (streamhouse_s3_errors_total{operation="PUT",error_type="failed"} > 0 and on (job, instance, node) changes(process_start_time_seconds[5m]) > 0)
+          (streamhouse_s3_errors_total{operation="PUT",error_type="failed"} > 0 and on (job, instance, node) resets(streamhouse_uptime_seconds[5m]) > 0)
         labels:
           severity: critical
         annotations:
@@ -821,7 +824,7 @@ groups:
             or
             (streamhouse_queue_dropped_records_total{reason="retention"} > 0 unless last_over_time(streamhouse_queue_dropped_records_total{reason="retention"}[1h] offset 10m))
             or
-            (streamhouse_queue_dropped_records_total{reason="retention"} > 0 and on (job, instance, node) changes(process_start_time_seconds[10m]) > 0)
+            (streamhouse_queue_dropped_records_total{reason="retention"} > 0 and on (job, instance, node) resets(streamhouse_uptime_seconds[10m]) > 0)
           )
         labels:
           severity: critical
@@ -874,7 +877,7 @@ groups:
             or
             (streamhouse_queue_dropped_records_total{reason="failed"} > 0 unless last_over_time(streamhouse_queue_dropped_records_total{reason="failed"}[1h] offset 10m))
             or
-            (streamhouse_queue_dropped_records_total{reason="failed"} > 0 and on (job, instance, node) changes(process_start_time_seconds[10m]) > 0)
+            (streamhouse_queue_dropped_records_total{reason="failed"} > 0 and on (job, instance, node) resets(streamhouse_uptime_seconds[10m]) > 0)
           )
         labels:
           severity: warning
@@ -889,7 +892,7 @@ groups:
             or
             (streamhouse_queue_dropped_records_total{reason!~"retention|failed"} > 0 unless last_over_time(streamhouse_queue_dropped_records_total{reason!~"retention|failed"}[1h] offset 10m))
             or
-            (streamhouse_queue_dropped_records_total{reason!~"retention|failed"} > 0 and on (job, instance, node) changes(process_start_time_seconds[10m]) > 0)
+            (streamhouse_queue_dropped_records_total{reason!~"retention|failed"} > 0 and on (job, instance, node) resets(streamhouse_uptime_seconds[10m]) > 0)
           )
         labels:
           severity: warning
@@ -904,7 +907,7 @@ groups:
             or
             (streamhouse_queue_malformed_due_times_total > 0 unless last_over_time(streamhouse_queue_malformed_due_times_total[1h] offset 10m))
             or
-            (streamhouse_queue_malformed_due_times_total > 0 and on (job, instance, node) changes(process_start_time_seconds[10m]) > 0)
+            (streamhouse_queue_malformed_due_times_total > 0 and on (job, instance, node) resets(streamhouse_uptime_seconds[10m]) > 0)
           )
         labels:
           severity: warning

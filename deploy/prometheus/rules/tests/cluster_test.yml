@@ -64,10 +64,10 @@ tests:
   - name: a node starts three times
     interval: 15s
     input_series:
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
-        values: '1000x20 1300x10 1450x10 1600x200'
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n2:8080",node="n2"}'
-        values: '1000x40 1600x200'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '5+15x20 5+15x10 5+15x10 5+15x200'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n2:8080",node="n2"}'
+        values: '5+15x40 5+15x200'
     promql_expr_test:
       - eval_time: 10m30s
         expr: count by (alertname) (ALERTS{alertname="NodeRestarting",alertstate="firing"})
@@ -77,6 +77,43 @@ tests:
         exp_samples: [{labels: '{alertname="NodeRestarting"}', value: 1}]
       - eval_time: 31m
         expr: count by (alertname) (ALERTS{alertname="NodeRestarting",alertstate="firing"})
+        exp_samples: []
+
+  - name: steps of the clock are no restarts
+    interval: 1m
+    input_series:
+      - series: 'process_start_time_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '1000x29 1001 1000 90000 1000x30'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '5+60x63'
+      - series: 'streamhouse_s3_errors_total{job="streamhouse",instance="n1:8080",node="n1",operation="PUT",error_type="failed"}'
+        values: '7x63'
+      - series: 'streamhouse_queue_dropped_records_total{job="streamhouse",instance="n1:8080",node="n1",queue="mailer",reason="retention"}'
+        values: '7x63'
+      - series: 'streamhouse_queue_dropped_records_total{job="streamhouse",instance="n1:8080",node="n1",queue="mailer",reason="failed"}'
+        values: '7x63'
+      - series: 'streamhouse_queue_dropped_records_total{job="streamhouse",instance="n1:8080",node="n1",queue="mailer",reason="reset"}'
+        values: '7x63'
+      - series: 'streamhouse_queue_malformed_due_times_total{job="streamhouse",instance="n1:8080",node="n1",queue="mailer"}'
+        values: '7x63'
+    promql_expr_test:
+      - eval_time: 33m
+        expr: count by (alertname) (ALERTS{alertname="NodeRestarting",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 33m
+        expr: count by (alertname) (ALERTS{alertname="S3UploadFailed",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 33m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsDeleted",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 33m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsFailing",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 33m
+        expr: count by (alertname) (ALERTS{alertname="QueueRecordsSkipped",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 33m
+        expr: count by (alertname) (ALERTS{alertname="QueueDueTimesUnusable",alertstate="firing"})
         exp_samples: []
 
   - name: the metadata group has no leader

@@ -204,8 +204,8 @@ tests:
     input_series:
       - series: 'streamhouse_queue_dropped_records_total{job="streamhouse",instance="n1:8080",node="n1",queue="mailer",reason="retention"}'
         values: '7x60'
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
-        values: '1x29 1800x30'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '5+60x29 5+60x30'
     promql_expr_test:
       - eval_time: 29m
         expr: count by (alertname) (ALERTS{alertname="QueueRecordsDeleted",alertstate="firing"})

@@ -13,10 +13,10 @@ tests:
         values: '0x20 1x60'
       - series: 'streamhouse_s3_errors_total{job="streamhouse",instance="n2:8080",node="n2",operation="PUT",error_type="failed"}'
         values: '0x80'
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
-        values: '1000x80'
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n2:8080",node="n2"}'
-        values: '1000x80'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '5+15x80'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n2:8080",node="n2"}'
+        values: '5+15x80'
       - series: 'streamhouse_s3_errors_total{job="streamhouse",instance="n2:8080",node="n2",operation="PUT",error_type="retry"}'
         values: '0+5x80'
     alert_rule_test:
@@ -40,8 +40,8 @@ tests:
     input_series:
       - series: 'streamhouse_s3_errors_total{job="streamhouse",instance="n1:8080",node="n1",operation="PUT",error_type="failed"}'
         values: '0x4 1x60 stale 1x60'
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
-        values: '1000x65 stale 1000x60'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '5+15x65 stale 1010+15x60'
     promql_expr_test:
       - eval_time: 2m
         expr: count by (alertname) (ALERTS{alertname="S3UploadFailed",alertstate="firing"})
@@ -55,8 +55,8 @@ tests:
     input_series:
       - series: 'streamhouse_s3_errors_total{job="streamhouse",instance="n1:8080",node="n1",operation="PUT",error_type="failed"}'
         values: '_x20 1x60'
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
-        values: '_x20 1300x60'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '_x20 5+15x60'
     promql_expr_test:
       - eval_time: 4m45s
         expr: count by (alertname) (ALERTS{alertname="S3UploadFailed",alertstate="firing"})
@@ -73,8 +73,8 @@ tests:
     input_series:
       - series: 'streamhouse_s3_errors_total{job="streamhouse",instance="n1:8080",node="n1",operation="PUT",error_type="failed"}'
         values: '0x2 1x60 1x60'
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
-        values: '1000x62 1900x60'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '5+15x62 5+15x60'
     promql_expr_test:
       - eval_time: 1m
         expr: count by (alertname) (ALERTS{alertname="S3UploadFailed",alertstate="firing"})
@@ -94,8 +94,8 @@ tests:
     input_series:
       - series: 'streamhouse_s3_errors_total{job="streamhouse",instance="n1:8080",node="n1",operation="PUT",error_type="failed"}'
         values: '0x2 1x60 0x60'
-      - series: 'process_start_time_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
-        values: '1000x62 1900x60'
+      - series: 'streamhouse_uptime_seconds{job="streamhouse",instance="n1:8080",node="n1"}'
+        values: '5+15x62 5+15x60'
     promql_expr_test:
       - eval_time: 15m
         expr: count by (alertname) (ALERTS{alertname="S3UploadFailed",alertstate="firing"})
