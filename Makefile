@@ -117,7 +117,8 @@ test-race:
 # The report of a run is the output of a passing test, which $(TEST) would hold back in a stage.
 simulate: ## Run simulated clusters with faults; set FAMILY, and SEED=n, SEEDS=n or BUDGET (default 3m)
 	@[ $(SEED) != 0 ] || echo "simulating from FIRST=$(FIRST)"
-	cd integration/simulation && $(GO) test -vet=off -parallel 3 -count=1 -timeout 24h -run '^TestSimulation$$' $(if $(SEEDED),$$($(GO) run ./seeded $(BIN)/seeded)) \
+	cd integration/simulation && seeded=$(if $(SEEDED),$$($(GO) run ./seeded $(BIN)/seeded)) && \
+	$(GO) test -vet=off -parallel 3 -count=1 -timeout 24h -run '^TestSimulation$$' $$seeded \
 	-family '$(FAMILY)' -seed $(SEED) -seeds $(SEEDS) -first $(FIRST) -budget $(BUDGET) -replays $(REPLAYS)
 
 lint: ## Run all linters, and check the protobufs for breaking changes since each release
@@ -271,7 +272,7 @@ chart: $(BIN)/helm $(SERVERS) ## Lint the Helm chart, install it into a real kub
 dashboards: $(SERVERS) $(BIN)/prometheus ## Run the queries of all dashboards and rules against real nodes and a real Prometheus
 	cd grafana && $(SERVER_TEST) -timeout 10m ./...
 
-mutants: ## Plant one bug at a time, and check that a test fails
+mutants: $(BIN)/versitygw ## Plant one bug at a time, and check that a test fails
 	$(GO) run ./tools/mutate
 
 clean: ## Remove bin/; cluster data and the tools in the user's cache are kept

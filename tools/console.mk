@@ -17,7 +17,7 @@ console-lint: $(WEB_MODULES)
 	cd $(WEB) && npm run --silent types >/dev/null && npm run --silent lint
 
 chromium:
-	@$(if $(CHROMIUM),,tools/kafkaclients.sh chromium-headless-shell)
+	@$(if $(CHROMIUM),test -x "$(CHROMIUM)" || { echo "CHROMIUM: $(CHROMIUM) is not a program" >&2; exit 1; },tools/kafkaclients.sh chromium-headless-shell)
 
 browser: chromium $(WEB_MODULES) $(SERVERS) $(BIN)/prometheus ## Test the web console in Chromium against a real cluster
 	@tools/kafkaclients.sh curl kcat nginx

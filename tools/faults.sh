@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Prints the build tag of the tests that need root, where this machine can run them, and nothing where it can't; then it
-# says so loudly. They give nodes hosts and disks of their own, and need Linux, root, loop mounts, /dev/fuse, and programs
+# says so loudly, and fails in a workflow.
+# The tests give nodes hosts and disks of their own, and need Linux, root, loop mounts, /dev/fuse, and programs
 # of Debian's packages xfsprogs, iproute2 and iptables, which are installed where apt-get can do it.
 set -uo pipefail
 
@@ -11,7 +12,9 @@ cannot() {
     echo "Run the tests as root on Linux: see CONTRIBUTING.md."
     echo
   } >&2
-  exit 0
+  # Nobody reads the log of a job that has passed.
+  [ "${GITHUB_ACTIONS:-}" != true ]
+  exit
 }
 
 [ "$(uname -s)" = Linux ] || cannot "this is not Linux"

@@ -11,14 +11,19 @@ bin=$(cd "$bin" && pwd)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 
+# unpack PACKAGE
+unpack() {
+  apt-get download "$1" >/dev/null 2>&1 || { apt-get update >/dev/null 2>&1 && apt-get download "$1" >/dev/null; } || return 1
+  dpkg-deb -x "$1"*.deb root
+}
+
+# The result is a condition, so set -e does not apply here, and every step must be checked.
 from_debian() {
-  command -v apt-get dpkg-deb >/dev/null || return 1
-  cd "$tmp"
-  apt-get download prometheus >/dev/null 2>&1 ||
-    { apt-get update >/dev/null 2>&1 && apt-get download prometheus >/dev/null; } || return 1
-  for p in *.deb; do dpkg-deb -x "$p" root; done
-  install root/usr/bin/prometheus root/usr/bin/promtool "$bin/"
-  "$bin/prometheus" --version >/dev/null 2>&1
+  command -v apt-get >/dev/null && cd "$tmp" && unpack prometheus || return 1
+  # From Debian 13, promtool has a package of its own.
+  [ -e root/usr/bin/promtool ] || unpack promtool || return 1
+  root/usr/bin/prometheus --version >/dev/null 2>&1 && root/usr/bin/promtool --version >/dev/null 2>&1 &&
+    install root/usr/bin/prometheus root/usr/bin/promtool "$bin/"
 }
 
 (from_debian) && exit

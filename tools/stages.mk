@@ -34,7 +34,7 @@ test-long: ## Run the race detector, simulated clusters, and the tests with real
 # Both commands use the patched runtime, because with another one they would compile every package twice. Only
 # TestSimulation knows the flag that follows the overlay.
 simulate-briefly:
-	cd integration/simulation && $(TEST) $$($(GO) run ./seeded $(BIN)/seeded | sed 's/ -seeded$$//') -skip '^TestSimulation$$' ../aging ./...
+	cd integration/simulation && seeded=$$($(GO) run ./seeded $(BIN)/seeded) && $(TEST) $${seeded% -seeded} -skip '^TestSimulation$$' ../aging ./...
 	@$(MAKE) simulate BUDGET=80s
 
 sick-node-briefly:
@@ -51,8 +51,9 @@ dashboards-and-browser: $(SERVERS) $(BIN)/prometheus $(WEB_MODULES) chromium
 browser-briefly:
 	@$(MAKE) browser BROWSER_ARGS="--grep-invert 'the views of the (cluster|topics)|kill nodes'"
 
+# The targets of the benchmarks were set on one machine, so a miss on another one is only reported.
 nightly: ## Run the slow tests and the benchmarks, and print a table of the stages; STAGES selects some
-	@PUBLISH= tools/stages.sh $(call selected,$(NIGHTLY_STAGES))
+	@PUBLISH= STREAMHOUSE_BENCH_TARGETS=report tools/stages.sh $(call selected,$(NIGHTLY_STAGES))
 
 nightly-stores: $(STORES) $(BIN)/weed $(BIN)/minio
 	cd integration && $(SERVER_TEST) -tags "$(BUILD_TAG) nightly" -p 1 -timeout 25m ./stores ./mainjob
@@ -94,7 +95,7 @@ nightly-integration: $(MONITORING) $(SERVERS) $(RELEASED)
 RACE_SCENARIOS := TestNemesis|TestFaults|TestMoves|TestShardsAreAddedAndRetired|TestGroupUnderFailures|TestNativeTransactions
 RACE_SCENARIOS := $(RACE_SCENARIOS)|TestSchemaWritersRaceUnderKills|TestConditionalWritersRaceUnderKills|TestBucketShrinksToLiveRecords
 RACE_SCENARIOS := $(RACE_SCENARIOS)|TestCertificateRotationUnderLoad|TestRevocationClosesStreams|TestHTTPManual|TestClients|TestCombinedFaults
-nightly-race: $(SERVERS)
+nightly-race: $(SERVERS) $(RELEASED)
 	@tools/kafkaclients.sh
 	@tools/kafkaclients.sh curl jq
 	cd integration && tag=$$(../tools/faults.sh) && STREAMHOUSE_RACE=1 $(SERVER_TEST) -race -v -tags "$(BUILD_TAG) $$tag" -p 1 -parallel 1 -timeout 50m \

@@ -57,6 +57,7 @@ done
 row total "" "$(minutes $SECONDS)" "" "$(minutes $total_cpu)" ""
 
 # The report of a run shows little more than the end of its output.
+grep -w MISSED "$log" | awk 'NR == 1 { print "== missed targets" } { print }'
 "$here/failures.sh" "$log"
 printf '%s' "$table"
 exit $status

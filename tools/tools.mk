@@ -2,25 +2,24 @@
 # it. tools/cached.sh returns immediately for an installed version, so the rules run every time.
 .PHONY: FORCE
 
-# $(call tool,NAME,VERSION,COMMAND) provides bin/NAME. COMMAND installs it into $DIR, and must not contain single quotes or commas.
+# $(call tool,NAME,VERSION,COMMAND,OTHERS) provides bin/NAME and the programs in OTHERS. COMMAND installs them into $DIR, and
+# must not contain single quotes or commas.
 define tool
 $(BIN)/$(1): FORCE
-	@tools/cached.sh $(BIN) $(1)-$(2) sh -c '$(3)'
+	@PROGRAMS='$(1) $(4)' tools/cached.sh $(BIN) $(1)-$(2) sh -c '$(3)'
 endef
-script-tool = $(call tool,$(1),$(2),$(3) "$$$$DIR")
+script-tool = $(call tool,$(1),$(2),$(3) "$$$$DIR",$(4))
 # The linters can only read the Go release that they were built with, or older ones.
 go-tool     = $(call tool,$(1),$(3)-$(GO_VERSION),GOBIN="$$$$DIR" GOFLAGS="$(COMPILE_FLAGS)" $(GO) install $(2)@$(3))
 conda-tool  = $(call tool,$(1),$(3),micromamba create --quiet --yes --prefix "$$$$DIR/env" --channel conda-forge $(2)=$(3:v%=%) && ln -s env/bin/$(1) "$$$$DIR")
 GO_VERSION := $(firstword $(shell $(GO) env GOVERSION))
 
-# This rule also installs promtool.
-$(eval $(call script-tool,prometheus,$(PROMETHEUS_VERSION),tools/prometheus.sh))
+$(eval $(call script-tool,prometheus,$(PROMETHEUS_VERSION),tools/prometheus.sh,promtool))
 $(eval $(call script-tool,azurite-blob,$(AZURITE_VERSION),tools/azurite.sh))
 $(eval $(call script-tool,buf,$(BUF_VERSION),tools/buf.sh))
 $(eval $(call script-tool,helm,$(HELM_VERSION),tools/helm.sh))
 $(eval $(call script-tool,schemathesis,$(SCHEMATHESIS_VERSION)-$(HYPOTHESIS_VERSION),tools/schemathesis.sh))
-# This rule also installs eslint and shellcheck.
-$(eval $(call script-tool,ruff,$(RUFF_VERSION)-$(ESLINT_VERSION)-$(ESLINT_JS_VERSION)-$(ESLINT_GLOBALS_VERSION)-$(SHELLCHECK_VERSION),tools/lint/install.sh))
+$(eval $(call script-tool,ruff,$(RUFF_VERSION)-$(ESLINT_VERSION)-$(ESLINT_JS_VERSION)-$(ESLINT_GLOBALS_VERSION)-$(SHELLCHECK_VERSION),tools/lint/install.sh,eslint shellcheck))
 
 $(eval $(call conda-tool,minio,minio-server,$(MINIO_VERSION)))
 $(eval $(call conda-tool,weed,seaweedfs,$(SEAWEEDFS_VERSION)))

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"text/tabwriter"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/streamhouse/streamhouse/integration/harness"
 )
 
@@ -65,11 +67,19 @@ var report struct {
 	results []result // guarded by Mutex
 }
 
+// envTargets, if set to "report", keeps a missed target from failing its benchmark. make nightly sets it.
+const envTargets = "STREAMHOUSE_BENCH_TARGETS"
+
+// fails reports whether a value fails its benchmark.
+func (t *target) fails(v float64) bool {
+	return t.verdict(v) == missed && os.Getenv(envTargets) != "report"
+}
+
 // checkResult adds a result to the report and fails the benchmark if the result misses its target. Targets are not
 // checked with -short, where the numbers are meaningless.
 func checkResult(b *testing.B, label string, value float64, unit string, want *target) {
 	b.Helper()
-	if want.verdict(value) == missed && !testing.Short() {
+	if want.fails(value) && !testing.Short() {
 		b.Errorf("%s: got %.4g %s, want %s", label, value, unit, want)
 	}
 	addResult(result{label: label, value: value, unit: unit, target: want})
@@ -102,6 +112,17 @@ func TestVerdict(t *testing.T) {
 			t.Errorf("value %g with target %s: got verdict %q", c.value, c.target, got)
 		}
 	}
+}
+
+func TestNightlyRunOnlyReportsAMissedTarget(t *testing.T) {
+	t.Setenv(envTargets, "")
+	require.True(t, atMost(1).fails(2))
+	t.Setenv(envTargets, "report")
+	require.False(t, atMost(1).fails(2))
+
+	stages, err := os.ReadFile("../../tools/stages.mk")
+	require.NoError(t, err)
+	require.Regexp(t, `\nnightly:.*\n.* `+envTargets+`=report `, string(stages))
 }
 
 func TestMain(m *testing.M) {

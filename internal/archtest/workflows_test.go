@@ -28,3 +28,9 @@ func TestWorkflowsRunEveryStage(t *testing.T) {
 		require.ElementsMatch(t, want, parsed.Jobs["stage"].Strategy.Matrix.Stage, workflow)
 	}
 }
+
+// The runners have Ubuntu, which lacks the package that make would otherwise install.
+func TestWorkflowsProvideABrowser(t *testing.T) {
+	const action = ".github/actions/make/action.yml"
+	require.Regexp(t, `sudo env .*CHROMIUM=/\S+ .*make `, repositoryFiles(t, action)[action])
+}

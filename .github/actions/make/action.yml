@@ -16,9 +16,10 @@ runs:
         cache: false # Root could not share the runner's cache directories.
     - uses: mamba-org/setup-micromamba@v2
     # The targets install Debian packages, and some tests need network namespaces and loop devices.
+    # Ubuntu has no package with Chromium's headless shell, so the browser tests use the runner's Chrome.
     - shell: bash
       env:
         ARGUMENTS: ${{ inputs.arguments }}
       run: |
         read -ra arguments <<<"$ARGUMENTS"
-        sudo env "PATH=$PATH" CI=true make "${arguments[@]}"
+        sudo env "PATH=$PATH" CI=true GITHUB_ACTIONS=true CHROMIUM=/usr/bin/google-chrome make "${arguments[@]}"

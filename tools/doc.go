@@ -1,0 +1,2 @@
+// Package tools has the tests of the scripts in this directory, which install the development tools.
+package tools
