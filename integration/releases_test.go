@@ -102,6 +102,7 @@ func TestReleasesAreListedEverywhere(t *testing.T) {
 		requireIn("CHANGELOG.md", "\n## %s\n", r.number)
 		require.DirExists(t, filepath.Join("../cmd/streamhouse/testdata/released", r.commit))
 	}
+	require.DirExists(t, filepath.Join("../internal/archtest/testdata/released", commits[len(commits)-1]))
 	requireIn("Makefile", "RELEASES := %s\n", strings.Join(commits, " "))
 	requireIn("integration/benchmarks/release_test.go", "const latestRelease = %q", commits[len(commits)-1])
 

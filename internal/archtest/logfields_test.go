@@ -28,16 +28,7 @@ type logFields map[string]map[string][]string
 
 // A log store such as Elasticsearch rejects a line if one of its fields had another type in an earlier line.
 func TestLogFieldsHaveOneType(t *testing.T) {
-	fields := make(logFields)
-	inspectNode(t, func(place string, info *types.Info, n ast.Node) {
-		args := logArguments(info, n)
-		for i := 0; i+1 < len(args); i++ {
-			if key := info.Types[args[i]].Value; key != nil && key.Kind() == constant.String {
-				i++
-				fields.add(constant.StringVal(key), jsonType(info.TypeOf(args[i])), place)
-			}
-		}
-	})
+	fields := findLog(t).fields
 	require.Contains(t, fields["shard"], "number")
 	require.Contains(t, fields["last-index"], "number", "a field of the Raft library")
 	for key, places := range fields {
@@ -45,6 +36,51 @@ func TestLogFieldsHaveOneType(t *testing.T) {
 			t.Errorf("the log field %q must have one known type; rename it or convert its value: %v", key, places)
 		}
 	}
+}
+
+// nodeLog describes what a node can log.
+type nodeLog struct {
+	fields logFields
+	// messages maps each message to the keys that are passed along with it.
+	messages map[string][]string
+}
+
+// foundLog caches the result of findLog, which takes seconds. The tests of this package do not run in parallel.
+var foundLog *nodeLog
+
+func findLog(t *testing.T) *nodeLog {
+	t.Helper()
+	if foundLog != nil {
+		return foundLog
+	}
+	log := &nodeLog{fields: make(logFields), messages: make(map[string][]string)}
+	inspectNode(t, func(place string, info *types.Info, n ast.Node) {
+		var keys []string
+		args := logArguments(info, n)
+		for i := 0; i+1 < len(args); i++ {
+			if key, ok := constantString(info, args[i]); ok {
+				i++
+				keys = append(keys, key)
+				log.fields.add(key, jsonType(info.TypeOf(args[i])), place)
+			}
+		}
+		// The message precedes the keys. A call that spreads a list has keys that cannot be seen here.
+		if call, ok := n.(*ast.CallExpr); ok && args != nil && len(call.Args) > len(args) {
+			if message, ok := constantString(info, call.Args[len(call.Args)-len(args)-1]); ok {
+				log.messages[message] = append(log.messages[message], keys...)
+			}
+		}
+	})
+	foundLog = log
+	return log
+}
+
+func constantString(info *types.Info, e ast.Expr) (string, bool) {
+	v := info.Types[e].Value
+	if v == nil || v.Kind() != constant.String {
+		return "", false
+	}
+	return constant.StringVal(v), true
 }
 
 func (f logFields) add(key, jsonType, place string) {
