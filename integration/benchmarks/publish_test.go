@@ -145,7 +145,10 @@ func headlines(tb testing.TB, root string) string {
 		_, table, _ := s.read(tb, root)
 		_, row, ok := strings.Cut(table, "| "+label+" |")
 		require.True(tb, ok, "the table has no row %q", label)
-		return strings.TrimSpace(strings.Split(row, "|")[1])
+		number, unit, _ := strings.Cut(strings.TrimSpace(strings.Split(row, "|")[1]), " ")
+		value, err := strconv.ParseFloat(number, 64)
+		require.NoError(tb, err, label)
+		return strings.TrimSpace(twoDigits(value) + " " + unit)
 	}
 	cpu := func(load string) string { return resultOf(everydaySection, againstKafka+load+cpuSuffix) }
 	throughput := func(load string) string { return resultOf(everydaySection, againstKafka+load+throughputSuffix) }
@@ -167,6 +170,21 @@ func headlines(tb testing.TB, root string) string {
 		resultOf(sustainedSection, memoryLabel),
 		resultOf(failoverSection, failoverLabel(goClientName)), resultOf(failoverSection, failoverLabel(javaName)),
 		resultOf(failoverSection, failoverLabel(librdkafkaName)), resultOf(failoverSection, failoverLabel(franzGoName)))
+}
+
+// twoDigits formats a value with two significant digits. A third one would be noise.
+func twoDigits(v float64) string {
+	scientific := strconv.FormatFloat(v, 'e', 1, 64)
+	_, power, _ := strings.Cut(scientific, "e")
+	exponent, _ := strconv.Atoi(power) // It is 0 for NaN and infinity.
+	rounded, _ := strconv.ParseFloat(scientific, 64)
+	return strconv.FormatFloat(rounded, 'f', max(1-exponent, 0), 64)
+}
+
+func TestHeadlinesHaveTwoSignificantDigits(t *testing.T) {
+	for v, want := range map[float64]string{0.0692: "0.069", 0.903: "0.90", 0.996: "1.0", 2.48: "2.5", 9.97: "10", 123: "120"} {
+		require.Equal(t, want, twoDigits(v))
+	}
 }
 
 // readTable is the inverse of writing one table.
@@ -258,7 +276,7 @@ func TestMainRowsReachThePerformancePageAndTheHeadlines(t *testing.T) {
 		require.Equal(t, []result{{label: "other", value: 9}}, rest)
 		require.ElementsMatch(t, results, slices.Concat(main, rest))
 	}
-	require.Regexp(t, `(?s)S3 server.* 1×.*Kafka and NATS.* 2× and 3×.*Reading.* 4×.* 5× the resident`, headlines(t, root))
+	require.Regexp(t, `(?s)S3 server.* 1\.0×.*Kafka and NATS.* 2\.0× and 3\.0×.*Reading.* 4\.0×.* 5\.0× the resident`, headlines(t, root))
 	require.Regexp(t, `lz4 and with zstd.* 20× and 21× the CPU.* 24× and 25× the throughput.*\n.*100 producers.* 23× the CPU.* 27× the`, headlines(t, root))
 	require.Contains(t, headlines(t, root), "10 s for the Go client, 11 s for Java, 12 s for librdkafka, 13 s for franz-go")
 }
