@@ -24,7 +24,7 @@ type Promotion struct {
 	Force bool
 	// Timeout is how long the cluster waits for writes at the source to stop. The default is one minute.
 	Timeout time.Duration
-	// AcceptIncomplete lets a planned promotion continue although the mirror has notices that are marked as incomplete.
+	// AcceptIncomplete lets a planned promotion continue although the mirror has incomplete notices that are not lossless.
 	// Without it, such a promotion fails with [ErrWrongMirrorState].
 	AcceptIncomplete bool
 }

@@ -119,8 +119,10 @@ type MirrorNotice struct {
 	// Message can contain text from the source.
 	Message string
 	// Incomplete means that something which the mirror selects is missing here, does not work here, or could not be
-	// compared. Such a notice blocks a planned promotion; see [Promotion].
+	// compared. Unless it is lossless, such a notice blocks a planned promotion; see [Promotion].
 	Incomplete bool
+	// Lossless means that a promotion despite this incomplete notice loses no record, offset, schema or restriction of access.
+	Lossless bool
 }
 
 // noticeOutdated is the kind of notice that a node adds if it cannot reach the metadata leader.

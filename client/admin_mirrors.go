@@ -195,7 +195,9 @@ func mirrorChangeFrom(topics []*streamhousev1.MirrorTopic, notices []*streamhous
 		out.Topics = append(out.Topics, mirrorTopicFrom(t))
 	}
 	for _, n := range notices {
-		out.Notices = append(out.Notices, MirrorNotice{Kind: n.GetKind(), Name: n.GetName(), Message: n.GetMessage(), Incomplete: n.GetIncomplete()})
+		out.Notices = append(out.Notices, MirrorNotice{
+			Kind: n.GetKind(), Name: n.GetName(), Message: n.GetMessage(), Incomplete: n.GetIncomplete(), Lossless: n.GetLossless(),
+		})
 	}
 	return out
 }

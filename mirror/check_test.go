@@ -88,7 +88,7 @@ func TestCheckComparesTopicsNow(t *testing.T) {
 	})
 }
 
-func TestConfigsThatCannotTakeEffectAreGaps(t *testing.T) {
+func TestConfigsThatCannotTakeEffectFailChecksButStopNoPromotion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.addTopic("fits", "max.message.bytes=4194304")
@@ -104,18 +104,51 @@ func TestConfigsThatCannotTakeEffectAreGaps(t *testing.T) {
 		require.Regexp(t, want, noticeText(gaps(f.get().GetNotices())))
 		require.Regexp(t, want, f.checkGapsText())
 
-		f.requirePromotionRejected("config large", "large")
-		f.promote(false, "fits")
+		require.Regexp(t, "^config large: .*\n$", noticeText(gaps(f.promote(false, "large").GetNotices())))
 		f.wait(2 * quietPeriod)
-		f.requireStates("promoted", "mirroring", "mirroring")
+		f.requireStates("mirroring", "promoted", "mirroring")
+		require.Contains(t, f.checkGapsText(), "config odd")
 
-		f.editTopic("large", func(topic *sourcetest.Topic) { clear(topic.Configs) })
-		f.editTopic("odd", func(topic *sourcetest.Topic) { clear(topic.Configs) })
-		f.promote(false)
+		require.Contains(t, noticeText(gaps(f.promote(false).GetNotices())), "config odd")
 		f.wait(2 * quietPeriod)
 		f.requireStates("promoted", "promoted", "promoted")
-		require.Empty(t, f.checkGapsText())
+		require.Empty(t, f.checkGapsText()+f.topic("odd").GetMessage())
 	})
+}
+
+func TestOnlyAMissingRestrictionOfAccessStopsAPromotion(t *testing.T) {
+	unstorable := func(permission kmsg.ACLPermissionType) *kmsg.DescribeACLsResponse {
+		return &kmsg.DescribeACLsResponse{Resources: []kmsg.DescribeACLsResponseResource{{
+			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "a", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			ACLs: []kmsg.DescribeACLsResponseResourceACL{
+				{Principal: "User:CN=shop,O=Example", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: permission},
+			},
+		}}}
+	}
+	for name, tc := range map[string]struct {
+		listing *kmsg.DescribeACLsResponse
+		stops   bool
+	}{
+		"an allow":      {unstorable(kmsg.ACLPermissionTypeAllow), false},
+		"a deny":        {unstorable(kmsg.ACLPermissionTypeDeny), true},
+		"no authorizer": {&kmsg.DescribeACLsResponse{ErrorCode: kerr.SecurityDisabled.Code}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				f.startWithACLs()
+				f.src.Handle(kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response { return new(*tc.listing) })
+				require.Contains(t, f.checkGapsText(), "acl")
+				if tc.stops {
+					f.requirePromotionRejected("cannot be stored")
+					return
+				}
+				require.NotEmpty(t, gaps(f.promote(false).GetNotices()))
+				f.wait(2 * quietPeriod)
+				f.requireStates("promoted")
+			})
+		})
+	}
 }
 
 func TestLastPromotionNeedsAnAcceptanceOfItsGaps(t *testing.T) {

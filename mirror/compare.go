@@ -91,7 +91,7 @@ func (c comparer) topics(ctx context.Context) (f findings) {
 		case int(change.GetSyncTopic().GetPartitions()) > t.NumPartitions():
 			f.transient.Missingf(noticeTopic, name, "has new partitions at the source, which have not been copied yet")
 		case c.dryRun:
-			f.transient.Missingf(noticeConfig, name, "has changed at the source, and the change has not been copied yet")
+			f.transient.Degradedf(noticeConfig, name, "has changed at the source, and the change has not been copied yet")
 		}
 	}
 	for _, t := range c.all.unpromoted().topics {
@@ -138,7 +138,9 @@ func (c comparer) acls(ctx context.Context) (f findings) {
 	default:
 		res, err = c.syncACLs(ctx, client, m)
 	}
-	if f.notices = res.Notices; err != nil {
+	if f.notices = res.Notices; errors.Is(err, acls.ErrNoAuthorizer) {
+		f.notices.Degradedf(noticeACL, "", "%v", err)
+	} else if err != nil {
 		f.unknown(ctx, noticeACL, partACLs.noun, err)
 	}
 	return f
@@ -190,7 +192,12 @@ func gaps(n source.Notices) source.Notices {
 	return slices.DeleteFunc(slices.Clone(n), func(n *streamhousev1.MirrorNotice) bool { return !n.GetIncomplete() })
 }
 
-// gapsOf returns the gaps that stand in the way of promoting some topics. Until the last promotion, those are the gaps in
+// losses returns the gaps that stop a promotion, because it would lose something.
+func losses(n source.Notices) source.Notices {
+	return slices.DeleteFunc(gaps(n), (*streamhousev1.MirrorNotice).GetLossless)
+}
+
+// gapsOf returns the gaps that concern a promotion of some topics. Until the last promotion, those are the gaps in
 // what stops following the source: the configs of these topics, and the ACLs.
 func gapsOf(members selection, n source.Notices) source.Notices {
 	if members.coversAllUnpromoted() {

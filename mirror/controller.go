@@ -55,6 +55,8 @@ type Controller struct {
 
 	mu          sync.Mutex
 	supervisors map[string]supervision // by the mirror's ID
+	// reservedLoggedAt is the time of the last warning about a reserved name.
+	reservedLoggedAt time.Time
 }
 
 // supervision is a running supervisor.

@@ -23,9 +23,9 @@ func (c *Controller) noteLimits(ctx context.Context, plan *topicPlan) {
 			switch note := fsm.ConfigNote(plan.configs[name], key, limit); {
 			case note == "":
 			case key == fsm.ConfigMaxMessageBytes:
-				plan.notices.Missingf(noticeConfig, name, "%s: %s Larger writes fail after the promotion; %s, or lower the config at the source", key, note, remedy)
+				plan.notices.Degradedf(noticeConfig, name, "%s: %s Larger writes fail after the promotion; %s, or lower the config at the source", key, note, remedy)
 			default:
-				plan.notices.Missingf(noticeConfig, name, "%s: %s Correct it at the source", key, note)
+				plan.notices.Degradedf(noticeConfig, name, "%s: %s Correct it at the source", key, note)
 			}
 		}
 	}

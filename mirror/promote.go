@@ -89,9 +89,9 @@ func storesAcceptance(view *fsm.View) bool {
 	return view.FeatureLevel() >= fsm.FeatureLevelMirrorChanges
 }
 
-// checkGaps rejects a planned promotion before it pauses any writes, if it has gaps that waiting would not close. It adds
-// all gaps to the notices. What it cannot compare quickly is left to the attempt. Without pending topics, no attempt follows,
-// so every gap counts.
+// checkGaps rejects a planned promotion before it pauses any writes, if it would lose something and waiting cannot help.
+// It adds all gaps to the notices. What it cannot compare quickly is left to the attempt. Without pending topics, no attempt
+// follows, so every loss counts.
 func (c *Controller) checkGaps(ctx context.Context, pending selection, r *streamhousev1.PromoteMirrorRequest, n *source.Notices) error {
 	timeout, final := probeTimeout, len(pending.topics) == 0
 	if final {
@@ -106,7 +106,7 @@ func (c *Controller) checkGaps(ctx context.Context, pending selection, r *stream
 	} else if !found.reached { // Every part has failed, and waiting may help all of them.
 		return nil
 	}
-	if lasting := gapsOf(pending, found.notices); len(lasting) > 0 && !r.GetAcceptIncomplete() {
+	if lasting := losses(gapsOf(pending, found.notices)); len(lasting) > 0 && !r.GetAcceptIncomplete() {
 		return reason.New(reason.WrongMirrorState, "%v", incompleteError(lasting))
 	}
 	*n = append(*n, gapsOf(pending, found.all())...)

@@ -42,7 +42,7 @@ func hasAcceptedGaps(all selection) bool { return slices.ContainsFunc(all.topics
 //  2. It copies configs and schemas. Every schema of the records was registered before their ends were read.
 //  3. It waits for the rest of the quiet period, which steps 1 and 2 overlap to keep the pause of writes short.
 //  4. It copies the offsets of consumer groups.
-//  5. It copies the ACLs, and compares the two sides. It returns to step 4 if it finds gaps that are not accepted.
+//  5. It copies the ACLs, and compares the two sides. It returns to step 4 if it finds losses that are not accepted.
 //  6. It reads the ends once more, and promotes all topics with one command.
 //
 // The steps are not stored, because a new leader can repeat them.
@@ -330,12 +330,12 @@ func (a *attempt) compare(ctx context.Context) error {
 	if a.reload(); len(a.members.topics) == 0 { // The comparison may have added topics, after which this is not the last promotion.
 		return nil
 	}
-	if a.gaps = gapsOf(a.members, found); len(a.gaps) == 0 || a.toleratesGaps() {
+	if a.gaps = gapsOf(a.members, found); len(losses(a.gaps)) == 0 || a.toleratesGaps() {
 		return nil
 	}
-	a.stateCopied = len(gaps(schemas.notices)) == 0 && schemas.err == nil
+	a.stateCopied = len(losses(schemas.notices)) == 0 && schemas.err == nil
 	_ = pause.For(ctx, pollInterval) // The caller checks ctx.
-	return incompleteError(a.gaps)
+	return incompleteError(losses(a.gaps))
 }
 
 func (a *attempt) promote(ctx context.Context) error {
@@ -359,10 +359,11 @@ func (a *attempt) promote(ctx context.Context) error {
 		}
 	}
 	promote := &metav1.ChangeMirror_Promote{DeadlineMs: a.deadlineMs}
-	if len(a.gaps) > 0 { // No later round corrects them, so they must outlast this leader.
-		if promote.Message = gapsText(a.gaps); a.accepted() {
-			promote.Message = acceptedPrefix + promote.GetMessage()
-		}
+	// No later round corrects the gaps, so they must outlast this leader. Any other message would fail all later checks.
+	if a.accepted() && len(a.gaps) > 0 {
+		promote.Message = acceptedPrefix + gapsText(a.gaps)
+	} else {
+		promote.Message = gapsText(losses(a.gaps))
 	}
 	change := newChange(a.members.mirror, a.members.topics...)
 	change.Change = &metav1.ChangeMirror_Promote_{Promote: promote}
@@ -370,6 +371,9 @@ func (a *attempt) promote(ctx context.Context) error {
 		return err
 	}
 	a.log.Info("promoted topics", "topic_names", listOf(a.members.names(), ", "))
+	if len(a.gaps) > 0 {
+		a.log.Warn("the promoted copy is incomplete", "cause", gapsText(a.gaps))
+	}
 	return nil
 }
 
@@ -381,7 +385,7 @@ func (a *attempt) addLastTopics(ctx context.Context) error {
 	}
 	if len(plan.failed) > 0 && !a.toleratesGaps() {
 		a.compared = false
-		return incompleteError(gaps(plan.report(a.members.mirror).notices))
+		return incompleteError(losses(plan.report(a.members.mirror).notices))
 	}
 	return nil
 }

@@ -33,13 +33,13 @@ func translateConfigs(topic string, theirs source.Config, n *source.Notices) (ma
 		case slices.Contains(retentionConfigs, key):
 			return nil, source.Errorf("copy the configs of topic %s: %w", topic, err)
 		default:
-			n.Missingf(noticeConfig, topic, "not copied: %v", err)
+			n.Degradedf(noticeConfig, topic, "not copied: %v", err)
 		}
 	}
 	for _, key := range retentionConfigs {
 		if _, reported := theirs.Values[key]; !reported {
 			ours[fsm.ConfigRetentionMs] = strconv.Itoa(fsm.Unlimited)
-			n.Missingf(noticeConfig, topic, "the source does not report %s, so %s is unlimited here", key, fsm.ConfigRetentionMs)
+			n.Degradedf(noticeConfig, topic, "the source does not report %s, so %s is unlimited here", key, fsm.ConfigRetentionMs)
 			break
 		}
 	}

@@ -91,6 +91,7 @@ type mirrorNoticeJSON struct {
 	Name       string `json:"name,omitempty"`
 	Message    string `json:"message"`
 	Incomplete bool   `json:"incomplete,omitempty"`
+	Lossless   bool   `json:"lossless,omitempty"`
 }
 
 type mirrorChangeJSON struct {

@@ -34,9 +34,11 @@ If the source still has writes or open transactions after --timeout, the topics 
 mirroring, and the command fails and names the partitions. Interrupting the command does not
 cancel the promotion; "streamhouse mirror pause" does.
 
-The promotion of the last topics fails if "streamhouse mirror status --check" finds the copy
-incomplete. An earlier one fails only for gaps in its own topics, or in the ACLs.
---accept-incomplete promotes the topics anyway, after the last records are copied.
+The promotion of the last topics fails if it would lose records, offsets, schemas or a
+restriction of access. An earlier one considers only its own topics and the ACLs.
+--accept-incomplete promotes the topics anyway, after the last records are copied. Other gaps,
+such as a config that cannot take effect, are warnings. To stop at those too, first run
+"streamhouse mirror status --check".
 
 --force is for a source that is lost. It promotes the topics immediately, and prints the last
 known lag of each partition and what is known to be incomplete. Records that were not copied
@@ -55,7 +57,7 @@ otherwise requires --yes.`,
 	}
 	f.scopeFlags(cmd, "promote only these topics")
 	cmd.Flags().BoolVar(&force, "force", false, "promote without the source, and lose the records that were not copied")
-	cmd.Flags().BoolVar(&accept, "accept-incomplete", false, "promote although topics, configs, groups, ACLs or schemas are missing or unknown")
+	cmd.Flags().BoolVar(&accept, "accept-incomplete", false, "promote although topics, groups, ACLs or schemas are missing or unknown")
 	f.yesFlag(cmd)
 	f.flags(cmd, output.Table, time.Minute, "maximum time to wait for the writes at the source to stop")
 	return cmd
@@ -84,7 +86,11 @@ func (a *app) awaitPromotion(ctx context.Context, admin *client.Admin, f *mirror
 	a.logf("waiting up to %s for the last writes at the source", units.FormatDuration(f.timeout))
 	if f.format == output.Table { // The notices describe the start, so they would be out of date below the outcome.
 		for _, n := range change.Notices {
-			a.logf("%s", mirrorNoticeText(n))
+			if n.Incomplete {
+				a.logf("warning: %s", mirrorNoticeText(n))
+			} else {
+				a.logf("%s", mirrorNoticeText(n))
+			}
 		}
 		change.Notices = nil
 	}

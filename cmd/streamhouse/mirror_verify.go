@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,7 +36,7 @@ that only one of them still has, which is not a difference.
 
 The command fails if a partition differs or cannot be compared, and names the first such
 offset of each partition. It also fails for a topic that has a fault, for a partition of which
-nothing is copied yet, and if "streamhouse mirror status --check" finds the copy incomplete.
+nothing is copied yet, and for a gap that would stop a promotion. It only lists other gaps.
 With -o value, it prints only the topics that fail. A source with slow storage or a large
 registry may need a higher --timeout.`,
 		Example: `  streamhouse mirror verify old
@@ -202,13 +203,14 @@ func (a *app) writeVerification(format output.Format, topics []client.MirrorTopi
 		}
 	}
 	err := a.writeTables(format, results, failing, rows, problems, a.mirrorNoticesTable(gaps))
+	losses := slices.DeleteFunc(slices.Clone(gaps), func(n client.MirrorNotice) bool { return n.Lossless })
 	switch sum, all := sumComparisons(results), output.Count(len(results), "partition"); {
 	case sum.different > 0:
 		return fmt.Errorf("the copy differs from the source in %d of %s", sum.different, all)
 	case sum.failed > 0:
 		return fmt.Errorf("%d of %s could not be compared", sum.failed, all)
-	case len(gaps) > 0:
-		return checkComplete(gaps)
+	case len(losses) > 0:
+		return checkComplete(losses)
 	case err == nil:
 		a.logf("compared %s in %s, and found no difference", output.Count(sum.equal, "record"), all)
 	}

@@ -31,7 +31,7 @@ type MirrorPromotion struct {
 	MirrorChange
 	TimeoutMs int64 `json:"timeout_ms,omitzero" example:"60000" doc:"How long the promotion waits for writes at the source to stop. The default is one minute."`
 
-	AcceptIncomplete bool `json:"accept_incomplete,omitzero" doc:"Promotes the topics although the mirror has notices that are marked as incomplete."`
+	AcceptIncomplete bool `json:"accept_incomplete,omitzero" doc:"Promotes the topics although the mirror has incomplete notices that are not lossless."`
 }
 
 // MirrorEffect describes the effect of a change, or of its dry run.

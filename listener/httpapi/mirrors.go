@@ -101,7 +101,8 @@ type MirrorNotice struct {
 	Name    string `json:"name,omitzero" doc:"The name of the topic, group, user or subject, if the notice is about one."`
 	Message string `json:"message" doc:"A description for people."`
 
-	Incomplete bool `json:"incomplete,omitzero" doc:"Something that the mirror selects is missing here, does not work here, or could not be compared. It fails a check, and blocks a planned promotion without accept_incomplete."`
+	Incomplete bool `json:"incomplete,omitzero" doc:"Something that the mirror selects is missing here, does not work here, or could not be compared. It fails a check. Unless it is lossless, it also blocks a planned promotion without accept_incomplete."`
+	Lossless   bool `json:"lossless,omitzero" doc:"A promotion despite this incomplete notice loses no record, offset, schema or restriction of access."`
 }
 
 // MirrorPath holds the parameter that names a mirror. An input type embeds it.
@@ -232,5 +233,5 @@ func newMirrorGroup(g *streamhousev1.MirrorGroup) MirrorGroup {
 }
 
 func newMirrorNotice(n *streamhousev1.MirrorNotice) MirrorNotice {
-	return MirrorNotice{Kind: n.Kind, Name: n.Name, Message: n.Message, Incomplete: n.Incomplete}
+	return MirrorNotice{Kind: n.Kind, Name: n.Name, Message: n.Message, Incomplete: n.Incomplete, Lossless: n.Lossless}
 }

@@ -19,14 +19,8 @@ func isInternalTopic(name string) bool {
 }
 
 // canAutoCreate reports whether a topic may be created automatically. Kafka's internal topics are excluded, because a
-// tool such as Burrow would read the empty topic and report that there are no groups. So are the names that a mirror may
-// still copy, because it never replaces a topic. They remain unknown, so the client retries and finds the copy.
-func canAutoCreate(view *fsm.View, name string) bool {
-	reserves := func(m *fsm.Mirror) bool {
-		return !m.Finished && m.Topics.Match(name) && !slices.Contains(m.DeletedTopics, name)
-	}
-	return !isInternalTopic(name) && name != metadataTopic && !slices.ContainsFunc(view.Mirrors(), reserves)
-}
+// tool such as Burrow would read the empty topic and report that there are no groups.
+func canAutoCreate(name string) bool { return !isInternalTopic(name) && name != metadataTopic }
 
 // topicLookup is the outcome for one topic of a Metadata request.
 type topicLookup struct {
@@ -53,13 +47,24 @@ func (c *requestContext) findOrCreateTopics(ctx context.Context, r *kmsg.Metadat
 	return results
 }
 
-// createMissing creates the topics that were not found, in a single metadata command, and updates their results.
+// createMissing creates the topics that were not found, in a single metadata command, and updates their results. A name
+// that a mirror reserves gets its copy instead, or remains unknown, so that the client retries.
 func (c *requestContext) createMissing(ctx context.Context, refs []locate.TopicRef, results []topicLookup) {
+	var names []string
+	var missing []int
+	for i, ref := range refs {
+		if err := results[i].err; err != nil && reason.Of(err).Reason == reason.TopicNotFound && ref.Name != nil && canAutoCreate(*ref.Name) {
+			names, missing = append(names, *ref.Name), append(missing, i)
+		}
+	}
 	var topics []admin.NewTopic
 	var indexes []int
-	for i, ref := range refs {
-		if err := results[i].err; err != nil && reason.Of(err).Reason == reason.TopicNotFound && ref.Name != nil && canAutoCreate(c.broker.View(), *ref.Name) {
-			topics, indexes = append(topics, admin.NewTopic{Name: *ref.Name, Partitions: c.cfg.AutoCreatePartitions}), append(indexes, i)
+	reserved := c.admin.ReserveMirroredNames(ctx, names)
+	for i, name := range names {
+		if !reserved[name] {
+			topics, indexes = append(topics, admin.NewTopic{Name: name, Partitions: c.cfg.AutoCreatePartitions}), append(indexes, missing[i])
+		} else if t, copied := c.broker.View().Topic(name); copied {
+			results[missing[i]] = topicLookup{topic: t}
 		}
 	}
 	if len(topics) == 0 {

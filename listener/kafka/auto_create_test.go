@@ -11,21 +11,11 @@ import (
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
-func TestNameThatAMirrorSelectsIsNotAutoCreated(t *testing.T) {
+func TestMirrorWithoutItsSourceDoesNotBlockAutoCreation(t *testing.T) {
 	f := newFixture(t)
 	f.CreateMirroredTopic(t, "t")
-	c := f.dial(t)
-	lookUp := func(name string) int16 {
-		req := &kmsg.MetadataRequest{Version: 9, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
-		return roundTrip(t, c, req, &kmsg.MetadataResponse{}).Topics[0].ErrorCode
-	}
-	require.EqualValues(t, 3, lookUp("refunds"), "UNKNOWN_TOPIC_OR_PARTITION")
-
-	create := &kmsg.CreateTopicsRequest{Version: 4, TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "explicit", NumPartitions: 1, ReplicationFactor: -1}}}
-	require.Zero(t, roundTrip(t, c, create, &kmsg.CreateTopicsResponse{}).Topics[0].ErrorCode)
-
-	f.Meta.MustApply(t, mirrortest.Promote("t"))
-	require.Zero(t, lookUp("refunds"))
+	req := &kmsg.MetadataRequest{Version: 9, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("refunds")}}}
+	require.Zero(t, roundTrip(t, f.dial(t), req, &kmsg.MetadataResponse{}).Topics[0].ErrorCode)
 }
 
 func TestCopyNamesItsOriginOnRequest(t *testing.T) {

@@ -31,7 +31,8 @@ const (
 	aclOverheadBytes = 64
 )
 
-var errNoAuthorizer = reason.Sentinel(reason.MirrorSourceFailed, "the source has no authorizer, so no ACL is copied or removed")
+// ErrNoAuthorizer means that the source has no ACLs, and allows everything.
+var ErrNoAuthorizer = reason.Sentinel(reason.MirrorSourceFailed, "the source has no authorizer, so no ACL is copied or removed")
 
 // Metadata is this node's replica of the metadata.
 type Metadata interface {
@@ -56,8 +57,8 @@ func Plan(ctx context.Context, c *source.Client, view *fsm.View, m *fsm.Mirror) 
 		m = current
 	}
 	listed, err := list(ctx, c)
-	if errors.Is(err, errNoAuthorizer) { // Sync fails for it, so a dry run of a running mirror must not pass.
-		return Result{Notices: source.Notices{{Kind: kindACL, Message: err.Error(), Incomplete: running}}}, nil
+	if errors.Is(err, ErrNoAuthorizer) { // Sync fails for it, so a dry run of a running mirror must not pass.
+		return Result{Notices: source.Notices{{Kind: kindACL, Message: err.Error(), Incomplete: running, Lossless: running}}}, nil
 	}
 	if err != nil {
 		return Result{}, err
@@ -120,7 +121,7 @@ func list(ctx context.Context, c *source.Client) (listed []kmsg.CreateACLsReques
 	case err != nil:
 		return nil, err
 	case res.ErrorCode == kerr.SecurityDisabled.Code:
-		return nil, errNoAuthorizer
+		return nil, ErrNoAuthorizer
 	case res.ErrorCode != 0:
 		return nil, source.CodeError(res.ErrorCode, "list the ACLs, which requires describe on the cluster")
 	}

@@ -116,8 +116,9 @@ func (p *plan) consider(view *fsm.View, m *fsm.Mirror, k *kmsg.CreateACLsRequest
 	case k.ResourceType == kmsg.ACLResourceTypeCluster && !m.Spec.GetClusterAcls():
 		p.notices.Addf(kindACL, "", "%s is not copied without --cluster-acls", describe(k))
 	case err != nil:
-		p.notices.Missingf(kindACL, "", "%s cannot be stored: %v", describe(k), err)
-		if k.PermissionType != kmsg.ACLPermissionTypeAllow && p.blocked == nil {
+		restricts := k.PermissionType != kmsg.ACLPermissionTypeAllow
+		p.gapNoter(restricts)(kindACL, "", "%s cannot be stored: %v", describe(k), err)
+		if restricts && p.blocked == nil {
 			p.blocked = source.Errorf("no ACL is copied as long as %s cannot be stored: %v", describe(k), err)
 		}
 	case stopsProducers(view, m, a):
@@ -210,14 +211,23 @@ func (p *plan) compare(state *access.State, m *fsm.Mirror, obsolete []access.ACL
 	}
 }
 
+// gapNoter returns the function that reports a missing change. Only a restriction is lost without it, because a user who
+// lacks a permission gets an error, and an operator can then grant it.
+func (p *plan) gapNoter(restricts bool) func(kind, name, format string, args ...any) {
+	if restricts {
+		return p.notices.Missingf
+	}
+	return p.notices.Degradedf
+}
+
 // notePending adds a notice for each change that has not been made yet.
 func (p *plan) notePending(state *access.State) {
 	for _, c := range p.changes {
 		switch has := state.HasACL(c.ACL); {
 		case c.remove && has:
-			p.notices.Missingf(kindACL, "", "the ACL %q is not removed yet", c.ACL)
+			p.gapNoter(!c.Deny)(kindACL, "", "the ACL %q is not removed yet", c.ACL)
 		case !c.remove && !has:
-			p.notices.Missingf(kindACL, "", "the ACL %q is not copied yet", c.ACL)
+			p.gapNoter(c.Deny)(kindACL, "", "the ACL %q is not copied yet", c.ACL)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func (m *Mirror) importOnce(ctx context.Context, kind round) (report *Report, no
 	}
 	aliases, aliasErr := r.readAliases(ctx, scopes)
 	if scopes = append(scopes, aliases...); aliasErr != nil { // Consumers need the schemas, so the import continues.
-		notices.Missingf(noticeKind, "", "failed to copy the aliases: %v", aliasErr)
+		notices.Degradedf(noticeKind, "", "failed to copy the aliases: %v", aliasErr)
 	}
 	target := &local{registry: m.registry, writer: m.registry.MirrorWriter(m.mirror.ID)}
 	if target.state, err = target.writer.State(ctx); err != nil {

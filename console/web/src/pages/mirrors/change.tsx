@@ -111,7 +111,7 @@ function Steps({ mirror, change, offerSkip, onDone, onClose }: Props & { onClose
       {change === "promote" && <p class="notice warning">{effect}</p>}
       {change === "promote" && plan.notices.some((n) => n.incomplete) && (
         <p class="notice bad">
-          {plan.body.accept_incomplete
+          {plan.body.accept_incomplete || plan.notices.every((n) => !n.incomplete || n.lossless)
             ? "This cluster will lack what the incomplete notices name."
             : "The incomplete notices block the promotion. Fix their causes, or start again and accept them."}
         </p>

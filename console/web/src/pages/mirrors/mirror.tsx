@@ -128,8 +128,8 @@ function Summary({ status: { mirror: m, groups, notices } }: { status: MirrorSta
       {incomplete > 0 && (
         <p class="notice bad">
           <strong>The copy is incomplete.</strong> {plural(incomplete, "notice names", "notices name")} something that
-          is missing here, does not work here, or could not be compared. A planned promotion requires that you fix or
-          accept it.
+          is missing here, does not work here, or could not be compared. If a planned promotion would lose it, you must
+          fix or accept it first.
         </p>
       )}
       {pending > 0 && (
