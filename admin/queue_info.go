@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -62,7 +64,11 @@ func (a *Queues) ListQueues(ctx context.Context, r *streamhousev1.ListQueuesRequ
 		summary, partitions := a.newSummary(ctx, view, g)
 		res.Queues, keys, byName[g.Name] = append(res.Queues, summary), append(keys, partitions...), summary
 	}
-	for i, p := range a.router.QueuePartitions(ctx, view, keys) {
+	var wg sync.WaitGroup
+	wg.Go(func() { a.countDeadLetters(ctx, view, listCountTimeout, res.GetQueues()...) })
+	reports := a.router.QueuePartitions(ctx, view, keys)
+	wg.Wait()
+	for i, p := range reports {
 		addToSummary(byName[keys[i].Group], p)
 	}
 	return res, nil
@@ -83,19 +89,14 @@ func (a *Queues) DescribeQueue(ctx context.Context, r *streamhousev1.DescribeQue
 			}
 		}
 	}
-	countTime := routing.QueueReportTimeout
-	if deadline, ok := ctx.Deadline(); ok { // A slow count must not cost the caller the rest of the response.
-		countTime = min(countTime, time.Until(deadline)/2)
-	}
-	countCtx, cancelCount := context.WithTimeout(ctx, countTime)
-	defer cancelCount()
-	ctx, cancel := context.WithTimeout(ctx, routing.QueueReportTimeout)
-	defer cancel()
 	var wg sync.WaitGroup
-	wg.Go(func() { res.Members, res.MembersUnavailable = a.visibleMembers(ctx, g.Name) })
-	wg.Go(func() { res.DeadLetters = a.countDeadLetters(countCtx, view, g.Name, summary.GetDeadLetterTopic()) })
-	res.Partitions = a.router.QueuePartitions(ctx, view, keys)
+	wg.Go(func() { a.countDeadLetters(ctx, view, routing.QueueReportTimeout, summary) })
+	reportCtx, cancel := context.WithTimeout(ctx, routing.QueueReportTimeout)
+	defer cancel()
+	wg.Go(func() { res.Members, res.MembersUnavailable = a.visibleMembers(reportCtx, g.Name) })
+	res.Partitions = a.router.QueuePartitions(reportCtx, view, keys)
 	wg.Wait()
+	res.DeadLetters = summary.DeadLetters
 	for _, p := range res.Partitions {
 		addToSummary(summary, p)
 		if p.GetDeadLetterError() != "" && summary.GetDeadLetterTopic() == hiddenTopic {
@@ -166,14 +167,33 @@ func (a *Queues) visibleMembers(ctx context.Context, name string) (members []*st
 	return members, err != nil
 }
 
-// countDeadLetters returns how many jobs of a queue have a letter that no redrive has covered, or nil if that is unknown.
-func (a *Queues) countDeadLetters(ctx context.Context, view *fsm.View, name, topic string) *int64 {
-	t, exists := view.Topic(topic)
-	if !exists || a.locator.IsHidden(ctx, access.Topic(topic)) {
-		return nil
+const (
+	// listCountTimeout limits the counting of dead letters for a page of queues. The next request continues the work.
+	listCountTimeout = time.Second
+	// concurrentCounts limits the queues whose letters one request reads at a time.
+	concurrentCounts = 4
+)
+
+// countDeadLetters sets DeadLetters in the summaries for which it finds the number in time.
+func (a *Queues) countDeadLetters(ctx context.Context, view *fsm.View, timeout time.Duration, queues ...*streamhousev1.QueueSummary) {
+	if deadline, ok := ctx.Deadline(); ok { // A slow count must not cost the caller the rest of the response.
+		timeout = min(timeout, time.Until(deadline)/2)
 	}
-	if n, known := a.queues.CountLetters(ctx, view, name, t); known {
-		return &n
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var counts errgroup.Group
+	counts.SetLimit(concurrentCounts)
+	for _, q := range queues {
+		t, exists := view.Topic(q.GetDeadLetterTopic())
+		if !exists || a.locator.IsHidden(ctx, access.Topic(t.Name)) {
+			continue
+		}
+		counts.Go(func() error {
+			if n, known := a.queues.CountLetters(ctx, view, q.GetName(), t); known {
+				q.DeadLetters = &n
+			}
+			return nil
+		})
 	}
-	return nil
+	_ = counts.Wait() // No count returns an error.
 }

@@ -59,11 +59,14 @@ func (a *Queues) RedriveQueue(ctx context.Context, r *streamhousev1.RedriveQueue
 		return nil, err
 	}
 	res, err := a.queues.Redrive(ctx, r)
-	skipped := ""
+	options := ""
 	if r.GetSkipUndeliverable() {
-		skipped = ", and skip undeliverable letters"
+		options = ", and skip undeliverable letters"
 	}
-	return res, a.auth.AuditChange(ctx, err, "redrive %d records of queue %q%s", res.GetRequeued(), r.GetName(), skipped)
+	if r.GetAllowIncomplete() {
+		options += ", and allow incomplete copies"
+	}
+	return res, a.auth.AuditChange(ctx, err, "redrive %d records of queue %q%s", res.GetRequeued(), r.GetName(), options)
 }
 
 // findQueue returns a queue and the view that has it, if the caller may perform op on it.

@@ -24,7 +24,7 @@ type QueueCounts struct {
 	// Blocked counts the records that wait for an earlier record with the same key, for an open transaction, or for
 	// capacity in a full partition.
 	Blocked int64
-	// Dead counts the records whose dead letters are not stored yet.
+	// Dead counts the records whose dead letters are not stored yet. [QueueSummary.DeadLetters] counts the stored ones.
 	Dead int64
 }
 
@@ -70,6 +70,9 @@ type QueueSummary struct {
 	// DeletedTopics lists the topics that were deleted while the queue consumed them, together with their unsettled records.
 	// A name remains until the queue adds a new topic of that name, or until [QueueChange.RemoveTopics] lists it.
 	DeletedTopics []string
+	// DeadLetters counts the jobs that have dead letters which no redrive has covered. It is nil if the number is unknown, or
+	// if the queue has no dead-letter topic.
+	DeadLetters *int64
 }
 
 // Queue describes a queue, which Kafka calls a share group.
@@ -180,6 +183,7 @@ func (a *Admin) DescribeQueue(ctx context.Context, name string) (Queue, error) {
 		return Queue{}, err
 	}
 	q := Queue{QueueSummary: queueSummaryFrom(res.GetSummary()), MembersUnavailable: res.GetMembersUnavailable(), DeadLetters: res.DeadLetters}
+	q.QueueSummary.DeadLetters = q.DeadLetters // An older node leaves it out of the summary.
 	for _, c := range res.GetConfigs() {
 		q.Configs = append(q.Configs, QueueConfig{Name: c.GetName(), Value: c.GetValue(), IsSet: c.GetIsSet(), Note: c.GetNote()})
 	}
@@ -206,11 +210,15 @@ func (a *Admin) DescribeQueue(ctx context.Context, name string) (Queue, error) {
 }
 
 func queueSummaryFrom(s *streamhousev1.QueueSummary) QueueSummary {
-	return QueueSummary{
+	out := QueueSummary{
 		Name: s.GetName(), Topics: s.GetTopics(), Counts: queueCountsFrom(s.GetCounts()), DeadLetterTopic: s.GetDeadLetterTopic(),
 		OldestDueAge: time.Duration(s.GetOldestDueAgeMs()) * time.Millisecond, UnavailablePartitions: int(s.GetUnavailablePartitions()),
 		Dropped: queueDropsFrom(s.GetDropped()), UnusableDueTimes: s.GetUnusableDueTimes(), DeletedTopics: s.GetDeletedTopics(),
 	}
+	if s != nil {
+		out.DeadLetters = s.DeadLetters
+	}
+	return out
 }
 
 func queueDropsFrom(d *streamhousev1.QueueDrops) QueueDrops {
@@ -380,12 +388,17 @@ func (a *Admin) ListUnsettled(ctx context.Context, name string, filter Unsettled
 type RedriveResult struct {
 	// Requeued counts the letters whose jobs will be delivered again.
 	Requeued int64
-	// Skipped counts the letters of other queues, the records that are not letters, and what SkipUndeliverable has given up on.
+	// Skipped counts the letters of other queues, the records that are not letters, what SkipUndeliverable has given up on,
+	// and the waiting letters that do not count as deleted.
 	Skipped int64
-	// Deleted counts the letters whose jobs cannot be delivered, because the originals are gone and the letters have no copies.
+	// Deleted counts the letters whose jobs were not delivered, because the originals are gone and no copy could take their place.
 	Deleted int64
 	// Copied is how many of the requeued jobs were written to their topics again, from the copies in their letters.
 	Copied int64
+	// Waiting is how many of the skipped and deleted letters remain for a later redrive.
+	Waiting int64
+	// WaitingCause says why the first of those letters waits.
+	WaitingCause string
 }
 
 // RedriveQueue makes the jobs of a queue's dead letters available again, with new delivery counts. If an original is gone, or
@@ -399,9 +412,15 @@ func (a *Admin) RedriveQueue(ctx context.Context, name string) (RedriveResult, e
 
 // RedriveOptions are the options of [Admin.RedriveQueueWith].
 type RedriveOptions struct {
-	// SkipUndeliverable gives up on the letters whose jobs cannot be delivered now, which otherwise make the redrive fail.
+	// SkipUndeliverable gives up on the letters whose jobs cannot be delivered now, which otherwise keep waiting.
 	// They stay in the dead-letter topic, but no later redrive covers them.
 	SkipUndeliverable bool
+	// Strict makes the redrive fail with the cause if a letter must keep waiting. The letters of a deleted topic then wait
+	// too if they have copies, instead of counting as deleted.
+	Strict bool
+	// AllowIncomplete delivers the copy in a letter that lacks the headers and the timestamp of its job, if the original is
+	// gone. Apache Kafka and release 0.4.0 write such letters.
+	AllowIncomplete bool
 }
 
 // RedriveQueueWith is like [Admin.RedriveQueue], with options.
@@ -409,12 +428,13 @@ func (a *Admin) RedriveQueueWith(ctx context.Context, name string, opts RedriveO
 	var out RedriveResult
 	for token := ""; ; {
 		res, err := queueRequest(ctx, a, nonIdempotent, api.RedriveQueue, &streamhousev1.RedriveQueueRequest{
-			Name: name, PageToken: token, SkipUndeliverable: opts.SkipUndeliverable,
+			Name: name, PageToken: token, SkipUndeliverable: opts.SkipUndeliverable, Strict: opts.Strict, AllowIncomplete: opts.AllowIncomplete,
 		})
 		out.Requeued += res.GetRequeued()
 		out.Skipped += res.GetSkipped()
 		out.Deleted += res.GetDeleted()
 		out.Copied += res.GetCopied()
+		out.Waiting, out.WaitingCause = res.GetWaiting(), res.GetWaitingCause()
 		if token = res.GetNextPageToken(); token == "" {
 			return out, err
 		}

@@ -31,7 +31,8 @@ import (
 // ends, a record that fails again at once would keep it running.
 //
 // A letter whose job cannot be delivered stays locked until the request ends, so that the request reaches the letters behind
-// it. Once only such letters remain, the redrive fails with the cause, unless the caller has asked to skip them.
+// it. Once only such letters remain, the redrive counts them and succeeds, and a later one tries them again. It fails with the
+// cause instead if the caller has asked for that, or if they are so many that it cannot reach the others.
 
 const (
 	// redrivePageLetters and redrivePageTime limit one request.
@@ -62,7 +63,9 @@ type redrive struct {
 	until         time.Time
 	res           *streamhousev1.RedriveQueueResponse
 	ordered       bool
-	delays, skip  bool
+	delays        bool
+	// skip, strict and allowIncomplete are the options of the request.
+	skip, strict, allowIncomplete bool
 	// seen has the jobs that the request has covered.
 	seen map[deadletter.Job]bool
 	// copiedKeys has the keys of which the redrive has written a job to the end of a partition. heldKeys has those with a
@@ -75,6 +78,12 @@ type redrive struct {
 	// held has the locks that still have letters, by partition id. obstacle says why the first such letter must wait.
 	held     map[uint64][]*nodev1.LockedRecords
 	obstacle error
+	// waiting has the jobs of those letters, and says whether each counts as deleted.
+	waiting map[deadletter.Job]bool
+	// denied is set if the caller may not read a topic of the queue, which fails even a redrive that is not strict.
+	denied bool
+	// unreached is set if the helper has letters below the ends that no request holds.
+	unreached bool
 }
 
 // Redrive delivers the jobs of some of a queue's dead letters again. The caller needs the permission to read the queue, its
@@ -88,7 +97,9 @@ func (s *Service) Redrive(ctx context.Context, req *streamhousev1.RedriveQueueRe
 	r := redrive{
 		s: s, queue: name, helper: share.RedriveGroup(name), res: &streamhousev1.RedriveQueueResponse{}, ordered: s.Config(name).OrderByKey,
 		seen: make(map[deadletter.Job]bool), copiedKeys: keySet{}, heldKeys: keySet{}, held: make(map[uint64][]*nodev1.LockedRecords),
-		unsettledCopies: make(map[uint64]keySet), nextLetter: make(map[uint64]int64), delays: s.Config(name).Delay, skip: req.GetSkipUndeliverable(),
+		unsettledCopies: make(map[uint64]keySet), nextLetter: make(map[uint64]int64), delays: s.Config(name).Delay,
+		skip: req.GetSkipUndeliverable(), strict: req.GetStrict(), allowIncomplete: req.GetAllowIncomplete(),
+		waiting: make(map[deadletter.Job]bool),
 	}
 	if err := r.resume(topic, req.GetPageToken()); err != nil {
 		return nil, err
@@ -212,12 +223,29 @@ func (r *redrive) run(ctx context.Context) error {
 		}
 		if err = r.dropFinished(ctx); err == nil && len(r.ends) > 0 && !advanced {
 			if r.obstacle != nil {
+				r.finishDespiteWaiting()
 				break
 			}
 			err = pause.For(ctx, retryDelay) // Another redrive holds the remaining letters.
 		}
 	}
 	return err
+}
+
+// finishDespiteWaiting completes a redrive that can cover no more letters, unless it must fail.
+func (r *redrive) finishDespiteWaiting() {
+	if r.strict || r.denied || r.unreached {
+		return
+	}
+	for _, gone := range r.waiting {
+		if gone {
+			r.res.Deleted++
+		} else {
+			r.res.Skipped++
+		}
+	}
+	r.res.Waiting, r.res.WaitingCause = int64(len(r.waiting)), r.obstacle.Error()
+	r.ends, r.obstacle = nil, nil
 }
 
 // dropFinished asks the leaders for the helper's progress, and for the ends that are still unknown.
@@ -227,12 +255,15 @@ func (r *redrive) dropFinished(ctx context.Context) error {
 		keys[i] = share.Key{Group: r.helper, PartitionID: end.partitionID}
 	}
 	var unfinished []redriveEnd
+	r.unreached = false
 	for i, p := range r.s.router.QueuePartitions(ctx, r.view, keys) {
 		if p.GetUnavailable() {
 			return reason.New(reason.NoLeader, "partition %d of the dead-letter topic %q is unavailable", p.GetPartition(), p.GetTopic())
 		}
 		if end := min(r.ends[i].offset, p.GetEndOffset()); p.GetStartOffset() < end {
-			unfinished = append(unfinished, redriveEnd{r.ends[i].partitionID, end})
+			id, counts := r.ends[i].partitionID, p.GetCounts()
+			unfinished = append(unfinished, redriveEnd{id, end})
+			r.unreached = r.unreached || r.nextLetter[id] < end && counts.GetReady()+counts.GetBlocked() > 0
 		}
 	}
 	r.ends = unfinished
@@ -261,7 +292,11 @@ func (r *redrive) coverNext(ctx context.Context, end redriveEnd) (found bool, er
 		return false, err
 	}
 	lock := locks[0]
-	if lock.GetRecords()[0].GetOffset() >= end.offset || r.ordered && r.overtakes(ctx, lock) {
+	beyondEnd := lock.GetRecords()[0].GetOffset() >= end.offset
+	if beyondEnd {
+		r.nextLetter[p.ID] = end.offset
+	}
+	if beyondEnd || r.ordered && r.overtakes(ctx, lock) {
 		r.s.refund(ctx, r.helper, lock)
 		return false, nil
 	}

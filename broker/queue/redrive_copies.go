@@ -27,6 +27,13 @@ func partitionFor(t *fsm.Topic, j *job) int32 {
 	return j.Partition % n
 }
 
+var errIncompleteCopy = reason.Invalid("allow_incomplete", "the original is gone, and the letter's copy lacks the headers and the "+
+	"timestamp of the job; to run it without them, redrive with --allow-incomplete")
+
+// lacksHeaders reports whether only an incomplete copy of a job is left, which the caller has not asked for. A header may
+// change what a job does, for example by naming its tenant.
+func (r *redrive) lacksHeaders(j *job) bool { return !j.found && j.Legacy && !r.allowIncomplete }
+
 // checkCopies returns an error if a redrive cannot write to a topic, whoever the caller is.
 func checkCopies(view *fsm.View, t *fsm.Topic) error {
 	if level := view.FeatureLevel(); level < fsm.FeatureLevelQueueAccounting { // An older leader would give the copy to every queue.
@@ -95,6 +102,7 @@ func (r *redrive) nextCopies(ctx context.Context, view *fsm.View, t *fsm.Topic, 
 // copyOriginal sets the copy of a job whose letter has no complete one.
 func (s *Service) copyOriginal(ctx context.Context, view *fsm.View, t *fsm.Topic, j *job) error {
 	ref, _ := partitionByNumber(view, t, j.Partition)
+	j.Copy = nil
 	err := s.visitRecords(ctx, ref, []int64{j.Offset}, func(_ int, stored *record.Record) bool {
 		if stored != nil {
 			j.Copy = proto.CloneOf(consumedRecord(stored))

@@ -156,8 +156,16 @@ func TestRedriveComparesLettersWithoutAnIdentity(t *testing.T) {
 			}
 			f.storeRecords(dead, l)
 		}
-		require.Equal(t, redriven{requeued: 3, deleted: 2}, f.redriveFrom(""))
-		require.Equal(t, []int64{0, 3, 5}, offsetsOf(f.drain()))
+		res := f.redriveLeniently()
+		require.Equal(t, []int64{2, 3, 1}, []int64{res.GetRequeued(), res.GetDeleted(), res.GetWaiting()})
+		require.Regexp(t, "offset 1 .*lacks the headers.*--allow-incomplete", res.GetWaitingCause())
+		require.Equal(t, []int64{0, 3}, offsetsOf(f.drain()))
+		require.ErrorContains(t, errorOf(f.redrivePage("")), "lacks the headers")
+
+		res, err := f.Redrive(f.ctx(), &streamhousev1.RedriveQueueRequest{Name: "q", AllowIncomplete: true})
+		require.NoError(t, err)
+		require.Equal(t, []int64{1, 0}, []int64{res.GetCopied(), res.GetWaiting()})
+		require.Equal(t, []int64{5}, offsetsOf(f.drain()))
 		require.Equal(t, "lost", string(f.recordsOf(f.ids[0])[5].Value))
 	})
 }

@@ -54,6 +54,8 @@ type job struct {
 	letters []int64
 	// found is set if the original is still at its offset, and wasCopied if an earlier redrive has written it there.
 	found, wasCopied bool
+	// unconsumed is set if the topic exists, but the queue does not consume it.
+	unconsumed bool
 	// keyHash is the XXH64 of the key, if keyed is set.
 	keyHash uint64
 	keyed   bool
@@ -84,10 +86,12 @@ func (r *redrive) cover(ctx context.Context, lock *nodev1.LockedRecords, end int
 	}
 	var counts [deleted + 1]int64
 	for _, j := range jobs {
-		if j.outcome != waiting {
-			counts[j.outcome]++
-			done, r.seen[j.id] = append(done, j.letters...), true
+		if j.outcome == waiting {
+			r.waiting[j.id] = !j.found && !j.unconsumed
+			continue
 		}
+		counts[j.outcome]++
+		done, r.seen[j.id] = append(done, j.letters...), true
 	}
 	if err := r.accept(ctx, lock.GetLock(), done); err != nil {
 		return err
@@ -160,15 +164,19 @@ func (r *redrive) hold(j *job, cause error) {
 func (r *redrive) deliver(ctx context.Context, view *fsm.View, g *fsm.ShareGroup, jobs []*job) error {
 	t, exists := view.Topic(jobs[0].Topic)
 	denied := r.s.auth.Authorize(ctx, access.Read, access.Topic(jobs[0].Topic))
-	if denied == nil && exists && g.HasTopic(t.UUID) {
+	consumed := exists && g.HasTopic(t.UUID)
+	if denied == nil && consumed {
 		checked, err := r.s.findOriginals(ctx, view, t, jobs)
 		return cmp.Or(r.deliverTo(ctx, view, g, t, checked), err)
 	}
 	for _, j := range jobs {
-		switch {
+		switch j.unconsumed = exists && !consumed; {
 		case j.Copy == nil && (!exists || isRecreated(view, t, j)):
 			j.outcome = deleted
+		case !exists && !r.strict && !r.skip: // The deletion of a topic discards its other jobs too.
+			j.outcome = deleted
 		case denied != nil:
+			r.denied = r.denied || consumed
 			r.hold(j, denied)
 		case !exists:
 			r.hold(j, reason.New(reason.TopicNotFound, "the topic does not exist; create it, and add it with `streamhouse queue alter --add-topic`"))
@@ -236,7 +244,7 @@ func (s *Service) findOriginals(ctx context.Context, view *fsm.View, t *fsm.Topi
 
 // dueMsOf returns 0 unless a record has a well-formed due time.
 func dueMsOf(r *streamhousev1.ConsumedRecord) int64 {
-	if ms, ok := duetime.Parse(dueTimeOf(r)); ok {
+	if ms, ok := duetime.Parse(dueTimeOf(r), time.Now().UnixMilli()); ok {
 		return ms
 	}
 	return 0
@@ -269,6 +277,8 @@ func (r *redrive) deliverTo(ctx context.Context, view *fsm.View, g *fsm.ShareGro
 			r.hold(j, t.CheckNotMirrored())
 		case !j.found && j.Copy == nil:
 			j.outcome = deleted
+		case r.lacksHeaders(j):
+			r.hold(j, errIncompleteCopy)
 		case j.found && !follows && !early:
 			inPlace = append(inPlace, j)
 		case early && limitMs != fsm.Unlimited && j.dueMs-nowMs > limitMs:
@@ -321,13 +331,16 @@ func (r *redrive) requeue(ctx context.Context, view *fsm.View, t *fsm.Topic, job
 		return nil, reason.New(reason.ReplicaNotReady, "the leader of topic %q, partition %d, lacks records that were just read", t.Name, ref.Partition.Number)
 	}
 	for _, j := range jobs {
-		switch i, _ := slices.BinarySearch(offsets, j.Offset); {
-		case int64(i) >= res.GetDeleted():
+		i, _ := slices.BinarySearch(offsets, j.Offset)
+		switch j.found = int64(i) >= res.GetDeleted(); {
+		case j.found:
 			j.outcome = requeued
 		case j.Copy == nil:
 			j.outcome = deleted
+		case r.lacksHeaders(j):
+			r.hold(j, errIncompleteCopy)
 		default:
-			if j.found, gone = false, append(gone, j); r.ordered {
+			if gone = append(gone, j); r.ordered {
 				r.copiedKeys.add(j)
 			}
 		}

@@ -25,8 +25,9 @@ import (
 
 type redriven struct{ requeued, skipped, deleted int64 }
 
+// redrivePage sends a strict request, so that a letter that waits is an error.
 func (f *fixture) redrivePage(token string) (*streamhousev1.RedriveQueueResponse, error) {
-	return f.Redrive(f.ctx(), &streamhousev1.RedriveQueueRequest{Name: "q", PageToken: token})
+	return f.Redrive(f.ctx(), &streamhousev1.RedriveQueueRequest{Name: "q", PageToken: token, Strict: true})
 }
 
 // redriveFrom runs a redrive to its end. It may be called on any goroutine.

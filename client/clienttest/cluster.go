@@ -47,7 +47,7 @@ type Cluster struct {
 
 	queues map[string]*queue
 	// redriven has queue.redriven by the name of the queue.
-	redriven map[string]map[*partition]int64
+	redriven map[string]map[letterPosition]bool
 	// lastQueueID is the last number that was used for a generation or a lock.
 	lastQueueID      uint64
 	queueClockOffset time.Duration

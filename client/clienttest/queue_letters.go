@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
@@ -20,6 +21,12 @@ const (
 	// redriveHeader names the only queue that delivers a job that a redrive has written to its topic again.
 	redriveHeader = "streamhouse-redrive-queue"
 )
+
+// letterPosition identifies a record of a dead-letter topic.
+type letterPosition struct {
+	log    *partition
+	offset int64
+}
 
 // letterProblemLocked says why a topic cannot store dead letters, or returns "".
 func (c *Cluster) letterProblemLocked(name string) string {
@@ -52,8 +59,8 @@ func (c *Cluster) writeLetterLocked(q *queue, p *sharePartition, j *job) bool {
 func (q *queue) countLetters(t *topic) int64 {
 	jobs := make(map[deadletter.Job]bool)
 	for _, log := range t.partitions {
-		for offset := max(log.start, q.redriven[log]); offset < log.end(); offset++ {
-			if l, ok := deadletter.Parse(log.at(offset)); ok && l.Queue == q.name {
+		for offset := log.start; offset < log.end(); offset++ {
+			if l, ok := deadletter.Parse(log.at(offset)); ok && l.Queue == q.name && !q.redriven[letterPosition{log, offset}] {
 				jobs[l.Job()] = true
 			}
 		}
@@ -62,18 +69,17 @@ func (q *queue) countLetters(t *topic) int64 {
 }
 
 // redrivenLocked returns the progress of a queue's redrives, which outlives the queue.
-func (c *Cluster) redrivenLocked(name string) map[*partition]int64 {
+func (c *Cluster) redrivenLocked(name string) map[letterPosition]bool {
 	if c.redriven == nil {
-		c.redriven = make(map[string]map[*partition]int64)
+		c.redriven = make(map[string]map[letterPosition]bool)
 	}
 	if c.redriven[name] == nil {
-		c.redriven[name] = make(map[*partition]int64)
+		c.redriven[name] = make(map[letterPosition]bool)
 	}
 	return c.redriven[name]
 }
 
-// RedriveQueue covers all new letters in one response. Unlike a server, it stops in a partition of the dead-letter topic at
-// the first letter whose job it cannot deliver.
+// RedriveQueue covers all new letters in one response.
 func (n *Node) RedriveQueue(_ context.Context, r *streamhousev1.RedriveQueueRequest) (*streamhousev1.RedriveQueueResponse, error) {
 	return withQueue(n, "RedriveQueue", r.GetName(), func(q *queue, res *streamhousev1.RedriveQueueResponse) error {
 		name := q.config.text(configLetterTopic)
@@ -84,7 +90,10 @@ func (n *Node) RedriveQueue(_ context.Context, r *streamhousev1.RedriveQueueRequ
 		if err != nil {
 			return err
 		}
-		rd := redrive{c: n.c, q: q, res: res, skip: r.GetSkipUndeliverable(), seen: make(map[deadletter.Job]bool), copiedKeys: make(map[[2]string]bool)}
+		rd := redrive{
+			c: n.c, q: q, req: r, res: res, seen: make(map[deadletter.Job]bool),
+			copiedKeys: make(map[[2]string]bool), heldKeys: make(map[[2]string]error),
+		}
 		for _, log := range t.partitions {
 			err = cmp.Or(err, rd.coverLocked(log))
 		}
@@ -100,28 +109,51 @@ type redrive struct {
 	c    *Cluster
 	q    *queue
 	res  *streamhousev1.RedriveQueueResponse
-	skip bool
+	req  *streamhousev1.RedriveQueueRequest
 	seen map[deadletter.Job]bool
 	// copiedKeys has the topic and the key of each job of an ordered queue that was written again.
 	copiedKeys map[[2]string]bool
+	// heldKeys says why a letter of an ordered queue waits, by its topic and key. The later letters of that key wait too.
+	heldKeys map[[2]string]error
 }
 
-func (r *redrive) coverLocked(log *partition) error {
-	for r.q.redriven[log] = max(r.q.redriven[log], log.start); r.q.redriven[log] < log.end(); r.q.redriven[log]++ {
-		l, ok := deadletter.Parse(log.at(r.q.redriven[log]))
+// coverLocked returns why the first letter waits if the redrive is strict.
+func (r *redrive) coverLocked(log *partition) (obstacle error) {
+	for offset := log.start; offset < log.end(); offset++ {
+		at := letterPosition{log, offset}
+		if r.q.redriven[at] {
+			continue
+		}
+		l, ok := deadletter.Parse(log.at(offset))
 		if !ok || l.Queue != r.q.name || r.seen[l.Job()] {
 			r.res.Skipped++
-		} else if err := r.deliverLocked(&l); err != nil && r.skip {
+		} else if gone, err := r.deliverLocked(&l); err != nil && r.req.GetSkipUndeliverable() {
 			r.res.Skipped++
 		} else if err != nil {
-			return err
+			obstacle = cmp.Or(obstacle, r.hold(gone, err))
+			continue
 		}
-		r.seen[l.Job()] = true
+		r.seen[l.Job()], r.q.redriven[at] = true, true
 	}
+	return obstacle
+}
+
+// hold counts a letter that must wait, or returns the cause if the redrive is strict.
+func (r *redrive) hold(gone bool, cause error) error {
+	switch {
+	case r.req.GetStrict():
+		return cause
+	case gone:
+		r.res.Deleted++
+	default:
+		r.res.Skipped++
+	}
+	r.res.Waiting, r.res.WaitingCause = r.res.GetWaiting()+1, cmp.Or(r.res.GetWaitingCause(), status.Convert(cause).Message())
 	return nil
 }
 
-func (r *redrive) deliverLocked(l *deadletter.Letter) error {
+// deliverLocked returns why a job cannot be delivered now, and whether it then counts as deleted.
+func (r *redrive) deliverLocked(l *deadletter.Letter) (gone bool, err error) {
 	t, err := r.c.topicLocked(l.Topic)
 	var original *streamhousev1.ConsumedRecord
 	if err == nil && int(l.Partition) < len(t.partitions) {
@@ -131,23 +163,27 @@ func (r *redrive) deliverLocked(l *deadletter.Letter) error {
 	}
 	content, partitions := cmp.Or(original, l.Copy), r.q.topics[t]
 	key, ordered := [2]string{l.Topic, string(content.GetKey())}, content.GetKey() != nil && r.q.config.text(configOrdering) == "key"
-	dueMs, wellFormed := duetime.Parse([]byte(header(content, "streamhouse-deliver-at")))
+	dueMs, wellFormed := duetime.Parse([]byte(header(content, "streamhouse-deliver-at")), r.c.nowLocked().UnixMilli())
 	early := wellFormed && dueMs > r.c.nowLocked().UnixMilli() && r.q.config.text(configDelays) == "true"
 	switch {
-	case content == nil:
+	case content == nil, err != nil && !r.req.GetStrict() && !r.req.GetSkipUndeliverable():
 		r.res.Deleted++
-		return nil
+		return true, nil
 	case err != nil:
-		return err
+		return true, err
 	case partitions == nil:
-		return invalidField("name", "queue %q does not consume topic %s; add it, or set skip_undeliverable", r.q.name, l.Topic)
+		return false, invalidField("name", "queue %q does not consume topic %s; add it, or set skip_undeliverable", r.q.name, l.Topic)
+	case r.heldKeys[key] != nil:
+		return original == nil, r.heldKeys[key]
+	case original == nil && l.Legacy && !r.req.GetAllowIncomplete():
+		err = invalidField("allow_incomplete", "the original is gone, and the letter's copy lacks the headers of the job")
 	case original != nil && !early && (!ordered || !r.copiedKeys[key]):
 		p := partitions[l.Partition]
 		if i, found := p.find(l.Offset); !found && l.Offset < p.next {
 			p.jobs = slices.Insert(p.jobs, i, &job{ConsumedRecord: original, ordered: ordered})
 		}
 	case strings.Contains(t.info.GetConfig()["cleanup.policy"], "compact"):
-		return invalidField("name", "topic %s is compacted, so a copy could replace a newer record; produce the job yourself, and set skip_undeliverable", l.Topic)
+		err = invalidField("name", "topic %s is compacted, so a copy could replace a newer record; produce the job yourself, and set skip_undeliverable", l.Topic)
 	default:
 		number := int(l.Partition) % len(t.partitions)
 		if content.Key != nil && l.Partitions != len(t.partitions) {
@@ -159,6 +195,10 @@ func (r *redrive) deliverLocked(l *deadletter.Letter) error {
 		log.records, r.copiedKeys[key] = append(log.records, again), true
 		r.res.Copied++
 	}
-	r.res.Requeued++
-	return nil
+	if err == nil {
+		r.res.Requeued++
+	} else if ordered && !r.req.GetSkipUndeliverable() {
+		r.heldKeys[key] = err
+	}
+	return original == nil, err
 }

@@ -23,8 +23,8 @@ type queue struct {
 	config queueConfig
 	// topics has the state of each partition, by number. A recreated topic is another key.
 	topics map[*topic][]*sharePartition
-	// redriven is the first offset that no redrive has covered, for each partition of a dead-letter topic.
-	redriven map[*partition]int64
+	// redriven has the records of dead-letter topics that a redrive has covered.
+	redriven map[letterPosition]bool
 	// turn selects the partition from which the next records come.
 	turn int
 }
@@ -162,7 +162,7 @@ func (q *queue) schedule(j *job) {
 		if h.GetKey() != "streamhouse-deliver-at" {
 			continue
 		}
-		if ms, ok := duetime.Parse(h.GetValue()); ok || q.config.text(configLetterTopic) == "" {
+		if ms, ok := duetime.Parse(h.GetValue(), j.GetTimestampMs()); ok || q.config.text(configLetterTopic) == "" {
 			j.due = time.UnixMilli(ms)
 		} else if header(j.ConsumedRecord, redriveHeader) == "" {
 			j.failure, j.ordered = fmt.Sprintf(malformedFormat, h.GetValue(), h.GetKey(), duetime.Forms), false

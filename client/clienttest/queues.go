@@ -188,9 +188,7 @@ func (n *Node) DescribeQueue(_ context.Context, r *streamhousev1.DescribeQueueRe
 			}
 			res.Partitions = append(res.Partitions, out)
 		}
-		if t, ok := n.c.topics[letters]; ok {
-			res.DeadLetters = new(q.countLetters(t))
-		}
+		res.DeadLetters = res.GetSummary().DeadLetters
 		return nil
 	})
 }
@@ -201,6 +199,9 @@ func (c *Cluster) summaryLocked(q *queue) *streamhousev1.QueueSummary {
 		s.Topics = append(s.Topics, t.info.GetName())
 	}
 	slices.Sort(s.Topics)
+	if t, ok := c.topics[q.config.text(configLetterTopic)]; ok {
+		s.DeadLetters = new(q.countLetters(t))
+	}
 	return s
 }
 

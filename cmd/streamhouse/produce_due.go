@@ -54,7 +54,7 @@ func (c *dueTimeCheck) checkValue(value []byte) {
 	if c.loadLimit != nil {
 		c.limitMs, c.loadLimit = c.loadLimit(), nil
 	}
-	switch dueMs, ok := duetime.Parse(value); {
+	switch dueMs, ok := duetime.Parse(value, time.Now().UnixMilli()); {
 	case !ok && !c.warnedOfForm:
 		c.warnedOfForm = true
 		c.logf("warning: queues cannot use the due time %.80q; %s must be %s", value, client.DeliverAtHeader, duetime.Forms)

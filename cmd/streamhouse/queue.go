@@ -32,6 +32,9 @@ type (
 		Skipped  int64 `json:"skipped"`
 		Deleted  int64 `json:"deleted"`
 		Copied   int64 `json:"copied"`
+
+		Waiting      int64  `json:"waiting,omitempty"`
+		WaitingCause string `json:"waiting_cause,omitempty"`
 	}
 )
 
@@ -164,13 +167,17 @@ COPIED counts the copies among the REQUEUED jobs.
 
 The command covers the letters that exist when it starts, and that no earlier redrive has
 covered. SKIPPED counts the records in the dead-letter topic that are not letters of this
-queue. DELETED counts the letters that have neither an original nor a copy. Their jobs cannot
-be delivered, so the command exits with 1 after it has redriven all others.
+queue. DELETED counts the letters whose originals are gone, unless a copy was delivered.
 
 If a job cannot be delivered now, for example because the queue no longer has its topic, the
-letter keeps waiting, and the command fails with the cause. --skip-undeliverable gives up on
-such letters, and counts them as SKIPPED. They remain in the dead-letter topic.`,
+letter counts as SKIPPED or DELETED and keeps waiting, and the command warns with the cause.
+--skip-undeliverable gives up on such letters, and counts them as SKIPPED. A letter without
+the headers of its job waits until you pass --allow-incomplete.
+
+With --strict, the command exits with 1 if a job is not delivered, and the letters of a deleted
+topic keep waiting if they have copies. All letters remain in the dead-letter topic.`,
 		Example: `  streamhouse queue redrive mailer
+  streamhouse queue redrive mailer --strict
   streamhouse queue redrive mailer --skip-undeliverable`,
 		Args: exactArgs("QUEUE"),
 		RunE: c.longAdminRunE(a, func(ctx context.Context, admin *client.Admin, args []string) error {
@@ -184,10 +191,10 @@ such letters, and counts them as SKIPPED. They remain in the dead-letter topic.`
 			if r.Copied > 0 {
 				a.logf("copied %s to the queue's topics, where consumer groups see the copies as new records", output.Count(r.Copied, "job"))
 			}
-			if r.Deleted > 0 {
-				err = errors.Join(err, fmt.Errorf("%s cannot be delivered, because the original is gone and the letter has no usable copy; "+
-					"the letters remain in the dead-letter topic, but no later redrive covers them; new letters have copies with %s=true",
-					output.Count(r.Deleted, "job"), groupconfig.DeadLetterCopy))
+			if problem := undeliveredError(r); opts.Strict {
+				err = errors.Join(err, problem)
+			} else if problem != nil {
+				a.logf("warning: %v", problem)
 			}
 			rows := a.newTable("REQUEUED", "SKIPPED", "DELETED", "COPIED")
 			rows.Add(r.Requeued, r.Skipped, r.Deleted, r.Copied)
@@ -195,8 +202,25 @@ such letters, and counts them as SKIPPED. They remain in the dead-letter topic.`
 		}),
 	}
 	cmd.Flags().BoolVar(&opts.SkipUndeliverable, "skip-undeliverable", false, "give up on the letters whose jobs cannot be delivered now, so that no later redrive covers them")
+	cmd.Flags().BoolVar(&opts.Strict, "strict", false, "exit with 1 if a job is not delivered")
+	cmd.Flags().BoolVar(&opts.AllowIncomplete, "allow-incomplete", false, "deliver a job without its headers if only such a copy is left")
 	c.flags(cmd, output.Table, maxRequestTimeout, "maximum time to wait for each request")
 	return cmd
+}
+
+// undeliveredError describes the jobs that a redrive has not delivered, or returns nil.
+func undeliveredError(r client.RedriveResult) error {
+	switch {
+	case r.Waiting > 0:
+		return fmt.Errorf("a later redrive will retry %s of those that are skipped or deleted; %s",
+			output.Count(r.Waiting, "letter"), r.WaitingCause)
+	case r.Deleted > 0:
+		return fmt.Errorf("%s cannot be delivered, because the topic is deleted, or the original is gone and the letter has no copy; "+
+			"the letters remain in the dead-letter topic, but no later redrive covers them; new letters have copies with %s=true",
+			output.Count(r.Deleted, "job"), groupconfig.DeadLetterCopy)
+	default:
+		return nil
+	}
 }
 
 // pointToQueue explains the error of "group COMMAND" if the name belongs to a queue.

@@ -42,11 +42,11 @@ type (
 		Dropped               queueDropsJSON  `json:"dropped"`
 		UnusableDueTimes      int64           `json:"unusable_due_times"`
 		DeletedTopics         []string        `json:"deleted_topics"`
+		DeadLetters           *int64          `json:"dead_letters"`
 	}
 	queueJSON struct {
 		queueSummaryJSON
 
-		DeadLetters        *int64               `json:"dead_letters"`
 		Config             map[string]string    `json:"config"`
 		Defaults           map[string]string    `json:"defaults"`               // the configs that the queue does not set
 		ConfigNotes        map[string]string    `json:"config_notes,omitempty"` // the configs whose values cannot take effect
@@ -94,8 +94,9 @@ func (a *app) queueList() *cobra.Command {
 	return c.withFlags(&cobra.Command{
 		Use: "list", Aliases: []string{"ls"},
 		Short: "List all queues",
-		Long: `List all queues, and count their unsettled and dropped records. "queue describe" explains the
-columns.`,
+		Long: `List all queues, and count their unsettled and dropped records. DEAD counts the jobs that have
+failed permanently and wait for a redrive, whether or not their dead letters are stored yet.
+"queue describe" explains the other columns.`,
 		Example: `  streamhouse queue list
   streamhouse queue list -o value                       # names only`,
 		Args: exactArgs(),
@@ -151,7 +152,8 @@ the defaults. All offsets below START are settled. Each unsettled record is in o
 * DELAYED: it waits for its due time or for a backoff.
 * BLOCKED: it waits for an earlier record with the same key, for an open transaction, or for
   capacity in a full partition.
-* DEAD: it has failed permanently, and its dead letter is not stored yet.
+* UNSTORED LETTERS: it has failed permanently, and is in the state dead until its dead letter
+  is stored.
 
 A record is dropped if it is settled without an accept or a dead letter. The command lists the
 drops since the queue added each topic by their cause, together with all other problems.`,
@@ -171,11 +173,17 @@ drops since the queue added each topic by their cause, together with all other p
 	})
 }
 
-// queueSummaryCells omits the zeros of a queue with unavailable partitions, because those may hold records.
+// queueSummaryCells omits the zeros of a queue with unavailable partitions, because those may hold records. Its dead jobs
+// include the stored letters.
 func queueSummaryCells(q client.QueueSummary) []any {
+	const deadCell = 4
+	if q.DeadLetters != nil {
+		q.Counts.Dead += *q.DeadLetters
+	}
 	cells := append(queueCountCells(q.Counts, q.OldestDueAge), q.Dropped.Total())
 	for i, zero := range append(queueCountCells(client.QueueCounts{}, 0), int64(0)) {
-		if q.UnavailablePartitions > 0 && cells[i] == zero {
+		uncounted := i == deadCell && q.DeadLetterTopic != "" && q.DeadLetters == nil
+		if (q.UnavailablePartitions > 0 || uncounted) && cells[i] == zero {
 			cells[i] = output.Unknown
 		}
 	}
@@ -198,6 +206,7 @@ func newQueueSummaryJSON(q client.QueueSummary) queueSummaryJSON {
 		Queue: q.Name, Topics: append([]string{}, q.Topics...), Lag: q.Counts.Lag(), Counts: queueCountsJSON(q.Counts),
 		OldestDueSeconds: q.OldestDueAge.Seconds(), UnavailablePartitions: q.UnavailablePartitions, DeadLetterTopic: q.DeadLetterTopic,
 		Dropped: newQueueDropsJSON(q.Dropped), UnusableDueTimes: q.UnusableDueTimes, DeletedTopics: append([]string{}, q.DeletedTopics...),
+		DeadLetters: q.DeadLetters,
 	}
 }
 
@@ -207,7 +216,7 @@ func newQueueDropsJSON(d client.QueueDrops) queueDropsJSON {
 
 func newQueueJSON(q client.Queue) queueJSON {
 	j := queueJSON{
-		queueSummaryJSON: newQueueSummaryJSON(q.QueueSummary), DeadLetters: q.DeadLetters, MembersUnavailable: q.MembersUnavailable,
+		queueSummaryJSON: newQueueSummaryJSON(q.QueueSummary), MembersUnavailable: q.MembersUnavailable,
 		Config: map[string]string{}, Defaults: map[string]string{}, ConfigNotes: map[string]string{},
 		Partitions: []queuePartitionJSON{}, Members: []queueMemberJSON{},
 	}
@@ -237,7 +246,7 @@ func newQueueJSON(q client.Queue) queueJSON {
 }
 
 func (a *app) writeQueue(q client.Queue) error {
-	partitions := a.newTable("TOPIC", "PARTITION", "START", "END", "READY", "LOCKED", "DELAYED", "BLOCKED", "DEAD", "OLDEST")
+	partitions := a.newTable("TOPIC", "PARTITION", "START", "END", "READY", "LOCKED", "DELAYED", "BLOCKED", "UNSTORED LETTERS", "OLDEST")
 	problems := a.newTable("WHERE", "PROBLEM")
 	warn := func(where any, texts []string) {
 		for _, text := range texts {

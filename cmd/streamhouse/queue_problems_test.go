@@ -81,9 +81,14 @@ func TestRedriveFailsIfAJobIsGone(t *testing.T) {
 	s.ok("", "queue", "describe", "q") // This request stores the letters.
 	s.cluster.Trim("t", 0, 1)
 	r := s.run("", "queue", "redrive", "q")
-	require.Equal(t, exitFailed, r.code)
+	require.Zero(t, r.code)
 	require.Regexp(t, `COPIED\n1 +0 +1 +0\n`, r.stdout)
-	require.Contains(t, r.stderr, "1 job cannot be delivered")
+	require.Contains(t, r.stderr, "warning: 1 job cannot be delivered")
+
+	s.ok("", "queue", "receive", "q", "-n", "1", "--reject")
+	s.ok("", "queue", "describe", "q")
+	s.cluster.Trim("t", 0, 2)
+	require.Equal(t, exitFailed, s.run("", "queue", "redrive", "q", "--strict").code)
 }
 
 func TestRedriveReportsCopiesAndSkipsOnRequest(t *testing.T) {
@@ -97,8 +102,11 @@ func TestRedriveReportsCopiesAndSkipsOnRequest(t *testing.T) {
 		s.cluster.Trim(topic, 0, 1)
 	}
 	r := s.run("", "queue", "redrive", "q")
+	require.Zero(t, r.code)
+	require.Regexp(t, `(?s)copied 1 job .* consumer groups see.*warning: .*is compacted`, r.stderr)
+	r = s.run("", "queue", "redrive", "q", "--strict")
 	require.Equal(t, exitFailed, r.code)
-	require.Regexp(t, `(?s)copied 1 job .* consumer groups see.*is compacted`, r.stderr)
+	require.Contains(t, r.stderr, "is compacted")
 	require.Regexp(t, `COPIED\n0 +1 +0 +0\n`, s.ok("", "queue", "redrive", "q", "--skip-undeliverable"))
 	s.ok("", "queue", "redrive", "q")
 }
@@ -123,4 +131,11 @@ func TestSecondDeliveryOfACrashedJobIsIsolatedIfItIsTheLast(t *testing.T) {
 		require.Len(t, res.GetDeliveries(), want)
 		s.cluster.AdvanceQueues(time.Minute)
 	}
+}
+
+func TestListCountsStoredLettersAsDead(t *testing.T) {
+	dead := func(q client.QueueSummary) any { return queueSummaryCells(q)[4] }
+	require.EqualValues(t, 21, dead(client.QueueSummary{DeadLetterTopic: "d", DeadLetters: new(int64(20)), Counts: client.QueueCounts{Dead: 1}}))
+	require.Equal(t, any(output.Unknown), dead(client.QueueSummary{DeadLetterTopic: "d"}))
+	require.EqualValues(t, 0, dead(client.QueueSummary{}))
 }

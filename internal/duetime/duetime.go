@@ -2,11 +2,15 @@
 //
 // Programs write a time in whichever form their language makes easy. A number does not name its unit, but the plausible
 // times span less than a factor of 1,000, so at most one unit gives a plausible time.
+//
+// Programs also mark a job without a delay in many ways, such as -1 or an empty value. A value is therefore unusable only
+// if it may ask for a delay.
 package duetime
 
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,35 +24,48 @@ const (
 	MaxMs = 253_402_300_799_999
 	// maxBytes exceeds the length of every form.
 	maxBytes = 80
+	// longestDate is how long after its start in UTC a date has ended in every zone.
+	longestDate = 36 * time.Hour
 )
 
 // Forms names the accepted values, for a message to a user.
 const Forms = "an RFC 3339 time with a zone, or the seconds, milliseconds, microseconds or nanoseconds since the Unix epoch of a time from 1990 to 2199"
 
-// Parse returns a due time in milliseconds since the Unix epoch, rounded up so that no job runs early. The number 0 means
-// "immediately". If the value has no plausible reading, ok is false, and ms is what applies if the job must be delivered
-// nevertheless: a nonnegative integer counts as milliseconds, and anything else as 0.
-func Parse(value []byte) (ms int64, ok bool) {
+// noDelay has the texts that languages and serializers write for an absent value, in lower case.
+var noDelay = []string{"", "null", "nil", "<nil>", "none", "undefined", "false", "now"}
+
+// Parse returns a due time in milliseconds since the Unix epoch, rounded up so that no job runs early. It returns 0 for
+// a value that means no delay, or that is before nowMs although its exact time is unknown. If the value has no plausible
+// reading, ok is false, and ms is what applies if the job must be delivered nevertheless: an integer counts as
+// milliseconds, and anything else as 0.
+func Parse(value []byte, nowMs int64) (ms int64, ok bool) {
 	if len(value) > maxBytes {
 		return 0, false
 	}
 	text := strings.TrimSpace(string(value))
-	if len(text) > 2 && text[0] == '"' && text[len(text)-1] == '"' { // A JSON serializer has written a string.
+	if len(text) >= 2 && text[0] == '"' && text[len(text)-1] == '"' { // A JSON serializer has written a string.
 		text = text[1 : len(text)-1]
+	}
+	if slices.Contains(noDelay, strings.ToLower(text)) {
+		return 0, true
 	}
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		if ms, ok = fromInteger(n); ok {
 			return ms, true
 		}
-		return min(max(n, 0), MaxMs), false
+		return min(n, MaxMs), false
 	}
 	if f, err := strconv.ParseFloat(text, 64); err == nil {
 		return fromFloat(f)
 	}
 	if len(value) == 8 && (value[0] == 0 || !isText(value)) { // Kafka's LongSerializer has written it.
-		return fromInteger(int64(binary.BigEndian.Uint64(value)))
+		n := int64(binary.BigEndian.Uint64(value))
+		if n < 0 && value[0] != 0xff && n != math.MinInt64 { // Half of all other encodings look like a negative number.
+			return 0, false
+		}
+		return fromInteger(n)
 	}
-	return fromCalendar(text)
+	return fromCalendar(text, nowMs)
 }
 
 func plausible(ms float64) bool { return ms >= minMs && ms < endMs }
@@ -62,7 +79,7 @@ func fromInteger(n int64) (ms int64, ok bool) {
 			return (n-1)/perMs + 1, true
 		}
 	}
-	return 0, n == 0
+	return 0, n < minMs
 }
 
 func fromFloat(f float64) (ms int64, ok bool) {
@@ -71,23 +88,30 @@ func fromFloat(f float64) (ms int64, ok bool) {
 			return int64(math.Ceil(reading)), true
 		}
 	}
-	return 0, f == 0
+	return 0, f < minMs
 }
 
 func isText(value []byte) bool {
 	return !strings.ContainsFunc(string(value), func(r rune) bool { return r < ' ' || r > '~' })
 }
 
-// fromCalendar also accepts the variants of RFC 3339 that Python, Java and the date command print.
-func fromCalendar(text string) (ms int64, ok bool) {
+// zonedLayouts has RFC 3339, and the variants of it that Python, Java, the date command and Go print.
+var zonedLayouts = []string{
+	time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05 -0700 MST",
+}
+
+func fromCalendar(text string, nowMs int64) (ms int64, ok bool) {
+	text, _, _ = strings.Cut(text, " m=")                                         // Go prints the reading of its monotonic clock.
 	if i := strings.IndexByte(text, '['); i > 0 && strings.HasSuffix(text, "]") { // The zone's name follows its offset.
 		text = text[:i]
 	}
 	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
-	for _, layout := range [...]string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00"} {
+	for _, layout := range zonedLayouts {
 		if t, err := time.Parse(layout, text); err == nil {
 			return min(max(t.Add(time.Millisecond-1).UnixMilli(), 0), MaxMs), true
 		}
 	}
-	return 0, false
+	date, _, _ := strings.Cut(text, "T")
+	t, err := time.Parse(time.DateOnly, date)
+	return 0, err == nil && t.Add(longestDate).UnixMilli() <= nowMs
 }

@@ -17,7 +17,7 @@ type QueueCounts struct {
 	Locked  int64 `json:"locked" doc:"The records that a worker holds."`
 	Delayed int64 `json:"delayed" doc:"The records that wait for their due time or for a backoff."`
 	Blocked int64 `json:"blocked" doc:"The records that wait for an earlier record with the same key, for an open transaction, or for capacity in a full partition."`
-	Dead    int64 `json:"dead" doc:"The records whose dead letters are not stored yet."`
+	Dead    int64 `json:"dead" doc:"The records whose dead letters are not stored yet. dead_letters counts the stored ones."`
 }
 
 // QueueDrops counts the records that were settled without an accept or a dead letter, since the queue added their topic.
@@ -40,6 +40,7 @@ type QueueSummary struct {
 	Dropped               *QueueDrops `json:"dropped,omitzero" doc:"The dropped records of those topics. It is absent if none were counted. Counting requires feature level 17."`
 	UnusableDueTimes      int64       `json:"unusable_due_times,omitzero" doc:"The records so far whose header streamhouse-deliver-at was malformed, or later than the topic config queue.retention.ms allows."`
 	DeletedTopics         []string    `json:"deleted_topics,omitzero" doc:"The topics that were deleted while the queue consumed them, together with their unsettled records. A name remains until the queue adds or removes it."`
+	DeadLetters           *int64      `json:"dead_letters,omitzero" doc:"The jobs of this queue that have dead letters which no redrive has covered. It is absent if the number is unknown, or if the caller may not describe that topic."`
 }
 
 // QueueList is one page of queues.
@@ -52,7 +53,6 @@ type QueueList struct {
 type Queue struct {
 	QueueSummary
 
-	DeadLetters        *int64           `json:"dead_letters,omitzero" doc:"The jobs of this queue that have dead letters which no redrive has covered. It is absent if the number is unknown, or if the caller may not describe that topic."`
 	Partitions         []QueuePartition `json:"partitions" doc:"The partitions, sorted by topic and number."`
 	Members            []QueueMember    `json:"members" doc:"The Kafka share consumers. HTTP and gRPC workers are not members."`
 	MembersUnavailable bool             `json:"members_unavailable,omitzero" doc:"Whether the members are unknown, because the coordinator did not respond."`
@@ -185,7 +185,7 @@ func (s *Server) getQueue(ctx context.Context, in *QueuePath) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &Queue{QueueSummary: queueSummaryOf(q.GetSummary()), DeadLetters: q.DeadLetters, MembersUnavailable: q.GetMembersUnavailable()}
+	out := &Queue{QueueSummary: queueSummaryOf(q.GetSummary()), MembersUnavailable: q.GetMembersUnavailable()}
 	for _, p := range q.GetPartitions() {
 		out.Partitions = append(out.Partitions, queuePartitionOf(p))
 	}
@@ -224,7 +224,7 @@ func (s *Server) queueActions(ctx context.Context, q *QueueSummary) (actions []s
 func queueSummaryOf(q *streamhousev1.QueueSummary) QueueSummary {
 	return QueueSummary{
 		Name: q.GetName(), Topics: q.GetTopics(), Counts: queueCountsOf(q.GetCounts()), OldestDueAgeMs: q.GetOldestDueAgeMs(),
-		UnavailablePartitions: q.GetUnavailablePartitions(), DeadLetterTopic: q.GetDeadLetterTopic(),
+		UnavailablePartitions: q.GetUnavailablePartitions(), DeadLetterTopic: q.GetDeadLetterTopic(), DeadLetters: q.DeadLetters,
 		Dropped: queueDropsOf(q.GetDropped()), UnusableDueTimes: q.GetUnusableDueTimes(), DeletedTopics: append([]string(nil), q.GetDeletedTopics()...),
 	}
 }

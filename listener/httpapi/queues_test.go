@@ -57,7 +57,7 @@ func TestQueuesAreListedAndAltered(t *testing.T) {
 	for _, query := range []string{"cursor=" + first.NextCursor, "search=Q"} {
 		list := call[QueueList](f, http.MethodGet, "/queues?"+query, "")
 		list.Queues[0].OldestDueAgeMs = 0
-		require.Equal(t, QueueList{Queues: []QueueSummary{{Name: "q", Topics: []string{"t"}, Counts: QueueCounts{Ready: 1}, DeadLetterTopic: "letters"}}}, list)
+		require.Equal(t, QueueList{Queues: []QueueSummary{{Name: "q", Topics: []string{"t"}, Counts: QueueCounts{Ready: 1}, DeadLetterTopic: "letters", DeadLetters: new(int64(0))}}}, list)
 	}
 
 	call[noContent](f, http.MethodPatch, "/queues/q", f.marshal(QueueChange{
@@ -163,5 +163,7 @@ func TestRedriveSkipsUndeliverableLettersOnRequest(t *testing.T) {
 	require.Len(t, call[RecordPage](f, http.MethodGet, "/topics/letters/records?wait_ms=20000", "").Records, 1)
 	topic, _ := f.Meta.View().Topic("t")
 	f.Meta.MustApply(t, fsm.NewCommand(&metav1.ChangeShareGroup{Group: "q", Id: 2, Unsubscribe: [][]byte{topic.UUID[:]}}))
+	require.EqualValues(t, 1, call[RedriveResult](f, http.MethodPost, "/queues/q/redrive", "").Waiting)
+	require.Equal(t, new(int64(1)), call[QueueList](f, http.MethodGet, "/queues", "").Queues[0].DeadLetters)
 	require.EqualValues(t, 1, call[RedriveResult](f, http.MethodPost, "/queues/q/redrive", `{"skip_undeliverable":true}`).Skipped)
 }

@@ -176,12 +176,21 @@ func TestBackoffDoubles(t *testing.T) {
 	})
 }
 
+func TestJobWithoutADelayIsNoDeadLetter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, groupconfig.DelayEnable, "true", groupconfig.DeadLetterTopic, "dead")
+		f.produce(deliverAt("1"), deliverAt("-1"), deliverAt(""), deliverAt("86400000"), deliverAt("1999-01-01T00:00:00"))
+		f.receive("0-4")
+		require.Zero(t, f.metric("malformed_due_times_total"))
+	})
+}
+
 func TestDueTimes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, groupconfig.DelayEnable, "true")
 		f.produce(delayed(time.Minute), deliverAt("soon"), deliverAt("-1"), delayed(-time.Hour), deliverAt("9223372036854775807"))
 		f.settle(f.receive("1-3"), Accept)
-		require.Equal(t, 3, f.metric("malformed_due_times_total"))
+		require.Equal(t, 2, f.metric("malformed_due_times_total"))
 		f.pass(time.Minute - time.Millisecond)
 		f.receive("")
 		f.pass(time.Millisecond)

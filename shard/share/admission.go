@@ -202,7 +202,7 @@ func (a *admission) schedule(r *record.Record, s status, redriven bool) (_ statu
 	if !ok {
 		return s, true
 	}
-	dueMs, wellFormed := duetime.Parse(value)
+	dueMs, wellFormed := duetime.Parse(value, a.nowMs)
 	inTime := a.retentionMs == fsm.Unlimited || dueMs-a.retainedSinceMs(r.Offset) <= a.retentionMs
 	switch {
 	case redriven && !wellFormed:

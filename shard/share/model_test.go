@@ -298,7 +298,7 @@ func TestConcurrentWorkersKeepTheOrderOfKeys(t *testing.T) {
 							break
 						}
 						if key := string(r.Key); len(offsets) > 0 && offsets[0] == r.Offset {
-							dueMs, _ := duetime.Parse(r.Headers[0].Value)
+							dueMs, _ := duetime.Parse(r.Headers[0].Value, 0)
 							assert.LessOrEqual(t, dueMs, time.Now().UnixMilli())
 							if offsets = offsets[1:]; assert.Zero(t, slices.Index(remaining[key], r.Offset)) && action == Accept {
 								remaining[key] = remaining[key][1:]

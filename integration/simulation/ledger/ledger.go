@@ -271,7 +271,7 @@ func (l *Ledger) Grow(ctx context.Context, partitions int32) error {
 func (l *Ledger) Redrive(ctx context.Context) error {
 	l.update(func() { l.redrivenEarly = l.redrivenEarly || !l.finishing })
 	n := l.anyNode()
-	for req := (&streamhousev1.RedriveQueueRequest{Name: Queue}); ; {
+	for req := (&streamhousev1.RedriveQueueRequest{Name: Queue, Strict: true}); ; {
 		resp, err := n.RedriveQueue(ctx, req)
 		if l.cfg.Logf("redrive: %v, %v", resp, err); err != nil {
 			return err

@@ -9,7 +9,7 @@ import { Badge, Command, Text } from "../../components/text";
 import { href } from "../../router";
 import { useRestricted, useSession } from "../../session";
 import { TopicNames } from "../groups/list";
-import { countColumns } from "./states";
+import { countColumns, deadJobs } from "./states";
 
 /** These names cannot be a segment of a path, even if they are encoded, so their queues have no page. */
 const withoutPage = [".", "..", "/"];
@@ -39,7 +39,7 @@ const columns: Column<QueueSummary>[] = [
     ),
   },
   { title: "Topics", secondary: true, cell: (q) => <TopicNames topics={q.topics} /> },
-  ...countColumns,
+  ...countColumns("Dead", deadJobs),
   {
     title: "Dead-letter topic",
     secondary: true,

@@ -10,7 +10,7 @@ import { href } from "../../router";
 import { useRestricted } from "../../session";
 import { memberColumns } from "../groups/members";
 import { Blockers } from "../transactions/blockers";
-import { countColumns, readsCommitted } from "./states";
+import { countColumns, readsCommitted, states } from "./states";
 
 function unsettledHref(queue: Queue, { topic, partition }: QueuePartition): string {
   return href(["queues", queue.name, "unsettled"], { topic, partition });
@@ -114,7 +114,7 @@ function Partitions({ queue }: { queue: Queue }): VNode {
         </>
       ),
     },
-    ...countColumns,
+    ...countColumns(states.dead.label, (p) => p.counts?.dead),
     { title: "Start offset", kind: "number", secondary: true, cell: (p) => p.start_offset },
     { title: "End offset", kind: "number", secondary: true, cell: (p) => p.end_offset ?? unknown },
   ];

@@ -34,11 +34,12 @@ function Progress({ total, skip }: { total: RedriveResult; skip: boolean }): VNo
 function Steps({ queue, onClose, onDone }: { queue: Queue; onClose: () => void; onDone: () => void }): VNode {
   const [total, setTotal] = useState<RedriveResult>();
   const [skip, setSkip] = useState(false);
+  const [incomplete, setIncomplete] = useState(false);
   const run = async (): Promise<void> => {
     const params = { path: { queue: queue.name } };
     let sum: RedriveResult = total ?? { requeued: 0, skipped: 0, deleted: 0, copied: 0 };
     do {
-      const body = { cursor: sum.next_cursor, skip_undeliverable: skip || undefined };
+      const body = { cursor: sum.next_cursor, strict: true, skip_undeliverable: skip, allow_incomplete: incomplete };
       const page = await request((signal) => api.POST("/queues/{queue}/redrive", { params, body, signal }));
       sum = {
         ...page,
@@ -79,6 +80,10 @@ function Steps({ queue, onClose, onDone }: { queue: Queue; onClose: () => void; 
       <label class="checkbox">
         <input type="checkbox" checked={skip} onChange={(e) => setSkip(e.currentTarget.checked)} /> Skip undeliverable
         letters, so that no later redrive covers them
+      </label>
+      <label class="checkbox">
+        <input type="checkbox" checked={incomplete} onChange={(e) => setIncomplete(e.currentTarget.checked)} /> Deliver
+        a job without its headers if only such a copy is left
       </label>
       {total && <Progress total={total} skip={skip} />}
     </ActionForm>

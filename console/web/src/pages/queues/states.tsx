@@ -14,13 +14,18 @@ export const states: Record<State, { label: string; note: string; tone: Tone }> 
   locked: { label: "Locked", note: "Held by a worker", tone: "good" },
   delayed: { label: "Delayed", note: "Not due yet", tone: "neutral" },
   blocked: { label: "Blocked", note: "Behind other records", tone: "warning" },
-  dead: { label: "Dead", note: "Letter not stored yet", tone: "bad" },
+  dead: { label: "Unstored letters", note: "Dead, letter not stored yet", tone: "bad" },
 };
 
 export const stateNames = Object.keys(states) as State[];
 
+/** stateLabel names the state of one record. As the title of a count, "Dead" would suggest that it includes letters. */
+export const stateLabel = (state: State): string => (state === "dead" ? "Dead" : states[state].label);
+
 interface Counted {
   counts?: QueueCounts;
+  dead_letter_topic?: string;
+  dead_letters?: number;
   dropped?: QueueDrops;
   oldest_due_age_ms?: number;
   unavailable_partitions?: number;
@@ -30,15 +35,21 @@ interface Counted {
 export const known = (row: Counted, n?: number): number | undefined =>
   n === 0 && row.unavailable_partitions ? undefined : n;
 
-/** countColumns are the columns that queues and their partitions share. */
-export const countColumns: Column<Counted>[] = [
+/** deadJobs adds the stored letters of a queue to its dead records. It discards a zero that omits uncounted letters. */
+export function deadJobs(row: Counted): number | undefined {
+  const n = (row.counts?.dead ?? 0) + (row.dead_letters ?? 0);
+  return n === 0 && row.dead_letter_topic && row.dead_letters === undefined ? undefined : n;
+}
+
+/** countColumns returns the columns that queues and their partitions share. Only a queue knows its stored letters. */
+export const countColumns = (deadTitle: string, dead: (row: Counted) => number | undefined): Column<Counted>[] => [
   ...stateNames.map((state) => ({
-    title: states[state].label,
+    title: state === "dead" ? deadTitle : states[state].label,
     kind: "number" as const,
     secondary: state === "delayed" || state === "blocked",
     cell: (row: Counted) => (
-      <span class={state === "dead" && row.counts?.dead ? "notable" : undefined}>
-        {count(known(row, row.counts?.[state]))}
+      <span class={state === "dead" && dead(row) ? "notable" : undefined}>
+        {count(known(row, state === "dead" ? dead(row) : row.counts?.[state]))}
       </span>
     ),
   })),

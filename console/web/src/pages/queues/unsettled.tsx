@@ -8,7 +8,7 @@ import { Pager, Table, type Column } from "../../components/table";
 import { Badge, Text } from "../../components/text";
 import { count, recent } from "../../format";
 import { withQuery } from "../../router";
-import { RecordLink, stateNames, states } from "./states";
+import { RecordLink, stateLabel, stateNames, states } from "./states";
 
 function holderOf(queue: Queue, { state, holder }: UnsettledRecord): string {
   if (state !== "locked") return "";
@@ -33,7 +33,7 @@ export function Unsettled({ queue, query }: { queue: Queue; query: URLSearchPara
       title: "State",
       cell: (r) => (
         <>
-          <Badge tone={states[r.state].tone}>{states[r.state].label}</Badge> <span class="muted small">{dueOf(r)}</span>
+          <Badge tone={states[r.state].tone}>{stateLabel(r.state)}</Badge> <span class="muted small">{dueOf(r)}</span>
         </>
       ),
     },
@@ -58,7 +58,7 @@ export function Unsettled({ queue, query }: { queue: Queue; query: URLSearchPara
             href={withQuery({ state: s, cursor: undefined })}
             aria-current={s === state ? "true" : undefined}
           >
-            {s ? states[s].label : "All"}
+            {s ? stateLabel(s) : "All"}
           </a>
         ))}
       </nav>
