@@ -59,7 +59,7 @@ func New(ctx context.Context, cfg Config) (*Gossip, error) {
 			return nil, fmt.Errorf("gossip on %s: %w", cfg.BindAddr, err)
 		}
 	}
-	guarded := newGuard(mc.Transport, cfg.TLS, cfg.Logger)
+	guarded := newGuard(mc.Transport, cfg.TLS, cfg.Logger, t.notePacket)
 	mc.Transport = guarded
 	list, err := memberlist.Create(mc)
 	if err != nil {

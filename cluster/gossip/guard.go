@@ -48,6 +48,7 @@ type guard struct {
 
 	tls           *certs.Port
 	log           *slog.Logger
+	onPacket      func(from net.Addr, accepted bool) // called after each attempt to decrypt a packet
 	packets       chan *memberlist.Packet
 	streams       chan net.Conn
 	streamLimiter connlimit.Limiter // limits inbound streams
@@ -61,9 +62,9 @@ type guard struct {
 var _ memberlist.Transport = (*guard)(nil)
 
 // newGuard wraps a transport. Shutdown stops both the guard and the transport.
-func newGuard(t memberlist.Transport, tls *certs.Port, log *slog.Logger) *guard {
+func newGuard(t memberlist.Transport, tls *certs.Port, log *slog.Logger, onPacket func(from net.Addr, accepted bool)) *guard {
 	g := &guard{
-		Transport: t, tls: tls, log: log, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
+		Transport: t, tls: tls, log: log, onPacket: onPacket, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		streamLimiter: connlimit.Limiter{Total: maxStreams, PerHost: maxStreams / 2}, closing: make(chan struct{}), closed: make(chan struct{}),
 	}
 	g.shutdown = sync.OnceValue(func() error {
@@ -92,7 +93,8 @@ func (g *guard) receivePackets() {
 		select {
 		case p := <-g.Transport.PacketCh():
 			var ok bool
-			if p.Buf, ok = g.tls.Unseal(p.Buf, p.From); !ok {
+			p.Buf, ok = g.tls.Unseal(p.Buf, p.From)
+			if g.onPacket(p.From, ok); !ok {
 				continue
 			}
 			if err := checkPacket(p.Buf); err != nil {

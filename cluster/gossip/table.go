@@ -30,6 +30,7 @@ type table struct {
 	members    map[string]entry      // guarded by mu; by memberlist name, without self
 	duplicates map[string]entry      // guarded by mu; other nodes with this node's id
 	moves      map[string]addrChange // guarded by mu; by memberlist name; not verified yet
+	arrivals   map[string]Arrivals   // guarded by mu; by the address of a member
 	changed    chan struct{}         // guarded by mu; closed at the next change
 }
 
@@ -44,6 +45,7 @@ func newTable(self Member) (*table, error) {
 		members:    make(map[string]entry),
 		duplicates: make(map[string]entry),
 		moves:      make(map[string]addrChange),
+		arrivals:   make(map[string]Arrivals),
 		changed:    make(chan struct{}),
 	}, nil
 }
@@ -120,6 +122,7 @@ func (t *table) remove(n *memberlist.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.duplicates, n.Name)
+	delete(t.arrivals, nodeAddr(n))
 	if e := t.members[n.Name]; !e.moved || e.addr == nodeAddr(n) {
 		delete(t.members, n.Name)
 	}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/streamhouse/streamhouse/internal/buffers"
@@ -34,6 +35,8 @@ type conn struct {
 	tls         *tls.Conn             // nil for plaintext
 	chains      [][]*x509.Certificate // the peer's verified certificate chains
 	closeMargin time.Duration         // how long before the certificate expires to close the connection
+
+	awaitsResponse atomic.Bool // the outcome of the next read goes to Store.noteResponse
 
 	mu      sync.Mutex
 	closed  bool
@@ -107,7 +110,12 @@ func (c *conn) Read(b []byte) (int, error) {
 	if c.tls == nil {
 		return c.socket.Read(b)
 	}
-	return c.tls.Read(b)
+	n, err := c.tls.Read(b)
+	if c.awaitsResponse.Load() {
+		c.awaitsResponse.Store(false)
+		c.port.store.noteResponse(c.RemoteAddr().String(), err)
+	}
+	return n, err
 }
 
 // Write implements net.Conn.

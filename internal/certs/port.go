@@ -23,8 +23,8 @@ type Protocol struct {
 	Name string
 	// NodesOnly means that only nodes may connect.
 	NodesOnly bool
-	// ReportsPeers makes Store.Problem name the nodes that cannot be dialed on this port because their certificates
-	// have expired.
+	// ReportsPeers makes Store.Problem and Store.PeerProblem describe the nodes that cannot be dialed on this port because
+	// of a certificate.
 	ReportsPeers bool
 	// AllowProbes makes the port accept clients without a certificate regardless of the settings, so that health probes
 	// work. The server must then check the certificate for each request.
@@ -127,6 +127,7 @@ func (p *Port) Connect(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	err := c.tls.HandshakeContext(ctx)
 	if p.protocol.ReportsPeers {
 		p.store.noteHandshake(raw.RemoteAddr().String(), err)
+		c.awaitsResponse.Store(true)
 	}
 	if err != nil {
 		if reasonOf(err) != reasonHandshake { // logged here, because gossip would only report the peer as unreachable

@@ -49,7 +49,9 @@ func TestProblemNamesExpiredCertificates(t *testing.T) {
 		require.Contains(t, expiring.Problem(), "its certificate expired at ")
 		dial()
 		require.Contains(t, other.Problem(), "presents a certificate that is expired")
+		require.Contains(t, other.PeerProblem("pipe"), "its certificate expired at ")
 		<-time.After(2 * time.Minute)
+		require.Empty(t, other.PeerProblem("pipe"))
 		require.Empty(t, other.Problem(), "the peer is no longer dialed")
 
 		dial()
@@ -57,5 +59,31 @@ func TestProblemNamesExpiredCertificates(t *testing.T) {
 		expiring.Reload()
 		dial()
 		require.Empty(t, expiring.Problem()+other.Problem())
+	})
+}
+
+func TestPeerProblemNamesRejectionOfOwnCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		<-time.After(time.Until(ca.Cert.NotBefore.Add(48 * time.Hour))) // the virtual clock starts before the CA is valid
+		expiring, other := newNode(t, certs.ModeRequire), newNode(t, certs.ModeRequire)
+		expiring.setPair(must(ca.Node(nodeName, nil, time.Hour)))
+		other.setPair(must(ca.Node(nodeName, nil, 24*time.Hour)))
+		expiring, other = expiring.open(), other.open()
+		exchange := func() {
+			client, server := net.Pipe()
+			accepted := other.Port(nodeProtocol).Accept(server)
+			go func() { _, _ = accepted.Write([]byte{0}) }()
+			c := must(expiring.Port(certs.Protocol{Name: "raft", NodesOnly: true, ReportsPeers: true}).Connect(t.Context(), client))
+			_, _ = c.Read(make([]byte, 1))
+			_, _ = c.Close(), accepted.Close()
+		}
+		<-time.After(2 * time.Hour)
+		exchange()
+		require.Contains(t, expiring.PeerProblem("pipe"), "it rejects the certificate that is presented to it (remote error: tls: expired")
+
+		expiring.setPair(must(ca.Node(nodeName, nil, time.Hour)))
+		expiring.Reload()
+		exchange()
+		require.Empty(t, expiring.PeerProblem("pipe"))
 	})
 }

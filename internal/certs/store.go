@@ -33,16 +33,14 @@ type Store struct {
 	keys     atomic.Pointer[keyring]
 
 	mu           sync.Mutex
-	watchedConns map[*conn]struct{} // open connections whose peer presented a certificate
-	// expiredPeers maps a peer's address to the time of the last handshake that failed because of an expired
-	// certificate.
-	expiredPeers map[string]time.Time
+	watchedConns map[*conn]struct{}     // open connections whose peer presented a certificate
+	peerFailures map[string]peerFailure // by the peer's address
 }
 
 // Open loads the certificates and gossip keys. An error names the file and says how to fix it.
 func Open(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("logger", "tls"), watchedConns: make(map[*conn]struct{})}
-	s.expiredPeers = make(map[string]time.Time)
+	s.peerFailures = make(map[string]peerFailure)
 	s.keys.Store(new(keyring))
 	if err := cmp.Or(s.loadIdentity(), s.loadKeys()); err != nil {
 		return nil, err
