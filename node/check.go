@@ -17,6 +17,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/node/config"
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/storage/object"
@@ -54,7 +55,54 @@ func (c *checker) checkDataDir() error {
 	if err := c.checkDir(c.cfg.DataDir); err != nil {
 		return fmt.Errorf("--data-dir %s: %w", c.cfg.DataDir, err)
 	}
-	return bootstrap.CheckIdentity(c.cfg.DataDir, c.cfg.NodeID, c.cfg.ClusterName)
+	if err := c.checkDataFiles(); err != nil {
+		return fmt.Errorf("--data-dir %s: %w", c.cfg.DataDir, err)
+	}
+	return disk.ExplainPermission(bootstrap.CheckIdentity(c.cfg.DataDir, c.cfg.NodeID, c.cfg.ClusterName))
+}
+
+// checkDataFiles returns an error for the first of the node's files that this user cannot read and write. Such files
+// remain after the node was started once as root, or after a restore from a backup. Root can use every file, so it gets a
+// warning about a file whose owner is not that of the data directory.
+func (c *checker) checkDataFiles() error {
+	top, err := os.Stat(c.cfg.DataDir)
+	if err != nil {
+		return nil //nolint:nilerr // checkDir has reported all that matters about the directory itself
+	}
+	warned := os.Geteuid() != 0 || disk.Owner(top) == 0
+	check := func(path string, entry fs.DirEntry, err error) error {
+		if err == nil {
+			err = usable(path, entry.IsDir())
+		}
+		if err != nil {
+			if errors.Is(err, fs.ErrNotExist) { // A running node deletes files.
+				return nil
+			}
+			return disk.ExplainPermission(err)
+		}
+		if info, err := entry.Info(); err == nil && !warned && disk.Owner(info) != disk.Owner(top) {
+			warned = true
+			c.log.Warn("a file belongs to another user than the data directory; repeat the check as the node's user", "file", path)
+		}
+		return nil
+	}
+	for _, name := range []string{"LOCK", "meta/", "shards/"} { // With the slash, WalkDir follows a symbolic link.
+		if err := filepath.WalkDir(c.cfg.DataDir+"/"+name, check); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func usable(path string, isDir bool) error {
+	mode := uint32(unix.R_OK | unix.W_OK)
+	if isDir {
+		mode |= unix.X_OK
+	}
+	if err := unix.Access(path, mode); err != nil {
+		return &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	return nil
 }
 
 // checkDir checks a directory that the node creates at startup if it is missing.
@@ -86,7 +134,7 @@ func writableDir(dir string) error {
 
 func writable(path string) error {
 	if err := unix.Access(path, unix.W_OK); err != nil {
-		return &fs.PathError{Op: "write", Path: path, Err: err}
+		return disk.ExplainPermission(&fs.PathError{Op: "write", Path: path, Err: err})
 	}
 	return nil
 }

@@ -5,9 +5,10 @@ import (
 	"net"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/streamhouse/streamhouse/internal/connlimit"
 )
 
 // Clients cannot use up the node's file descriptors. New connections are accepted again once some are closed.
@@ -20,7 +21,9 @@ func TestConnectionsCannotUseReservedDescriptors(t *testing.T) {
 
 	tcpListener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	l := &limitedListener{Listener: tcpListener, rejected: prometheus.NewCounter(prometheus.CounterOpts{Name: "refused_total", Help: "Refused."}), log: slog.New(slog.DiscardHandler)}
+	gate := connlimit.NewGate(0, 0, slog.New(slog.DiscardHandler), nil)
+	l := &limitedListener{Listener: tcpListener, port: gate.Port(tcpListener.Addr(), false)}
+	require.Empty(t, gate.Problem())
 	accepted := make(chan net.Conn)
 	done := make(chan struct{})
 	go func() {
@@ -59,6 +62,13 @@ func TestConnectionsCannotUseReservedDescriptors(t *testing.T) {
 	}
 	require.True(t, rejected)
 	require.Less(t, len(open), limit/2+10)
+	require.Equal(t, "the process is close to its limit of 300 open files", gate.Problem())
+	reserved, err := net.Dial("tcp", l.Addr().String())
+	require.NoError(t, err)
+	open = append(open, reserved)
+	_, _ = reserved.Read(make([]byte, 1)) // returns when the listener has rejected the connection
+	_, ok := gate.Port(l.Addr(), true).Admit(reserved)
+	require.True(t, ok, "a monitoring port may use a few reserved descriptors")
 	for _, c := range open {
 		require.NoError(t, c.Close())
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/streamhouse/streamhouse/broker/host"
+	"github.com/streamhouse/streamhouse/cluster/linkcheck"
+	"github.com/streamhouse/streamhouse/fsm"
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/storage/object"
 )
@@ -12,6 +14,11 @@ import (
 // or stops rejecting writes.
 func (n *Node) startReporter(ctx context.Context, st *stack) {
 	store := object.WithRetry(n.bucketNoRetry, object.RetryConfig{Tries: 2, Metrics: n.objectMetrics})
+	links := linkcheck.New(linkcheck.Config{
+		NodeID: n.cfg.NodeID, Nodes: func() []*fsm.Node { return n.group.View().Nodes() }, Gossip: n.gossip, Dial: n.env.Dial,
+		HandshakeProblem: n.ports.store.PeerProblem, Logger: n.log.With("logger", "node"), Registerer: n.reg,
+	})
+	st.push("link checker", serve(ctx, "link checker", n.fatal, links.Run).stop)
 	n.reporter = &host.Reporter{
 		Version: observability.Build().Version, ObjectStore: object.Redact(n.cfg.ObjectStore), CheckWritable: n.shards.CheckWritable,
 		CheckStore:         func(ctx context.Context) error { return n.checkStore(ctx, store) },
@@ -21,6 +28,9 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 		Merges:             n.mergeReport,
 		Disk:               n.shards.DiskUsage,
 		LogOutputBlocked:   n.logOutputBlocked,
+		ConnectionProblem:  n.ports.gate.Problem,
+		ReplicaProblem:     n.shards.ReplicaProblem,
+		LinkFaults:         links.Faults,
 		Events:             &n.events,
 		NodeID:             n.cfg.NodeID,
 		Logger:             n.log.With("logger", "node"),

@@ -20,6 +20,7 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/transport"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/connlimit"
 	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/observability"
 	"github.com/streamhouse/streamhouse/shard"
@@ -122,7 +123,7 @@ func (n *Node) startHTTP(ctx context.Context, st *stack) error {
 		n.api = n.newAPI()
 		cfg.API = n.api
 	}
-	srv := newHTTPServer(n.forClients(l, n.ports.http), cfg)
+	srv := newHTTPServer(n.forMonitoring(l, n.ports.http), cfg)
 	n.listeners[fsm.ListenerHTTP] = n.cfg.Advertised(l.Addr().String())
 	st.push("http", serve(ctx, "http", n.fatal, srv.Run).stop)
 	return nil
@@ -153,7 +154,7 @@ func (n *Node) registerMetrics(ctx context.Context) {
 	n.registerLogMetrics()
 	f := promauto.With(n.reg)
 	n.conns = f.NewGauge(prometheus.GaugeOpts{Name: "streamhouse_connections_active", Help: "Number of open client connections."})
-	n.rejectedConns = f.NewCounter(prometheus.CounterOpts{Name: "streamhouse_connections_refused_total", Help: "Total number of client connections rejected because a connection or file descriptor limit was reached."})
+	n.ports.gate = connlimit.NewGate(n.cfg.MaxConnections, n.cfg.MaxConnectionsPerHost, n.log, n.reg)
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "streamhouse_ready", Help: "Whether the node is ready (1 if /ready returns 200, otherwise 0).",
 	}, func() float64 {
@@ -354,5 +355,6 @@ func (n *Node) timeouts(commit time.Duration) replica.Timeouts {
 // startMember registers this node in the metadata and persists the addresses of the other nodes.
 func (n *Node) startMember(ctx context.Context, st *stack) error {
 	st.push("member", serve(ctx, "member", n.fatal, n.member.Run).stop)
+	st.push("quorum log", serve(ctx, "quorum log", n.fatal, n.member.LogLeaderless).stop)
 	return nil
 }

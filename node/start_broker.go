@@ -91,6 +91,7 @@ func (n *Node) startAdmin(ctx context.Context, st *stack, router *routing.Router
 		Segments:    segment.NewReader(object.RangeReader{Getter: n.bucket}, lagIndexCacheBytes),
 		Status:      n.groups.Status,
 		FreshNodes:  n.freshNodes,
+		Membership:  n.member.Membership,
 		ObjectStore: object.Redact(n.cfg.ObjectStore),
 		Report:      n.reporter.Report,
 		Balance:     n.balancer.Report,

@@ -12,8 +12,9 @@ import (
 // plaintextHTTPResponse is the response to a plaintext request on the HTTPS port.
 const plaintextHTTPResponse = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 37\r\n\r\nThis port requires TLS: use https://\n"
 
-// ports holds the TLS configuration of each listener. The fields are nil without TLS.
+// ports holds the connection limits and the TLS configuration of each listener. The latter is nil without TLS.
 type ports struct {
+	gate                            *connlimit.Gate
 	store                           *certs.Store
 	grpc, kafka, http, raft, gossip *certs.Port
 }
@@ -44,7 +45,11 @@ func (n *Node) startTLS(ctx context.Context, st *stack) error {
 
 // forClients wraps a client listener with the connection limits and the port's TLS configuration.
 func (n *Node) forClients(l net.Listener, port *certs.Port) net.Listener {
-	return port.Listener(&limitedListener{
-		Listener: l, limiter: connlimit.Limiter{Total: n.cfg.MaxConnections, PerHost: n.cfg.MaxConnectionsPerHost}, rejected: n.rejectedConns, log: n.log,
-	})
+	return port.Listener(&limitedListener{Listener: l, port: n.ports.gate.Port(l.Addr(), false)})
+}
+
+// forMonitoring is like forClients, but for the listener that must still serve metrics and health checks when the other
+// listeners have used up the file descriptors.
+func (n *Node) forMonitoring(l net.Listener, port *certs.Port) net.Listener {
+	return port.Listener(&limitedListener{Listener: l, port: n.ports.gate.Port(l.Addr(), true)})
 }

@@ -110,9 +110,10 @@ type Host struct {
 	// discarded holds the retired shards of which this node has no files left. Only Run uses it.
 	discarded map[uint32]bool
 
-	mu      sync.RWMutex
-	running map[uint32]*runningReplica
-	reopen  map[uint32]string // ids of the replicas to close and reopen, by shard
+	mu       sync.RWMutex
+	running  map[uint32]*runningReplica
+	reopen   map[uint32]string // ids of the replicas to close and reopen, by shard
+	unopened map[uint32]error  // why the replicas that should run could not be opened, by shard
 }
 
 // runningReplica is an open replica and the goroutine that runs it.

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/streamhouse/streamhouse/api/streamhouse/meta/v1"
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/shard"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
@@ -22,15 +23,23 @@ func (h *Host) reconcile(ctx context.Context) {
 	view := h.cfg.Metadata.View()
 	h.discardRetired(view)
 	h.shareLog(view)
-	var wg sync.WaitGroup
-	defer wg.Wait()
+	var (
+		wg       sync.WaitGroup
+		mu       sync.Mutex
+		failures = make(map[uint32]error)
+	)
 	for _, sh := range view.Shards() {
 		wg.Go(func() {
-			if err := h.reconcileShard(ctx, view, sh); err != nil && ctx.Err() == nil {
+			if err := disk.ExplainPermission(h.reconcileShard(ctx, view, sh)); err != nil && ctx.Err() == nil {
 				h.log.Warn("failed to reconcile the replica with the metadata; retrying", "shard", sh.Number, "error", err)
+				mu.Lock()
+				defer mu.Unlock()
+				failures[sh.Number] = err
 			}
 		})
 	}
+	wg.Wait()
+	h.noteUnopened(failures)
 }
 
 func (h *Host) reconcileShard(ctx context.Context, view *fsm.View, sh *fsm.Shard) error {

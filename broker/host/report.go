@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/internal/events"
 	"github.com/streamhouse/streamhouse/internal/pause"
@@ -45,6 +46,12 @@ type Reporter struct {
 	ShardLimits func() []routing.ShardLimit
 	// LogOutputBlocked reports whether the node cannot write its log output. It may be nil.
 	LogOutputBlocked func() bool
+	// ConnectionProblem returns the limit at which the node rejects new clients, or "". It may be nil.
+	ConnectionProblem func() string
+	// ReplicaProblem returns why the node cannot open some replicas, or "". It may be nil.
+	ReplicaProblem func() string
+	// LinkFaults returns what fails between this node and others. It may be nil.
+	LinkFaults func() []*streamhousev1.LinkFault
 	// Events receives the changes in whether the node, whose id is NodeID, accepts writes. It may be nil.
 	Events *events.Log
 	NodeID string
@@ -68,6 +75,15 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	}
 	if r.LogOutputBlocked != nil {
 		out.LogOutputBlocked = r.LogOutputBlocked()
+	}
+	if r.ConnectionProblem != nil {
+		out.ConnectionError = r.ConnectionProblem()
+	}
+	if r.ReplicaProblem != nil {
+		out.ReplicaError = r.ReplicaProblem()
+	}
+	if r.LinkFaults != nil {
+		out.LinkFaults = r.LinkFaults()
 	}
 	if r.Merges != nil {
 		out.Merges = r.Merges()

@@ -65,3 +65,29 @@ func TestCheckReportsStartupErrors(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "collector:4317")
 	require.Contains(t, check("").stderr, "OTEL_EXPORTER_OTLP_ENDPOINT: must be http://")
 }
+
+func TestCheckFindsAReplicaThatTheNodeCannotUse(t *testing.T) {
+	dir := t.TempDir()
+	_, err := bootstrap.OpenIdentity(dir, "n1", "streamhouse")
+	require.NoError(t, err)
+	file := filepath.Join(dir, "shards", "0", "replica", "durable")
+	require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	check := func() result { return runWith(t.Context(), "server", "--check", "--node-id", "n1", "--data-dir", dir) }
+	r := check()
+	require.Equal(t, exitOK, r.code, r.stderr)
+	require.Empty(t, r.stderr)
+
+	if os.Geteuid() == 0 { // Root can use every file, so it can only compare the owners.
+		const nobody = 65534
+		for _, path := range []string{dir, filepath.Join(dir, "shards"), filepath.Dir(filepath.Dir(file)), filepath.Dir(file)} {
+			require.NoError(t, os.Chown(path, nobody, nobody))
+		}
+		require.Regexp(t, "a file belongs to another user than the data directory.*"+file, check().stderr)
+		return
+	}
+	require.NoError(t, os.Chmod(file, 0o400))
+	r = check()
+	require.Equal(t, exitFailed, r.code)
+	require.Contains(t, r.stderr, file+": permission denied")
+}

@@ -3,10 +3,14 @@
 package connlimit
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"sync"
 )
+
+// ErrHostLimit means that a host has reached its own limit, which does not affect the other hosts.
+var ErrHostLimit = errors.New("too many connections from this host")
 
 // Limiter counts open connections. The zero value has no limits. It is safe for concurrent use.
 type Limiter struct {
@@ -31,8 +35,8 @@ func (l *Limiter) AdmitHost(host string) (release func(), err error) {
 	defer l.mu.Unlock()
 	switch {
 	case l.PerHost > 0 && l.byHost[host] >= l.PerHost:
-		return nil, fmt.Errorf("too many connections from this host; the limit is %d per host", l.PerHost)
-	case l.Total > 0 && l.open >= l.Total:
+		return nil, fmt.Errorf("%w; the limit is %d per host", ErrHostLimit, l.PerHost)
+	case l.fullLocked():
 		return nil, fmt.Errorf("too many connections to this port; the limit is %d per port", l.Total)
 	case l.byHost == nil:
 		l.byHost = make(map[string]int)
@@ -41,6 +45,15 @@ func (l *Limiter) AdmitHost(host string) (release func(), err error) {
 	l.byHost[host]++
 	return sync.OnceFunc(func() { l.release(host) }), nil
 }
+
+// Full reports whether Admit would reject every host.
+func (l *Limiter) Full() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.fullLocked()
+}
+
+func (l *Limiter) fullLocked() bool { return l.Total > 0 && l.open >= l.Total }
 
 func (l *Limiter) release(host string) {
 	l.mu.Lock()
