@@ -133,6 +133,7 @@ var rows = []row{
 		yields: []string{"n1"}, statusFlags: []string{"--check-addrs"}, problems: []problem{{start: "the kafka listener of n1 does not work from here"}},
 		tolerated: []string{"ShardWithoutLeader"},
 	},
+	openFilesRow, droppedConnectionsRow, blockedUDPRow,
 	{
 		name: "store-outage", situation: "The object store is unavailable to all nodes.", inject: stopStore,
 		flags: map[string]string{"upload-interval": "2s"}, keepsLeaders: true,

@@ -384,6 +384,39 @@ groups:
           summary: "Node {{ $labels.node }} cannot write its log output"
           description: "The log output of node {{ $labels.node }} is blocked, or the node has dropped log lines in the last 5 minutes."
           runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/LogOutputBlocked.md
+      # A single burst leaves the range before the alert fires. The counter covers the nodes of earlier releases, and
+      # rejections that the gauge has forgotten by the next scrape.
+      - alert: ConnectionsRejected
+        expr: |
+          max_over_time(streamhouse_connection_limit_reached[2m]) == 1
+          or on (job, instance)
+          increase(streamhouse_connections_refused_total[2m]) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} rejects new client connections{{ with $labels.limit }} ({{ . }}){{ end }}"
+          description: "For 3 minutes, node {{ $labels.node }} has been at {{ with $labels.limit }}its limit {{ . }}{{ else }}a limit that its log names{{ end }}. Clients that are connected keep working."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConnectionsRejected.md
+      # Only the other nodes see this fault, so their peer label names the node.
+      - alert: ConnectionsDropped
+        expr: count by (job, node) (label_replace(streamhouse_link_fault{kind="connect"} == 1, "node", "$1", "peer", "(.*)"))
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "New connections to node {{ $labels.node }} fail"
+          description: "For 2 minutes, {{ $value | humanize }} of the other nodes have been unable to connect to node {{ $labels.node }}, although it is alive. A firewall or the limit nf_conntrack_max is the likely cause."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/ConnectionsDropped.md
+      - alert: GossipPacketsLost
+        expr: count by (job, instance, node, kind) (streamhouse_link_fault{kind=~"gossip|gossip_key"} == 1)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} {{ if eq $labels.kind `gossip` }}receives no{{ else }}cannot decrypt the{{ end }} gossip packets from some nodes"
+          description: "For 5 minutes, the gossip packets from {{ $value | humanize }} of the other nodes have {{ if eq $labels.kind `gossip` }}not reached{{ else }}matched no gossip key of{{ end }} node {{ $labels.node }}."
+          runbook_url: https://github.com/streamhouse/streamhouse/blob/main/docs/runbooks/GossipPacketsLost.md
 
   - name: streamhouse-storage
     rules:
