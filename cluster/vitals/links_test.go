@@ -57,3 +57,28 @@ func TestDiagnosisOfLinksWithLongLease(t *testing.T) {
 		assert.Equal(t, fitness.Of(fitness.PeerUnreachable), diagnose(fast, fast, dead, fast, fast), "one failed echo, lease %v", lease)
 	}
 }
+
+func TestTicksThatARoundOfEchoesCovers(t *testing.T) {
+	const fast, slow, dead = time.Millisecond, 900 * time.Millisecond, 4 * time.Second
+	for name, c := range map[string]struct {
+		rounds      [][]time.Duration // A tick follows each of them.
+		best, worst []uint32          // of the ticks from the last round on
+	}{
+		"healthy links":        {[][]time.Duration{{fast, fast}}, []uint32{1, 0}, []uint32{1, 0}},
+		"one dead link":        {[][]time.Duration{{fast, dead}}, []uint32{1, 1, 1, 1, 0}, []uint32{4000, 4000, 4000, 4000, 0}},
+		"the first slow round": {[][]time.Duration{{slow, dead}}, []uint32{900, 0, 0, 0, 0}, []uint32{4000, 4000, 4000, 4000, 0}},
+		"a second slow round":  {[][]time.Duration{{slow, dead}, {slow, dead}}, []uint32{900, 900, 900, 900, 0}, []uint32{4000, 4000, 4000, 4000, 0}},
+		"a repaired link":      {[][]time.Duration{{dead, dead}, {fast, fast}}, []uint32{1, 0}, []uint32{1, 0}},
+	} {
+		m := &Monitor{cfg: Config{Lease: 2 * time.Second}}
+		var f fitness.Figures
+		for _, times := range c.rounds {
+			m.recordLinks(nil, times)
+			f = m.takeLinksLocked()
+		}
+		for tick := range c.best {
+			require.Equal(t, []uint32{c.best[tick], c.worst[tick]}, []uint32{f[fitness.BestLink], f[fitness.WorstLink]}, "%s, tick %d", name, tick)
+			f = m.takeLinksLocked()
+		}
+	}
+}
