@@ -87,31 +87,10 @@ func (m *Monitor) slowestEcho(ctx context.Context, e *transport.Echo, count int)
 func (m *Monitor) recordLinks(peers []gossip.Member, times []time.Duration) (slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.links.Observe(fitness.BestLink, slices.Min(times))
-	m.links.Observe(fitness.WorstLink, slices.Max(times))
-	m.linkRepeats = int(min(slices.Max(times), fitness.EchoTimeout(m.cfg.Lease))/fitness.Tick) - 1
-	if m.slowRounds++; slices.Min(times) < fitness.SlowDelay(m.cfg.Lease) {
-		m.slowRounds = 0
-	}
+	slow = m.links.record(times, m.cfg.Lease)
 	m.unreachable = make(map[string]bool)
 	for i, p := range peers {
 		m.unreachable[p.NodeID] = times[i] >= fitness.EchoTimeout(m.cfg.Lease)
 	}
-	return m.slowRounds > 0
-}
-
-// takeLinksLocked returns the echoes of one tick. A round whose echoes took several ticks, or failed with such a timeout,
-// counts for as many, unless the next one ends sooner. With a long lease, the timeouts of a dead link would otherwise be
-// too rare to confirm a fault. The best link of the first slow round counts only once, because a single echo must not
-// confirm a network fault.
-func (m *Monitor) takeLinksLocked() fitness.Figures {
-	if m.links == (fitness.Figures{}) && m.linkRepeats > 0 {
-		m.linkRepeats--
-		if m.slowRounds == 1 {
-			m.lastLinks[fitness.BestLink] = 0
-		}
-	} else {
-		m.lastLinks, m.links = m.links, fitness.Figures{}
-	}
-	return m.lastLinks
+	return slow
 }

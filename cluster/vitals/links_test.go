@@ -16,7 +16,7 @@ func TestEchoTimeoutCountsForEachTickThatItTook(t *testing.T) {
 		t.Helper()
 		m.recordLinks(nil, []time.Duration{took})
 		for tick, want := range wantMs {
-			require.Equal(t, want, m.takeLinksLocked()[fitness.BestLink], "tick %d", tick)
+			require.Equal(t, want, m.links.take()[fitness.BestLink], "tick %d", tick)
 		}
 	}
 	expect(fitness.EchoTimeout(m.cfg.Lease), 4000, 0) // The first slow round counts only once.
@@ -44,7 +44,7 @@ func TestDiagnosisOfLinksWithLongLease(t *testing.T) {
 				peers[0].Unreachable = took == dead
 				for range dead / fitness.Tick {
 					now = now.Add(fitness.Tick)
-					faults := assessor.Assess(now, fitness.Sample{Figures: m.takeLinksLocked()}, peers).Faults
+					faults := assessor.Assess(now, fitness.Sample{Figures: m.links.take()}, peers).Faults
 					require.False(t, seen != 0 && faults == 0, "the fault has ended although the link is dead, lease %v", lease)
 					seen |= faults
 				}
@@ -74,11 +74,11 @@ func TestTicksThatARoundOfEchoesCovers(t *testing.T) {
 		var f fitness.Figures
 		for _, times := range c.rounds {
 			m.recordLinks(nil, times)
-			f = m.takeLinksLocked()
+			f = m.links.take()
 		}
 		for tick := range c.best {
 			require.Equal(t, []uint32{c.best[tick], c.worst[tick]}, []uint32{f[fitness.BestLink], f[fitness.WorstLink]}, "%s, tick %d", name, tick)
-			f = m.takeLinksLocked()
+			f = m.links.take()
 		}
 	}
 }

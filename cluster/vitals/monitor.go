@@ -53,10 +53,7 @@ type Monitor struct {
 	isolated atomic.Bool
 
 	mu          sync.Mutex
-	links       fitness.Figures // guarded by mu; the echoes since the last tick
-	lastLinks   fitness.Figures // guarded by mu; the last result of takeLinksLocked
-	linkRepeats int             // guarded by mu; for how many more ticks lastLinks is valid
-	slowRounds  int             // guarded by mu; the consecutive rounds of echoes in which all links were slow
+	links       echoRounds      // guarded by mu
 	unreachable map[string]bool // guarded by mu; by node id, as of the last round of echoes
 	store       fitness.Figures // guarded by mu; the last probe, for as long as the store is being probed
 }
@@ -102,7 +99,7 @@ func (m *Monitor) sample(late time.Duration) (s fitness.Sample, peers []fitness.
 	members := m.peers()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s.Add(fitness.Sample{Figures: m.takeLinksLocked()})
+	s.Add(fitness.Sample{Figures: m.links.take()})
 	s.Add(fitness.Sample{Figures: m.store})
 	for _, p := range members {
 		peers = append(peers, fitness.Peer{State: p.Fitness(), Unreachable: m.unreachable[p.NodeID], Started: time.UnixMilli(int64(p.StartedMs))})

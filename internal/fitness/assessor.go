@@ -103,7 +103,17 @@ func NewAssessor(lease time.Duration, crashes []time.Time) *Assessor {
 // Assess adds the sample of one Tick, and returns the state to announce.
 func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	a.record(s.Figures)
-	var evident Causes // These need no comparison to be true.
+	evident := a.confirmEvident(s, peers)
+	a.compare(peers)
+	state := State{Known: true, Faults: a.rootCauses(a.faults | evident)}
+	a.advanceRecovery(now, s, peers, &state)
+	a.describe(&state, peers)
+	return state
+}
+
+// confirmEvident returns the faults that need no comparison to be true. They are announced immediately, but start a
+// recovery only if they last and some peer does not share them.
+func (a *Assessor) confirmEvident(s Sample, peers []Peer) (evident Causes) {
 	if s.DiskStalled && s.Figures[Pause] < millis(Tick) {
 		evident |= Of(DiskStalled)
 	}
@@ -112,16 +122,25 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	}
 	for _, c := range []Cause{DiskStalled, WritesRejected} {
 		alone := evident.Has(c) && slices.ContainsFunc(peers, func(p Peer) bool { return !p.Faults.Has(c) })
-		if a.confirm(c, alone, confirmTicks); !evident.Has(c) {
+		a.confirm(c, alone, confirmTicks)
+		if !evident.Has(c) {
 			a.faults &^= Of(c)
 		}
 	}
+	return evident
+}
+
+// compare starts and ends the faults that only a comparison with the peers can show.
+func (a *Assessor) compare(peers []Peer) {
 	a.inherited = a.history[Commit].repeated() >= a.limits[Commit] &&
 		(a.inherited || slices.ContainsFunc(peers, func(p Peer) bool { return (p.Faults | p.RecoversFrom).Has(CommitsSlow) }))
 	for _, r := range rules {
 		a.judge(r, peers)
 	}
-	state := State{Known: true, Faults: a.rootCauses(a.faults | evident)}
+}
+
+// advanceRecovery starts, prolongs or continues the node's recovery, and describes it in state.
+func (a *Assessor) advanceRecovery(now time.Time, s Sample, peers []Peer, state *State) {
 	setbacks := a.rootCauses(a.faults)
 	if setbacks == 0 && s.LostLeadership {
 		setbacks = Of(LostLeadership)
@@ -134,9 +153,7 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	if a.recovery.resume(a.crashes, peers) {
 		a.crashes = nil
 	}
-	a.recovery.update(now, setbacks, peers, &state)
-	a.describe(&state, peers)
-	return state
+	a.recovery.update(now, setbacks, peers, state)
 }
 
 func (a *Assessor) record(f Figures) {
