@@ -1,7 +1,6 @@
 package object
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +21,11 @@ const (
 	// responseTTL is how long a successful response counts as proof of availability. Check sends no request during that
 	// time.
 	responseTTL = 2 * time.Second
+	// promptResponse is the longest time for a response that is such a proof. A slow store would otherwise pass or fail a
+	// check depending on when its last response has arrived.
+	promptResponse = 500 * time.Millisecond
+	// slowResponse is the time for a small request from which the store must be compared with what other nodes see.
+	slowResponse = 2 * time.Second
 	// foreignLogInterval is the minimum time between two log lines about responses that are not the store's own.
 	foreignLogInterval = time.Minute
 )
@@ -35,44 +39,45 @@ type Monitor struct {
 	throttling, deleteThrottling throttling
 
 	mu             sync.Mutex
-	lastResponse   time.Time // time of the last successful response
-	failingSince   time.Time // time of the first failure since then, or zero
+	lastResponse   time.Time // time of the last prompt and successful response
+	lastSlow       time.Time // time of the last slow response
 	outageSince    time.Time // start of the outage that has been logged, or zero
 	lastForeignLog time.Time
-	// foreign holds the operations whose latest attempt got a response that is not the store's own.
-	foreign     map[string]bool
-	checkFailed bool // whether a check has failed since the last successful response
-	uploads     uploadHealth
+	operations     operationHealth
+	checkFailed    bool // whether a check has failed since the last successful response
+	uploads        uploadHealth
 }
 
 // NewMonitor returns a monitor for WithMonitor. It also records outages in history, which may be nil.
 func NewMonitor(log *slog.Logger, history *events.Log) *Monitor {
-	return &Monitor{log: log.With("logger", "objectstore"), events: history, foreign: make(map[string]bool)}
+	return &Monitor{log: log.With("logger", "objectstore"), events: history, operations: make(operationHealth)}
 }
 
 // WithMonitor reports the outcome of every attempt to m. It must be wrapped by WithRetry.
 func WithMonitor(b Bucket, m *Monitor) Bucket { return &monitoredBucket{b, m} }
 
 // Check returns an error if the object store is unavailable, or if the uploads of records keep failing. It sends a HEAD
-// request for the object name, which must exist, unless the latest attempt succeeded within responseTTL. A gateway may
-// intercept only some methods, so Check also tries each kind of request that last got a foreign response.
+// request for the object name, which must exist, unless a request has succeeded promptly within responseTTL and none is
+// failing. Check also repeats each kind of request whose last attempt has failed.
 func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	m.mu.Lock()
-	fresh := m.failingSince.IsZero() && time.Since(m.lastResponse) < responseTTL
-	foreign := maps.Clone(m.foreign)
+	failed := maps.Clone(m.operations)
+	_, failing := failed.oldest(time.Now())
+	fresh := !failing && time.Since(m.lastResponse) < responseTTL
 	m.mu.Unlock()
 	var err error
 	if !fresh {
 		_, err = b.Head(ctx, name)
 	}
 	headFailed := !responded(err) && !isCanceled(ctx)
-	if err == nil && foreign[opGet] {
+	repeats := func(op string) bool { return failed[op].err != nil && !errors.Is(failed[op].err, ErrThrottled) }
+	if err == nil && repeats(opGet) {
 		_, err = RangeReader{b}.ReadRange(ctx, name, 0, chunkBytes)
 	}
-	if err == nil && foreign[opList] {
+	if err == nil && repeats(opList) {
 		_, _, err = b.List(ctx, probePrefix, "")
 	}
-	if err == nil && foreign[opDelete] {
+	if err == nil && repeats(opDelete) {
 		err = b.Delete(ctx, probePrefix+"missing")
 	}
 	m.mu.Lock()
@@ -84,7 +89,7 @@ func (m *Monitor) Check(ctx context.Context, b Bucket, name string) error {
 	return m.uploads.problem(time.Now())
 }
 
-// Failing reports whether the node's requests, or only its uploads, have been failing or hanging for a few seconds.
+// Failing reports whether some kind of request has been failing, hanging or very slow for a few seconds.
 // uploadBytes is the size of the smallest upload that keeps failing, or 0.
 func (m *Monitor) Failing() (failing bool, uploadBytes int64) {
 	m.mu.Lock()
@@ -93,7 +98,8 @@ func (m *Monitor) Failing() (failing bool, uploadBytes int64) {
 	if m.uploads.problem(now) != nil {
 		return true, m.uploads.smallestBytes
 	}
-	return !m.failingSince.IsZero() && now.Sub(m.failingSince) >= unavailableAfter || m.uploads.hanging(now), 0
+	f, failed := m.operations.oldest(now)
+	return failed && now.Sub(f.first) >= unavailableAfter || m.uploads.hanging(now) || now.Sub(m.lastSlow) < 2*unavailableAfter, 0
 }
 
 // isCanceled reports whether the caller canceled an attempt, which says nothing about the store. The idle timeout also
@@ -102,8 +108,8 @@ func isCanceled(ctx context.Context) bool {
 	return errors.Is(ctx.Err(), context.Canceled) && !errors.Is(context.Cause(ctx), errIdle)
 }
 
-// record records the outcome of one attempt.
-func (m *Monitor) record(ctx context.Context, op string, err error) {
+// record records the outcome of one attempt. latency is the time that the store took to respond.
+func (m *Monitor) record(ctx context.Context, op string, latency time.Duration, err error) {
 	if isCanceled(ctx) {
 		return
 	}
@@ -111,28 +117,41 @@ func (m *Monitor) record(ctx context.Context, op string, err error) {
 	now := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.foreign[op] = foreignStatus(err) != 0; m.foreign[op] && now.Sub(m.lastForeignLog) >= foreignLogInterval {
+	if foreignStatus(err) != 0 && now.Sub(m.lastForeignLog) >= foreignLogInterval {
 		m.lastForeignLog = now
 		m.log.Warn("received a response that is not the object store's own; treating it as an outage", "operation", op, "error", err)
+	}
+	if responded(err) {
+		m.operations.succeed(op)
+	} else {
+		m.operations.fail(op, now, err)
 	}
 	if op == opList || op == opDelete { // Clients do not depend on them.
 		return
 	}
 	if responded(err) {
-		if m.checkFailed { // The uploads failed in a general outage, which is over.
-			m.uploads.err = nil
-		}
-		m.lastResponse, m.failingSince, m.checkFailed = now, time.Time{}, false
-	} else {
-		m.failingSince = cmp.Or(m.failingSince, now)
+		m.recordResponseLocked(now, latency)
 	}
+	f, failed := m.operations.oldest(now)
 	switch uploadErr := m.uploads.problem(now); {
 	case uploadErr != nil:
 		m.startOutageLocked(m.uploads.first, uploadErr)
-	case responded(err):
+	case !failed:
 		m.endOutageLocked(now)
-	case now.Sub(m.failingSince) >= unavailableAfter:
-		m.startOutageLocked(m.failingSince, err)
+	case f.last.Sub(f.first) >= unavailableAfter:
+		m.startOutageLocked(f.first, f.err)
+	}
+}
+
+func (m *Monitor) recordResponseLocked(now time.Time, latency time.Duration) {
+	if m.checkFailed { // The uploads failed in a general outage, which is over.
+		m.uploads.err, m.checkFailed = nil, false
+	}
+	switch {
+	case latency >= slowResponse:
+		m.lastSlow = now
+	case latency < promptResponse:
+		m.lastResponse = now
 	}
 }
 
@@ -188,22 +207,29 @@ func (b *monitoredBucket) Put(ctx context.Context, name string, body io.ReadSeek
 	if strings.HasSuffix(name, segmentSuffix) {
 		end = b.m.startUpload(ctx, sizeBytes)
 	}
+	start := time.Now()
 	err := b.Bucket.Put(ctx, name, body, sizeBytes)
 	end(err)
+	latency := time.Since(start)
+	if sizeBytes > smallUploadBytes { // Its size may be what took the time.
+		latency = min(latency, promptResponse)
+	}
 	b.m.throttling.record(requestKey{op: opPut, name: name}, err)
-	b.m.record(ctx, opPut, err)
+	b.m.record(ctx, opPut, latency, err)
 	return err
 }
 
 // Get implements Bucket.
 func (b *monitoredBucket) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	start := time.Now()
 	r, err := b.Bucket.Get(ctx, name, offset, length)
+	latency := time.Since(start)
 	b.m.throttling.record(requestKey{opGet, name, offset, length}, err)
 	if err != nil {
-		b.m.record(ctx, opGet, err)
+		b.m.record(ctx, opGet, latency, err)
 		return nil, err
 	}
-	return &monitoredBody{ReadCloser: r, record: func(err error) { b.m.record(ctx, opGet, err) }}, nil
+	return &monitoredBody{ReadCloser: r, record: func(err error) { b.m.record(ctx, opGet, latency, err) }}, nil
 }
 
 // monitoredBody records the outcome of a download when it is closed, because a body can break or hang after its headers.
@@ -230,16 +256,17 @@ func (b *monitoredBody) Close() error {
 
 // Head implements Bucket.
 func (b *monitoredBucket) Head(ctx context.Context, name string) (Attributes, error) {
+	start := time.Now()
 	a, err := b.Bucket.Head(ctx, name)
 	b.m.throttling.record(requestKey{op: opHead, name: name}, err)
-	b.m.record(ctx, opHead, err)
+	b.m.record(ctx, opHead, time.Since(start), err)
 	return a, err
 }
 
 // List implements Bucket.
 func (b *monitoredBucket) List(ctx context.Context, prefix, token string) (page []Attributes, next string, err error) {
 	page, next, err = b.Bucket.List(ctx, prefix, token)
-	b.m.record(ctx, opList, err)
+	b.m.record(ctx, opList, 0, err)
 	return page, next, err
 }
 
@@ -247,6 +274,6 @@ func (b *monitoredBucket) List(ctx context.Context, prefix, token string) (page 
 func (b *monitoredBucket) Delete(ctx context.Context, name string) error {
 	err := b.Bucket.Delete(ctx, name)
 	b.m.deleteThrottling.record(requestKey{op: opDelete, name: name}, err)
-	b.m.record(ctx, opDelete, err)
+	b.m.record(ctx, opDelete, 0, err)
 	return err
 }

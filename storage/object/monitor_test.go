@@ -2,6 +2,7 @@ package object
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/streamhouse/streamhouse/internal/events"
+	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
 // throttlingBucket throttles a number of HEAD requests, and then recovers.
@@ -133,4 +135,79 @@ func TestCheckRepeatsInterceptedRequest(t *testing.T) {
 	require.ErrorIs(t, m.Check(t.Context(), b, "o"), store.listErr)
 	store.listErr = nil
 	require.NoError(t, m.Check(t.Context(), b, "o"))
+}
+
+// partialBucket fails or delays some kinds of request.
+type partialBucket struct {
+	Bucket
+	denied map[string]bool
+	delay  time.Duration
+}
+
+func (b *partialBucket) admit(ctx context.Context, op string) error {
+	if b.denied[op] {
+		return errors.New("access denied")
+	}
+	return pause.For(ctx, b.delay)
+}
+
+func (b *partialBucket) Put(ctx context.Context, _ string, _ io.ReadSeeker, _ int64) error {
+	return b.admit(ctx, opPut)
+}
+
+func (b *partialBucket) Get(ctx context.Context, _ string, _, _ int64) (io.ReadCloser, error) {
+	return io.NopCloser(strings.NewReader("x")), b.admit(ctx, opGet)
+}
+
+func (b *partialBucket) Head(ctx context.Context, _ string) (Attributes, error) {
+	return Attributes{}, b.admit(ctx, opHead)
+}
+
+func (b *partialBucket) List(ctx context.Context, _, _ string) ([]Attributes, string, error) {
+	return nil, "", b.admit(ctx, opList)
+}
+
+func (b *partialBucket) Delete(ctx context.Context, _ string) error { return b.admit(ctx, opDelete) }
+
+func TestSuccessHidesNoFailureOfAnotherOperation(t *testing.T) {
+	for op, clientsSuffer := range map[string]bool{opGet: true, opList: false, opDelete: false} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &partialBucket{denied: map[string]bool{op: true}}
+			m, b, log := monitorOf(store)
+			useStore := func() {
+				_, _ = probeRead(t.Context(), b, "o", 0, 1)
+				_, _, _ = b.List(t.Context(), "", "")
+				_ = b.Delete(t.Context(), "o")
+				require.NoError(t, b.Put(t.Context(), "a.seg", nil, 1))
+			}
+			for i := range 10 {
+				useStore()
+				require.ErrorContains(t, m.Check(t.Context(), b, "o"), "access denied", op)
+				failing, _ := m.Failing()
+				require.Equal(t, clientsSuffer && i >= 3, failing, "%s after %d s", op, i)
+				<-time.After(time.Second)
+			}
+			require.Equal(t, clientsSuffer, strings.Contains(log.String(), "object store is unavailable;"), op)
+			require.NotContains(t, log.String(), "available again", op)
+
+			store.denied = nil
+			useStore()
+			require.NoError(t, m.Check(t.Context(), b, "o"), op)
+			require.Equal(t, clientsSuffer, strings.Contains(log.String(), "available again"), op)
+		})
+	}
+}
+
+func TestSlowStoreFailsEveryCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, b, _ := monitorOf(&partialBucket{delay: 3 * time.Second})
+		for range 5 {
+			require.NoError(t, b.Put(t.Context(), "a.seg", nil, 1))
+			failing, _ := m.Failing()
+			require.True(t, failing, "the nodes must compare their access to the store")
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			require.Error(t, m.Check(ctx, b, "o"))
+			cancel()
+		}
+	})
 }

@@ -1,0 +1,46 @@
+package object
+
+import "time"
+
+// operationHealth tracks the failures of each kind of request by itself. Permissions, keys and gateways treat the kinds
+// differently, so uploads that succeed say nothing about downloads.
+type operationHealth map[string]failures
+
+// failures is a series of failed attempts without a success between them.
+type failures struct {
+	first, last time.Time
+	err         error
+}
+
+// clientOperations holds the kinds of request on which clients depend.
+var clientOperations = []string{opGet, opHead, opPut}
+
+func (h operationHealth) fail(op string, now time.Time, err error) {
+	f, ok := h[op]
+	if !ok {
+		f.first = now
+	}
+	f.last, f.err = now, err
+	h[op] = f
+}
+
+// succeed ends the failures of one kind of request. If there were any, the outage was probably a general one, so the others
+// end too. They would otherwise last until the next request of their kind.
+func (h operationHealth) succeed(op string) {
+	if _, failed := h[op]; failed && op != opList && op != opDelete {
+		for _, other := range clientOperations {
+			delete(h, other)
+		}
+	}
+	delete(h, op)
+}
+
+// oldest returns the longest-lasting failures of a request on which clients depend. It ignores those that nobody retries.
+func (h operationHealth) oldest(now time.Time) (oldest failures, ok bool) {
+	for _, op := range clientOperations {
+		if f, failed := h[op]; failed && now.Sub(f.last) <= 3*uploadFailureTTL && (!ok || f.first.Before(oldest.first)) {
+			oldest, ok = f, true
+		}
+	}
+	return oldest, ok
+}
