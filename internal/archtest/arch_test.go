@@ -44,6 +44,7 @@ var areas = []area{
 	{"internal/sampling", 0},
 	{"internal/topiclabel", 0},
 	{"internal/buffers", 0},
+	{"internal/cgroup", 0},
 	{"internal/connlimit", 0},
 	{"internal/crc32c", 0},
 	{"internal/disk", 1},
