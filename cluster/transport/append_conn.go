@@ -3,6 +3,7 @@ package transport
 import (
 	"bufio"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
@@ -123,11 +124,11 @@ func (r *RaftTransport) takeConn(id raft.ServerID, target raft.ServerAddress, mi
 	if idle := r.swapIdle(id, nil); idle != nil {
 		return idle, nil
 	}
-	return r.connect(id, target)
+	return r.connect(id, target, nil)
 }
 
-func (r *RaftTransport) connect(id raft.ServerID, target raft.ServerAddress) (*appendConn, error) {
-	conn, err := r.stream.dial(dialAddress(id, target), rpcTimeout)
+func (r *RaftTransport) connect(id raft.ServerID, target raft.ServerAddress, tune func(net.Conn)) (*appendConn, error) {
+	conn, err := r.stream.dial(dialAddress(id, target), rpcTimeout, tune)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func (r *RaftTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, 
 func (r *RaftTransport) control(id raft.ServerID, target raft.ServerAddress, resp any, write func(*appendConn) error) (err error) {
 	conn := r.takePooled(id)
 	if conn == nil {
-		if conn, err = r.connect(id, target); err != nil {
+		if conn, err = r.connect(id, target, retransmitSooner); err != nil {
 			return err
 		}
 	}

@@ -220,7 +220,7 @@ func (r *RaftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Serv
 
 // CanReach reports whether a new connection to a replica succeeds within the timeout.
 func (r *RaftTransport) CanReach(id raft.ServerID, server raft.ServerAddress, timeout time.Duration) bool {
-	conn, err := r.stream.dial(dialAddress(id, server), timeout)
+	conn, err := r.stream.dial(dialAddress(id, server), timeout, nil)
 	if err != nil {
 		return false
 	}

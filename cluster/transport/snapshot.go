@@ -13,7 +13,7 @@ import (
 
 // InstallSnapshot implements raft.Transport.
 func (r *RaftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	conn, err := r.connect(id, target)
+	conn, err := r.connect(id, target, nil)
 	if err != nil {
 		return err
 	}

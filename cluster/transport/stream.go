@@ -36,7 +36,7 @@ func (s *stream) Close() error {
 	return s.conns.Close()
 }
 
-func (s *stream) dial(address raft.ServerAddress, timeout time.Duration) (*ownedConn, error) {
+func (s *stream) dial(address raft.ServerAddress, timeout time.Duration, tune func(net.Conn)) (*ownedConn, error) {
 	replicaID, fallback, _ := strings.Cut(string(address), "|")
 	fallback, _, _ = strings.Cut(fallback, "/")
 	nodeID, _, _ := strings.Cut(replicaID, "/")
@@ -49,7 +49,7 @@ func (s *stream) dial(address raft.ServerAddress, timeout time.Duration) (*owned
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	conn, err := s.t.dial(ctx, addr, preface{kind: kindRaft, group: s.group, replicaID: replicaID})
+	conn, err := s.t.dialTuned(ctx, addr, preface{kind: kindRaft, group: s.group, replicaID: replicaID}, tune)
 	if err != nil {
 		return nil, err
 	}

@@ -79,9 +79,7 @@ func (c *Config) setDefaults() {
 		c.Listen = ListenTCP
 	}
 	if c.Dial == nil {
-		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return (&net.Dialer{KeepAliveConfig: keepAlive()}).DialContext(ctx, "tcp", addr)
-		}
+		c.Dial = DialTCP
 	}
 }
 
@@ -258,6 +256,11 @@ func (t *Transport) DialRPC(ctx context.Context, addr string) (net.Conn, error) 
 
 // dial connects and exchanges the preface. A host name is resolved on every call.
 func (t *Transport) dial(ctx context.Context, addr string, p preface) (net.Conn, error) {
+	return t.dialTuned(ctx, addr, p, nil)
+}
+
+// dialTuned passes the socket to tune before it is used, unless tune is nil.
+func (t *Transport) dialTuned(ctx context.Context, addr string, p preface, tune func(net.Conn)) (net.Conn, error) {
 	t.mu.Lock()
 	p.clusterID = t.clusterID
 	t.mu.Unlock()
@@ -265,6 +268,9 @@ func (t *Transport) dial(ctx context.Context, addr string, p preface) (net.Conn,
 	defer cancel()
 	conn, err := t.cfg.Dial(ctx, addr)
 	if err == nil {
+		if tune != nil {
+			tune(conn)
+		}
 		conn, err = t.cfg.TLS.Connect(ctx, conn)
 	}
 	if err != nil {
