@@ -56,17 +56,36 @@ func (a *Cluster) GetClusterStatus(ctx context.Context, _ *streamhousev1.GetClus
 	if err := a.auth.Authorize(ctx, access.Describe, access.Cluster); err != nil {
 		return nil, err
 	}
-	return a.clusterStatus(ctx).GetClusterStatusResponse, nil
+	s := a.clusterStatus(ctx).GetClusterStatusResponse
+	for _, n := range s.GetNodes() {
+		if n.Report != nil {
+			n.Report.BusiestTopic = a.BusiestTopic(ctx, n)
+		}
+	}
+	return s, nil
+}
+
+// BusiestTopic returns the topic that a busy node has named in its report, or "" if the caller may not describe it.
+func (a *Cluster) BusiestTopic(ctx context.Context, n *streamhousev1.NodeStatus) string {
+	topic := n.GetReport().GetBusiestTopic()
+	if topic == "" || a.locator.IsHidden(ctx, access.Topic(topic)) {
+		return ""
+	}
+	return topic
 }
 
 // clusterStatus catches up with the metadata group while it queries the nodes, so that an unresponsive metadata leader
 // costs one timeout and not two. It repeats the queries in the rare case that the nodes or replicas have changed.
 func (a *Cluster) clusterStatus(ctx context.Context) *ClusterStatus {
-	ctx, cancel := context.WithTimeout(ctx, 3*routing.QueryTimeout)
+	timeout := routing.QueryTimeout
+	for _, n := range a.meta.View().Nodes() {
+		timeout = max(timeout, a.router.StatusTimeout(n.ID))
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*timeout)
 	defer cancel()
 	fresh := a.cfg.FreshNodes() // read first, so that the view includes every node that has already joined
 	current := make(chan bool, 1)
-	go func() { current <- a.locator.CatchUp(ctx) }()
+	go func() { current <- a.locator.CatchUpWithin(ctx, timeout) }()
 	s := a.queryNodes(ctx, a.meta.View())
 	outdated := !<-current
 	view := a.meta.View()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/admin/health"
 	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
+	"github.com/streamhouse/streamhouse/auth"
 	"github.com/streamhouse/streamhouse/broker/locate"
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
@@ -58,6 +59,20 @@ func TestStatusWithoutLeaderNamesTheVotersInTheLog(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestStatusNamesTheBusiestTopicOnlyToThoseWhoMayDescribeIt(t *testing.T) {
+	withQueues(t, func(t *testing.T, f *queueFixture) {
+		f.enforceFor("u", "cluster kafka-cluster describe", "topic jobs describe")
+		user := auth.WithCall(t.Context(), auth.ForwardedCaller("u", "127.0.0.1"), "test")
+		for topic, want := range map[string]string{"jobs": "jobs", "secret": ""} {
+			f.cfg.Report = func(context.Context) *routing.NodeReport { return &routing.NodeReport{Busy: "it is", BusiestTopic: topic} }
+			s, err := f.GetClusterStatus(user, nil)
+			require.NoError(t, err)
+			require.Equal(t, "it is", s.GetNodes()[0].GetReport().GetBusy())
+			require.Equal(t, want, s.GetNodes()[0].GetReport().GetBusiestTopic())
+		}
+	})
 }
 
 func TestStatusBlamesTheCertificateAndNotTheNetwork(t *testing.T) {

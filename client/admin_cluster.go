@@ -301,6 +301,9 @@ type NodeReport struct {
 	DiskTotalBytes, DiskFreeBytes, LogBytes int64
 	// LogOutputBlocked is true if the node cannot write its log output or its audit file.
 	LogOutputBlocked bool
+	// Busy describes what the node's own work saturates, such as its network link. It is empty if the node is not busy.
+	// BusiestTopic is the topic with the most traffic on a busy node, if the caller may describe it.
+	Busy, BusiestTopic string
 	// ConnectionError names the limit at which the node rejects new client connections. It is empty while the node
 	// accepts them.
 	ConnectionError string
@@ -323,6 +326,7 @@ func reportOf(r *streamhousev1.NodeReport) NodeReport {
 	out := NodeReport{
 		Version: r.GetVersion(), RefusalMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
+		Busy: r.GetBusy(), BusiestTopic: r.GetBusiestTopic(),
 		DiskTotalBytes: r.GetDiskTotalBytes(), DiskFreeBytes: r.GetDiskFreeBytes(), LogBytes: r.GetLogBytes(), LogOutputBlocked: r.GetLogOutputBlocked(),
 		ConnectionError: r.GetConnectionError(), ReplicaError: r.GetReplicaError(),
 	}

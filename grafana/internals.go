@@ -39,6 +39,12 @@ func clusterPanels() []Panel {
 		graph("Disk latency", "The p99 duration of a log write on each node, or the age of a write that has been pending for more than a second.",
 			style{unit: seconds, steps: greenThen(threshold(0.1, "orange"), threshold(0.5, "red"))},
 			query{logWriteTime(nodeSelector), "{{node}}"}),
+		graph("Busy nodes", "The resources that the selected nodes' own work saturates. A busy node is healthy, and keeps its leaderships.",
+			style{unit: count, steps: activitySteps()},
+			query{"max by (node, resource) (streamhouse_node_busy" + nodeSelector + ")", "{{node}} {{resource}}"}),
+		graph("CPU throttling", "The time in each second for which the CPU limit of its container stops each node.",
+			style{unit: seconds, steps: greenThen(threshold(0.2, "orange"))},
+			query{rate("node", "streamhouse_cpu_throttled_seconds_total"+nodeSelector), "{{node}}"}),
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/streamhouse/streamhouse/cluster/bootstrap"
 	"github.com/streamhouse/streamhouse/internal/certs"
+	"github.com/streamhouse/streamhouse/internal/cgroup"
 	"github.com/streamhouse/streamhouse/internal/disk"
 	"github.com/streamhouse/streamhouse/node/config"
 	"github.com/streamhouse/streamhouse/observability"
@@ -32,6 +33,7 @@ import (
 func Check(ctx context.Context, cfg config.Config, log *slog.Logger) error {
 	c := checker{cfg, log}
 	c.checkListenAddrs()
+	warnIfMemoryIsShort(&cfg, cgroup.Self().MemoryLimit(), log)
 	_, adminErr := cfg.FirstAdmin()
 	return errors.Join(c.checkTLS(), c.checkDataDir(), adminErr, c.checkAuditFile(), c.checkTracing(ctx), c.checkObjectStore(ctx), c.checkAdminSocket())
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/storage/object"
 	"github.com/streamhouse/streamhouse/storage/raftlog"
 )
@@ -34,6 +35,8 @@ type Env struct {
 	SchedulerWaits func() (all, long uint64)
 	// CPUUsage returns the fraction of the available CPU time that was used since its previous call.
 	CPUUsage func() float64
+	// ProcessUsage returns the resources that the process has used since it started.
+	ProcessUsage func() vitals.ProcessUsage
 	// MetadataCacheBytes, if not 0, replaces the size of the metadata log's cache, which a simulation would never fill.
 	MetadataCacheBytes int64
 }
@@ -58,6 +61,9 @@ func (e *Env) setDefaults() {
 	}
 	if e.CPUUsage == nil {
 		e.CPUUsage = newCPUUsage()
+	}
+	if e.ProcessUsage == nil {
+		e.ProcessUsage = readProcessUsage
 	}
 	if e.MetadataCacheBytes == 0 {
 		e.MetadataCacheBytes = metaCacheBytes

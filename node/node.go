@@ -80,6 +80,7 @@ type Node struct {
 	reg            *charts.Registry
 	sampler        *charts.Sampler
 	vitals         *vitals.Monitor
+	traffic        vitals.Traffic
 	raftLogMetrics raftlog.Metrics
 	tracing        *observability.Tracing // nil if tracing is disabled
 	objectMetrics  *object.Metrics

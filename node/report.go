@@ -31,6 +31,8 @@ func (n *Node) startReporter(ctx context.Context, st *stack) {
 		ConnectionProblem:  n.ports.gate.Problem,
 		ReplicaProblem:     n.shards.ReplicaProblem,
 		LinkFaults:         links.Faults,
+		Busy:               n.busy,
+		Delayed:            func() bool { return n.gossip.Fitness(n.cfg.NodeID).Busy != 0 },
 		Events:             &n.events,
 		NodeID:             n.cfg.NodeID,
 		Logger:             n.log.With("logger", "node"),

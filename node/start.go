@@ -224,7 +224,7 @@ func (n *Node) openStore(ctx context.Context) (object.Bucket, error) {
 	if n.env.Bucket != nil {
 		return n.env.Bucket, nil
 	}
-	return object.Open(ctx, n.cfg.ObjectStore, object.WithLogger(n.log))
+	return object.Open(ctx, n.cfg.ObjectStore, object.WithLogger(n.log), object.WithConnWrapper(n.countStoreConn))
 }
 
 // startNetwork binds the gRPC, Kafka, Raft and gossip addresses, and starts node-to-node communication.
@@ -243,7 +243,7 @@ func (n *Node) startNetwork(ctx context.Context, st *stack) error {
 	}
 	n.commitDelay = shard.NewCommitDelay(n.cfg.MaxCommitDelay, n.env.CPUUsage, n.reg)
 	n.transport, err = transport.Listen(ctx, transport.Config{
-		Addr: n.cfg.RaftAddr, Resolver: n.resolver, Listen: n.env.Listen, Dial: n.env.Dial, TLS: n.ports.raft, Logger: n.log,
+		Addr: n.cfg.RaftAddr, Resolver: n.resolver, Listen: n.listenForNodes, Dial: n.dialNode, TLS: n.ports.raft, Logger: n.log,
 		Registerer: n.reg, CommitDelay: n.commitDelay.Current,
 	})
 	if err != nil {

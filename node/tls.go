@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/streamhouse/streamhouse/cluster/transport"
+	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/internal/certs"
 	"github.com/streamhouse/streamhouse/internal/connlimit"
 )
@@ -45,11 +46,11 @@ func (n *Node) startTLS(ctx context.Context, st *stack) error {
 
 // forClients wraps a client listener with the connection limits and the port's TLS configuration.
 func (n *Node) forClients(l net.Listener, port *certs.Port) net.Listener {
-	return port.Listener(&limitedListener{Listener: l, port: n.ports.gate.Port(l.Addr(), false)})
+	return port.Listener(n.traffic.Listener(vitals.Clients, &limitedListener{Listener: l, port: n.ports.gate.Port(l.Addr(), false)}))
 }
 
 // forMonitoring is like forClients, but for the listener that must still serve metrics and health checks when the other
 // listeners have used up the file descriptors.
 func (n *Node) forMonitoring(l net.Listener, port *certs.Port) net.Listener {
-	return port.Listener(&limitedListener{Listener: l, port: n.ports.gate.Port(l.Addr(), true)})
+	return port.Listener(n.traffic.Listener(vitals.Clients, &limitedListener{Listener: l, port: n.ports.gate.Port(l.Addr(), true)}))
 }

@@ -8,13 +8,16 @@ import (
 	"github.com/streamhouse/streamhouse/cluster/replica"
 	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/fsm"
+	"github.com/streamhouse/streamhouse/internal/cgroup"
 )
 
 // startVitals starts measuring this node and announcing its fitness to lead.
 func (n *Node) startVitals(ctx context.Context, st *stack) error {
+	warnIfMemoryIsShort(&n.cfg, cgroup.Self().MemoryLimit(), n.log.With("logger", "node"))
+	registerMemoryLimit(n.reg)
 	n.vitals = vitals.New(vitals.Config{
 		NodeID: n.cfg.NodeID, Gossip: n.gossip, Transport: n.transport, Lease: n.cfg.Raft.Lease,
-		Bucket: n.bucketNoRetry, StoreFailing: n.store.Failing, RunFile: n.runFile(),
+		Bucket: n.bucketNoRetry, StoreFailing: n.store.Failing, RunFile: n.runFile(), Process: n.env.ProcessUsage, Traffic: &n.traffic,
 		Replicas: func() []*replica.Replica {
 			replicas := []*replica.Replica{n.group.Replica()}
 			for _, sh := range n.shards.All() {
@@ -39,6 +42,14 @@ func (n *Node) startVitals(ctx context.Context, st *stack) error {
 	})
 	st.push("vitals", serve(ctx, "vitals", n.fatal, n.vitals.Run).stop)
 	return nil
+}
+
+// busy returns what the node's own work saturates, and the topic with most of its traffic. Both may be empty.
+func (n *Node) busy() (description, topic string) {
+	if description = n.vitals.Busy(); description != "" {
+		topic = n.meter.BusiestTopic(n.group.View())
+	}
+	return description, topic
 }
 
 func (n *Node) runFile() string { return filepath.Join(n.cfg.DataDir, "running.json") }

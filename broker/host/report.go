@@ -21,7 +21,9 @@ const (
 	// writes.
 	writableSettleTime = 5 * time.Second
 	// storeCheckTimeout is short enough for a node to report an unreachable object store within routing.QueryTimeout.
-	storeCheckTimeout = routing.QueryTimeout * 3 / 4
+	// busyStoreCheckTimeout also leaves time for the response to cross a full link.
+	storeCheckTimeout     = routing.QueryTimeout * 3 / 4
+	busyStoreCheckTimeout = routing.BusyQueryTimeout * 3 / 4
 )
 
 // Reporter describes this node for the cluster status, and logs when the node starts or stops rejecting writes.
@@ -52,13 +54,17 @@ type Reporter struct {
 	ReplicaProblem func() string
 	// LinkFaults returns what fails between this node and others. It may be nil.
 	LinkFaults func() []*streamhousev1.LinkFault
+	// Busy returns the values of routing.NodeReport.Busy and BusiestTopic. Delayed reports whether the node has announced
+	// that its work delays it. Both may be nil.
+	Busy    func() (description, topic string)
+	Delayed func() bool
 	// Events receives the changes in whether the node, whose id is NodeID, accepts writes. It may be nil.
 	Events *events.Log
 	NodeID string
 	Logger *slog.Logger
 }
 
-// Report returns the status of this node. It takes less than a second.
+// Report returns the status of this node. It takes less than routing.Router.StatusTimeout.
 func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	out := &routing.NodeReport{Version: r.Version, ObjectStore: r.ObjectStore}
 	if err := r.CheckWritable(); err != nil {
@@ -88,8 +94,15 @@ func (r *Reporter) Report(ctx context.Context) *routing.NodeReport {
 	if r.Merges != nil {
 		out.Merges = r.Merges()
 	}
+	if r.Busy != nil {
+		out.Busy, out.BusiestTopic = r.Busy()
+	}
+	timeout := storeCheckTimeout
+	if r.Delayed != nil && r.Delayed() {
+		timeout = busyStoreCheckTimeout
+	}
 	// A timeout counts as a failure of the store, so an earlier deadline of the caller only cancels the check.
-	checkCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeCheckTimeout)
+	checkCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
 	if err := r.CheckStore(checkCtx); err != nil {

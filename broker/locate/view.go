@@ -3,6 +3,7 @@ package locate
 import (
 	"context"
 	"iter"
+	"time"
 
 	"github.com/streamhouse/streamhouse/broker/routing"
 	"github.com/streamhouse/streamhouse/fsm"
@@ -17,10 +18,15 @@ func (l *Locator) Outdated() bool {
 
 // CatchUp waits briefly for a metadata barrier, and reports whether it succeeded.
 func (l *Locator) CatchUp(ctx context.Context) bool {
+	return l.CatchUpWithin(ctx, routing.QueryTimeout)
+}
+
+// CatchUpWithin is CatchUp with another timeout.
+func (l *Locator) CatchUpWithin(ctx context.Context, timeout time.Duration) bool {
 	if l.Outdated() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, routing.QueryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return l.meta.Barrier(ctx) == nil
 }

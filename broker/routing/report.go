@@ -38,6 +38,8 @@ type NodeReport struct {
 	ReplicaError string
 	// LinkFaults holds what fails between the node and other live nodes.
 	LinkFaults []*streamhousev1.LinkFault
+	// Busy describes what the node's own work saturates, and BusiestTopic names the topic with most of its traffic.
+	Busy, BusiestTopic string
 }
 
 // DiskUsage describes the disk of a node's data directory. LogBytes is the total size of the shard logs on it.
@@ -104,6 +106,7 @@ func (r *NodeReport) Proto() *streamhousev1.NodeReport {
 		Version: r.Version, Refusal: streamhousev1.ErrorReason(r.RejectReason), RefusalMessage: r.RejectMessage,
 		ObjectStore: r.ObjectStore, ObjectStoreError: r.ObjectStoreError, CertificateError: r.CertificateError, Merges: r.Merges.proto(),
 		DiskTotalBytes: r.Disk.TotalBytes, DiskFreeBytes: r.Disk.FreeBytes, LogBytes: r.Disk.LogBytes, ShardLimits: shardLimitsToProto(r.ShardLimits),
+		Busy: r.Busy, BusiestTopic: r.BusiestTopic,
 		LogOutputBlocked: r.LogOutputBlocked, ConnectionError: r.ConnectionError, LinkFaults: r.LinkFaults,
 		ReplicaError: strings.ToValidUTF8(r.ReplicaError, "?"), // It contains paths, which can be any bytes.
 	}
@@ -113,6 +116,7 @@ func reportFromProto(r *streamhousev1.NodeReport) *NodeReport {
 	return &NodeReport{
 		Version: r.GetVersion(), RejectReason: reason.Reason(r.GetRefusal()), RejectMessage: r.GetRefusalMessage(),
 		ObjectStore: r.GetObjectStore(), ObjectStoreError: r.GetObjectStoreError(), CertificateError: r.GetCertificateError(),
+		Busy: r.GetBusy(), BusiestTopic: r.GetBusiestTopic(),
 		ShardLimits: shardLimitsFromProto(r.GetShardLimits()), LogOutputBlocked: r.GetLogOutputBlocked(),
 		ConnectionError: r.GetConnectionError(), ReplicaError: r.GetReplicaError(), LinkFaults: r.GetLinkFaults(),
 		Merges: mergeReportFromProto(r.GetMerges()),
@@ -138,7 +142,7 @@ func groupFromProto(g *nodev1.Group) transport.Group {
 // Report queries another node for its report. It returns nil if the node does not respond or its release does not
 // support reports.
 func (r *Router) Report(ctx context.Context, nodeID string) *NodeReport {
-	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetNodeReportRequest{}, nodev1.NodeServiceClient.GetNodeReport)
+	res, err := query(ctx, r, nodeID, r.StatusTimeout(nodeID), &nodev1.GetNodeReportRequest{}, nodev1.NodeServiceClient.GetNodeReport)
 	if err != nil || res.GetReport() == nil {
 		return nil
 	}

@@ -17,12 +17,23 @@ import (
 // fallbackConcurrency limits the concurrent queries to a node that does not support GetReplicas.
 const fallbackConcurrency = 16
 
+// BusyQueryTimeout replaces QueryTimeout for the status of a busy node, whose response waits behind its other traffic.
+const BusyQueryTimeout = 4 * QueryTimeout
+
+// StatusTimeout returns how long another node may take to report its status before it counts as unresponsive.
+func (r *Router) StatusTimeout(nodeID string) time.Duration {
+	if r.cfg.Fitness(nodeID).Busy|r.cfg.Fitness(r.cfg.NodeID).Busy != 0 {
+		return BusyQueryTimeout
+	}
+	return QueryTimeout
+}
+
 // ShardStatuses queries another node for the status of its replicas of the given shards, in one request. The result
-// omits the shards of which the node has no replica. It is nil if the node does not respond within QueryTimeout.
+// omits the shards of which the node has no replica. It is nil if the node does not respond within StatusTimeout.
 func (r *Router) ShardStatuses(ctx context.Context, nodeID string, shards []uint32) map[uint32]*replica.Status {
-	ctx, cancel := context.WithTimeout(ctx, QueryTimeout) // It also covers the fallback.
+	ctx, cancel := context.WithTimeout(ctx, r.StatusTimeout(nodeID)) // It also covers the fallback.
 	defer cancel()
-	res, err := query(ctx, r, nodeID, QueryTimeout, &nodev1.GetReplicasRequest{Shards: shards}, nodev1.NodeServiceClient.GetReplicas)
+	res, err := query(ctx, r, nodeID, r.StatusTimeout(nodeID), &nodev1.GetReplicasRequest{Shards: shards}, nodev1.NodeServiceClient.GetReplicas)
 	if status.Code(err) == codes.Unimplemented {
 		return r.statusOfEach(ctx, nodeID, shards)
 	}
@@ -74,7 +85,7 @@ func (r *Router) Status(ctx context.Context, nodeID string, g transport.Group) *
 }
 
 func (r *Router) queryStatus(ctx context.Context, nodeID string, req *nodev1.GetReplicaRequest) *replica.Status {
-	res, err := query(ctx, r, nodeID, QueryTimeout, req, nodev1.NodeServiceClient.GetReplica)
+	res, err := query(ctx, r, nodeID, r.StatusTimeout(nodeID), req, nodev1.NodeServiceClient.GetReplica)
 	if err != nil {
 		return nil
 	}

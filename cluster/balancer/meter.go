@@ -19,6 +19,8 @@ const (
 	sampledPartitions = 64
 	// maxSamples is enough for one interval; see samplePeriod.
 	maxSamples = 61
+	// recentSamples is the number of samples that describe the present.
+	recentSamples = 3
 )
 
 // samplePeriod returns the resolution of the measurement, which is 5 seconds at the default interval.
@@ -96,6 +98,27 @@ func (m *Meter) loadSamples() []sample {
 		return *samples
 	}
 	return nil
+}
+
+// BusiestTopic returns the topic that had the most traffic on this node in the last periods, or "" if none had any.
+// Consumers fetch in bursts, so a single period could miss them.
+func (m *Meter) BusiestTopic(view *fsm.View) (busiest string) {
+	samples, bytes := m.loadSamples(), make(map[string]float64)
+	for _, s := range samples[max(len(samples)-recentSamples, 0):] {
+		for _, sh := range s.shards {
+			for _, p := range sh.Busiest {
+				topic, _, ok := view.PartitionName(p.ID)
+				if !ok {
+					continue
+				}
+				bytes[topic] += p.Traffic.Total()
+				if bytes[topic] > bytes[busiest] {
+					busiest = topic
+				}
+			}
+		}
+	}
+	return busiest
 }
 
 // measurement is the traffic that one node has measured.

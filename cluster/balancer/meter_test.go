@@ -52,6 +52,22 @@ func TestMeterReportsRatesOverAWindow(t *testing.T) {
 	})
 }
 
+func TestBusiestTopicAddsUpRecentPartitions(t *testing.T) {
+	m, meter := newModel(t, 3), new(Meter)
+	single, spread := m.place(0, 0), m.place(1, 0, 0)
+	require.Empty(t, meter.BusiestTopic(m.view()))
+	meter.CountIn(single[0], 300)
+	meter.CountOut(spread[0], 200)
+	meter.CountOut(spread[1], 200)
+	for range recentSamples {
+		meter.takeSample(sample{}, m.view())
+		require.Equal(t, "t1", meter.BusiestTopic(m.view()))
+	}
+	meter.CountIn(single[0], 1)
+	meter.takeSample(sample{}, m.view())
+	require.Equal(t, "t0", meter.BusiestTopic(m.view()))
+}
+
 func TestCountersLoseNothingDuringADrain(t *testing.T) {
 	var c counters
 	var wg sync.WaitGroup

@@ -60,7 +60,8 @@ func (p *planner) possibleTransfers() map[string][]*Transfer {
 		healthy := p.healthyVoter(s)
 		for _, srv := range g.voters() {
 			fit := p.handicapOf(srv.ReplicaID) <= min(p.handicapOf(g.Leader), 0) && !srv.Lagging && p.acceptsLeader(fsm.NodeOf(srv.ReplicaID))
-			if srv.ReplicaID != g.Leader && fit && healthy(srv.ReplicaID) && p.nodeUsable(fsm.NodeOf(srv.ReplicaID)) {
+			busier := p.observed.Fitness[fsm.NodeOf(srv.ReplicaID)].Busy != 0 && p.observed.Fitness[from].Busy == 0
+			if srv.ReplicaID != g.Leader && fit && !busier && healthy(srv.ReplicaID) && p.nodeUsable(fsm.NodeOf(srv.ReplicaID)) {
 				transfers[from] = append(transfers[from], &Transfer{Group: id, Leader: g.Leader, To: srv.ReplicaID, ForBalance: true})
 			}
 		}

@@ -110,6 +110,18 @@ func TestLeadershipAvoidsNodesThatCannotServeIt(t *testing.T) {
 	}
 }
 
+func TestBusyNodeGetsLeadersOnlyFromBusyOnes(t *testing.T) {
+	s, busy := bootScalable(t, 9, 2), fitness.State{Busy: fitness.Of(fitness.Network)}
+	s.fitness = map[string]fitness.State{"n3": busy}
+	s.growTo(3)
+	s.converge()
+	require.Zero(t, s.leaderCounts()["n3"])
+
+	s.fitness["n1"], s.fitness["n2"] = busy, busy
+	s.converge()
+	requireEven(t, s.leaderCounts(), 3)
+}
+
 func TestRecoveringNodeGetsOneLeaderAtATime(t *testing.T) {
 	s := bootScalable(t, 9, 2)
 	s.fitness = map[string]fitness.State{"n3": {Phase: fitness.Waiting}}

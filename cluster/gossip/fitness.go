@@ -12,10 +12,12 @@ import (
 //	| faults | phase | recovers from | relapses | flags | a figure for each sign |
 //	+--------+-------+---------------+----------+-------+------------------------+
 //
-// Any bytes after them belong to later versions and are ignored.
+// Version 0.5.0 ends before the sign fitness.SentKiB. Any bytes after the figures belong to later versions and are ignored.
 const (
 	flagWorried = 1 << 0
 	flagStuck   = 1 << 1
+	// The causes for which the node is busy take the 16 bits of the flags from busyShift on.
+	busyShift = 8
 )
 
 // SetFitness broadcasts this node's fitness. It repeats an unchanged state only if that has figures, because the node
@@ -42,14 +44,14 @@ func (m *Member) Fitness() fitness.State {
 	return s
 }
 
-// withoutFigures removes what only the assessors read. It can change every second, and must not wake the controller.
+// withoutFigures removes what can change every second, and must not wake the controller.
 func withoutFigures(m Member) Member {
-	m.fitness.Worried, m.fitness.Stuck, m.fitness.Figures = false, false, fitness.Figures{}
+	m.fitness.Busy, m.fitness.Worried, m.fitness.Stuck, m.fitness.Figures = 0, false, false, fitness.Figures{}
 	return m
 }
 
 func encodeFitness(s *fitness.State) string {
-	var flags uint32
+	flags := uint32(s.Busy) << busyShift
 	if s.Worried {
 		flags |= flagWorried
 	}
@@ -72,8 +74,11 @@ func decodeFitness(rest []byte) fitness.State {
 		Relapses: uint8(d.uvarint()),
 	}
 	flags := d.uvarint()
-	s.Worried, s.Stuck = flags&flagWorried != 0, flags&flagStuck != 0
+	s.Worried, s.Stuck, s.Busy = flags&flagWorried != 0, flags&flagStuck != 0, fitness.Causes(flags>>busyShift)
 	for sign := range s.Figures {
+		if sign >= int(fitness.SentKiB) && len(d.b) == 0 {
+			break
+		}
 		s.Figures[sign] = uint32(d.uvarint())
 	}
 	if d.failed {

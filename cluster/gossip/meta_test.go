@@ -19,7 +19,8 @@ func TestMetaRoundTrip(t *testing.T) {
 			RaftAddr: long + ":1", GossipAddr: long + ":4", Failed: true, StartedMs: 1_700_000_000_000,
 			fitness: fitness.State{
 				Known: true, Faults: fitness.AllCauses, Phase: fitness.OnTrial, RecoversFrom: fitness.Of(fitness.Network), Relapses: 200,
-				Worried: true, Stuck: true, Figures: fitness.Figures{fitness.Pause: 1, fitness.LedKiB: 1 << 30},
+				Worried: true, Stuck: true, Figures: fitness.Figures{fitness.Pause: 1, fitness.LedKiB: 1 << 30, fitness.CPUTime: 7},
+				Busy: fitness.AllCauses,
 			},
 		},
 		"hosts differ": {
@@ -38,6 +39,13 @@ func TestMetaRoundTrip(t *testing.T) {
 			require.Equal(t, m, got)
 		})
 	}
+}
+
+func TestFitnessOfVersionWithoutLoad(t *testing.T) {
+	const field = "\x08\x00\x00\x00\x01" + "\x01\x02\x03\x04\x05\x06\x07\x08\x09"
+	want := fitness.State{Known: true, Faults: fitness.Of(fitness.Network), Worried: true, Figures: fitness.Figures{1, 2, 3, 4, 5, 6, 7, 8, 9}}
+	require.Equal(t, want, decodeFitness(appendString(nil, field)))
+	require.Zero(t, decodeFitness(appendString(nil, field[:len(field)-1])))
 }
 
 // A later version may append fields.

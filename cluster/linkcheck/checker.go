@@ -182,9 +182,10 @@ func (c *Checker) probe(ctx context.Context, nodeID string, before link) link {
 	return l
 }
 
-// losesData reports whether a node has announced a fault that explains any failed probe.
+// losesData reports whether a node has announced a fault or a load that explains any failed probe.
 func (c *Checker) losesData(nodeID string) bool {
-	return c.cfg.Gossip.Fitness(nodeID).Faults&fitness.Of(fitness.Starved, fitness.Network, fitness.PeerUnreachable) != 0
+	state := c.cfg.Gossip.Fitness(nodeID)
+	return (state.Faults|state.Busy)&fitness.Of(fitness.Starved, fitness.Network, fitness.PeerUnreachable) != 0
 }
 
 // checkPackets returns "" if gossip packets arrive from a node. A packet counts however late it is, so that a saturated

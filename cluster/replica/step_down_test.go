@@ -41,6 +41,21 @@ func TestLeaderThatCannotCommitIsReplaced(t *testing.T) {
 	})
 }
 
+func TestBusyLeaderMayStandStillForLonger(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g := newStableGroup(1 << 20)
+		g.fitness = fitness.State{Busy: fitness.Of(fitness.Network)}
+		busy, rest := stallCommits(t, g)
+		term := busy.replica.LedTerm()
+		advanceClock(g.fitness.StallLimit() - 2*watchTick)
+		require.Equal(t, term, busy.replica.LedTerm())
+		require.False(t, busy.replica.Status().Stalled)
+		advanceClock(4 * watchTick)
+		require.True(t, rest[0].replica.IsLeader() || rest[1].replica.IsLeader())
+	})
+}
+
 func TestStalledLeaderStaysIfTheOthersAreStuckToo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

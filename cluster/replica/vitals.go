@@ -35,7 +35,7 @@ func (v *vitals) applied(l *raft.Log) {
 	kiB := uint32(max(len(l.Data)>>10, minEntryKiB))
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.sample.Figures[fitness.AppliedKiB] += kiB
+	v.sample.Figures[fitness.DiskKiB] += kiB
 	if l.Term == v.led { // The time in any other entry is from another clock.
 		v.sample.Figures[fitness.LedKiB] += kiB
 		v.sample.Figures.Observe(fitness.Commit, time.Since(l.AppendedAt))
@@ -72,8 +72,13 @@ func (r *Replica) Sample(node *fitness.Sample) {
 	node.Add(own)
 }
 
-// Stalled reports whether this replica leads, and has made no progress for fitness.StalledAfter although it has work.
-func (r *Replica) Stalled() bool { return r.IsLeader() && r.stalledFor() >= fitness.StalledAfter }
+// Stalled reports whether this replica leads, and has made no progress for too long although it has work.
+func (r *Replica) Stalled() bool {
+	if !r.IsLeader() || r.stalledFor() < fitness.StalledAfter {
+		return false
+	}
+	return r.store.CurrentWriteDuration() >= fitness.StalledAfter || r.standstill() >= r.fitnessOf(raft.ServerID(r.cfg.ID)).StallLimit()
+}
 
 func (r *Replica) stalledFor() time.Duration {
 	return max(r.standstill(), r.store.CurrentWriteDuration())

@@ -12,8 +12,8 @@ import (
 	"github.com/streamhouse/streamhouse/internal/pause"
 )
 
-// worriedEchoes is the number of echoes in a round while a node is worried, shared among the peers. Packet loss delays
-// only some echoes, so a single one would miss it.
+// worriedEchoes is the number of echoes in a round while a node is worried or a link is slow, shared among the peers.
+// Packet loss delays only some echoes, so a single one would miss it.
 const worriedEchoes = 16
 
 // link identifies a peer's process, so that a restart gets a new connection instead of a failed echo.
@@ -83,7 +83,7 @@ func (m *Monitor) slowestEcho(ctx context.Context, e *transport.Echo, count int)
 	return slowest
 }
 
-// recordLinks records a round of echoes, and reports whether all links were slow.
+// recordLinks records a round of echoes, and reports whether any link was slow.
 func (m *Monitor) recordLinks(peers []gossip.Member, times []time.Duration) (slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

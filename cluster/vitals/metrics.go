@@ -7,8 +7,13 @@ import (
 	"github.com/streamhouse/streamhouse/internal/fitness"
 )
 
+type metrics struct {
+	throttled prometheus.Counter
+}
+
 // registerMetrics exports the state that the node announces, so that the alerts agree with the status.
-func registerMetrics(cfg *Config) {
+func registerMetrics(m *Monitor) *metrics {
+	cfg := &m.cfg
 	f := promauto.With(cfg.Registerer)
 	state := func() fitness.State { return cfg.Gossip.Fitness(cfg.NodeID) }
 	for _, cause := range (fitness.AllCauses &^ fitness.Events).List() {
@@ -34,6 +39,18 @@ func registerMetrics(cfg *Config) {
 		}
 		return stalled
 	})
+	for _, r := range resources {
+		f.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "streamhouse_node_busy", Help: "Whether the node's own work saturates this resource (1) or not (0).",
+			ConstLabels: prometheus.Labels{"resource": r.name},
+		}, func() float64 { return oneIf(m.busy(m.recentLoad()).Has(r.cause)) })
+	}
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "streamhouse_cpu_limit_cores", Help: "CPU limit of the node's container, in cores. It is 0 if there is none.",
+	}, func() float64 { return m.recentLoad().cpuLimit })
+	return &metrics{throttled: f.NewCounter(prometheus.CounterOpts{
+		Name: "streamhouse_cpu_throttled_seconds_total", Help: "Total time for which the CPU limit of its container has stopped the node.",
+	})}
 }
 
 func oneIf(condition bool) float64 {

@@ -38,6 +38,9 @@ type Config struct {
 	// Bucket is the object store without retries, and StoreFailing is object.Monitor.Failing.
 	Bucket       object.Bucket
 	StoreFailing func() (failing bool, uploadBytes int64)
+	// Process returns what the process has used, and Traffic counts the bytes of the node's connections.
+	Process func() ProcessUsage
+	Traffic *Traffic
 	// Cordoned reports whether an operator keeps leaders off the node.
 	Cordoned func() bool
 	Logger   *slog.Logger
@@ -51,21 +54,25 @@ type Monitor struct {
 	cfg      Config
 	crashes  []time.Time
 	isolated atomic.Bool
+	metrics  *metrics
 
 	mu          sync.Mutex
 	links       echoRounds      // guarded by mu
 	unreachable map[string]bool // guarded by mu; by node id, as of the last round of echoes
 	store       fitness.Figures // guarded by mu; the last probe, for as long as the store is being probed
+	readings    []reading       // guarded by mu; those of the last loadTicks ticks, oldest first
 }
 
 // New records the node's start in Config.RunFile, and returns a monitor; Run starts it.
 func New(cfg Config) *Monitor {
-	registerMetrics(&cfg)
 	crashes, err := recordStart(cfg.RunFile)
 	if err != nil { // A node with a full disk must still start.
 		cfg.Logger.Warn("failed to record the start; a crash may not delay the return of leaders", "error", err)
 	}
-	return &Monitor{cfg: cfg, crashes: crashes}
+	m := &Monitor{cfg: cfg, crashes: crashes}
+	m.readings = []reading{m.read()}
+	m.metrics = registerMetrics(m)
+	return m
 }
 
 // Run measures and announces until ctx is done, then waits for its goroutines and returns nil.
@@ -96,9 +103,10 @@ func (m *Monitor) sample(late time.Duration) (s fitness.Sample, peers []fitness.
 	for _, r := range m.cfg.Replicas() {
 		r.Sample(&s)
 	}
-	members := m.peers()
+	members, now := m.peers(), m.read()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	s.Add(fitness.Sample{Figures: m.addReadingLocked(now)})
 	s.Add(fitness.Sample{Figures: m.links.take()})
 	s.Add(fitness.Sample{Figures: m.store})
 	for _, p := range members {

@@ -22,18 +22,17 @@ type echoRounds struct {
 	slowRounds int             // the consecutive rounds in which all links were slow
 }
 
-// record adds the time of each link in one round, and reports whether all of them were slow.
+// record adds the time of each link in one round, and reports whether any of them was slow.
 func (r *echoRounds) record(times []time.Duration, lease time.Duration) (slow bool) {
 	best, worst := slices.Min(times), slices.Max(times)
 	r.fresh.Observe(fitness.BestLink, best)
 	r.fresh.Observe(fitness.WorstLink, worst)
 	r.repeats = int(min(worst, fitness.EchoTimeout(lease))/fitness.Tick) - 1
+	r.slowRounds++
 	if best < fitness.SlowDelay(lease) {
 		r.slowRounds = 0
-		return false
 	}
-	r.slowRounds++
-	return true
+	return worst >= fitness.SlowDelay(lease)
 }
 
 // take returns the figures of one tick.

@@ -20,7 +20,12 @@ func (m *Monitor) probeStore(ctx context.Context) {
 		failing, uploadBytes := m.cfg.StoreFailing()
 		if len(m.peers()) > 0 && (failed || failing || m.anyNode(fitness.State.DoubtsStore)) {
 			result[fitness.StoreProbe], result[fitness.FailedUploadKiB] = 1, uint32((uploadBytes+1023)>>10)
-			if failed = !m.canUseStore(ctx, result[fitness.FailedUploadKiB]); failed {
+			timedOut, err := m.tryStore(ctx, result[fitness.FailedUploadKiB])
+			failed = err != nil
+			switch {
+			case timedOut && m.cfg.Gossip.Fitness(m.cfg.NodeID).Busy != 0: // The probe has waited behind the node's own work.
+				result = fitness.Figures{}
+			case failed:
 				result.Observe(fitness.StoreProbe, fitness.StoreTimeout)
 			}
 		}
@@ -30,12 +35,13 @@ func (m *Monitor) probeStore(ctx context.Context) {
 	}
 }
 
-// canUseStore probes with the largest size that fails on any node, because a gateway may reject only large uploads.
-func (m *Monitor) canUseStore(ctx context.Context, kiB uint32) bool {
+// tryStore probes with the largest size that fails on any node, because a gateway may reject only large uploads.
+func (m *Monitor) tryStore(ctx context.Context, kiB uint32) (timedOut bool, err error) {
 	for _, p := range m.cfg.Gossip.Members() {
 		kiB = max(kiB, p.Fitness().Figures[fitness.FailedUploadKiB])
 	}
 	ctx, cancel := context.WithTimeout(ctx, fitness.StoreTimeout)
 	defer cancel()
-	return object.ProbeAccess(ctx, m.cfg.Bucket, m.cfg.NodeID, int(kiB)<<10) == nil
+	err = object.ProbeAccess(ctx, m.cfg.Bucket, m.cfg.NodeID, int(kiB)<<10)
+	return err != nil && ctx.Err() != nil, err
 }

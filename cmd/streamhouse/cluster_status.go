@@ -39,8 +39,8 @@ The cluster is "degraded" when every shard accepts writes but there is a problem
 node that is unfit to lead, a missing replica, an unreachable object store, or a certificate
 that clients would reject. It is "unavailable" when a shard or the metadata group does not
 accept writes, even if it has a leader, or when the cluster is not bootstrapped yet. The
-"Problem" lines start with the likely root cause. A node that is cordoned, or is recovering
-from a fault, is shown but is not a problem.
+"Problem" lines start with the likely root cause. A node that is busy, is cordoned, or is
+recovering from a fault is shown but is not a problem.
 
 A replica is lagging if it takes more than half a second to apply committed entries.
 

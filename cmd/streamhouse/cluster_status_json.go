@@ -91,6 +91,8 @@ type nodeJSON struct {
 	DiskFreeBytes    int64  `json:"disk_free_bytes"`
 	LogBytes         int64  `json:"log_bytes"`
 	LogOutputBlocked bool   `json:"log_output_blocked"`
+	Busy             string `json:"busy"`
+	BusiestTopic     string `json:"busiest_topic"`
 	ConnectionError  string `json:"connection_error"`
 	ReplicaError     string `json:"replica_error"`
 }
@@ -146,6 +148,7 @@ func newStatusJSON(c client.Cluster, r health.Report, moves []client.Move) statu
 			Version: n.Report.Version, FeatureLevel: n.FeatureLevel, Refusal: string(n.Report.Refusal),
 			ObjectStore: n.Report.ObjectStore, ObjectStoreError: n.Report.ObjectStoreError, CertificateError: n.Report.CertificateError,
 			DiskTotalBytes: n.Report.DiskTotalBytes, DiskFreeBytes: n.Report.DiskFreeBytes, LogBytes: n.Report.LogBytes,
+			Busy: n.Report.Busy, BusiestTopic: n.Report.BusiestTopic,
 			Cordoned: n.Cordoned, Fitness: fitness, LogOutputBlocked: n.Report.LogOutputBlocked,
 			ConnectionError: n.Report.ConnectionError, ReplicaError: n.Report.ReplicaError,
 		})

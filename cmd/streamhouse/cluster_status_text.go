@@ -23,6 +23,7 @@ func (a *app) writeStatus(c client.Cluster, r health.Report, moves []client.Move
 	for _, p := range r.Problems {
 		head.Add("Problem", a.style.Warn(p))
 	}
+	addBusyNodes(head, c)
 	addLeadershipLimits(head, c)
 	head.Add("Metadata", a.metadataText(r.Metadata))
 	head.Add("Shards", a.shardsText(c.Shards, r))
@@ -44,6 +45,20 @@ func (a *app) writeStatus(c client.Cluster, r health.Report, moves []client.Move
 		}
 	}
 	return a.appendTables(a.moveRows(moves, time.Now()))
+}
+
+// addBusyNodes adds the nodes whose own work saturates them, which is not a problem.
+func addBusyNodes(head *output.Rows, c client.Cluster) {
+	for _, n := range c.Nodes {
+		if n.Report.Busy == "" {
+			continue
+		}
+		text := fmt.Sprintf("%s is busy: %s", n.ID, n.Report.Busy)
+		if n.Report.BusiestTopic != "" {
+			text += "; its busiest topic is " + n.Report.BusiestTopic
+		}
+		head.Add("Busy", text)
+	}
 }
 
 // addLeadershipLimits adds the nodes that lead less than their share without being a problem.

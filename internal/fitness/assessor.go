@@ -12,7 +12,7 @@ import (
 //  1. A node whose sign repeatedly exceeds its limit becomes worried, and announces that with its figures.
 //  2. While any node is worried, all nodes announce their figures. A healthy cluster announces none.
 //  3. A node has a fault once its typical value has been over the limit, and margin times the pessimistic value of
-//     its peers, for the confirmation time.
+//     its peers, for the confirmation time. If its own work explains the value, it is busy instead (see load.go).
 //  4. The fault ends when the sign is below the limit again, or the peers are as bad.
 //
 // Each node judges only itself. The rejected alternative, a controller that judges all nodes, fails when the sick node is
@@ -32,8 +32,6 @@ const (
 	// confirmTicks gives the peers time to measure and announce. A probe of the store takes longer.
 	confirmTicks      = 3
 	storeConfirmTicks = 10
-	// busyKiB is the lowest rate for each tick that can explain a delay.
-	busyKiB = 4 << 10
 )
 
 // Sample is what a node has measured during one Tick.
@@ -50,7 +48,7 @@ type Sample struct {
 // Add merges the measurements of another part of the node.
 func (s *Sample) Add(part Sample) {
 	for sign := range signCount {
-		if sign == AppliedKiB || sign == LedKiB {
+		if heavyLoad[sign] > 0 {
 			s.Figures[sign] += part.Figures[sign]
 		} else {
 			s.Figures[sign] = max(s.Figures[sign], part.Figures[sign])
@@ -78,8 +76,9 @@ type Assessor struct {
 	faults Causes
 	// outlying counts the consecutive ticks in which the node has stood out from its peers.
 	outlying [causeCount]int
-	// inherited is set while commits are slow under the work that made another node slow before.
-	inherited bool
+	// busy holds the causes that the node's own work imitates.
+	busy      Causes
+	inherited inheritance
 	// crashes holds the restarts after a crash, until a peer has been compared with them.
 	crashes  []time.Time
 	recovery recovery
@@ -105,7 +104,7 @@ func (a *Assessor) Assess(now time.Time, s Sample, peers []Peer) State {
 	a.record(s.Figures)
 	evident := a.confirmEvident(s, peers)
 	a.compare(peers)
-	state := State{Known: true, Faults: a.rootCauses(a.faults | evident)}
+	state := State{Known: true, Faults: a.rootCauses(a.faults | evident), Busy: a.busy}
 	a.advanceRecovery(now, s, peers, &state)
 	a.describe(&state, peers)
 	return state
@@ -132,21 +131,23 @@ func (a *Assessor) confirmEvident(s Sample, peers []Peer) (evident Causes) {
 
 // compare starts and ends the faults that only a comparison with the peers can show.
 func (a *Assessor) compare(peers []Peer) {
-	a.inherited = a.history[Commit].repeated() >= a.limits[Commit] &&
-		(a.inherited || slices.ContainsFunc(peers, func(p Peer) bool { return (p.Faults | p.RecoversFrom).Has(CommitsSlow) }))
+	witnesses := slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Figures == Figures{} })
+	a.inherited.update(slices.ContainsFunc(rules, func(r rule) bool { return delays.Has(r.cause) && a.isSlow(r) }), peers)
+	a.busy = a.busyCauses(peers, witnesses)
 	for _, r := range rules {
-		a.judge(r, peers)
+		a.judge(r, witnesses)
 	}
 }
 
 // advanceRecovery starts, prolongs or continues the node's recovery, and describes it in state.
 func (a *Assessor) advanceRecovery(now time.Time, s Sample, peers []Peer, state *State) {
 	setbacks := a.rootCauses(a.faults)
-	if setbacks == 0 && s.LostLeadership {
+	if setbacks == 0 && s.LostLeadership && a.busy == 0 {
 		setbacks = Of(LostLeadership)
 	}
 	for _, sign := range []Sign{Pause, BestLink} { // A symptom that comes and goes may never be confirmed as a fault.
-		if others, _ := worst(peers, sign); s.Figures[sign] >= max(a.limits[sign], margin*others) {
+		others, _ := worst(peers, sign)
+		if a.busy == 0 && s.Figures[sign] >= max(a.limits[sign], margin*others) {
 			a.recovery.prolong(now)
 		}
 	}
@@ -156,24 +157,34 @@ func (a *Assessor) advanceRecovery(now time.Time, s Sample, peers []Peer, state 
 	a.recovery.update(now, setbacks, peers, state)
 }
 
+// record adds the figures of one tick to the history. A pause of the process lengthens everything that was in flight, and
+// must not be counted a second time as a fault of the disk or the network.
 func (a *Assessor) record(f Figures) {
-	if f[Pause] >= millis(Tick) {
-		// Everything else that was in flight includes the pause. The pause also stands for a tick that it has swallowed.
-		f = Figures{Pause: f[Pause]}
+	paused := f[Pause] >= millis(Tick)
+	if paused { // The pause also stands for a tick that it has swallowed.
 		a.history[Pause].add(f[Pause])
 	}
 	for sign, v := range f {
+		switch sign := Sign(sign); {
+		case heavyLoad[sign] > 0:
+			v = max(v, 1) // Unlike a delay, the absence of work is a measurement.
+		case paused && sign != Pause:
+			v = 0
+		case sign == DiskWrite && v > 0 && f[Pause] >= millis(slowWrite)/margin: // Its limit is below that of Pause.
+			v -= min(f[Pause], v-1)
+		}
 		a.history[sign].add(v)
 	}
 }
 
 // judge starts or ends the fault of one rule.
-func (a *Assessor) judge(r rule, peers []Peer) {
+func (a *Assessor) judge(r rule, witnesses []Peer) {
 	own, limit := &a.history[r.sign], a.limits[r.sign]
-	witnesses := slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Figures == Figures{} })
 	baseline, known := r.baseline(a, witnesses)
 	if !a.faults.Has(r.cause) {
-		a.confirm(r.cause, known && own.typical() >= max(limit, margin*baseline), r.confirmTicks)
+		standsOut := known && own.typical() >= max(limit, margin*baseline)
+		excused := (a.busy | consequencesOf(a.busy)).Has(r.cause) && own.typical() < millis(busyStalledAfter)
+		a.confirm(r.cause, standsOut && !excused, r.confirmTicks)
 		return
 	}
 	if own.repeated() < limit {
@@ -199,11 +210,7 @@ func (a *Assessor) confirm(c Cause, standsOut bool, ticks int) {
 
 // rootCauses removes the faults that another one explains, and renames a delay that amounts to a stall.
 func (a *Assessor) rootCauses(faults Causes) Causes {
-	for cause, explained := range consequences {
-		if faults.Has(Cause(cause)) {
-			faults &^= explained
-		}
-	}
+	faults = withoutConsequences(faults)
 	if faults.Has(DiskSlow) && a.history[DiskWrite].repeated() >= millis(StalledAfter) {
 		faults = faults&^Of(DiskSlow) | Of(DiskStalled)
 	}

@@ -52,7 +52,7 @@ func (m *model) run(ticks int, symptoms func(node int) Sample) {
 			if i > 0 && i == m.frozen {
 				continue
 			}
-			s := Sample{Figures: Figures{Pause: 1, DiskWrite: 3, BestLink: 1, WorstLink: 1, StoreProbe: 1, Commit: 5, AppliedKiB: 300, LedKiB: 100}}
+			s := Sample{Figures: Figures{Pause: 1, DiskWrite: 3, BestLink: 1, WorstLink: 1, StoreProbe: 1, Commit: 5, DiskKiB: 300, LedKiB: 100}}
 			s.Add(symptoms(i))
 			var peers []Peer
 			for j, state := range gossiped {
@@ -153,7 +153,7 @@ func TestLeaderIsNotBlamedForSlowFollowers(t *testing.T) {
 
 func TestBusiestNodeIsNotSick(t *testing.T) {
 	m := newModel()
-	m.run(60, only(0, Sample{Figures: Figures{Commit: 900, DiskWrite: 200, AppliedKiB: 90_000, LedKiB: 90_000}}))
+	m.run(60, only(0, Sample{Figures: Figures{Commit: 900, DiskWrite: 200, DiskKiB: 90_000, LedKiB: 90_000}}))
 	require.Zero(t, m.blamed)
 }
 

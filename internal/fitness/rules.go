@@ -7,32 +7,37 @@ type rule struct {
 	cause        Cause
 	sign         Sign
 	confirmTicks int
+	// loads holds the kinds of work that can cause the same delay on a healthy node.
+	loads []Sign
 	// baseline returns the value that this node would have if it were healthy, or false if the peers cannot tell.
 	baseline func(a *Assessor, peers []Peer) (value uint32, known bool)
 }
 
 var rules = []rule{
-	{Starved, Pause, confirmTicks, func(_ *Assessor, peers []Peer) (uint32, bool) {
+	{Starved, Pause, confirmTicks, []Sign{CPUTime}, func(_ *Assessor, peers []Peer) (uint32, bool) {
 		value, count := worst(peers, Pause)
 		return value, count > 0
 	}},
-	{DiskSlow, DiskWrite, confirmTicks, func(a *Assessor, peers []Peer) (uint32, bool) {
+	{DiskSlow, DiskWrite, confirmTicks, []Sign{DiskKiB}, func(_ *Assessor, peers []Peer) (uint32, bool) {
 		value, count := worst(peers, DiskWrite)
-		return value, count > 0 && !a.busiest(peers, AppliedKiB)
+		return value, count > 0
 	}},
 	// With a single peer, either end of the link could be at fault.
-	{Network, BestLink, confirmTicks, func(_ *Assessor, peers []Peer) (uint32, bool) {
+	{Network, BestLink, confirmTicks, []Sign{SentKiB, ReceivedKiB}, func(_ *Assessor, peers []Peer) (uint32, bool) {
 		value, count := worst(peers, BestLink)
 		return value, count > 1
 	}},
-	{PeerUnreachable, WorstLink, confirmTicks, (*Assessor).cutLinkBaseline},
+	{PeerUnreachable, WorstLink, confirmTicks, nil, (*Assessor).cutLinkBaseline},
 	// One node that can use the store proves that it is up.
-	{StoreUnavailable, StoreProbe, storeConfirmTicks, func(_ *Assessor, peers []Peer) (uint32, bool) { return best(peers, StoreProbe) }},
-	// A commit waits for the followers, so every kind of delay at a peer can explain it.
-	{CommitsSlow, Commit, confirmTicks, func(a *Assessor, peers []Peer) (uint32, bool) {
+	{StoreUnavailable, StoreProbe, storeConfirmTicks, nil, func(_ *Assessor, peers []Peer) (uint32, bool) {
+		return best(peers, StoreProbe)
+	}},
+	// A commit waits for the followers, so every kind of delay at a peer can explain it. It is also the only delay that
+	// a follower cannot measure, so inherited work explains it at any load.
+	{CommitsSlow, Commit, confirmTicks, []Sign{LedKiB, SentKiB, ReceivedKiB, CPUTime}, func(a *Assessor, peers []Peer) (uint32, bool) {
 		value, count := worst(peers, Commit, DiskWrite, BestLink, Pause)
-		overloaded := (a.inherited || a.busiest(peers, LedKiB)) && a.history[Commit].typical() < millis(StalledAfter)
-		return value, count > 1 && !overloaded
+		inherited := a.inherited.applies() && a.history[Commit].typical() < millis(StalledAfter)
+		return value, count > 1 && !inherited
 	}},
 }
 
@@ -44,20 +49,26 @@ var consequences = [causeCount]Causes{
 	DiskSlow:    Of(CommitsSlow),
 }
 
-// cutLinkBaseline requires a peer that is cut off from this node but reaches others, which a dead or sick peer does not.
-// The baseline then comes from the reachable peer with the best links, which would be the better leader.
-func (a *Assessor) cutLinkBaseline(peers []Peer) (uint32, bool) {
-	cut := slices.ContainsFunc(peers, func(p Peer) bool {
-		return p.Unreachable && p.Figures[WorstLink] >= a.limits[WorstLink] && p.Figures[BestLink] < a.limits[WorstLink]
-	})
-	value, known := best(slices.DeleteFunc(peers, func(p Peer) bool { return p.Unreachable }), WorstLink)
-	return value, cut && known
+// consequencesOf returns the faults that any of the causes explains.
+func consequencesOf(set Causes) (explained Causes) {
+	for _, c := range set.List() {
+		explained |= consequences[c]
+	}
+	return explained
 }
 
-// busiest reports whether this node does much work, and more than any peer. Its delays then say nothing about its health.
-func (a *Assessor) busiest(peers []Peer, load Sign) bool {
-	others, _ := worst(peers, load)
-	return a.history[load].repeated() > max(busyKiB, others)
+func withoutConsequences(set Causes) Causes { return set &^ consequencesOf(set) }
+
+// cutLinkBaseline requires a peer that is cut off from this node but reaches others, which a dead or sick peer does not.
+// A busy peer may only be late. The baseline then comes from the reachable peer with the best links, which would be the
+// better leader.
+func (a *Assessor) cutLinkBaseline(peers []Peer) (uint32, bool) {
+	cut := slices.ContainsFunc(peers, func(p Peer) bool {
+		reachesOnlyOthers := p.Figures[WorstLink] >= a.limits[WorstLink] && p.Figures[BestLink] < a.limits[WorstLink]
+		return p.Unreachable && reachesOnlyOthers && !consequencesOf(p.Busy).Has(PeerUnreachable)
+	})
+	value, known := best(slices.DeleteFunc(slices.Clone(peers), func(p Peer) bool { return p.Unreachable }), WorstLink)
+	return value, cut && known
 }
 
 // worst returns the highest value of the signs, and the number of peers that have measured any. It ignores the peers

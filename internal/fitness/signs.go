@@ -11,7 +11,7 @@ type Sign int
 
 // The signs. Durations are in milliseconds, and each is the longest of its Tick.
 const (
-	// Pause is how late the process woke up from a sleep.
+	// Pause is how late the process woke up from a sleep, or how long its container's CPU limit has stopped it.
 	Pause Sign = iota
 	// DiskWrite is the duration of a write to a Raft log.
 	DiskWrite
@@ -22,11 +22,17 @@ const (
 	StoreProbe
 	// Commit is the time from appending an entry as the leader until applying it.
 	Commit
-	// AppliedKiB is the size of all entries that the node applied, and LedKiB of those that it applied as the leader.
-	AppliedKiB
+	// DiskKiB is the size of all entries that the node applied, plus what it read from the disk. LedKiB is the size of
+	// the entries that it applied as the leader.
+	DiskKiB
 	LedKiB
 	// FailedUploadKiB is the size of the smallest upload that keeps failing.
 	FailedUploadKiB
+	// SentKiB and ReceivedKiB are the traffic with clients, other nodes and the object store.
+	SentKiB
+	ReceivedKiB
+	// CPUTime is the CPU time that the process used.
+	CPUTime
 	signCount
 )
 

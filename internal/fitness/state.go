@@ -28,6 +28,8 @@ type State struct {
 	// Relapses counts how often the node has failed again soon after a recovery.
 	Relapses uint8
 
+	// Busy holds the faults that the node would appear to have, but that its own work explains. It moves no leader.
+	Busy Causes
 	// Worried means that one of the node's signs is over its limit, whoever is at fault.
 	Worried bool
 	// Stuck means that the node's process, disk, network or commits have just stood still for a Tick, whoever is at fault.

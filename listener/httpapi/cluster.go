@@ -58,6 +58,8 @@ type Node struct {
 	Fitness          Fitness           `json:"fitness" doc:"What the node has announced by gossip. It can be known although the node did not respond."`
 	Cordoned         bool              `json:"cordoned" doc:"True if an operator keeps leaders off the node."`
 	LogOutputBlocked bool              `json:"log_output_blocked,omitzero" doc:"True if the node reports that it cannot write its log output or its audit file."`
+	Busy             string            `json:"busy,omitzero" doc:"A human-readable description of what the node's own work saturates. A busy node is healthy."`
+	BusiestTopic     string            `json:"busiest_topic,omitzero" doc:"The topic with the most traffic on a busy node, if the caller may describe it."`
 }
 
 // Fitness is a node's assessment of whether it should lead Raft groups.
@@ -161,7 +163,7 @@ func (s *Server) getCluster(ctx context.Context, _ *noInput) (*Cluster, error) {
 		NodeID: h.NodeId, TimeMs: h.Time.UnixMilli(), Outdated: h.Outdated, OutdatedSinceMs: millisOrZero(h.OutdatedSince),
 		FeatureLevel: view.FeatureLevel(), ObjectStore: h.ObjectStore, Topics: view.NumTopics(), Partitions: view.NumPartitions(),
 		UploadBacklogBytes: report.UploadBacklogBytes, UnreportedShards: report.Unreported,
-		Metadata: MetadataGroup(report.Metadata), Nodes: newNodes(h), Shards: newShards(h),
+		Metadata: MetadataGroup(report.Metadata), Nodes: s.newNodes(ctx, h), Shards: newShards(h),
 	}, nil
 }
 
@@ -173,7 +175,7 @@ func millisOrZero(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-func newNodes(h *admin.ClusterHealth) []Node {
+func (s *Server) newNodes(ctx context.Context, h *admin.ClusterHealth) []Node {
 	nodes := make([]Node, len(h.Nodes))
 	for i, n := range h.Nodes {
 		nodes[i] = Node{
@@ -184,6 +186,7 @@ func newNodes(h *admin.ClusterHealth) []Node {
 		}
 		if r := n.Report; r != nil {
 			nodes[i].Responsive, nodes[i].Version = true, r.Version
+			nodes[i].Busy, nodes[i].BusiestTopic = r.Busy, s.admin.BusiestTopic(ctx, n)
 			if r.DiskTotalBytes > 0 {
 				nodes[i].Disk = &Disk{TotalBytes: r.DiskTotalBytes, FreeBytes: r.DiskFreeBytes, LogBytes: r.LogBytes}
 			}

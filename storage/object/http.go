@@ -1,6 +1,7 @@
 package object
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
@@ -24,7 +25,7 @@ func newHTTPClient(o options, verify func(*http.Request, *http.Response) error) 
 func newTransport(o options) *http.Transport {
 	t := &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
-		DialContext:           (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		DialContext:           o.dial,
 		TLSClientConfig:       o.tls,
 		TLSHandshakeTimeout:   2 * connectTimeout,
 		ExpectContinueTimeout: time.Second,
@@ -33,6 +34,14 @@ func newTransport(o options) *http.Transport {
 	}
 	useHTTP1(t)
 	return t
+}
+
+func (o options) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	c, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(ctx, network, addr)
+	if err != nil || o.wrapConn == nil {
+		return c, err
+	}
+	return o.wrapConn(c), nil
 }
 
 // useHTTP1 restricts t to HTTP/1.1. HTTP/2 would multiplex all requests on one TCP connection, so parallel reads and

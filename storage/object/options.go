@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -18,6 +19,8 @@ type options struct {
 	log *slog.Logger
 	tls *tls.Config // nil except in tests, which trust their own servers
 
+	wrapConn func(net.Conn) net.Conn // may be nil
+
 	tokenTimeout   time.Duration
 	tokenTransport http.RoundTripper // nil except in tests, which stand in for the metadata services
 }
@@ -25,6 +28,11 @@ type options struct {
 // WithLogger sets the logger for warnings about missing encryption and for the AWS SDK's log output. By default, both
 // are discarded.
 func WithLogger(l *slog.Logger) Option { return func(o *options) { o.log = l } }
+
+// WithConnWrapper passes each new connection to the store through wrap.
+func WithConnWrapper(wrap func(net.Conn) net.Conn) Option {
+	return func(o *options) { o.wrapConn = wrap }
+}
 
 func newOptions(opts []Option) options {
 	o := options{log: slog.New(slog.DiscardHandler), tokenTimeout: tokenTimeout}

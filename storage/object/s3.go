@@ -105,8 +105,12 @@ func openS3(ctx context.Context, l location, o options) (Bucket, error) {
 	if key := l.params["kms_key"]; key != "" {
 		b.kmsKey = &key
 	}
+	dial := o.dial
 	b.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
 		o.Retryer = aws.NopRetryer{}
+		if client, ok := o.HTTPClient.(*awshttp.BuildableClient); ok { // The SDK may have replaced the dialer by now.
+			o.HTTPClient = client.WithTransportOptions(func(t *http.Transport) { t.DialContext = dial })
+		}
 		o.HTTPClient = verifier{o.HTTPClient.Do, verifyS3}
 		o.UsePathStyle = pathStyle
 		o.DisableLogOutputChecksumValidationSkipped = true // ranged responses have no checksum, and segments have their own

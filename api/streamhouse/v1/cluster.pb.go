@@ -635,7 +635,12 @@ type NodeReport struct {
 	// Why the node cannot open some of its replicas, or empty if it can open all.
 	ReplicaError string `protobuf:"bytes,14,opt,name=replica_error,json=replicaError,proto3" json:"replica_error,omitempty"`
 	// What fails between the node and other live nodes, sorted by node ID.
-	LinkFaults    []*LinkFault `protobuf:"bytes,15,rep,name=link_faults,json=linkFaults,proto3" json:"link_faults,omitempty"`
+	LinkFaults []*LinkFault `protobuf:"bytes,15,rep,name=link_faults,json=linkFaults,proto3" json:"link_faults,omitempty"`
+	// A human-readable description of what the node's own work saturates, or empty if it saturates nothing. A busy node is
+	// healthy.
+	Busy string `protobuf:"bytes,16,opt,name=busy,proto3" json:"busy,omitempty"`
+	// The topic with the most traffic on a busy node. It is empty if there is none, or if the caller may not describe it.
+	BusiestTopic  string `protobuf:"bytes,17,opt,name=busiest_topic,json=busiestTopic,proto3" json:"busiest_topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -773,6 +778,20 @@ func (x *NodeReport) GetLinkFaults() []*LinkFault {
 		return x.LinkFaults
 	}
 	return nil
+}
+
+func (x *NodeReport) GetBusy() string {
+	if x != nil {
+		return x.Busy
+	}
+	return ""
+}
+
+func (x *NodeReport) GetBusiestTopic() string {
+	if x != nil {
+		return x.BusiestTopic
+	}
+	return ""
 }
 
 // LinkFault is a fault in one kind of traffic between the reporting node and another node.
@@ -2435,7 +2454,7 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x16\n" +
 	"\x06causes\x18\x02 \x03(\tR\x06causes\x12 \n" +
 	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
-	"\brelapses\x18\x04 \x01(\rR\brelapses\"\xa1\x05\n" +
+	"\brelapses\x18\x04 \x01(\rR\brelapses\"\xda\x05\n" +
 	"\n" +
 	"NodeReport\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x125\n" +
@@ -2454,7 +2473,9 @@ const file_streamhouse_v1_cluster_proto_rawDesc = "" +
 	"\x10connection_error\x18\r \x01(\tR\x0fconnectionError\x12#\n" +
 	"\rreplica_error\x18\x0e \x01(\tR\freplicaError\x12:\n" +
 	"\vlink_faults\x18\x0f \x03(\v2\x19.streamhouse.v1.LinkFaultR\n" +
-	"linkFaults\"R\n" +
+	"linkFaults\x12\x12\n" +
+	"\x04busy\x18\x10 \x01(\tR\x04busy\x12#\n" +
+	"\rbusiest_topic\x18\x11 \x01(\tR\fbusiestTopic\"R\n" +
 	"\tLinkFault\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/streamhouse/streamhouse/cluster/vitals"
 	"github.com/streamhouse/streamhouse/integration/simulation/disk"
 	"github.com/streamhouse/streamhouse/integration/simulation/wire"
 	"github.com/streamhouse/streamhouse/node"
@@ -90,6 +91,7 @@ func (n *Node) Start(ctx context.Context) error {
 	inc.node, err = node.NewWithEnv(cfg, node.Env{
 		Listen: inc.host.Listen, Dial: inc.host.Dial, Gossip: inc.host.Gossip, Bucket: n.c.Bucket.For(n.ID), Disk: inc.disk, Logs: &n.log,
 		Intercept: n.c.cfg.Intercept, SchedulerWaits: n.schedulerWaits, CPUUsage: n.cpuUsage, MetadataCacheBytes: n.c.cfg.MetadataCacheBytes,
+		ProcessUsage: func() vitals.ProcessUsage { return vitals.ProcessUsage{} }, // The real figures would keep a seed from replaying.
 	})
 	if err != nil {
 		return err

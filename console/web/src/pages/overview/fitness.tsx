@@ -21,7 +21,7 @@ export function FitnessBadge({ fitness }: { fitness: Fitness }): VNode {
   return <Badge tone={tone}>{label}</Badge>;
 }
 
-/** LeadershipLimits names the nodes that lead less than their share without being a problem. */
+/** LeadershipLimits names the nodes that are busy, or lead less than their share, without being a problem. */
 export function LeadershipLimits({ nodes }: { nodes: Node[] }): VNode {
   return (
     <>
@@ -38,6 +38,9 @@ function limitsOf(node: Node): string[] {
   const { id, cordoned } = node;
   const f = fitnessOf(node);
   const limits = cordoned ? [`${id} is cordoned, so leaders are kept off it.`] : [];
+  if (node.busy) {
+    limits.push(`${id} is busy: ${node.busy}.${node.busiest_topic ? ` Its busiest topic is ${node.busiest_topic}.` : ""}`);
+  }
   if (f.state === "waiting" || f.state === "on_trial") {
     const receives = f.state === "waiting" || cordoned ? "no leaderships yet" : "one leadership at a time";
     const relapses = f.relapses > 0 ? `; ${plural(f.relapses, "relapse")}` : "";

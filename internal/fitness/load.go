@@ -1,0 +1,92 @@
+package fitness
+
+import (
+	"slices"
+	"time"
+)
+
+// Work delays a healthy node just as a fault would: consumers fill its link, and echoes then wait in the same queue as the
+// records. Yielding does not help, because the work follows the leadership and fills the next node's link.
+//
+// A node does not know the capacity of its link, its disk or its CPUs, so the peers serve as the measure again. Each rule
+// names the kinds of load that can cause its delay. If such a load is heavy, the delay is a fault only if a peer carries at
+// least as much without that delay. Otherwise the node is busy, which is announced but moves nothing.
+//
+// The comparison can err, for example if a peer carries as many bytes for fewer clients. A node therefore inherits the
+// benefit of the doubt when a peer has just become slow or has stopped being slow, because that peer's work may have come
+// here. It keeps this benefit for as long as it is slow itself, so the work moves at most once.
+
+// heavyLoad holds, for each sign that measures work, the least value that can explain a delay. A device that less work
+// saturates is too slow for a leader.
+var heavyLoad = Figures{DiskKiB: 4 << 10, LedKiB: 4 << 10, SentKiB: 512, ReceivedKiB: 512, CPUTime: 50}
+
+// delays holds the causes that work can imitate.
+const delays Causes = 1<<Starved | 1<<Network | 1<<DiskSlow | 1<<CommitsSlow
+
+// busyStalledAfter replaces StalledAfter for the Raft groups of a busy node. A large entry can take seconds to cross a link
+// that it shares with many consumers.
+const busyStalledAfter = 3 * StalledAfter
+
+// StallLimit returns how long a Raft group that the node leads may stand still before it counts as stalled.
+func (s State) StallLimit() time.Duration {
+	if s.Busy != 0 {
+		return busyStalledAfter
+	}
+	return StalledAfter
+}
+
+// inheritance tracks whether the node may be slow under the work that has made another node slow before.
+type inheritance struct {
+	slowPeers int
+	ticksLeft int
+}
+
+// update adds one tick. slow is whether any of the node's own delays is over its limit.
+func (h *inheritance) update(slow bool, peers []Peer) {
+	slowPeers := 0
+	for _, p := range peers {
+		if (p.Faults|p.Busy)&delays != 0 {
+			slowPeers++
+		}
+	}
+	switch {
+	case slowPeers != h.slowPeers:
+		h.slowPeers, h.ticksLeft = slowPeers, historyTicks
+	case h.ticksLeft > 0 && slow:
+		h.ticksLeft = historyTicks
+	case h.ticksLeft > 0:
+		h.ticksLeft--
+	}
+}
+
+func (h *inheritance) applies() bool { return h.ticksLeft > 0 }
+
+// busyCauses returns the faults that the node would appear to have, but that its own work explains.
+func (a *Assessor) busyCauses(peers, witnesses []Peer) (busy Causes) {
+	if len(peers) > 0 && len(witnesses) == 0 { // Their figures are on the way.
+		return 0
+	}
+	for _, r := range rules {
+		if a.isSlow(r) && !a.faults.Has(r.cause) && a.workExplains(r, witnesses) {
+			busy |= Of(r.cause)
+		}
+	}
+	return withoutConsequences(busy &^ consequencesOf(a.faults))
+}
+
+func (a *Assessor) isSlow(r rule) bool { return a.history[r.sign].repeated() >= a.limits[r.sign] }
+
+// workExplains reports whether one of the rule's loads can be the reason for its delay.
+func (a *Assessor) workExplains(r rule, witnesses []Peer) bool {
+	return slices.ContainsFunc(r.loads, func(load Sign) bool {
+		own := a.history[load].repeated()
+		heavy := own >= heavyLoad[load]
+		matched := slices.ContainsFunc(witnesses, func(p Peer) bool {
+			return p.Figures[load] >= own && p.Figures[r.sign] < a.limits[r.sign]
+		})
+		if a.inherited.applies() {
+			return heavy || !matched && own >= heavyLoad[load]/margin
+		}
+		return heavy && !matched
+	})
+}

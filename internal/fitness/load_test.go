@@ -1,0 +1,105 @@
+package fitness
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// overloads holds what a healthy node measures under work that saturates one of its resources.
+var overloads = map[string]struct {
+	Figures
+	busy Cause
+}{
+	"consumers fill the link":       {Figures{SentKiB: 12_000, BestLink: 300, WorstLink: 300, Commit: 600}, Network},
+	"uploads fill a narrow link":    {Figures{SentKiB: 1200, BestLink: 1000, WorstLink: 1000, Commit: 6000}, Network},
+	"catching up fills the link":    {Figures{ReceivedKiB: 12_000, BestLink: 300, WorstLink: 300}, Network},
+	"consumers crowd out commits":   {Figures{SentKiB: 12_000, Commit: 900}, CommitsSlow},
+	"consumers exhaust the CPUs":    {Figures{CPUTime: 250, Pause: 750, DiskWrite: 900, BestLink: 300, Commit: 900}, Starved},
+	"consumers pause the process":   {Figures{CPUTime: 1900, Pause: 1500, DiskWrite: 1500}, Starved},
+	"consumers saturate the disk":   {Figures{DiskKiB: 120_000, DiskWrite: 300, Commit: 300}, DiskSlow},
+	"producers saturate the leader": {Figures{LedKiB: 90_000, Commit: 5000}, CommitsSlow},
+}
+
+func TestLoadIsNoFault(t *testing.T) {
+	for name, c := range overloads {
+		t.Run(name, func(t *testing.T) {
+			m := newModel()
+			for node := range m.states { // The work moves on, as after a transfer by an operator.
+				m.run(100, only(node, Sample{Figures: c.Figures}))
+				require.Equal(t, Of(c.busy), m.states[node].Busy)
+				m.run(1, only(node, Sample{Figures: c.Figures, LostLeadership: true}))
+				require.True(t, m.states[node].Fit(), "%+v", m.states[node])
+			}
+			m.run(recentTicks, healthy)
+			require.Zero(t, m.blamed)
+			require.Equal(t, [3]State{{Known: true}, {Known: true}, {Known: true}}, m.states)
+		})
+	}
+}
+
+// The same delays are faults if the peers do as much work without them.
+func TestLoadHidesNoFault(t *testing.T) {
+	for name, c := range overloads {
+		t.Run(name, func(t *testing.T) {
+			m := newModel()
+			var work Sample
+			for sign, heavy := range heavyLoad {
+				if heavy > 0 {
+					work.Figures[sign] = c.Figures[sign]
+				}
+			}
+			m.run(historyTicks, func(int) Sample { return work })
+			m.run(7, func(node int) Sample { return []Sample{{Figures: c.Figures}, work, work}[node] })
+			require.NotZero(t, m.states[0].Faults)
+			require.Zero(t, m.states[0].Busy|m.blamed[1]|m.blamed[2])
+		})
+	}
+}
+
+func TestOneKindOfLoadHidesNoFaultOfAnotherResource(t *testing.T) {
+	m := newModel()
+	m.run(7, only(0, Sample{Figures: Figures{SentKiB: 90_000, CPUTime: 900, DiskWrite: 300, Commit: 300}}))
+	require.Equal(t, Of(DiskSlow), m.states[0].Faults)
+}
+
+// The third node sends as much without a delay, so the first one takes its full link for a fault.
+func TestMistakenLoadMovesOnce(t *testing.T) {
+	m, full := newModel(), Sample{Figures: overloads["consumers fill the link"].Figures}
+	on := func(node int) func(int) Sample {
+		return func(i int) Sample {
+			if i == 2 {
+				return Sample{Figures: Figures{SentKiB: 12_000}}
+			}
+			return only(node, full)(i)
+		}
+	}
+	m.run(historyTicks, on(2))
+	m.run(8, on(0))
+	m.run(3600, on(1))
+	require.Equal(t, [3]Causes{Of(Network)}, m.blamed)
+	require.Equal(t, Of(Network), m.states[1].Busy)
+}
+
+func TestFullLinkIsNoCutLink(t *testing.T) {
+	m := newModel()
+	m.cut = [][2]int{{0, 1}}
+	m.run(60, only(0, Sample{Figures: overloads["consumers fill the link"].Figures}))
+	require.Zero(t, m.blamed)
+}
+
+func TestBusyNodeStillReportsAStall(t *testing.T) {
+	m := newModel()
+	m.run(8, only(0, Sample{Figures: Figures{SentKiB: 12_000, Commit: millis(busyStalledAfter)}}))
+	require.Equal(t, Of(CommitsStalled), m.states[0].Faults)
+}
+
+func TestThrottlingIsNoSlowDisk(t *testing.T) {
+	for pause, want := range map[uint32]Causes{90: 0, 900: Of(Starved)} {
+		m := newModel()
+		m.run(60, func(node int) Sample {
+			return []Sample{{Figures: Figures{CPUTime: 100, Pause: pause, DiskWrite: 95}}, {Figures: Figures{CPUTime: 300}}}[min(node, 1)]
+		})
+		require.Equal(t, [3]Causes{want}, m.blamed, "throttled for %d ms", pause)
+	}
+}
