@@ -85,6 +85,7 @@ func (a *app) runNode(ctx context.Context, cfg config.Config) error {
 	}
 	observability.CaptureLibraries(n.Logger())
 	limitHeapHeadroom()
+	followMemoryLimit()
 	if err = n.Run(ctx); errors.Is(err, node.ErrRejoin) {
 		err = n.Successor().Run(ctx)
 	}

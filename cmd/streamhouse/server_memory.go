@@ -1,0 +1,40 @@
+package main
+
+import (
+	"math"
+	"os"
+	"runtime/debug"
+	"time"
+
+	"github.com/streamhouse/streamhouse/internal/cgroup"
+	"github.com/streamhouse/streamhouse/node"
+)
+
+// memoryLimitInterval is the least time between two readings of the container's memory limit.
+const memoryLimitInterval = 10 * time.Second
+
+// followMemoryLimit derives the runtime's memory limit from the container's, unless the operator has set GOMEMLIMIT. The
+// runtime does that only for the CPUs. A container can be resized, so the limit is read again after garbage collections.
+func followMemoryLimit() {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return
+	}
+	var readAt time.Time
+	current := int64(math.MaxInt64)
+	follow := func() {
+		if time.Since(readAt) < memoryLimitInterval {
+			return
+		}
+		readAt = time.Now()
+		limit := int64(math.MaxInt64)
+		if container := cgroup.Self().MemoryLimit(); container > 0 {
+			limit = node.HeapLimit(container)
+		}
+		if limit != current { // Setting it stops the world.
+			current = limit
+			debug.SetMemoryLimit(limit)
+		}
+	}
+	follow()
+	afterEachGC(follow)
+}
