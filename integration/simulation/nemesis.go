@@ -173,6 +173,9 @@ func (n *nemesis) applyLocked() {
 func applyLinkFault(c *cluster.Cluster, links map[[2]string]wire.Link, f *Fault) {
 	node, other := c.Nodes[f.Node].IP, c.Nodes[f.Other].IP
 	cut := wire.Link{Cut: true}
+	if f.Kind == Replays {
+		limitUplinks(c, links, f)
+	}
 	for _, nd := range c.Nodes {
 		if f.Kind == SourceUnreachable && (nd.IP == node || f.Random%2 == 0) {
 			for i := range nodes {

@@ -27,6 +27,7 @@ const (
 	AllDisksSlow   Kind = "all-disks-slow"
 	AllDisksFrozen Kind = "all-disks-frozen"
 	AllLinksSlow   Kind = "all-links-slow"
+	Replays        Kind = "replays" // all links are narrow, and consumers fill that of whichever node leads one partition
 )
 
 // sickness is a kind of fault, together with the reaction that a sick run expects.
@@ -60,6 +61,7 @@ var sicknesses = []sickness{
 	{kind: BlockedLog},
 	{kind: Flapping, causes: networkCauses | fitness.Of(fitness.LostLeadership), mayLookDown: true},
 	{kind: AllLinksSlow, shared: true},
+	{kind: Replays, shared: true},
 }
 
 // movesLeaders reports whether the leaders must leave the sick node. Otherwise, no leader may change.

@@ -76,7 +76,13 @@ func (x *sickRun) runFault(ctx context.Context) error {
 		clients.run("workload", x.startClients(ctx))
 		time.AfterFunc(x.fault.At+resumeLimit, func() { x.stop.Store(true) }) // these clients take most of the CPU time
 	}
-	err := errors.Join(newNemesis(x.sim).run(ctx, []Fault{x.fault}), pause.For(ctx, aftermath))
+	fault := x.fault
+	var err error
+	if x.plan.kind == Replays {
+		err = x.startReplays(ctx, &clients)
+		fault.At = time.Until(x.start)
+	}
+	err = errors.Join(err, newNemesis(x.sim).run(ctx, []Fault{fault}), pause.For(ctx, aftermath))
 	if _, balanceErr := x.awaitBalance(ctx, x.end.Add(returnLimit)); balanceErr != nil {
 		err = errors.Join(err, fmt.Errorf("the leaders did not return within %s: %w", returnLimit, balanceErr))
 	}

@@ -43,6 +43,9 @@ func (x *sickRun) watchStatus(ctx context.Context) (violation error) {
 				err = errors.Join(err, fmt.Errorf("%d leaders have changed after the first %s", lateChanges, x.plan.reactionLimit()))
 			}
 		}
+		if x.plan.kind == Replays && asked.After(x.reacted) && time.Until(x.end) > time.Second {
+			err = errors.Join(err, checkBusy(status))
+		}
 		if err = errors.Join(err, x.checkBlame(status)); err != nil {
 			violation = cmp.Or(violation, fmt.Errorf("%s after the start of the fault: %w (%s)", x.offset(asked), err, traced))
 		}

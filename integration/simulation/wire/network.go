@@ -30,6 +30,8 @@ type Link struct {
 	MaxBytes int
 	// BytesPerSecond, if not zero, is the capacity that the link's connections share.
 	BytesPerSecond int
+	// Uplink means that all such links from the same host share that capacity.
+	Uplink bool
 }
 
 // Network connects hosts by their IP addresses. It is safe for concurrent use.

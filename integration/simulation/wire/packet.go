@@ -34,6 +34,9 @@ func (n *Network) transmit(ends [2]string, l Link, bytes int) time.Time {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	at := time.Now()
+	if l.Uplink {
+		ends[1] = ""
+	}
 	if l.BytesPerSecond > 0 {
 		if n.busyUntil[ends].After(at) {
 			at = n.busyUntil[ends]
