@@ -52,6 +52,9 @@ func (r row) statusCell() string {
 		lines = append(lines, "`"+p.start+p.text+"`")
 	}
 	cell := cmp.Or(strings.Join(lines, ", "), "`ok`")
+	if r.busy != "" {
+		return fmt.Sprintf("%s, and `n1 is busy: %s`", cell, r.busy)
+	}
 	if r.recoversFrom != 0 {
 		return fmt.Sprintf("%s, and n1 is recovering (`%s`)", cell, r.recoversFrom)
 	}

@@ -31,6 +31,8 @@ type row struct {
 	// problems must be in the status, which is queried with statusFlags. Without any, the status must be ok.
 	problems    []problem
 	statusFlags []string
+	// busy must be in what the status says about the load of n1, together with hotTopic. The status must then stay ok.
+	busy string
 	// recoversFrom must be named by the status as the reason why n1 gets no leaderships.
 	recoversFrom fitness.Causes
 	// alerts must be active while the situation lasts. Those in tolerated may be, depending on timing, and no others.
@@ -108,6 +110,7 @@ var rows = []row{
 		name: "lost-store", situation: "The object store rejects n1, and a schema is registered.", inject: loseStore, durable: true,
 		alerts: []alert{{name: "S3UploadFailed", node: "n1"}}, tolerated: storeAlerts,
 	}.makesUnfit(fitness.StoreUnavailable, "n1"),
+	unreadableStoreRow, slowStoreRow, cpuLimitRow,
 	{
 		name: "crash-loop", situation: "n1 keeps crashing, and is restarted each time.", inject: crashRepeatedly,
 		yields: []string{"n1"}, recoversFrom: fitness.Of(fitness.Crashed),
@@ -143,6 +146,7 @@ var rows = []row{
 		},
 		alerts: []alert{{name: "S3UploadFailed"}, {name: "S3ErrorRatioHigh"}}, tolerated: storeAlerts,
 	},
+	readersFillLinkRow, readersExhaustCPURow,
 	{name: "healthy", situation: "All nodes are healthy.", inject: func(*cluster) {}, keepsLeaders: true},
 	{name: "rolling-restart", situation: "The nodes have restarted one at a time.", inject: restartAll, tolerated: restartAlerts},
 	{name: "denied-client", situation: "A client writes without a permission.", inject: denyClient, tls: true, keepsLeaders: true},

@@ -5,6 +5,7 @@ package sicknode
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -82,6 +83,9 @@ func (c *cluster) hold() {
 		}
 		if c.row.keepsLeaders && s.has(problem{text: "is unfit"}) {
 			return fmt.Errorf("the status %q blames a node", s)
+		}
+		if c.row.busy != "" {
+			return errors.Join(s.checkOK(), c.n1.CheckReady(ctx))
 		}
 		return nil
 	})

@@ -22,8 +22,10 @@ type status struct {
 		Problems []string
 	}
 	Nodes []struct {
-		ID      string
-		Fitness struct{ Causes []string }
+		ID           string
+		Fitness      struct{ Causes []string }
+		Busy         string
+		BusiestTopic string `json:"busiest_topic"`
 	}
 	Shards []struct {
 		Shard  uint32
@@ -77,6 +79,11 @@ func (s status) has(p problem) bool {
 func (r row) checkStatus(s status) error {
 	if causes := strings.Join(s.causesOf("n1"), ","); r.recoversFrom != 0 && causes != r.recoversFrom.String() {
 		return fmt.Errorf("n1 has the causes %q; expected %q", causes, r.recoversFrom)
+	}
+	for _, n := range s.Nodes {
+		if r.busy != "" && n.ID == "n1" && (!strings.Contains(n.Busy, r.busy) || n.BusiestTopic != hotTopic) {
+			return fmt.Errorf("n1 is busy with %q and the topic %q; expected %q and %q", n.Busy, n.BusiestTopic, r.busy, hotTopic)
+		}
 	}
 	if err := s.checkOK(); len(r.problems) == 0 && err != nil {
 		return err
