@@ -143,8 +143,7 @@ func (c comparer) noteLeftBehind(ctx context.Context, n *source.Notices) error {
 			contested = append(contested, name)
 		}
 	}
-	reported := func(t *fsm.Topic) bool { return t.Mirror.GetForced() || t.Mirror.GetMessage() != "" }
-	if slices.ContainsFunc(c.all.topics, reported) { // Such a promotion has named them.
+	if slices.ContainsFunc(c.all.topics, hasReportedGaps) { // Such a promotion has named them.
 		note = n.Addf
 	}
 	origins, err := client.Origins(ctx, contested...)

@@ -101,7 +101,7 @@ func (o *observations) lagOf(view *fsm.View, t *fsm.Topic) progress {
 	switch {
 	case hasComparableOffsets(t):
 		return o.progressOf(view, t)
-	case t.Mirror.GetMessage() == causeDeleted:
+	case wasDeletedAtSource(t):
 		return progress{}
 	default:
 		return progress{recordsUnknown: true, lagMs: max(0, time.Now().UnixMilli()-t.Mirror.GetCaughtUpMs())}

@@ -13,11 +13,8 @@ import (
 	"github.com/streamhouse/streamhouse/mirror/source"
 )
 
-// The results of orphanCause.
-const (
-	causeDeleted   = "the topic was deleted at the source"
-	causeRecreated = "the topic was deleted and recreated at the source"
-)
+// causeRecreated is the result of orphanCause besides causeDeleted.
+const causeRecreated = "the topic was deleted and recreated at the source"
 
 // orphanCause says why one broker's description of a topic is not that of the copy's origin, or returns "". Other errors,
 // such as a missing permission, prove nothing.

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,15 +22,6 @@ const (
 	// acceptedFailures is how often a step must fail before it counts as a gap that the operator has accepted.
 	acceptedFailures = 3
 )
-
-// acceptedPrefix starts the message of a topic that was promoted with gaps that the operator has accepted.
-const acceptedPrefix = "the promotion accepted these gaps: "
-
-func hasAcceptedMessage(t *fsm.Topic) bool {
-	return !t.Mirrored() && strings.HasPrefix(t.Mirror.GetMessage(), acceptedPrefix)
-}
-
-func hasAcceptedGaps(all selection) bool { return slices.ContainsFunc(all.topics, hasAcceptedMessage) }
 
 // attempt is a planned promotion. Its topics are those that are promoting with its deadline. It takes these steps, and
 // starts again whenever an end at the source changes:
