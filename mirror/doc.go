@@ -6,5 +6,6 @@
 // the lag, stops topics that are orphaned or stale, drives promotions, and has the subpackages copy offsets, ACLs and
 // schemas. Every decision is stored in the metadata, so a new leader loses only measurements.
 //
-// Records do not pass through this package. The leader of each shard copies them with package copier.
+// Records do not pass through this package. The leader of each shard copies them with package copier. DESIGN.md
+// explains how the parts work together.
 package mirror
