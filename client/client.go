@@ -25,6 +25,7 @@ import (
 type Client struct {
 	cfg     Config
 	creds   []grpc.DialOption
+	cluster *expectedCluster
 	metrics *metrics
 	// ctx is canceled by Close. It is the parent context of all background work.
 	ctx    context.Context //nolint:containedctx // scoped to the client, not to a request
@@ -75,7 +76,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{
 		cfg: cfg, creds: creds, metrics: m, ctx: ctx, cancel: cancel, conns: make(map[string]*conn), addrs: make(map[string]string),
 		topics: make(map[string]*topicMeta), leaders: make(map[uint32]string), refreshes: make(map[string]*refreshCall),
-		listed: make(map[string]bool), evictedAt: time.Now(),
+		listed: make(map[string]bool), evictedAt: time.Now(), cluster: newExpectedCluster(cfg.ClusterID),
 	}
 	for _, addr := range cfg.Addrs {
 		if _, err := c.connLocked(addr); err != nil {
@@ -124,7 +125,7 @@ func (c *Client) standbyConnLocked(addr string) (*conn, error) {
 	if n, ok := c.conns[addr]; ok {
 		return n, nil
 	}
-	n, err := newConn(addr, c.cfg, c.creds)
+	n, err := newConn(addr, c.cfg, c.creds, c.cluster)
 	if err != nil {
 		return nil, err
 	}

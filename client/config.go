@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net"
+	"regexp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,11 +23,18 @@ const (
 	defaultMetadataMaxAge = time.Minute
 )
 
+var clusterIDPattern = regexp.MustCompile(`^[0-9A-Za-z]{0,64}$`)
+
 // Config configures a [Client]. A field's zero value selects its default.
 type Config struct {
 	// Addrs lists the bootstrap nodes, each as HOST:PORT. The client discovers the other nodes when it produces or
 	// consumes. Until then it uses only these, so an [Admin] can address one particular node. The default is DefaultAddr.
 	Addrs []string
+	// ClusterID is the ID of the cluster to use, which [Admin.ClusterStatus] returns. By default, the client keeps to the first
+	// cluster that responds. It treats a node of any other cluster as unreachable, and logs a warning. A cluster keeps its
+	// ID in a recovery from its bucket. One that is created again has a new ID, so it needs a new Client, or [AnyCluster].
+	// Nodes before version 0.6.0 neither report nor check the ID.
+	ClusterID string
 	// ClientID is an optional name that identifies the application to operators, at most 249 bytes.
 	ClientID string
 	// TLS enables TLS with this configuration. If neither TLS nor TLSFiles is set, connections are not encrypted.
@@ -81,6 +89,8 @@ func (c Config) Validate() error {
 	switch {
 	case len(c.ClientID) > maxClientIDBytes:
 		return configError("ClientID", "got %d bytes; must be at most %d", len(c.ClientID), maxClientIDBytes)
+	case !clusterIDPattern.MatchString(c.ClusterID):
+		return configError("ClusterID", "got %.80q; must be at most 64 letters and digits", c.ClusterID)
 	case c.TLS != nil && c.TLSFiles != TLSFiles{}:
 		return configError("TLSFiles", "cannot be combined with TLS")
 	case c.Token != "" && c.TokenFile != "":

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -48,15 +49,20 @@ type conn struct {
 	// connect is Config.Dial.
 	connect      func(ctx context.Context, addr string) (net.Conn, error)
 	hasTokenFile bool
+	cluster      *expectedCluster
+	log          *slog.Logger
 	// unfit is set if the node's last response advised the client to prefer other nodes.
 	unfit atomic.Bool
 
 	mu      sync.Mutex
-	dialErr error // error of the last dial, or nil; guarded by mu
+	dialErr error    // error of the last dial, or nil; guarded by mu
+	socket  net.Conn // result of the last successful dial; guarded by mu
+	// See leaveForeignNode. Guarded by mu.
+	foreignUntil, lastForeignWarning time.Time
 }
 
-func newConn(addr string, cfg Config, creds []grpc.DialOption) (*conn, error) {
-	n := &conn{addr: addr, connect: cfg.Dial, hasTokenFile: cfg.TokenFile != ""}
+func newConn(addr string, cfg Config, creds []grpc.DialOption, cluster *expectedCluster) (*conn, error) {
+	n := &conn{addr: addr, connect: cfg.Dial, hasTokenFile: cfg.TokenFile != "", cluster: cluster, log: cfg.Logger}
 	opts := []grpc.DialOption{
 		grpc.WithContextDialer(n.dial),
 		grpc.WithConnectParams(grpc.ConnectParams{
@@ -114,7 +120,9 @@ func (n *conn) dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := n.connect(ctx, addr)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.dialErr = err
+	if n.dialErr = err; err == nil {
+		n.socket = c
+	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		n.dialErr = op.Err // drop the address, which the final message already contains
 	}
@@ -128,18 +136,26 @@ func (n *conn) lastDialErr() error {
 }
 
 func (n *conn) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if n.isForeign() {
+		return n.foreignError()
+	}
+	ctx = n.cluster.attach(ctx)
 	var remote peer.Peer // set only if the request was sent on a connection
 	var trailer metadata.MD
-	err := invoke(ctx, method, req, reply, cc, append(opts, grpc.Peer(&remote), grpc.Trailer(&trailer))...)
+	opts = append(opts, grpc.Peer(&remote), grpc.Trailer(&trailer))
+	err := invoke(ctx, method, req, reply, cc, opts...)
 	n.unfit.Store(len(trailer[streamhousev1.UnfitTrailer]) > 0)
 	if n.hasTokenFile && status.Code(err) == codes.Unauthenticated { // the token may have been rotated
 		err = invoke(secure.WithTokenReload(ctx), method, req, reply, cc, opts...)
 	}
-	return fromStatus(err, n.addr, remote.Addr != nil, n.lastDialErr())
+	return n.checkResponse(trailer, fromStatus(err, n.addr, remote.Addr != nil, n.lastDialErr()))
 }
 
 func (n *conn) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	s, err := open(secure.WithTokenReload(ctx), desc, cc, method, opts...)
+	if n.isForeign() {
+		return nil, n.foreignError()
+	}
+	s, err := open(secure.WithTokenReload(n.cluster.attach(ctx)), desc, cc, method, opts...)
 	if err != nil {
 		return nil, fromStatus(err, n.addr, false, n.lastDialErr())
 	}
@@ -160,5 +176,5 @@ func (s *clientStream) SendMsg(m any) error {
 
 // RecvMsg implements grpc.ClientStream.
 func (s *clientStream) RecvMsg(m any) error {
-	return fromStatus(s.ClientStream.RecvMsg(m), s.conn.addr, true, nil)
+	return s.conn.checkRejection(fromStatus(s.ClientStream.RecvMsg(m), s.conn.addr, true, nil))
 }

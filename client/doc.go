@@ -11,7 +11,8 @@
 //	defer c.Close()
 //
 // The client sends a request directly to the partition's leader when it knows the leader. Otherwise it uses any node,
-// which forwards the request.
+// which forwards the request. It remembers the ID of its cluster, and treats a node of another cluster as unreachable.
+// See [Config].ClusterID.
 //
 // # Producing
 //

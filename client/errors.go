@@ -35,6 +35,8 @@ const (
 	ErrTopicExists Reason = "TOPIC_EXISTS"
 	// ErrNodeNotFound means that the cluster has no node with this ID.
 	ErrNodeNotFound Reason = "NODE_NOT_FOUND"
+	// ErrWrongCluster means that an address leads to a node of another cluster. See [Config].ClusterID.
+	ErrWrongCluster Reason = "WRONG_CLUSTER"
 	// ErrCannotMove means that the state of the cluster does not allow a move, or that a move was canceled.
 	ErrCannotMove Reason = "CANNOT_MOVE"
 	// ErrRecordTooLarge means that a record exceeds the topic's max.message.bytes, a limit of the node, or the size of
@@ -122,7 +124,7 @@ type Error struct {
 	Metadata map[string]string
 	// RetryDelay is the backoff that the node requested, or 0 if it requested none.
 	RetryDelay time.Duration
-	// NotSent reports that the request certainly did not reach a node.
+	// NotSent reports that the request certainly did not reach a node of the cluster.
 	NotSent bool
 }
 

@@ -114,9 +114,27 @@ func contextError(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// moreTelling returns the error to report for two failed attempts. earlier may be nil. An attempt that reached the cluster
+// takes precedence, because it may have had an effect. Otherwise the later error does if it has a Reason.
+func moreTelling(earlier, later error) error {
+	switch {
+	case earlier == nil, notSent(earlier) && !notSent(later):
+		return later
+	case notSent(earlier) == notSent(later) && reasonOf(later) != "":
+		return later
+	default:
+		return earlier
+	}
+}
+
+func notSent(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.NotSent
+}
+
 // call runs fn against one node, and retries on the next node after each retryable error. If ctx is canceled, it
-// returns the context's error. If the deadline expires or all nodes are unreachable, it returns the last error that has
-// a Reason, or the first error if none has one.
+// returns the context's error. If the deadline expires or all nodes are unreachable, it returns the error that
+// moreTelling selects.
 func call[T any](ctx context.Context, c *Client, policy retryPolicy, fn func(context.Context, *conn) (T, error)) (T, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -143,14 +161,11 @@ func call[T any](ctx context.Context, c *Client, policy retryPolicy, fn func(con
 			}
 			return out, nil
 		}
-		e, ok := errors.AsType[*Error](err)
 		unreachable++
-		if !ok || !e.NotSent {
+		if !notSent(err) {
 			unreachable = 0
 		}
-		if bestErr == nil || (ok && e.Reason != "") {
-			bestErr = err
-		}
+		bestErr = moreTelling(bestErr, err)
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return zero, ctx.Err()
 		}

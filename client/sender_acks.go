@@ -87,12 +87,12 @@ func (q *queue) fail(b *batch, err error) {
 }
 
 // failInFlight fails the current attempt of all batches that were in flight when the stream ended. Their outcome is
-// unknown, unless the node denied the stream.
+// unknown, unless the node rejected the whole stream.
 func (s *sender) failInFlight(err error) {
 	if err == nil {
 		err = &Error{Code: codes.Unavailable, Message: "the stream ended"}
 	}
-	if !isDenied(err) { // a node denies a stream before it reads any batch, so nothing was written
+	if !isDenied(err) && !errors.Is(err, ErrWrongCluster) { // a node rejects a stream before it reads any batch
 		err = &Error{Code: codes.Unavailable, Reason: ErrOutcomeUnknown, Message: err.Error()}
 	}
 	s.promiseMu.Lock()

@@ -20,6 +20,9 @@ import (
 // clientID identifies the CLI in the member list of a consumer group.
 const clientID = "streamhouse-cli"
 
+// envClusterID is the variable that sets client.Config.ClusterID.
+const envClusterID = "STREAMHOUSE_CLUSTER_ID"
+
 // maxRequestTimeout limits a single request of a long-running command.
 const maxRequestTimeout = 30 * time.Second
 
@@ -63,6 +66,10 @@ func (c *connection) openWithTimeout(a *app, requestTimeout time.Duration) (*cli
 		return nil, usagef("--timeout %s: must be greater than 0", c.timeout)
 	}
 	cfg := client.Config{Addrs: addrs, ClientID: clientID, RequestTimeout: requestTimeout, Logger: slog.New(noticeHandler{a.logf}), Dial: a.dial}
+	cfg.ClusterID = os.Getenv(envClusterID)
+	if err := (client.Config{ClusterID: cfg.ClusterID}).Validate(); err != nil {
+		return nil, usagef("$%s %.80q: must be the ID of a cluster, or %s", envClusterID, cfg.ClusterID, client.AnyCluster)
+	}
 	if path, ok := socketPath(addrs[0]); ok { // dial this socket for every address, because other nodes would not authorize the client
 		cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", path)

@@ -34,7 +34,8 @@ func listen(t *testing.T, s *grpc.Server, wrap func(net.Listener) net.Listener) 
 	t.Helper()
 	l := bufconn.Listen(1 << 20)
 	done := make(chan error, 1)
-	go func() { done <- s.Serve(wrap(l)) }()
+	wrapped := wrap(l)
+	go func() { done <- s.Serve(wrapped) }()
 	conn, err := grpc.NewClient("passthrough:///mem", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithStaticStreamWindowSize(unreadBytes),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }))
@@ -60,6 +61,7 @@ type cluster struct {
 	client streamhousev1.StreamHouseServiceClient
 	admin  streamhousev1.ClusterServiceClient
 	conn   *grpc.ClientConn
+	socket *bufconn.Listener // accepts further connections to n1
 	broker *broker.Broker
 	server *Server
 	reg    *prometheus.Registry
@@ -106,7 +108,10 @@ func newCluster(t *testing.T, cfg Config) *cluster {
 	c.server = s
 	grpcServer := grpc.NewServer(s.Options()...)
 	s.Register(grpcServer)
-	c.conn = listen(t, grpcServer, s.Listener)
+	c.conn = listen(t, grpcServer, func(l net.Listener) net.Listener {
+		c.socket = l.(*bufconn.Listener)
+		return s.Listener(l)
+	})
 	t.Cleanup(c.broker.Reader().EndPolls)
 	c.client, c.admin = streamhousev1.NewStreamHouseServiceClient(c.conn), streamhousev1.NewClusterServiceClient(c.conn)
 	return c

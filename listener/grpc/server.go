@@ -31,6 +31,8 @@ const (
 type Config struct {
 	Broker *broker.Broker
 	Admin  *admin.Admin
+	// ClusterID is the ID of the node's cluster. RPCs that expect another are rejected.
+	ClusterID string
 	// MaxInflightBytes limits the total size of requests in flight. The same limit applies separately to unread
 	// responses. The default is 64 MiB.
 	MaxInflightBytes int64
@@ -75,6 +77,7 @@ func NewServer(cfg Config) (*Server, error) {
 		Deadline: routing.DefaultDeadline, LargeResponses: largeResponseMethods(), Redact: cfg.Broker.Auth().Redact, Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	counter := &errorCounter{broker: cfg.Broker}
+	own := clusterCheck{id: cfg.ClusterID, auth: cfg.Broker.Auth()}
 	admit := &admission{auth: cfg.Broker.Auth(), undecided: newSlots(maxUndecided), unauthenticated: newSlots(maxUnauthenticated)}
 	s := &Server{
 		guard: g, errorCounter: counter, admission: admit, service: &service{broker: cfg.Broker, Admin: cfg.Admin, guard: g},
@@ -82,8 +85,9 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	s.options = []grpc.ServerOption{
 		grpc.InitialWindowSize(streamWindowBytes), grpc.InitialConnWindowSize(connWindowBytes),
-		grpc.MaxRecvMsgSize(s.maxMessageBytes), g.Codec(), grpc.InTapHandle(counter.tap(g, admit)),
-		grpc.ChainUnaryInterceptor(s.service.markUnfit, counter.unary, g.Unary), grpc.ChainStreamInterceptor(counter.stream, admit.stream, g.Stream),
+		grpc.MaxRecvMsgSize(s.maxMessageBytes), g.Codec(), grpc.InTapHandle(own.tap(counter.tap(g, admit))),
+		grpc.ChainUnaryInterceptor(own.unary, s.service.markUnfit, counter.unary, g.Unary),
+		grpc.ChainStreamInterceptor(counter.stream, admit.stream, g.Stream),
 	}
 	if cfg.TracerProvider != nil {
 		s.options = append([]grpc.ServerOption{grpc.ChainUnaryInterceptor(tracing.UnaryServer(cfg.TracerProvider, untracedMethods...))}, s.options...)

@@ -38,7 +38,10 @@ const envPrefix = "STREAMHOUSE_"
 var plainEnv = map[string]string{"log-format": "LOG_FORMAT", "log-level": "LOG_LEVEL"}
 
 // otherEnv lists the variables that have the prefix but are not node settings.
-var otherEnv = []string{envPrefix + "ADDR", envPrefix + "CONFIG", envPrefix + "TLS_CA", envPrefix + "TLS_CERT", envPrefix + "TLS_KEY", envPrefix + "TOKEN", envPrefix + "TOKEN_FILE"}
+var otherEnv = []string{
+	envPrefix + "ADDR", envPrefix + "CLUSTER_ID", envPrefix + "CONFIG", envPrefix + "TLS_CA", envPrefix + "TLS_CERT", envPrefix + "TLS_KEY",
+	envPrefix + "TOKEN", envPrefix + "TOKEN_FILE",
+}
 
 // kubernetesEnv matches the variables that Kubernetes sets for a service whose name starts with streamhouse.
 var kubernetesEnv = regexp.MustCompile(`^STREAMHOUSE_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_[0-9]+_(TCP|UDP)(_(PROTO|PORT|ADDR))?)?)$`)

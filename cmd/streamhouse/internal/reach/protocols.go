@@ -3,6 +3,7 @@ package reach
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -15,15 +16,20 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
 )
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// checkGRPC accepts the response of any node, because the address may be that of a load balancer.
-func (k Checker) checkGRPC(ctx context.Context, dial dialFunc, addr string) error {
+// checkGRPC accepts the response of any node of the cluster, because the address may be that of a load balancer.
+func (k Checker) checkGRPC(ctx context.Context, dial dialFunc, clusterID, addr string) error {
+	if clusterID != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, streamhousev1.ClusterIDHeader, clusterID)
+	}
 	creds := insecure.NewCredentials()
 	if k.TLS != nil {
 		creds = credentials.NewTLS(k.TLS)
@@ -34,7 +40,11 @@ func (k Checker) checkGRPC(ctx context.Context, dial dialFunc, addr string) erro
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	if _, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{}); err != nil {
+	_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
+	if _, why := streamhousev1.FindErrorInfo(status.Convert(err)); why == streamhousev1.ErrorReason_ERROR_REASON_WRONG_CLUSTER {
+		return errors.New("it leads to another cluster")
+	}
+	if err != nil {
 		return fmt.Errorf("health check: %s", status.Convert(err).Message())
 	}
 	return nil

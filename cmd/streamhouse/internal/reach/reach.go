@@ -81,7 +81,7 @@ func (k Checker) check(ctx context.Context, c client.Cluster, r Result) error {
 	}
 	switch protocol, _, _ := strings.Cut(r.Listener, "/"); protocol { // A protocol of a later version is only dialed.
 	case fsm.ListenerGRPC:
-		err = k.checkGRPC(ctx, dial, r.Addr)
+		err = k.checkGRPC(ctx, dial, c.ID, r.Addr)
 	case fsm.ListenerHTTP:
 		err = k.checkHTTP(ctx, dial, r.Addr)
 	case fsm.ListenerKafka:

@@ -6,14 +6,23 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/tap"
+	"google.golang.org/grpc/test/bufconn"
 
+	streamhousev1 "github.com/streamhouse/streamhouse/api/streamhouse/v1"
 	"github.com/streamhouse/streamhouse/client"
+	"github.com/streamhouse/streamhouse/client/clienttest"
 )
 
 func nodeAt(addr string) client.Cluster {
@@ -44,7 +53,25 @@ func TestAnotherWebServerIsNoNode(t *testing.T) {
 	defer server.Close()
 	k, addr := Checker{}, server.Listener.Addr().String()
 	require.ErrorContains(t, k.checkHTTP(t.Context(), new(net.Dialer).DialContext, addr), "got status 404")
-	require.ErrorContains(t, k.checkGRPC(t.Context(), new(net.Dialer).DialContext, addr), "health check")
+	require.ErrorContains(t, k.checkGRPC(t.Context(), new(net.Dialer).DialContext, "C", addr), "health check")
+}
+
+func TestGRPCAddressMustLeadToItsCluster(t *testing.T) {
+	l := bufconn.Listen(1 << 10)
+	server := grpc.NewServer(grpc.InTapHandle(func(ctx context.Context, info *tap.Info) (context.Context, error) {
+		if slices.Contains(info.Header[streamhousev1.ClusterIDHeader], "D") {
+			return ctx, clienttest.Error(codes.FailedPrecondition, streamhousev1.ErrorReason_ERROR_REASON_WRONG_CLUSTER, "rejected", nil)
+		}
+		return ctx, nil
+	}))
+	healthpb.RegisterHealthServer(server, health.NewServer())
+	go func() { _ = server.Serve(l) }()
+	defer server.Stop()
+	k := Checker{Dial: func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }}
+	c := client.Cluster{ID: "C", Nodes: []client.Node{{ID: "n1", GRPCAddr: "n1.test:1"}}}
+	require.NoError(t, k.Check(t.Context(), c)[0].Err)
+	c.ID = "D"
+	require.ErrorContains(t, k.Check(t.Context(), c)[0].Err, "another cluster")
 }
 
 func TestKafkaAddressMustLeadToItsNode(t *testing.T) {
